@@ -23,7 +23,9 @@ use std::hint::black_box;
 
 use gungraun::prelude::*;
 use gungraun::{Callgrind, EventKind};
-use support::{Driver, END_TXN, FETCH, PRODUCE, Writer, assert_produced, end_txn, fetch, produce};
+use support::{
+    END_TXN, FETCH, PRODUCE, TestDriver, TestProducer, assert_produced, end_txn, fetch, produce,
+};
 use verdict_core::wire::Response;
 
 /// Number of requests sent before counting starts, so that buffers and maps reach their
@@ -33,20 +35,20 @@ const WARM_UP: i32 = 200;
 const COUNTED: i32 = 100;
 
 /// A node and a producer that writes to it.
-struct Started {
-    driver: Driver,
-    writer: Writer,
+struct Fixture {
+    driver: TestDriver,
+    writer: TestProducer,
     partitions: i32,
 }
 
-impl Started {
+impl Fixture {
     /// Creates a topic with `partitions` partitions. Each request writes to the first `written` of
     /// them.
     fn new(partitions: i32, written: i32, transactional: Option<&str>) -> Self {
-        let mut driver = Driver::start();
+        let mut driver = TestDriver::start();
         driver.create_topic("t", partitions);
         let (producer_id, producer_epoch) = driver.init(transactional);
-        let writer = Writer { producer_id, producer_epoch, base_sequence: 0 };
+        let writer = TestProducer { producer_id, producer_epoch, base_sequence: 0 };
         Self { driver, writer, partitions: written }
     }
 
@@ -80,30 +82,30 @@ impl Started {
     }
 }
 
-fn warm(mut node: Started, request: fn(&mut Started)) -> Started {
+fn warm(mut node: Fixture, request: fn(&mut Fixture)) -> Fixture {
     (0..WARM_UP).for_each(|_| request(&mut node));
     node
 }
 
-fn produces(partitions: i32, written: i32) -> Started {
-    warm(Started::new(partitions, written, None), Started::produce)
+fn produces(partitions: i32, written: i32) -> Fixture {
+    warm(Fixture::new(partitions, written, None), Fixture::produce)
 }
 
-fn repeats() -> Started {
-    warm(Started::new(1, 1, None), Started::repeat)
+fn repeats() -> Fixture {
+    warm(Fixture::new(1, 1, None), Fixture::repeat)
 }
 
-fn transacts(written: i32) -> Started {
-    warm(Started::new(written, written, Some("tx")), Started::transact)
+fn transacts(written: i32) -> Fixture {
+    warm(Fixture::new(written, written, Some("tx")), Fixture::transact)
 }
 
-fn fetches(written: i32) -> Started {
-    let mut node = Started::new(written, written, None);
+fn fetches(written: i32) -> Fixture {
+    let mut node = Fixture::new(written, written, None);
     (0..20).for_each(|_| node.produce());
-    warm(node, Started::fetch)
+    warm(node, Fixture::fetch)
 }
 
-fn counted(mut node: Started, request: fn(&mut Started)) -> Started {
+fn counted(mut node: Fixture, request: fn(&mut Fixture)) -> Fixture {
     (0..COUNTED).for_each(|_| request(&mut node));
     node
 }
@@ -120,28 +122,28 @@ fn at_most(each: u64) -> LibraryBenchmarkConfig {
 #[bench::one(args = (1, 1), setup = produces, config = at_most(26_500))]
 #[bench::eleven(args = (11, 11), setup = produces, config = at_most(129_000))]
 #[bench::one_of_ten_thousand(args = (10_000, 1), setup = produces, config = at_most(28_000))]
-fn produce_to(node: Started) -> Started {
-    counted(node, Started::produce)
+fn produce_to(node: Fixture) -> Fixture {
+    counted(node, Fixture::produce)
 }
 
 #[library_benchmark]
 #[bench::duplicate(setup = repeats, config = at_most(16_000))]
-fn produce_again(node: Started) -> Started {
-    counted(node, Started::repeat)
+fn produce_again(node: Fixture) -> Fixture {
+    counted(node, Fixture::repeat)
 }
 
 #[library_benchmark]
 #[bench::one(args = (1), setup = transacts, config = at_most(120_000))]
 #[bench::twenty(args = (20), setup = transacts, config = at_most(680_000))]
-fn transaction_over(node: Started) -> Started {
-    counted(node, Started::transact)
+fn transaction_over(node: Fixture) -> Fixture {
+    counted(node, Fixture::transact)
 }
 
 #[library_benchmark]
 #[bench::one(args = (1), setup = fetches, config = at_most(17_500))]
 #[bench::hundred(args = (100), setup = fetches, config = at_most(1_115_000))]
-fn fetch_of(node: Started) -> Started {
-    counted(node, Started::fetch)
+fn fetch_of(node: Fixture) -> Fixture {
+    counted(node, Fixture::fetch)
 }
 
 library_benchmark_group!(

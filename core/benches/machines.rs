@@ -9,8 +9,8 @@ use std::hint::black_box;
 
 use bytes::BytesMut;
 use divan::Bencher;
-use support::{Driver, END_TXN, FETCH, PRODUCE, Writer, end_txn, fetch, produce};
-use verdict_core::wire::{Limits, Response, client, decode_request, encode_response_parts};
+use support::{END_TXN, FETCH, PRODUCE, TestDriver, TestProducer, end_txn, fetch, produce};
+use verdict_core::wire::{DecodeLimits, Response, client, decode_request, encode_response_parts};
 
 #[global_allocator]
 static ALLOCATOR: divan::AllocProfiler = divan::AllocProfiler::system();
@@ -20,11 +20,11 @@ fn main() {
 }
 
 /// Starts a node, creates a topic with `partitions` partitions and initializes a producer.
-fn started(partitions: i32) -> (Driver, Writer) {
-    let mut driver = Driver::start();
+fn started(partitions: i32) -> (TestDriver, TestProducer) {
+    let mut driver = TestDriver::start();
     driver.create_topic("t", partitions);
     let (producer_id, producer_epoch) = driver.init(None);
-    (driver, Writer { producer_id, producer_epoch, base_sequence: 0 })
+    (driver, TestProducer { producer_id, producer_epoch, base_sequence: 0 })
 }
 
 #[divan::bench(args = [1, 10])]
@@ -61,7 +61,7 @@ fn commit(bencher: Bencher<'_, '_>, partitions: i32) {
     let (mut driver, _) = started(partitions);
     let (mut producer_id, mut producer_epoch) = driver.init(Some("tx"));
     bencher.bench_local(|| {
-        let writer = Writer { producer_id, producer_epoch, base_sequence: 0 };
+        let writer = TestProducer { producer_id, producer_epoch, base_sequence: 0 };
         driver.send(1, PRODUCE, produce("t", 0..partitions, writer, Some("tx")));
         let id = driver.send(1, END_TXN, end_txn("tx", writer));
         let Some(Response::EndTxn(ended)) = driver.take(id) else {
@@ -96,10 +96,10 @@ fn recovery_after_a_crash(bencher: Bencher<'_, '_>, partitions: i32) {
 
 #[divan::bench]
 fn decode_a_produce(bencher: Bencher<'_, '_>) {
-    let writer = Writer { producer_id: 1, producer_epoch: 0, base_sequence: 0 };
+    let writer = TestProducer { producer_id: 1, producer_epoch: 0, base_sequence: 0 };
     let request = produce("t", 0..1, writer, None);
     let frame = client::encode_request(&request, PRODUCE, 1, Some("c")).expect("encodable");
-    let limits = Limits::default();
+    let limits = DecodeLimits::default();
     bencher.bench(|| decode_request(frame.slice(4..), &limits));
 }
 

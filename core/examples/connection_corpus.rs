@@ -7,11 +7,11 @@ use std::path::PathBuf;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut args = std::env::args().skip(1);
-    let folder = PathBuf::from(args.next().ok_or("missing argument: output directory")?);
+    let dir = PathBuf::from(args.next().ok_or("missing argument: output directory")?);
     let count: u64 = args.next().ok_or("missing argument: number of files")?.parse()?;
-    fs::create_dir_all(&folder)?;
+    fs::create_dir_all(&dir)?;
     for seed in 0..count {
-        let name = folder.join(format!("seed-{seed}"));
+        let name = dir.join(format!("seed-{seed}"));
         fs::write(name, verdict_core::memory::fuzz::any_connection(seed))?;
     }
     Ok(())

@@ -9,7 +9,7 @@ use bytes::{BufMut, BytesMut};
 
 /// An error decoding a persisted record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
-pub enum RecordFault {
+pub enum RecordDecodeError {
     /// The input ends in the middle of a field.
     #[error("record is truncated")]
     Truncated,
@@ -29,11 +29,11 @@ pub enum RecordFault {
 
 /// A cursor over a record's bytes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Reader<'a> {
+pub(crate) struct RecordReader<'a> {
     rest: &'a [u8],
 }
 
-impl<'a> Reader<'a> {
+impl<'a> RecordReader<'a> {
     pub(crate) const fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes }
     }
@@ -44,107 +44,108 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads the next `length` bytes.
-    pub(crate) fn take(&mut self, length: usize) -> Result<&'a [u8], RecordFault> {
-        let (head, rest) = self.rest.split_at_checked(length).ok_or(RecordFault::Truncated)?;
+    pub(crate) fn take(&mut self, length: usize) -> Result<&'a [u8], RecordDecodeError> {
+        let (head, rest) =
+            self.rest.split_at_checked(length).ok_or(RecordDecodeError::Truncated)?;
         self.rest = rest;
         Ok(head)
     }
 
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], RecordFault> {
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], RecordDecodeError> {
         let bytes = self.take(N)?;
-        bytes.try_into().map_err(|_| RecordFault::Truncated)
+        bytes.try_into().map_err(|_| RecordDecodeError::Truncated)
     }
 
-    pub(crate) fn i8(&mut self) -> Result<i8, RecordFault> {
+    pub(crate) fn i8(&mut self) -> Result<i8, RecordDecodeError> {
         self.array().map(i8::from_be_bytes)
     }
 
-    pub(crate) fn bool(&mut self) -> Result<bool, RecordFault> {
+    pub(crate) fn bool(&mut self) -> Result<bool, RecordDecodeError> {
         self.i8().map(|byte| byte != 0)
     }
 
-    pub(crate) fn i16(&mut self) -> Result<i16, RecordFault> {
+    pub(crate) fn i16(&mut self) -> Result<i16, RecordDecodeError> {
         self.array().map(i16::from_be_bytes)
     }
 
-    pub(crate) fn u16(&mut self) -> Result<u16, RecordFault> {
+    pub(crate) fn u16(&mut self) -> Result<u16, RecordDecodeError> {
         self.array().map(u16::from_be_bytes)
     }
 
-    pub(crate) fn i32(&mut self) -> Result<i32, RecordFault> {
+    pub(crate) fn i32(&mut self) -> Result<i32, RecordDecodeError> {
         self.array().map(i32::from_be_bytes)
     }
 
-    pub(crate) fn i64(&mut self) -> Result<i64, RecordFault> {
+    pub(crate) fn i64(&mut self) -> Result<i64, RecordDecodeError> {
         self.array().map(i64::from_be_bytes)
     }
 
-    pub(crate) fn uuid(&mut self) -> Result<u128, RecordFault> {
+    pub(crate) fn uuid(&mut self) -> Result<u128, RecordDecodeError> {
         self.array().map(u128::from_be_bytes)
     }
 
     /// Reads an unsigned varint of at most five bytes.
-    pub(crate) fn uvarint(&mut self) -> Result<u32, RecordFault> {
+    pub(crate) fn uvarint(&mut self) -> Result<u32, RecordDecodeError> {
         let truncated = self.rest.len() < 5;
         match read_varint(&mut self.rest, 5) {
-            Some(value) => u32::try_from(value).map_err(|_| RecordFault::BadLength),
-            None if truncated => Err(RecordFault::Truncated),
-            None => Err(RecordFault::BadLength),
+            Some(value) => u32::try_from(value).map_err(|_| RecordDecodeError::BadLength),
+            None if truncated => Err(RecordDecodeError::Truncated),
+            None => Err(RecordDecodeError::BadLength),
         }
     }
 
-    fn text(&mut self, length: usize) -> Result<&'a str, RecordFault> {
-        core::str::from_utf8(self.take(length)?).map_err(|_| RecordFault::NotUtf8)
+    fn utf8(&mut self, length: usize) -> Result<&'a str, RecordDecodeError> {
+        core::str::from_utf8(self.take(length)?).map_err(|_| RecordDecodeError::NotUtf8)
     }
 
     /// Reads a string with a two-byte length prefix.
-    pub(crate) fn string(&mut self) -> Result<&'a str, RecordFault> {
-        let length = usize::try_from(self.i16()?).map_err(|_| RecordFault::BadLength)?;
-        self.text(length)
+    pub(crate) fn string(&mut self) -> Result<&'a str, RecordDecodeError> {
+        let length = usize::try_from(self.i16()?).map_err(|_| RecordDecodeError::BadLength)?;
+        self.utf8(length)
     }
 
     /// Reads a string with a two-byte length prefix, where -1 means null.
-    pub(crate) fn nullable_string(&mut self) -> Result<Option<&'a str>, RecordFault> {
+    pub(crate) fn nullable_string(&mut self) -> Result<Option<&'a str>, RecordDecodeError> {
         match self.i16()? {
             -1 => Ok(None),
-            length => {
-                self.text(usize::try_from(length).map_err(|_| RecordFault::BadLength)?).map(Some)
-            }
+            length => self
+                .utf8(usize::try_from(length).map_err(|_| RecordDecodeError::BadLength)?)
+                .map(Some),
         }
     }
 
-    pub(crate) fn compact_nullable_string(&mut self) -> Result<Option<&'a str>, RecordFault> {
+    pub(crate) fn compact_nullable_string(&mut self) -> Result<Option<&'a str>, RecordDecodeError> {
         match self.uvarint()? {
             0 => Ok(None),
-            length => self.text(length as usize - 1).map(Some),
+            length => self.utf8(length as usize - 1).map(Some),
         }
     }
 
-    pub(crate) fn compact_string(&mut self) -> Result<&'a str, RecordFault> {
-        self.compact_nullable_string()?.ok_or(RecordFault::UnexpectedNull)
+    pub(crate) fn compact_string(&mut self) -> Result<&'a str, RecordDecodeError> {
+        self.compact_nullable_string()?.ok_or(RecordDecodeError::UnexpectedNull)
     }
 
     /// Reads a compact array one item at a time, without preallocating for the untrusted length.
     pub(crate) fn compact_array<T>(
         &mut self,
-        mut item: impl FnMut(&mut Self) -> Result<T, RecordFault>,
-    ) -> Result<Vec<T>, RecordFault> {
-        let length = self.uvarint()?.checked_sub(1).ok_or(RecordFault::UnexpectedNull)?;
+        mut item: impl FnMut(&mut Self) -> Result<T, RecordDecodeError>,
+    ) -> Result<Vec<T>, RecordDecodeError> {
+        let length = self.uvarint()?.checked_sub(1).ok_or(RecordDecodeError::UnexpectedNull)?;
         if length as usize > self.rest.len() {
-            return Err(RecordFault::BadLength);
+            return Err(RecordDecodeError::BadLength);
         }
         (0..length).map(|_| item(self)).collect()
     }
 
     /// Reads the tagged fields, calling `field` with each tag and its bytes.
-    pub(crate) fn tagged(
+    pub(crate) fn tagged_fields(
         &mut self,
-        mut field: impl FnMut(u32, Reader<'a>) -> Result<(), RecordFault>,
-    ) -> Result<(), RecordFault> {
+        mut field: impl FnMut(u32, RecordReader<'a>) -> Result<(), RecordDecodeError>,
+    ) -> Result<(), RecordDecodeError> {
         for _ in 0..self.uvarint()? {
             let tag = self.uvarint()?;
             let size = self.uvarint()? as usize;
-            field(tag, Reader::new(self.take(size)?))?;
+            field(tag, RecordReader::new(self.take(size)?))?;
         }
         Ok(())
     }
@@ -282,15 +283,18 @@ mod tests {
         for value in [0, 1, 127, 128, 300, u32::MAX] {
             let mut out = BytesMut::new();
             put_uvarint(&mut out, value);
-            assert_eq!(Reader::new(&out).uvarint(), Ok(value));
+            assert_eq!(RecordReader::new(&out).uvarint(), Ok(value));
         }
-        assert_eq!(Reader::new(&[0xff; 6]).uvarint(), Err(RecordFault::BadLength));
-        assert_eq!(Reader::new(&[0xff; 2]).uvarint(), Err(RecordFault::Truncated));
+        assert_eq!(RecordReader::new(&[0xff; 6]).uvarint(), Err(RecordDecodeError::BadLength));
+        assert_eq!(RecordReader::new(&[0xff; 2]).uvarint(), Err(RecordDecodeError::Truncated));
     }
 
     #[test]
     fn oversized_array_length_is_rejected_without_allocating() {
         let claim = [0xff, 0xff, 0xff, 0xff, 0x0f, 0];
-        assert_eq!(Reader::new(&claim).compact_array(Reader::i8), Err(RecordFault::BadLength));
+        assert_eq!(
+            RecordReader::new(&claim).compact_array(RecordReader::i8),
+            Err(RecordDecodeError::BadLength)
+        );
     }
 }

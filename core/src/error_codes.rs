@@ -3,30 +3,30 @@
 //! Each state machine defines its own error enum. This module converts each error to the code that
 //! Apache Kafka 4.4.0 returns for it.
 
-use crate::batch::{BatchFault, FaultReason};
+use crate::batch::{BatchError, BatchErrorReason};
 use crate::error::ErrorCode;
 use crate::group::GroupError;
-use crate::meta::MetaError;
+use crate::meta::MetadataError;
 use crate::partition::AppendError;
 use crate::txn::TxnError;
 
-impl From<&BatchFault> for ErrorCode {
-    fn from(fault: &BatchFault) -> Self {
-        match fault.reason {
-            FaultReason::BadLength(_)
-            | FaultReason::UnknownMagic(_)
-            | FaultReason::DamagedSecond
-            | FaultReason::TooShort(_)
-            | FaultReason::Crc => Self::CorruptMessage,
+impl From<&BatchError> for ErrorCode {
+    fn from(error: &BatchError) -> Self {
+        match error.reason {
+            BatchErrorReason::BadLength(_)
+            | BatchErrorReason::UnknownMagic(_)
+            | BatchErrorReason::DamagedSecond
+            | BatchErrorReason::TooShort(_)
+            | BatchErrorReason::Crc => Self::CorruptMessage,
             // Kafka hits an unexpected exception here and returns UNKNOWN_SERVER_ERROR. Malformed
             // input is a client error, so Verdict reports it as one.
-            FaultReason::LengthOverflow(_) => Self::CorruptMessage,
-            FaultReason::UnknownCodec(_) | FaultReason::ZstdTooOld => {
+            BatchErrorReason::LengthOverflow(_) => Self::CorruptMessage,
+            BatchErrorReason::UnknownCodec(_) | BatchErrorReason::ZstdTooOld => {
                 Self::UnsupportedCompressionType
             }
             // The client can succeed by sending smaller batches.
-            FaultReason::DecompressedTooLarge => Self::MessageTooLarge,
-            FaultReason::Undecodable => Self::InvalidRecord,
+            BatchErrorReason::DecompressedTooLarge => Self::MessageTooLarge,
+            BatchErrorReason::Undecodable => Self::InvalidRecord,
             _ => Self::InvalidRecord,
         }
     }
@@ -132,24 +132,30 @@ fn offsets_write_code(code: ErrorCode) -> ErrorCode {
     }
 }
 
-impl From<&MetaError> for ErrorCode {
-    fn from(error: &MetaError) -> Self {
+impl From<&MetadataError> for ErrorCode {
+    fn from(error: &MetadataError) -> Self {
         match error {
-            MetaError::InvalidName(_) | MetaError::NameCollision(_) => Self::InvalidTopicException,
-            MetaError::TopicExists => Self::TopicAlreadyExists,
-            MetaError::DuplicateInRequest
-            | MetaError::Internal
-            | MetaError::AssignmentWithCounts => Self::InvalidRequest,
-            MetaError::UnknownTopic => Self::UnknownTopicOrPartition,
-            MetaError::UnknownTopicId => Self::UnknownTopicId,
-            MetaError::InvalidPartitions | MetaError::PartitionCount(_) => Self::InvalidPartitions,
-            MetaError::TooManyPartitions => Self::PolicyViolation,
-            MetaError::InvalidReplicationFactor => Self::InvalidReplicationFactor,
-            MetaError::InvalidAssignment(_) | MetaError::PartitionAssignment(_) => {
+            MetadataError::InvalidName(_) | MetadataError::NameCollision(_) => {
+                Self::InvalidTopicException
+            }
+            MetadataError::TopicExists => Self::TopicAlreadyExists,
+            MetadataError::DuplicateInRequest
+            | MetadataError::Internal
+            | MetadataError::AssignmentWithCounts => Self::InvalidRequest,
+            MetadataError::UnknownTopic => Self::UnknownTopicOrPartition,
+            MetadataError::UnknownTopicId => Self::UnknownTopicId,
+            MetadataError::InvalidPartitions | MetadataError::PartitionCount(_) => {
+                Self::InvalidPartitions
+            }
+            MetadataError::TooManyPartitions => Self::PolicyViolation,
+            MetadataError::InvalidReplicationFactor => Self::InvalidReplicationFactor,
+            MetadataError::InvalidAssignment(_) | MetadataError::PartitionAssignment(_) => {
                 Self::InvalidReplicaAssignment
             }
-            MetaError::InvalidConfig { .. } | MetaError::Config(_) => Self::InvalidConfig,
-            MetaError::ProducerIdsExhausted | MetaError::Damaged(_) => Self::UnknownServerError,
+            MetadataError::InvalidConfig { .. } | MetadataError::Config(_) => Self::InvalidConfig,
+            MetadataError::ProducerIdsExhausted | MetadataError::Damaged(_) => {
+                Self::UnknownServerError
+            }
         }
     }
 }

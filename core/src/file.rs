@@ -20,16 +20,16 @@ impl FilePath {
     /// Returns the parent directory, or "" for a top-level file.
     #[must_use]
     pub fn parent(&self) -> &str {
-        self.0.rsplit_once('/').map_or("", |(folder, _)| folder)
+        self.0.rsplit_once('/').map_or("", |(dir, _)| dir)
     }
 
     /// Returns whether the file is directly in the given directory. "" is the data directory
     /// itself.
     #[must_use]
-    pub fn is_in(&self, folder: &str) -> bool {
-        let within = match folder {
+    pub fn is_in(&self, dir: &str) -> bool {
+        let within = match dir {
             "" => Some(&*self.0),
-            _ => self.0.strip_prefix(folder).and_then(|rest| rest.strip_prefix('/')),
+            _ => self.0.strip_prefix(dir).and_then(|rest| rest.strip_prefix('/')),
         };
         within.is_some_and(|name| !name.as_bytes().contains(&b'/'))
     }
@@ -77,7 +77,7 @@ impl fmt::Debug for FilePath {
 /// The bytes are valid from when the node emits the response until it receives its next input. If
 /// the driver opens the file by then, they stay valid for as long as it keeps the file open.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct FileRun {
+pub struct FileRegion {
     /// The file.
     pub path: FilePath,
     /// The start position in the file.
@@ -88,7 +88,7 @@ pub struct FileRun {
 
 /// A file of complete batches that is stored remotely, in the bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Elsewhere {
+pub struct RemoteFile {
     /// A lower bound on the offsets of its records.
     pub base: Offset,
     /// The offset after its last batch.

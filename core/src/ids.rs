@@ -6,22 +6,22 @@ use crate::types::TopicId;
 /// A generator of 128-bit ids in Kafka's format: version 4 UUIDs that are not reserved and whose
 /// base64 form does not start with `-`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct IdSource {
+pub struct IdGenerator {
     entropy: u128,
-    drawn: u64,
+    counter: u64,
 }
 
-impl IdSource {
+impl IdGenerator {
     /// Creates a generator from `entropy`, which must differ for each run of a node.
     #[must_use]
     pub const fn new(entropy: u128) -> Self {
-        Self { entropy, drawn: 0 }
+        Self { entropy, counter: 0 }
     }
 
     /// Returns the next id. A version 4 UUID is never one of the reserved ids (0 and 1).
     pub fn next_id(&mut self) -> TopicId {
         loop {
-            let id = self.draw();
+            let id = self.next_uuid();
             // 62 is `-` in URL-safe base64. Command-line tools would parse such an id as an option.
             if id >> 122 != 62 {
                 return TopicId(id);
@@ -29,11 +29,11 @@ impl IdSource {
         }
     }
 
-    fn draw(&mut self) -> u128 {
-        self.drawn = self.drawn.wrapping_add(1);
+    fn next_uuid(&mut self) -> u128 {
+        self.counter = self.counter.wrapping_add(1);
         let (left, right) = ((self.entropy >> 64) as u64, self.entropy as u64);
-        let high = splitmix64(splitmix64(left ^ self.drawn).wrapping_add(right));
-        let low = splitmix64(splitmix64(right.wrapping_add(self.drawn)) ^ high);
+        let high = splitmix64(splitmix64(left ^ self.counter).wrapping_add(right));
+        let low = splitmix64(splitmix64(right.wrapping_add(self.counter)) ^ high);
         let bits = (u128::from(high) << 64) | u128::from(low);
         let version_4 = (bits & !(0xf << 76)) | (0x4 << 76);
         (version_4 & !(0b11 << 62)) | (0b10 << 62)
@@ -58,7 +58,7 @@ mod tests {
     fn ids_are_unique_v4_uuids_without_leading_dash() {
         let mut seen = BTreeSet::new();
         for entropy in 0..20 {
-            let mut ids = IdSource::new(entropy);
+            let mut ids = IdGenerator::new(entropy);
             for _ in 0..500 {
                 let id = ids.next_id();
                 assert!(seen.insert(id));

@@ -2,7 +2,7 @@
 //!
 //! [`Input`] and [`Output`] are the entire interface between the core and its driver. A file
 //! operation is an [`Output::File`] with a [`Ticket`], and its result is an [`Input::FileDone`]
-//! with the same ticket. The driver preserves the order of operations within a [`Lane`], but not
+//! with the same ticket. The driver preserves the order of operations within a [`IoQueue`], but not
 //! across queues.
 
 use alloc::string::String;
@@ -12,9 +12,9 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::access::Principal;
-use crate::clean::{Job, JobDone};
+use crate::clean::{CleanerJob, CleanerJobResult};
 use crate::cluster::{ClusterInput, ClusterOutput};
-pub use crate::file::{Elsewhere, FilePath, FileRun};
+pub use crate::file::{FilePath, FileRegion, RemoteFile};
 use crate::wire::{Request, Response};
 
 /// The id of a client connection, assigned by the driver and unique within one run of a node.
@@ -82,8 +82,8 @@ pub enum Input {
     JobDone {
         /// The job's ticket.
         ticket: Ticket,
-        /// The return value of [`Job::run`].
-        done: JobDone,
+        /// The return value of [`CleanerJob::run`].
+        done: CleanerJobResult,
     },
     /// The deadline returned by `next_timeout` has passed.
     Tick,
@@ -130,13 +130,13 @@ pub enum Output {
     },
     /// An output of a clustered broker. A standalone node never emits this.
     Cluster(ClusterOutput),
-    /// Background work. The driver calls [`Job::run`] on any thread and returns the result as
+    /// Background work. The driver calls [`CleanerJob::run`] on any thread and returns the result as
     /// [`Input::JobDone`].
     Job {
         /// The id to return with the result.
         ticket: Ticket,
         /// The job.
-        job: Job,
+        job: CleanerJob,
     },
     /// The node is ready to serve requests. Until then it responds as a broker that is still
     /// loading.
@@ -154,7 +154,7 @@ pub enum Output {
 /// The I/O queue of a file operation. Operations in one queue run sequentially, in the order they
 /// were emitted. Queues run concurrently, so a journal fsync does not block reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Lane {
+pub enum IoQueue {
     /// Appends to the journal.
     Journal,
     /// Segments, indexes, snapshots, checkpoints, and all I/O during recovery.
@@ -200,7 +200,7 @@ pub enum FileOp {
         /// Whether the operation includes an `fdatasync` after the write.
         sync: bool,
         /// The I/O queue to use.
-        lane: Lane,
+        lane: IoQueue,
     },
     /// Makes all previous writes to a file durable.
     Sync {
@@ -264,11 +264,11 @@ pub enum FileOp {
 impl FileOp {
     /// Returns the I/O queue of this operation.
     #[must_use]
-    pub const fn lane(&self) -> Lane {
+    pub const fn lane(&self) -> IoQueue {
         match self {
             Self::Write { lane, .. } => *lane,
-            Self::Sync { .. } | Self::SyncFolder { .. } | Self::SyncAll { .. } => Lane::Sync,
-            _ => Lane::Data,
+            Self::Sync { .. } | Self::SyncFolder { .. } | Self::SyncAll { .. } => IoQueue::Sync,
+            _ => IoQueue::Data,
         }
     }
 

@@ -20,7 +20,7 @@ pub(crate) struct InvalidPattern;
 ///
 /// # Errors
 /// Returns [`InvalidPattern`] if the pattern is invalid or exceeds the limits.
-pub(crate) fn whole_match(pattern: &str) -> Result<Regex, InvalidPattern> {
+pub(crate) fn compile_full_match(pattern: &str) -> Result<Regex, InvalidPattern> {
     let build = |text: &str| {
         RegexBuilder::new(text)
             .size_limit(LIMIT_BYTES)
@@ -40,7 +40,7 @@ mod tests {
 
     #[test]
     fn pattern_must_match_entire_input() {
-        let pattern = whole_match("a|b.").expect("pattern is valid");
+        let pattern = compile_full_match("a|b.").expect("pattern is valid");
         assert!(pattern.is_match("a") && pattern.is_match("bc"));
         assert!(!pattern.is_match("ab") && !pattern.is_match("xa"));
     }
@@ -48,7 +48,7 @@ mod tests {
     #[test]
     fn invalid_or_oversized_pattern_is_rejected() {
         for text in ["(", "a)(b", "(?:a{1000}){1000}"] {
-            assert_eq!(whole_match(text).err(), Some(InvalidPattern), "{text}");
+            assert_eq!(compile_full_match(text).err(), Some(InvalidPattern), "{text}");
         }
     }
 }

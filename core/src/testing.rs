@@ -4,7 +4,7 @@ use std::vec::Vec;
 
 /// Calls `body` with deterministic pseudo-random inputs of 0 to 300 bytes. Every other input
 /// consists mostly of small bytes, which are more often valid as counts, lengths and versions.
-pub(crate) fn noise(inputs: u64, mut body: impl FnMut(&[u8])) {
+pub(crate) fn for_random_inputs(inputs: u64, mut body: impl FnMut(&[u8])) {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let mut next = move || {
         state ^= state << 13;

@@ -152,7 +152,7 @@ impl PartitionId {
 
 /// The outcome of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Decision {
+pub enum TxnDecision {
     /// The transaction's records become visible.
     Commit,
     /// The transaction's records are never returned to a read_committed consumer.
@@ -162,13 +162,13 @@ pub enum Decision {
 /// A transaction marker, sent by the coordinator and validated by the partition leader (KIP-98,
 /// KIP-1228).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Marker {
+pub struct TxnMarker {
     /// The producer whose transaction ends.
     pub producer_id: ProducerId,
     /// The producer epoch. With transaction version 2, it is one higher than the epoch of the data.
     pub producer_epoch: ProducerEpoch,
     /// Commit or abort.
-    pub decision: Decision,
+    pub decision: TxnDecision,
     /// The epoch of the coordinator that made the decision. It fences older coordinators.
     pub coordinator_epoch: i32,
     /// The transaction version: 2 selects the strict epoch validation of KIP-1228, 0 and 1 the
@@ -178,7 +178,7 @@ pub struct Marker {
 
 /// The isolation level of a consumer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Isolation {
+pub enum IsolationLevel {
     /// Everything below the high watermark.
     ReadUncommitted,
     /// Everything below the last stable offset, with the list of aborted transactions.
@@ -214,7 +214,7 @@ pub fn partition_for(key: &str, partitions: i32) -> i32 {
 }
 
 /// Returns the bucket index of `name` in a Java `HashMap` with at most 12 entries.
-pub(crate) fn java_slot(name: &str) -> u32 {
+pub(crate) fn java_hash_map_index(name: &str) -> u32 {
     let hash = java_hash(name).cast_unsigned();
     (hash ^ (hash >> 16)) & 15
 }
@@ -242,7 +242,7 @@ mod tests {
     fn names_sort_in_java_hash_map_order() {
         // The order returned by `new HashMap<>(Map.of(…)).keySet()`.
         let mut names = ["range", "roundrobin", "sticky", "cooperative-sticky"];
-        names.sort_by_key(|name| java_slot(name));
+        names.sort_by_key(|name| java_hash_map_index(name));
         assert_eq!(names, ["sticky", "range", "roundrobin", "cooperative-sticky"]);
     }
 

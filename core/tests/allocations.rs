@@ -4,7 +4,9 @@
 
 mod support;
 
-use support::{Driver, END_TXN, FETCH, PRODUCE, Writer, assert_produced, end_txn, fetch, produce};
+use support::{
+    END_TXN, FETCH, PRODUCE, TestDriver, TestProducer, assert_produced, end_txn, fetch, produce,
+};
 use verdict_core::wire::{Request, Response};
 
 /// Number of requests sent before counting starts, so that buffers and maps reach their
@@ -14,7 +16,10 @@ const WARM_UP: i32 = 200;
 const COUNTED: i32 = 1_000;
 
 /// Returns the average number of allocations that the node makes per call of `next`.
-fn each(driver: &mut Driver, mut next: impl FnMut(&mut Driver, i32)) -> f64 {
+fn allocations_per_request(
+    driver: &mut TestDriver,
+    mut next: impl FnMut(&mut TestDriver, i32),
+) -> f64 {
     (0..WARM_UP).for_each(|i| next(driver, i));
     driver.meter = Some(|work| allocation_counter::measure(work).count_total);
     driver.counted = 0;
@@ -23,7 +28,7 @@ fn each(driver: &mut Driver, mut next: impl FnMut(&mut Driver, i32)) -> f64 {
     driver.counted as f64 / f64::from(COUNTED)
 }
 
-fn ask(driver: &mut Driver, version: i16, request: Request) -> Response {
+fn call(driver: &mut TestDriver, version: i16, request: Request) -> Response {
     let id = driver.send(1, version, request);
     driver.take(id).expect("the response is immediate")
 }
@@ -34,49 +39,49 @@ fn assert_at_most(what: &str, found: f64, bound: f64) {
     assert!(found <= bound, "{what}: {found:.2} allocations, the bound is {bound}");
 }
 
-fn produces(driver: &mut Driver, partitions: i32) -> f64 {
+fn produces(driver: &mut TestDriver, partitions: i32) -> f64 {
     driver.create_topic("t", partitions);
     let (producer_id, producer_epoch) = driver.init(None);
-    each(driver, |driver, base_sequence| {
-        let writer = Writer { producer_id, producer_epoch, base_sequence };
+    allocations_per_request(driver, |driver, base_sequence| {
+        let writer = TestProducer { producer_id, producer_epoch, base_sequence };
         let request = produce("t", 0..partitions, writer, None);
-        assert_produced(&ask(driver, PRODUCE, request));
+        assert_produced(&call(driver, PRODUCE, request));
     })
 }
 
 #[test]
 fn single_batch_produce_is_within_the_allocation_limit() {
-    assert_at_most("produce", produces(&mut Driver::start(), 1), 17.0);
+    assert_at_most("produce", produces(&mut TestDriver::start(), 1), 17.0);
 }
 
 #[test]
 fn each_additional_produce_partition_is_within_the_allocation_limit() {
-    let one = produces(&mut Driver::start(), 1);
-    let eleven = produces(&mut Driver::start(), 11);
+    let one = produces(&mut TestDriver::start(), 1);
+    let eleven = produces(&mut TestDriver::start(), 11);
     assert_at_most("produce, each further partition", (eleven - one) / 10.0, 3.5);
 }
 
 #[test]
 fn duplicate_produce_is_within_the_allocation_limit() {
-    let mut driver = Driver::start();
+    let mut driver = TestDriver::start();
     driver.create_topic("t", 1);
     let (producer_id, producer_epoch) = driver.init(None);
-    let found = each(&mut driver, |driver, _| {
-        let writer = Writer { producer_id, producer_epoch, base_sequence: 0 };
-        assert_produced(&ask(driver, PRODUCE, produce("t", 0..1, writer, None)));
+    let found = allocations_per_request(&mut driver, |driver, _| {
+        let writer = TestProducer { producer_id, producer_epoch, base_sequence: 0 };
+        assert_produced(&call(driver, PRODUCE, produce("t", 0..1, writer, None)));
     });
     assert_at_most("duplicate", found, 7.5);
 }
 
 #[test]
 fn single_partition_transaction_is_within_the_allocation_limit() {
-    let mut driver = Driver::start();
+    let mut driver = TestDriver::start();
     driver.create_topic("t", 1);
     let (mut producer_id, mut producer_epoch) = driver.init(Some("tx"));
-    let found = each(&mut driver, |driver, _| {
-        let writer = Writer { producer_id, producer_epoch, base_sequence: 0 };
-        assert_produced(&ask(driver, PRODUCE, produce("t", 0..1, writer, Some("tx"))));
-        let Response::EndTxn(ended) = ask(driver, END_TXN, end_txn("tx", writer)) else {
+    let found = allocations_per_request(&mut driver, |driver, _| {
+        let writer = TestProducer { producer_id, producer_epoch, base_sequence: 0 };
+        assert_produced(&call(driver, PRODUCE, produce("t", 0..1, writer, Some("tx"))));
+        let Response::EndTxn(ended) = call(driver, END_TXN, end_txn("tx", writer)) else {
             panic!("expected an EndTxn response")
         };
         assert_eq!(ended.error_code, 0);
@@ -87,11 +92,11 @@ fn single_partition_transaction_is_within_the_allocation_limit() {
 
 #[test]
 fn single_partition_fetch_is_within_the_allocation_limit() {
-    let mut driver = Driver::start();
+    let mut driver = TestDriver::start();
     produces(&mut driver, 1);
-    let found = each(&mut driver, |driver, i| {
+    let found = allocations_per_request(&mut driver, |driver, i| {
         let request = fetch("t", 0..1, i64::from(i), 0);
-        let Response::Fetch(fetched) = ask(driver, FETCH, request) else {
+        let Response::Fetch(fetched) = call(driver, FETCH, request) else {
             panic!("expected a Fetch response")
         };
         assert!(!fetched.records[0][0].is_empty());
@@ -104,21 +109,21 @@ fn single_partition_fetch_is_within_the_allocation_limit() {
 #[test]
 fn produce_cost_is_independent_of_the_size_of_a_delayed_fetch() {
     let cost = |partitions: i32| {
-        let mut driver = Driver::start();
+        let mut driver = TestDriver::start();
         driver.create_topic("t", partitions);
         let (producer_id, producer_epoch) = driver.init(Some("open"));
-        let open = Writer { producer_id, producer_epoch, base_sequence: 0 };
+        let open = TestProducer { producer_id, producer_epoch, base_sequence: 0 };
         // The transaction stays open, so the fetch keeps waiting whatever is produced.
-        assert_produced(&ask(
+        assert_produced(&call(
             &mut driver,
             PRODUCE,
             produce("t", 0..partitions, open, Some("open")),
         ));
         let waiting = driver.send(2, FETCH, fetch("t", 0..partitions, 0, 1_000_000));
         let (producer_id, producer_epoch) = driver.init(None);
-        let found = each(&mut driver, |driver, base_sequence| {
-            let writer = Writer { producer_id, producer_epoch, base_sequence };
-            assert_produced(&ask(driver, PRODUCE, produce("t", 0..1, writer, None)));
+        let found = allocations_per_request(&mut driver, |driver, base_sequence| {
+            let writer = TestProducer { producer_id, producer_epoch, base_sequence };
+            assert_produced(&call(driver, PRODUCE, produce("t", 0..1, writer, None)));
         });
         assert!(driver.take(waiting).is_none(), "the fetch is still waiting");
         found

@@ -15,22 +15,22 @@ use kacrab_protocol::generated::WriteTxnMarkersRequestData;
 use kacrab_protocol::generated::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
-use support::{Driver, FETCH, PRODUCE, Writer, fetch, produce};
+use support::{FETCH, PRODUCE, TestDriver, TestProducer, fetch, produce};
 use verdict_core::io::{ConnId, Input};
-use verdict_core::memory::Outcome;
-use verdict_core::wire::hostile::{Hostile, Known};
+use verdict_core::memory::RequestOutcome;
+use verdict_core::wire::hostile::{KnownResources, RequestFuzzer};
 use verdict_core::wire::{
-    APIS, ApiRange, Limits, Request, Response, decode_request, encode_response,
+    APIS, ApiRange, DecodeLimits, Request, Response, decode_request, encode_response,
 };
 
 const REQUESTS: u64 = 300;
 /// The topic whose records must survive. The generator does not know this name, so no malformed
 /// request targets it.
-const KEPT: &str = "kept-by-a-name-that-no-request-has";
+const PROTECTED_TOPIC: &str = "kept-by-a-name-that-no-request-has";
 /// Number of malformed requests per valid request.
 const BAD_PER_GOOD: u64 = 50;
 /// The timeout, in virtual milliseconds, for a request that is not expected to wait.
-const PATIENCE_MS: u64 = 60_000;
+const REQUEST_TIMEOUT_MS: u64 = 60_000;
 /// A request's peak memory may be this constant plus `PEAK_PER_BYTE` times its size.
 const PEAK_BYTES: u64 = 4 << 20;
 const PEAK_PER_BYTE: u64 = 100;
@@ -47,19 +47,19 @@ fn from_environment(name: &str, default: u64) -> u64 {
 }
 
 /// A broker, a well-behaved producer, and counts of request outcomes.
-struct World {
-    driver: Driver,
-    known: Known,
-    limits: Limits,
-    writer: Writer,
+struct Fixture {
+    driver: TestDriver,
+    known: KnownResources,
+    limits: DecodeLimits,
+    writer: TestProducer,
     next_conn: u64,
-    ended: BTreeMap<&'static str, u64>,
+    outcomes: BTreeMap<&'static str, u64>,
     peak_bytes: u64,
 }
 
-impl World {
+impl Fixture {
     fn start() -> Self {
-        let mut driver = Driver::with(|config| {
+        let mut driver = TestDriver::with(|config| {
             config.fetch_max_bytes = 1 << 20;
             config.max_incremental_fetch_session_cache_slots = 20;
             config.verdict_cache_bytes = 1 << 20;
@@ -67,13 +67,13 @@ impl World {
         });
         let names = ["t0", "t1", "t2"];
         let topic_ids = names.iter().map(|name| driver.create_topic(name, 3)).collect();
-        driver.create_topic(KEPT, 1);
+        driver.create_topic(PROTECTED_TOPIC, 1);
         let ids = ["x0", "x1", "x2"];
         let mut producer_ids: Vec<i64> = ids.iter().map(|id| driver.init(Some(id)).0).collect();
         producer_ids.push(driver.init(None).0);
         producer_ids.push(1_000_000);
         let (producer_id, producer_epoch) = driver.init(None);
-        let known = Known {
+        let known = KnownResources {
             topics: names.map(str::to_owned).to_vec(),
             topic_ids,
             groups: ["g0", "g1", "c0"].map(str::to_owned).to_vec(),
@@ -83,18 +83,18 @@ impl World {
             now_ms: driver.now.wall_ms,
         };
         Self {
-            limits: Limits::from(&driver.config),
+            limits: DecodeLimits::from(&driver.config),
             driver,
             known,
-            writer: Writer { producer_id, producer_epoch, base_sequence: 0 },
+            writer: TestProducer { producer_id, producer_epoch, base_sequence: 0 },
             next_conn: 100,
-            ended: BTreeMap::new(),
+            outcomes: BTreeMap::new(),
             peak_bytes: 0,
         }
     }
 
     fn count(&mut self, how: &'static str) {
-        *self.ended.entry(how).or_default() += 1;
+        *self.outcomes.entry(how).or_default() += 1;
     }
 
     fn close(&mut self) {
@@ -104,7 +104,7 @@ impl World {
     }
 
     /// Handles a frame as the server would, and checks its outcome and peak memory.
-    fn bad(&mut self, api: &ApiRange, frame: Vec<u8>) {
+    fn send_frame(&mut self, api: &ApiRange, frame: Vec<u8>) {
         let bytes = frame.len() as u64;
         let frame = Bytes::from(frame);
         let shown = frame.clone();
@@ -126,15 +126,15 @@ impl World {
         let key = decoded.request.api_key() as i16;
         let version = decoded.header.version;
         let id = self.driver.send(self.next_conn, version, decoded.request);
-        let patience_ms = if MAY_WAIT.contains(&key) { 100 } else { PATIENCE_MS };
-        match self.driver.await_outcome(id, patience_ms) {
-            Some(Outcome::Answer(response)) => {
+        let timeout_ms = if MAY_WAIT.contains(&key) { 100 } else { REQUEST_TIMEOUT_MS };
+        match self.driver.await_outcome(id, timeout_ms) {
+            Some(RequestOutcome::Answer(response)) => {
                 let written = encode_response(version, 1, &response, &mut BytesMut::new());
                 written.unwrap_or_else(|error| panic!("{}: {error}: {frame:02x?}", api.name));
                 self.count("answered");
             }
-            Some(Outcome::Silent) => self.count("silent"),
-            Some(Outcome::Disconnect) => {
+            Some(RequestOutcome::Silent) => self.count("silent"),
+            Some(RequestOutcome::Disconnect) => {
                 self.count("disconnected");
                 self.close();
             }
@@ -148,10 +148,10 @@ impl World {
     }
 
     /// Produces one record and checks that it is acknowledged.
-    fn good(&mut self) {
-        let request = produce(KEPT, 0..1, self.writer, None);
-        let Response::Produce(answer) = self.driver.ask(PRODUCE, request) else { panic!() };
-        let partition = &answer.responses[0].partition_responses[0];
+    fn produce_valid(&mut self) {
+        let request = produce(PROTECTED_TOPIC, 0..1, self.writer, None);
+        let Response::Produce(response) = self.driver.call(PRODUCE, request) else { panic!() };
+        let partition = &response.responses[0].partition_responses[0];
         assert_eq!(partition.error_code, 0, "{partition:?}");
         assert_eq!(
             partition.base_offset,
@@ -162,12 +162,12 @@ impl World {
     }
 
     /// Asserts that all acknowledged records can be read.
-    fn assert_kept(&mut self) {
+    fn assert_records_survive(&mut self) {
         let mut offset = 0;
         while offset < i64::from(self.writer.base_sequence) {
-            let asked = self.driver.ask(FETCH, fetch(KEPT, 0..1, offset, 0));
-            let Response::Fetch(answer) = asked else { panic!("expected a Fetch response") };
-            let read: i64 = answer
+            let reply = self.driver.call(FETCH, fetch(PROTECTED_TOPIC, 0..1, offset, 0));
+            let Response::Fetch(response) = reply else { panic!("expected a Fetch response") };
+            let read: i64 = response
                 .records
                 .iter()
                 .flatten()
@@ -181,12 +181,12 @@ impl World {
     }
 
     fn pass(&mut self, api: &ApiRange, seed: u64, requests: u64) {
-        let mut hostile = Hostile::new(seed, self.known.clone());
+        let mut generator = RequestFuzzer::new(seed, self.known.clone());
         for request in 0..requests {
-            let frame = hostile.broken(api);
-            self.bad(api, frame);
+            let frame = generator.malformed(api);
+            self.send_frame(api, frame);
             if request % BAD_PER_GOOD == 0 {
-                self.good();
+                self.produce_valid();
             }
         }
         self.close();
@@ -194,60 +194,64 @@ impl World {
 }
 
 /// Returns the heap growth caused by `work`, excluding the in-memory files.
-fn growth(world: &mut World, work: impl FnOnce(&mut World)) -> i64 {
-    let before = world.driver.files.held_bytes() as i64;
-    let left = allocation_counter::measure(|| work(world)).bytes_current;
-    left - (world.driver.files.held_bytes() as i64 - before)
+fn growth(fixture: &mut Fixture, work: impl FnOnce(&mut Fixture)) -> i64 {
+    let before = fixture.driver.files.held_bytes() as i64;
+    let left = allocation_counter::measure(|| work(fixture)).bytes_current;
+    left - (fixture.driver.files.held_bytes() as i64 - before)
 }
 
 #[test]
 fn malformed_requests_of_every_api_get_a_response_or_a_disconnect() {
     let requests = from_environment("VERDICT_BAD_REQUESTS", REQUESTS);
     let seed = from_environment("VERDICT_BAD_SEED", 1);
-    let mut world = World::start();
+    let mut fixture = Fixture::start();
     println!("api, growth in the second pass, peak per request, outcomes");
     for api in APIS {
         // The first pass creates whatever these requests create, so the second should add nothing.
         let seed = seed.wrapping_mul(1_000).wrapping_add(api.key.unsigned_abs().into());
-        world.pass(api, seed, requests);
-        let grown = growth(&mut world, |world| world.pass(api, seed, requests));
-        let (ended, peak) = (std::mem::take(&mut world.ended), world.peak_bytes);
-        world.peak_bytes = 0;
-        println!("{} {grown} {peak} {ended:?}", api.name);
+        fixture.pass(api, seed, requests);
+        let grown = growth(&mut fixture, |fixture| fixture.pass(api, seed, requests));
+        let (outcomes, peak) = (std::mem::take(&mut fixture.outcomes), fixture.peak_bytes);
+        fixture.peak_bytes = 0;
+        println!("{} {grown} {peak} {outcomes:?}", api.name);
         assert!(grown <= GROWTH_BYTES, "{}: memory grew by {grown} bytes", api.name);
-        world.assert_kept();
+        fixture.assert_records_survive();
     }
-    world.driver = world.driver.crashed();
-    assert!(world.driver.faults.is_empty(), "after the crash: {:?}", world.driver.faults);
-    world.assert_kept();
+    fixture.driver = fixture.driver.crashed();
+    assert!(fixture.driver.faults.is_empty(), "after the crash: {:?}", fixture.driver.faults);
+    fixture.assert_records_survive();
 }
 
 #[test]
 fn malformed_requests_in_any_order_get_a_response_or_a_disconnect() {
     let requests = from_environment("VERDICT_BAD_REQUESTS", REQUESTS) * 10;
     let seed = from_environment("VERDICT_BAD_SEED", 1);
-    let mut world = World::start();
-    let mut hostile = Hostile::new(seed, world.known.clone());
+    let mut fixture = Fixture::start();
+    let mut generator = RequestFuzzer::new(seed, fixture.known.clone());
     for request in 0..requests {
-        let api = hostile.one_of(APIS);
-        let frame = if hostile.below(2) == 0 { hostile.sound(api) } else { hostile.broken(api) };
-        world.bad(api, frame);
+        let api = generator.one_of(APIS);
+        let frame = if generator.below(2) == 0 {
+            generator.well_formed(api)
+        } else {
+            generator.malformed(api)
+        };
+        fixture.send_frame(api, frame);
         if request % BAD_PER_GOOD == 0 {
-            world.good();
+            fixture.produce_valid();
         }
     }
-    println!("{:?}, peak {}", world.ended, world.peak_bytes);
-    world.assert_kept();
-    world.driver = world.driver.crashed();
-    assert!(world.driver.faults.is_empty(), "after the crash: {:?}", world.driver.faults);
-    world.assert_kept();
+    println!("{:?}, peak {}", fixture.outcomes, fixture.peak_bytes);
+    fixture.assert_records_survive();
+    fixture.driver = fixture.driver.crashed();
+    assert!(fixture.driver.faults.is_empty(), "after the crash: {:?}", fixture.driver.faults);
+    fixture.assert_records_survive();
 }
 
 /// Regression test, found by malformed requests: the coordinators of these partitions never
 /// finished loading.
 #[test]
 fn markers_in_coordinator_logs_do_not_prevent_loading() {
-    let mut world = World::start();
+    let mut fixture = Fixture::start();
     let topic = |name: &str| {
         WritableTxnMarkerTopic::default()
             .with_name(KafkaString::from(name.to_owned()))
@@ -258,21 +262,21 @@ fn markers_in_coordinator_logs_do_not_prevent_loading() {
             .with_producer_id(producer_id)
             .with_topics(vec![topic("__transaction_state"), topic("__consumer_offsets")]);
         let data = WriteTxnMarkersRequestData::default().with_markers(vec![marker]);
-        world.driver.ask(1, Request::WriteTxnMarkers(data));
+        fixture.driver.call(1, Request::WriteTxnMarkers(data));
     }
-    world.driver = world.driver.crashed();
-    assert!(world.driver.faults.is_empty(), "{:?}", world.driver.faults);
+    fixture.driver = fixture.driver.crashed();
+    assert!(fixture.driver.faults.is_empty(), "{:?}", fixture.driver.faults);
 }
 
 /// Checks the generator: every well-formed request that it produces decodes as the intended API.
 #[test]
 fn well_formed_generated_requests_decode_for_every_api() {
-    let world = World::start();
-    let mut hostile = Hostile::new(7, world.known.clone());
+    let fixture = Fixture::start();
+    let mut generator = RequestFuzzer::new(7, fixture.known.clone());
     for api in APIS {
         for _ in 0..100 {
-            let frame = Bytes::from(hostile.sound(api));
-            let decoded = decode_request(frame.clone(), &world.limits);
+            let frame = Bytes::from(generator.well_formed(api));
+            let decoded = decode_request(frame.clone(), &fixture.limits);
             let decoded = decoded.unwrap_or_else(|error| panic!("{}: {error}", api.name));
             assert_eq!(decoded.request.api_key() as i16, api.key);
             assert!(!matches!(decoded.request, Request::ApiVersionsUnsupported));

@@ -9,8 +9,8 @@ use std::path::Path;
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
 /// Collects the source of every module under a directory, excluding tests.
-fn sources(folder: &Path, path: &[&str], found: &mut BTreeMap<String, String>) {
-    for entry in std::fs::read_dir(folder).expect("the source directory exists") {
+fn sources(dir: &Path, path: &[&str], found: &mut BTreeMap<String, String>) {
+    for entry in std::fs::read_dir(dir).expect("the source directory exists") {
         let entry = entry.expect("readable").path();
         let name = entry.file_stem().and_then(|name| name.to_str()).expect("UTF-8");
         if name.contains("test") {
@@ -56,11 +56,11 @@ fn paths(prefix: &str, tree: &str, found: &mut Vec<String>) {
 }
 
 /// For each module, the names that it imports and their paths.
-type Names = BTreeMap<String, BTreeMap<String, String>>;
+type ImportedNames = BTreeMap<String, BTreeMap<String, String>>;
 
 /// Resolves a path used in module `from` to the module that defines the name, following re-exports.
 /// Returns `None` for paths outside this crate.
-fn target(from: &str, path: &str, names: &Names) -> Option<String> {
+fn target(from: &str, path: &str, names: &ImportedNames) -> Option<String> {
     let mut base: Vec<&str> = from.split("::").filter(|part| !part.is_empty()).collect();
     let mut parts = path.split("::").map(str::trim).peekable();
     match parts.next()? {
@@ -79,8 +79,8 @@ fn target(from: &str, path: &str, names: &Names) -> Option<String> {
             known = next;
             continue;
         }
-        let handed_on = names[&known].get(part).and_then(|path| target(&known, path, names));
-        return handed_on.or(Some(known));
+        let reexported = names[&known].get(part).and_then(|path| target(&known, path, names));
+        return reexported.or(Some(known));
     }
     Some(known)
 }
@@ -103,14 +103,14 @@ fn names_of(text: &str) -> BTreeMap<String, String> {
 fn imports() -> Imports {
     let mut modules = BTreeMap::new();
     sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &[], &mut modules);
-    let names: Names =
+    let names: ImportedNames =
         modules.iter().map(|(module, text)| (module.clone(), names_of(text))).collect();
     let of = |(module, found): (&String, &BTreeMap<String, String>)| {
         let targets = found.values().filter_map(|path| target(module, path, &names));
-        let is_around = |other: &String| {
+        let is_ancestor = |other: &String| {
             other.is_empty() || module == other || module.starts_with(&format!("{other}::"))
         };
-        let others = targets.filter(|other| !is_around(other));
+        let others = targets.filter(|other| !is_ancestor(other));
         (module.clone(), others.collect())
     };
     names.iter().map(of).collect()
@@ -131,13 +131,12 @@ fn core_modules_have_no_import_cycles_across_directories() {
     assert!(imports.len() > 150, "too few modules found: {}", imports.len());
     let reach: BTreeMap<&str, BTreeSet<&str>> =
         imports.keys().map(|module| (module.as_str(), reachable(module, &imports))).collect();
-    let folder =
-        |module: &str| module.rsplit_once("::").map_or("", |(folder, _)| folder).to_owned();
+    let dir = |module: &str| module.rsplit_once("::").map_or("", |(dir, _)| dir).to_owned();
     for (module, reached) in &reach {
-        let circle: Vec<&str> =
+        let cycle: Vec<&str> =
             reached.iter().copied().filter(|other| reach[other].contains(module)).collect();
-        let folders: BTreeSet<String> = circle.iter().map(|module| folder(module)).collect();
-        assert!(circle.len() <= 3 && folders.len() <= 1, "import cycle: {circle:?}");
+        let dirs: BTreeSet<String> = cycle.iter().map(|module| dir(module)).collect();
+        assert!(cycle.len() <= 3 && dirs.len() <= 1, "import cycle: {cycle:?}");
     }
 }
 

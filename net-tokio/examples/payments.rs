@@ -20,8 +20,8 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
 const ORDERS: i64 = 5;
 /// The commit timeout, which is short because customers are waiting.
-const COMMIT: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(30);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn main() -> KafkaResult<()> {
     place_orders()?;
@@ -33,14 +33,14 @@ fn main() -> KafkaResult<()> {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the example is configured by environment variables")]
-fn said(name: &str) -> String {
+fn env_var(name: &str) -> String {
     std::env::var(name).unwrap_or_default()
 }
 
 fn client(id: &str) -> ClientConfig {
     let mut config = ClientConfig::new();
     config
-        .set("bootstrap.servers", said("KAFKA_BOOTSTRAP_SERVERS"))
+        .set("bootstrap.servers", env_var("KAFKA_BOOTSTRAP_SERVERS"))
         .set("client.id", id)
         // Reconnect to the known broker after an outage instead of bootstrapping again.
         .set("metadata.recovery.strategy", "none");
@@ -54,7 +54,7 @@ fn place_orders() -> KafkaResult<()> {
         let order = BaseRecord::to("orders").partition(0).key(&key).payload("12.50");
         shop.send(order).map_err(|(error, _)| error)?;
     }
-    shop.flush(PATIENCE)
+    shop.flush(TIMEOUT)
 }
 
 /// Charges all orders that have not been charged yet.
@@ -69,7 +69,7 @@ fn charge_all() -> KafkaResult<()> {
         .create()?;
     orders.subscribe(&["orders"])?;
     let mut producer = new_producer()?;
-    let mut done = charged(&orders)?;
+    let mut done = charged_count(&orders)?;
     while done < ORDERS {
         let Some(order) = orders.poll(Duration::from_millis(200)) else { continue };
         let order = order?;
@@ -77,7 +77,7 @@ fn charge_all() -> KafkaResult<()> {
             // This is the bug. A commit that timed out may have succeeded, in which case the code
             // below charges the order a second time. The fix is to restart and resume from the
             // committed offsets.
-            if said("PAYMENTS") == "fixed" {
+            if env_var("PAYMENTS") == "fixed" {
                 return Err(error);
             }
             producer = new_producer()?;
@@ -91,15 +91,15 @@ fn charge_all() -> KafkaResult<()> {
 /// Creates a producer, which fences any earlier producer with the same transactional id.
 fn new_producer() -> KafkaResult<BaseProducer> {
     let producer: BaseProducer = client("payments").set("transactional.id", "payments").create()?;
-    producer.init_transactions(PATIENCE)?;
+    producer.init_transactions(TIMEOUT)?;
     Ok(producer)
 }
 
 /// Returns the number of charged orders, which is the group's committed offset.
-fn charged(orders: &BaseConsumer) -> KafkaResult<i64> {
+fn charged_count(orders: &BaseConsumer) -> KafkaResult<i64> {
     let mut partition = TopicPartitionList::new();
     partition.add_partition("orders", 0);
-    let committed = orders.committed_offsets(partition, PATIENCE)?;
+    let committed = orders.committed_offsets(partition, TIMEOUT)?;
     let offset = committed.find_partition("orders", 0).map(|found| found.offset());
     Ok(if let Some(Offset::Offset(next)) = offset { next } else { 0 })
 }
@@ -115,6 +115,6 @@ fn charge(
     producer.begin_transaction()?;
     let receipt = BaseRecord::to("receipts").key(order.key().unwrap_or_default());
     producer.send(receipt.payload("paid")).map_err(|(error, _)| error)?;
-    producer.send_offsets_to_transaction(&next, &group, COMMIT)?;
-    producer.commit_transaction(COMMIT)
+    producer.send_offsets_to_transaction(&next, &group, COMMIT_TIMEOUT)?;
+    producer.commit_transaction(COMMIT_TIMEOUT)
 }

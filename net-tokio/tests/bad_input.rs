@@ -25,22 +25,22 @@ use kacrab_protocol::generated::{
     CreateTopicsRequestData, ErrorCode, InitProducerIdRequestData, ListGroupsRequestData,
     ListTransactionsRequestData,
 };
-use support::{FETCH, PRODUCE, Writer, assert_produced, fetch, produce};
-use verdict_core::wire::hostile::{Hostile, Known};
-use verdict_core::wire::{APIS, ApiRange, Limits, Request, Response, client, decode_request};
+use support::{FETCH, PRODUCE, TestProducer, assert_produced, fetch, produce};
+use verdict_core::wire::hostile::{KnownResources, RequestFuzzer};
+use verdict_core::wire::{APIS, ApiRange, DecodeLimits, Request, Response, client, decode_request};
 
 const REQUESTS: u64 = 20;
 /// The number of sender threads.
 const SENDERS: usize = 4;
 /// The topic whose records must survive. No malformed request names it.
-const KEPT: &str = "kept-by-a-name-that-no-request-has";
+const PROTECTED_TOPIC: &str = "kept-by-a-name-that-no-request-has";
 /// The number of malformed requests per valid request.
 const BAD_PER_GOOD: u64 = 50;
 /// The response timeout for a malformed request. Slower requests are waiting for group members or
 /// records.
-const PATIENCE: Duration = Duration::from_millis(300);
+const MALFORMED_TIMEOUT: Duration = Duration::from_millis(300);
 /// The response timeout for a valid request, which allows for a busy machine.
-const GOOD_PATIENCE: Duration = Duration::from_secs(30);
+const VALID_TIMEOUT: Duration = Duration::from_secs(30);
 /// The allowed growth of resident memory when the same requests are sent again, in KiB.
 const GROWTH_KIB: u64 = 32 << 10;
 /// The memory allowed for 500 connections that announce large frames but send few bytes, in KiB.
@@ -63,8 +63,8 @@ struct Broker {
 
 impl Broker {
     /// Starts a broker whose stderr goes to the file `errors` next to its data directory.
-    fn start(folder: &Path) -> Self {
-        let errors = OpenOptions::new().create(true).append(true).open(folder.join("errors"));
+    fn start(dir: &Path) -> Self {
+        let errors = OpenOptions::new().create(true).append(true).open(dir.join("errors"));
         let program = from_environment("VERDICT_BAD_PROGRAM");
         let program = program.unwrap_or_else(|| env!("CARGO_BIN_EXE_verdict").to_owned());
         let mut process = Command::new(program)
@@ -72,7 +72,7 @@ impl Broker {
             // Disable retention, because the valid records have timestamps in 1970.
             .args(["-o", "log.retention.ms=-1"])
             .arg("--data")
-            .arg(folder.join("data"))
+            .arg(dir.join("data"))
             .stdin(Stdio::null())
             .stderr(errors.expect("a file"))
             .stdout(Stdio::piped())
@@ -95,7 +95,7 @@ impl Broker {
 
     fn connect(&self) -> TcpStream {
         let stream = TcpStream::connect(&self.address).expect("connected");
-        stream.set_read_timeout(Some(GOOD_PATIENCE)).expect("a timeout");
+        stream.set_read_timeout(Some(VALID_TIMEOUT)).expect("a timeout");
         stream.set_nodelay(true).expect("an option");
         stream
     }
@@ -116,33 +116,33 @@ fn read_frame(stream: &mut TcpStream) -> std::io::Result<Bytes> {
     Ok(frame.into())
 }
 
-fn ask(stream: &mut TcpStream, version: i16, request: &Request) -> Response {
+fn call(stream: &mut TcpStream, version: i16, request: &Request) -> Response {
     let frame = client::encode_request(request, version, 1, Some("good")).expect("encodable");
     stream.write_all(&frame).expect("written");
-    let answer = read_frame(stream).expect("a response");
-    client::decode_response(request.api_key() as i16, version, answer).expect("readable").1
+    let response = read_frame(stream).expect("a response");
+    client::decode_response(request.api_key() as i16, version, response).expect("readable").1
 }
 
 /// A well-behaved producer whose records must survive.
-struct Witness {
+struct ValidProducer {
     stream: TcpStream,
-    writer: Writer,
+    writer: TestProducer,
 }
 
-impl Witness {
+impl ValidProducer {
     fn write(&mut self) {
-        let request = produce(KEPT, 0..1, self.writer, None);
-        assert_produced(&ask(&mut self.stream, PRODUCE, &request));
+        let request = produce(PROTECTED_TOPIC, 0..1, self.writer, None);
+        assert_produced(&call(&mut self.stream, PRODUCE, &request));
         self.writer.base_sequence += 1;
     }
 
-    fn assert_kept(&mut self) {
+    fn assert_records_survived(&mut self) {
         let end = i64::from(self.writer.base_sequence);
         let mut offset = 0;
         while offset < end {
-            let asked = ask(&mut self.stream, FETCH, &fetch(KEPT, 0..1, offset, 0));
-            let Response::Fetch(answer) = asked else { panic!("a Fetch") };
-            let read: i64 = answer
+            let requested = call(&mut self.stream, FETCH, &fetch(PROTECTED_TOPIC, 0..1, offset, 0));
+            let Response::Fetch(response) = requested else { panic!("a Fetch") };
+            let read: i64 = response
                 .records
                 .iter()
                 .flatten()
@@ -150,7 +150,7 @@ impl Witness {
                 .flat_map(|part| verdict_core::batch::batches(part.clone()))
                 .map(|batch| i64::from(batch.expect("a whole batch").header().record_count))
                 .sum();
-            assert!(read > 0, "no records at offset {offset} of {end}: {answer:?}");
+            assert!(read > 0, "no records at offset {offset} of {end}: {response:?}");
             offset += read;
         }
     }
@@ -162,30 +162,30 @@ fn create_topic(stream: &mut TcpStream, name: &str, partitions: i32) -> [u8; 16]
         .with_num_partitions(partitions)
         .with_replication_factor(1);
     let data = CreateTopicsRequestData::default().with_timeout_ms(10_000).with_topics(vec![topic]);
-    let Response::CreateTopics(answer) = ask(stream, 7, &Request::CreateTopics(data)) else {
+    let Response::CreateTopics(response) = call(stream, 7, &Request::CreateTopics(data)) else {
         panic!("a CreateTopics")
     };
-    assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
-    answer.topics[0].topic_id.to_bytes()
+    assert_eq!(response.topics[0].error_code, 0, "{response:?}");
+    response.topics[0].topic_id.to_bytes()
 }
 
 fn init(stream: &mut TcpStream, transactional_id: Option<&str>) -> (i64, i16) {
     let data = InitProducerIdRequestData::default()
         .with_transactional_id(transactional_id.map(|id| KafkaString::from(id.to_owned())))
         .with_transaction_timeout_ms(10_000);
-    let Response::InitProducerId(answer) = ask(stream, 4, &Request::InitProducerId(data)) else {
+    let Response::InitProducerId(response) = call(stream, 4, &Request::InitProducerId(data)) else {
         panic!("an InitProducerId")
     };
-    (answer.producer_id, answer.producer_epoch)
+    (response.producer_id, response.producer_epoch)
 }
 
-fn prepare(broker: &Broker) -> (Known, Witness) {
+fn prepare(broker: &Broker) -> (KnownResources, ValidProducer) {
     let mut stream = broker.connect();
     let names = ["t0", "t1", "t2"];
     let topic_ids = names.iter().map(|name| create_topic(&mut stream, name, 3)).collect();
-    create_topic(&mut stream, KEPT, 1);
+    create_topic(&mut stream, PROTECTED_TOPIC, 1);
     let (producer_id, producer_epoch) = init(&mut stream, None);
-    let known = Known {
+    let known = KnownResources {
         topics: names.map(str::to_owned).to_vec(),
         topic_ids,
         groups: ["g0", "g1", "c0"].map(str::to_owned).to_vec(),
@@ -194,7 +194,13 @@ fn prepare(broker: &Broker) -> (Known, Witness) {
         producer_ids: vec![init(&mut stream, Some("x0")).0, init(&mut stream, None).0, 1_000_000],
         now_ms: 1_700_000_000_000,
     };
-    (known, Witness { stream, writer: Writer { producer_id, producer_epoch, base_sequence: 0 } })
+    (
+        known,
+        ValidProducer {
+            stream,
+            writer: TestProducer { producer_id, producer_epoch, base_sequence: 0 },
+        },
+    )
 }
 
 #[expect(clippy::disallowed_methods, reason = "the broker runs in another process, in real time")]
@@ -204,11 +210,11 @@ fn wait_a_little() {
 
 /// Waits until the coordinators have loaded all groups and transactional ids, and asserts that the
 /// broker logged no errors.
-fn assert_loaded(folder: &Path, stream: &mut TcpStream) {
+fn assert_loaded(dir: &Path, stream: &mut TcpStream) {
     let groups = Request::ListGroups(ListGroupsRequestData::default());
     let ids = Request::ListTransactions(ListTransactionsRequestData::default());
     loop {
-        let errors = match (ask(stream, 0, &groups), ask(stream, 0, &ids)) {
+        let errors = match (call(stream, 0, &groups), call(stream, 0, &ids)) {
             (Response::ListGroups(groups), Response::ListTransactions(ids)) => {
                 [groups.error_code, ids.error_code]
             }
@@ -221,22 +227,22 @@ fn assert_loaded(folder: &Path, stream: &mut TcpStream) {
         assert!(errors.iter().all(|error| [0, loading].contains(error)), "{errors:?}");
         wait_a_little();
     }
-    let said = std::fs::read_to_string(folder.join("errors")).expect("a file");
-    assert_eq!(said, "", "the broker logged errors");
+    let logged = std::fs::read_to_string(dir.join("errors")).expect("a file");
+    assert_eq!(logged, "", "the broker logged errors");
 }
 
 /// Sends malformed frames, reconnecting as needed, and counts the outcomes.
-struct Sender<'b> {
+struct MalformedSender<'b> {
     broker: &'b Broker,
-    hostile: Hostile,
-    limits: Limits,
+    hostile: RequestFuzzer,
+    limits: DecodeLimits,
     stream: Option<TcpStream>,
     ended: BTreeMap<&'static str, u64>,
 }
 
-impl Sender<'_> {
+impl MalformedSender<'_> {
     fn send(&mut self, api: &ApiRange) {
-        let frame = self.hostile.broken(api);
+        let frame = self.hostile.malformed(api);
         let mut bytes = (frame.len() as u32).to_be_bytes().to_vec();
         bytes.extend_from_slice(&frame);
         let lies = self.hostile.below(20) == 0;
@@ -247,7 +253,7 @@ impl Sender<'_> {
         }
         let stream = self.stream.take().unwrap_or_else(|| {
             let stream = self.broker.connect();
-            stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+            stream.set_read_timeout(Some(MALFORMED_TIMEOUT)).expect("a timeout");
             stream
         });
         let (how, stream) = self.exchange(stream, &bytes, lies, frame.into(), api);
@@ -274,10 +280,10 @@ impl Sender<'_> {
             stream.shutdown(Shutdown::Write).unwrap_or(());
         }
         match read_frame(&mut stream) {
-            Ok(answer) => {
+            Ok(response) => {
                 if let (false, Ok(decoded)) = (lies, decode_request(frame, &self.limits)) {
                     let (key, version) = (decoded.request.api_key() as i16, decoded.header.version);
-                    client::decode_response(key, version, answer)
+                    client::decode_response(key, version, response)
                         .unwrap_or_else(|error| panic!("{} v{version}: {error}", api.name));
                 }
                 ("answered", if lies { None } else { Some(stream) })
@@ -292,10 +298,10 @@ impl Sender<'_> {
 
 /// Sends malformed requests of all APIs from several threads, and returns the count of each
 /// outcome.
-fn pass(
+fn send_all_apis(
     broker: &Broker,
-    known: &Known,
-    witness: &mut Witness,
+    known: &KnownResources,
+    witness: &mut ValidProducer,
     (seed, requests): (u64, u64),
 ) -> BTreeMap<&'static str, u64> {
     std::thread::scope(|scope| {
@@ -306,9 +312,10 @@ fn pass(
                     let mut ended = BTreeMap::new();
                     for api in APIS.iter().skip(place).step_by(SENDERS) {
                         let seed = seed * 1_000 + u64::from(api.key.unsigned_abs());
-                        let hostile = Hostile::new(seed, known.clone());
-                        let limits = Limits::default();
-                        let mut sender = Sender { broker, hostile, limits, stream: None, ended };
+                        let hostile = RequestFuzzer::new(seed, known.clone());
+                        let limits = DecodeLimits::default();
+                        let mut sender =
+                            MalformedSender { broker, hostile, limits, stream: None, ended };
                         (0..requests).for_each(|_| sender.send(api));
                         ended = sender.ended;
                     }
@@ -336,18 +343,18 @@ fn malformed_requests_neither_stop_the_broker_nor_grow_its_memory() {
     let mut broker = Broker::start(data.path());
     let (known, mut witness) = prepare(&broker);
     let at_first = broker.resident_kib();
-    let first = pass(&broker, &known, &mut witness, (seed, requests));
+    let first = send_all_apis(&broker, &known, &mut witness, (seed, requests));
     let between = broker.resident_kib();
-    let second = pass(&broker, &known, &mut witness, (seed, requests));
+    let second = send_all_apis(&broker, &known, &mut witness, (seed, requests));
     let after = broker.resident_kib();
     println!("{requests} requests of {} APIs, twice: {first:?}, {second:?}", APIS.len());
     println!("resident KiB: {at_first} before, {between} after the first pass, {after} at the end");
-    witness.assert_kept();
+    witness.assert_records_survived();
     assert!(after <= between + GROWTH_KIB, "{between} KiB, then {after} KiB");
     drop(broker);
     broker = Broker::start(data.path());
     witness.stream = broker.connect();
-    witness.assert_kept();
+    witness.assert_records_survived();
     assert_loaded(data.path(), &mut witness.stream);
 }
 
@@ -377,5 +384,5 @@ fn half_open_connections_use_little_memory_and_block_no_client() {
     let after = broker.resident_kib();
     println!("resident KiB: {before} before, {after} with 500 half-open connections");
     assert!(after <= before + CLAIMS_KIB, "{before} KiB, then {after} KiB");
-    witness.assert_kept();
+    witness.assert_records_survived();
 }

@@ -8,17 +8,17 @@ use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::create_acls_request::AclCreation;
 use kacrab_protocol::generated::metadata_request::MetadataRequestTopic;
 use kacrab_protocol::generated::{CreateAclsRequestData, MetadataRequestData};
-use verdict_client::{Client, Entry};
+use verdict_client::{Client, ClientSecurity};
 use verdict_core::wire::{Request, Response};
-use verdict_migrate::mirror::Mirror;
+use verdict_migrate::mirror::ClusterMirror;
 use verdict_testkit::test_broker::TestBroker;
 
 /// Connects with the given client properties and sends a Metadata request.
-async fn enters(address: &str, properties: &str) -> Result<(), String> {
+async fn try_connect(address: &str, properties: &str) -> Result<(), String> {
     let file = tempfile::NamedTempFile::new().expect("a temporary file");
     fs::write(file.path(), properties).expect("written");
-    let entry = Entry::read(file.path())?;
-    let client = Client::connect_by(&entry, address, "entry").await;
+    let entry = ClientSecurity::read(file.path())?;
+    let client = Client::connect_with_security(&entry, address, "entry").await;
     let request = Request::Metadata(MetadataRequestData::default());
     let mut client = client.map_err(|error| error.to_string())?;
     client.call(9, &request).await.map(drop).map_err(|error| error.to_string())
@@ -57,19 +57,19 @@ async fn client_connects_with_sasl_ssl_and_reports_misconfiguration() {
         (sasl.replace("PLAIN", "GSSAPI") + &user(""), Some("none of PLAIN")),
         ("security.protocol=TLS".to_owned(), Some("none of PLAINTEXT")),
     ] {
-        let entered = enters(&address, &properties).await;
+        let entered = try_connect(&address, &properties).await;
         match expected {
             None => assert_eq!(entered, Ok(()), "{properties}"),
             Some(reason) => {
-                let refused = entered.expect_err(&properties);
-                assert!(refused.contains(reason), "{refused} for {properties}");
+                let rejected = entered.expect_err(&properties);
+                assert!(rejected.contains(reason), "{rejected} for {properties}");
             }
         }
     }
 }
 
 /// Creates an ACL that only allows the anonymous user to read all topics.
-async fn let_everybody_read(admin: &mut Client) {
+async fn allow_anonymous_read(admin: &mut Client) {
     let creation = AclCreation {
         resource_type: 2,
         resource_name: KafkaString::from_static("*"),
@@ -81,8 +81,8 @@ async fn let_everybody_read(admin: &mut Client) {
         ..Default::default()
     };
     let data = CreateAclsRequestData { creations: vec![creation], ..Default::default() };
-    let answer = admin.call(3, &Request::CreateAcls(data)).await.expect("a response");
-    assert!(matches!(answer, Response::CreateAcls(data) if data.results[0].error_code == 0));
+    let response = admin.call(3, &Request::CreateAcls(data)).await.expect("a response");
+    assert!(matches!(response, Response::CreateAcls(data) if data.results[0].error_code == 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -101,9 +101,10 @@ async fn mirror_without_describe_configs_permission_fails_before_copying() {
     let file = tempfile::NamedTempFile::new().expect("a temporary file");
     let sasl = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=";
     fs::write(file.path(), format!("{sasl}{module} username=admin password=a;")).expect("written");
-    let entry = Entry::read(file.path()).expect("properties");
+    let entry = ClientSecurity::read(file.path()).expect("properties");
     let address = format!("127.0.0.1:{port}");
-    let mut admin = Client::connect_by(&entry, &address, "admin").await.expect("connected");
+    let mut admin =
+        Client::connect_with_security(&entry, &address, "admin").await.expect("connected");
     let topics = Some(vec![MetadataRequestTopic {
         name: Some(KafkaString::from_static("orders")),
         ..Default::default()
@@ -111,15 +112,15 @@ async fn mirror_without_describe_configs_permission_fails_before_copying() {
     let data =
         MetadataRequestData { topics, allow_auto_topic_creation: true, ..Default::default() };
     admin.call(9, &Request::Metadata(data)).await.expect("a topic");
-    let_everybody_read(&mut admin).await;
+    allow_anonymous_read(&mut admin).await;
     let target = tempfile::tempdir().expect("a directory");
-    let mirror = Mirror {
+    let mirror = ClusterMirror {
         from: broker.bootstrap(),
         target: target.path().join("copy"),
-        entry: Entry::default(),
+        entry: ClientSecurity::default(),
     };
-    let refused = mirror.run(|| true, |_, _| {}).await.expect_err("the mirror is not authorized");
-    assert!(refused.to_string().contains("TopicAuthorizationFailed"), "{refused}");
+    let rejected = mirror.run(|| true, |_, _| {}).await.expect_err("the mirror is not authorized");
+    assert!(rejected.to_string().contains("TopicAuthorizationFailed"), "{rejected}");
     assert!(!target.path().join("copy").exists(), "nothing was copied");
 }
 
@@ -140,10 +141,10 @@ async fn client_presents_its_certificate_and_verifies_the_hostname_by_default() 
          ssl.keystore.type=PEM\nssl.keystore.location={}",
         path("alice.pem")
     );
-    let refused = enters(&broker.bootstrap(), &trust).await.expect_err("another name");
-    assert!(refused.contains("not valid for name"), "{refused}");
+    let rejected = try_connect(&broker.bootstrap(), &trust).await.expect_err("another name");
+    assert!(rejected.contains("not valid for name"), "{rejected}");
     let any_name = format!("{trust}\nssl.endpoint.identification.algorithm=");
-    assert_eq!(enters(&broker.bootstrap(), &any_name).await, Ok(()));
+    assert_eq!(try_connect(&broker.bootstrap(), &any_name).await, Ok(()));
     let anonymous = any_name.replace("ssl.keystore", "x.keystore");
-    assert!(enters(&broker.bootstrap(), &anonymous).await.is_err(), "without a certificate");
+    assert!(try_connect(&broker.bootstrap(), &anonymous).await.is_err(), "without a certificate");
 }

@@ -27,11 +27,11 @@ fn verdict(args: &[&str]) -> Command {
     command
 }
 
-fn serving(args: &[&str]) -> Broker {
-    started(&mut verdict(args))
+fn start_broker(args: &[&str]) -> Broker {
+    spawn_broker(&mut verdict(args))
 }
 
-fn started(command: &mut Command) -> Broker {
+fn spawn_broker(command: &mut Command) -> Broker {
     let mut child = command.spawn().expect("the broker runs");
     let mut stdout = BufReader::new(child.stdout.take().expect("piped"));
     let mut line = String::new();
@@ -39,7 +39,7 @@ fn started(command: &mut Command) -> Broker {
     Broker { child, stdout, line }
 }
 
-fn refused(args: &[&str], code: i32) -> String {
+fn startup_error(args: &[&str], code: i32) -> String {
     let Output { status, stderr, stdout } = verdict(args).output().expect("it runs");
     let stderr = String::from_utf8_lossy(&stderr).into_owned();
     assert_eq!(status.code(), Some(code), "{stderr}");
@@ -58,7 +58,7 @@ fn broker_prints_its_address_and_stops_cleanly_on_a_signal() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let data = dir.path().join("data");
         let data = data.to_str().expect("UTF-8");
-        let mut broker = serving(&["--listen", "127.0.0.1:0", "--data", data]);
+        let mut broker = start_broker(&["--listen", "127.0.0.1:0", "--data", data]);
         assert!(broker.line.starts_with("verdict listens on 127.0.0.1:"), "{}", broker.line);
         assert!(broker.line.contains(data), "{}", broker.line);
         assert!(!broker.line.contains(":0 "), "the real port: {}", broker.line);
@@ -73,7 +73,7 @@ fn broker_prints_its_address_and_stops_cleanly_on_a_signal() {
 
 #[test]
 fn second_signal_stops_the_broker_immediately() {
-    let mut broker = serving(&["--listen", "127.0.0.1:0", "--ephemeral"]);
+    let mut broker = start_broker(&["--listen", "127.0.0.1:0", "--ephemeral"]);
     let address = broker.line.split_whitespace().nth(3).expect("an address").to_owned();
     // A clean shutdown waits two seconds for a client that has sent part of a request.
     let mut peer = TcpStream::connect(address).expect("connected");
@@ -92,7 +92,7 @@ fn second_signal_stops_the_broker_immediately() {
 
 #[test]
 fn ephemeral_broker_deletes_its_data_on_exit() {
-    let mut broker = serving(&["serve", "--listen", "127.0.0.1:0", "--ephemeral"]);
+    let mut broker = start_broker(&["serve", "--listen", "127.0.0.1:0", "--ephemeral"]);
     assert!(broker.line.ends_with("(temporary, durability os)\n"), "{}", broker.line);
     let place = broker.line.split_whitespace().find(|word| word.starts_with('/'));
     let place = std::path::PathBuf::from(place.expect("a path"));
@@ -107,8 +107,8 @@ fn second_broker_on_the_same_data_directory_is_rejected() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let data = dir.path().to_str().expect("UTF-8");
     let args = ["--listen", "127.0.0.1:0", "--data", data];
-    let _first = serving(&args);
-    assert!(refused(&args, 4).contains("in use by another broker"));
+    let _first = start_broker(&args);
+    assert!(startup_error(&args, 4).contains("in use by another broker"));
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn kafka_log_directory_is_rejected_unchanged_with_an_import_hint() {
     };
     let before = names(dir.path());
     let data = dir.path().to_str().expect("UTF-8");
-    let message = refused(&["--listen", "127.0.0.1:0", "--data", data], 4);
+    let message = startup_error(&["--listen", "127.0.0.1:0", "--data", data], 4);
     assert!(message.contains(data) && message.contains("verdict import"), "{message}");
     assert_eq!(names(dir.path()), before, "not even a lock is left");
     assert_eq!(names(&dir.path().join("orders-0")).len(), 1);
@@ -171,7 +171,7 @@ fn connection_limit_reserves_file_descriptors_for_data() {
 fn bind_error_names_the_address() {
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = taken.local_addr().expect("an address").to_string();
-    assert!(refused(&["--listen", &address, "--ephemeral"], 3).contains(&address));
+    assert!(startup_error(&["--listen", &address, "--ephemeral"], 3).contains(&address));
 }
 
 #[test]
@@ -180,11 +180,11 @@ fn invalid_config_is_rejected_with_file_line_and_key() {
     let file = dir.path().join("server.properties");
     std::fs::write(&file, "# a comment\nmax.connections=lots\n").expect("written");
     let file = file.to_str().expect("UTF-8");
-    let message = refused(&["--ephemeral", "--config", file], 2);
+    let message = startup_error(&["--ephemeral", "--config", file], 2);
     assert!(message.contains("server.properties, line 2: max.connections"), "{message}");
-    let message = refused(&["--ephemeral", "-o", "no.such.key=1"], 2);
+    let message = startup_error(&["--ephemeral", "-o", "no.such.key=1"], 2);
     assert!(message.contains("no.such.key"), "{message}");
-    refused(&["--ephemeral", "--config", "/no/such/file"], 2);
+    startup_error(&["--ephemeral", "--config", "/no/such/file"], 2);
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn all_config_errors_are_reported_at_once() {
         authorizer.class.name=org.example.Guard\n\
         num.partition=3\nlog.dirs=/disk1,/disk2\n";
     std::fs::write(&file, text).expect("written");
-    let message = refused(&["serve", file.to_str().expect("UTF-8")], 2);
+    let message = startup_error(&["serve", file.to_str().expect("UTF-8")], 2);
     let lines: Vec<&str> = message.lines().collect();
     assert_eq!(lines.len(), 5, "{message}");
     assert!(lines[0].contains("ssl.keystore.location: is not set"), "{message}");
@@ -243,23 +243,23 @@ fn kafka_server_properties_set_listeners_and_log_dirs() {
     );
     std::fs::write(&file, text).expect("written");
     let file = file.to_str().expect("UTF-8");
-    let mut broker = serving(&["serve", file, "--override", "num.partitions=3"]);
+    let mut broker = start_broker(&["serve", file, "--override", "num.partitions=3"]);
     assert!(broker.line.starts_with("verdict listens on 127.0.0.1:"), "{}", broker.line);
     assert!(broker.line.contains(data.to_str().expect("UTF-8")), "{}", broker.line);
     assert!(data.join("journal-0").exists());
     let mut log = BufReader::new(broker.child.stderr.take().expect("piped"));
-    let mut told = String::new();
-    while !told.contains("listener=OUTSIDE address=") {
-        assert!(log.read_line(&mut told).expect("readable") > 0, "{told}");
+    let mut reported = String::new();
+    while !reported.contains("listener=OUTSIDE address=") {
+        assert!(log.read_line(&mut reported).expect("readable") > 0, "{reported}");
     }
     let outside =
-        told.split("listener=OUTSIDE address=").nth(1).and_then(|rest| rest.split(' ').next());
+        reported.split("listener=OUTSIDE address=").nth(1).and_then(|rest| rest.split(' ').next());
     let inside = broker.line.split_whitespace().nth(3).expect("an address");
     assert_eq!(advertised(inside), ("inside".to_owned(), 1));
     assert_eq!(advertised(outside.expect("an address")), ("outside".to_owned(), 2));
     signal(&broker, "TERM");
     assert_eq!(broker.child.wait().expect("ended").code(), Some(0));
-    assert!(told.contains("no effect in Verdict: num.io.threads"), "{told}");
+    assert!(reported.contains("no effect in Verdict: num.io.threads"), "{reported}");
 }
 
 #[test]
@@ -268,9 +268,9 @@ fn options_follow_the_subcommand_except_the_log_level() {
         ["--log", "error", "serve", "--ephemeral", "--listen", "127.0.0.1:0"],
         ["serve", "--log", "error", "--ephemeral", "--listen", "127.0.0.1:0"],
     ] {
-        assert!(serving(&args).line.starts_with("verdict listens"), "{args:?}");
+        assert!(start_broker(&args).line.starts_with("verdict listens"), "{args:?}");
     }
-    refused(&["--ephemeral", "serve", "--listen", "127.0.0.1:0"], 2);
+    startup_error(&["--ephemeral", "serve", "--listen", "127.0.0.1:0"], 2);
 }
 
 #[test]
@@ -289,17 +289,17 @@ fn systemd_is_notified_of_readiness_and_shutdown() {
     }
     for (systemd, name) in sockets {
         systemd.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
-        let news = || {
-            let mut news = [0; 200];
-            let length = systemd.recv(&mut news).expect("news");
-            String::from_utf8_lossy(&news[..length]).into_owned()
+        let notification = || {
+            let mut notification = [0; 200];
+            let length = systemd.recv(&mut notification).expect("news");
+            String::from_utf8_lossy(&notification[..length]).into_owned()
         };
         let mut command = verdict(&["--listen", "127.0.0.1:0", "--ephemeral"]);
-        let mut broker = started(command.env("NOTIFY_SOCKET", name));
+        let mut broker = spawn_broker(command.env("NOTIFY_SOCKET", name));
         let address = broker.line.split_whitespace().nth(3).expect("an address");
-        assert_eq!(news(), format!("READY=1\nSTATUS=Serving clients on {address}"));
+        assert_eq!(notification(), format!("READY=1\nSTATUS=Serving clients on {address}"));
         signal(&broker, "TERM");
-        assert!(news().starts_with("STOPPING=1\n"));
+        assert!(notification().starts_with("STOPPING=1\n"));
         assert_eq!(broker.child.wait().expect("ended").code(), Some(0));
     }
 }
@@ -312,19 +312,20 @@ fn man_pages_and_completions_cover_every_subcommand() {
     let read = |name: &str| std::fs::read_to_string(dir.path().join("share").join(name));
     let help = verdict(&["help"]).output().expect("it runs").stdout;
     let help = String::from_utf8(help).expect("UTF-8");
-    let verbs = help.split("Commands:").nth(1).and_then(|rest| rest.split("\n\n").next());
-    let verbs = verbs.expect("a list").lines().filter_map(|line| line.split_whitespace().next());
-    let verbs: Vec<&str> = verbs.filter(|verb| *verb != "help").collect();
-    assert!(verbs.contains(&"serve"), "{help}");
-    for verb in verbs {
-        let page = read(&format!("man/man1/verdict-{verb}.1")).expect(verb);
+    let commands = help.split("Commands:").nth(1).and_then(|rest| rest.split("\n\n").next());
+    let commands =
+        commands.expect("a list").lines().filter_map(|line| line.split_whitespace().next());
+    let commands: Vec<&str> = commands.filter(|command| *command != "help").collect();
+    assert!(commands.contains(&"serve"), "{help}");
+    for command in commands {
+        let page = read(&format!("man/man1/verdict-{command}.1")).expect(command);
         assert!(page.contains(".SH OPTIONS"), "{page}");
         for shell in [
             "bash-completion/completions/verdict",
             "zsh/site-functions/_verdict",
             "fish/vendor_completions.d/verdict.fish",
         ] {
-            assert!(read(shell).expect(shell).contains(verb), "{shell} lacks {verb}");
+            assert!(read(shell).expect(shell).contains(command), "{shell} lacks {command}");
         }
     }
     assert!(read("man/man1/verdict.1").expect("a page").contains("Exit codes"));

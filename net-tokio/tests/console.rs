@@ -31,7 +31,7 @@ async fn send(producer: &FutureProducer, topic: &str) {
 }
 
 /// Polls a page until it contains `text`, and returns the page.
-async fn says(address: &str, path: &str, text: &str) -> String {
+async fn wait_for_text(address: &str, path: &str, text: &str) -> String {
     for _ in 0..100 {
         let page = get(address, path).body;
         if page.contains(text) {
@@ -54,7 +54,7 @@ async fn console_shows_the_blocking_transaction_and_how_to_end_it() {
     let others: FutureProducer = client(&broker).create().expect("a producer");
     send(&others, "orders").await;
 
-    let page = says(&address, "/transactions", "1 open transaction").await;
+    let page = wait_for_text(&address, "/transactions", "1 open transaction").await;
     let page = page.replace("<span>", "").replace("</span>", "");
     for text in [
         "it's &lt;script&gt;mine&lt;/script&gt; &amp; \\u{202e}&quot;yours&quot;",
@@ -73,11 +73,11 @@ async fn console_shows_the_blocking_transaction_and_how_to_end_it() {
         first.contains("1 transaction is in progress"),
         "a recent transaction is not reported as blocking: {first}"
     );
-    let page = says(&address, "/", "Yes, by 1 transaction.").await;
+    let page = wait_for_text(&address, "/", "Yes, by 1 transaction.").await;
     assert!(page.contains("orders-0</a>: blocked from offset 0 onwards"), "{page}");
 
     writer.commit_transaction(TIMEOUT).expect("committed");
-    says(&address, "/", "No long-running transaction is blocking records.").await;
+    wait_for_text(&address, "/", "No long-running transaction is blocking records.").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -92,7 +92,7 @@ async fn console_shows_the_lag_of_a_group() {
     offsets.add_partition_offset("clicks", 0, Offset::Offset(2)).expect("an offset");
     reader.commit(&offsets, CommitMode::Sync).expect("committed");
 
-    let page = says(&address, "/groups", "1 group<").await;
+    let page = wait_for_text(&address, "/groups", "1 group<").await;
     assert!(page.contains("<strong>Not consuming</strong>") && !page.contains("<script"), "{page}");
     let (_, link) = page.split_once("href=\"/group?").expect("a link to the group");
     let (query, _) = link.split_once('"').expect("its end");

@@ -7,17 +7,17 @@ use std::process::{Child, Command, Stdio};
 use fastrand::Rng;
 use serde_json::{Value, json};
 use tokio::sync::watch;
-use verdict_client::history_recorder::Recorder;
-use verdict_client::workload::{self, Target};
+use verdict_client::history_recorder::HistoryRecorder;
+use verdict_client::workload::{self, WorkloadTarget};
 
 /// A broker process with the control API, which is killed on drop.
-struct Controlled {
+struct ControlledBroker {
     process: Child,
     bootstrap: String,
     control: String,
 }
 
-impl Controlled {
+impl ControlledBroker {
     fn start() -> Self {
         let mut process = Command::new(env!("CARGO_BIN_EXE_verdict"))
             .args(["serve", "--ephemeral", "--listen", "127.0.0.1:0", "--log", "off"])
@@ -35,7 +35,7 @@ impl Controlled {
     }
 
     /// Sends a request. Returns the status and the response body, which is null if it is not JSON.
-    fn ask(&self, method: &str, path: &str, body: &str) -> (u16, Value) {
+    fn call(&self, method: &str, path: &str, body: &str) -> (u16, Value) {
         let request = ureq::http::Request::builder()
             .method(method)
             .uri(format!("{}{path}", self.control))
@@ -43,13 +43,13 @@ impl Controlled {
             .expect("a request");
         let agent: ureq::Agent =
             ureq::Agent::config_builder().http_status_as_error(false).build().into();
-        let mut answer = agent.run(request).expect("the broker responds");
-        let text = answer.body_mut().read_to_string().unwrap_or_default();
-        (answer.status().as_u16(), serde_json::from_str(&text).unwrap_or_default())
+        let mut response = agent.run(request).expect("the broker responds");
+        let text = response.body_mut().read_to_string().unwrap_or_default();
+        (response.status().as_u16(), serde_json::from_str(&text).unwrap_or_default())
     }
 }
 
-impl Drop for Controlled {
+impl Drop for ControlledBroker {
     fn drop(&mut self) {
         // These calls fail if the process has already exited.
         self.process.kill().unwrap_or(());
@@ -59,25 +59,26 @@ impl Drop for Controlled {
 
 #[test]
 fn every_endpoint_in_the_openapi_document_exists() {
-    let broker = Controlled::start();
-    let (_, described) = broker.ask("GET", "/openapi.json", "");
+    let broker = ControlledBroker::start();
+    let (_, described) = broker.call("GET", "/openapi.json", "");
     let paths = described["paths"].as_object().expect("paths");
     assert!(paths.len() > 10, "{paths:?}");
-    for (path, verbs) in paths {
+    for (path, commands) in paths {
         let path = path.replace("{fault}", "1").replace("{group}", "g");
         // Without `until_now`, the event stream would never end.
         let path = if path == "/events" { "/events?until_now=true".to_owned() } else { path };
-        for verb in verbs.as_object().expect("verbs").keys() {
-            let (status, answer) = broker.ask(&verb.to_uppercase(), &path, "");
-            let is_elsewhere = answer["error"].as_str().is_some_and(|why| why.contains("openapi"));
-            assert!(status != 405 && !is_elsewhere, "{verb} {path}: {status} {answer}");
+        for command in commands.as_object().expect("verbs").keys() {
+            let (status, response) = broker.call(&command.to_uppercase(), &path, "");
+            let is_unknown_path =
+                response["error"].as_str().is_some_and(|reason| reason.contains("openapi"));
+            assert!(status != 405 && !is_unknown_path, "{command} {path}: {status} {response}");
         }
     }
 }
 
 #[test]
 fn invalid_requests_are_rejected_with_a_reason() {
-    let broker = Controlled::start();
+    let broker = ControlledBroker::start();
     for (path, body, part) in [
         ("/faults", r#"{"at":{"response":"EndTx"},"do":"drop"}"#, "`EndTx`"),
         ("/faults", "{", "EOF"),
@@ -87,25 +88,25 @@ fn invalid_requests_are_rejected_with_a_reason() {
         ("/advance", r#"{"ms":-1}"#, "-1"),
         ("/advance", r#"{"ms":18446744073709551615}"#, "ten years"),
     ] {
-        let (status, answer) = broker.ask("POST", path, body);
+        let (status, response) = broker.call("POST", path, body);
         assert_eq!(status, 400, "{path} {body}");
-        let why = answer["error"].as_str().expect("a reason");
-        assert!(why.contains(part), "{path} {body}: {why}");
+        let reason = response["error"].as_str().expect("a reason");
+        assert!(reason.contains(part), "{path} {body}: {reason}");
     }
-    for (verb, path, expected) in [
+    for (command, path, expected) in [
         ("GET", "/faults/7", 404),
         ("GET", "/faults/x", 400),
         ("PUT", "/faults", 405),
         ("GET", "/x", 404),
     ] {
-        let (status, answer) = broker.ask(verb, path, "");
-        assert_eq!(status, expected, "{verb} {path}");
-        assert!(answer["error"].is_string(), "{verb} {path}: {answer}");
+        let (status, response) = broker.call(command, path, "");
+        assert_eq!(status, expected, "{command} {path}");
+        assert!(response["error"].is_string(), "{command} {path}: {response}");
     }
 }
 
 /// Returns a random control request. Most are valid.
-fn drawn(random: &mut Rng) -> (&'static str, Value) {
+fn random_request(random: &mut Rng) -> (&'static str, Value) {
     let places = [
         json!({"response": "*"}),
         json!({"request": "*"}),
@@ -148,11 +149,14 @@ fn drawn(random: &mut Rng) -> (&'static str, Value) {
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_records_survive_random_control_requests() {
     for seed in 1..=3 {
-        let broker = Controlled::start();
-        let target =
-            Target { address: broker.bootstrap.clone(), topic: "t".to_owned(), partitions: 2 };
+        let broker = ControlledBroker::start();
+        let target = WorkloadTarget {
+            address: broker.bootstrap.clone(),
+            topic: "t".to_owned(),
+            partitions: 2,
+        };
         workload::prepare(&target).await.expect("the broker is ready");
-        let recorder = Recorder::default();
+        let recorder = HistoryRecorder::default();
         let (stop, stopped) = watch::channel(false);
         let clients: Vec<_> = (1..=3)
             .map(|client| {
@@ -164,16 +168,17 @@ async fn acknowledged_records_survive_random_control_requests() {
         let broker = tokio::task::spawn_blocking(move || {
             let mut random = Rng::with_seed(seed);
             for _ in 0..40 {
-                let (path, body) = drawn(&mut random);
-                let (status, answer) = broker.ask("POST", path, &body.to_string());
+                let (path, body) = random_request(&mut random);
+                let (status, response) = broker.call("POST", path, &body.to_string());
                 // A disk fault during startup keeps the broker from becoming ready.
-                let is_answered = status < 500 || (status == 503 && answer["error"].is_string());
-                assert!(is_answered, "seed {seed}: {path} {body}: {status} {answer}");
+                let is_acceptable =
+                    status < 500 || (status == 503 && response["error"].is_string());
+                assert!(is_acceptable, "seed {seed}: {path} {body}: {status} {response}");
             }
-            broker.ask("DELETE", "/faults", "");
-            broker.ask("POST", "/continue", "");
+            broker.call("DELETE", "/faults", "");
+            broker.call("POST", "/continue", "");
             // The broker only recovers from a failed fsync by restarting.
-            broker.ask("POST", "/crash", "");
+            broker.call("POST", "/crash", "");
             broker
         })
         .await
@@ -186,7 +191,7 @@ async fn acknowledged_records_survive_random_control_requests() {
         let summary = workload::judge(&target, &recorder, 3).await;
         let summary = summary.unwrap_or_else(|broken| panic!("seed {seed}: {broken}"));
         assert!(summary.committed > 0, "seed {seed}: no transaction was committed: {summary}");
-        let (status, verdict) = broker.ask("GET", "/verdict", "");
+        let (status, verdict) = broker.call("GET", "/verdict", "");
         assert_eq!((status, &verdict["holds"]), (200, &json!(true)), "seed {seed}: {verdict}");
     }
 }

@@ -19,7 +19,7 @@ use kacrab_protocol::generated::{
 use verdict_core::wire::{Request, Response, client};
 use verdict_testkit::test_broker::TestBroker;
 
-use self::connection::{ask, encrypted, plain, store};
+use self::connection::{encrypted, plain, round_trip, store};
 
 const METADATA: i16 = 3;
 const SASL_HANDSHAKE: i16 = 17;
@@ -28,8 +28,8 @@ const ALTER_CONFIGS: i16 = 44;
 
 fn call(stream: &mut (impl Read + Write), key: i16, version: i16, request: &Request) -> Response {
     let frame = client::encode_request(request, version, 7, Some("live")).expect("encodable");
-    let answer = ask(stream, &frame).expect("a response");
-    client::decode_response(key, version, answer.into()).expect("a valid response").1
+    let response = round_trip(stream, &frame).expect("a response");
+    client::decode_response(key, version, response.into()).expect("a valid response").1
 }
 
 /// Changes a broker config and asserts that the request succeeds.
@@ -46,17 +46,17 @@ fn set(stream: &mut (impl Read + Write), name: &str, value: &str) {
     let data =
         IncrementalAlterConfigsRequestData { resources: vec![resource], ..Default::default() };
     match call(stream, ALTER_CONFIGS, 1, &Request::IncrementalAlterConfigs(data)) {
-        Response::IncrementalAlterConfigs(answer) => {
-            assert_eq!(answer.responses[0].error_code, 0, "{:?}", answer.responses);
+        Response::IncrementalAlterConfigs(response) => {
+            assert_eq!(response.responses[0].error_code, 0, "{:?}", response.responses);
         }
         other => panic!("{other:?}"),
     }
 }
 
-fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let began = Instant::now();
+fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
+    let started = Instant::now();
     while !is_so() {
-        assert!(began.elapsed() < Duration::from_secs(20), "{what}");
+        assert!(started.elapsed() < Duration::from_secs(20), "{what}");
         sleep(Duration::from_millis(20));
     }
 }
@@ -64,25 +64,25 @@ fn until(what: &str, mut is_so: impl FnMut() -> bool) {
 fn is_served(stream: &mut TcpStream) -> bool {
     let request = Request::Metadata(MetadataRequestData::default());
     let frame = client::encode_request(&request, 9, 7, None).expect("encodable");
-    let answer = ask(stream, &frame);
-    answer.is_ok_and(|answer| client::decode_response(METADATA, 9, answer.into()).is_ok())
+    let response = round_trip(stream, &frame);
+    response.is_ok_and(|response| client::decode_response(METADATA, 9, response.into()).is_ok())
 }
 
-fn logs_in(address: &str, token: &'static str) -> bool {
+fn authenticates(address: &str, token: &'static str) -> bool {
     let mut stream = plain(address);
     let mechanism = KafkaString::from_static("PLAIN");
     let hello = SaslHandshakeRequestData { mechanism, ..Default::default() };
     call(&mut stream, SASL_HANDSHAKE, 1, &Request::SaslHandshake(hello));
     let token = SaslAuthenticateRequestData { auth_bytes: token.into(), ..Default::default() };
     match call(&mut stream, SASL_AUTHENTICATE, 2, &Request::SaslAuthenticate(token)) {
-        Response::SaslAuthenticate(answer) => answer.error_code == 0,
+        Response::SaslAuthenticate(response) => response.error_code == 0,
         other => panic!("{other:?}"),
     }
 }
 
 /// Starts a broker with a plaintext admin listener and a second listener with the given name.
 /// Returns the broker, an admin connection and the second listener's address.
-fn beside(name: &str, settings: &[(&str, &str)]) -> (TestBroker, TcpStream, String) {
+fn broker_with_listener(name: &str, settings: &[(&str, &str)]) -> (TestBroker, TcpStream, String) {
     let port = connection::free_port();
     let listeners = format!("PLAINTEXT://127.0.0.1:0,{name}://127.0.0.1:{port}");
     let mut all = vec![("listeners", listeners.as_str())];
@@ -102,11 +102,11 @@ fn added_user_can_authenticate_and_removed_user_cannot() {
         ("connection.failed.authentication.delay.ms", "1"),
         (jaas, alice.as_str()),
     ];
-    let (_broker, mut operator, address) = beside("SASL_PLAINTEXT", &settings);
-    assert!(logs_in(&address, "\0alice\0a") && !logs_in(&address, "\0bob\0b"));
+    let (_broker, mut operator, address) = broker_with_listener("SASL_PLAINTEXT", &settings);
+    assert!(authenticates(&address, "\0alice\0a") && !authenticates(&address, "\0bob\0b"));
     set(&mut operator, jaas, &format!("{module} user_bob=b;"));
-    until("bob is known", || logs_in(&address, "\0bob\0b"));
-    assert!(!logs_in(&address, "\0alice\0a"));
+    wait_until("bob is known", || authenticates(&address, "\0bob\0b"));
+    assert!(!authenticates(&address, "\0alice\0a"));
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn listener_switches_certificate_and_keeps_it_if_the_next_keystore_is_missing() 
     let path = |path: &std::path::Path| path.to_str().expect("UTF-8").to_owned();
     let first = path(&first);
     let settings = [("ssl.keystore.type", "PEM"), ("ssl.keystore.location", first.as_str())];
-    let (_broker, mut operator, address) = beside("SSL", &settings);
+    let (_broker, mut operator, address) = broker_with_listener("SSL", &settings);
     let shown = || {
         let stream = encrypted(&address, None).expect("encrypted");
         stream.conn.peer_certificates().expect("a certificate")[0].to_vec()
@@ -123,7 +123,7 @@ fn listener_switches_certificate_and_keeps_it_if_the_next_keystore_is_missing() 
     let before = shown();
     let location = "listener.name.ssl.ssl.keystore.location";
     set(&mut operator, location, &path(&second));
-    until("another certificate", || shown() != before);
+    wait_until("another certificate", || shown() != before);
     let after = shown();
     set(&mut operator, location, "/nowhere.pem");
     sleep(Duration::from_millis(100));
@@ -132,20 +132,20 @@ fn listener_switches_certificate_and_keeps_it_if_the_next_keystore_is_missing() 
 
 #[test]
 fn listener_stays_closed_at_startup_until_its_dynamic_config_is_usable() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let file = folder.path().join("new.pem");
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("new.pem");
     fs::copy(store("renewed.pem"), &file).expect("copied");
     let first = store("server.pem");
     let first = first.to_str().expect("UTF-8");
     let settings = [("ssl.keystore.type", "PEM"), ("ssl.keystore.location", first)];
-    let (mut broker, mut operator, address) = beside("SSL", &settings);
+    let (mut broker, mut operator, address) = broker_with_listener("SSL", &settings);
     let shown = |address: &str| {
         let stream = encrypted(address, None).expect("encrypted");
         stream.conn.peer_certificates().expect("a certificate")[0].to_vec()
     };
     let before = shown(&address);
     set(&mut operator, "listener.name.ssl.ssl.keystore.location", file.to_str().expect("UTF-8"));
-    until("another certificate", || shown(&address) != before);
+    wait_until("another certificate", || shown(&address) != before);
     let after = shown(&address);
     fs::remove_file(&file).expect("removed");
     broker.restart();
@@ -166,7 +166,7 @@ fn lowered_max_connections_per_ip_applies_to_new_connections() {
     let mut operator = plain(&broker.bootstrap());
     assert!(is_served(&mut plain(&broker.bootstrap())));
     set(&mut operator, "max.connections.per.ip", "1");
-    until("a second connection is rejected", || !is_served(&mut plain(&broker.bootstrap())));
+    wait_until("a second connection is rejected", || !is_served(&mut plain(&broker.bootstrap())));
     set(&mut operator, "max.connections.per.ip.overrides", "127.0.0.1:9");
-    until("the per-address override applies", || is_served(&mut plain(&broker.bootstrap())));
+    wait_until("the per-address override applies", || is_served(&mut plain(&broker.bootstrap())));
 }

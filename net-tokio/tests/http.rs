@@ -15,27 +15,27 @@ use verdict_core::wire::{Request, client};
 use self::http::{broker, get};
 
 /// A timeout that is far longer than any response takes.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Sends a Kafka request and waits for the response, which it discards.
-fn ask(stream: &mut TcpStream, request: &[u8]) {
+fn round_trip(stream: &mut TcpStream, request: &[u8]) {
     stream.write_all(request).expect("the write succeeds");
     let mut length = [0; 4];
     stream.read_exact(&mut length).expect("the broker responds");
-    let mut answer = vec![0; u32::from_be_bytes(length) as usize];
-    stream.read_exact(&mut answer).expect("the whole response");
+    let mut response = vec![0; u32::from_be_bytes(length) as usize];
+    stream.read_exact(&mut response).expect("the whole response");
 }
 
 #[test]
 fn broker_serves_health_and_metrics() {
     let (broker, address) = broker();
-    let told = |path| {
-        let answer = get(&address, path);
-        (answer.status, answer.body)
+    let reported = |path| {
+        let response = get(&address, path);
+        (response.status, response.body)
     };
-    assert_eq!(told("/ready"), (200, "ready\n".to_owned()));
-    assert_eq!(told("/live"), (200, "alive\n".to_owned()));
-    assert_eq!(told("/nothing").0, 404);
+    assert_eq!(reported("/ready"), (200, "ready\n".to_owned()));
+    assert_eq!(reported("/live"), (200, "alive\n".to_owned()));
+    assert_eq!(reported("/nothing").0, 404);
     let mut stream = TcpStream::connect(broker.bootstrap()).expect("the broker is listening");
     let id = KafkaString::from_static("an \"id\"");
     let init = InitProducerIdRequestData::default()
@@ -45,9 +45,9 @@ fn broker_serves_health_and_metrics() {
         [(9, Request::Metadata(MetadataRequestData::default())), (4, Request::InitProducerId(init))]
     {
         let frame = client::encode_request(&request, version, 7, Some("http")).expect("encodable");
-        ask(&mut stream, &frame);
+        round_trip(&mut stream, &frame);
     }
-    let (status, text) = told("/metrics");
+    let (status, text) = reported("/metrics");
     assert_eq!(status, 200);
     for line in [
         "kafka_controller_kafkacontroller_activecontrollercount 1",
@@ -80,23 +80,27 @@ fn liveness_check_succeeds_despite_many_idle_connections() {
     let silent: Vec<TcpStream> = (0..200).map(connect).collect();
     assert_eq!(get(&address, "/live").status, 200);
     #[expect(clippy::disallowed_methods, reason = "a test over real sockets needs a real deadline")]
-    let began = Instant::now();
+    let started = Instant::now();
     for mut stream in silent {
-        stream.set_read_timeout(Some(PATIENCE)).expect("it can be set");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("it can be set");
         let mut rest = Vec::new();
         // The broker must close or reset the connection.
         if let Err(error) = stream.read_to_end(&mut rest) {
             assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
         }
     }
-    assert!(began.elapsed() < PATIENCE, "idle connections stayed open for {:?}", began.elapsed());
+    assert!(
+        started.elapsed() < TIMEOUT,
+        "idle connections stayed open for {:?}",
+        started.elapsed()
+    );
 }
 
 #[test]
 fn endless_request_header_is_rejected() {
     let (_broker, address) = broker();
     let mut stream = TcpStream::connect(&address).expect("the broker is listening");
-    stream.set_write_timeout(Some(PATIENCE)).expect("it can be set");
+    stream.set_write_timeout(Some(TIMEOUT)).expect("it can be set");
     stream.write_all(b"GET / HTTP/1.1\r\n").expect("the write succeeds");
     let line = format!("X: {}\r\n", "x".repeat(1_000));
     let sent = (0..100_000).take_while(|_| stream.write_all(line.as_bytes()).is_ok()).count();

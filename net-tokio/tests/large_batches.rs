@@ -35,8 +35,11 @@ fn broker(durability: &str, journal_bytes: &str) -> TestBroker {
     let create =
         CreateTopicsRequestData::default().with_topics(vec![topic]).with_timeout_ms(20_000);
     let create = client::encode_request(&Request::CreateTopics(create), 5, 0, None);
-    connection::ask(&mut connection::plain(&broker.bootstrap()), &create.expect("encodable"))
-        .expect("created");
+    connection::round_trip(
+        &mut connection::plain(&broker.bootstrap()),
+        &create.expect("encodable"),
+    )
+    .expect("created");
     broker
 }
 
@@ -57,11 +60,11 @@ fn produce(partition: i32, sequence: i32, bytes: usize, acks: i16) -> Bytes {
 }
 
 /// Reads the next Produce response and returns its error code and base offset.
-fn produced(stream: &mut TcpStream) -> (i16, i64) {
+fn read_produce_response(stream: &mut TcpStream) -> (i16, i64) {
     let frame = connection::frame(stream).expect("a response in time");
-    let (_, answer) = client::decode_response(0, 9, frame.into()).expect("a response");
-    let Response::Produce(answer) = answer else { panic!("unexpected response type") };
-    let partition = &answer.responses[0].partition_responses[0];
+    let (_, response) = client::decode_response(0, 9, frame.into()).expect("a response");
+    let Response::Produce(response) = response else { panic!("unexpected response type") };
+    let partition = &response.responses[0].partition_responses[0];
     (partition.error_code, partition.base_offset)
 }
 
@@ -81,7 +84,11 @@ fn writes_that_outpace_the_journal_succeed_in_order_and_survive_a_crash() {
                         stream.write_all(&produce(partition, sequence, bytes, -1)).expect("sent");
                     }
                     for offset in 0..SENT {
-                        assert_eq!(produced(&mut stream), (0, offset.into()), "{durability}");
+                        assert_eq!(
+                            read_produce_response(&mut stream),
+                            (0, offset.into()),
+                            "{durability}"
+                        );
                     }
                 });
             }
@@ -90,7 +97,7 @@ fn writes_that_outpace_the_journal_succeed_in_order_and_survive_a_crash() {
         let mut stream = connection::plain(address);
         for partition in 0..PARTITIONS {
             stream.write_all(&produce(partition, SENT, LARGE, -1)).expect("sent");
-            assert_eq!(produced(&mut stream), (0, SENT.into()), "{durability}");
+            assert_eq!(read_produce_response(&mut stream), (0, SENT.into()), "{durability}");
         }
     }
 }
@@ -109,7 +116,7 @@ fn acks_0_records_are_stored_when_the_producer_disconnects_immediately() {
         let mut stream = connection::plain(&broker.bootstrap());
         let follows = (0..100).any(|_| {
             stream.write_all(&produce(partition, 60, LARGE, -1)).expect("sent");
-            produced(&mut stream) == (0, 60)
+            read_produce_response(&mut stream) == (0, 60)
         });
         assert!(follows);
     }

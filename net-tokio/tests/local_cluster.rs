@@ -17,11 +17,11 @@ fn three_brokers_survive_every_fault_that_needs_no_s3_bucket() {
     let (code, out, log) =
         verdict("torture --members 3 --rounds 9 --life-ms 200 -o verdict.lease.ms=1500");
     assert_eq!(code, Some(0), "{log}");
-    for death in "crash long-crash pause lease-pause restart duplicate-id takeover-crash \
+    for fault in "crash long-crash pause lease-pause restart duplicate-id takeover-crash \
                   crash-all cut-peers"
         .split(' ')
     {
-        assert!(out.lines().any(|line| line.starts_with(death)), "{death}\n{out}");
+        assert!(out.lines().any(|line| line.starts_with(fault)), "{fault}\n{out}");
     }
     assert!(out.contains("the lease is 1.5 s\n9 faults survived: "), "{out}");
 }

@@ -146,7 +146,7 @@ async fn commits_survive_network_partitions_kills_and_power_loss() {
         producer.await.expect("no panic");
     }
     let judge = async move { workload::judge(&target, &recorder, PRODUCERS.into()).await };
-    let judged = clients[0].spawn(judge).await.expect("no panic");
-    let summary = judged.unwrap_or_else(|error| panic!("{error}"));
+    let checked = clients[0].spawn(judge).await.expect("no panic");
+    let summary = checked.unwrap_or_else(|error| panic!("{error}"));
     assert!(summary.committed > 0, "no transaction was committed: {summary}");
 }

@@ -113,14 +113,14 @@ async fn second_producer_with_the_same_transactional_id_fences_the_first() {
     let zombie = initialized(&broker, "t");
     zombie.begin_transaction().expect("begun");
     send(&zombie, "fenced", "zombie").await.expect("delivered");
-    let heir = initialized(&broker, "t");
-    let refused = zombie.commit_transaction(TIMEOUT).expect_err("fenced");
-    let code = refused.rdkafka_error_code();
+    let successor = initialized(&broker, "t");
+    let rejected = zombie.commit_transaction(TIMEOUT).expect_err("fenced");
+    let code = rejected.rdkafka_error_code();
     let fences = [RDKafkaErrorCode::Fenced, RDKafkaErrorCode::InvalidProducerEpoch];
-    assert!(code.is_some_and(|code| fences.contains(&code)), "{refused}");
-    heir.begin_transaction().expect("begun");
-    send(&heir, "fenced", "heir").await.expect("delivered");
-    heir.commit_transaction(TIMEOUT).expect("committed");
+    assert!(code.is_some_and(|code| fences.contains(&code)), "{rejected}");
+    successor.begin_transaction().expect("begun");
+    send(&successor, "fenced", "heir").await.expect("delivered");
+    successor.commit_transaction(TIMEOUT).expect("committed");
     assert_eq!(read(&broker, "fenced", "read_committed"), ["heir"]);
 }
 

@@ -23,7 +23,7 @@ fn rehearse(save: &Path, payments_is: &str, options: &[&str]) -> Output {
         .expect("it runs")
 }
 
-fn said(output: &Output) -> String {
+fn stdout(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
@@ -31,7 +31,7 @@ fn said(output: &Output) -> String {
 fn commit_retried_as_a_new_transaction_is_reported() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let found = rehearse(dir.path(), "broken", &["--runs", "12", "--findings", "1"]);
-    let text = said(&found);
+    let text = stdout(&found);
     assert_eq!(found.status.code(), Some(129), "{text}");
     assert!(text.contains("was processed twice: "), "{text}");
     assert!(text.contains("processed it again in another transaction"), "{text}");
@@ -39,25 +39,25 @@ fn commit_retried_as_a_new_transaction_is_reported() {
     assert!(page.contains("was processed twice"));
     let file = dir.path().join("rehearsal-1.toml").display().to_string();
     let again = rehearse(dir.path(), "broken", &["--replay", &file]);
-    assert_eq!(again.status.code(), Some(129), "{}", said(&again));
+    assert_eq!(again.status.code(), Some(129), "{}", stdout(&again));
 }
 
 #[test]
 fn service_that_resumes_from_committed_offsets_passes() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let passed = rehearse(dir.path(), "fixed", &["--runs", "8", "--jobs", "2"]);
-    assert_eq!(passed.status.code(), Some(0), "{}", said(&passed));
-    assert!(said(&passed).starts_with("8 runs"), "{}", said(&passed));
+    assert_eq!(passed.status.code(), Some(0), "{}", stdout(&passed));
+    assert!(stdout(&passed).starts_with("8 runs"), "{}", stdout(&passed));
 }
 
 #[test]
 fn missing_match_key_is_reported_before_any_fault() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let told = rehearse(dir.path(), "fixed", &["--match", "header:order"]);
-    assert_eq!(told.status.code(), Some(129));
+    let reported = rehearse(dir.path(), "fixed", &["--match", "header:order"]);
+    assert_eq!(reported.status.code(), Some(129));
     assert!(
-        said(&told).contains("the run without faults failed: the record at offset 0"),
+        stdout(&reported).contains("the run without faults failed: the record at offset 0"),
         "{}",
-        said(&told)
+        stdout(&reported)
     );
 }

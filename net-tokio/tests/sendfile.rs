@@ -51,10 +51,10 @@ fn consume(broker: &TestBroker) -> io::Result<Vec<u8>> {
 fn consume_over(mut stream: impl Read + Write) -> io::Result<Vec<u8>> {
     let (mut all, mut next) = (Vec::new(), 0);
     while next < i64::from(RECORDS) {
-        let frame = connection::ask(&mut stream, &fetch(next))?;
-        let (_, answer) = client::decode_response(FETCH, 12, frame.into()).expect("a response");
-        let Response::Fetch(mut answer) = answer else { panic!("unexpected response type") };
-        let bytes = answer.records.remove(0).remove(0).concat();
+        let frame = connection::round_trip(&mut stream, &fetch(next))?;
+        let (_, response) = client::decode_response(FETCH, 12, frame.into()).expect("a response");
+        let Response::Fetch(mut response) = response else { panic!("unexpected response type") };
+        let bytes = response.records.remove(0).remove(0).concat();
         let batches = verdict_sim::history::parse_batches(bytes.clone().into());
         let last = batches.expect("whole batches").last().expect("some records").last;
         (next, all) = (last + 1, [all, bytes].concat());
@@ -80,8 +80,8 @@ async fn produce(broker: &TestBroker) {
 }
 
 fn segments(data: &Path) -> Vec<PathBuf> {
-    let folder = fs::read_dir(data.join("sent-0")).expect("the log directory");
-    let paths = folder.map(|entry| entry.expect("an entry").path());
+    let dir = fs::read_dir(data.join("sent-0")).expect("the log directory");
+    let paths = dir.map(|entry| entry.expect("an entry").path());
     let mut logs: Vec<PathBuf> =
         paths.filter(|path| path.extension().is_some_and(|kind| kind == "log")).collect();
     logs.sort();

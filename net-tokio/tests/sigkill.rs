@@ -5,8 +5,8 @@
 use std::net::TcpListener;
 use std::process::Command;
 
-use verdict_client::history_recorder::Recorder;
-use verdict_torture::{Deaths, There, Torture};
+use verdict_client::history_recorder::HistoryRecorder;
+use verdict_torture::{ExternalBroker, KillCommands, Torture};
 
 async fn survives(rounds: u32, life_ms: u64) {
     let torture = Torture {
@@ -39,15 +39,15 @@ fn shell(command: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn external_broker_is_killed_by_command_and_checked() {
-    let folder = tempfile::tempdir().expect("the temporary directory is writable");
+    let dir = tempfile::tempdir().expect("the temporary directory is writable");
     let address = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
     let address = address.expect("there is a free port").to_string();
-    let (program, folder) = (env!("CARGO_BIN_EXE_verdict"), folder.path().display());
+    let (program, dir) = (env!("CARGO_BIN_EXE_verdict"), dir.path().display());
     let start = format!(
-        "{program} serve --log error --listen {address} --data {folder}/data > {folder}/log 2>&1 & \
-         echo $! > {folder}/pid"
+        "{program} serve --log error --listen {address} --data {dir}/data > {dir}/log 2>&1 & \
+         echo $! > {dir}/pid"
     );
-    let kill = format!("kill -9 $(cat {folder}/pid)");
+    let kill = format!("kill -9 $(cat {dir}/pid)");
     shell(&start);
     let torture = Torture {
         program: "/no/program/of/its/own".into(),
@@ -56,11 +56,12 @@ async fn external_broker_is_killed_by_command_and_checked() {
         life_ms: 600,
         settings: Vec::new(),
     };
-    let there = There { address, deaths: Some(Deaths { kill: kill.clone(), start }) };
-    let recorder = Recorder::default();
-    let judged = verdict_torture::run_recorded(&torture, Some(&there), &recorder).await;
+    let there =
+        ExternalBroker { address, deaths: Some(KillCommands { kill: kill.clone(), start }) };
+    let recorder = HistoryRecorder::default();
+    let checked = verdict_torture::run_recorded(&torture, Some(&there), &recorder).await;
     shell(&kill);
-    let summary = judged.expect("no violation");
+    let summary = checked.expect("no violation");
     assert!(summary.committed > 0, "no transaction was committed: {summary}");
     let mut history = Vec::new();
     recorder.write(&mut history).expect("a buffer takes everything");

@@ -23,7 +23,7 @@ fn api_versions(correlation_id: i32) -> bytes::Bytes {
 }
 
 /// Reads the next response and returns its correlation id.
-fn answer(stream: &mut TcpStream) -> i32 {
+fn read_correlation_id(stream: &mut TcpStream) -> i32 {
     let mut length = [0; 4];
     stream.read_exact(&mut length).expect("a length");
     let mut frame = vec![0; u32::from_be_bytes(length) as usize];
@@ -45,7 +45,7 @@ fn pipelined_requests_get_responses_in_order() {
     let many: Vec<u8> = (0..500).flat_map(|id| api_versions(id).to_vec()).collect();
     stream.write_all(&many).expect("written");
     for id in 0..500 {
-        assert_eq!(answer(&mut stream), id);
+        assert_eq!(read_correlation_id(&mut stream), id);
     }
 }
 
@@ -57,7 +57,7 @@ fn request_may_arrive_byte_by_byte() {
     for byte in api_versions(7) {
         stream.write_all(&[byte]).expect("written");
     }
-    assert_eq!(answer(&mut stream), 7);
+    assert_eq!(read_correlation_id(&mut stream), 7);
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn invalid_frame_closes_only_its_own_connection() {
         assert!(is_closed(&mut stream), "{name}");
     }
     witness.write_all(&api_versions(1)).expect("written");
-    assert_eq!(answer(&mut witness), 1);
+    assert_eq!(read_correlation_id(&mut witness), 1);
 }
 
 /// Returns whether the connection stays open for a short time without a response.
@@ -93,12 +93,12 @@ fn connection_beyond_max_connections_waits_until_another_closes() {
     let mut broker = TestBroker::start_with(&[("max.connections", "1")]);
     let mut first = connect(&broker);
     first.write_all(&api_versions(1)).expect("written");
-    assert_eq!(answer(&mut first), 1);
+    assert_eq!(read_correlation_id(&mut first), 1);
     let mut second = connect(&broker);
     second.write_all(&api_versions(2)).expect("written");
     assert!(is_kept_waiting(&mut second));
     drop(first);
-    assert_eq!(answer(&mut second), 2, "the first connection's slot is free again");
+    assert_eq!(read_correlation_id(&mut second), 2, "the first connection's slot is free again");
     let mut third = connect(&broker);
     broker.restart();
     assert!(is_closed(&mut third), "a waiting connection does not block shutdown");
@@ -109,7 +109,7 @@ fn connection_beyond_max_connections_per_ip_is_closed() {
     let broker = TestBroker::start_with(&[("max.connections.per.ip", "1")]);
     let mut first = connect(&broker);
     first.write_all(&api_versions(1)).expect("written");
-    assert_eq!(answer(&mut first), 1);
+    assert_eq!(read_correlation_id(&mut first), 1);
     assert!(is_closed(&mut connect(&broker)));
 }
 
@@ -127,7 +127,7 @@ fn frame_larger_than_the_memory_pool_is_served() {
         stream.write_all(&api_versions(3)).expect("written");
     }
     for stream in &mut streams {
-        assert_eq!(answer(stream), 3);
+        assert_eq!(read_correlation_id(stream), 3);
     }
 }
 
@@ -140,7 +140,7 @@ fn restarted_broker_listens_on_the_same_address() {
         assert!(is_closed(&mut before));
         let mut after = connect(&broker);
         after.write_all(&api_versions(5)).expect("written");
-        assert_eq!(answer(&mut after), 5);
+        assert_eq!(read_correlation_id(&mut after), 5);
     }
 }
 
@@ -156,7 +156,7 @@ fn announced_frame_sizes_do_not_block_other_clients() {
     let mut other = connect(&broker);
     for id in 0..10 {
         other.write_all(&api_versions(id)).expect("written");
-        assert_eq!(answer(&mut other), id);
+        assert_eq!(read_correlation_id(&mut other), id);
     }
 }
 
@@ -173,7 +173,7 @@ fn stalled_frames_release_their_memory_on_disconnect() {
     drop(stalled);
     for id in 0..10 {
         other.write_all(&api_versions(id)).expect("written");
-        assert_eq!(answer(&mut other), id);
+        assert_eq!(read_correlation_id(&mut other), id);
     }
 }
 
@@ -191,7 +191,7 @@ fn concurrent_frames_larger_than_the_memory_pool_all_complete() {
             let length = u32::try_from(frame.len() - 4).expect("small");
             frame[..4].copy_from_slice(&length.to_be_bytes());
             stream.write_all(&frame).expect("written");
-            assert_eq!(answer(&mut stream), id);
+            assert_eq!(read_correlation_id(&mut stream), id);
         })
     });
     for sender in senders.collect::<Vec<_>>() {
@@ -207,6 +207,6 @@ fn listener_without_a_host_serves_ipv4_and_ipv6() {
     for host in ["127.0.0.1", "[::1]"].into_iter().take(if has_v6 { 2 } else { 1 }) {
         let mut stream = TcpStream::connect(format!("{host}:{port}")).expect(host);
         stream.write_all(&api_versions(5)).expect("written");
-        assert_eq!(answer(&mut stream), 5, "{host}");
+        assert_eq!(read_correlation_id(&mut stream), 5, "{host}");
     }
 }

@@ -16,16 +16,16 @@ use verdict_testkit::test_broker::TestBroker;
 
 /// A timeout below the 30 s that a client gets to transfer a frame when no other client is waiting
 /// for memory.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn connect(broker: &TestBroker) -> TcpStream {
     let stream = TcpStream::connect(broker.bootstrap()).expect("connected");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     stream
 }
 
 /// Reads the next response and returns its size.
-fn answer(stream: &mut TcpStream) -> usize {
+fn read_response_size(stream: &mut TcpStream) -> usize {
     let mut length = [0; 4];
     stream.read_exact(&mut length).expect("a length in time");
     let mut frame = vec![0; u32::from_be_bytes(length) as usize];
@@ -46,7 +46,7 @@ fn stalled_senders_are_disconnected_when_others_wait_for_memory() {
     let mut other = connect(&broker);
     for _ in 0..10 {
         other.write_all(&request).expect("written");
-        answer(&mut other);
+        read_response_size(&mut other);
     }
 }
 
@@ -78,7 +78,7 @@ async fn stalled_consumers_are_disconnected_when_others_wait_for_memory() {
     for _ in 0..32 {
         let payload = vec![7; 900_000];
         let record = FutureRecord::<(), [u8]>::to("large").payload(&payload).partition(0);
-        producer.send(record, PATIENCE).await.expect("written");
+        producer.send(record, TIMEOUT).await.expect("written");
     }
     // These responses are larger than the socket buffers.
     let mut stalled: Vec<TcpStream> = (0..4).map(|_| connect(&broker)).collect();
@@ -88,7 +88,7 @@ async fn stalled_consumers_are_disconnected_when_others_wait_for_memory() {
     let taken = tokio::task::spawn_blocking(move || {
         let mut other = connect(&broker);
         other.write_all(&fetch(5_000_000)).expect("written");
-        answer(&mut other)
+        read_response_size(&mut other)
     });
     assert!(taken.await.expect("no panic") > 4_000_000);
 }

@@ -6,9 +6,9 @@
 //! verifies the whole path from the choices to the oracles: the broker acknowledges a record,
 //! crashes and loses it.
 
-use crate::explore::{Run, plan_of};
-use crate::history::{Event, Fetch, History, Outcome};
-use crate::oracles::judge;
+use crate::explore::{RunResult, plan_of};
+use crate::history::{Event, History, ObservedFetch, OpOutcome};
+use crate::oracles::check_history;
 use crate::record::RecordedRun;
 use crate::trace::Trace;
 
@@ -21,8 +21,8 @@ const SEEDS: u64 = 100;
 /// # Errors
 ///
 /// Returns a description of the defect that was not detected.
-pub fn ring() -> Result<(RecordedRun, Run), String> {
-    if !judge(&lost_record()).iter().any(|found| found.oracle == 1) {
+pub fn check() -> Result<(RecordedRun, RunResult), String> {
+    if !check_history(&lost_record()).iter().any(|found| found.oracle == 1) {
         return Err(
             "O1 did not report a history in which an acknowledged record is missing".to_owned()
         );
@@ -37,9 +37,9 @@ fn lost_record() -> History {
     let mut history = History::default();
     let (pid, epoch, sequence) = (1, 0, 0);
     history.push(1, 1, Event::Sent { app: 1, part: 0, txn: None, pid, epoch, sequence });
-    history.push(2, 1, Event::SendEnded { app: 1, outcome: Outcome::Ok, offset: Some(0) });
+    history.push(2, 1, Event::SendEnded { app: 1, outcome: OpOutcome::Ok, offset: Some(0) });
     for committed in [false, true] {
-        let fetch = Fetch {
+        let fetch = ObservedFetch {
             part: 0,
             committed,
             from: 0,
@@ -58,7 +58,7 @@ fn lost_record() -> History {
 }
 
 /// Returns the run of the first seed in which O1 detects the lying disk.
-fn find() -> Option<(RecordedRun, Run)> {
+fn find() -> Option<(RecordedRun, RunResult)> {
     (0..SEEDS).find_map(|seed| {
         let (mut recorded, _) = RecordedRun::of_seed(seed);
         recorded.cuts.lying_disk = true;
@@ -78,8 +78,8 @@ fn find() -> Option<(RecordedRun, Run)> {
 
 /// Returns the canary's failing run for use in tests. Panics if there is none.
 #[cfg(test)]
-pub(crate) fn broken_seed() -> (RecordedRun, Run) {
-    ring().expect("the lying disk should be detected within 100 seeds")
+pub(crate) fn failing_run() -> (RecordedRun, RunResult) {
+    check().expect("the lying disk should be detected within 100 seeds")
 }
 
 #[cfg(test)]
@@ -88,6 +88,6 @@ mod tests {
 
     #[test]
     fn canary_is_detected() {
-        assert_eq!(ring().err(), None);
+        assert_eq!(check().err(), None);
     }
 }

@@ -10,13 +10,14 @@ use std::time::{Duration, Instant};
 
 use clap::{Parser, Subcommand};
 use verdict_core::marks::Mark;
-use verdict_sim::exhaust::{Bound, Ids, Schedule, exhaust, run_schedule};
+use verdict_sim::exhaust::{Schedule, SearchBound, TxnIdSharing, exhaust, run_schedule};
 use verdict_sim::explore::{
-    Exploration, Failure, Run, Summary, explore, explore_until, history_of, run_seed,
+    Exploration, ExplorationSummary, RunFailure, RunResult, explore, explore_until, history_of,
+    run_seed,
 };
 use verdict_sim::history::History;
-use verdict_sim::nightly::{Nightly, worst};
-use verdict_sim::oracles::judge;
+use verdict_sim::nightly::{NightlyConfig, worst};
+use verdict_sim::oracles::check_history;
 use verdict_sim::out;
 use verdict_sim::page;
 use verdict_sim::record::RecordedRun;
@@ -24,8 +25,8 @@ use verdict_sim::report::{averages, resident_mb, speed};
 use verdict_sim::save::{commit, save_seed, save_shrunk, save_shrunk_to_marks, shrunk_name};
 use verdict_sim::say;
 use verdict_sim::scenario::Scenario;
-use verdict_sim::trace::{Detail, Trace};
-use verdict_sim::world::{Given, Seed, Size};
+use verdict_sim::trace::{Trace, TraceDetail};
+use verdict_sim::world::{Seed, WorldOverrides, WorldSize};
 
 /// A run makes millions of small allocations, so the allocator's speed matters.
 #[global_allocator]
@@ -56,8 +57,8 @@ enum Command {
         #[arg(long, default_value_t = 0)]
         from: u64,
         /// Generate only worlds of this size: small, medium or large.
-        #[arg(long, value_parser = size_of)]
-        size: Option<Size>,
+        #[arg(long, value_parser = parse_size)]
+        size: Option<WorldSize>,
         /// Run only the seeds that generate a cluster, about one in eight.
         #[arg(long, conflicts_with = "os")]
         clusters: bool,
@@ -77,7 +78,7 @@ enum Command {
         #[arg(long)]
         save: Option<PathBuf>,
         /// Print the seeds that hit this coverage mark.
-        #[arg(long, value_parser = mark_of)]
+        #[arg(long, value_parser = parse_mark)]
         reaches: Option<Mark>,
     },
     /// Runs a single seed.
@@ -86,8 +87,8 @@ enum Command {
         #[arg(long)]
         seed: u64,
         /// World size, if the seed was explored with `--size`.
-        #[arg(long, value_parser = size_of)]
-        size: Option<Size>,
+        #[arg(long, value_parser = parse_size)]
+        size: Option<WorldSize>,
         /// Use durability=os, if the seed was explored with `--os`.
         #[arg(long)]
         os: bool,
@@ -97,7 +98,7 @@ enum Command {
         /// Print one line per event; `--trace=disk` also prints every file operation.
         #[arg(long, value_enum, num_args = 0..=1, require_equals = true,
               default_missing_value = "events")]
-        trace: Option<TraceOf>,
+        trace: Option<TraceLevel>,
         /// Write a timeline of the run to this HTML file.
         #[arg(long, value_name = "FILE")]
         page: Option<PathBuf>,
@@ -170,7 +171,7 @@ enum Command {
         /// Print one line per event; `--trace=disk` also prints every file operation.
         #[arg(long, value_enum, num_args = 0..=1, require_equals = true,
               default_missing_value = "events")]
-        trace: Option<TraceOf>,
+        trace: Option<TraceLevel>,
         /// Write a timeline of the run to this HTML file. Requires a single input file.
         #[arg(long, value_name = "FILE")]
         page: Option<PathBuf>,
@@ -181,8 +182,8 @@ enum Command {
         #[arg(long)]
         seed: u64,
         /// World size, if the seed was explored with `--size`.
-        #[arg(long, value_parser = size_of)]
-        size: Option<Size>,
+        #[arg(long, value_parser = parse_size)]
+        size: Option<WorldSize>,
         /// Use durability=os, if the seed was explored with `--os`.
         #[arg(long)]
         os: bool,
@@ -211,39 +212,39 @@ enum Command {
 
 /// The level of detail of `--trace`.
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-enum TraceOf {
+enum TraceLevel {
     /// Client events, requests, responses, broker restarts and faults.
     Events,
     /// All events and every file operation.
     Disk,
 }
 
-fn size_of(name: &str) -> Result<Size, String> {
-    Size::from_name(name)
+fn parse_size(name: &str) -> Result<WorldSize, String> {
+    WorldSize::from_name(name)
         .ok_or_else(|| format!("unknown world size \"{name}\": expected small, medium or large"))
 }
 
 /// Builds the world overrides from the command line. Options that are not set are drawn from the
 /// seed.
-fn given(size: Option<Size>, os: bool, bucket: bool) -> Given {
-    Given { size, os: os.then_some(true), bucket: bucket.then_some(true) }
+fn given(size: Option<WorldSize>, os: bool, bucket: bool) -> WorldOverrides {
+    WorldOverrides { size, os: os.then_some(true), bucket: bucket.then_some(true) }
 }
 
-fn mark_of(name: &str) -> Result<Mark, String> {
+fn parse_mark(name: &str) -> Result<Mark, String> {
     Mark::from_name(name).ok_or_else(|| format!("unknown coverage mark \"{name}\""))
 }
 
-fn trace_of(wanted: Option<TraceOf>, page: Option<&Path>) -> Trace {
+fn make_trace(wanted: Option<TraceLevel>, page: Option<&Path>) -> Trace {
     let trace = match wanted {
         None => Trace::quiet(),
-        Some(TraceOf::Events) => Trace::printed(Detail::Events),
-        Some(TraceOf::Disk) => Trace::printed(Detail::Disk),
+        Some(TraceLevel::Events) => Trace::printed(TraceDetail::Events),
+        Some(TraceLevel::Disk) => Trace::printed(TraceDetail::Disk),
     };
-    if page.is_some() { trace.told() } else { trace }
+    if page.is_some() { trace.with_timeline() } else { trace }
 }
 
 /// Writes the HTML timeline of a run if `path` is set. Returns `false` if the write fails.
-fn write_page(path: Option<&Path>, title: &str, command: String, run: &mut Run) -> bool {
+fn write_page(path: Option<&Path>, title: &str, command: String, run: &mut RunResult) -> bool {
     let Some(path) = path else { return true };
     let facts = [("to reproduce:", command), ("commit", commit())];
     match page::write(path, title, &facts, run) {
@@ -303,7 +304,7 @@ fn main() -> ExitCode {
         Command::History { seed, size, os, bucket } => {
             print_history(Seed { number: seed, given: given(size, os, bucket) })
         }
-        Command::Judge { file } => judge_file(&file),
+        Command::Judge { file } => check_history_file(&file),
         Command::Replay { files, page: Some(_), .. } if files.len() > 1 => {
             eprintln!("--page requires a single input file");
             ExitCode::from(2)
@@ -315,7 +316,7 @@ fn main() -> ExitCode {
         Command::Nightly { hours, jobs, from, save, every_s, shrink_s } => {
             // Panics are saved as failures, so the nightly run does not print each one.
             std::panic::set_hook(Box::new(|_| {}));
-            let nightly = Nightly {
+            let nightly = NightlyConfig {
                 time: Duration::from_secs_f64(hours.clamp(0.0, 1_000.0) * 3_600.0),
                 jobs,
                 from,
@@ -327,12 +328,12 @@ fn main() -> ExitCode {
             ExitCode::from(nightly.run(&stop_flag()).exit_code)
         }
         Command::Exhaust { schedule: Some(schedule), takeover, trace, page, .. } => {
-            let trace = trace_of(trace.then_some(TraceOf::Events), page.as_deref());
-            let ids = if takeover { Ids::Same } else { Ids::Own };
+            let trace = make_trace(trace.then_some(TraceLevel::Events), page.as_deref());
+            let ids = if takeover { TxnIdSharing::Same } else { TxnIdSharing::Own };
             let run = run_schedule(ids, &schedule, false, trace);
             let command = schedule_command(ids, &schedule);
             say!("{command}");
-            tell_run(run, page.as_deref(), "A schedule of two producers", command)
+            report_run(run, page.as_deref(), "A schedule of two producers", command)
         }
         Command::Exhaust { time_limit_s, late, .. } => {
             // A panic is a failure and is reported with its schedule.
@@ -363,10 +364,10 @@ fn explore_and_report(plan: Exploration, save: Option<&Path>, reaches: Option<Ma
     let commit = commit();
     say!("seeds {} to {}, {} jobs", plan.from, plan.from + plan.seeds, plan.jobs);
     let stop = stop_flag();
-    let failing = |number: u64, failure: &Failure| {
+    let failing = |number: u64, failure: &RunFailure| {
         let seed = Seed { number, given: plan.given };
         // Save before printing, because printing exits the process if stdout is closed.
-        let saved = save.map(|folder| save_seed(folder, seed, &commit));
+        let saved = save.map(|dir| save_seed(dir, seed, &commit));
         out::found(failure.exit_code());
         say!("seed {number}: {failure}");
         say!("  verdict-sim run {seed} --trace");
@@ -376,7 +377,7 @@ fn explore_and_report(plan: Exploration, save: Option<&Path>, reaches: Option<Ma
             None => {}
         }
     };
-    let reached = |_: &Summary, number: u64, run: &Run| {
+    let reached = |_: &ExplorationSummary, number: u64, run: &RunResult| {
         let count = |mark: Mark| run.marks.get(mark as usize).copied().unwrap_or(0);
         if let Some(mark) = reaches.filter(|&mark| count(mark) > 0) {
             say!("seed {number} hits {} {} times", mark.name(), count(mark));
@@ -387,7 +388,7 @@ fn explore_and_report(plan: Exploration, save: Option<&Path>, reaches: Option<Ma
     ExitCode::from(worst(summary.failures.iter().map(|(_, failure)| failure.exit_code())))
 }
 
-fn report(summary: &Summary, took: Duration, jobs: usize) {
+fn report(summary: &ExplorationSummary, took: Duration, jobs: usize) {
     say!("marks:");
     for (mark, count) in Mark::ALL.iter().zip(&summary.marks) {
         say!("  {count:>12} {}", mark.name());
@@ -406,7 +407,7 @@ fn report(summary: &Summary, took: Duration, jobs: usize) {
 }
 
 /// Returns the file's recorded run, or records the explored seed that the file names.
-fn recorded_of(scenario: &Scenario) -> Option<RecordedRun> {
+fn recorded_run(scenario: &Scenario) -> Option<RecordedRun> {
     let of_seed = || scenario.seed().filter(|_| scenario.is_explored());
     scenario.recorded.clone().or_else(|| of_seed().map(|seed| RecordedRun::of_seed(seed).0))
 }
@@ -420,7 +421,7 @@ fn shrink_file(file: &Path, limit: Duration, to: Option<PathBuf>) -> ExitCode {
             return ExitCode::from(127);
         }
     };
-    let Some(recorded) = recorded_of(&scenario) else {
+    let Some(recorded) = recorded_run(&scenario) else {
         say!("{}: not a recorded run or a saved seed", file.display());
         return ExitCode::from(127);
     };
@@ -479,20 +480,22 @@ fn print_history(seed: Seed) -> ExitCode {
     }
 }
 
-fn schedule_command(ids: Ids, schedule: &Schedule) -> String {
-    let takeover = if ids == Ids::Same { " --takeover" } else { "" };
+fn schedule_command(ids: TxnIdSharing, schedule: &Schedule) -> String {
+    let takeover = if ids == TxnIdSharing::Same { " --takeover" } else { "" };
     format!("verdict-sim exhaust --schedule \"{schedule}\"{takeover}")
 }
 
 /// Searches with 0, 1, 2, ... delayed events until all schedules are covered or the time limit is
 /// reached.
-fn exhaust_and_report(limit: Duration, most_late: u32) -> ExitCode {
-    let goes_on = time_left(limit);
-    for late in 0..=most_late {
+fn exhaust_and_report(limit: Duration, max_late: u32) -> ExitCode {
+    let has_time_left = time_left(limit);
+    for late in 0..=max_late {
         let mut is_all = true;
-        for (ids, who) in [(Ids::Own, "two producers"), (Ids::Same, "shared transactional ID")] {
+        for (ids, who) in
+            [(TxnIdSharing::Own, "two producers"), (TxnIdSharing::Same, "shared transactional ID")]
+        {
             let (covered, took) =
-                timed(|| exhaust(Bound { ids, late, lying_disk: false }, &goes_on));
+                timed(|| exhaust(SearchBound { ids, late, lying_disk: false }, &has_time_left));
             let covered = match covered {
                 Ok(covered) => covered,
                 Err(why) => {
@@ -538,10 +541,10 @@ fn time_left(limit: Duration) -> impl Fn() -> bool {
 }
 
 fn run_canary(save: Option<&Path>) -> ExitCode {
-    let (recorded, run) = match verdict_sim::canary::ring() {
+    let (recorded, run) = match verdict_sim::canary::check() {
         Ok(found) => found,
-        Err(silent) => {
-            say!("CANARY: {silent}");
+        Err(reason) => {
+            say!("CANARY: {reason}");
             return ExitCode::from(1);
         }
     };
@@ -559,7 +562,7 @@ fn run_canary(save: Option<&Path>) -> ExitCode {
 }
 
 /// Checks a history file and prints one line per violation.
-fn judge_file(file: &Path) -> ExitCode {
+fn check_history_file(file: &Path) -> ExitCode {
     let read = std::fs::read_to_string(file).map_err(|error| error.to_string());
     let history =
         read.and_then(|text| History::from_json_lines(&text).map_err(|error| error.to_string()));
@@ -569,23 +572,23 @@ fn judge_file(file: &Path) -> ExitCode {
             ExitCode::FAILURE
         }
         Ok(history) => {
-            let found = judge(&history);
-            let failure = (!found.is_empty()).then(|| Failure::Violations(found.clone()));
+            let found = check_history(&history);
+            let failure = (!found.is_empty()).then(|| RunFailure::Violations(found.clone()));
             out::found(failure.map_or(0, |failure| failure.exit_code()));
             found.iter().for_each(|violation| say!("{violation}"));
             say!("{} events, {} violations", history.entries.len(), found.len());
             if found.is_empty() {
                 ExitCode::SUCCESS
             } else {
-                ExitCode::from(Failure::Violations(found).exit_code())
+                ExitCode::from(RunFailure::Violations(found).exit_code())
             }
         }
     }
 }
 
-fn run_one(seed: Seed, trace: Option<TraceOf>, page: Option<&Path>) -> ExitCode {
+fn run_one(seed: Seed, trace: Option<TraceLevel>, page: Option<&Path>) -> ExitCode {
     say!("{seed}");
-    let run = run_seed(seed, trace_of(trace, page));
+    let run = run_seed(seed, make_trace(trace, page));
     say!(
         "hash {:016x}, {} inputs, {} operations, {} broker starts, {:.3} simulated s",
         run.hash,
@@ -599,12 +602,12 @@ fn run_one(seed: Seed, trace: Option<TraceOf>, page: Option<&Path>) -> ExitCode 
         say!("  {count:>8} {}", mark.name());
     }
     let command = format!("verdict-sim run {seed}");
-    tell_run(run, page, &format!("Seed {}", seed.number), command)
+    report_run(run, page, &format!("Seed {}", seed.number), command)
 }
 
 /// Writes the HTML timeline if requested, prints the failure if there is one, and returns the exit
 /// code.
-fn tell_run(mut run: Run, page: Option<&Path>, title: &str, command: String) -> ExitCode {
+fn report_run(mut run: RunResult, page: Option<&Path>, title: &str, command: String) -> ExitCode {
     let written = write_page(page, title, command, &mut run);
     match run.failure {
         Some(failure) => {
@@ -617,7 +620,7 @@ fn tell_run(mut run: Run, page: Option<&Path>, title: &str, command: String) -> 
     }
 }
 
-fn replay(files: &[PathBuf], trace: Option<TraceOf>, page: Option<&Path>) -> ExitCode {
+fn replay(files: &[PathBuf], trace: Option<TraceLevel>, page: Option<&Path>) -> ExitCode {
     let mut code = ExitCode::SUCCESS;
     for path in files {
         let scenario = match Scenario::load(path) {
@@ -629,7 +632,7 @@ fn replay(files: &[PathBuf], trace: Option<TraceOf>, page: Option<&Path>) -> Exi
             }
         };
         say!("{}: {}", path.display(), scenario.title);
-        let mut run = scenario.run(trace_of(trace, page));
+        let mut run = scenario.run(make_trace(trace, page));
         let command = format!("verdict-sim replay {}", path.display());
         if !write_page(page, &scenario.title, command, &mut run) {
             code = ExitCode::FAILURE;
@@ -638,7 +641,7 @@ fn replay(files: &[PathBuf], trace: Option<TraceOf>, page: Option<&Path>) -> Exi
             say!("  note: {difference}");
         }
         if let Some(complaint) = scenario.complaint(&run) {
-            let failed = run.failure.as_ref().map_or(129, Failure::exit_code);
+            let failed = run.failure.as_ref().map_or(129, RunFailure::exit_code);
             out::found(failed);
             say!("  FAILED {complaint}");
             code = ExitCode::from(failed);

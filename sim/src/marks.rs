@@ -26,7 +26,7 @@ pub fn install() {
     INSTALLED.call_once(|| {
         // If a subscriber is already installed, for example by a test, it stays and marks are not
         // counted.
-        let _ = tracing::subscriber::set_global_default(Counter);
+        let _ = tracing::subscriber::set_global_default(MarkCounter);
     });
 }
 
@@ -57,7 +57,7 @@ pub fn take() -> Vec<u64> {
 
 /// Runs `work` without counting its marks, so that coverage reports show only what the brokers in a
 /// world reached.
-pub(crate) fn aside<T>(work: impl FnOnce() -> T) -> T {
+pub(crate) fn without_counting<T>(work: impl FnOnce() -> T) -> T {
     let (counts, total) = (COUNTS.with(Clone::clone), TOTAL.get());
     let result = work();
     COUNTS.with(|now| now.iter().zip(counts).for_each(|(now, then)| now.set(then.get())));
@@ -72,7 +72,7 @@ pub fn names_hit(counts: &[u64]) -> Vec<String> {
     hit.map(|(mark, _)| mark.name().to_owned()).collect()
 }
 
-struct Counter;
+struct MarkCounter;
 
 struct MarkField(Option<u64>);
 
@@ -86,7 +86,7 @@ impl Visit for MarkField {
     fn record_debug(&mut self, _field: &Field, _value: &dyn core::fmt::Debug) {}
 }
 
-impl Subscriber for Counter {
+impl Subscriber for MarkCounter {
     fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
         if metadata.target() == TARGET { Interest::always() } else { Interest::never() }
     }

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::canary;
-use crate::explore::{Exploration, Failure, Summary, explore, explore_until};
+use crate::explore::{Exploration, ExplorationSummary, RunFailure, explore, explore_until};
 use crate::out;
 use crate::record::RecordedRun;
 use crate::report::{SEEDS_TO_HIT, averages, marks_due, progress, speed};
@@ -20,7 +20,7 @@ use crate::say;
 
 /// The configuration of a nightly run.
 #[derive(Clone, Debug)]
-pub struct Nightly {
+pub struct NightlyConfig {
     /// The duration of the exploration.
     pub time: Duration,
     /// The number of threads.
@@ -39,9 +39,9 @@ pub struct Nightly {
 
 /// The result of a nightly run.
 #[derive(Clone, Debug)]
-pub struct Night {
+pub struct NightlyResult {
     /// The totals over all seeds.
-    pub summary: Summary,
+    pub summary: ExplorationSummary,
     /// A description of each problem found.
     pub complaints: Vec<String>,
     /// The exit code of the most severe failure, or 0.
@@ -56,22 +56,22 @@ pub fn worst(codes: impl Iterator<Item = u8>) -> u8 {
     codes.filter(|&code| code != 0).min_by_key(|&code| rank(code).unwrap_or(9)).unwrap_or(0)
 }
 
-impl Nightly {
+impl NightlyConfig {
     /// Runs until the time limit is reached or `stop` is set, and prints progress.
     #[must_use]
     #[allow(
         clippy::disallowed_methods,
         reason = "the time limit bounds the exploration and does not affect a run"
     )]
-    pub fn run(&self, stop: &AtomicBool) -> Night {
+    pub fn run(&self, stop: &AtomicBool) -> NightlyResult {
         let began = Instant::now();
         let mut complaints = Vec::new();
-        match canary::ring() {
-            Err(silent) => complaints.push(format!("CANARY: {silent}")),
+        match canary::check() {
+            Err(reason) => complaints.push(format!("CANARY: {reason}")),
             Ok(_) => say!("canary: detected as expected"),
         }
         let commit = commit();
-        let said = Mutex::new(Instant::now());
+        let last_report = Mutex::new(Instant::now());
         let plan = Exploration {
             from: self.from,
             seeds: u64::MAX,
@@ -80,7 +80,7 @@ impl Nightly {
             most_failures: 50,
             ..Exploration::default()
         };
-        let failing = |seed: u64, failure: &Failure| {
+        let failing = |seed: u64, failure: &RunFailure| {
             // Save before printing, because printing exits the process if stdout is closed.
             let saved = save_seed(&self.save, seed.into(), &commit);
             out::found(failure.exit_code());
@@ -94,9 +94,10 @@ impl Nightly {
             if began.elapsed() >= self.time {
                 stop.store(true, Ordering::Relaxed);
             }
-            let mut said = said.lock().expect("the progress lock should not be poisoned");
-            if said.elapsed() >= self.every {
-                *said = Instant::now();
+            let mut last_report =
+                last_report.lock().expect("the progress lock should not be poisoned");
+            if last_report.elapsed() >= self.every {
+                *last_report = Instant::now();
                 say!("{}", progress(summary, began.elapsed(), self.jobs));
             }
         });
@@ -113,7 +114,7 @@ impl Nightly {
         if summary.seeds >= SEEDS_TO_HIT && !due.is_empty() {
             complaints.push(format!("marks not hit in {} seeds: {}", summary.seeds, due.join(" ")));
         }
-        let second = self.second_process();
+        let second = self.check_second_process();
         if let Err(differs) = &second {
             complaints.push(differs.clone());
             codes.push(130);
@@ -121,12 +122,12 @@ impl Nightly {
         if codes.is_empty() && !complaints.is_empty() {
             codes.push(1);
         }
-        say!("{}", self.screen(&summary, &complaints, second.is_ok(), took));
-        Night { summary, complaints, exit_code: worst(codes.into_iter()) }
+        say!("{}", self.format_summary(&summary, &complaints, second.is_ok(), took));
+        NightlyResult { summary, complaints, exit_code: worst(codes.into_iter()) }
     }
 
     /// Shrinks the first failure of each oracle. Later ones usually have the same cause.
-    fn shrink_all(&self, summary: &Summary, commit: &str) {
+    fn shrink_all(&self, summary: &ExplorationSummary, commit: &str) {
         let mut seen = Vec::new();
         for (seed, failure) in &summary.failures {
             if seen.contains(&failure.found_by()) {
@@ -150,7 +151,7 @@ impl Nightly {
 
     /// Compares the hash of a sample of seeds with the hash from a second process. Fails if the
     /// process cannot be started or the hashes differ.
-    fn second_process(&self) -> Result<(), String> {
+    fn check_second_process(&self) -> Result<(), String> {
         let (from, seeds, jobs) = (self.from, self.sample, self.jobs);
         let plan = Exploration { from, seeds, jobs, ..Exploration::default() };
         let here = format!("{:016x}", explore(plan, |_, _| {}).hash);
@@ -170,9 +171,9 @@ impl Nightly {
         Err(format!("nondeterminism: hash {here} in this process, {there} in a second process"))
     }
 
-    fn screen(
+    fn format_summary(
         &self,
-        summary: &Summary,
+        summary: &ExplorationSummary,
         complaints: &[String],
         agrees: bool,
         took: Duration,

@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use crate::nightly::worst;
 
 /// The exit code of the worst failure so far.
-static FOUND: AtomicU8 = AtomicU8::new(0);
+static WORST_EXIT_CODE: AtomicU8 = AtomicU8::new(0);
 
 /// Records the exit code of a failure. 0 means no failure.
 pub fn found(code: u8) {
     let worse = |known: u8| Some(worst([known, code].into_iter()));
     // The closure always returns `Some`, so the update cannot fail.
-    let _ = FOUND.fetch_update(Ordering::Relaxed, Ordering::Relaxed, worse);
+    let _ = WORST_EXIT_CODE.fetch_update(Ordering::Relaxed, Ordering::Relaxed, worse);
 }
 
 /// Writes a line, or exits the process if the write fails.
@@ -23,14 +23,14 @@ pub fn line(text: Arguments<'_>) {
     let mut out = std::io::stdout().lock();
     if let Err(error) = out.write_fmt(text).and_then(|()| out.write_all(b"\n")) {
         drop(out);
-        end(&error);
+        exit_on_error(&error);
     }
 }
 
 /// Exits the process after a failed write.
-fn end(error: &Error) -> ! {
+fn exit_on_error(error: &Error) -> ! {
     if error.kind() == ErrorKind::BrokenPipe {
-        exit(FOUND.load(Ordering::Relaxed).into());
+        exit(WORST_EXIT_CODE.load(Ordering::Relaxed).into());
     }
     eprintln!("failed to write to standard output: {error}");
     exit(1);
@@ -52,7 +52,7 @@ mod tests {
     fn worst_exit_code_is_retained() {
         for (code, then) in [(0, 0), (128, 128), (129, 129), (128, 129), (0, 129), (127, 127)] {
             found(code);
-            assert_eq!(FOUND.load(Ordering::Relaxed), then, "after {code}");
+            assert_eq!(WORST_EXIT_CODE.load(Ordering::Relaxed), then, "after {code}");
         }
     }
 }

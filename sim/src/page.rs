@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use verdict_page::{Story, render};
+use verdict_page::{Timeline, render};
 
-use crate::explore::{Failure, Run};
+use crate::explore::{RunFailure, RunResult};
 
 /// Writes the HTML page of a run that recorded a timeline. `facts` are name-value pairs that
 /// describe the run.
@@ -16,21 +16,21 @@ pub fn write(
     path: &Path,
     title: &str,
     facts: &[(&str, String)],
-    run: &mut Run,
+    run: &mut RunResult,
 ) -> std::io::Result<()> {
-    let mut story = run.story.take().map_or_else(Story::default, |story| *story);
+    let mut story = run.story.take().map_or_else(Timeline::default, |story| *story);
     title.clone_into(&mut story.title);
     story.facts = facts.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
     match &run.failure {
-        Some(Failure::Violations(found)) => {
+        Some(RunFailure::Violations(found)) => {
             for violation in found {
-                story.find(
+                story.add_violation(
                     format!("O{}", violation.oracle),
                     format!("[{}] {}", violation.oracle_name(), violation.what),
                 );
             }
         }
-        Some(other) => story.find(other.found_by(), other.to_string()),
+        Some(other) => story.add_violation(other.found_by(), other.to_string()),
         None => {}
     }
     std::fs::write(path, render(&story))

@@ -9,20 +9,20 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::choices::Recording;
-use crate::explore::{Failure, Run, config_hash, plan_of, record_seed, run_recorded};
+use crate::choices::ChoiceLog;
+use crate::explore::{RunFailure, RunResult, config_hash, plan_of, record_seed, run_recorded};
 use crate::marks::names_hit;
-use crate::scenario::{Found, Scenario};
+use crate::scenario::{RecordedFailure, Scenario};
 use crate::trace::Trace;
-use crate::world::{Cuts, Seed};
+use crate::world::{PlanRemovals, Seed};
 
 /// A run that can be replayed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordedRun {
     /// The choice log.
-    pub choices: Recording,
+    pub choices: ChoiceLog,
     /// The parts of the plan that shrinking removed.
-    pub cuts: Cuts,
+    pub cuts: PlanRemovals,
 }
 
 /// The `[recorded]` table of a file.
@@ -52,22 +52,22 @@ struct RecordedFile {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     marks: Vec<String>,
     seed: Option<u64>,
-    found: Option<Found>,
+    found: Option<RecordedFailure>,
     recorded: RecordedTable,
 }
 
 impl RecordedRun {
     /// Runs a seed and records its choices.
     #[must_use]
-    pub fn of_seed(seed: impl Into<Seed>) -> (Self, Run) {
+    pub fn of_seed(seed: impl Into<Seed>) -> (Self, RunResult) {
         let mut run = record_seed(seed.into(), Trace::quiet());
         let choices = run.recording.take().unwrap_or_default();
-        (Self { choices, cuts: Cuts::default() }, run)
+        (Self { choices, cuts: PlanRemovals::default() }, run)
     }
 
     /// Replays the run.
     #[must_use]
-    pub fn run(&self, trace: Trace) -> Run {
+    pub fn run(&self, trace: Trace) -> RunResult {
         run_recorded(&self.choices, &self.cuts, trace)
     }
 
@@ -90,14 +90,14 @@ impl RecordedRun {
     ///
     /// Returns a message if an entry of `choices` or `cuts` is invalid.
     pub fn from_table(table: &RecordedTable) -> Result<Self, String> {
-        let choices = Recording::from_texts(&table.choices).map_err(|error| error.to_string())?;
-        let cuts = Cuts::from_texts(&table.cuts).ok_or("invalid entry in recorded.cuts")?;
+        let choices = ChoiceLog::from_texts(&table.choices).map_err(|error| error.to_string())?;
+        let cuts = PlanRemovals::from_texts(&table.cuts).ok_or("invalid entry in recorded.cuts")?;
         Ok(Self { choices, cuts })
     }
 
     /// Builds the `[recorded]` table for this run.
     #[must_use]
-    pub fn to_table(&self, run: &Run) -> RecordedTable {
+    pub fn to_table(&self, run: &RunResult) -> RecordedTable {
         RecordedTable {
             config: self.config(),
             hash: format!("{:016x}", run.hash),
@@ -116,8 +116,8 @@ impl RecordedRun {
     pub fn to_file(
         &self,
         seed: Option<u64>,
-        run: &Run,
-        failure: &Failure,
+        run: &RunResult,
+        failure: &RunFailure,
         commit: &str,
     ) -> Result<String, toml::ser::Error> {
         let by = failure.found_by();
@@ -129,7 +129,7 @@ impl RecordedRun {
             title: format!("{origin}: found by {by}"),
             marks: Vec::new(),
             seed,
-            found: Some(Found {
+            found: Some(RecordedFailure {
                 by,
                 what: failure.to_string(),
                 commit: commit.to_owned(),
@@ -145,7 +145,11 @@ impl RecordedRun {
     /// # Errors
     ///
     /// Fails if serialization fails.
-    pub fn to_kept_file(&self, kept: &Scenario, run: &Run) -> Result<String, toml::ser::Error> {
+    pub fn to_kept_file(
+        &self,
+        kept: &Scenario,
+        run: &RunResult,
+    ) -> Result<String, toml::ser::Error> {
         toml::to_string_pretty(&RecordedFile {
             title: kept.title.clone(),
             marks: kept.marks.iter().map(|mark| mark.name().to_owned()).collect(),

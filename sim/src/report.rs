@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use verdict_core::marks::Mark;
 
-use crate::explore::Summary;
+use crate::explore::ExplorationSummary;
 
 /// The number of seeds within which the nightly run must hit every mark that standard worlds can
 /// reach.
@@ -12,14 +12,14 @@ pub const SEEDS_TO_HIT: u64 = 50_000;
 
 /// Returns the names of the marks that should have been hit but were not.
 #[must_use]
-pub fn marks_due(summary: &Summary) -> Vec<&'static str> {
+pub fn marks_due(summary: &ExplorationSummary) -> Vec<&'static str> {
     summary.marks_missed().map(Mark::name).collect()
 }
 
 /// Formats the throughput as one line: seeds, core inputs (in total and per thread) and simulated
 /// seconds, each per second.
 #[must_use]
-pub fn speed(summary: &Summary, took: Duration, jobs: usize) -> String {
+pub fn speed(summary: &ExplorationSummary, took: Duration, jobs: usize) -> String {
     let seconds = took.as_secs_f64().max(1e-9);
     let inputs = summary.inputs as f64 / seconds;
     format!(
@@ -34,7 +34,7 @@ pub fn speed(summary: &Summary, took: Duration, jobs: usize) -> String {
 
 /// Formats the averages per seed as one line.
 #[must_use]
-pub fn averages(summary: &Summary) -> String {
+pub fn averages(summary: &ExplorationSummary) -> String {
     let per = |sum: u64| sum as f64 / summary.seeds.max(1) as f64;
     format!(
         "per seed: {:.0} client operations, {:.0} core inputs, {:.1} broker starts",
@@ -46,7 +46,7 @@ pub fn averages(summary: &Summary) -> String {
 
 /// Formats a progress line.
 #[must_use]
-pub fn progress(summary: &Summary, took: Duration, jobs: usize) -> String {
+pub fn progress(summary: &ExplorationSummary, took: Duration, jobs: usize) -> String {
     let resident = resident_mb().map_or_else(String::new, |mb| format!(", {mb} MB"));
     format!(
         "{}, {} failures, {} marks not yet hit{resident}",

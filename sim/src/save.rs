@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::explore::Failure;
+use crate::explore::RunFailure;
 use crate::record::RecordedRun;
 use crate::scenario::Scenario;
-use crate::shrink::{Shrunk, shrink, shrink_to_marks};
+use crate::shrink::{ShrinkResult, shrink, shrink_to_marks};
 use crate::trace::Trace;
 use crate::world::Seed;
 
@@ -27,7 +27,7 @@ pub fn commit() -> String {
 /// # Errors
 ///
 /// Fails if the failure does not reproduce or the file cannot be written.
-pub fn save_seed(folder: &Path, seed: Seed, commit: &str) -> std::io::Result<PathBuf> {
+pub fn save_seed(dir: &Path, seed: Seed, commit: &str) -> std::io::Result<PathBuf> {
     let (recorded, run) = RecordedRun::of_seed(seed);
     let failure = run
         .failure
@@ -36,8 +36,8 @@ pub fn save_seed(folder: &Path, seed: Seed, commit: &str) -> std::io::Result<Pat
     let text = recorded
         .to_file(Some(seed.number), &run, failure, commit)
         .map_err(std::io::Error::other)?;
-    std::fs::create_dir_all(folder)?;
-    let path = folder.join(format!("seed-{}.toml", seed.number));
+    std::fs::create_dir_all(dir)?;
+    let path = dir.join(format!("seed-{}.toml", seed.number));
     std::fs::write(&path, text)?;
     Ok(path)
 }
@@ -53,7 +53,7 @@ pub fn save_shrunk(
     seed: Option<u64>,
     commit: &str,
     limit: Duration,
-) -> std::io::Result<Option<(Shrunk, Failure)>> {
+) -> std::io::Result<Option<(ShrinkResult, RunFailure)>> {
     let Some(shrunk) = shrink(recorded, limit) else { return Ok(None) };
     let run = shrunk.run.run(Trace::quiet());
     let Some(failure) = run.failure.clone() else { return Ok(None) };
@@ -70,13 +70,13 @@ pub fn save_shrunk(
 /// Fails if the file cannot be written.
 pub fn save_shrunk_to_marks(
     target: &Path,
-    kept: &Scenario,
+    original: &Scenario,
     recorded: &RecordedRun,
     limit: Duration,
-) -> std::io::Result<Option<Shrunk>> {
-    let Some(shrunk) = shrink_to_marks(recorded, &kept.marks, limit) else { return Ok(None) };
+) -> std::io::Result<Option<ShrinkResult>> {
+    let Some(shrunk) = shrink_to_marks(recorded, &original.marks, limit) else { return Ok(None) };
     let run = shrunk.run.run(Trace::quiet());
-    let text = shrunk.run.to_kept_file(kept, &run).map_err(std::io::Error::other)?;
+    let text = shrunk.run.to_kept_file(original, &run).map_err(std::io::Error::other)?;
     std::fs::write(target, text)?;
     Ok(Some(shrunk))
 }

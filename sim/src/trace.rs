@@ -2,9 +2,9 @@
 //!
 //! Every event is mixed into a rolling 64-bit hash. Text is formatted only if tracing is enabled.
 
-use verdict_page::Story;
+use verdict_page::Timeline;
 
-use crate::tale::Teller;
+use crate::tale::TimelineBuilder;
 
 /// The trace of one run.
 #[derive(Clone, Debug)]
@@ -13,14 +13,14 @@ pub struct Trace {
     events: u64,
     lines: Option<Vec<String>>,
     print: bool,
-    detail: Detail,
-    last: Last,
-    teller: Option<Box<Teller>>,
+    detail: TraceDetail,
+    last: LastLine,
+    timeline: Option<Box<TimelineBuilder>>,
 }
 
 /// The level of detail of the trace lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Detail {
+pub enum TraceDetail {
     /// Client events, requests, responses, broker restarts and faults.
     #[default]
     Events,
@@ -30,8 +30,8 @@ pub enum Detail {
 
 /// The previous line and the number of times it was repeated.
 #[derive(Clone, Debug, Default)]
-struct Last {
-    who: String,
+struct LastLine {
+    actor: String,
     text: String,
     repeats: u64,
 }
@@ -39,7 +39,7 @@ struct Last {
 /// The category of an event. It is mixed into the hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u64)]
-pub enum What {
+pub enum TraceEventKind {
     /// A node received an input.
     Input = 1,
     /// A node produced an output.
@@ -67,9 +67,9 @@ impl Trace {
             events: 0,
             lines: None,
             print: false,
-            detail: Detail::Disk,
-            last: Last::default(),
-            teller: None,
+            detail: TraceDetail::Disk,
+            last: LastLine::default(),
+            timeline: None,
         }
     }
 
@@ -81,31 +81,31 @@ impl Trace {
 
     /// Creates a trace that prints its lines.
     #[must_use]
-    pub fn printed(detail: Detail) -> Self {
+    pub fn printed(detail: TraceDetail) -> Self {
         Self { print: true, detail, ..Self::quiet() }
     }
 
     /// Also builds a timeline for the HTML page.
     #[must_use]
-    pub fn told(mut self) -> Self {
-        self.teller = Some(Box::default());
+    pub fn with_timeline(mut self) -> Self {
+        self.timeline = Some(Box::default());
         self
     }
 
     /// Calls the closure with the timeline builder, if there is one.
-    pub(crate) fn tell(&mut self, what: impl FnOnce(&mut Teller)) {
-        if let Some(teller) = &mut self.teller {
-            what(teller);
+    pub(crate) fn update_timeline(&mut self, what: impl FnOnce(&mut TimelineBuilder)) {
+        if let Some(builder) = &mut self.timeline {
+            what(builder);
         }
     }
 
     /// Takes the timeline, if one was built.
-    pub fn take_story(&mut self) -> Option<Story> {
-        self.teller.take().map(|teller| teller.end())
+    pub fn take_story(&mut self) -> Option<Timeline> {
+        self.timeline.take().map(|builder| builder.end())
     }
 
     /// Mixes an event into the hash.
-    pub fn event(&mut self, now_us: u64, what: What, numbers: [u64; 4]) {
+    pub fn event(&mut self, now_us: u64, what: TraceEventKind, numbers: [u64; 4]) {
         self.events += 1;
         self.mix(now_us);
         self.mix(what as u64);
@@ -128,42 +128,42 @@ impl Trace {
     /// Returns whether file operations are traced.
     #[must_use]
     pub fn wants_files(&self) -> bool {
-        self.wants_lines() && self.detail == Detail::Disk
+        self.wants_lines() && self.detail == TraceDetail::Disk
     }
 
-    /// Adds a line. Consumers poll repeatedly, so at [`Detail::Events`] a repeat of the previous
+    /// Adds a line. Consumers poll repeatedly, so at [`TraceDetail::Events`] a repeat of the previous
     /// line is only counted.
-    pub fn line(&mut self, now_us: u64, who: &str, text: &str) {
+    pub fn line(&mut self, now_us: u64, actor: &str, text: &str) {
         if !self.wants_lines() {
             return;
         }
-        if self.detail == Detail::Events {
-            if self.last.who == who && self.last.text == text {
+        if self.detail == TraceDetail::Events {
+            if self.last.actor == actor && self.last.text == text {
                 self.last.repeats += 1;
                 return;
             }
             let repeats = core::mem::take(&mut self.last.repeats);
             if repeats > 0 {
-                self.put(
+                self.emit(
                     now_us,
                     "",
-                    &format!("... {} repeats this {repeats} more times", self.last.who),
+                    &format!("... {} repeats this {repeats} more times", self.last.actor),
                 );
             }
-            who.clone_into(&mut self.last.who);
+            actor.clone_into(&mut self.last.actor);
             text.clone_into(&mut self.last.text);
         }
-        self.put(now_us, who, text);
+        self.emit(now_us, actor, text);
     }
 
     /// Adds a line that starts a new section, such as a crash, a restart or the end of fault
     /// injection.
-    pub fn heading(&mut self, now_us: u64, who: &str, text: &str) {
-        self.line(now_us, who, &format!("==== {text}"));
+    pub fn heading(&mut self, now_us: u64, actor: &str, text: &str) {
+        self.line(now_us, actor, &format!("==== {text}"));
     }
 
-    fn put(&mut self, now_us: u64, who: &str, text: &str) {
-        let line = format!("{:>6}.{:06} {who:<6} {text}", now_us / 1_000_000, now_us % 1_000_000);
+    fn emit(&mut self, now_us: u64, actor: &str, text: &str) {
+        let line = format!("{:>6}.{:06} {actor:<6} {text}", now_us / 1_000_000, now_us % 1_000_000);
         if self.print {
             crate::say!("{line}");
         }

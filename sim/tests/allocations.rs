@@ -2,12 +2,12 @@
 //! same on every machine.
 
 use allocation_counter::measure;
-use verdict_sim::choices::Source;
+use verdict_sim::choices::ChoiceSource;
 use verdict_sim::clients::Client;
 use verdict_sim::explore::run_world;
 use verdict_sim::trace::Trace;
-use verdict_sim::world::pins::Pins;
-use verdict_sim::world::{Given, Plan, World};
+use verdict_sim::world::pins::ScriptedFaults;
+use verdict_sim::world::{Plan, World, WorldOverrides};
 
 const SEEDS: u64 = 40;
 
@@ -20,10 +20,10 @@ const ALLOCATIONS_PER_INPUT_MAX: u64 = 18;
 /// their work is not node input.
 fn inputs_of(seed: u64) -> u64 {
     let run = run_world(|| {
-        let mut choices = Source::seeded(seed);
-        let mut plan = Plan::draw(&mut choices, Given::default());
+        let mut choices = ChoiceSource::seeded(seed);
+        let mut plan = Plan::draw(&mut choices, WorldOverrides::default());
         plan.clients.pop_if(|client| matches!(client, Client::Examiner(_)));
-        World::new(plan, choices, Trace::quiet(), Pins::default())
+        World::new(plan, choices, Trace::quiet(), ScriptedFaults::default())
     });
     run.inputs
 }

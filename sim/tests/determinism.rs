@@ -31,9 +31,10 @@ fn keeping_trace_lines_does_not_change_the_run() {
 #[test]
 fn building_a_timeline_does_not_change_the_run() {
     for seed in 0..SEEDS {
-        let (quiet, told) = (run_seed(seed, Trace::quiet()), run_seed(seed, Trace::quiet().told()));
-        assert_eq!(quiet.hash, told.hash, "seed {seed}");
-        assert!(quiet.story.is_none() && told.story.is_some(), "seed {seed}");
+        let (quiet, with_timeline) =
+            (run_seed(seed, Trace::quiet()), run_seed(seed, Trace::quiet().with_timeline()));
+        assert_eq!(quiet.hash, with_timeline.hash, "seed {seed}");
+        assert!(quiet.story.is_none() && with_timeline.story.is_some(), "seed {seed}");
     }
 }
 
@@ -56,14 +57,14 @@ fn hash_is_the_same_across_processes() {
 
 #[test]
 fn closed_stdout_exits_quietly() {
-    let mut explores = Command::new(env!("CARGO_BIN_EXE_verdict-sim"))
+    let mut child = Command::new(env!("CARGO_BIN_EXE_verdict-sim"))
         .args(["explore", "--seeds", "5", "--jobs", "1"])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
         .expect("the simulator starts");
-    drop(explores.stdout.take());
-    let output = explores.wait_with_output().expect("the simulator exits");
+    drop(child.stdout.take());
+    let output = child.wait_with_output().expect("the simulator exits");
     assert!(output.status.success(), "{:?}", output.status);
     assert_eq!(String::from_utf8_lossy(&output.stderr), "");
 }

@@ -2,11 +2,14 @@
 
 use verdict_sim::explore::history_of;
 use verdict_sim::history::History;
-use verdict_sim::world::{Given, Seed, Size};
+use verdict_sim::world::{Seed, WorldOverrides, WorldSize};
 
 #[test]
 fn history_round_trips_through_json_lines() {
-    let seed = Seed { number: 3, given: Given { size: Some(Size::Large), ..Given::default() } };
+    let seed = Seed {
+        number: 3,
+        given: WorldOverrides { size: Some(WorldSize::Large), ..WorldOverrides::default() },
+    };
     let history = history_of(seed).expect("the seed produces a history");
     let mut text = Vec::new();
     history.write_json_lines(&mut text).expect("writing to a Vec succeeds");

@@ -17,7 +17,7 @@ fn recorded_seed_replays_with_same_hash() {
 
 #[test]
 fn recorded_file_replays_with_same_hash_and_violation() {
-    let (recorded, run) = canary::ring().expect("the canary detects a disk that ignores syncs");
+    let (recorded, run) = canary::check().expect("the canary detects a disk that ignores syncs");
     let failure = run.failure.as_ref().expect("an oracle reported a violation");
     let text = recorded.to_file(Some(7), &run, failure, "abc").expect("the run serializes");
     let scenario = Scenario::parse(&text).expect("the serialized run parses");
@@ -29,7 +29,7 @@ fn recorded_file_replays_with_same_hash_and_violation() {
 
 #[test]
 fn file_from_another_commit_runs_and_reports_the_difference() {
-    let (recorded, run) = canary::ring().expect("the canary detects a disk that ignores syncs");
+    let (recorded, run) = canary::check().expect("the canary detects a disk that ignores syncs");
     let failure = run.failure.as_ref().expect("an oracle reported a violation");
     let text = recorded.to_file(None, &run, failure, "abc").expect("the run serializes");
     let scenario = Scenario::parse(&text).expect("the serialized run parses");

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use verdict_sim::scenario::Scenario;
 use verdict_sim::trace::Trace;
 
-fn files(folder: &str) -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(folder);
-    let entries = std::fs::read_dir(folder).expect("the directory is part of the repository");
+fn files(dir: &str) -> Vec<PathBuf> {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(dir);
+    let entries = std::fs::read_dir(dir).expect("the directory is part of the repository");
     let mut files: Vec<PathBuf> = entries
         .filter_map(|entry| entry.ok().map(|entry| entry.path()))
         .filter(|path| path.extension().is_some_and(|extension| extension == "toml"))
@@ -16,8 +16,8 @@ fn files(folder: &str) -> Vec<PathBuf> {
     files
 }
 
-fn replay_all(folder: &str) {
-    let complaints: Vec<String> = files(folder)
+fn replay_all(dir: &str) {
+    let complaints: Vec<String> = files(dir)
         .iter()
         .filter_map(|path| {
             let name = path.display();

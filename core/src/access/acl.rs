@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 /// The only valid name for a resource of type [`ResourceType::Cluster`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";
 /// The literal name that matches every resource.
-pub(super) const EVERY_NAME: &str = "*";
+pub(super) const WILDCARD_NAME: &str = "*";
 
 macro_rules! codes {
     ($(#[doc = $doc:literal])+ $name:ident { $($(#[doc = $variant_doc:literal])+ $variant:ident = $code:literal,)+ }) => {
@@ -158,26 +158,26 @@ pub struct AclFilter {
 impl AclFilter {
     /// Returns whether the filter matches `acl`.
     #[must_use]
-    pub fn finds(&self, acl: &Acl) -> bool {
-        let is = |wanted: &Option<Arc<str>>, given: &str| {
-            wanted.as_deref().is_none_or(|wanted| wanted == given)
+    pub fn matches(&self, acl: &Acl) -> bool {
+        let field_matches = |expected: &Option<Arc<str>>, actual: &str| {
+            expected.as_deref().is_none_or(|expected| expected == actual)
         };
         self.resource.is_none_or(|resource| resource == acl.resource)
-            && self.finds_name(acl)
-            && is(&self.principal, &acl.principal)
-            && is(&self.host, &acl.host)
+            && self.matches_name(acl)
+            && field_matches(&self.principal, &acl.principal)
+            && field_matches(&self.host, &acl.host)
             && self.operation.is_none_or(|operation| operation == acl.operation)
             && self.permission.is_none_or(|permission| permission == acl.permission)
     }
 
-    fn finds_name(&self, acl: &Acl) -> bool {
+    fn matches_name(&self, acl: &Acl) -> bool {
         if matches!(self.pattern, PatternFilter::One(pattern) if pattern != acl.pattern) {
             return false;
         }
         let Some(name) = self.name.as_deref() else { return true };
         match (self.pattern, acl.pattern) {
             (PatternFilter::Match, PatternType::Literal) => {
-                *acl.name == *name || *acl.name == *EVERY_NAME
+                *acl.name == *name || *acl.name == *WILDCARD_NAME
             }
             (PatternFilter::Match, PatternType::Prefixed) => name.starts_with(&*acl.name),
             _ => *acl.name == *name,

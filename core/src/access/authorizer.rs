@@ -12,17 +12,17 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
-use super::acl::EVERY_NAME;
+use super::acl::WILDCARD_NAME;
 use super::{
     Acl, AclFilter, CLUSTER_NAME, Operation, PatternType, Permission, Principal, ResourceType, host,
 };
 
 /// The ACL principal that matches every principal.
-const EVERYBODY: &str = "User:*";
+const WILDCARD_PRINCIPAL: &str = "User:*";
 
 /// The principal and client address of a request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Who {
+pub struct RequestPrincipal {
     /// The authenticated principal.
     pub principal: Principal,
     /// The client's IP address.
@@ -31,48 +31,48 @@ pub struct Who {
 
 /// The resource that an operation is authorized against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Resource<'a> {
+pub struct AclResource<'a> {
     /// The resource type.
     pub kind: ResourceType,
     /// The resource name.
     pub name: &'a str,
 }
 
-impl<'a> Resource<'a> {
+impl<'a> AclResource<'a> {
     /// The cluster resource.
-    pub const CLUSTER: Self = Resource { kind: ResourceType::Cluster, name: CLUSTER_NAME };
+    pub const CLUSTER: Self = AclResource { kind: ResourceType::Cluster, name: CLUSTER_NAME };
 
     /// Returns a topic resource.
     #[must_use]
     pub const fn topic(name: &'a str) -> Self {
-        Resource { kind: ResourceType::Topic, name }
+        AclResource { kind: ResourceType::Topic, name }
     }
 
     /// Returns a group resource.
     #[must_use]
     pub const fn group(name: &'a str) -> Self {
-        Resource { kind: ResourceType::Group, name }
+        AclResource { kind: ResourceType::Group, name }
     }
 
     /// Returns a transactional id resource.
     #[must_use]
     pub const fn transactional_id(name: &'a str) -> Self {
-        Resource { kind: ResourceType::TransactionalId, name }
+        AclResource { kind: ResourceType::TransactionalId, name }
     }
 }
 
 /// The ACLs of one resource pattern, keyed by id.
-type OfName = BTreeMap<u128, Acl>;
+type AclsById = BTreeMap<u128, Acl>;
 
 /// All ACLs, indexed by id and by resource pattern.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Acls {
+pub struct AclIndex {
     /// The resource pattern of each ACL, keyed by id.
     ids: BTreeMap<u128, (ResourceType, PatternType, Arc<str>)>,
-    by_name: BTreeMap<(ResourceType, PatternType), BTreeMap<Arc<str>, OfName>>,
+    by_name: BTreeMap<(ResourceType, PatternType), BTreeMap<Arc<str>, AclsById>>,
 }
 
-impl Acls {
+impl AclIndex {
     pub(super) const fn new() -> Self {
         Self { ids: BTreeMap::new(), by_name: BTreeMap::new() }
     }
@@ -116,7 +116,7 @@ impl Acls {
 
     /// Returns the ACLs that match `filter`.
     pub fn find<'a>(&'a self, filter: &'a AclFilter) -> impl Iterator<Item = (u128, &'a Acl)> {
-        self.iter().filter(|(_, acl)| filter.finds(acl))
+        self.iter().filter(|(_, acl)| filter.matches(acl))
     }
 
     /// Returns whether an identical ACL exists.
@@ -128,55 +128,55 @@ impl Acls {
     }
 
     #[cfg(test)]
-    pub(super) fn on_topic<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Acl> {
-        self.on(Resource::topic(name))
+    pub(super) fn matching_topic<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Acl> {
+        self.matching(AclResource::topic(name))
     }
 
     /// Returns the ACLs whose pattern matches `resource`.
-    fn on<'a>(&'a self, resource: Resource<'a>) -> impl Iterator<Item = &'a Acl> {
+    fn matching<'a>(&'a self, resource: AclResource<'a>) -> impl Iterator<Item = &'a Acl> {
         let literal = self.by_name.get(&(resource.kind, PatternType::Literal));
-        let every = (resource.name != EVERY_NAME).then_some(EVERY_NAME);
-        let names = [Some(resource.name), every].into_iter().flatten();
+        let wildcard = (resource.name != WILDCARD_NAME).then_some(WILDCARD_NAME);
+        let names = [Some(resource.name), wildcard].into_iter().flatten();
         let literal = names.filter_map(move |name| literal?.get(name));
         let prefixed = self.by_name.get(&(resource.kind, PatternType::Prefixed));
-        let prefixed = prefixed.map(|names| Prefixes::of(resource.name, names));
+        let prefixed = prefixed.map(|names| PrefixMatches::new(resource.name, names));
         literal.chain(prefixed.into_iter().flatten()).flat_map(BTreeMap::values)
     }
 }
 
 /// An iterator over the map entries whose key is a prefix of `name`, longest first. Each step is a
 /// single map lookup, regardless of how many keys it skips.
-struct Prefixes<'a> {
+struct PrefixMatches<'a> {
     name: &'a str,
-    names: &'a BTreeMap<Arc<str>, OfName>,
+    names: &'a BTreeMap<Arc<str>, AclsById>,
     /// The upper bound of the keys that remain to be searched; `None` once the search has finished.
-    below: Option<Bound<&'a str>>,
+    upper_bound: Option<Bound<&'a str>>,
 }
 
-impl<'a> Prefixes<'a> {
-    const fn of(name: &'a str, names: &'a BTreeMap<Arc<str>, OfName>) -> Self {
-        Self { name, names, below: Some(Bound::Included(name)) }
+impl<'a> PrefixMatches<'a> {
+    const fn new(name: &'a str, names: &'a BTreeMap<Arc<str>, AclsById>) -> Self {
+        Self { name, names, upper_bound: Some(Bound::Included(name)) }
     }
 }
 
-impl<'a> Iterator for Prefixes<'a> {
-    type Item = &'a OfName;
+impl<'a> Iterator for PrefixMatches<'a> {
+    type Item = &'a AclsById;
 
-    fn next(&mut self) -> Option<&'a OfName> {
+    fn next(&mut self) -> Option<&'a AclsById> {
         loop {
-            let range = (Bound::Unbounded, self.below?);
+            let range = (Bound::Unbounded, self.upper_bound?);
             let Some((found, entries)) = self.names.range::<str, _>(range).next_back() else {
-                self.below = None;
+                self.upper_bound = None;
                 return None;
             };
             if self.name.starts_with(&**found) {
-                self.below = Some(Bound::Excluded(found));
+                self.upper_bound = Some(Bound::Excluded(found));
                 return Some(entries);
             }
             // No remaining match can be longer than the common prefix of the two names.
-            let alike = self.name.chars().zip(found.chars()).take_while(|(a, b)| a == b);
-            let length = alike.map(|(a, _)| a.len_utf8()).sum::<usize>();
-            self.below = Some(Bound::Included(&self.name[..length]));
+            let common = self.name.chars().zip(found.chars()).take_while(|(a, b)| a == b);
+            let length = common.map(|(a, _)| a.len_utf8()).sum::<usize>();
+            self.upper_bound = Some(Bound::Included(&self.name[..length]));
         }
     }
 }
@@ -193,20 +193,26 @@ pub struct Authorizer {
 impl Authorizer {
     /// Returns whether the principal is a super user.
     #[must_use]
-    pub fn is_super_user(&self, who: &Who) -> bool {
-        self.super_users.contains(who.principal.as_str())
+    pub fn is_super_user(&self, requester: &RequestPrincipal) -> bool {
+        self.super_users.contains(requester.principal.as_str())
     }
 
     /// Returns whether the principal is authorized to perform `operation` on the resource.
     #[must_use]
-    pub fn may(&self, acls: &Acls, who: &Who, operation: Operation, on: Resource<'_>) -> bool {
-        if self.is_super_user(who) {
+    pub fn may(
+        &self,
+        acls: &AclIndex,
+        requester: &RequestPrincipal,
+        operation: Operation,
+        on: AclResource<'_>,
+    ) -> bool {
+        if self.is_super_user(requester) {
             return true;
         }
-        let (mut allowed, mut spoken_of) = (false, false);
-        for acl in acls.on(on) {
-            spoken_of = true;
-            if !is_about(acl, who) {
+        let (mut allowed, mut has_acls) = (false, false);
+        for acl in acls.matching(on) {
+            has_acls = true;
+            if !applies_to(acl, requester) {
                 continue;
             }
             match acl.permission {
@@ -215,7 +221,7 @@ impl Authorizer {
                 _ => {}
             }
         }
-        allowed || (!spoken_of && self.allow_everyone_if_no_acl_found)
+        allowed || (!has_acls && self.allow_everyone_if_no_acl_found)
     }
 
     /// Returns whether the principal is authorized to perform `operation` on at least one resource
@@ -223,53 +229,55 @@ impl Authorizer {
     #[must_use]
     pub fn may_any(
         &self,
-        acls: &Acls,
-        who: &Who,
+        acls: &AclIndex,
+        requester: &RequestPrincipal,
         operation: Operation,
         kind: ResourceType,
     ) -> bool {
         // Covers super users, who bypass DENY ACLs, and `allow.everyone.if.no.acl.found`. Apache
         // Kafka probes with the same dummy resource name.
-        if self.may(acls, who, operation, Resource { kind, name: "hardcode" }) {
+        if self.may(acls, requester, operation, AclResource { kind, name: "hardcode" }) {
             return true;
         }
-        let about = |acl: &&Acl| is_about(acl, who) && is_denied_by(acl.operation, operation);
-        let of = |pattern, permission| {
+        let is_relevant =
+            |acl: &&Acl| applies_to(acl, requester) && is_denied_by(acl.operation, operation);
+        let names_with = |pattern, permission| {
             let names = acls.by_name.get(&(kind, pattern)).into_iter().flatten();
             let names = names.filter(move |(_, entries)| {
-                entries.values().filter(about).any(|acl| acl.permission == permission)
+                entries.values().filter(is_relevant).any(|acl| acl.permission == permission)
             });
             names.map(|(name, _)| &**name)
         };
-        let denied: BTreeSet<&str> = of(PatternType::Literal, Permission::Deny).collect();
-        if denied.contains(EVERY_NAME) {
+        let denied: BTreeSet<&str> = names_with(PatternType::Literal, Permission::Deny).collect();
+        if denied.contains(WILDCARD_NAME) {
             return false;
         }
-        let denied_prefixes: Vec<&str> = of(PatternType::Prefixed, Permission::Deny).collect();
-        let is_free = |name: &str| {
-            name == EVERY_NAME || !denied_prefixes.iter().any(|prefix| name.starts_with(prefix))
+        let denied_prefixes: Vec<&str> =
+            names_with(PatternType::Prefixed, Permission::Deny).collect();
+        let is_not_denied = |name: &str| {
+            name == WILDCARD_NAME || !denied_prefixes.iter().any(|prefix| name.starts_with(prefix))
         };
-        of(PatternType::Literal, Permission::Allow)
-            .any(|name| !denied.contains(name) && is_free(name))
-            || of(PatternType::Prefixed, Permission::Allow).any(is_free)
+        names_with(PatternType::Literal, Permission::Allow)
+            .any(|name| !denied.contains(name) && is_not_denied(name))
+            || names_with(PatternType::Prefixed, Permission::Allow).any(is_not_denied)
     }
 }
 
-fn is_about(acl: &Acl, who: &Who) -> bool {
-    (*acl.principal == *who.principal.as_str() || *acl.principal == *EVERYBODY)
-        && host::matches(&acl.host, &who.host)
+fn applies_to(acl: &Acl, requester: &RequestPrincipal) -> bool {
+    (*acl.principal == *requester.principal.as_str() || *acl.principal == *WILDCARD_PRINCIPAL)
+        && host::matches(&acl.host, &requester.host)
 }
 
-fn is_denied_by(of_entry: Operation, asked: Operation) -> bool {
-    of_entry == Operation::All || of_entry == asked
+fn is_denied_by(acl_operation: Operation, requested: Operation) -> bool {
+    acl_operation == Operation::All || acl_operation == requested
 }
 
-fn is_allowed_by(of_entry: Operation, asked: Operation) -> bool {
+fn is_allowed_by(acl_operation: Operation, requested: Operation) -> bool {
     use Operation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
-    is_denied_by(of_entry, asked)
-        || match asked {
-            Describe => matches!(of_entry, Read | Write | Delete | Alter),
-            DescribeConfigs => of_entry == AlterConfigs,
+    is_denied_by(acl_operation, requested)
+        || match requested {
+            Describe => matches!(acl_operation, Read | Write | Delete | Alter),
+            DescribeConfigs => acl_operation == AlterConfigs,
             _ => false,
         }
 }

@@ -7,39 +7,42 @@ use core::net::IpAddr;
 /// client.
 #[must_use]
 pub fn is_host_pattern(text: &str) -> bool {
-    !text.is_empty() && (!text.contains('/') || network(text).is_some())
+    !text.is_empty() && (!text.contains('/') || parse_cidr(text).is_some())
 }
 
 /// Returns whether a client's address matches an ACL's host pattern.
 pub(super) fn matches(pattern: &str, host: &str) -> bool {
-    pattern == "*" || pattern == host || is_same(pattern, host) || is_within(pattern, host)
+    pattern == "*"
+        || pattern == host
+        || is_same_ipv6(pattern, host)
+        || is_in_cidr_range(pattern, host)
 }
 
 /// Compares IPv6 addresses by value, because Java and Rust format the same address differently.
-fn is_same(pattern: &str, host: &str) -> bool {
+fn is_same_ipv6(pattern: &str, host: &str) -> bool {
     pattern.contains(':') && pattern.parse::<IpAddr>().is_ok_and(|one| host.parse() == Ok(one))
 }
 
-fn is_within(pattern: &str, host: &str) -> bool {
-    let Some((network, length)) = network(pattern) else { return false };
+fn is_in_cidr_range(pattern: &str, host: &str) -> bool {
+    let Some((network, length)) = parse_cidr(pattern) else { return false };
     let (Ok(host), shift) = (host.parse::<IpAddr>(), |bits: u32| bits - length) else {
         return false;
     };
     match (network, host) {
         (IpAddr::V4(network), IpAddr::V4(host)) => {
-            let apart = network.to_bits() ^ host.to_bits();
-            apart.checked_shr(shift(32)).unwrap_or(0) == 0
+            let differing_bits = network.to_bits() ^ host.to_bits();
+            differing_bits.checked_shr(shift(32)).unwrap_or(0) == 0
         }
         (IpAddr::V6(network), IpAddr::V6(host)) => {
-            let apart = network.to_bits() ^ host.to_bits();
-            apart.checked_shr(shift(128)).unwrap_or(0) == 0
+            let differing_bits = network.to_bits() ^ host.to_bits();
+            differing_bits.checked_shr(shift(128)).unwrap_or(0) == 0
         }
         _ => false,
     }
 }
 
 /// Parses a CIDR range into its address and prefix length.
-fn network(text: &str) -> Option<(IpAddr, u32)> {
+fn parse_cidr(text: &str) -> Option<(IpAddr, u32)> {
     let (address, length) = text.split_once('/')?;
     let address: IpAddr = address.parse().ok()?;
     let length: u32 =

@@ -2,7 +2,7 @@
 //!
 //! # Rules
 //! * The state in this module is an image of the metadata log. It changes only in
-//!   [`Access::replay`].
+//!   [`AccessImage::replay`].
 //! * The driver authenticates a client and supplies its [`Principal`]. All authorization decisions
 //!   are made by [`Authorizer`].
 
@@ -21,7 +21,7 @@ use alloc::sync::Arc;
 pub use self::acl::{
     Acl, AclFilter, CLUSTER_NAME, Operation, PatternFilter, PatternType, Permission, ResourceType,
 };
-pub use self::authorizer::{Acls, Authorizer, Resource, Who};
+pub use self::authorizer::{AclIndex, AclResource, Authorizer, RequestPrincipal};
 pub use self::host::is_host_pattern;
 pub use self::principal::Principal;
 pub use self::records::{AccessRecord, handles};
@@ -29,17 +29,17 @@ pub use self::scram::{ScramCredential, ScramMechanism};
 
 /// The ACLs and SCRAM credentials recorded in the metadata log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Access {
+pub struct AccessImage {
     /// The ACLs.
-    pub acls: Acls,
+    pub acls: AclIndex,
     users: BTreeMap<(Arc<str>, ScramMechanism), ScramCredential>,
 }
 
-impl Access {
+impl AccessImage {
     /// Creates an image with no ACLs and no credentials.
     #[must_use]
     pub const fn new() -> Self {
-        Self { acls: Acls::new(), users: BTreeMap::new() }
+        Self { acls: AclIndex::new(), users: BTreeMap::new() }
     }
 
     /// Applies a persisted record.

@@ -8,7 +8,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::{
     Acl, Operation, PatternType, Permission, ResourceType, ScramCredential, ScramMechanism,
 };
-use crate::codec::{Reader, RecordFault, put_compact_length, put_compact_string, put_uvarint};
+use crate::codec::{
+    RecordDecodeError, RecordReader, put_compact_length, put_compact_string, put_uvarint,
+};
 
 const FRAME_VERSION: u32 = 1;
 const SCRAM: u32 = 11;
@@ -103,53 +105,53 @@ impl AccessRecord {
     ///
     /// # Errors
     /// Fails if the version or record type is unknown, or if the bytes are malformed.
-    pub fn decode(bytes: &[u8]) -> Result<Self, RecordFault> {
-        let mut reader = Reader::new(bytes);
+    pub fn decode(bytes: &[u8]) -> Result<Self, RecordDecodeError> {
+        let mut reader = RecordReader::new(bytes);
         let (frame, api_key) = (reader.uvarint()?, reader.uvarint()?);
         let version = reader.uvarint()?;
         if frame != FRAME_VERSION || version != 0 || !handles(api_key) {
-            return Err(RecordFault::UnknownVersion(version.cast_signed()));
+            return Err(RecordDecodeError::UnknownVersion(version.cast_signed()));
         }
         let record = match api_key {
-            ACL => Self::Acl { id: reader.uuid()?, acl: acl(&mut reader)? },
+            ACL => Self::Acl { id: reader.uuid()?, acl: read_acl(&mut reader)? },
             REMOVE_ACL => Self::RemoveAcl { id: reader.uuid()? },
             _ => {
                 let user = Arc::from(reader.compact_string()?);
-                let mechanism = code(reader.i8()?, ScramMechanism::from_code)?;
+                let mechanism = decode_code(reader.i8()?, ScramMechanism::from_code)?;
                 if api_key == SCRAM {
-                    let credential = credential(&mut reader)?;
+                    let credential = read_credential(&mut reader)?;
                     Self::Scram { user, mechanism, credential }
                 } else {
                     Self::RemoveScram { user, mechanism }
                 }
             }
         };
-        reader.tagged(|_, _| Ok(()))?;
+        reader.tagged_fields(|_, _| Ok(()))?;
         Ok(record)
     }
 }
 
 /// Decodes an enum code. An unknown code, written by a newer Kafka, is an error: the entry could
 /// not be enforced, and the broker must not serve requests with only part of it.
-fn code<T>(code: i8, read: impl Fn(i8) -> Option<T>) -> Result<T, RecordFault> {
-    read(code).ok_or(RecordFault::UnknownVersion(i32::from(code)))
+fn decode_code<T>(code: i8, read: impl Fn(i8) -> Option<T>) -> Result<T, RecordDecodeError> {
+    read(code).ok_or(RecordDecodeError::UnknownVersion(i32::from(code)))
 }
 
-fn acl(reader: &mut Reader<'_>) -> Result<Acl, RecordFault> {
+fn read_acl(reader: &mut RecordReader<'_>) -> Result<Acl, RecordDecodeError> {
     Ok(Acl {
-        resource: code(reader.i8()?, ResourceType::from_code)?,
+        resource: decode_code(reader.i8()?, ResourceType::from_code)?,
         name: Arc::from(reader.compact_string()?),
-        pattern: code(reader.i8()?, PatternType::from_code)?,
+        pattern: decode_code(reader.i8()?, PatternType::from_code)?,
         principal: Arc::from(reader.compact_string()?),
         host: Arc::from(reader.compact_string()?),
-        operation: code(reader.i8()?, Operation::from_code)?,
-        permission: code(reader.i8()?, Permission::from_code)?,
+        operation: decode_code(reader.i8()?, Operation::from_code)?,
+        permission: decode_code(reader.i8()?, Permission::from_code)?,
     })
 }
 
-fn credential(reader: &mut Reader<'_>) -> Result<ScramCredential, RecordFault> {
+fn read_credential(reader: &mut RecordReader<'_>) -> Result<ScramCredential, RecordDecodeError> {
     let mut bytes = || {
-        let length = reader.uvarint()?.checked_sub(1).ok_or(RecordFault::UnexpectedNull)?;
+        let length = reader.uvarint()?.checked_sub(1).ok_or(RecordDecodeError::UnexpectedNull)?;
         reader.take(length as usize).map(<[u8]>::to_vec)
     };
     let (salt, stored_key, server_key) = (bytes()?, bytes()?, bytes()?);

@@ -8,8 +8,9 @@ use alloc::vec::Vec;
 use proptest::prelude::*;
 
 use super::{
-    Access, AccessRecord, Acl, AclFilter, Authorizer, Operation, PatternFilter, PatternType,
-    Permission, Principal, Resource, ResourceType, ScramCredential, ScramMechanism, Who,
+    AccessImage, AccessRecord, Acl, AclFilter, AclResource, Authorizer, Operation, PatternFilter,
+    PatternType, Permission, Principal, RequestPrincipal, ResourceType, ScramCredential,
+    ScramMechanism,
 };
 
 fn acl(permission: Permission, operation: Operation, pattern: PatternType, name: &str) -> Acl {
@@ -24,16 +25,16 @@ fn acl(permission: Permission, operation: Operation, pattern: PatternType, name:
     }
 }
 
-fn with(acls: &[Acl]) -> Access {
-    let mut access = Access::new();
+fn image_with(acls: &[Acl]) -> AccessImage {
+    let mut access = AccessImage::new();
     for (id, acl) in acls.iter().enumerate() {
         access.replay(AccessRecord::Acl { id: id as u128, acl: acl.clone() });
     }
     access
 }
 
-fn dora() -> Who {
-    Who { principal: Principal::user("dora"), host: Arc::from("127.0.0.1") }
+fn dora() -> RequestPrincipal {
+    RequestPrincipal { principal: Principal::user("dora"), host: Arc::from("127.0.0.1") }
 }
 
 #[test]
@@ -41,33 +42,40 @@ fn deny_overrides_allow_except_for_super_users() {
     use self::Permission::{Allow, Deny};
     use Operation::Read;
     use PatternType::{Literal, Prefixed};
-    let access = with(&[acl(Allow, Read, Literal, "orders"), acl(Deny, Read, Prefixed, "ord")]);
+    let access =
+        image_with(&[acl(Allow, Read, Literal, "orders"), acl(Deny, Read, Prefixed, "ord")]);
     let plain = Authorizer::default();
-    assert!(!plain.may(&access.acls, &dora(), Read, Resource::topic("orders")));
-    let mut kind = Authorizer::default();
-    kind.super_users.insert(String::from("User:dora"));
-    assert!(kind.may(&access.acls, &dora(), Read, Resource::topic("orders")));
+    assert!(!plain.may(&access.acls, &dora(), Read, AclResource::topic("orders")));
+    let mut with_super_user = Authorizer::default();
+    with_super_user.super_users.insert(String::from("User:dora"));
+    assert!(with_super_user.may(&access.acls, &dora(), Read, AclResource::topic("orders")));
 }
 
 #[test]
 fn resource_without_acls_is_allowed_only_if_configured() {
-    let access = with(&[acl(Permission::Deny, Operation::Read, PatternType::Literal, "orders")]);
-    for free in [false, true] {
-        let rules = Authorizer { allow_everyone_if_no_acl_found: free, ..Authorizer::default() };
-        let may = |name| rules.may(&access.acls, &dora(), Operation::Write, Resource::topic(name));
-        assert_eq!((may("orders"), may("others")), (false, free));
+    let access =
+        image_with(&[acl(Permission::Deny, Operation::Read, PatternType::Literal, "orders")]);
+    for allow_everyone in [false, true] {
+        let rules =
+            Authorizer { allow_everyone_if_no_acl_found: allow_everyone, ..Authorizer::default() };
+        let may =
+            |name| rules.may(&access.acls, &dora(), Operation::Write, AclResource::topic(name));
+        assert_eq!((may("orders"), may("others")), (false, allow_everyone));
     }
 }
 
 #[test]
 fn removed_acl_no_longer_grants_access() {
-    let mut access = with(&[acl(Permission::Allow, Operation::All, PatternType::Literal, "*")]);
-    let may = |access: &Access| {
-        Authorizer::default().may(&access.acls, &dora(), Operation::Read, Resource::topic("x"))
+    let mut access =
+        image_with(&[acl(Permission::Allow, Operation::All, PatternType::Literal, "*")]);
+    let may = |access: &AccessImage| {
+        Authorizer::default().may(&access.acls, &dora(), Operation::Read, AclResource::topic("x"))
     };
     assert!(may(&access));
     access.replay(AccessRecord::RemoveAcl { id: 0 });
-    assert!(!may(&access) && access == Access { acls: access.acls.clone(), ..Access::new() });
+    assert!(
+        !may(&access) && access == AccessImage { acls: access.acls.clone(), ..AccessImage::new() }
+    );
     assert!(access.acls.is_empty() && access.acls.iter().next().is_none());
 }
 
@@ -116,18 +124,20 @@ fn any_acl() -> impl Strategy<Value = Acl> {
 }
 
 /// Reference implementation that scans every ACL.
-fn may_plainly(acls: &[Acl], operation: Operation, name: &str) -> bool {
+fn authorize_by_scan(acls: &[Acl], operation: Operation, name: &str) -> bool {
     let on = |acl: &&Acl| match acl.pattern {
         PatternType::Literal => *acl.name == *name || &*acl.name == "*",
         PatternType::Prefixed => name.starts_with(&*acl.name),
     };
-    let about = acls
+    let applicable = acls
         .iter()
         .filter(on)
         .filter(|acl| &*acl.principal != "User:alice" && &*acl.host != "10.0.0.1");
-    let about: Vec<&Acl> = about.collect();
-    let says = |permission, operations: &[Operation]| {
-        about.iter().any(|acl| acl.permission == permission && operations.contains(&acl.operation))
+    let applicable: Vec<&Acl> = applicable.collect();
+    let has_acl = |permission, operations: &[Operation]| {
+        applicable
+            .iter()
+            .any(|acl| acl.permission == permission && operations.contains(&acl.operation))
     };
     use Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
     let implied: &[Operation] = match operation {
@@ -135,7 +145,7 @@ fn may_plainly(acls: &[Acl], operation: Operation, name: &str) -> bool {
         DescribeConfigs => &[All, DescribeConfigs, AlterConfigs],
         ref other => &[All, *other],
     };
-    !says(Permission::Deny, &[All, operation]) && says(Permission::Allow, implied)
+    !has_acl(Permission::Deny, &[All, operation]) && has_acl(Permission::Allow, implied)
 }
 
 proptest! {
@@ -145,9 +155,9 @@ proptest! {
         operation in prop::sample::select(Operation::ALL),
         name in name(),
     ) {
-        let access = with(&acls);
-        let found = Authorizer::default().may(&access.acls, &dora(), operation, Resource::topic(&name));
-        prop_assert_eq!(found, may_plainly(&acls, operation, &name));
+        let access = image_with(&acls);
+        let found = Authorizer::default().may(&access.acls, &dora(), operation, AclResource::topic(&name));
+        prop_assert_eq!(found, authorize_by_scan(&acls, operation, &name));
     }
 
     #[test]
@@ -155,7 +165,7 @@ proptest! {
         acls in prop::collection::vec(any_acl(), 0..12),
         name in name(),
     ) {
-        let access = with(&acls);
+        let access = image_with(&acls);
         let filter = AclFilter {
             resource: Some(ResourceType::Topic),
             name: Some(Arc::from(&*name)),
@@ -166,7 +176,7 @@ proptest! {
             permission: None,
         };
         let mut found: Vec<&Acl> = access.acls.find(&filter).map(|(_, acl)| acl).collect();
-        let mut on: Vec<&Acl> = access.acls.on_topic(&name).collect();
+        let mut on: Vec<&Acl> = access.acls.matching_topic(&name).collect();
         found.sort();
         on.sort();
         prop_assert_eq!(found, on);

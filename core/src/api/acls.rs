@@ -18,10 +18,10 @@ use kacrab_protocol::generated::{
     DescribeAclsRequestData, DescribeAclsResponseData,
 };
 
-use super::after_change::AfterChange;
+use super::after_change::MetadataWaiter;
 use super::changes;
-use super::clients::Broker;
-use super::context::Context;
+use super::clients::ApiBroker;
+use super::context::RequestContext;
 use crate::access::{
     AccessRecord, Acl, AclFilter, CLUSTER_NAME, Operation, PatternFilter, PatternType, Permission,
     Principal, ResourceType, is_host_pattern,
@@ -31,19 +31,23 @@ use crate::wire::{Request, Response};
 
 /// The maximum number of ACLs that one request may delete
 /// (`AclControlManager.MAX_RECORDS_PER_USER_OP`).
-const REMOVED_MAX: usize = 10_000;
+const MAX_DELETED_ACLS: usize = 10_000;
 /// Kafka's code for ANY in the type, operation and permission fields of a filter.
 const ANY: i8 = 1;
 
 /// An error code and its message.
-type Refused = (ErrorCode, String);
+type AclError = (ErrorCode, String);
 
-fn invalid(reason: impl Into<String>) -> Refused {
+fn invalid(reason: impl Into<String>) -> AclError {
     (ErrorCode::InvalidRequest, reason.into())
 }
 
-pub(super) fn describe(broker: &mut Broker, context: &Context, request: &DescribeAclsRequestData) {
-    let data = match found(broker, request) {
+pub(super) fn describe(
+    broker: &mut ApiBroker,
+    context: &RequestContext,
+    request: &DescribeAclsRequestData,
+) {
+    let data = match matching_acls(broker, request) {
         Ok(resources) => DescribeAclsResponseData { resources, ..Default::default() },
         Err((code, message)) => DescribeAclsResponseData {
             error_code: code.code(),
@@ -55,15 +59,15 @@ pub(super) fn describe(broker: &mut Broker, context: &Context, request: &Describ
 }
 
 /// Returns the matching ACLs, grouped by resource pattern.
-fn found(
-    broker: &Broker,
+fn matching_acls(
+    broker: &ApiBroker,
     request: &DescribeAclsRequestData,
-) -> Result<Vec<DescribeAclsResource>, Refused> {
+) -> Result<Vec<DescribeAclsResource>, AclError> {
     if broker.clients.authorizer.is_none() {
         let reason = String::from("No Authorizer is configured on the broker");
         return Err((ErrorCode::SecurityDisabled, reason));
     }
-    let filter = filter(&Filter {
+    let filter = parse_filter(&WireAclFilter {
         resource: request.resource_type_filter,
         name: request.resource_name_filter.as_ref(),
         pattern: request.pattern_type_filter,
@@ -76,8 +80,8 @@ fn found(
     for (_, acl) in broker.meta.access().acls.find(&filter) {
         let resource = (acl.resource, acl.pattern, &acl.name);
         resources.entry(resource).or_default().push(AclDescription {
-            principal: text(&acl.principal),
-            host: text(&acl.host),
+            principal: kafka_string(&acl.principal),
+            host: kafka_string(&acl.host),
             operation: acl.operation.code(),
             permission_type: acl.permission.code(),
             ..Default::default()
@@ -86,7 +90,7 @@ fn found(
     let resources =
         resources.into_iter().map(|((resource, pattern, name), acls)| DescribeAclsResource {
             resource_type: resource.code(),
-            resource_name: text(name),
+            resource_name: kafka_string(name),
             pattern_type: pattern.code(),
             acls,
             ..Default::default()
@@ -94,12 +98,12 @@ fn found(
     Ok(resources.collect())
 }
 
-fn text(text: &str) -> KafkaString {
+fn kafka_string(text: &str) -> KafkaString {
     KafkaString::from(String::from(text))
 }
 
 /// An ACL filter in wire form.
-struct Filter<'a> {
+struct WireAclFilter<'a> {
     resource: i8,
     name: Option<&'a KafkaString>,
     pattern: i8,
@@ -109,8 +113,8 @@ struct Filter<'a> {
     permission: i8,
 }
 
-fn filter(asked: &Filter<'_>) -> Result<AclFilter, Refused> {
-    fn one<T>(code: i8, read: fn(i8) -> Option<T>, what: &str) -> Result<Option<T>, Refused> {
+fn parse_filter(wire: &WireAclFilter<'_>) -> Result<AclFilter, AclError> {
+    fn one<T>(code: i8, read: fn(i8) -> Option<T>, what: &str) -> Result<Option<T>, AclError> {
         match read(code) {
             _ if code == ANY => Ok(None),
             Some(one) => Ok(Some(one)),
@@ -118,7 +122,7 @@ fn filter(asked: &Filter<'_>) -> Result<AclFilter, Refused> {
         }
     }
     let owned = |text: Option<&KafkaString>| text.map(|text| Arc::from(text.as_str()));
-    let pattern = match asked.pattern {
+    let pattern = match wire.pattern {
         ANY => PatternFilter::Any,
         2 => PatternFilter::Match,
         code => PatternFilter::One(
@@ -126,30 +130,34 @@ fn filter(asked: &Filter<'_>) -> Result<AclFilter, Refused> {
         ),
     };
     Ok(AclFilter {
-        resource: one(asked.resource, ResourceType::from_code, "patternFilter")?,
-        name: owned(asked.name),
+        resource: one(wire.resource, ResourceType::from_code, "patternFilter")?,
+        name: owned(wire.name),
         pattern,
-        principal: owned(asked.principal),
-        host: owned(asked.host),
-        operation: one(asked.operation, Operation::from_code, "entryFilter")?,
-        permission: one(asked.permission, Permission::from_code, "entryFilter")?,
+        principal: owned(wire.principal),
+        host: owned(wire.host),
+        operation: one(wire.operation, Operation::from_code, "entryFilter")?,
+        permission: one(wire.permission, Permission::from_code, "entryFilter")?,
     })
 }
 
-fn no_authorizer() -> Refused {
+fn no_authorizer() -> AclError {
     (ErrorCode::SecurityDisabled, String::from("No Authorizer is configured."))
 }
 
-pub(super) fn create(broker: &mut Broker, context: Context, request: CreateAclsRequestData) {
+pub(super) fn create(
+    broker: &mut ApiBroker,
+    context: RequestContext,
+    request: CreateAclsRequestData,
+) {
     if broker.is_changing() {
-        let later = AfterChange::change(context, Request::CreateAcls(request));
-        return broker.clients.purgatory.after_change.push(later);
+        let waiter = MetadataWaiter::resume_after_change(context, Request::CreateAcls(request));
+        return broker.clients.purgatory.metadata_waiters.push(waiter);
     }
     let has_authorizer = broker.clients.authorizer.is_some();
     let (mut planned, mut records) = (BTreeSet::new(), Vec::new());
     let mut results = Vec::with_capacity(request.creations.len());
     for creation in &request.creations {
-        let acl = if has_authorizer { checked(creation) } else { Err(no_authorizer()) };
+        let acl = if has_authorizer { validate_creation(creation) } else { Err(no_authorizer()) };
         // Creating an existing ACL succeeds without writing a record.
         if let Ok(acl) = &acl
             && !broker.meta.access().acls.contains(acl)
@@ -159,26 +167,26 @@ pub(super) fn create(broker: &mut Broker, context: Context, request: CreateAclsR
         }
         results.push(acl.map(drop));
     }
-    let answer = |end: ErrorCode| {
+    let make_response = |outcome: ErrorCode| {
         let results = results.iter().map(|result| {
-            let (error_code, error_message) = told(result, end);
+            let (error_code, error_message) = error_fields(result, outcome);
             AclCreationResult { error_code, error_message, ..Default::default() }
         });
         let results = results.collect();
         Response::CreateAcls(CreateAclsResponseData { results, ..Default::default() })
     };
-    changes::append_all(broker, context, records, answer);
+    changes::append_all(broker, context, records, make_response);
 }
 
 /// Returns the error code and message for one entry, given the outcome of the metadata write.
-fn told(result: &Result<(), Refused>, end: ErrorCode) -> (i16, Option<KafkaString>) {
+fn error_fields(result: &Result<(), AclError>, outcome: ErrorCode) -> (i16, Option<KafkaString>) {
     match result {
         Err((code, reason)) => (code.code(), Some(KafkaString::from(reason.clone()))),
-        Ok(()) => (end.code(), None),
+        Ok(()) => (outcome.code(), None),
     }
 }
 
-fn checked(creation: &AclCreation) -> Result<Acl, Refused> {
+fn validate_creation(creation: &AclCreation) -> Result<Acl, AclError> {
     let unknown = |what: &str, code: i8| invalid(alloc::format!("Invalid {what} {code}"));
     let (kind, name) = (creation.resource_type, creation.resource_name.as_str());
     let resource = ResourceType::from_code(kind).ok_or_else(|| unknown("resourceType", kind))?;
@@ -220,22 +228,26 @@ fn checked(creation: &AclCreation) -> Result<Acl, Refused> {
     })
 }
 
-pub(super) fn delete(broker: &mut Broker, context: Context, request: DeleteAclsRequestData) {
+pub(super) fn delete(
+    broker: &mut ApiBroker,
+    context: RequestContext,
+    request: DeleteAclsRequestData,
+) {
     if broker.is_changing() {
-        let later = AfterChange::change(context, Request::DeleteAcls(request));
-        return broker.clients.purgatory.after_change.push(later);
+        let waiter = MetadataWaiter::resume_after_change(context, Request::DeleteAcls(request));
+        return broker.clients.purgatory.metadata_waiters.push(waiter);
     }
     let has_authorizer = broker.clients.authorizer.is_some();
     let mut removed: BTreeSet<u128> = BTreeSet::new();
-    let mut told = 0;
-    let results: Vec<Result<Vec<Acl>, Refused>> = request
+    let mut matched = 0;
+    let results: Vec<Result<Vec<Acl>, AclError>> = request
         .filters
         .iter()
         .map(|one| {
             if !has_authorizer {
                 return Err(no_authorizer());
             }
-            let filter = filter(&Filter {
+            let filter = parse_filter(&WireAclFilter {
                 resource: one.resource_type_filter,
                 name: one.resource_name_filter.as_ref(),
                 pattern: one.pattern_type_filter,
@@ -248,8 +260,8 @@ pub(super) fn delete(broker: &mut Broker, context: Context, request: DeleteAclsR
             let (ids, acls): (Vec<u128>, Vec<Acl>) =
                 found.map(|(id, acl)| (id, acl.clone())).unzip();
             // An ACL is reported, and therefore counted, once for each filter that matches it.
-            told += ids.len();
-            if told > REMOVED_MAX {
+            matched += ids.len();
+            if matched > MAX_DELETED_ACLS {
                 let reason = "Cannot remove more than 10000 acls in a single delete operation.";
                 return Err(invalid(reason));
             }
@@ -258,7 +270,7 @@ pub(super) fn delete(broker: &mut Broker, context: Context, request: DeleteAclsR
         })
         .collect();
     let records = removed.into_iter().map(|id| AccessRecord::RemoveAcl { id }.encode()).collect();
-    let answer = |end: ErrorCode| {
+    let make_response = |outcome: ErrorCode| {
         let filter_results = results.iter().map(|result| match result {
             Err((code, reason)) => DeleteAclsFilterResult {
                 error_code: code.code(),
@@ -266,24 +278,24 @@ pub(super) fn delete(broker: &mut Broker, context: Context, request: DeleteAclsR
                 ..Default::default()
             },
             Ok(acls) => DeleteAclsFilterResult {
-                matching_acls: acls.iter().map(|acl| removed_acl(acl, end)).collect(),
+                matching_acls: acls.iter().map(|acl| removed_acl(acl, outcome)).collect(),
                 ..Default::default()
             },
         });
         let filter_results = filter_results.collect();
         Response::DeleteAcls(DeleteAclsResponseData { filter_results, ..Default::default() })
     };
-    changes::append_all(broker, context, records, answer);
+    changes::append_all(broker, context, records, make_response);
 }
 
-fn removed_acl(acl: &Acl, end: ErrorCode) -> DeleteAclsMatchingAcl {
+fn removed_acl(acl: &Acl, outcome: ErrorCode) -> DeleteAclsMatchingAcl {
     DeleteAclsMatchingAcl {
-        error_code: end.code(),
+        error_code: outcome.code(),
         resource_type: acl.resource.code(),
-        resource_name: text(&acl.name),
+        resource_name: kafka_string(&acl.name),
         pattern_type: acl.pattern.code(),
-        principal: text(&acl.principal),
-        host: text(&acl.host),
+        principal: kafka_string(&acl.principal),
+        host: kafka_string(&acl.host),
         operation: acl.operation.code(),
         permission_type: acl.permission.code(),
         ..Default::default()

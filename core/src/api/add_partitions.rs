@@ -11,12 +11,12 @@ use kacrab_protocol::generated::add_partitions_to_txn_response::{
     AddPartitionsToTxnTopicResult,
 };
 
-use super::clients::Broker;
-use super::context::Context;
-use super::delayed::{Delayed, DelayedAddPartitions};
+use super::clients::ApiBroker;
+use super::context::RequestContext;
+use super::delayed::{DelayedAddPartitions, DelayedRequest};
 use super::repeated::keep_last;
-use super::transactions::before;
-use crate::broker::Timer;
+use super::transactions::map_fenced_error;
+use crate::broker::BrokerTimer;
 use crate::error::ErrorCode;
 use crate::mark;
 use crate::txn::{TxnError, TxnReply, TxnReplyTo};
@@ -26,11 +26,11 @@ use crate::wire::Response;
 /// How long a broker that is backed by a bucket holds a request while the previous transaction's
 /// markers are written, in ms. The markers take one PUT, and a client that gets
 /// `CONCURRENT_TRANSACTIONS` would back off for longer than that.
-const ENDING_MS: u64 = 500;
+const MARKER_WAIT_MS: u64 = 500;
 
 pub(super) fn handle(
-    broker: &mut Broker,
-    context: Context,
+    broker: &mut ApiBroker,
+    context: RequestContext,
     request: AddPartitionsToTxnRequestData,
 ) {
     let transactions = if context.version < 4 {
@@ -45,36 +45,37 @@ pub(super) fn handle(
     } else {
         request.transactions
     };
-    let waits_until = broker.now.at.after_ms(if broker.is_in_bucket() { ENDING_MS } else { 0 });
-    let add = DelayedAddPartitions { transactions, results: Vec::new(), waits_until };
-    go_on(broker, context, add);
+    let waits_until =
+        broker.now.at.after_ms(if broker.is_in_bucket() { MARKER_WAIT_MS } else { 0 });
+    let add = DelayedAddPartitions { transactions, results: Vec::new(), deadline: waits_until };
+    process_next(broker, context, add);
 }
 
 /// Retries a request after the transaction it waits for has changed state, or the wait has timed
 /// out.
-pub(super) fn again(broker: &mut Broker, context: Context, add: DelayedAddPartitions) {
-    broker.timers.cancel(add.waits_until, Timer::VerifyAgain(context.id));
+pub(super) fn retry(broker: &mut ApiBroker, context: RequestContext, add: DelayedAddPartitions) {
+    broker.timers.cancel(add.deadline, BrokerTimer::VerifyAgain(context.id));
     if let Some(ending) = add.transactions.get(add.results.len()) {
         broker.clients.purgatory.remove_concurrent(ending.transactional_id.as_str(), context.id);
     }
-    go_on(broker, context, add);
+    process_next(broker, context, add);
 }
 
 /// Processes the next transaction of the request, or responds if none is left.
-fn go_on(broker: &mut Broker, context: Context, mut add: DelayedAddPartitions) {
+fn process_next(broker: &mut ApiBroker, context: RequestContext, mut add: DelayedAddPartitions) {
     let version = context.version;
     while let Some(transaction) = add.transactions.get_mut(add.results.len()) {
         let mut partitions = partitions_of(&transaction.topics);
-        let mut refusals = refused(broker, version, &partitions);
+        let mut errors = partition_errors(broker, version, &partitions);
         // Per-partition results are reported once per distinct partition. A result for the whole
         // transaction is repeated for every requested entry, including duplicates.
-        if transaction.verify_only || refusals.is_some() {
+        if transaction.verify_only || errors.is_some() {
             let topics = &mut transaction.topics;
             keep_last(topics, |topic| &topic.name, |topic| &mut topic.partitions, |index| *index);
             partitions = partitions_of(topics);
-            refusals = refused(broker, version, &partitions);
+            errors = partition_errors(broker, version, &partitions);
         }
-        if let Some(results) = refusals {
+        if let Some(results) = errors {
             add.results.push(results);
             continue;
         }
@@ -88,15 +89,15 @@ fn go_on(broker: &mut Broker, context: Context, mut add: DelayedAddPartitions) {
             let now = broker.now;
             broker.txn.add_partitions(now, to, name, pid, epoch, partitions, client_version);
         }
-        return broker.clients.purgatory.insert(context, Delayed::AddPartitionsToTxn(add));
+        return broker.clients.purgatory.insert(context, DelayedRequest::AddPartitionsToTxn(add));
     }
     respond(broker, &context, add);
 }
 
 /// Returns per-partition errors if any partition cannot be added. One invalid partition fails the
 /// others with `OPERATION_NOT_ATTEMPTED` (KAFKA-5322).
-fn refused(
-    broker: &Broker,
+fn partition_errors(
+    broker: &ApiBroker,
     version: i16,
     partitions: &[TopicPartition],
 ) -> Option<Vec<(TopicPartition, ErrorCode)>> {
@@ -114,9 +115,9 @@ fn refused(
         return None;
     }
     mark!(AddPartitionsNotAttempted);
-    let spoiled =
+    let or_not_attempted =
         |code| if code == ErrorCode::None { ErrorCode::OperationNotAttempted } else { code };
-    Some(partitions.iter().cloned().zip(codes.into_iter().map(spoiled)).collect())
+    Some(partitions.iter().cloned().zip(codes.into_iter().map(or_not_attempted)).collect())
 }
 
 fn partitions_of(topics: &[AddPartitionsToTxnTopic]) -> Vec<TopicPartition> {
@@ -132,39 +133,39 @@ fn partitions_of(topics: &[AddPartitionsToTxnTopic]) -> Vec<TopicPartition> {
 }
 
 /// Handles the coordinator's reply for the current transaction.
-pub(super) fn reply(
-    broker: &mut Broker,
-    context: Context,
+pub(super) fn on_txn_reply(
+    broker: &mut ApiBroker,
+    context: RequestContext,
     mut add: DelayedAddPartitions,
     reply: TxnReply,
 ) {
     let code_of = |result: Result<(), TxnError>| result.err().map_or(ErrorCode::None, Into::into);
     let transaction = add.transactions.get(add.results.len());
-    if let Some(ending) = transaction.filter(|_| broker.now.at < add.waits_until)
+    if let Some(ending) = transaction.filter(|_| broker.now.at < add.deadline)
         && reply == TxnReply::AddPartitions(Err(TxnError::ConcurrentTransactions))
     {
         mark!(AddWaited);
-        broker.timers.set(add.waits_until, Timer::VerifyAgain(context.id));
+        broker.timers.set(add.deadline, BrokerTimer::VerifyAgain(context.id));
         let purgatory = &mut broker.clients.purgatory;
         purgatory.insert_concurrent(ending.transactional_id.as_str().into(), context.id);
-        return purgatory.insert(context, Delayed::AddPartitionsToTxn(add));
+        return purgatory.insert(context, DelayedRequest::AddPartitionsToTxn(add));
     }
     let results = match reply {
         TxnReply::Verify(results) => {
             results.into_iter().map(|(to, result)| (to, code_of(result))).collect()
         }
         TxnReply::AddPartitions(result) => {
-            let code = before(2, &context, code_of(result));
+            let code = map_fenced_error(2, &context, code_of(result));
             let partitions = transaction.map(|one| partitions_of(&one.topics)).unwrap_or_default();
             partitions.into_iter().map(|to| (to, code)).collect()
         }
         TxnReply::InitProducerId(_) | TxnReply::EndTxn(_) => Vec::new(),
     };
     add.results.push(results);
-    go_on(broker, context, add);
+    process_next(broker, context, add);
 }
 
-fn respond(broker: &mut Broker, context: &Context, add: DelayedAddPartitions) {
+fn respond(broker: &mut ApiBroker, context: &RequestContext, add: DelayedAddPartitions) {
     let mut results = add
         .transactions
         .into_iter()

@@ -4,21 +4,21 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use super::clients::Broker;
-use super::context::Context;
+use super::clients::ApiBroker;
+use super::context::RequestContext;
 use crate::types::{TopicId, TopicName};
 use crate::wire::Request;
 
 /// A request that waits for a metadata change.
 #[derive(Clone, Debug)]
-pub(super) struct AfterChange {
-    pub(super) context: Context,
-    until: Until,
-    pub(super) then: Then,
+pub(super) struct MetadataWaiter {
+    pub(super) context: RequestContext,
+    until: WaitCondition,
+    pub(super) then: WaiterAction,
 }
 
 #[derive(Clone, Debug)]
-enum Until {
+enum WaitCondition {
     /// The creations of these topics have been persisted or have failed.
     Created(Vec<TopicName>),
     /// The deletions of these topics have been persisted or have failed.
@@ -31,57 +31,69 @@ enum Until {
 
 /// The action to take when the wait ends.
 #[derive(Clone, Debug)]
-pub(super) enum Then {
+pub(super) enum WaiterAction {
     /// Dispatch the request again.
     Resume(Box<Request>),
     /// Complete the request, which is in the purgatory.
-    Answer,
+    Respond,
 }
 
-impl AfterChange {
+impl MetadataWaiter {
     /// Dispatches a request again once the pending creations of `topics` have completed.
-    pub(super) fn creation(context: Context, request: Request, topics: Vec<TopicName>) -> Self {
-        let then = Then::Resume(Box::new(request));
-        Self { context, until: Until::Created(topics), then }
+    pub(super) fn resume_after_creation(
+        context: RequestContext,
+        request: Request,
+        topics: Vec<TopicName>,
+    ) -> Self {
+        let then = WaiterAction::Resume(Box::new(request));
+        Self { context, until: WaitCondition::Created(topics), then }
     }
 
     /// Dispatches a request once the node has started serving.
-    pub(super) fn start(context: Context, request: Request) -> Self {
-        let then = Then::Resume(Box::new(request));
-        Self { context, until: Until::Started, then }
+    pub(super) fn resume_after_start(context: RequestContext, request: Request) -> Self {
+        let then = WaiterAction::Resume(Box::new(request));
+        Self { context, until: WaitCondition::Started, then }
     }
 
     /// Dispatches a request again once the change in flight has completed.
-    pub(super) fn change(context: Context, request: Request) -> Self {
-        let then = Then::Resume(Box::new(request));
-        Self { context, until: Until::Changed, then }
+    pub(super) fn resume_after_change(context: RequestContext, request: Request) -> Self {
+        let then = WaiterAction::Resume(Box::new(request));
+        Self { context, until: WaitCondition::Changed, then }
     }
 
     /// Responds to a CreateTopics request once its creations have completed.
-    pub(super) const fn created(context: Context, topics: Vec<TopicName>) -> Self {
-        Self { context, until: Until::Created(topics), then: Then::Answer }
+    pub(super) const fn respond_after_creation(
+        context: RequestContext,
+        topics: Vec<TopicName>,
+    ) -> Self {
+        Self { context, until: WaitCondition::Created(topics), then: WaiterAction::Respond }
     }
 
     /// Responds to a DeleteTopics request once its deletions have completed.
-    pub(super) const fn deleted(context: Context, topics: Vec<TopicId>) -> Self {
-        Self { context, until: Until::Deleted(topics), then: Then::Answer }
+    pub(super) const fn respond_after_deletion(
+        context: RequestContext,
+        topics: Vec<TopicId>,
+    ) -> Self {
+        Self { context, until: WaitCondition::Deleted(topics), then: WaiterAction::Respond }
     }
 
     /// Returns whether the request must keep waiting.
-    pub(super) fn is_open(&self, broker: &Broker) -> bool {
+    pub(super) fn is_waiting(&self, broker: &ApiBroker) -> bool {
         let meta = &broker.meta;
         match &self.until {
-            Until::Created(topics) => {
+            WaitCondition::Created(topics) => {
                 topics.iter().any(|topic| meta.is_being_created(topic.as_str()))
             }
-            Until::Deleted(topics) => topics.iter().any(|topic| meta.is_being_deleted(*topic)),
-            Until::Changed => broker.is_changing(),
-            Until::Started => !broker.is_serving(),
+            WaitCondition::Deleted(topics) => {
+                topics.iter().any(|topic| meta.is_being_deleted(*topic))
+            }
+            WaitCondition::Changed => broker.is_changing(),
+            WaitCondition::Started => !broker.is_serving(),
         }
     }
 
     /// Returns whether the request has not been dispatched yet.
-    pub(super) const fn is_new(&self) -> bool {
-        matches!(self.until, Until::Started)
+    pub(super) const fn is_undispatched(&self) -> bool {
+        matches!(self.until, WaitCondition::Started)
     }
 }

@@ -8,14 +8,18 @@ use kacrab_protocol::generated::api_versions_response::{
     ApiVersion, ApiVersionsResponseData, FinalizedFeatureKey, SupportedFeatureKey,
 };
 
-use super::clients::Broker;
-use super::context::Context;
+use super::clients::ApiBroker;
+use super::context::RequestContext;
 use crate::error::ErrorCode;
-use crate::wire::{API_VERSIONS, APIS, ApiVersionsRequest, Limits, Response};
+use crate::wire::{API_VERSIONS, APIS, ApiVersionsRequest, DecodeLimits, Response};
 
-pub(crate) fn handle(broker: &mut Broker, context: &Context, request: &ApiVersionsRequest) {
-    let data = match check(broker, context.version, request) {
-        Ok(()) => answer(broker),
+pub(crate) fn handle(
+    broker: &mut ApiBroker,
+    context: &RequestContext,
+    request: &ApiVersionsRequest,
+) {
+    let data = match validate(broker, context.version, request) {
+        Ok(()) => build_response(broker),
         Err(code) => ApiVersionsResponseData {
             error_code: code.code(),
             finalized_features_epoch: -1,
@@ -27,7 +31,7 @@ pub(crate) fn handle(broker: &mut Broker, context: &Context, request: &ApiVersio
 
 /// Responds to an ApiVersions request of an unsupported version with a v0 response that lists the
 /// supported versions of ApiVersions.
-pub(crate) fn unsupported(broker: &mut Broker, context: &Context) {
+pub(crate) fn unsupported(broker: &mut ApiBroker, context: &RequestContext) {
     let api_keys =
         APIS.iter().filter(|api| api.key == API_VERSIONS).map(api_version).collect::<Vec<_>>();
     let data = ApiVersionsResponseData {
@@ -38,7 +42,11 @@ pub(crate) fn unsupported(broker: &mut Broker, context: &Context) {
     broker.respond(context.id, Response::ApiVersionsUnsupported(data));
 }
 
-fn check(broker: &Broker, version: i16, request: &ApiVersionsRequest) -> Result<(), ErrorCode> {
+fn validate(
+    broker: &ApiBroker,
+    version: i16,
+    request: &ApiVersionsRequest,
+) -> Result<(), ErrorCode> {
     let named = is_software_name(request.client_software_name.as_str())
         && is_software_name(request.client_software_version.as_str());
     if version >= 3 && !named {
@@ -75,9 +83,9 @@ fn api_version(api: &crate::wire::ApiRange) -> ApiVersion {
     }
 }
 
-fn answer(broker: &Broker) -> ApiVersionsResponseData {
+fn build_response(broker: &ApiBroker) -> ApiVersionsResponseData {
     // Advertise exactly the versions that a connection with this configuration accepts.
-    let limits = Limits::from(&broker.config);
+    let limits = DecodeLimits::from(&broker.config);
     let served = |api| ApiVersion { max_version: limits.last_version(api), ..api_version(api) };
     let features = broker.meta.features();
     let supported = features

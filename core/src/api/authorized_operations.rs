@@ -3,14 +3,14 @@
 //! `AclEntry.supportedOperations`).
 
 /// The value returned when the client did not request the authorized operations.
-pub(super) const NOT_ASKED: i32 = i32::MIN;
+pub(super) const OMITTED: i32 = i32::MIN;
 
 /// READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS.
-pub(super) const OF_TOPICS: i32 = mask(&[3, 4, 5, 6, 7, 8, 10, 11]);
+pub(super) const TOPIC_OPERATIONS: i32 = mask(&[3, 4, 5, 6, 7, 8, 10, 11]);
 /// READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS.
-pub(super) const OF_GROUPS: i32 = mask(&[3, 6, 8, 10, 11]);
+pub(super) const GROUP_OPERATIONS: i32 = mask(&[3, 6, 8, 10, 11]);
 /// CREATE, ALTER, DESCRIBE, CLUSTER_ACTION, DESCRIBE_CONFIGS, ALTER_CONFIGS, IDEMPOTENT_WRITE.
-pub(super) const OF_CLUSTERS: i32 = mask(&[5, 7, 8, 9, 10, 11, 12]);
+pub(super) const CLUSTER_OPERATIONS: i32 = mask(&[5, 7, 8, 9, 10, 11, 12]);
 
 const fn mask(operations: &[u8]) -> i32 {
     let (mut mask, mut at) = (0, 0);
@@ -21,9 +21,9 @@ const fn mask(operations: &[u8]) -> i32 {
     mask
 }
 
-/// Returns `operations` if the client requested them, and [`NOT_ASKED`] otherwise.
-pub(super) const fn if_asked(asked: bool, operations: i32) -> i32 {
-    if asked { operations } else { NOT_ASKED }
+/// Returns `operations` if the client requested them, and [`OMITTED`] otherwise.
+pub(super) const fn if_requested(requested: bool, operations: i32) -> i32 {
+    if requested { operations } else { OMITTED }
 }
 
 #[cfg(test)]
@@ -32,6 +32,6 @@ mod tests {
 
     #[test]
     fn masks_match_kafka_without_an_authorizer() {
-        assert_eq!((OF_TOPICS, OF_GROUPS, OF_CLUSTERS), (3_576, 3_400, 8_096));
+        assert_eq!((TOPIC_OPERATIONS, GROUP_OPERATIONS, CLUSTER_OPERATIONS), (3_576, 3_400, 8_096));
     }
 }

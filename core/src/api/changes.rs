@@ -5,26 +5,26 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::clients::Broker;
-use super::context::Context;
+use super::clients::ApiBroker;
+use super::context::RequestContext;
 use super::controller;
-use super::delayed::{Delayed, DelayedChange};
+use super::delayed::{DelayedChange, DelayedRequest};
 use crate::error::ErrorCode;
 use crate::wire::Response;
 
 /// Appends a change whose entries all get the outcome of the write as their error code.
 pub(super) fn append_all(
-    broker: &mut Broker,
-    context: Context,
+    broker: &mut ApiBroker,
+    context: RequestContext,
     records: Vec<Bytes>,
-    answer: impl Fn(ErrorCode) -> Response,
+    make_response: impl Fn(ErrorCode) -> Response,
 ) {
-    if broker.is_too_large_a_change(&records) {
-        return broker.respond(context.id, answer(ErrorCode::PolicyViolation));
+    if broker.is_change_too_large(&records) {
+        return broker.respond(context.id, make_response(ErrorCode::PolicyViolation));
     }
     let change = DelayedChange {
-        persisted: answer(ErrorCode::None),
-        failed: answer(controller::not_made(broker)),
+        persisted: make_response(ErrorCode::None),
+        failed: make_response(controller::write_failure_code(broker)),
     };
     append(broker, context, records, change);
 }
@@ -32,8 +32,8 @@ pub(super) fn append_all(
 /// Appends a change and parks its request until the write completes. Responds immediately if there
 /// are no records.
 pub(super) fn append(
-    broker: &mut Broker,
-    context: Context,
+    broker: &mut ApiBroker,
+    context: RequestContext,
     records: Vec<Bytes>,
     change: DelayedChange,
 ) {
@@ -41,15 +41,15 @@ pub(super) fn append(
         return respond(broker, &context, change, Ok(()));
     }
     match broker.append_change(context.id, records) {
-        Ok(()) => broker.clients.purgatory.insert(context, Delayed::Change(change.into())),
-        Err(refused) => respond(broker, &context, change, Err((&refused).into())),
+        Ok(()) => broker.clients.purgatory.insert(context, DelayedRequest::Change(change.into())),
+        Err(error) => respond(broker, &context, change, Err((&error).into())),
     }
 }
 
 /// Sends the response once the change has been persisted or has failed.
 pub(super) fn respond(
-    broker: &mut Broker,
-    context: &Context,
+    broker: &mut ApiBroker,
+    context: &RequestContext,
     change: DelayedChange,
     result: Result<(), ErrorCode>,
 ) {

@@ -3,42 +3,45 @@
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 
-use super::fetch::sessions::FetchSessions;
+use super::fetch::sessions::FetchSessionCache;
 use super::purgatory::Purgatory;
-use super::traffic::Traffic;
-use super::watched::Watched;
-use crate::access::{Authorizer, Principal, Who};
+use super::traffic::BrokerTopicStats;
+use super::watched::PendingAuthorization;
+use crate::access::{Authorizer, Principal, RequestPrincipal};
 use crate::broker;
 use crate::config::{AuthorizerClass, BrokerConfig, LogLevels};
 use crate::io::{ConnId, RequestId};
-use crate::quota::Meters;
+use crate::quota::QuotaMeters;
 use crate::time::Timestamp;
 
 /// The broker together with the state of the API layer.
-pub(crate) type Broker = broker::Broker<Clients>;
+pub(crate) type ApiBroker = broker::Broker<ApiState>;
 
 /// The address and principal of a connection, as reported by the driver.
 #[derive(Clone, Debug)]
-struct Open {
+struct ConnectionInfo {
     /// The client address in Kafka's format: `/127.0.0.1`.
     host: Arc<str>,
-    who: Who,
+    requester: RequestPrincipal,
 }
 
-impl Default for Open {
+impl Default for ConnectionInfo {
     fn default() -> Self {
         let host: Arc<str> = Arc::from("");
-        Self { who: Who { principal: Principal::anonymous(), host: host.clone() }, host }
+        Self {
+            requester: RequestPrincipal { principal: Principal::anonymous(), host: host.clone() },
+            host,
+        }
     }
 }
 
 /// The state of the API layer: delayed requests, fetch sessions and connections.
 #[derive(Clone, Debug)]
-pub(crate) struct Clients {
+pub(crate) struct ApiState {
     pub(super) purgatory: Purgatory,
-    pub(super) fetch_sessions: FetchSessions,
-    pub(super) meters: Meters,
-    pub(crate) traffic: Traffic,
+    pub(super) fetch_sessions: FetchSessionCache,
+    pub(super) quota_meters: QuotaMeters,
+    pub(crate) topic_stats: BrokerTopicStats,
     /// The log levels for the driver to apply.
     pub(crate) log_levels: LogLevels,
     /// Connections that are throttled by a quota, with the time at which each is unmuted.
@@ -46,52 +49,54 @@ pub(crate) struct Clients {
     /// The authorizer. Without one, every operation is allowed.
     pub(super) authorizer: Option<Authorizer>,
     /// Authorization state of in-flight requests, kept until the response is sent.
-    pub(super) watched: BTreeMap<RequestId, Watched>,
+    pub(super) pending_authorizations: BTreeMap<RequestId, PendingAuthorization>,
     /// The open connections that the driver has reported.
-    open: BTreeMap<ConnId, Open>,
+    connections: BTreeMap<ConnId, ConnectionInfo>,
     /// The defaults for connections that the driver has not reported.
-    unknown: Open,
+    default_connection: ConnectionInfo,
 }
 
-impl Clients {
+impl ApiState {
     /// Creates an empty state. Fetch session ids are derived from the configured entropy.
     pub(crate) fn new(config: &BrokerConfig) -> Self {
         Self {
             purgatory: Purgatory::default(),
-            fetch_sessions: FetchSessions::new(config.entropy),
-            meters: Meters::new(),
-            traffic: Traffic::new(),
+            fetch_sessions: FetchSessionCache::new(config.entropy),
+            quota_meters: QuotaMeters::new(),
+            topic_stats: BrokerTopicStats::new(),
             log_levels: config.log_levels.clone(),
             muted: BTreeMap::new(),
             authorizer: authorizer(config),
-            watched: BTreeMap::new(),
-            open: BTreeMap::new(),
-            unknown: Open::default(),
+            pending_authorizations: BTreeMap::new(),
+            connections: BTreeMap::new(),
+            default_connection: ConnectionInfo::default(),
         }
     }
 
     /// Records a newly accepted connection.
     pub(crate) fn connected(&mut self, conn: ConnId, host: Arc<str>) {
-        let open = self.open.entry(conn).or_default();
-        open.who.host = Arc::from(host.trim_start_matches('/'));
-        open.host = host;
+        let connection = self.connections.entry(conn).or_default();
+        connection.requester.host = Arc::from(host.trim_start_matches('/'));
+        connection.host = host;
     }
 
     /// Records the principal of a connection that has authenticated.
-    pub(crate) fn logged_in(&mut self, conn: ConnId, principal: Principal) {
-        self.open.entry(conn).or_default().who.principal = principal;
+    pub(crate) fn authenticated(&mut self, conn: ConnId, principal: Principal) {
+        self.connections.entry(conn).or_default().requester.principal = principal;
     }
 
     pub(super) fn disconnected(&mut self, conn: ConnId) {
-        self.open.remove(&conn);
+        self.connections.remove(&conn);
         self.muted.remove(&conn);
-        self.watched.retain(|_, watched| watched.conn != conn);
+        self.pending_authorizations.retain(|_, pending| pending.conn != conn);
     }
 
     /// Returns a connection's client address in Kafka's format, or "" if the driver has not
     /// reported it.
     pub(super) fn host(&self, conn: ConnId) -> Arc<str> {
-        self.open.get(&conn).map_or_else(|| Arc::from(""), |open| open.host.clone())
+        self.connections
+            .get(&conn)
+            .map_or_else(|| Arc::from(""), |connection| connection.host.clone())
     }
 
     /// Returns the time at which a connection is unmuted, if it is throttled by a quota.
@@ -100,8 +105,10 @@ impl Clients {
     }
 
     /// Returns the principal and address of a connection.
-    pub(super) fn who(&self, conn: ConnId) -> &Who {
-        self.open.get(&conn).map_or(&self.unknown.who, |open| &open.who)
+    pub(super) fn requester(&self, conn: ConnId) -> &RequestPrincipal {
+        self.connections
+            .get(&conn)
+            .map_or(&self.default_connection.requester, |connection| &connection.requester)
     }
 }
 

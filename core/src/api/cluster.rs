@@ -12,12 +12,12 @@ use kacrab_protocol::generated::find_coordinator_response::{
 };
 use kacrab_protocol::generated::{DescribeClusterRequestData, FindCoordinatorRequestData};
 
-use super::after_change::AfterChange;
+use super::after_change::MetadataWaiter;
 use super::authorized_operations;
-use super::clients::Broker;
-use super::context::Context;
+use super::clients::ApiBroker;
+use super::context::RequestContext;
 use super::controller;
-use crate::cluster::Member;
+use crate::cluster::BrokerEndpoint;
 use crate::error::ErrorCode;
 use crate::types::{CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, TopicName, TopicPartition};
 use crate::wire::{Request, Response};
@@ -31,8 +31,8 @@ const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
 pub(crate) fn find_coordinator(
-    broker: &mut Broker,
-    context: Context,
+    broker: &mut ApiBroker,
+    context: RequestContext,
     request: FindCoordinatorRequestData,
 ) {
     let batched = context.version >= 4;
@@ -40,30 +40,31 @@ pub(crate) fn find_coordinator(
         GROUP => CONSUMER_OFFSETS_TOPIC,
         TRANSACTION => TRANSACTION_STATE_TOPIC,
         _ => {
-            let data = answer(broker, &request, batched, ErrorCode::InvalidRequest);
+            let data = build_response(broker, &request, batched, ErrorCode::InvalidRequest);
             return broker.respond(context.id, Response::FindCoordinator(data));
         }
     };
-    if broker.meta.topic(topic).is_none() && !broker.is_told_of_topics() {
+    if broker.meta.topic(topic).is_none() && !broker.has_external_metadata() {
         match broker.create_internal_topic(topic) {
             Ok(()) if !context.resumed => {
                 let topics = alloc::vec![TopicName::from(topic)];
                 let request = Request::FindCoordinator(request);
-                let later = AfterChange::creation(context, request, topics);
-                return broker.clients.purgatory.after_change.push(later);
+                let waiter = MetadataWaiter::resume_after_creation(context, request, topics);
+                return broker.clients.purgatory.metadata_waiters.push(waiter);
             }
             _ => {
-                let data = answer(broker, &request, batched, ErrorCode::CoordinatorNotAvailable);
+                let data =
+                    build_response(broker, &request, batched, ErrorCode::CoordinatorNotAvailable);
                 return broker.respond(context.id, Response::FindCoordinator(data));
             }
         }
     }
-    let data = answer(broker, &request, batched, ErrorCode::None);
+    let data = build_response(broker, &request, batched, ErrorCode::None);
     broker.respond(context.id, Response::FindCoordinator(data));
 }
 
 /// Returns the coordinator of a key, or `None` if its partition has no known leader.
-fn coordinator(broker: &Broker, key_type: i8, key: &str) -> Option<Member> {
+fn coordinator(broker: &ApiBroker, key_type: i8, key: &str) -> Option<BrokerEndpoint> {
     let to = if key_type == TRANSACTION {
         TopicPartition::new(TRANSACTION_STATE_TOPIC, broker.txn.partition_of(key))
     } else {
@@ -74,32 +75,37 @@ fn coordinator(broker: &Broker, key_type: i8, key: &str) -> Option<Member> {
 }
 
 /// Returns the error code and the coordinator for one key. On error the coordinator has id -1.
-fn found(broker: &Broker, key_type: i8, key: &str, code: ErrorCode) -> (ErrorCode, Member) {
+fn lookup_key(
+    broker: &ApiBroker,
+    key_type: i8,
+    key: &str,
+    code: ErrorCode,
+) -> (ErrorCode, BrokerEndpoint) {
     let found = if code == ErrorCode::None { coordinator(broker, key_type, key) } else { None };
-    let nobody = Member { id: -1, host: String::new(), port: -1 };
+    let no_node = BrokerEndpoint { id: -1, host: String::new(), port: -1 };
     match (found, code) {
-        (Some(member), _) => (code, member),
-        (None, ErrorCode::None) => (ErrorCode::CoordinatorNotAvailable, nobody),
-        (None, code) => (code, nobody),
+        (Some(node), _) => (code, node),
+        (None, ErrorCode::None) => (ErrorCode::CoordinatorNotAvailable, no_node),
+        (None, code) => (code, no_node),
     }
 }
 
-fn answer(
-    broker: &Broker,
+fn build_response(
+    broker: &ApiBroker,
     request: &FindCoordinatorRequestData,
     batched: bool,
     code: ErrorCode,
 ) -> FindCoordinatorResponseData {
     if !batched {
-        let (code, member) = found(broker, request.key_type, request.key.as_str(), code);
-        let fine = code == ErrorCode::None;
-        let message = if fine { "NONE".into() } else { alloc::format!("{code}") };
+        let (code, node) = lookup_key(broker, request.key_type, request.key.as_str(), code);
+        let is_ok = code == ErrorCode::None;
+        let message = if is_ok { "NONE".into() } else { alloc::format!("{code}") };
         return FindCoordinatorResponseData {
             error_code: code.code(),
             error_message: Some(KafkaString::from(message)),
-            node_id: member.id,
-            host: KafkaString::from(member.host),
-            port: member.port,
+            node_id: node.id,
+            host: KafkaString::from(node.host),
+            port: node.port,
             ..Default::default()
         };
     }
@@ -107,12 +113,12 @@ fn answer(
         .coordinator_keys
         .iter()
         .map(|key| {
-            let (code, member) = found(broker, request.key_type, key.as_str(), code);
+            let (code, node) = lookup_key(broker, request.key_type, key.as_str(), code);
             Coordinator {
                 key: key.clone(),
-                node_id: member.id,
-                host: KafkaString::from(member.host),
-                port: member.port,
+                node_id: node.id,
+                host: KafkaString::from(node.host),
+                port: node.port,
                 error_code: code.code(),
                 error_message: Some(KafkaString::default()),
                 ..Default::default()
@@ -123,8 +129,8 @@ fn answer(
 }
 
 pub(crate) fn describe(
-    broker: &mut Broker,
-    context: &Context,
+    broker: &mut ApiBroker,
+    context: &RequestContext,
     request: &DescribeClusterRequestData,
 ) {
     if context.version >= 1 && request.endpoint_type != BROKERS {
@@ -136,7 +142,7 @@ pub(crate) fn describe(
             error_code: code.code(),
             endpoint_type: BROKERS,
             controller_id: -1,
-            cluster_authorized_operations: authorized_operations::NOT_ASKED,
+            cluster_authorized_operations: authorized_operations::OMITTED,
             ..Default::default()
         };
         return broker.respond(context.id, Response::DescribeCluster(data));
@@ -148,18 +154,18 @@ pub(crate) fn describe(
         brokers: broker
             .members()
             .into_iter()
-            .map(|member| DescribeClusterBroker {
-                broker_id: member.id,
-                host: KafkaString::from(member.host),
-                port: member.port,
+            .map(|node| DescribeClusterBroker {
+                broker_id: node.id,
+                host: KafkaString::from(node.host),
+                port: node.port,
                 rack: None,
                 is_fenced: false,
                 ..Default::default()
             })
             .collect(),
-        cluster_authorized_operations: authorized_operations::if_asked(
+        cluster_authorized_operations: authorized_operations::if_requested(
             request.include_cluster_authorized_operations,
-            authorized_operations::OF_CLUSTERS,
+            authorized_operations::CLUSTER_OPERATIONS,
         ),
         ..Default::default()
     };

@@ -19,14 +19,15 @@ use kacrab_protocol::generated::{
 };
 
 use super::authorized_operations;
-use super::clients::Broker;
-use super::context::Context;
-use super::delayed::Delayed;
-use super::groups::kafka;
-use super::offsets::text;
+use super::clients::ApiBroker;
+use super::context::RequestContext;
+use super::delayed::DelayedRequest;
+use super::groups::kafka_string;
+use super::offsets::optional_str;
 use crate::error::ErrorCode;
 use crate::group::{
-    ConsumerBeat, ConsumerHeartbeat, DescribedConsumer, DescribedConsumerGroup, GroupError,
+    ConsumerHeartbeat, ConsumerHeartbeatReply, DescribedConsumer, DescribedConsumerGroup,
+    GroupError,
 };
 use crate::meta::GROUP_VERSION;
 use crate::types::{TopicId, TopicName};
@@ -37,13 +38,13 @@ const MEMBER_CLASSIC: i8 = 0;
 const MEMBER_CONSUMER: i8 = 1;
 
 /// Returns whether the finalized `group.version` enables consumer groups.
-fn is_enabled(broker: &Broker) -> bool {
+fn is_enabled(broker: &ApiBroker) -> bool {
     broker.meta.feature_level(GROUP_VERSION) >= 1
 }
 
 pub(crate) fn heartbeat(
-    broker: &mut Broker,
-    context: Context,
+    broker: &mut ApiBroker,
+    context: RequestContext,
     request: &ConsumerGroupHeartbeatRequestData,
 ) {
     if !is_enabled(broker) {
@@ -61,27 +62,27 @@ pub(crate) fn heartbeat(
         group: Arc::from(request.group_id.as_str()),
         member: Arc::from(request.member_id.as_str()),
         epoch: request.member_epoch,
-        instance: text(request.instance_id.as_ref()),
-        rack: text(request.rack_id.as_ref()),
+        instance: optional_str(request.instance_id.as_ref()),
+        rack: optional_str(request.rack_id.as_ref()),
         rebalance_timeout_ms: request.rebalance_timeout_ms,
         topics: topics
             .map(|topics| topics.iter().map(|name| TopicName::from(name.as_str())).collect()),
-        regex: text(request.subscribed_topic_regex.as_ref()),
-        assignor: text(request.server_assignor.as_ref()),
+        regex: optional_str(request.subscribed_topic_regex.as_ref()),
+        assignor: optional_str(request.server_assignor.as_ref()),
         owned,
         client_id: context.client_id.clone(),
         client_host: broker.clients.host(context.conn),
     };
     broker.group.consumer_heartbeat(broker.now, context.id, &beat);
-    broker.clients.purgatory.insert(context, Delayed::ConsumerGroupHeartbeat);
+    broker.clients.purgatory.insert(context, DelayedRequest::ConsumerGroupHeartbeat);
 }
 
 /// Builds the response from the group coordinator's result.
-pub(super) fn beat(result: Result<ConsumerBeat, GroupError>) -> Response {
+pub(super) fn heartbeat_response(result: Result<ConsumerHeartbeatReply, GroupError>) -> Response {
     let data = ConsumerGroupHeartbeatResponseData::default();
     Response::ConsumerGroupHeartbeat(match result {
         Ok(beat) => data
-            .with_member_id(Some(kafka(&beat.member)))
+            .with_member_id(Some(kafka_string(&beat.member)))
             .with_member_epoch(beat.epoch)
             .with_heartbeat_interval_ms(beat.interval_ms)
             .with_assignment(beat.assignment.map(|partitions| {
@@ -99,14 +100,14 @@ pub(super) fn beat(result: Result<ConsumerBeat, GroupError>) -> Response {
 }
 
 pub(crate) fn describe(
-    broker: &mut Broker,
-    context: &Context,
+    broker: &mut ApiBroker,
+    context: &RequestContext,
     request: &ConsumerGroupDescribeRequestData,
 ) {
     let enabled = is_enabled(broker);
-    let may = authorized_operations::if_asked(
+    let operations = authorized_operations::if_requested(
         request.include_authorized_operations,
-        authorized_operations::OF_GROUPS,
+        authorized_operations::GROUP_OPERATIONS,
     );
     let groups = request.group_ids.iter().map(|id| {
         let found = match (enabled, id.as_str()) {
@@ -115,17 +116,18 @@ pub(crate) fn describe(
             (true, group) => broker.group.describe_consumer(group),
         };
         match found {
-            Ok(group) => {
-                DescribedGroup { authorized_operations: may, ..described(id.clone(), &group) }
-            }
-            Err(error) => refused(broker, id, error),
+            Ok(group) => DescribedGroup {
+                authorized_operations: operations,
+                ..described_group(id.clone(), &group)
+            },
+            Err(error) => error_group(broker, id, error),
         }
     });
     let data = ConsumerGroupDescribeResponseData { groups: groups.collect(), ..Default::default() };
     broker.respond(context.id, Response::ConsumerGroupDescribe(data));
 }
 
-fn refused(broker: &Broker, id: &KafkaString, error: GroupError) -> DescribedGroup {
+fn error_group(broker: &ApiBroker, id: &KafkaString, error: GroupError) -> DescribedGroup {
     let is_classic = broker.group.state(id.as_str()).is_some();
     let message = (error == GroupError::GroupIdNotFound).then(|| match is_classic {
         true => format!("Group {} is not a consumer group.", id.as_str()),
@@ -139,13 +141,13 @@ fn refused(broker: &Broker, id: &KafkaString, error: GroupError) -> DescribedGro
     }
 }
 
-fn described(group_id: KafkaString, group: &DescribedConsumerGroup) -> DescribedGroup {
+fn described_group(group_id: KafkaString, group: &DescribedConsumerGroup) -> DescribedGroup {
     DescribedGroup {
         group_id,
-        group_state: kafka(group.state.name()),
+        group_state: kafka_string(group.state.name()),
         group_epoch: group.epoch,
         assignment_epoch: group.target_epoch,
-        assignor_name: kafka(&group.assignor),
+        assignor_name: kafka_string(&group.assignor),
         members: group.members.iter().map(member).collect(),
         ..Default::default()
     }
@@ -153,14 +155,14 @@ fn described(group_id: KafkaString, group: &DescribedConsumerGroup) -> Described
 
 fn member(member: &DescribedConsumer) -> Member {
     Member {
-        member_id: kafka(&member.id),
-        instance_id: member.instance.as_deref().map(kafka),
-        rack_id: member.rack.as_deref().map(kafka),
+        member_id: kafka_string(&member.id),
+        instance_id: member.instance.as_deref().map(kafka_string),
+        rack_id: member.rack.as_deref().map(kafka_string),
         member_epoch: member.epoch,
-        client_id: kafka(&member.client_id),
-        client_host: kafka(&member.client_host),
+        client_id: kafka_string(&member.client_id),
+        client_host: kafka_string(&member.client_host),
         subscribed_topic_names: member.topics.iter().map(TopicName::to_kafka).collect(),
-        subscribed_topic_regex: member.regex.as_deref().map(kafka),
+        subscribed_topic_regex: member.regex.as_deref().map(kafka_string),
         assignment: assignment(&member.assignment),
         target_assignment: assignment(&member.target),
         member_type: if member.is_classic { MEMBER_CLASSIC } else { MEMBER_CONSUMER },

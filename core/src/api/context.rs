@@ -6,13 +6,13 @@ use crate::io::{ConnId, RequestId};
 
 /// The origin, API version and processing state of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Context {
+pub(crate) struct RequestContext {
     pub(crate) id: RequestId,
     pub(crate) conn: ConnId,
     pub(crate) version: i16,
     pub(crate) client_id: Arc<str>,
     /// Whether the request has already been authorized.
-    pub(crate) admitted: bool,
+    pub(crate) authorized: bool,
     /// Whether its partition creations and deletions have already been charged to the controller
     /// mutation quota.
     pub(crate) charged: bool,

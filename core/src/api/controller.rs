@@ -4,18 +4,18 @@
 //! the reported controller, however, so all brokers report the same one. As a result changes rarely
 //! race, and consecutive changes are validated by the same broker.
 
-use super::clients::Broker;
+use super::clients::ApiBroker;
 use crate::cluster::NodeId;
 use crate::error::ErrorCode;
 
 /// Returns the lowest broker id in the cluster.
-pub(super) fn id(broker: &Broker) -> NodeId {
+pub(super) fn id(broker: &ApiBroker) -> NodeId {
     broker.members().iter().map(|member| member.id).min().unwrap_or(broker.config.node_id)
 }
 
 /// Returns the error code for a change that was planned but not persisted. In a cluster this means
 /// that another broker made a conflicting change first, and `NOT_CONTROLLER` makes the client
 /// retry.
-pub(super) const fn not_made(broker: &Broker) -> ErrorCode {
-    if broker.is_member() { ErrorCode::NotController } else { ErrorCode::KafkaStorageError }
+pub(super) const fn write_failure_code(broker: &ApiBroker) -> ErrorCode {
+    if broker.is_clustered() { ErrorCode::NotController } else { ErrorCode::KafkaStorageError }
 }

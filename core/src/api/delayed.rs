@@ -1,7 +1,7 @@
 //! The state of delayed requests, named after the Kafka APIs.
 //!
 //! The state is passed to the request's handler and put back if the request must keep waiting. The
-//! request's [`Context`](super::context::Context) is stored next to it.
+//! request's [`RequestContext`](super::context::RequestContext) is stored next to it.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -15,14 +15,14 @@ use super::list_offsets::delayed::DelayedListOffsets;
 use super::produce::delayed::DelayedProduce;
 use crate::error::ErrorCode;
 use crate::group::{GroupError, GroupId, OffsetCommit, TxnOffsets};
-use crate::meta::{MetaError, TopicPlan};
+use crate::meta::{MetadataError, TopicPlan};
 use crate::time::Timestamp;
 use crate::types::{Offset, ProducerId, TopicId, TopicName, TopicPartition};
 use crate::wire::Response;
 
 /// The state of a request in the purgatory.
 #[derive(Clone, Debug)]
-pub(crate) enum Delayed {
+pub(crate) enum DelayedRequest {
     Produce(DelayedProduce),
     Fetch(DelayedFetch),
     ListOffsets(DelayedListOffsets),
@@ -41,7 +41,7 @@ pub(crate) enum Delayed {
     /// The distinct groups, in request order.
     DeleteGroups(Vec<(GroupId, Option<Result<(), GroupError>>)>),
     OffsetDelete(Vec<(KafkaString, Vec<(i32, ErrorCode)>)>),
-    CreateTopics(Vec<(KafkaString, Result<TopicPlan, MetaError>)>),
+    CreateTopics(Vec<(KafkaString, Result<TopicPlan, MetadataError>)>),
     DeleteTopics(Vec<DeletedTopic>),
     /// Any request that changes configs, partition counts or features.
     Change(Box<DelayedChange>),
@@ -52,7 +52,7 @@ pub(crate) enum Delayed {
 pub(crate) struct DelayedDeleteRecords {
     /// The topics of the response, each with its number of partitions.
     pub(super) topics: Vec<(TopicName, usize)>,
-    pub(super) parts: Vec<DeletedPart>,
+    pub(super) parts: Vec<DeleteRecordsPartitionStatus>,
 }
 
 impl DelayedDeleteRecords {
@@ -62,17 +62,17 @@ impl DelayedDeleteRecords {
         if let Some(part) = self.parts.get_mut(part) {
             part.code = Some(result.err().unwrap_or(ErrorCode::None));
         }
-        !self.is_open()
+        !self.is_pending()
     }
 
-    pub(super) fn is_open(&self) -> bool {
+    pub(super) fn is_pending(&self) -> bool {
         self.parts.iter().any(|part| part.code.is_none())
     }
 }
 
 /// One partition of a DeleteRecords request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct DeletedPart {
+pub(crate) struct DeleteRecordsPartitionStatus {
     pub(super) index: i32,
     /// The new log start offset.
     pub(super) offset: Offset,
@@ -87,7 +87,7 @@ pub(crate) struct DelayedAddPartitions {
     /// The results of the transactions processed so far.
     pub(super) results: Vec<Vec<(TopicPartition, ErrorCode)>>,
     /// The deadline for waiting on transactions that are still completing.
-    pub(super) waits_until: Timestamp,
+    pub(super) deadline: Timestamp,
 }
 
 /// A WriteTxnMarkers request whose markers are being written.
@@ -96,7 +96,7 @@ pub(crate) struct DelayedMarkers {
     /// The markers, one per partition.
     pub(super) parts: Vec<(ProducerId, TopicPartition)>,
     /// The number of markers without a result.
-    pub(super) open: usize,
+    pub(super) pending: usize,
     /// The results grouped by producer id, as in Kafka: two markers of one producer share a list.
     pub(super) results: BTreeMap<ProducerId, Vec<(TopicPartition, ErrorCode)>>,
 }
@@ -108,9 +108,9 @@ impl DelayedMarkers {
         if let Some((producer_id, to)) = self.parts.get(part) {
             let code = result.err().unwrap_or(ErrorCode::None);
             self.results.entry(*producer_id).or_default().push((to.clone(), code));
-            self.open -= 1;
+            self.pending -= 1;
         }
-        self.open == 0
+        self.pending == 0
     }
 }
 
@@ -137,7 +137,7 @@ pub(crate) struct DeletedTopic {
     pub(super) id: TopicId,
     pub(super) code: ErrorCode,
     /// The error message, if the code alone does not explain the error.
-    pub(super) why: Option<&'static str>,
+    pub(super) message: Option<&'static str>,
 }
 
 /// The prepared responses to a metadata change, one for each outcome.

@@ -8,11 +8,11 @@ use kacrab_protocol::generated::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsResponseData, DeleteRecordsTopicResult,
 };
 
-use super::clients::Broker;
-use super::context::Context;
-use super::delayed::{Delayed, DelayedDeleteRecords, DeletedPart};
+use super::clients::ApiBroker;
+use super::context::RequestContext;
+use super::delayed::{DelayedDeleteRecords, DelayedRequest, DeleteRecordsPartitionStatus};
 use super::repeated::keep_last;
-use crate::broker::AfterTurn;
+use crate::broker::OnPersisted;
 use crate::error::ErrorCode;
 use crate::types::{Offset, PartitionId, TopicName, TopicPartition};
 use crate::wire::Response;
@@ -20,7 +20,11 @@ use crate::wire::Response;
 /// The offset that means "delete up to the high watermark".
 const TO_HIGH_WATERMARK: Offset = -1;
 
-pub(super) fn handle(broker: &mut Broker, context: Context, mut request: DeleteRecordsRequestData) {
+pub(super) fn handle(
+    broker: &mut ApiBroker,
+    context: RequestContext,
+    mut request: DeleteRecordsRequestData,
+) {
     keep_last(
         &mut request.topics,
         |topic| &topic.name,
@@ -35,29 +39,29 @@ pub(super) fn handle(broker: &mut Broker, context: Context, mut request: DeleteR
         for part in topic.partitions {
             let index = part.partition_index;
             let to = TopicPartition { topic: name.clone(), partition: index };
-            let (offset, code) = match check(broker, &to, part.offset) {
+            let (offset, code) = match validate(broker, &to, part.offset) {
                 Ok((id, offset)) => {
                     moves.push((delete.parts.len(), id, offset));
                     (offset, None)
                 }
                 Err(code) => (-1, Some(code)),
             };
-            delete.parts.push(DeletedPart { index, offset, code });
+            delete.parts.push(DeleteRecordsPartitionStatus { index, offset, code });
         }
     }
     for (part, partition, offset) in moves {
         broker.move_log_start(partition, offset);
-        broker.when_persisted(AfterTurn::LogStart { partition, offset });
-        broker.when_persisted(AfterTurn::Part { request: context.id, part, partition });
+        broker.when_persisted(OnPersisted::LogStart { partition, offset });
+        broker.when_persisted(OnPersisted::Part { request: context.id, part, partition });
     }
-    if delete.is_open() {
-        return broker.clients.purgatory.insert(context, Delayed::DeleteRecords(delete));
+    if delete.is_pending() {
+        return broker.clients.purgatory.insert(context, DelayedRequest::DeleteRecords(delete));
     }
-    answer(broker, &context, delete);
+    respond(broker, &context, delete);
 }
 
-fn check(
-    broker: &Broker,
+fn validate(
+    broker: &ApiBroker,
     to: &TopicPartition,
     offset: Offset,
 ) -> Result<(PartitionId, Offset), ErrorCode> {
@@ -82,7 +86,11 @@ fn check(
 }
 
 /// Sends the response once every partition has a result.
-pub(super) fn answer(broker: &mut Broker, context: &Context, delete: DelayedDeleteRecords) {
+pub(super) fn respond(
+    broker: &mut ApiBroker,
+    context: &RequestContext,
+    delete: DelayedDeleteRecords,
+) {
     let mut parts = delete.parts.into_iter();
     let topics = delete
         .topics
@@ -97,7 +105,7 @@ pub(super) fn answer(broker: &mut Broker, context: &Context, delete: DelayedDele
     broker.respond(context.id, Response::DeleteRecords(data));
 }
 
-fn partition_result(part: DeletedPart) -> DeleteRecordsPartitionResult {
+fn partition_result(part: DeleteRecordsPartitionStatus) -> DeleteRecordsPartitionResult {
     let code = part.code.unwrap_or(ErrorCode::UnknownServerError);
     DeleteRecordsPartitionResult {
         partition_index: part.index,

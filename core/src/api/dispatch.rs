@@ -1,10 +1,10 @@
 //! Routes each client request to the handler for its API.
 
-use super::after_change::AfterChange;
-use super::clients::Broker;
-use super::context::Context;
-use super::delayed::Delayed;
-use super::refuse::refuse;
+use super::after_change::MetadataWaiter;
+use super::clients::ApiBroker;
+use super::context::RequestContext;
+use super::delayed::DelayedRequest;
+use super::refuse::reject;
 use super::{
     acls, add_partitions, api_versions, cluster, configs, consumer_groups, delete_records, fetch,
     group_admin, groups, hopeless, leader_epochs, leaders, list_offsets, log_dirs, offsets,
@@ -19,22 +19,22 @@ use crate::wire::Request;
 /// Handles a new request. While the node is not serving, a partition or coordinator request gets a
 /// retriable error. A cluster-level request waits instead, because it has no suitable error code
 /// that clients understand.
-pub(crate) fn dispatch(broker: &mut Broker, context: Context, request: Request) {
-    if broker.is_serving() || answers_always(&request) {
+pub(crate) fn dispatch(broker: &mut ApiBroker, context: RequestContext, request: Request) {
+    if broker.is_serving() || is_stateless(&request) {
         return resume(broker, context, request);
     }
-    match unserved_code(&request) {
-        Some(code) => refuse(broker, &context, &request, code),
+    match not_serving_code(&request) {
+        Some(code) => reject(broker, &context, &request, code),
         None => {
             mark!(RequestWaitsForStart);
-            let later = AfterChange::start(context, request);
-            broker.clients.purgatory.after_change.push(later);
+            let waiter = MetadataWaiter::resume_after_start(context, request);
+            broker.clients.purgatory.metadata_waiters.push(waiter);
         }
     }
 }
 
 /// Returns whether the request is independent of the node's state.
-const fn answers_always(request: &Request) -> bool {
+const fn is_stateless(request: &Request) -> bool {
     matches!(
         request,
         Request::ApiVersions(_)
@@ -45,11 +45,11 @@ const fn answers_always(request: &Request) -> bool {
 }
 
 /// Authorizes a new or resumed request, applies quotas and runs its handler.
-pub(super) fn resume(broker: &mut Broker, mut context: Context, request: Request) {
-    let Some(request) = rights::admit(broker, &mut context, request) else { return };
+pub(super) fn resume(broker: &mut ApiBroker, mut context: RequestContext, request: Request) {
+    let Some(request) = rights::authorize(broker, &mut context, request) else { return };
     let Some(request) = quotas::admit(broker, &mut context, request) else { return };
-    if let Some(code) = hopeless::fault(context.version, &request) {
-        return refuse(broker, &context, &request, code);
+    if let Some(code) = hopeless::check(context.version, &request) {
+        return reject(broker, &context, &request, code);
     }
     match request {
         Request::ApiVersions(request) => api_versions::handle(broker, &context, &request),
@@ -65,9 +65,9 @@ pub(super) fn resume(broker: &mut Broker, mut context: Context, request: Request
         | Request::DeleteAcls(_)
         | Request::AlterUserScramCredentials(_)
         | Request::AlterClientQuotas(_)
-            if broker.is_told_of_topics() =>
+            if broker.has_external_metadata() =>
         {
-            refuse(broker, &context, &request, ErrorCode::NotController);
+            reject(broker, &context, &request, ErrorCode::NotController);
         }
         Request::CreateTopics(request) => topics::create(broker, context, request),
         Request::DeleteTopics(request) => topics::delete(broker, context, request),
@@ -100,7 +100,7 @@ pub(super) fn resume(broker: &mut Broker, mut context: Context, request: Request
 }
 
 /// Runs the handlers for the consumer group protocol (KIP-848), the admin APIs and SASL.
-fn resume_admin(broker: &mut Broker, context: Context, request: Request) {
+fn resume_admin(broker: &mut ApiBroker, context: RequestContext, request: Request) {
     match request {
         Request::ConsumerGroupHeartbeat(request) => {
             consumer_groups::heartbeat(broker, context, &request);
@@ -155,13 +155,13 @@ fn resume_admin(broker: &mut Broker, context: Context, request: Request) {
         Request::SaslHandshake(_) => sasl::handshake(broker, &context),
         Request::SaslAuthenticate(_) => sasl::authenticate(broker, &context),
         // `resume` handles all other requests.
-        other => refuse(broker, &context, &other, ErrorCode::UnknownServerError),
+        other => reject(broker, &context, &other, ErrorCode::UnknownServerError),
     }
 }
 
 /// Returns the error code to respond with while the node is not serving, or `None` if the request
 /// must wait.
-const fn unserved_code(request: &Request) -> Option<ErrorCode> {
+const fn not_serving_code(request: &Request) -> Option<ErrorCode> {
     Some(match request {
         Request::Produce(_) | Request::Fetch(_) | Request::ListOffsets(_) => {
             ErrorCode::NotLeaderOrFollower
@@ -191,13 +191,13 @@ const fn unserved_code(request: &Request) -> Option<ErrorCode> {
 
 /// Drops the delayed requests of a closed connection. Operations already started in the state
 /// machines continue.
-pub(crate) fn disconnected(broker: &mut Broker, conn: ConnId) {
+pub(crate) fn disconnected(broker: &mut ApiBroker, conn: ConnId) {
     broker.clients.disconnected(conn);
-    broker.clients.purgatory.after_change.retain(|one| one.context.conn != conn);
-    for id in broker.clients.purgatory.of_connection(conn) {
+    broker.clients.purgatory.metadata_waiters.retain(|one| one.context.conn != conn);
+    for id in broker.clients.purgatory.request_ids_of(conn) {
         match broker.clients.purgatory.take(id) {
-            Some((_, Delayed::Fetch(fetch))) => fetch::release(broker, id, &fetch),
-            Some((_, Delayed::Produce(produce))) => produce::release(broker, id, &produce),
+            Some((_, DelayedRequest::Fetch(fetch))) => fetch::release(broker, id, &fetch),
+            Some((_, DelayedRequest::Produce(produce))) => produce::release(broker, id, &produce),
             _ => {}
         }
     }

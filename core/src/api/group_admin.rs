@@ -21,105 +21,110 @@ use kacrab_protocol::generated::{
 };
 
 use super::authorized_operations;
-use super::clients::Broker;
-use super::context::Context;
-use super::delayed::Delayed;
-use super::groups::{code_of, kafka};
-use super::offsets::{check_partition, is_left_out, resolve};
+use super::clients::ApiBroker;
+use super::context::RequestContext;
+use super::delayed::DelayedRequest;
+use super::groups::{code_of, kafka_string};
+use super::offsets::{check_partition, is_omitted, resolve};
 use crate::error::ErrorCode;
 use crate::group::{DescribedGroup, GroupError, GroupId, PartitionResults};
 use crate::types::{TopicId, TopicName, TopicPartition};
 use crate::wire::{DeleteGroupsResponse, DeletedGroup, Response};
 
 /// The first DescribeGroups version that returns `GROUP_ID_NOT_FOUND` (KIP-1043).
-const DESCRIBE_NOT_FOUND: i16 = 6;
+const DESCRIBE_NOT_FOUND_VERSION: i16 = 6;
 
 /// The groups of a DeleteGroups request, each with its result once known.
-type Groups = Vec<(GroupId, Option<Result<(), GroupError>>)>;
+type DeleteGroupResults = Vec<(GroupId, Option<Result<(), GroupError>>)>;
 
 pub(crate) fn describe(
-    broker: &mut Broker,
-    context: &Context,
+    broker: &mut ApiBroker,
+    context: &RequestContext,
     request: &DescribeGroupsRequestData,
 ) {
-    let may = authorized_operations::if_asked(
+    let operations = authorized_operations::if_requested(
         request.include_authorized_operations,
-        authorized_operations::OF_GROUPS,
+        authorized_operations::GROUP_OPERATIONS,
     );
     let groups = request.groups.iter().map(|id| {
         let found = broker.group.describe(id.as_str());
         // Authorized operations are omitted for a group that cannot be described.
         let authorized_operations =
-            if found.is_ok() { may } else { authorized_operations::NOT_ASKED };
+            if found.is_ok() { operations } else { authorized_operations::OMITTED };
         let group_id = id.clone();
         let not_found = || match broker.group.has_consumer_group(id.as_str()) {
             true => format!("Group {} is not a classic group.", id.as_str()),
             false => format!("Group {} not found.", id.as_str()),
         };
-        let group = described(context.version, found, not_found);
+        let group = described_group(context.version, found, not_found);
         KafkaGroup { group_id, authorized_operations, ..group }
     });
     let data = DescribeGroupsResponseData { groups: groups.collect(), ..Default::default() };
     broker.respond(context.id, Response::DescribeGroups(data));
 }
 
-fn described(
+fn described_group(
     version: i16,
     group: Result<DescribedGroup, GroupError>,
     not_found: impl Fn() -> String,
 ) -> KafkaGroup {
-    let nothing = KafkaGroup::default();
+    let empty = KafkaGroup::default();
     match group {
         Ok(group) => KafkaGroup {
-            group_state: kafka(group.state.name()),
-            protocol_type: kafka(&group.protocol_type),
-            protocol_data: kafka(&group.protocol),
+            group_state: kafka_string(group.state.name()),
+            protocol_type: kafka_string(&group.protocol_type),
+            protocol_data: kafka_string(&group.protocol),
             members: group
                 .members
                 .iter()
                 .map(|member| DescribedGroupMember {
-                    member_id: kafka(&member.id),
-                    group_instance_id: member.instance.as_deref().map(kafka),
-                    client_id: kafka(&member.client_id),
-                    client_host: kafka(&member.client_host),
+                    member_id: kafka_string(&member.id),
+                    group_instance_id: member.instance.as_deref().map(kafka_string),
+                    client_id: kafka_string(&member.client_id),
+                    client_host: kafka_string(&member.client_host),
                     member_metadata: member.metadata.clone(),
                     member_assignment: member.assignment.clone(),
                     ..Default::default()
                 })
                 .collect(),
-            ..nothing
+            ..empty
         },
         Err(GroupError::GroupIdNotFound) => KafkaGroup {
-            group_state: kafka("Dead"),
+            group_state: kafka_string("Dead"),
             error_code: match version {
-                DESCRIBE_NOT_FOUND.. => ErrorCode::GroupIdNotFound.code(),
+                DESCRIBE_NOT_FOUND_VERSION.. => ErrorCode::GroupIdNotFound.code(),
                 _ => ErrorCode::None.code(),
             },
-            error_message: (version >= DESCRIBE_NOT_FOUND).then(|| KafkaString::from(not_found())),
-            ..nothing
+            error_message: (version >= DESCRIBE_NOT_FOUND_VERSION)
+                .then(|| KafkaString::from(not_found())),
+            ..empty
         },
-        Err(error) => KafkaGroup { error_code: ErrorCode::from(&error).code(), ..nothing },
+        Err(error) => KafkaGroup { error_code: ErrorCode::from(&error).code(), ..empty },
     }
 }
 
-pub(crate) fn list(broker: &mut Broker, context: &Context, request: &ListGroupsRequestData) {
+pub(crate) fn list(
+    broker: &mut ApiBroker,
+    context: &RequestContext,
+    request: &ListGroupsRequestData,
+) {
     let data = ListGroupsResponseData::default();
     let data = match broker.group.list() {
         Err(error) => ListGroupsResponseData { error_code: ErrorCode::from(&error).code(), ..data },
         Ok(groups) => {
-            let wanted = |filter: &[KafkaString], is: &str| {
+            let selected = |filter: &[KafkaString], value: &str| {
                 filter.is_empty()
-                    || filter.iter().any(|one| one.as_str().trim().eq_ignore_ascii_case(is))
+                    || filter.iter().any(|one| one.as_str().trim().eq_ignore_ascii_case(value))
             };
             let groups = groups
                 .iter()
-                .filter(|group| wanted(&request.states_filter, group.state))
-                .filter(|group| wanted(&request.types_filter, group.kind))
+                .filter(|group| selected(&request.states_filter, group.state))
+                .filter(|group| selected(&request.types_filter, group.kind))
                 .map(|group| KafkaListed {
-                    group_id: kafka(&group.id),
-                    protocol_type: kafka(&group.protocol_type),
-                    group_state: kafka(group.state),
-                    group_type: kafka(group.kind),
+                    group_id: kafka_string(&group.id),
+                    protocol_type: kafka_string(&group.protocol_type),
+                    group_state: kafka_string(group.state),
+                    group_type: kafka_string(group.kind),
                     ..Default::default()
                 });
             ListGroupsResponseData { groups: groups.collect(), ..data }
@@ -128,7 +133,11 @@ pub(crate) fn list(broker: &mut Broker, context: &Context, request: &ListGroupsR
     broker.respond(context.id, Response::ListGroups(data));
 }
 
-pub(crate) fn delete(broker: &mut Broker, context: Context, request: &DeleteGroupsRequestData) {
+pub(crate) fn delete(
+    broker: &mut ApiBroker,
+    context: RequestContext,
+    request: &DeleteGroupsRequestData,
+) {
     // Deduplicate the groups, keeping request order.
     let mut seen = BTreeSet::new();
     let groups = request.groups_names.iter().map(|id| Arc::from(id.as_str()));
@@ -136,19 +145,19 @@ pub(crate) fn delete(broker: &mut Broker, context: Context, request: &DeleteGrou
     for group in &groups {
         broker.group.delete_group(broker.now, context.id, group);
     }
-    answer_or_wait(broker, context, groups.into_iter().map(|group| (group, None)).collect());
+    respond_or_wait(broker, context, groups.into_iter().map(|group| (group, None)).collect());
 }
 
 pub(crate) fn delete_offsets(
-    broker: &mut Broker,
-    context: Context,
+    broker: &mut ApiBroker,
+    context: RequestContext,
     request: &OffsetDeleteRequestData,
 ) {
-    let mut wanted = Vec::new();
+    let mut selected = Vec::new();
     let mut topics = Vec::new();
     for topic in &request.topics {
         let known = resolve(broker, false, topic.name.as_str(), TopicId::default());
-        if is_left_out(known.as_ref(), &topic.partitions) {
+        if is_omitted(known.as_ref(), &topic.partitions) {
             continue;
         }
         let mut codes = Vec::new();
@@ -157,7 +166,7 @@ pub(crate) fn delete_offsets(
             if code == ErrorCode::None {
                 let partition = part.partition_index;
                 let topic = TopicName::from(topic.name.as_str());
-                wanted.push(TopicPartition { topic, partition });
+                selected.push(TopicPartition { topic, partition });
             }
             codes.push((part.partition_index, code));
         }
@@ -165,31 +174,31 @@ pub(crate) fn delete_offsets(
     }
     // Call the coordinator even if no valid partition is left, because the group may not exist.
     let group = Arc::from(request.group_id.as_str());
-    broker.group.delete_offsets(broker.now, context.id, &group, wanted);
-    broker.clients.purgatory.insert(context, Delayed::OffsetDelete(topics));
+    broker.group.delete_offsets(broker.now, context.id, &group, selected);
+    broker.clients.purgatory.insert(context, DelayedRequest::OffsetDelete(topics));
 }
 
 /// Handles the group coordinator's result for one group of a DeleteGroups request.
-pub(super) fn deleted(
-    broker: &mut Broker,
-    context: Context,
-    mut groups: Groups,
+pub(super) fn on_group_deleted(
+    broker: &mut ApiBroker,
+    context: RequestContext,
+    mut groups: DeleteGroupResults,
     group: &GroupId,
     result: Result<(), GroupError>,
 ) {
     if let Some((_, slot)) = groups.iter_mut().find(|(id, _)| id == group) {
         *slot = Some(result);
     }
-    answer_or_wait(broker, context, groups);
+    respond_or_wait(broker, context, groups);
 }
 
 /// Responds if every group has a result, and otherwise parks the request.
-fn answer_or_wait(broker: &mut Broker, context: Context, groups: Groups) {
+fn respond_or_wait(broker: &mut ApiBroker, context: RequestContext, groups: DeleteGroupResults) {
     if groups.iter().any(|(_, result)| result.is_none()) {
-        return broker.clients.purgatory.insert(context, Delayed::DeleteGroups(groups));
+        return broker.clients.purgatory.insert(context, DelayedRequest::DeleteGroups(groups));
     }
     let results = groups.into_iter().map(|(group, result)| DeletedGroup {
-        group_id: kafka(&group),
+        group_id: kafka_string(&group),
         error_code: result.map_or(ErrorCode::None, code_of).code(),
         // Apache Kafka has the field and leaves it null.
         error_message: None,
@@ -199,7 +208,7 @@ fn answer_or_wait(broker: &mut Broker, context: Context, groups: Groups) {
 }
 
 /// Builds the OffsetDelete response from the group coordinator's result.
-pub(super) fn offsets_deleted(
+pub(super) fn offset_delete_response(
     mut topics: Vec<(KafkaString, Vec<(i32, ErrorCode)>)>,
     result: Result<PartitionResults, GroupError>,
 ) -> Response {

@@ -17,30 +17,30 @@ use kacrab_protocol::generated::{
     LeaveGroupRequestData, LeaveGroupResponseData, SyncGroupRequestData, SyncGroupResponseData,
 };
 
-use super::clients::Broker;
-use super::context::Context;
-use super::delayed::Delayed;
-use super::offsets::text;
+use super::clients::ApiBroker;
+use super::context::RequestContext;
+use super::delayed::DelayedRequest;
+use super::offsets::optional_str;
 use crate::error::ErrorCode;
 use crate::group::{
-    GroupError, Heartbeat, JoinGroup, JoinReply, LeaveReply, LeavingMember, Protocol, SyncGroup,
-    Synced,
+    GroupError, Heartbeat, JoinGroup, JoinProtocol, JoinReply, LeaveReply, LeavingMember,
+    SyncGroup, SyncReply,
 };
 use crate::wire::Response;
 
 /// The first JoinGroup version in which a member must obtain its id before joining (KIP-394).
-const JOIN_KNOWS_MEMBER_ID_REQUIRED: i16 = 4;
+const JOIN_MEMBER_ID_REQUIRED_VERSION: i16 = 4;
 /// The first JoinGroup version with a nullable protocol name.
-const JOIN_NULL_PROTOCOL: i16 = 7;
+const JOIN_NULL_PROTOCOL_VERSION: i16 = 7;
 /// The first JoinGroup version in which the leader can be instructed to skip the assignment
 /// (KIP-814).
-const JOIN_KNOWS_SKIP: i16 = 9;
+const JOIN_SKIP_ASSIGNMENT_VERSION: i16 = 9;
 /// The first SyncGroup version that must include the protocol type and name (KIP-559).
-const SYNC_NAMES_PROTOCOL: i16 = 5;
+const SYNC_PROTOCOL_REQUIRED_VERSION: i16 = 5;
 /// The first LeaveGroup version that can remove several members (KIP-345).
-const LEAVE_LISTS_MEMBERS: i16 = 3;
+const LEAVE_BATCHED_VERSION: i16 = 3;
 
-pub(super) fn kafka(text: &str) -> KafkaString {
+pub(super) fn kafka_string(text: &str) -> KafkaString {
     KafkaString::from(String::from(text))
 }
 
@@ -53,16 +53,16 @@ fn copied(bytes: &Bytes) -> Bytes {
     Bytes::copy_from_slice(bytes)
 }
 
-pub(super) fn join(broker: &mut Broker, context: Context, request: JoinGroupRequestData) {
+pub(super) fn join(broker: &mut ApiBroker, context: RequestContext, request: JoinGroupRequestData) {
     let version = context.version;
-    let protocols = request.protocols.iter().map(|one| Protocol {
+    let protocols = request.protocols.iter().map(|one| JoinProtocol {
         name: Arc::from(one.name.as_str()),
         metadata: copied(&one.metadata),
     });
     let join = JoinGroup {
         group: Arc::from(request.group_id.as_str()),
         member: Arc::from(request.member_id.as_str()),
-        instance: text(request.group_instance_id.as_ref()),
+        instance: optional_str(request.group_instance_id.as_ref()),
         client_id: context.client_id.clone(),
         client_host: broker.clients.host(context.conn),
         session_timeout_ms: request.session_timeout_ms,
@@ -73,94 +73,102 @@ pub(super) fn join(broker: &mut Broker, context: Context, request: JoinGroupRequ
         },
         protocol_type: Arc::from(request.protocol_type.as_str()),
         protocols: protocols.collect(),
-        knows_member_id_required: version >= JOIN_KNOWS_MEMBER_ID_REQUIRED,
-        knows_skip_assignment: version >= JOIN_KNOWS_SKIP,
+        knows_member_id_required: version >= JOIN_MEMBER_ID_REQUIRED_VERSION,
+        knows_skip_assignment: version >= JOIN_SKIP_ASSIGNMENT_VERSION,
     };
     broker.group.join(broker.now, context.id, join);
-    broker.clients.purgatory.insert(context, Delayed::JoinGroup);
+    broker.clients.purgatory.insert(context, DelayedRequest::JoinGroup);
 }
 
-pub(super) fn sync(broker: &mut Broker, context: Context, request: SyncGroupRequestData) {
-    let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
-    if context.version >= SYNC_NAMES_PROTOCOL && !names_protocol {
-        return broker.respond(context.id, synced(Err(GroupError::InconsistentProtocol)));
+pub(super) fn sync(broker: &mut ApiBroker, context: RequestContext, request: SyncGroupRequestData) {
+    let has_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
+    if context.version >= SYNC_PROTOCOL_REQUIRED_VERSION && !has_protocol {
+        return broker.respond(context.id, sync_response(Err(GroupError::InconsistentProtocol)));
     }
     let assignments = request.assignments.iter();
     let sync = SyncGroup {
         group: Arc::from(request.group_id.as_str()),
         generation: request.generation_id,
         member: Arc::from(request.member_id.as_str()),
-        instance: text(request.group_instance_id.as_ref()),
-        protocol_type: text(request.protocol_type.as_ref()),
-        protocol: text(request.protocol_name.as_ref()),
+        instance: optional_str(request.group_instance_id.as_ref()),
+        protocol_type: optional_str(request.protocol_type.as_ref()),
+        protocol: optional_str(request.protocol_name.as_ref()),
         assignments: assignments
             .map(|one| (Arc::from(one.member_id.as_str()), copied(&one.assignment)))
             .collect(),
     };
     broker.group.sync(broker.now, context.id, sync);
-    broker.clients.purgatory.insert(context, Delayed::SyncGroup);
+    broker.clients.purgatory.insert(context, DelayedRequest::SyncGroup);
 }
 
-pub(super) fn heartbeat(broker: &mut Broker, context: &Context, request: &HeartbeatRequestData) {
+pub(super) fn heartbeat(
+    broker: &mut ApiBroker,
+    context: &RequestContext,
+    request: &HeartbeatRequestData,
+) {
     let beat = Heartbeat {
         group: Arc::from(request.group_id.as_str()),
         generation: request.generation_id,
         member: Arc::from(request.member_id.as_str()),
-        instance: text(request.group_instance_id.as_ref()),
+        instance: optional_str(request.group_instance_id.as_ref()),
     };
     let code = code_of(broker.group.heartbeat(broker.now, &beat));
     let data = HeartbeatResponseData { error_code: code.code(), ..Default::default() };
     broker.respond(context.id, Response::Heartbeat(data));
 }
 
-pub(super) fn leave(broker: &mut Broker, context: Context, request: &LeaveGroupRequestData) {
-    let leaving = if context.version < LEAVE_LISTS_MEMBERS {
+pub(super) fn leave(
+    broker: &mut ApiBroker,
+    context: RequestContext,
+    request: &LeaveGroupRequestData,
+) {
+    let leaving = if context.version < LEAVE_BATCHED_VERSION {
         vec![LeavingMember { id: Arc::from(request.member_id.as_str()), instance: None }]
     } else {
         let members = request.members.iter().map(|one| LeavingMember {
             id: Arc::from(one.member_id.as_str()),
-            instance: text(one.group_instance_id.as_ref()),
+            instance: optional_str(one.group_instance_id.as_ref()),
         });
         members.collect()
     };
     let group = Arc::from(request.group_id.as_str());
     broker.group.leave(broker.now, context.id, &group, leaving);
-    broker.clients.purgatory.insert(context, Delayed::LeaveGroup);
+    broker.clients.purgatory.insert(context, DelayedRequest::LeaveGroup);
 }
 
 /// Builds the JoinGroup response from the group coordinator's reply.
-pub(super) fn joined(version: i16, reply: JoinReply) -> Response {
-    let protocol = reply.protocol.as_deref().map(kafka);
+pub(super) fn join_response(version: i16, reply: JoinReply) -> Response {
+    let protocol = reply.protocol.as_deref().map(kafka_string);
     let members = reply.members.iter().map(|member| JoinGroupResponseMember {
-        member_id: kafka(&member.id),
-        group_instance_id: member.instance.as_deref().map(kafka),
+        member_id: kafka_string(&member.id),
+        group_instance_id: member.instance.as_deref().map(kafka_string),
         metadata: member.metadata.clone(),
         ..Default::default()
     });
     Response::JoinGroup(JoinGroupResponseData {
         error_code: code_of(reply.result).code(),
         generation_id: reply.generation,
-        protocol_type: reply.protocol_type.as_deref().map(kafka),
-        protocol_name: if version < JOIN_NULL_PROTOCOL {
+        protocol_type: reply.protocol_type.as_deref().map(kafka_string),
+        protocol_name: if version < JOIN_NULL_PROTOCOL_VERSION {
             Some(protocol.unwrap_or_default())
         } else {
             protocol.filter(|name| !name.as_str().is_empty())
         },
-        leader: kafka(&reply.leader),
+        leader: kafka_string(&reply.leader),
         skip_assignment: reply.skip_assignment,
-        member_id: kafka(&reply.member),
+        member_id: kafka_string(&reply.member),
         members: members.collect(),
         ..Default::default()
     })
 }
 
 /// Builds the SyncGroup response from the group coordinator's reply.
-pub(super) fn synced(result: Result<Synced, GroupError>) -> Response {
+pub(super) fn sync_response(result: Result<SyncReply, GroupError>) -> Response {
     let data = SyncGroupResponseData::default();
     Response::SyncGroup(match result {
         Ok(synced) => SyncGroupResponseData {
-            protocol_type: synced.protocol_type.as_deref().map(kafka),
-            protocol_name: synced.protocol.as_deref().map(kafka),
+            protocol_type: synced.protocol_type.as_deref().map(kafka_string),
+            protocol_name: synced.protocol.as_deref().map(kafka_string),
             assignment: synced.assignment,
             ..data
         },
@@ -169,20 +177,20 @@ pub(super) fn synced(result: Result<Synced, GroupError>) -> Response {
 }
 
 /// Builds the LeaveGroup response from the group coordinator's reply.
-pub(super) fn left(version: i16, reply: &LeaveReply) -> Response {
-    let whole = code_of(reply.result);
+pub(super) fn leave_response(version: i16, reply: &LeaveReply) -> Response {
+    let top_level = code_of(reply.result);
     let data = LeaveGroupResponseData::default();
-    if version < LEAVE_LISTS_MEMBERS {
+    if version < LEAVE_BATCHED_VERSION {
         let member = reply.members.first().map_or(ErrorCode::None, |(_, result)| code_of(*result));
-        let code = if whole == ErrorCode::None { member } else { whole };
+        let code = if top_level == ErrorCode::None { member } else { top_level };
         return Response::LeaveGroup(LeaveGroupResponseData { error_code: code.code(), ..data });
     }
     let members = reply.members.iter().map(|(member, result)| MemberResponse {
-        member_id: kafka(&member.id),
-        group_instance_id: member.instance.as_deref().map(kafka),
+        member_id: kafka_string(&member.id),
+        group_instance_id: member.instance.as_deref().map(kafka_string),
         error_code: code_of(*result).code(),
         ..Default::default()
     });
     let members = members.collect();
-    Response::LeaveGroup(LeaveGroupResponseData { error_code: whole.code(), members, ..data })
+    Response::LeaveGroup(LeaveGroupResponseData { error_code: top_level.code(), members, ..data })
 }

@@ -8,10 +8,10 @@ use crate::error::ErrorCode;
 use crate::wire::Request;
 
 /// The first Metadata version that can identify topics by id.
-const METADATA_BY_ID: i16 = 12;
+const METADATA_BY_ID_VERSION: i16 = 12;
 
 /// Returns the error code if the request must be rejected.
-pub(super) fn fault(version: i16, request: &Request) -> Option<ErrorCode> {
+pub(super) fn check(version: i16, request: &Request) -> Option<ErrorCode> {
     match request {
         Request::ListOffsets(request)
             if !matches!(request.isolation_level, 0 | 1) && !request.topics.is_empty() =>
@@ -20,29 +20,32 @@ pub(super) fn fault(version: i16, request: &Request) -> Option<ErrorCode> {
         }
         Request::Metadata(request) => {
             let topics = request.topics.as_deref().unwrap_or_default();
-            is_unclear(version, topics).then_some(ErrorCode::InvalidRequest)
+            has_invalid_topics(version, topics).then_some(ErrorCode::InvalidRequest)
         }
-        change => is_out_of_time(change).then_some(ErrorCode::RequestTimedOut),
+        change => is_already_expired(change).then_some(ErrorCode::RequestTimedOut),
     }
 }
 
 /// Returns whether the topic names and ids of a Metadata request are invalid for its version.
-fn is_unclear(version: i16, topics: &[MetadataRequestTopic]) -> bool {
+fn has_invalid_topics(version: i16, topics: &[MetadataRequestTopic]) -> bool {
     let has_nameless = topics.iter().any(|one| one.name.is_none());
     let has_id = topics.iter().any(|one| !one.topic_id.is_nil());
     // If any topic has an id, names are ignored. Brokers have never accepted ids in older versions.
-    if version < METADATA_BY_ID { has_nameless || has_id } else { has_nameless && !has_id }
+    if version < METADATA_BY_ID_VERSION { has_nameless || has_id } else { has_nameless && !has_id }
 }
 
 /// Returns whether a non-empty admin request has a timeout of zero or less. Kafka's controller does
 /// not start such a request.
-fn is_out_of_time(request: &Request) -> bool {
+fn is_already_expired(request: &Request) -> bool {
     let (timeout_ms, is_empty) = match request {
         Request::CreateTopics(request) => (request.timeout_ms, request.topics.is_empty()),
         Request::DeleteTopics(request) => {
-            let mut named =
+            let mut validity =
                 request.topics.iter().map(|one| one.name.is_some() == one.topic_id.is_nil());
-            (request.timeout_ms, request.topic_names.is_empty() && !named.any(|is_clear| is_clear))
+            (
+                request.timeout_ms,
+                request.topic_names.is_empty() && !validity.any(|is_valid| is_valid),
+            )
         }
         Request::CreatePartitions(request) => (request.timeout_ms, request.topics.is_empty()),
         Request::AlterPartitionReassignments(request) => {

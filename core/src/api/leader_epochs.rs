@@ -9,31 +9,31 @@ use kacrab_protocol::generated::{
     OffsetForLeaderEpochRequestData, OffsetForLeaderEpochResponseData,
 };
 
-use super::clients::Broker;
-use super::context::Context;
+use super::clients::ApiBroker;
+use super::context::RequestContext;
 use super::fetch::evaluate::check_epoch;
 use crate::error::ErrorCode;
 use crate::types::{Offset, TopicPartition};
 use crate::wire::Response;
 
 pub(crate) fn handle(
-    broker: &mut Broker,
-    context: &Context,
+    broker: &mut ApiBroker,
+    context: &RequestContext,
     request: &OffsetForLeaderEpochRequestData,
 ) {
     let topics = request
         .topics
         .iter()
         .map(|topic| {
-            let partitions = topic.partitions.iter().map(|asked| {
-                let end = end_of(broker, topic.topic.as_str(), asked);
+            let partitions = topic.partitions.iter().map(|requested| {
+                let end = epoch_end_offset(broker, topic.topic.as_str(), requested);
                 let (code, (leader_epoch, end_offset)) = match end {
                     Ok(end) => (ErrorCode::None, end),
                     Err(code) => (code, (-1, -1)),
                 };
                 EpochEndOffset {
                     error_code: code.code(),
-                    partition: asked.partition,
+                    partition: requested.partition,
                     leader_epoch,
                     end_offset,
                     ..Default::default()
@@ -50,17 +50,17 @@ pub(crate) fn handle(
     broker.respond(context.id, Response::OffsetForLeaderEpoch(data));
 }
 
-fn end_of(
-    broker: &Broker,
+fn epoch_end_offset(
+    broker: &ApiBroker,
     topic: &str,
-    asked: &OffsetForLeaderPartition,
+    requested: &OffsetForLeaderPartition,
 ) -> Result<(i32, Offset), ErrorCode> {
-    let to = TopicPartition::new(topic, asked.partition);
+    let to = TopicPartition::new(topic, requested.partition);
     let id = broker.meta.partition_id(&to).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let partition = broker.partitions.get(&id).ok_or(ErrorCode::NotLeaderOrFollower)?;
-    check_epoch(partition, asked.current_leader_epoch)?;
+    check_epoch(partition, requested.current_leader_epoch)?;
     // Cap at the high watermark: unpersisted records may be rolled back, and no consumer has read
     // them.
-    let (epoch, end) = partition.epoch_end(asked.leader_epoch);
+    let (epoch, end) = partition.epoch_end(requested.leader_epoch);
     Ok((epoch, end.min(partition.high_watermark())))
 }

@@ -24,11 +24,11 @@ use kacrab_protocol::generated::{
     ListPartitionReassignmentsResponseData,
 };
 
-use super::after_change::AfterChange;
+use super::after_change::MetadataWaiter;
 use super::changes;
-use super::clients::Broker;
-use super::context::Context;
-use super::refuse::refuse;
+use super::clients::ApiBroker;
+use super::context::RequestContext;
+use super::refuse::reject;
 use crate::error::ErrorCode;
 use crate::meta::assignment;
 use crate::types::{PartitionId, TopicPartition};
@@ -39,18 +39,18 @@ const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
 /// The record to write for a partition, if any, or the error to return for it.
-type Planned = Result<Option<Bytes>, (ErrorCode, String)>;
+type PartitionPlan = Result<Option<Bytes>, (ErrorCode, String)>;
 
 /// The planned changes of a request, by topic and partition.
-type Plans = Vec<(KafkaString, Vec<(i32, Planned)>)>;
+type TopicPartitionPlans = Vec<(KafkaString, Vec<(i32, PartitionPlan)>)>;
 
-fn records(plans: &Plans) -> Vec<Bytes> {
+fn records(plans: &TopicPartitionPlans) -> Vec<Bytes> {
     let all = plans.iter().flat_map(|(_, partitions)| partitions);
     all.filter_map(|(_, planned)| planned.as_ref().ok()?.clone()).collect()
 }
 
 /// Returns a partition's error code and message, given the outcome of the metadata write.
-fn told(planned: &Planned, written: ErrorCode) -> (i16, Option<KafkaString>) {
+fn error_fields(planned: &PartitionPlan, written: ErrorCode) -> (i16, Option<KafkaString>) {
     match planned {
         Ok(_) => (written.code(), None),
         Err((code, message)) => (code.code(), Some(message.clone().into())),
@@ -58,15 +58,23 @@ fn told(planned: &Planned, written: ErrorCode) -> (i16, Option<KafkaString>) {
 }
 
 /// Defers a request until the metadata change in flight has completed.
-fn put_off(broker: &mut Broker, context: Context, request: Request) {
-    broker.clients.purgatory.after_change.push(AfterChange::change(context, request));
+fn defer(broker: &mut ApiBroker, context: RequestContext, request: Request) {
+    broker
+        .clients
+        .purgatory
+        .metadata_waiters
+        .push(MetadataWaiter::resume_after_change(context, request));
 }
 
-pub(crate) fn elect(broker: &mut Broker, context: Context, request: ElectLeadersRequestData) {
+pub(crate) fn elect(
+    broker: &mut ApiBroker,
+    context: RequestContext,
+    request: ElectLeadersRequestData,
+) {
     // v0 has no election type field and supports only preferred elections.
     let kind = if context.version >= 1 { request.election_type } else { PREFERRED };
     if ![PREFERRED, UNCLEAN].contains(&kind) {
-        return refuse(
+        return reject(
             broker,
             &context,
             &Request::ElectLeaders(request),
@@ -74,24 +82,25 @@ pub(crate) fn elect(broker: &mut Broker, context: Context, request: ElectLeaders
         );
     }
     if broker.is_in_bucket() && broker.is_changing() {
-        return put_off(broker, context, Request::ElectLeaders(request));
+        return defer(broker, context, Request::ElectLeaders(request));
     }
-    let plan = |topic: &str, partition| (partition, election(broker, kind, topic, partition));
-    let mut plans = Plans::new();
-    for asked in request.topic_partitions.iter().flatten() {
-        let partitions = asked.partitions.iter().map(|index| plan(asked.topic.as_str(), *index));
-        plans.push((asked.topic.clone(), partitions.collect()));
+    let plan = |topic: &str, partition| (partition, plan_election(broker, kind, topic, partition));
+    let mut plans = TopicPartitionPlans::new();
+    for requested in request.topic_partitions.iter().flatten() {
+        let partitions =
+            requested.partitions.iter().map(|index| plan(requested.topic.as_str(), *index));
+        plans.push((requested.topic.clone(), partitions.collect()));
     }
     // A null topic list means all topics. Partitions that need no election are then omitted from
     // the response.
     for topic in broker.meta.topics().filter(|_| request.topic_partitions.is_none()) {
         let all = (0..topic.partitions).map(|index| plan(topic.name.as_str(), index));
-        let held = all.filter(|(_, it)| !matches!(it, Err((ErrorCode::ElectionNotNeeded, _))));
-        plans.push((topic.name.to_kafka(), held.collect()));
+        let needed = all.filter(|(_, it)| !matches!(it, Err((ErrorCode::ElectionNotNeeded, _))));
+        plans.push((topic.name.to_kafka(), needed.collect()));
     }
     changes::append_all(broker, context, records(&plans), |written| {
-        let result = |(partition_id, planned): &(i32, Planned)| {
-            let (error_code, error_message) = told(planned, written);
+        let result = |(partition_id, planned): &(i32, PartitionPlan)| {
+            let (error_code, error_message) = error_fields(planned, written);
             PartitionResult {
                 partition_id: *partition_id,
                 error_code,
@@ -114,7 +123,7 @@ pub(crate) fn elect(broker: &mut Broker, context: Context, request: ElectLeaders
 
 /// Plans an election for one partition. Writing the same assignment again makes the current leader
 /// hand the partition over immediately.
-fn election(broker: &Broker, kind: i8, topic: &str, partition: i32) -> Planned {
+fn plan_election(broker: &ApiBroker, kind: i8, topic: &str, partition: i32) -> PartitionPlan {
     let unknown = |message| Err((ErrorCode::UnknownTopicOrPartition, message));
     if broker.meta.topic(topic).is_none() {
         return unknown(format!("No such topic as {topic}"));
@@ -124,9 +133,7 @@ fn election(broker: &Broker, kind: i8, topic: &str, partition: i32) -> Planned {
     };
     let (assigned, leader) = (broker.assigned(id), broker.leader_of(id).map(|leader| leader.node));
     match assigned.first().filter(|first| kind == PREFERRED && Some(**first) != leader) {
-        Some(first) if broker.takes_partitions(*first) => {
-            Ok(Some(assignment::encode(id, assigned)))
-        }
+        Some(first) if broker.can_lead(*first) => Ok(Some(assignment::encode(id, assigned))),
         Some(_) => Err((
             ErrorCode::PreferredLeaderNotAvailable,
             "The preferred leader was not available.".into(),
@@ -139,24 +146,24 @@ fn election(broker: &Broker, kind: i8, topic: &str, partition: i32) -> Planned {
 }
 
 pub(crate) fn reassign(
-    broker: &mut Broker,
-    context: Context,
+    broker: &mut ApiBroker,
+    context: RequestContext,
     request: AlterPartitionReassignmentsRequestData,
 ) {
     if broker.is_in_bucket() && broker.is_changing() {
-        return put_off(broker, context, Request::AlterPartitionReassignments(request));
+        return defer(broker, context, Request::AlterPartitionReassignments(request));
     }
-    let mut plans = Plans::new();
+    let mut plans = TopicPartitionPlans::new();
     for topic in &request.topics {
-        let partitions = topic.partitions.iter().map(|asked| {
-            let to = TopicPartition::new(topic.name.as_str(), asked.partition_index);
-            (to.partition, reassignment(broker, &to, asked.replicas.as_deref()))
+        let partitions = topic.partitions.iter().map(|requested| {
+            let to = TopicPartition::new(topic.name.as_str(), requested.partition_index);
+            (to.partition, plan_reassignment(broker, &to, requested.replicas.as_deref()))
         });
         plans.push((topic.name.clone(), partitions.collect()));
     }
     changes::append_all(broker, context, records(&plans), |written| {
-        let result = |(index, planned): &(i32, Planned)| {
-            let (error_code, error_message) = told(planned, written);
+        let result = |(index, planned): &(i32, PartitionPlan)| {
+            let (error_code, error_message) = error_fields(planned, written);
             ReassignablePartitionResponse {
                 partition_index: *index,
                 error_code,
@@ -177,7 +184,11 @@ pub(crate) fn reassign(
     });
 }
 
-fn reassignment(broker: &Broker, to: &TopicPartition, replicas: Option<&[i32]>) -> Planned {
+fn plan_reassignment(
+    broker: &ApiBroker,
+    to: &TopicPartition,
+    replicas: Option<&[i32]>,
+) -> PartitionPlan {
     let unknown = |message| Err((ErrorCode::UnknownTopicOrPartition, message));
     let topic = to.topic.as_str();
     if broker.meta.topic(topic).is_none() {
@@ -193,31 +204,31 @@ fn reassignment(broker: &Broker, to: &TopicPartition, replicas: Option<&[i32]>) 
         }
         return Ok(Some(assignment::encode(id, &[])));
     };
-    let is_there = |node| {
+    let is_registered = |node| {
         node == broker.config.node_id || (broker.is_in_bucket() && broker.member_of(node).is_some())
     };
     let mut seen = BTreeSet::new();
-    let fault = if replicas.is_empty() {
+    let problem = if replicas.is_empty() {
         "an empty replica list".into()
-    } else if let Some(other) = replicas.iter().find(|node| !is_there(**node)) {
+    } else if let Some(other) = replicas.iter().find(|node| !is_registered(**node)) {
         format!("broker {other}, but no such broker is registered")
-    } else if let Some(twice) = replicas.iter().find(|node| !seen.insert(**node)) {
-        format!("the broker {twice} more than once")
+    } else if let Some(duplicate) = replicas.iter().find(|node| !seen.insert(**node)) {
+        format!("the broker {duplicate} more than once")
     } else {
         return Ok(broker.is_in_bucket().then(|| assignment::encode(id, replicas)));
     };
-    let message = format!("The manual partition assignment includes {fault}.");
+    let message = format!("The manual partition assignment includes {problem}.");
     Err((ErrorCode::InvalidReplicaAssignment, message))
 }
 
 /// Handles ListPartitionReassignments. A reassignment is in progress while the partition's leader
 /// is not one of its assigned brokers.
 pub(crate) fn list_reassignments(
-    broker: &mut Broker,
-    context: &Context,
+    broker: &mut ApiBroker,
+    context: &RequestContext,
     request: &ListPartitionReassignmentsRequestData,
 ) {
-    let is_asked = |name: &str, partition| {
+    let is_requested = |name: &str, partition| {
         request.topics.as_ref().is_none_or(|topics| {
             topics
                 .iter()
@@ -228,8 +239,8 @@ pub(crate) fn list_reassignments(
         let ongoing = (0..topic.partitions).filter_map(|partition| {
             let id = PartitionId { topic_id: topic.id, partition };
             let (assigned, leader) = (broker.assigned(id), broker.leader_of(id)?.node);
-            let goes_on = !assigned.is_empty() && !assigned.contains(&leader);
-            (goes_on && is_asked(topic.name.as_str(), partition)).then(|| {
+            let in_progress = !assigned.is_empty() && !assigned.contains(&leader);
+            (in_progress && is_requested(topic.name.as_str(), partition)).then(|| {
                 OngoingPartitionReassignment {
                     partition_index: partition,
                     replicas: broker.replicas(id, leader).0,

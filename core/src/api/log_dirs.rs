@@ -17,8 +17,8 @@ use kacrab_protocol::generated::{
     DescribeLogDirsResponseData,
 };
 
-use super::clients::Broker;
-use super::context::Context;
+use super::clients::ApiBroker;
+use super::context::RequestContext;
 use super::repeated::keep_last;
 use crate::error::ErrorCode;
 use crate::types::{PartitionId, TopicPartition};
@@ -28,12 +28,12 @@ use crate::wire::Response;
 const UNKNOWN_VOLUME_BYTES: i64 = -1;
 
 pub(crate) fn describe(
-    broker: &mut Broker,
-    context: &Context,
+    broker: &mut ApiBroker,
+    context: &RequestContext,
     request: &DescribeLogDirsRequestData,
 ) {
     let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
-    let mut tell = |name: KafkaString, partitions: Vec<DescribeLogDirsPartition>| {
+    let mut add_topic = |name: KafkaString, partitions: Vec<DescribeLogDirsPartition>| {
         if !partitions.is_empty() {
             topics.push(DescribeLogDirsTopic { name, partitions, ..Default::default() });
         }
@@ -42,20 +42,20 @@ pub(crate) fn describe(
         None => {
             for topic in broker.meta.topics() {
                 let sizes = (0..topic.partitions).filter_map(|partition| {
-                    size(broker, PartitionId { topic_id: topic.id, partition })
+                    describe_partition(broker, PartitionId { topic_id: topic.id, partition })
                 });
-                tell(topic.name.to_kafka(), sizes.collect());
+                add_topic(topic.name.to_kafka(), sizes.collect());
             }
         }
-        Some(asked) => {
-            let mut told = BTreeSet::new();
-            for one in asked {
+        Some(requested) => {
+            let mut seen = BTreeSet::new();
+            for one in requested {
                 let sizes = one.partitions.iter().filter_map(|&partition| {
                     let to = TopicPartition::new(one.topic.as_str(), partition);
                     let id = broker.meta.partition_id(&to)?;
-                    told.insert(id).then(|| size(broker, id))?
+                    seen.insert(id).then(|| describe_partition(broker, id))?
                 });
-                tell(one.topic.clone(), sizes.collect());
+                add_topic(one.topic.clone(), sizes.collect());
             }
         }
     }
@@ -70,7 +70,7 @@ pub(crate) fn describe(
     broker.respond(context.id, Response::DescribeLogDirs(data));
 }
 
-fn size(broker: &Broker, id: PartitionId) -> Option<DescribeLogDirsPartition> {
+fn describe_partition(broker: &ApiBroker, id: PartitionId) -> Option<DescribeLogDirsPartition> {
     broker.partitions.get(&id)?;
     Some(DescribeLogDirsPartition {
         partition_index: id.partition,
@@ -80,8 +80,8 @@ fn size(broker: &Broker, id: PartitionId) -> Option<DescribeLogDirsPartition> {
 }
 
 pub(crate) fn alter(
-    broker: &mut Broker,
-    context: &Context,
+    broker: &mut ApiBroker,
+    context: &RequestContext,
     request: AlterReplicaLogDirsRequestData,
 ) {
     let moves = |dir: AlterReplicaLogDir| {
@@ -99,7 +99,7 @@ pub(crate) fn alter(
         let partitions = topic.partitions.iter().map(|&partition_index| {
             let to = TopicPartition::new(topic.name.as_str(), partition_index);
             let code = match (is_known, broker.meta.partition_id(&to)) {
-                _ if !has_room_for_a_move(&to) => ErrorCode::InvalidTopicException,
+                _ if !future_dir_name_fits(&to) => ErrorCode::InvalidTopicException,
                 (false, _) => ErrorCode::LogDirNotFound,
                 (true, None) => ErrorCode::UnknownTopicOrPartition,
                 (true, Some(_)) => ErrorCode::None,
@@ -123,9 +123,9 @@ pub(crate) fn alter(
 
 /// Returns whether the name of Kafka's future replica directory (`<topic>-<partition>.<id>-future`)
 /// would fit in 255 bytes.
-fn has_room_for_a_move(to: &TopicPartition) -> bool {
-    const FOLDER_BYTES_MAX: usize = 255;
-    const BEHIND_THE_NAME: usize = "-.0123456789abcdef0123456789abcdef-future".len();
+fn future_dir_name_fits(to: &TopicPartition) -> bool {
+    const MAX_DIR_NAME_BYTES: usize = 255;
+    const SUFFIX_BYTES: usize = "-.0123456789abcdef0123456789abcdef-future".len();
     let index = alloc::format!("{}", to.partition);
-    to.topic.as_str().len() + index.len() + BEHIND_THE_NAME <= FOLDER_BYTES_MAX
+    to.topic.as_str().len() + index.len() + SUFFIX_BYTES <= MAX_DIR_NAME_BYTES
 }

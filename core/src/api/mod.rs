@@ -50,7 +50,7 @@ mod txn_offsets;
 mod watched;
 mod write_txn_markers;
 
-pub(crate) use self::clients::{Broker, Clients};
-pub(crate) use self::context::Context;
+pub(crate) use self::clients::{ApiBroker, ApiState};
+pub(crate) use self::context::RequestContext;
 pub(crate) use self::dispatch::{disconnected, dispatch};
 pub use self::traffic::TopicTraffic;

@@ -14,24 +14,28 @@ use kacrab_protocol::generated::offset_fetch_response::{
 };
 use kacrab_protocol::generated::{OffsetCommitRequestData, OffsetFetchRequestData};
 
-use super::clients::Broker;
-use super::context::Context;
-use super::delayed::{CommitTopic, Delayed};
-use super::refuse::refuse;
+use super::clients::ApiBroker;
+use super::context::RequestContext;
+use super::delayed::{CommitTopic, DelayedRequest};
+use super::refuse::reject;
 use crate::error::ErrorCode;
 use crate::group::{
-    CommitPartition, Fetched, FetchedOffset, GroupError, OffsetCommit, PartitionResults,
+    CommitPartition, FetchedOffset, FetchedPartition, GroupError, OffsetCommit, PartitionResults,
 };
 use crate::types::{TopicId, TopicName, TopicPartition};
 use crate::wire::{Request, Response};
 
-pub(super) fn commit(broker: &mut Broker, context: Context, request: OffsetCommitRequestData) {
+pub(super) fn commit(
+    broker: &mut ApiBroker,
+    context: RequestContext,
+    request: OffsetCommitRequestData,
+) {
     let by_id = context.version >= 10;
     let mut topics = Vec::new();
     let mut partitions = Vec::new();
     for topic in &request.topics {
         let known = resolve(broker, by_id, topic.name.as_str(), topic.topic_id.into());
-        if is_left_out(known.as_ref(), &topic.partitions) {
+        if is_omitted(known.as_ref(), &topic.partitions) {
             continue;
         }
         let mut codes = Vec::new();
@@ -43,7 +47,7 @@ pub(super) fn commit(broker: &mut Broker, context: Context, request: OffsetCommi
                     topic_id: *topic_id,
                     offset: part.committed_offset,
                     leader_epoch: part.committed_leader_epoch,
-                    metadata: text(part.committed_metadata.as_ref()),
+                    metadata: optional_str(part.committed_metadata.as_ref()),
                 });
             }
             codes.push((part.partition_index, code));
@@ -52,25 +56,25 @@ pub(super) fn commit(broker: &mut Broker, context: Context, request: OffsetCommi
         topics.push(CommitTopic { name, topic_id: topic.topic_id.into(), partitions: codes });
     }
     if partitions.is_empty() {
-        return broker.respond(context.id, answer(topics));
+        return broker.respond(context.id, build_commit_response(topics));
     }
     let retention = (2..=4).contains(&context.version).then_some(request.retention_time_ms);
     let commit = OffsetCommit {
         group: Arc::from(request.group_id.as_str()),
         generation: request.generation_id_or_member_epoch,
         member: Arc::from(request.member_id.as_str()),
-        instance: text(request.group_instance_id.as_ref()),
+        instance: optional_str(request.group_instance_id.as_ref()),
         retention_ms: retention.filter(|ms| *ms >= 0),
         version: context.version,
         partitions,
     };
     broker.group.commit(broker.now, context.id, &commit);
-    broker.clients.purgatory.insert(context, Delayed::OffsetCommit(topics));
+    broker.clients.purgatory.insert(context, DelayedRequest::OffsetCommit(topics));
 }
 
 /// Resolves a topic, given by name or by id, to its name and current id.
 pub(super) fn resolve(
-    broker: &Broker,
+    broker: &ApiBroker,
     by_id: bool,
     name: &str,
     id: TopicId,
@@ -81,12 +85,12 @@ pub(super) fn resolve(
 
 /// Returns whether a topic is omitted from the response. Kafka includes a topic without partitions
 /// only if the topic does not exist.
-pub(super) const fn is_left_out<T>(known: Option<&(TopicName, TopicId)>, asked: &[T]) -> bool {
-    known.is_some() && asked.is_empty()
+pub(super) const fn is_omitted<T>(known: Option<&(TopicName, TopicId)>, requested: &[T]) -> bool {
+    known.is_some() && requested.is_empty()
 }
 
 pub(super) fn check_partition(
-    broker: &Broker,
+    broker: &ApiBroker,
     by_id: bool,
     known: Option<&(TopicName, TopicId)>,
     partition: i32,
@@ -100,12 +104,12 @@ pub(super) fn check_partition(
     }
 }
 
-pub(super) fn text(value: Option<&KafkaString>) -> Option<Arc<str>> {
+pub(super) fn optional_str(value: Option<&KafkaString>) -> Option<Arc<str>> {
     value.map(|value| Arc::from(value.as_str()))
 }
 
 /// Builds the OffsetCommit response from the group coordinator's results.
-pub(super) fn committed(mut topics: Vec<CommitTopic>, results: PartitionResults) -> Response {
+pub(super) fn commit_response(mut topics: Vec<CommitTopic>, results: PartitionResults) -> Response {
     let codes: BTreeMap<_, _> = results
         .into_iter()
         .map(|(to, result)| (to, result.err().map_or(ErrorCode::None, |e| (&e).into())))
@@ -118,10 +122,10 @@ pub(super) fn committed(mut topics: Vec<CommitTopic>, results: PartitionResults)
             }
         }
     }
-    answer(topics)
+    build_commit_response(topics)
 }
 
-fn answer(topics: Vec<CommitTopic>) -> Response {
+fn build_commit_response(topics: Vec<CommitTopic>) -> Response {
     let topics = topics
         .into_iter()
         .map(|topic| OffsetCommitResponseTopic {
@@ -143,7 +147,7 @@ fn answer(topics: Vec<CommitTopic>) -> Response {
 }
 
 /// One group of an OffsetFetch request and its requested topics; `None` means all topics.
-struct Wanted {
+struct OffsetFetchQuery {
     group: KafkaString,
     /// v9+: the member id, followed by the member epoch.
     member: Option<KafkaString>,
@@ -151,7 +155,11 @@ struct Wanted {
     topics: Option<Vec<(TopicName, TopicId, Vec<i32>)>>,
 }
 
-pub(super) fn fetch(broker: &mut Broker, context: &Context, request: OffsetFetchRequestData) {
+pub(super) fn fetch(
+    broker: &mut ApiBroker,
+    context: &RequestContext,
+    request: OffsetFetchRequestData,
+) {
     let stable = context.version >= 7 && request.require_stable;
     if context.version < 8 {
         let topics = request.topics.as_ref().map(|topics| {
@@ -163,12 +171,13 @@ pub(super) fn fetch(broker: &mut Broker, context: &Context, request: OffsetFetch
                 })
                 .collect()
         });
-        let wanted = Wanted { group: request.group_id.clone(), member: None, epoch: -1, topics };
-        let group = fetch_group(broker, context.version, wanted, stable);
+        let query =
+            OffsetFetchQuery { group: request.group_id.clone(), member: None, epoch: -1, topics };
+        let group = fetch_group(broker, context.version, query, stable);
         return match ErrorCode::from(group.error_code) {
             ErrorCode::None => broker.respond(context.id, Response::OffsetFetch(top_level(group))),
             // Version 1 has no top-level error code and repeats the error in each partition.
-            code => refuse(broker, context, &Request::OffsetFetch(request), code),
+            code => reject(broker, context, &Request::OffsetFetch(request), code),
         };
     }
     let groups = request
@@ -184,13 +193,13 @@ pub(super) fn fetch(broker: &mut Broker, context: &Context, request: OffsetFetch
                     })
                     .collect()
             });
-            let wanted = Wanted {
+            let query = OffsetFetchQuery {
                 group: group.group_id,
                 member: group.member_id,
                 epoch: group.member_epoch,
                 topics,
             };
-            fetch_group(broker, context.version, wanted, stable)
+            fetch_group(broker, context.version, query, stable)
         })
         .collect();
     let data = OffsetFetchResponseData { groups, ..Default::default() };
@@ -198,16 +207,16 @@ pub(super) fn fetch(broker: &mut Broker, context: &Context, request: OffsetFetch
 }
 
 fn fetch_group(
-    broker: &Broker,
+    broker: &ApiBroker,
     version: i16,
-    wanted: Wanted,
+    query: OffsetFetchQuery,
     stable: bool,
 ) -> OffsetFetchResponseGroup {
     let by_id = version >= 10;
-    let group = wanted.group.as_str();
-    let member = wanted.member.as_ref().map(KafkaString::as_str);
-    let allowed = broker.group.check_fetch(group, member, wanted.epoch);
-    let topics = allowed.and_then(|()| match wanted.topics {
+    let group = query.group.as_str();
+    let member = query.member.as_ref().map(KafkaString::as_str);
+    let allowed = broker.group.check_fetch(group, member, query.epoch);
+    let topics = allowed.and_then(|()| match query.topics {
         None => {
             let id_of = |name: &TopicName| {
                 broker.meta.topic(name.as_str()).map(|topic| topic.id).unwrap_or_default()
@@ -218,10 +227,10 @@ fn fetch_group(
     });
     match topics {
         Ok(topics) => {
-            OffsetFetchResponseGroup { group_id: wanted.group, topics, ..Default::default() }
+            OffsetFetchResponseGroup { group_id: query.group, topics, ..Default::default() }
         }
         Err(error) => OffsetFetchResponseGroup {
-            group_id: wanted.group,
+            group_id: query.group,
             error_code: ErrorCode::from(&error).code(),
             ..Default::default()
         },
@@ -229,38 +238,43 @@ fn fetch_group(
 }
 
 fn fetch_topics(
-    broker: &Broker,
+    broker: &ApiBroker,
     by_id: bool,
     group: &str,
     topics: Vec<(TopicName, TopicId, Vec<i32>)>,
     stable: bool,
 ) -> Result<Vec<OffsetFetchResponseTopics>, GroupError> {
-    let mut answer = Vec::with_capacity(topics.len());
+    let mut results = Vec::with_capacity(topics.len());
     broker.group.coordinator_for(group)?;
-    for (name, asked_id, partitions) in topics {
-        let known = resolve(broker, by_id, name.as_str(), asked_id);
+    for (name, requested_id, partitions) in topics {
+        let known = resolve(broker, by_id, name.as_str(), requested_id);
         let found = match &known {
             None if by_id => partitions.iter().map(|p| unknown_id(*p)).collect(),
             _ => {
                 let (name, id) = known.clone().unwrap_or((name.clone(), TopicId::default()));
-                let asked: Vec<_> = partitions
+                let requested: Vec<_> = partitions
                     .iter()
                     .map(|&partition| (TopicPartition { topic: name.clone(), partition }, id))
                     .collect();
-                broker.group.fetch(group, &asked, stable)?.into_iter().map(partition_of).collect()
+                broker
+                    .group
+                    .fetch(group, &requested, stable)?
+                    .into_iter()
+                    .map(partition_of)
+                    .collect()
             }
         };
-        answer.push(OffsetFetchResponseTopics {
+        results.push(OffsetFetchResponseTopics {
             name: known.map_or(name, |(name, _)| name).to_kafka(),
-            topic_id: asked_id.to_kafka(),
+            topic_id: requested_id.to_kafka(),
             partitions: found,
             ..Default::default()
         });
     }
-    Ok(answer)
+    Ok(results)
 }
 
-fn by_topic(broker: &Broker, found: Vec<Fetched>) -> Vec<OffsetFetchResponseTopics> {
+fn by_topic(broker: &ApiBroker, found: Vec<FetchedPartition>) -> Vec<OffsetFetchResponseTopics> {
     let mut topics: BTreeMap<TopicName, Vec<_>> = BTreeMap::new();
     for one in found {
         topics.entry(one.0.topic.clone()).or_default().push(partition_of(one));
@@ -296,21 +310,21 @@ fn no_offset(partition_index: i32) -> OffsetFetchResponsePartitions {
     }
 }
 
-fn partition_of((to, found): Fetched) -> OffsetFetchResponsePartitions {
-    let nothing = no_offset(to.partition);
+fn partition_of((to, found): FetchedPartition) -> OffsetFetchResponsePartitions {
+    let empty = no_offset(to.partition);
     match found {
         FetchedOffset::Committed { offset, leader_epoch, metadata } => {
             OffsetFetchResponsePartitions {
                 committed_offset: offset,
                 committed_leader_epoch: leader_epoch,
                 metadata: Some(KafkaString::from(alloc::string::String::from(&*metadata))),
-                ..nothing
+                ..empty
             }
         }
-        FetchedOffset::None => nothing,
+        FetchedOffset::None => empty,
         FetchedOffset::Unstable => OffsetFetchResponsePartitions {
             error_code: ErrorCode::UnstableOffsetCommit.code(),
-            ..nothing
+            ..empty
         },
     }
 }

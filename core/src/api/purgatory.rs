@@ -9,9 +9,9 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::after_change::AfterChange;
-use super::context::Context;
-use super::delayed::Delayed;
+use super::after_change::MetadataWaiter;
+use super::context::RequestContext;
+use super::delayed::DelayedRequest;
 use crate::io::{ConnId, RequestId};
 use crate::store::ReadId;
 use crate::txn::VerifyId;
@@ -19,7 +19,7 @@ use crate::types::PartitionId;
 
 /// The request and partition that a storage read belongs to.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Reader {
+pub(super) enum ReadTarget {
     /// One partition of a Fetch.
     Fetch { request: RequestId, topic: usize, partition: usize },
     /// One partition of a ListOffsets by timestamp.
@@ -29,7 +29,7 @@ pub(super) enum Reader {
 /// All delayed requests.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Purgatory {
-    requests: BTreeMap<RequestId, (Context, Delayed)>,
+    requests: BTreeMap<RequestId, (RequestContext, DelayedRequest)>,
     connections: BTreeSet<(ConnId, RequestId)>,
     /// Requests that wait for verification by the transaction coordinator.
     pub(super) verifications: BTreeMap<VerifyId, RequestId>,
@@ -39,20 +39,20 @@ pub(crate) struct Purgatory {
     /// Fetch requests that wait for a partition's offsets to advance.
     watchers: BTreeSet<(PartitionId, RequestId)>,
     /// Requests with a storage read in flight.
-    pub(super) reads: BTreeMap<ReadId, Reader>,
+    pub(super) reads: BTreeMap<ReadId, ReadTarget>,
     /// Requests that wait for a metadata change.
-    pub(super) after_change: Vec<AfterChange>,
+    pub(super) metadata_waiters: Vec<MetadataWaiter>,
 }
 
 impl Purgatory {
     /// Parks a request.
-    pub(super) fn insert(&mut self, context: Context, delayed: Delayed) {
+    pub(super) fn insert(&mut self, context: RequestContext, delayed: DelayedRequest) {
         self.connections.insert((context.conn, context.id));
         self.requests.insert(context.id, (context, delayed));
     }
 
     /// Removes a request for processing. Returns `None` if it is no longer waiting.
-    pub(super) fn take(&mut self, id: RequestId) -> Option<(Context, Delayed)> {
+    pub(super) fn take(&mut self, id: RequestId) -> Option<(RequestContext, DelayedRequest)> {
         let (context, delayed) = self.requests.remove(&id)?;
         self.connections.remove(&(context.conn, id));
         Some((context, delayed))
@@ -62,19 +62,22 @@ impl Purgatory {
     pub(super) fn take_if(
         &mut self,
         id: RequestId,
-        hear: impl FnOnce(&mut Delayed) -> bool,
-    ) -> Option<(Context, Delayed)> {
+        update: impl FnOnce(&mut DelayedRequest) -> bool,
+    ) -> Option<(RequestContext, DelayedRequest)> {
         let (_, delayed) = self.requests.get_mut(&id)?;
-        if hear(delayed) { self.take(id) } else { None }
+        if update(delayed) { self.take(id) } else { None }
     }
 
-    pub(super) fn of_connection(&self, conn: ConnId) -> Vec<RequestId> {
+    pub(super) fn request_ids_of(&self, conn: ConnId) -> Vec<RequestId> {
         let all = (conn, RequestId(0))..=(conn, RequestId(u64::MAX));
         self.connections.range(all).map(|(_, id)| *id).collect()
     }
 
     /// Returns a connection's delayed requests, oldest first.
-    pub(super) fn waiting_of(&self, conn: ConnId) -> impl Iterator<Item = &(Context, Delayed)> {
+    pub(super) fn requests_of(
+        &self,
+        conn: ConnId,
+    ) -> impl Iterator<Item = &(RequestContext, DelayedRequest)> {
         let all = (conn, RequestId(0))..=(conn, RequestId(u64::MAX));
         self.connections.range(all).filter_map(|(_, id)| self.requests.get(id))
     }

@@ -16,26 +16,26 @@ use kacrab_protocol::generated::{
     DescribeQuorumRequestData, UpdateFeaturesRequestData, UpdateFeaturesResponseData,
 };
 
-use super::after_change::AfterChange;
+use super::after_change::MetadataWaiter;
 use super::changes;
-use super::clients::Broker;
-use super::context::Context;
+use super::clients::ApiBroker;
+use super::context::RequestContext;
 use super::controller;
 use super::delayed::DelayedChange;
-use crate::cluster::Member;
+use crate::cluster::BrokerEndpoint;
 use crate::error::ErrorCode;
-use crate::meta::{SUPPORTED, TRANSACTION_VERSION};
+use crate::meta::{SUPPORTED_FEATURES, TRANSACTION_VERSION};
 use crate::types::{METADATA_TOPIC, PartitionId};
 use crate::wire::{Request, Response};
 
 /// The first DescribeQuorum version with replica timestamps.
-const TELLS_TIMES: i16 = 1;
+const TIMESTAMPS_VERSION: i16 = 1;
 /// The first DescribeQuorum version with node endpoints and error messages.
-const TELLS_NODES: i16 = 2;
+const NODES_VERSION: i16 = 2;
 
 pub(crate) fn describe(
-    broker: &mut Broker,
-    context: &Context,
+    broker: &mut ApiBroker,
+    context: &RequestContext,
     request: &DescribeQuorumRequestData,
 ) {
     // The request must name exactly the metadata partition. Otherwise Kafka reports every requested
@@ -46,12 +46,12 @@ pub(crate) fn describe(
         .topics
         .iter()
         .map(|topic| {
-            let partitions = topic.partitions.iter().map(|asked| {
-                let index = asked.partition_index;
+            let partitions = topic.partitions.iter().map(|requested| {
+                let index = requested.partition_index;
                 if served {
-                    quorum(broker, context.version)
+                    quorum_partition(broker, context.version)
                 } else {
-                    unknown(index, context.version)
+                    unknown_partition(index, context.version)
                 }
             });
             TopicData {
@@ -61,14 +61,14 @@ pub(crate) fn describe(
             }
         })
         .collect();
-    let tells_nodes = served && context.version >= TELLS_NODES;
+    let include_nodes = served && context.version >= NODES_VERSION;
     let nodes =
-        if tells_nodes { broker.members().into_iter().map(node).collect() } else { Vec::new() };
+        if include_nodes { broker.members().into_iter().map(node).collect() } else { Vec::new() };
     let data = DescribeQuorumResponseData { topics, nodes, ..Default::default() };
     broker.respond(context.id, Response::DescribeQuorum(data));
 }
 
-fn node(member: Member) -> QuorumNode {
+fn node(member: BrokerEndpoint) -> QuorumNode {
     let listener = Listener {
         name: KafkaString::from_static("PLAINTEXT"),
         host: KafkaString::from(member.host),
@@ -78,23 +78,23 @@ fn node(member: Member) -> QuorumNode {
     QuorumNode { node_id: member.id, listeners: alloc::vec![listener], ..Default::default() }
 }
 
-fn unknown(partition_index: i32, version: i16) -> PartitionData {
+fn unknown_partition(partition_index: i32, version: i16) -> PartitionData {
     let code = ErrorCode::UnknownTopicOrPartition;
     let message = || KafkaString::from(alloc::format!("{code}"));
     PartitionData {
         partition_index,
         error_code: code.code(),
-        error_message: (version >= TELLS_NODES).then(message),
+        error_message: (version >= NODES_VERSION).then(message),
         ..Default::default()
     }
 }
 
-fn quorum(broker: &Broker, version: i16) -> PartitionData {
-    let seen_ms = if version >= TELLS_TIMES { broker.now.wall_ms } else { -1 };
+fn quorum_partition(broker: &ApiBroker, version: i16) -> PartitionData {
+    let seen_ms = if version >= TIMESTAMPS_VERSION { broker.now.wall_ms } else { -1 };
     let log = broker.partitions.get(&PartitionId::METADATA);
     let own_end = log.map_or(0, crate::partition::Partition::high_watermark);
-    let high_watermark = if broker.is_member() { broker.metadata_end() } else { own_end };
-    let voter = |member: &Member| ReplicaState {
+    let high_watermark = if broker.is_clustered() { broker.metadata_end() } else { own_end };
+    let voter = |member: &BrokerEndpoint| ReplicaState {
         replica_id: member.id,
         log_end_offset: high_watermark,
         last_fetch_timestamp: seen_ms,
@@ -116,26 +116,26 @@ const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
 pub(crate) fn update_features(
-    broker: &mut Broker,
-    context: Context,
+    broker: &mut ApiBroker,
+    context: RequestContext,
     request: UpdateFeaturesRequestData,
 ) {
     if broker.is_changing() {
-        let later = AfterChange::change(context, Request::UpdateFeatures(request));
-        return broker.clients.purgatory.after_change.push(later);
+        let waiter = MetadataWaiter::resume_after_change(context, Request::UpdateFeatures(request));
+        return broker.clients.purgatory.metadata_waiters.push(waiter);
     }
     let planned: Result<Vec<Option<Bytes>>, String> =
         request.feature_updates.iter().map(|one| plan(broker, context.version, one)).collect();
     let (records, code, message) = match planned {
         Ok(records) => (records.into_iter().flatten().collect(), ErrorCode::None, None),
-        Err(why) => {
+        Err(reason) => {
             let head = "The update failed for all features since the following feature had an \
                         error:";
-            let message = KafkaString::from(alloc::format!("{head} {why}"));
+            let message = KafkaString::from(alloc::format!("{head} {reason}"));
             (Vec::new(), ErrorCode::InvalidUpdateVersion, Some(message))
         }
     };
-    let answer = |code: ErrorCode| {
+    let make_response = |code: ErrorCode| {
         // v2 has no per-feature results.
         let results = if context.version >= 2 || code != ErrorCode::None {
             Vec::new()
@@ -153,18 +153,24 @@ pub(crate) fn update_features(
             ..Default::default()
         })
     };
-    let change =
-        DelayedChange { persisted: answer(code), failed: answer(controller::not_made(broker)) };
+    let change = DelayedChange {
+        persisted: make_response(code),
+        failed: make_response(controller::write_failure_code(broker)),
+    };
     let records = if request.validate_only { Vec::new() } else { records };
     changes::append(broker, context, records, change);
 }
 
 /// Returns the record for one feature update, or `None` if the level is unchanged.
-fn plan(broker: &Broker, version: i16, update: &FeatureUpdateKey) -> Result<Option<Bytes>, String> {
+fn plan(
+    broker: &ApiBroker,
+    version: i16,
+    update: &FeatureUpdateKey,
+) -> Result<Option<Bytes>, String> {
     let (name, level) = (update.feature.as_str(), update.max_version_level);
     let own = broker.config.node_id;
     let head = alloc::format!("Invalid update version {level} for feature {name}.");
-    let Some(feature) = SUPPORTED.iter().find(|feature| feature.name == name) else {
+    let Some(feature) = SUPPORTED_FEATURES.iter().find(|feature| feature.name == name) else {
         return Err(alloc::format!("{head} Local controller {own} does not support this feature."));
     };
     if level < feature.min.min(0) || level > feature.max {

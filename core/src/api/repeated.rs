@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use kacrab_protocol::KafkaString;
 
 /// Returns the items that occur more than once.
-pub(super) fn repeated<T: Ord + Copy>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
+pub(super) fn duplicates<T: Ord + Copy>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
     let mut seen = BTreeSet::new();
     items.filter(|item| !seen.insert(*item)).collect()
 }

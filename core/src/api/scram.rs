@@ -20,18 +20,18 @@ use kacrab_protocol::generated::{
     DescribeUserScramCredentialsRequestData, DescribeUserScramCredentialsResponseData,
 };
 
-use super::after_change::AfterChange;
+use super::after_change::MetadataWaiter;
 use super::changes;
-use super::clients::Broker;
-use super::context::Context;
-use super::repeated::repeated;
-use crate::access::{Access, AccessRecord, ScramCredential, ScramMechanism};
+use super::clients::ApiBroker;
+use super::context::RequestContext;
+use super::repeated::duplicates;
+use crate::access::{AccessImage, AccessRecord, ScramCredential, ScramMechanism};
 use crate::error::ErrorCode;
 use crate::wire::{Request, Response};
 
 pub(super) fn describe(
-    broker: &mut Broker,
-    context: &Context,
+    broker: &mut ApiBroker,
+    context: &RequestContext,
     request: &DescribeUserScramCredentialsRequestData,
 ) {
     let mut known: BTreeMap<&str, Vec<CredentialInfo>> = BTreeMap::new();
@@ -42,31 +42,31 @@ pub(super) fn describe(
             ..Default::default()
         });
     }
-    let asked = || request.users.iter().flatten().map(|user| user.name.as_str());
-    let results = if asked().next().is_none() {
-        known.into_iter().map(|(user, infos)| described(user, infos)).collect()
+    let requested = || request.users.iter().flatten().map(|user| user.name.as_str());
+    let results = if requested().next().is_none() {
+        known.into_iter().map(|(user, infos)| user_result(user, infos)).collect()
     } else {
-        let twice = repeated(asked());
-        let once: alloc::collections::BTreeSet<&str> = asked().collect();
+        let duplicate = duplicates(requested());
+        let distinct: alloc::collections::BTreeSet<&str> = requested().collect();
         let one = |user: &str| match known.remove(user) {
-            _ if twice.contains(user) => {
-                let why = "Cannot describe SCRAM credentials for the same user twice in a single \
+            _ if duplicate.contains(user) => {
+                let message = "Cannot describe SCRAM credentials for the same user twice in a single \
                            request";
-                not_described(user, ErrorCode::DuplicateResource, why)
+                user_error(user, ErrorCode::DuplicateResource, message)
             }
-            Some(infos) => described(user, infos),
+            Some(infos) => user_result(user, infos),
             None => {
-                let why = "Attempt to describe a user credential that does not exist";
-                not_described(user, ErrorCode::ResourceNotFound, why)
+                let message = "Attempt to describe a user credential that does not exist";
+                user_error(user, ErrorCode::ResourceNotFound, message)
             }
         };
-        once.into_iter().map(one).collect()
+        distinct.into_iter().map(one).collect()
     };
     let data = DescribeUserScramCredentialsResponseData { results, ..Default::default() };
     broker.respond(context.id, Response::DescribeUserScramCredentials(data));
 }
 
-fn described(user: &str, infos: Vec<CredentialInfo>) -> DescribeUserScramCredentialsResult {
+fn user_result(user: &str, infos: Vec<CredentialInfo>) -> DescribeUserScramCredentialsResult {
     DescribeUserScramCredentialsResult {
         user: KafkaString::from(String::from(user)),
         credential_infos: infos,
@@ -74,46 +74,50 @@ fn described(user: &str, infos: Vec<CredentialInfo>) -> DescribeUserScramCredent
     }
 }
 
-fn not_described(user: &str, code: ErrorCode, why: &str) -> DescribeUserScramCredentialsResult {
+fn user_error(user: &str, code: ErrorCode, message: &str) -> DescribeUserScramCredentialsResult {
     DescribeUserScramCredentialsResult {
         user: KafkaString::from(String::from(user)),
         error_code: code.code(),
-        error_message: Some(KafkaString::from(alloc::format!("{why}: {user}"))),
+        error_message: Some(KafkaString::from(alloc::format!("{message}: {user}"))),
         ..Default::default()
     }
 }
 
 /// The record for one user's change, or the error that rejects it.
-type Planned = Result<Bytes, (ErrorCode, &'static str)>;
+type PlannedScramChange = Result<Bytes, (ErrorCode, &'static str)>;
 
 pub(super) fn alter(
-    broker: &mut Broker,
-    context: Context,
+    broker: &mut ApiBroker,
+    context: RequestContext,
     request: AlterUserScramCredentialsRequestData,
 ) {
     if broker.is_changing() {
-        let later = AfterChange::change(context, Request::AlterUserScramCredentials(request));
-        return broker.clients.purgatory.after_change.push(later);
+        let waiter = MetadataWaiter::resume_after_change(
+            context,
+            Request::AlterUserScramCredentials(request),
+        );
+        return broker.clients.purgatory.metadata_waiters.push(waiter);
     }
     let access = broker.meta.access();
-    let deletions = request.deletions.iter().map(|one| (one.name.as_str(), deletion(access, one)));
-    let upsertions = request.upsertions.iter().map(|one| (one.name.as_str(), upsertion(one)));
-    let mut users: BTreeMap<&str, Planned> = BTreeMap::new();
+    let deletions =
+        request.deletions.iter().map(|one| (one.name.as_str(), plan_deletion(access, one)));
+    let upsertions = request.upsertions.iter().map(|one| (one.name.as_str(), plan_upsertion(one)));
+    let mut users: BTreeMap<&str, PlannedScramChange> = BTreeMap::new();
     for (user, planned) in deletions.chain(upsertions) {
-        let twice = "A user credential cannot be altered twice in the same request";
+        let duplicate = "A user credential cannot be altered twice in the same request";
         users
             .entry(user)
-            .and_modify(|planned| *planned = Err((ErrorCode::DuplicateResource, twice)))
+            .and_modify(|planned| *planned = Err((ErrorCode::DuplicateResource, duplicate)))
             .or_insert(planned);
     }
     let records: Vec<Bytes> = users.values().flatten().cloned().collect();
-    let answer = |end: ErrorCode| {
+    let make_response = |outcome: ErrorCode| {
         let results = users.iter().map(|(user, planned)| {
-            let (code, why) = planned.as_ref().map_or_else(|refused| *refused, |_| (end, ""));
+            let (code, message) = planned.as_ref().map_or_else(|error| *error, |_| (outcome, ""));
             AlterUserScramCredentialsResult {
                 user: KafkaString::from(String::from(*user)),
                 error_code: code.code(),
-                error_message: (!why.is_empty()).then(|| KafkaString::from_static(why)),
+                error_message: (!message.is_empty()).then(|| KafkaString::from_static(message)),
                 ..Default::default()
             }
         });
@@ -121,7 +125,7 @@ pub(super) fn alter(
         let data = AlterUserScramCredentialsResponseData { results, ..Default::default() };
         Response::AlterUserScramCredentials(data)
     };
-    changes::append_all(broker, context, records, answer);
+    changes::append_all(broker, context, records, make_response);
 }
 
 fn mechanism_of(name: &str, code: i8) -> Result<ScramMechanism, (ErrorCode, &'static str)> {
@@ -132,17 +136,17 @@ fn mechanism_of(name: &str, code: i8) -> Result<ScramMechanism, (ErrorCode, &'st
     ScramMechanism::from_code(code).ok_or(unknown)
 }
 
-fn deletion(access: &Access, one: &ScramCredentialDeletion) -> Planned {
+fn plan_deletion(access: &AccessImage, one: &ScramCredentialDeletion) -> PlannedScramChange {
     let mechanism = mechanism_of(one.name.as_str(), one.mechanism)?;
     if access.scram(one.name.as_str(), mechanism).is_none() {
-        let why = "Attempt to delete a user credential that does not exist";
-        return Err((ErrorCode::ResourceNotFound, why));
+        let message = "Attempt to delete a user credential that does not exist";
+        return Err((ErrorCode::ResourceNotFound, message));
     }
     let user = Arc::from(one.name.as_str());
     Ok(AccessRecord::RemoveScram { user, mechanism }.encode())
 }
 
-fn upsertion(one: &ScramCredentialUpsertion) -> Planned {
+fn plan_upsertion(one: &ScramCredentialUpsertion) -> PlannedScramChange {
     let mechanism = mechanism_of(one.name.as_str(), one.mechanism)?;
     if one.iterations < ScramMechanism::ITERATIONS_MIN {
         return Err((ErrorCode::UnacceptableCredential, "Too few iterations"));

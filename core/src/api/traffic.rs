@@ -2,7 +2,7 @@
 
 use alloc::collections::BTreeMap;
 
-use crate::meta::Meta;
+use crate::meta::MetadataImage;
 use crate::types::TopicId;
 
 /// The produce and fetch counters of one topic.
@@ -26,42 +26,42 @@ pub struct TopicTraffic {
 
 /// The counters of all topics.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Traffic(BTreeMap<TopicId, TopicTraffic>);
+pub(crate) struct BrokerTopicStats(BTreeMap<TopicId, TopicTraffic>);
 
-impl Traffic {
+impl BrokerTopicStats {
     pub(crate) const fn new() -> Self {
         Self(BTreeMap::new())
     }
 
     /// Counts a produce to one partition. `written` holds the records and bytes, or `None` if it
     /// was rejected.
-    pub(super) fn wrote(&mut self, topic: TopicId, written: Option<(u64, u64)>) {
-        let counted = self.0.entry(topic).or_default();
-        counted.produces += 1;
+    pub(super) fn record_produce(&mut self, topic: TopicId, written: Option<(u64, u64)>) {
+        let counters = self.0.entry(topic).or_default();
+        counters.produces += 1;
         match written {
             Some((messages, bytes)) => {
-                counted.messages_in += messages;
-                counted.bytes_in += bytes;
+                counters.messages_in += messages;
+                counters.bytes_in += bytes;
             }
-            None => counted.failed_produces += 1,
+            None => counters.failed_produces += 1,
         }
     }
 
     /// Adds the fetch counters of one response.
-    pub(super) fn read(&mut self, topic: TopicId, read: &TopicTraffic) {
-        let counted = self.0.entry(topic).or_default();
-        counted.fetches += read.fetches;
-        counted.bytes_out += read.bytes_out;
-        counted.failed_fetches += read.failed_fetches;
+    pub(super) fn record_fetch(&mut self, topic: TopicId, read: &TopicTraffic) {
+        let counters = self.0.entry(topic).or_default();
+        counters.fetches += read.fetches;
+        counters.bytes_out += read.bytes_out;
+        counters.failed_fetches += read.failed_fetches;
     }
 
     /// Returns the counters of a topic.
-    pub(crate) fn of(&self, topic: TopicId) -> TopicTraffic {
+    pub(crate) fn get(&self, topic: TopicId) -> TopicTraffic {
         self.0.get(&topic).copied().unwrap_or_default()
     }
 
     /// Removes the counters of deleted topics.
-    pub(super) fn forget_deleted(&mut self, meta: &Meta) {
+    pub(super) fn remove_deleted(&mut self, meta: &MetadataImage) {
         // Scan only when there are more counters than topics, which implies a deleted topic.
         if self.0.len() > meta.topic_count() {
             self.0.retain(|id, _| meta.topic_by_id(*id).is_some());

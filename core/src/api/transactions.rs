@@ -5,24 +5,24 @@ use kacrab_protocol::generated::{
     InitProducerIdRequestData, InitProducerIdResponseData,
 };
 
-use super::clients::Broker;
-use super::context::Context;
-use super::delayed::Delayed;
+use super::clients::ApiBroker;
+use super::context::RequestContext;
+use super::delayed::DelayedRequest;
 use crate::error::ErrorCode;
-use crate::txn::{InitProducerId, Initialized, TxnReply, TxnReplyTo};
+use crate::txn::{InitProducerId, InitProducerIdResult, TxnReply, TxnReplyTo};
 use crate::types::{
-    CONSUMER_OFFSETS_TOPIC, Decision, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, TopicPartition,
+    CONSUMER_OFFSETS_TOPIC, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, TopicPartition, TxnDecision,
 };
 use crate::wire::Response;
 
 pub(super) fn init_producer_id(
-    broker: &mut Broker,
-    context: Context,
+    broker: &mut ApiBroker,
+    context: RequestContext,
     request: InitProducerIdRequestData,
 ) {
-    let halves =
+    let is_unset =
         (request.producer_id == NO_PRODUCER_ID, request.producer_epoch == NO_PRODUCER_EPOCH);
-    if halves.0 != halves.1 {
+    if is_unset.0 != is_unset.1 {
         let error = init_response(Err(ErrorCode::InvalidRequest));
         return broker.respond(context.id, error);
     }
@@ -38,12 +38,12 @@ pub(super) fn init_producer_id(
             keep_prepared: request.keep_prepared_txn,
         },
     );
-    broker.clients.purgatory.insert(context, Delayed::InitProducerId);
+    broker.clients.purgatory.insert(context, DelayedRequest::InitProducerId);
 }
 
 pub(super) fn add_offsets(
-    broker: &mut Broker,
-    context: Context,
+    broker: &mut ApiBroker,
+    context: RequestContext,
     request: AddOffsetsToTxnRequestData,
 ) {
     let partition = broker.group.partition_of(request.group_id.as_str());
@@ -57,11 +57,11 @@ pub(super) fn add_offsets(
         alloc::vec![to],
         0,
     );
-    broker.clients.purgatory.insert(context, Delayed::AddOffsetsToTxn);
+    broker.clients.purgatory.insert(context, DelayedRequest::AddOffsetsToTxn);
 }
 
-pub(super) fn end_txn(broker: &mut Broker, context: Context, request: EndTxnRequestData) {
-    let decision = if request.committed { Decision::Commit } else { Decision::Abort };
+pub(super) fn end_txn(broker: &mut ApiBroker, context: RequestContext, request: EndTxnRequestData) {
+    let decision = if request.committed { TxnDecision::Commit } else { TxnDecision::Abort };
     broker.txn.end_txn(
         broker.now,
         context.id,
@@ -71,14 +71,18 @@ pub(super) fn end_txn(broker: &mut Broker, context: Context, request: EndTxnRequ
         decision,
         context.version >= 5,
     );
-    broker.clients.purgatory.insert(context, Delayed::EndTxn);
+    broker.clients.purgatory.insert(context, DelayedRequest::EndTxn);
 }
 
 /// Responds to InitProducerId with the coordinator's reply.
-pub(super) fn initialized(broker: &mut Broker, context: &Context, reply: TxnReply) {
+pub(super) fn complete_init_producer_id(
+    broker: &mut ApiBroker,
+    context: &RequestContext,
+    reply: TxnReply,
+) {
     let result = match reply {
         TxnReply::InitProducerId(result) => {
-            result.map_err(|error| before(4, context, error.into()))
+            result.map_err(|error| map_fenced_error(4, context, error.into()))
         }
         _ => Err(ErrorCode::UnknownServerError),
     };
@@ -86,10 +90,14 @@ pub(super) fn initialized(broker: &mut Broker, context: &Context, reply: TxnRepl
 }
 
 /// Responds to AddOffsetsToTxn with the coordinator's reply.
-pub(super) fn offsets_added(broker: &mut Broker, context: &Context, reply: TxnReply) {
+pub(super) fn complete_add_offsets(
+    broker: &mut ApiBroker,
+    context: &RequestContext,
+    reply: TxnReply,
+) {
     let code = match reply {
         TxnReply::AddPartitions(Ok(())) => ErrorCode::None,
-        TxnReply::AddPartitions(Err(error)) => before(2, context, error.into()),
+        TxnReply::AddPartitions(Err(error)) => map_fenced_error(2, context, error.into()),
         _ => ErrorCode::UnknownServerError,
     };
     let data = AddOffsetsToTxnResponseData { error_code: code.code(), ..Default::default() };
@@ -97,13 +105,13 @@ pub(super) fn offsets_added(broker: &mut Broker, context: &Context, reply: TxnRe
 }
 
 /// Responds to EndTxn with the coordinator's reply.
-pub(super) fn ended(broker: &mut Broker, context: &Context, reply: TxnReply) {
-    let nobody = (NO_PRODUCER_ID, NO_PRODUCER_EPOCH);
+pub(super) fn complete_end_txn(broker: &mut ApiBroker, context: &RequestContext, reply: TxnReply) {
+    let no_producer = (NO_PRODUCER_ID, NO_PRODUCER_EPOCH);
     let (code, (producer_id, producer_epoch)) = match reply {
         TxnReply::EndTxn(Ok(producer)) if context.version >= 5 => (ErrorCode::None, producer),
-        TxnReply::EndTxn(Ok(_)) => (ErrorCode::None, nobody),
-        TxnReply::EndTxn(Err(error)) => (before(2, context, error.into()), nobody),
-        _ => (ErrorCode::UnknownServerError, nobody),
+        TxnReply::EndTxn(Ok(_)) => (ErrorCode::None, no_producer),
+        TxnReply::EndTxn(Err(error)) => (map_fenced_error(2, context, error.into()), no_producer),
+        _ => (ErrorCode::UnknownServerError, no_producer),
     };
     let data = EndTxnResponseData {
         error_code: code.code(),
@@ -114,12 +122,12 @@ pub(super) fn ended(broker: &mut Broker, context: &Context, reply: TxnReply) {
     broker.respond(context.id, Response::EndTxn(data));
 }
 
-fn init_response(result: Result<Initialized, ErrorCode>) -> Response {
-    let nobody = (NO_PRODUCER_ID, NO_PRODUCER_EPOCH);
+fn init_response(result: Result<InitProducerIdResult, ErrorCode>) -> Response {
+    let no_producer = (NO_PRODUCER_ID, NO_PRODUCER_EPOCH);
     let (producer_id, producer_epoch) =
-        result.map_or(nobody, |given| (given.producer_id, given.producer_epoch));
+        result.map_or(no_producer, |init| (init.producer_id, init.producer_epoch));
     let (ongoing_txn_producer_id, ongoing_txn_producer_epoch) =
-        result.map_or(nobody, |given| given.ongoing.unwrap_or(nobody));
+        result.map_or(no_producer, |init| init.ongoing.unwrap_or(no_producer));
     Response::InitProducerId(InitProducerIdResponseData {
         error_code: result.err().unwrap_or(ErrorCode::None).code(),
         producer_id,
@@ -132,7 +140,7 @@ fn init_response(result: Result<Initialized, ErrorCode>) -> Response {
 
 /// Logs a fenced producer and maps `PRODUCER_FENCED` to `INVALID_PRODUCER_EPOCH` for request
 /// versions below `since`, which predate it (KIP-588). Other codes are returned unchanged.
-pub(super) fn before(since: i16, context: &Context, code: ErrorCode) -> ErrorCode {
+pub(super) fn map_fenced_error(since: i16, context: &RequestContext, code: ErrorCode) -> ErrorCode {
     if code != ErrorCode::ProducerFenced {
         return code;
     }

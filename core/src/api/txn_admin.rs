@@ -20,16 +20,16 @@ use kacrab_protocol::generated::{
     DescribeProducersRequestData, DescribeTransactionsRequestData, ListTransactionsRequestData,
 };
 
-use super::clients::Broker;
-use super::context::Context;
+use super::clients::ApiBroker;
+use super::context::RequestContext;
 use crate::error::ErrorCode;
 use crate::txn::{ListFilters, TxnDescription, TxnError};
 use crate::types::TopicPartition;
 use crate::wire::Response;
 
 pub(crate) fn describe_producers(
-    broker: &mut Broker,
-    context: &Context,
+    broker: &mut ApiBroker,
+    context: &RequestContext,
     request: &DescribeProducersRequestData,
 ) {
     let topics = request
@@ -49,21 +49,21 @@ pub(crate) fn describe_producers(
     broker.respond(context.id, Response::DescribeProducers(data));
 }
 
-fn producers_of(broker: &Broker, topic: &str, partition_index: i32) -> PartitionResponse {
-    let refused = |code: ErrorCode| PartitionResponse {
+fn producers_of(broker: &ApiBroker, topic: &str, partition_index: i32) -> PartitionResponse {
+    let error_response = |code: ErrorCode| PartitionResponse {
         partition_index,
         error_code: code.code(),
         error_message: Some(KafkaString::from(alloc::format!("{code}"))),
         ..Default::default()
     };
     if crate::meta::check_topic_name(topic).is_err() {
-        return refused(ErrorCode::InvalidTopicException);
+        return error_response(ErrorCode::InvalidTopicException);
     }
     let Some(id) = broker.meta.partition_id(&TopicPartition::new(topic, partition_index)) else {
-        return refused(ErrorCode::UnknownTopicOrPartition);
+        return error_response(ErrorCode::UnknownTopicOrPartition);
     };
     let Some(partition) = broker.partitions.get(&id) else {
-        return refused(ErrorCode::NotLeaderOrFollower);
+        return error_response(ErrorCode::NotLeaderOrFollower);
     };
     let active_producers = partition
         .producers()
@@ -81,20 +81,20 @@ fn producers_of(broker: &Broker, topic: &str, partition_index: i32) -> Partition
 }
 
 pub(crate) fn describe_transactions(
-    broker: &mut Broker,
-    context: &Context,
+    broker: &mut ApiBroker,
+    context: &RequestContext,
     request: &DescribeTransactionsRequestData,
 ) {
     let transaction_states = request
         .transactional_ids
         .iter()
-        .map(|id| described(id.clone(), broker.txn.describe(id.as_str())))
+        .map(|id| transaction_state(id.clone(), broker.txn.describe(id.as_str())))
         .collect();
     let data = DescribeTransactionsResponseData { transaction_states, ..Default::default() };
     broker.respond(context.id, Response::DescribeTransactions(data));
 }
 
-fn described(
+fn transaction_state(
     transactional_id: KafkaString,
     found: Result<TxnDescription, TxnError>,
 ) -> TransactionState {
@@ -131,8 +131,8 @@ fn described(
 }
 
 pub(crate) fn list_transactions(
-    broker: &mut Broker,
-    context: &Context,
+    broker: &mut ApiBroker,
+    context: &RequestContext,
     request: &ListTransactionsRequestData,
 ) {
     let filters = ListFilters {

@@ -11,32 +11,36 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::clients::Broker;
-use super::context::Context;
-use super::delayed::{CommitTopic, Delayed, DelayedTxnOffsets};
-use super::offsets::{check_partition, is_left_out, resolve, text};
+use super::clients::ApiBroker;
+use super::context::RequestContext;
+use super::delayed::{CommitTopic, DelayedRequest, DelayedTxnOffsets};
+use super::offsets::{check_partition, is_omitted, optional_str, resolve};
 use crate::broker::{Message, VerifyRequest};
 use crate::error::ErrorCode;
 use crate::group::{CommitPartition, GroupError, OffsetCommit, TxnOffsets};
-use crate::partition::{Guard, Verification};
+use crate::partition::{VerificationGuard, VerificationRequirement};
 use crate::types::{CONSUMER_OFFSETS_TOPIC, NO_SEQUENCE, TopicPartition};
 use crate::wire::{
     Response, TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetCommitTopicResult,
 };
 
 /// The first version that implicitly adds the group's offsets partition to the transaction.
-const ADDS_PARTITION: i16 = 5;
+const IMPLICIT_ADD_VERSION: i16 = 5;
 /// The first version whose clients support `TRANSACTION_ABORTABLE`.
-const KNOWS_ABORTABLE: i16 = 4;
+const ABORTABLE_ERROR_VERSION: i16 = 4;
 /// Below this version `COORDINATOR_LOAD_IN_PROGRESS` is returned as `COORDINATOR_NOT_AVAILABLE`.
-const KNOWS_LOADING: i16 = 2;
+const LOAD_IN_PROGRESS_VERSION: i16 = 2;
 
-pub(super) fn handle(broker: &mut Broker, context: Context, request: TxnOffsetCommitRequest) {
+pub(super) fn handle(
+    broker: &mut ApiBroker,
+    context: RequestContext,
+    request: TxnOffsetCommitRequest,
+) {
     let mut delayed = prepare(broker, &context, &request);
     if delayed.commit.partitions.is_empty() {
-        return broker.respond(context.id, answer(&context, delayed.topics));
+        return broker.respond(context.id, build_response(&context, delayed.topics));
     }
-    let adds = context.version >= ADDS_PARTITION;
+    let adds = context.version >= IMPLICIT_ADD_VERSION;
     match begin_verification(broker, &delayed, adds) {
         Err(code) => fail(broker, &context, delayed, code),
         Ok(None) => commit(broker, context, delayed.into()),
@@ -53,7 +57,7 @@ pub(super) fn handle(broker: &mut Broker, context: Context, request: TxnOffsetCo
             }));
             let purgatory = &mut broker.clients.purgatory;
             purgatory.verifications.insert(verify, context.id);
-            purgatory.insert(context, Delayed::TxnOffsetCommit(delayed.into()));
+            purgatory.insert(context, DelayedRequest::TxnOffsetCommit(delayed.into()));
         }
     }
 }
@@ -61,10 +65,10 @@ pub(super) fn handle(broker: &mut Broker, context: Context, request: TxnOffsetCo
 /// Returns the group's offsets partition and the guard that ties the append to the verification
 /// result, or `None` if no verification is needed.
 fn begin_verification(
-    broker: &mut Broker,
+    broker: &mut ApiBroker,
     delayed: &DelayedTxnOffsets,
     adds: bool,
-) -> Result<Option<(Guard, TopicPartition)>, ErrorCode> {
+) -> Result<Option<(VerificationGuard, TopicPartition)>, ErrorCode> {
     let partition = broker.group.txn_coordinator_for(&delayed.commit.group);
     let partition = partition.map_err(|error| ErrorCode::from(&error))?;
     let to = TopicPartition::new(CONSUMER_OFFSETS_TOPIC, partition);
@@ -77,15 +81,15 @@ fn begin_verification(
     let TxnOffsets { producer_id, producer_epoch, .. } = delayed.txn;
     let now_ms = broker.now.wall_ms;
     match partition.begin_verification(now_ms, producer_id, producer_epoch, NO_SEQUENCE, adds) {
-        Ok(Verification::NotNeeded) => Ok(None),
-        Ok(Verification::Needed(guard)) => Ok(Some((guard, to))),
+        Ok(VerificationRequirement::NotNeeded) => Ok(None),
+        Ok(VerificationRequirement::Needed(guard)) => Ok(Some((guard, to))),
         Err(error) => Err(client_code((&error).into())),
     }
 }
 
 fn prepare(
-    broker: &Broker,
-    context: &Context,
+    broker: &ApiBroker,
+    context: &RequestContext,
     request: &TxnOffsetCommitRequest,
 ) -> DelayedTxnOffsets {
     let by_id = context.version >= 6;
@@ -93,7 +97,7 @@ fn prepare(
     let mut partitions = Vec::new();
     for topic in &request.topics {
         let known = resolve(broker, by_id, topic.name.as_str(), topic.topic_id);
-        if is_left_out(known.as_ref(), &topic.partitions) {
+        if is_omitted(known.as_ref(), &topic.partitions) {
             continue;
         }
         let mut codes = Vec::new();
@@ -105,7 +109,7 @@ fn prepare(
                     topic_id: *topic_id,
                     offset: part.committed_offset,
                     leader_epoch: part.committed_leader_epoch,
-                    metadata: text(part.committed_metadata.as_ref()),
+                    metadata: optional_str(part.committed_metadata.as_ref()),
                 });
             }
             codes.push((part.partition, code));
@@ -117,7 +121,7 @@ fn prepare(
         group: Arc::from(request.group_id.as_str()),
         generation: request.generation_id,
         member: Arc::from(request.member_id.as_str()),
-        instance: text(request.group_instance_id.as_ref()),
+        instance: optional_str(request.group_instance_id.as_ref()),
         retention_ms: None,
         version: context.version,
         partitions,
@@ -131,18 +135,18 @@ fn prepare(
 }
 
 /// Handles the transaction coordinator's verification result.
-pub(super) fn verified(
-    broker: &mut Broker,
-    context: Context,
+pub(super) fn on_verified(
+    broker: &mut ApiBroker,
+    context: RequestContext,
     delayed: Box<DelayedTxnOffsets>,
-    whole: ErrorCode,
+    top_level: ErrorCode,
     results: &[(TopicPartition, ErrorCode)],
 ) {
     let first = results.first().map_or(ErrorCode::None, |(_, code)| *code);
-    let code = match if whole == ErrorCode::None { first } else { whole } {
+    let code = match if top_level == ErrorCode::None { first } else { top_level } {
         ErrorCode::None => return commit(broker, context, delayed),
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
-        ErrorCode::TransactionAbortable if context.version < KNOWS_ABORTABLE => {
+        ErrorCode::TransactionAbortable if context.version < ABORTABLE_ERROR_VERSION => {
             ErrorCode::InvalidTxnState
         }
         other => other,
@@ -150,14 +154,14 @@ pub(super) fn verified(
     fail(broker, &context, *delayed, client_code(code));
 }
 
-fn commit(broker: &mut Broker, context: Context, delayed: Box<DelayedTxnOffsets>) {
+fn commit(broker: &mut ApiBroker, context: RequestContext, delayed: Box<DelayedTxnOffsets>) {
     broker.group.commit_txn(broker.now, context.id, &delayed.commit, delayed.txn);
-    broker.clients.purgatory.insert(context, Delayed::TxnOffsetCommit(delayed));
+    broker.clients.purgatory.insert(context, DelayedRequest::TxnOffsetCommit(delayed));
 }
 
 /// Builds the response from the group coordinator's results.
-pub(super) fn committed(
-    context: &Context,
+pub(super) fn commit_response(
+    context: &RequestContext,
     mut delayed: DelayedTxnOffsets,
     results: &[(TopicPartition, Result<(), GroupError>)],
 ) -> Response {
@@ -172,20 +176,25 @@ pub(super) fn committed(
             }
         }
     }
-    answer(context, delayed.topics)
+    build_response(context, delayed.topics)
 }
 
-fn fail(broker: &mut Broker, context: &Context, mut delayed: DelayedTxnOffsets, error: ErrorCode) {
+fn fail(
+    broker: &mut ApiBroker,
+    context: &RequestContext,
+    mut delayed: DelayedTxnOffsets,
+    error: ErrorCode,
+) {
     for (_, code) in delayed.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
         if *code == ErrorCode::None {
             *code = error;
         }
     }
-    broker.respond(context.id, answer(context, delayed.topics));
+    broker.respond(context.id, build_response(context, delayed.topics));
 }
 
-fn answer(context: &Context, mut topics: Vec<CommitTopic>) -> Response {
-    if context.version < KNOWS_LOADING {
+fn build_response(context: &RequestContext, mut topics: Vec<CommitTopic>) -> Response {
+    if context.version < LOAD_IN_PROGRESS_VERSION {
         for (_, code) in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
             if *code == ErrorCode::CoordinatorLoadInProgress {
                 *code = ErrorCode::CoordinatorNotAvailable;

@@ -10,28 +10,36 @@ use kacrab_protocol::generated::write_txn_markers_response::{
     WriteTxnMarkersResponseData,
 };
 
-use super::clients::Broker;
-use super::context::Context;
-use super::delayed::{Delayed, DelayedMarkers};
+use super::clients::ApiBroker;
+use super::context::RequestContext;
+use super::delayed::{DelayedMarkers, DelayedRequest};
 use crate::broker::{MarkerReply, Message};
 use crate::error::ErrorCode;
-use crate::types::{Decision, Marker, TopicPartition};
+use crate::types::{TopicPartition, TxnDecision, TxnMarker};
 use crate::wire::Response;
 
-pub(super) fn handle(broker: &mut Broker, context: Context, request: WriteTxnMarkersRequestData) {
+pub(super) fn handle(
+    broker: &mut ApiBroker,
+    context: RequestContext,
+    request: WriteTxnMarkersRequestData,
+) {
     let mut markers = DelayedMarkers::default();
     for marker in &request.markers {
         // A marker without partitions is omitted from the response.
         if marker.topics.iter().any(|topic| !topic.partition_indexes.is_empty()) {
             markers.results.entry(marker.producer_id).or_default();
         }
-        let tells_version = context.version >= 2;
-        let decided = Marker {
+        let has_txn_version = context.version >= 2;
+        let decided = TxnMarker {
             producer_id: marker.producer_id,
             producer_epoch: marker.producer_epoch,
-            decision: if marker.transaction_result { Decision::Commit } else { Decision::Abort },
+            decision: if marker.transaction_result {
+                TxnDecision::Commit
+            } else {
+                TxnDecision::Abort
+            },
             coordinator_epoch: marker.coordinator_epoch,
-            transaction_version: if tells_version { marker.transaction_version } else { 0 },
+            transaction_version: if has_txn_version { marker.transaction_version } else { 0 },
         };
         for topic in &marker.topics {
             for &partition in &topic.partition_indexes {
@@ -42,15 +50,15 @@ pub(super) fn handle(broker: &mut Broker, context: Context, request: WriteTxnMar
             }
         }
     }
-    markers.open = markers.parts.len();
-    if markers.open > 0 {
-        return broker.clients.purgatory.insert(context, Delayed::WriteTxnMarkers(markers));
+    markers.pending = markers.parts.len();
+    if markers.pending > 0 {
+        return broker.clients.purgatory.insert(context, DelayedRequest::WriteTxnMarkers(markers));
     }
-    answer(broker, &context, markers);
+    respond(broker, &context, markers);
 }
 
 /// Sends the response once every marker has a result.
-pub(super) fn answer(broker: &mut Broker, context: &Context, markers: DelayedMarkers) {
+pub(super) fn respond(broker: &mut ApiBroker, context: &RequestContext, markers: DelayedMarkers) {
     let markers = markers
         .results
         .into_iter()

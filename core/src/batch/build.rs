@@ -3,11 +3,12 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
-    Attributes, BatchHeader, CheckedBatch, HoldsRecords, Record, RecordFacts, RecordHeader, crc_of,
-    records,
+    BatchAttributes, BatchHeader, CheckedBatch, Record, RecordHeader, RecordSource, RecordSummary,
+    crc_of, records,
 };
 use crate::types::{
-    Decision, Marker, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, ProducerEpoch, ProducerId,
+    NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, ProducerEpoch, ProducerId, TxnDecision,
+    TxnMarker,
 };
 
 /// A builder for one uncompressed batch.
@@ -16,7 +17,7 @@ pub struct BatchBuilder {
     header: BatchHeader,
     timestamp_ms: i64,
     records: BytesMut,
-    facts: Option<RecordFacts>,
+    facts: Option<RecordSummary>,
 }
 
 impl BatchBuilder {
@@ -29,7 +30,7 @@ impl BatchBuilder {
             partition_leader_epoch: -1,
             magic: 2,
             crc: 0,
-            attributes: Attributes::default(),
+            attributes: BatchAttributes::default(),
             last_offset_delta: -1,
             base_timestamp: timestamp_ms,
             max_timestamp: timestamp_ms,
@@ -58,14 +59,14 @@ impl BatchBuilder {
     /// Marks the batch as transactional.
     #[must_use]
     pub const fn transactional(mut self) -> Self {
-        self.header.attributes.0 |= Attributes::TRANSACTIONAL;
+        self.header.attributes.0 |= BatchAttributes::TRANSACTIONAL;
         self
     }
 
     /// Marks the batch as a control batch.
     #[must_use]
     pub const fn control(mut self) -> Self {
-        self.header.attributes.0 |= Attributes::CONTROL;
+        self.header.attributes.0 |= BatchAttributes::CONTROL;
         self
     }
 
@@ -97,13 +98,13 @@ impl BatchBuilder {
         self.header.record_count += 1;
         self.header.last_offset_delta += 1;
         let (before, at) = (self.facts, self.timestamp_ms);
-        let facts = RecordFacts {
-            min_timestamp: before.map_or(at, |facts| facts.min_timestamp.min(at)),
-            max_timestamp: before.map_or(at, |facts| facts.max_timestamp.max(at)),
-            has_null_key: before.is_some_and(|facts| facts.has_null_key) || key.is_none(),
+        let summary = RecordSummary {
+            min_timestamp: before.map_or(at, |summary| summary.min_timestamp.min(at)),
+            max_timestamp: before.map_or(at, |summary| summary.max_timestamp.max(at)),
+            has_null_key: before.is_some_and(|summary| summary.has_null_key) || key.is_none(),
         };
-        self.header.max_timestamp = facts.max_timestamp;
-        self.facts = Some(facts);
+        self.header.max_timestamp = summary.max_timestamp;
+        self.facts = Some(summary);
     }
 
     /// Returns the current size of the batch in bytes.
@@ -208,12 +209,12 @@ const CONTROL_VERSION: i16 = 0;
 
 /// Builds the control batch for a marker (`docs/protocol.md` §6.6), with timestamp `now_ms`.
 #[must_use]
-pub fn control_batch(marker: &Marker, now_ms: i64) -> CheckedBatch {
+pub fn control_batch(marker: &TxnMarker, now_ms: i64) -> CheckedBatch {
     let mut key = BytesMut::with_capacity(4);
     key.put_i16(CONTROL_VERSION);
     key.put_i16(match marker.decision {
-        Decision::Abort => CONTROL_ABORT,
-        Decision::Commit => CONTROL_COMMIT,
+        TxnDecision::Abort => CONTROL_ABORT,
+        TxnDecision::Commit => CONTROL_COMMIT,
     });
     let mut value = BytesMut::with_capacity(6);
     value.put_i16(CONTROL_VERSION);
@@ -229,7 +230,7 @@ pub fn control_batch(marker: &Marker, now_ms: i64) -> CheckedBatch {
 /// Returns the decision and coordinator epoch of a marker, or `None` for data batches and other
 /// control record types. For newer value versions, only the first field is read.
 #[must_use]
-pub fn parse_marker(batch: &impl HoldsRecords) -> Option<(Decision, i32)> {
+pub fn parse_marker(batch: &impl RecordSource) -> Option<(TxnDecision, i32)> {
     let (header, _) = batch.header_and_payload();
     if !header.is_control() || !header.has_producer() {
         return None;
@@ -237,8 +238,8 @@ pub fn parse_marker(batch: &impl HoldsRecords) -> Option<(Decision, i32)> {
     let record = records(batch).next()?.ok()?;
     let key = record.key?;
     let decision = match i16::from_be_bytes(key.get(2..4)?.try_into().ok()?) {
-        CONTROL_ABORT => Decision::Abort,
-        CONTROL_COMMIT => Decision::Commit,
+        CONTROL_ABORT => TxnDecision::Abort,
+        CONTROL_COMMIT => TxnDecision::Commit,
         _ => return None,
     };
     let value = record.value?;

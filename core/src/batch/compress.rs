@@ -61,7 +61,7 @@ impl Compression {
 
 /// An error decompressing records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum UnpackError {
+pub(super) enum DecompressError {
     /// The input is not valid for the codec.
     Corrupt,
     /// The output exceeds the limit.
@@ -69,24 +69,28 @@ pub(super) enum UnpackError {
 }
 
 /// Decompresses the input, producing at most `limit` bytes.
-pub(super) fn unpack(
+pub(super) fn decompress(
     codec: Compression,
-    packed: &[u8],
+    compressed: &[u8],
     limit: usize,
-) -> Result<Vec<u8>, UnpackError> {
+) -> Result<Vec<u8>, DecompressError> {
     match codec {
-        Compression::None => Ok(packed.to_vec()),
-        Compression::Gzip => gzip::decompress_bounded(packed, limit).map_err(|e| kind(&e.kind)),
-        Compression::Zstd => zstd::decompress_bounded(packed, limit).map_err(|e| kind(&e.kind)),
-        Compression::Snappy => snappy(packed, limit),
-        Compression::Lz4 => lz4(packed, limit),
+        Compression::None => Ok(compressed.to_vec()),
+        Compression::Gzip => {
+            gzip::decompress_bounded(compressed, limit).map_err(|e| map_error_kind(&e.kind))
+        }
+        Compression::Zstd => {
+            zstd::decompress_bounded(compressed, limit).map_err(|e| map_error_kind(&e.kind))
+        }
+        Compression::Snappy => snappy(compressed, limit),
+        Compression::Lz4 => lz4(compressed, limit),
     }
 }
 
-fn kind(kind: &CompressionErrorKind) -> UnpackError {
+fn map_error_kind(kind: &CompressionErrorKind) -> DecompressError {
     match kind {
-        CompressionErrorKind::DecompressedTooLarge { .. } => UnpackError::TooLarge,
-        _ => UnpackError::Corrupt,
+        CompressionErrorKind::DecompressedTooLarge { .. } => DecompressError::TooLarge,
+        _ => DecompressError::Corrupt,
     }
 }
 
@@ -96,35 +100,35 @@ const XERIAL_HEADER_LENGTH: usize = 16;
 /// A snappy element expands to at most 64 bytes and is at least two bytes long.
 const SNAPPY_BYTES_PER_BYTE_MAX: usize = 64;
 
-fn snappy(packed: &[u8], limit: usize) -> Result<Vec<u8>, UnpackError> {
+fn snappy(compressed: &[u8], limit: usize) -> Result<Vec<u8>, DecompressError> {
     let mut out = Vec::new();
-    if !packed.starts_with(XERIAL_MAGIC) {
-        snappy_block(packed, limit, &mut out)?;
+    if !compressed.starts_with(XERIAL_MAGIC) {
+        snappy_block(compressed, limit, &mut out)?;
         return Ok(out);
     }
-    let mut rest = packed.get(XERIAL_HEADER_LENGTH..).ok_or(UnpackError::Corrupt)?;
+    let mut rest = compressed.get(XERIAL_HEADER_LENGTH..).ok_or(DecompressError::Corrupt)?;
     while !rest.is_empty() {
-        let (length, after) = rest.split_first_chunk::<4>().ok_or(UnpackError::Corrupt)?;
+        let (length, after) = rest.split_first_chunk::<4>().ok_or(DecompressError::Corrupt)?;
         let length = u32::from_be_bytes(*length) as usize;
-        let (block, after) = after.split_at_checked(length).ok_or(UnpackError::Corrupt)?;
+        let (block, after) = after.split_at_checked(length).ok_or(DecompressError::Corrupt)?;
         snappy_block(block, limit, &mut out)?;
         rest = after;
     }
     Ok(out)
 }
 
-fn snappy_block(block: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<(), UnpackError> {
-    let claimed = snap::raw::decompress_len(block).map_err(|_| UnpackError::Corrupt)?;
+fn snappy_block(block: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<(), DecompressError> {
+    let claimed = snap::raw::decompress_len(block).map_err(|_| DecompressError::Corrupt)?;
     if claimed > block.len().saturating_mul(SNAPPY_BYTES_PER_BYTE_MAX) {
-        return Err(UnpackError::Corrupt);
+        return Err(DecompressError::Corrupt);
     }
     let start = out.len();
     if start.saturating_add(claimed) > limit {
-        return Err(UnpackError::TooLarge);
+        return Err(DecompressError::TooLarge);
     }
     out.resize(start + claimed, 0);
-    let target = out.get_mut(start..).ok_or(UnpackError::Corrupt)?;
-    snap::raw::Decoder::new().decompress(block, target).map_err(|_| UnpackError::Corrupt)?;
+    let target = out.get_mut(start..).ok_or(DecompressError::Corrupt)?;
+    snap::raw::Decoder::new().decompress(block, target).map_err(|_| DecompressError::Corrupt)?;
     Ok(())
 }
 
@@ -141,41 +145,41 @@ const LZ4_BYTES_PER_BYTE_MAX: usize = 255;
 
 /// Decompresses one LZ4 frame. Its checksums are skipped because the batch's CRC-32C covers the
 /// data.
-fn lz4(packed: &[u8], limit: usize) -> Result<Vec<u8>, UnpackError> {
-    let (magic, rest) = packed.split_first_chunk::<4>().ok_or(UnpackError::Corrupt)?;
-    let (&[flags, descriptor], rest) = rest.split_first_chunk().ok_or(UnpackError::Corrupt)?;
+fn lz4(compressed: &[u8], limit: usize) -> Result<Vec<u8>, DecompressError> {
+    let (magic, rest) = compressed.split_first_chunk::<4>().ok_or(DecompressError::Corrupt)?;
+    let (&[flags, descriptor], rest) = rest.split_first_chunk().ok_or(DecompressError::Corrupt)?;
     let readable = u32::from_le_bytes(*magic) == LZ4_MAGIC
         && flags & LZ4_VERSION_MASK == LZ4_VERSION
         && flags & LZ4_BLOCKS_INDEPENDENT != 0
         && flags & LZ4_DICTIONARY == 0;
     let block_max = match (descriptor >> 4) & 0x07 {
         size @ 4..=7 if readable => 1_usize << (8 + 2 * size),
-        _ => return Err(UnpackError::Corrupt),
+        _ => return Err(DecompressError::Corrupt),
     };
     let content_size = if flags & LZ4_CONTENT_SIZE != 0 { 8 } else { 0 };
     let checksum = if flags & LZ4_BLOCK_CHECKSUM != 0 { 4 } else { 0 };
     let header_checksum = 1;
-    let mut rest = rest.get(content_size + header_checksum..).ok_or(UnpackError::Corrupt)?;
+    let mut rest = rest.get(content_size + header_checksum..).ok_or(DecompressError::Corrupt)?;
     let mut out = Vec::new();
     loop {
-        let (word, after) = rest.split_first_chunk::<4>().ok_or(UnpackError::Corrupt)?;
+        let (word, after) = rest.split_first_chunk::<4>().ok_or(DecompressError::Corrupt)?;
         let word = u32::from_le_bytes(*word);
         if word == 0 {
             return Ok(out);
         }
         let length = (word & !LZ4_RAW_BLOCK) as usize;
-        let (block, after) = after.split_at_checked(length).ok_or(UnpackError::Corrupt)?;
+        let (block, after) = after.split_at_checked(length).ok_or(DecompressError::Corrupt)?;
         if length > block_max {
-            return Err(UnpackError::Corrupt);
+            return Err(DecompressError::Corrupt);
         }
         if word & LZ4_RAW_BLOCK == 0 {
             lz4_block(block, block_max, limit, &mut out)?;
         } else if out.len().saturating_add(length) > limit {
-            return Err(UnpackError::TooLarge);
+            return Err(DecompressError::TooLarge);
         } else {
             out.extend_from_slice(block);
         }
-        rest = after.get(checksum..).ok_or(UnpackError::Corrupt)?;
+        rest = after.get(checksum..).ok_or(DecompressError::Corrupt)?;
     }
 }
 
@@ -184,15 +188,15 @@ fn lz4_block(
     block_max: usize,
     limit: usize,
     out: &mut Vec<u8>,
-) -> Result<(), UnpackError> {
+) -> Result<(), DecompressError> {
     let start = out.len();
-    let room = block_max.min(block.len().saturating_mul(LZ4_BYTES_PER_BYTE_MAX));
-    out.resize(start.saturating_add(room), 0);
-    let target = out.get_mut(start..).ok_or(UnpackError::Corrupt)?;
+    let capacity = block_max.min(block.len().saturating_mul(LZ4_BYTES_PER_BYTE_MAX));
+    out.resize(start.saturating_add(capacity), 0);
+    let target = out.get_mut(start..).ok_or(DecompressError::Corrupt)?;
     let written =
-        lz4_flex::block::decompress_into(block, target).map_err(|_| UnpackError::Corrupt)?;
+        lz4_flex::block::decompress_into(block, target).map_err(|_| DecompressError::Corrupt)?;
     out.truncate(start.saturating_add(written));
-    if out.len() > limit { Err(UnpackError::TooLarge) } else { Ok(()) }
+    if out.len() > limit { Err(DecompressError::TooLarge) } else { Ok(()) }
 }
 
 #[cfg(test)]
@@ -211,7 +215,7 @@ mod tests {
         (Compression::Lz4, kacrab::Compression::None),
     ];
 
-    fn pack(codec: Compression, with: kacrab::Compression, bytes: &[u8]) -> Vec<u8> {
+    fn compress(codec: Compression, with: kacrab::Compression, bytes: &[u8]) -> Vec<u8> {
         match codec {
             Compression::Snappy => xerial(bytes),
             Compression::Lz4 => lz4_frame(bytes),
@@ -223,9 +227,9 @@ mod tests {
         let mut out = XERIAL_MAGIC.to_vec();
         out.extend_from_slice(&[0, 0, 0, 1, 0, 0, 0, 1]);
         for block in bytes.chunks(1 << 15) {
-            let packed = snap::raw::Encoder::new().compress_vec(block).expect("compresses");
-            out.extend_from_slice(&(packed.len() as u32).to_be_bytes());
-            out.extend_from_slice(&packed);
+            let compressed = snap::raw::Encoder::new().compress_vec(block).expect("compresses");
+            out.extend_from_slice(&(compressed.len() as u32).to_be_bytes());
+            out.extend_from_slice(&compressed);
         }
         out
     }
@@ -237,9 +241,9 @@ mod tests {
         out.extend_from_slice(&(bytes.len() as u64).to_le_bytes());
         out.push(0);
         for block in bytes.chunks(1 << 16) {
-            let packed = lz4_flex::block::compress(block);
-            out.extend_from_slice(&(packed.len() as u32).to_le_bytes());
-            out.extend_from_slice(&packed);
+            let compressed = lz4_flex::block::compress(block);
+            out.extend_from_slice(&(compressed.len() as u32).to_le_bytes());
+            out.extend_from_slice(&compressed);
         }
         out.extend_from_slice(&[0; 4]);
         out
@@ -249,8 +253,8 @@ mod tests {
     fn every_codec_round_trips() {
         for bytes in [vec![], b"verdict".to_vec(), vec![7; 200_000]] {
             for (codec, with) in CODECS {
-                let packed = pack(codec, with, &bytes);
-                assert_eq!(unpack(codec, &packed, 200_000), Ok(bytes.clone()), "{codec:?}");
+                let compressed = compress(codec, with, &bytes);
+                assert_eq!(decompress(codec, &compressed, 200_000), Ok(bytes.clone()), "{codec:?}");
             }
         }
     }
@@ -258,37 +262,44 @@ mod tests {
     #[test]
     fn every_codec_enforces_output_limit() {
         for (codec, with) in CODECS {
-            let packed = pack(codec, with, &vec![7; 200_000]);
-            assert_eq!(unpack(codec, &packed, 199_999), Err(UnpackError::TooLarge), "{codec:?}");
+            let compressed = compress(codec, with, &vec![7; 200_000]);
+            assert_eq!(
+                decompress(codec, &compressed, 199_999),
+                Err(DecompressError::TooLarge),
+                "{codec:?}"
+            );
         }
     }
 
     #[test]
     fn unframed_snappy_is_read_as_one_block() {
-        let packed = snap::raw::Encoder::new().compress_vec(b"verdict").expect("compresses");
-        assert_eq!(unpack(Compression::Snappy, &packed, 100), Ok(b"verdict".to_vec()));
+        let compressed = snap::raw::Encoder::new().compress_vec(b"verdict").expect("compresses");
+        assert_eq!(decompress(Compression::Snappy, &compressed, 100), Ok(b"verdict".to_vec()));
     }
 
     #[test]
     fn oversized_snappy_block_is_rejected_before_allocation() {
         let claim = [0xff, 0xff, 0xff, 0xff, 0x0f, 0];
-        assert_eq!(unpack(Compression::Snappy, &claim, usize::MAX), Err(UnpackError::Corrupt));
+        assert_eq!(
+            decompress(Compression::Snappy, &claim, usize::MAX),
+            Err(DecompressError::Corrupt)
+        );
     }
 
     proptest! {
         #[test]
         fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
             for (codec, _) in CODECS {
-                let _ = unpack(codec, &bytes, 1 << 20);
+                let _ = decompress(codec, &bytes, 1 << 20);
             }
             let mut framed = XERIAL_MAGIC.to_vec();
             framed.extend_from_slice(&[0, 0, 0, 1, 0, 0, 0, 1]);
             framed.extend_from_slice(&bytes);
-            let _ = unpack(Compression::Snappy, &framed, 1 << 20);
+            let _ = decompress(Compression::Snappy, &framed, 1 << 20);
             let mut framed = LZ4_MAGIC.to_le_bytes().to_vec();
             framed.extend_from_slice(&[0x60, 0x40, 0]);
             framed.extend_from_slice(&bytes);
-            let _ = unpack(Compression::Lz4, &framed, 1 << 20);
+            let _ = decompress(Compression::Lz4, &framed, 1 << 20);
         }
     }
 }

@@ -9,7 +9,7 @@ use super::BatchHeader;
 
 /// The scope of a batch error. The variants are in the order in which they are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum FaultScope {
+pub enum BatchErrorScope {
     /// Every partition of the request gets the error code, before any other check.
     Request,
     /// This partition gets the code before the transaction step (`docs/protocol.md` §2.1, row 5).
@@ -25,10 +25,10 @@ pub enum FaultScope {
 /// The error for a rejected record set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[error("{reason}")]
-pub struct BatchFault {
+pub struct BatchError {
     /// The cause of the error.
     #[source]
-    pub reason: FaultReason,
+    pub reason: BatchErrorReason,
     /// Whether the first batch has the transactional flag, if that is readable. Row 1 of
     /// `docs/protocol.md` §2.1 checks this first.
     pub transactional: bool,
@@ -38,17 +38,17 @@ pub struct BatchFault {
     pub header: Option<BatchHeader>,
 }
 
-impl BatchFault {
-    /// The error for [`super::Screened::Empty`], for callers that handle it like any other error.
-    pub const EMPTY: Self = Self::of(FaultReason::NoBatch);
+impl BatchError {
+    /// The error for [`super::ValidatedRecords::Empty`], for callers that handle it like any other error.
+    pub const EMPTY: Self = Self::of(BatchErrorReason::NoBatch);
 
     /// Creates an error without producer batch details, for a stored batch or a single record.
-    pub(super) const fn of(reason: FaultReason) -> Self {
+    pub(super) const fn of(reason: BatchErrorReason) -> Self {
         Self { reason, transactional: false, size: 0, header: None }
     }
 
     /// Creates an error for a batch whose header could be read.
-    pub(super) const fn in_batch(reason: FaultReason, header: &BatchHeader) -> Self {
+    pub(super) const fn in_batch(reason: BatchErrorReason, header: &BatchHeader) -> Self {
         Self {
             reason,
             transactional: header.is_transactional(),
@@ -59,7 +59,7 @@ impl BatchFault {
 
     /// Returns the scope of this error.
     #[must_use]
-    pub const fn scope(&self) -> FaultScope {
+    pub const fn scope(&self) -> BatchErrorScope {
         self.reason.scope()
     }
 }
@@ -67,7 +67,7 @@ impl BatchFault {
 /// The cause of a batch error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
-pub enum FaultReason {
+pub enum BatchErrorReason {
     /// The length field of the first batch is below 14, so no batch can be located.
     #[error("batch length {0} is below the minimum")]
     BadLength(i32),
@@ -121,7 +121,7 @@ pub enum FaultReason {
     /// The records cannot be decompressed.
     #[error("failed to decompress the records")]
     Undecodable,
-    /// The records decompress to more than [`super::ScreenLimits::max_decompressed_batch_bytes`].
+    /// The records decompress to more than [`super::ValidationLimits::max_decompressed_batch_bytes`].
     #[error("decompressed records exceed the size limit")]
     DecompressedTooLarge,
     /// A record is larger than `max.decompressed.message.bytes`.
@@ -138,19 +138,19 @@ pub enum FaultReason {
     TrailingBytes(usize),
 }
 
-impl FaultReason {
-    const fn scope(&self) -> FaultScope {
+impl BatchErrorReason {
+    const fn scope(&self) -> BatchErrorScope {
         match self {
             Self::BadLength(_) | Self::LengthOverflow(_) | Self::UnknownMagic(_) => {
-                FaultScope::Request
+                BatchErrorScope::Request
             }
             Self::DamagedSecond
             | Self::NoBatch
             | Self::OldMagic(_)
             | Self::ZstdTooOld
-            | Self::SeveralBatches => FaultScope::Shape,
-            Self::BaseOffsetNotZero(_) => FaultScope::BeforeSize,
-            _ => FaultScope::AfterSize,
+            | Self::SeveralBatches => BatchErrorScope::Shape,
+            Self::BaseOffsetNotZero(_) => BatchErrorScope::BeforeSize,
+            _ => BatchErrorScope::AfterSize,
         }
     }
 }

@@ -7,14 +7,14 @@ use super::{BatchHeader, batches, records};
 /// Parses `data` as batches and records twice: unchanged, and as one batch with a corrected length,
 /// magic and CRC, because random bytes rarely pass those checks.
 pub fn walk_any_records(data: &[u8]) {
-    walk(Bytes::copy_from_slice(data));
-    let mut fitting = data.to_vec();
-    fitting.resize(data.len().max(BatchHeader::LENGTH), 0);
-    fit(&mut fitting);
-    walk(fitting.into());
+    parse_batches(Bytes::copy_from_slice(data));
+    let mut fixed = data.to_vec();
+    fixed.resize(data.len().max(BatchHeader::LENGTH), 0);
+    fix_header(&mut fixed);
+    parse_batches(fixed.into());
 }
 
-fn fit(batch: &mut [u8]) {
+fn fix_header(batch: &mut [u8]) {
     let length = u32::try_from(batch.len() - 12).unwrap_or(u32::MAX);
     batch[8..12].copy_from_slice(&length.to_be_bytes());
     batch[16] = 2;
@@ -22,20 +22,20 @@ fn fit(batch: &mut [u8]) {
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
 }
 
-fn walk(bytes: Bytes) {
+fn parse_batches(bytes: Bytes) {
     for batch in batches(bytes).flatten() {
         let count = usize::try_from(batch.header().record_count).unwrap_or(0);
-        let whole = records(&batch).take_while(Result::is_ok).count();
-        assert!(whole <= count, "batch yields more records than its header counts");
+        let parsed = records(&batch).take_while(Result::is_ok).count();
+        assert!(parsed <= count, "batch yields more records than its header counts");
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::noise;
+    use crate::testing::for_random_inputs;
 
     #[test]
     fn fuzz_target_passes_on_random_inputs() {
-        noise(4_000, super::walk_any_records);
+        for_random_inputs(4_000, super::walk_any_records);
     }
 }

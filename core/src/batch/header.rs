@@ -18,9 +18,9 @@ pub enum TimestampType {
 
 /// The attribute bits of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Attributes(pub i16);
+pub struct BatchAttributes(pub i16);
 
-impl Attributes {
+impl BatchAttributes {
     /// Bit 3: the timestamps are the broker's (LogAppendTime).
     pub const LOG_APPEND_TIME: i16 = 0x08;
     /// Bit 4: the batch belongs to a transaction.
@@ -72,7 +72,7 @@ pub struct BatchHeader {
     /// CRC-32C of everything from the attributes on.
     pub crc: u32,
     /// Codec, timestamp type, transactional and control bits.
-    pub attributes: Attributes,
+    pub attributes: BatchAttributes,
     /// Offset of the last record minus the base offset.
     pub last_offset_delta: i32,
     /// The timestamp that the records' deltas are relative to, in ms.
@@ -107,7 +107,7 @@ impl BatchHeader {
             partition_leader_epoch: i32::from_be_bytes(field(bytes, 12)),
             magic: i8::from_be_bytes(field(bytes, 16)),
             crc: u32::from_be_bytes(field(bytes, 17)),
-            attributes: Attributes(i16::from_be_bytes(field(bytes, 21))),
+            attributes: BatchAttributes(i16::from_be_bytes(field(bytes, 21))),
             last_offset_delta: i32::from_be_bytes(field(bytes, 23)),
             base_timestamp: i64::from_be_bytes(field(bytes, 27)),
             max_timestamp: i64::from_be_bytes(field(bytes, 35)),
@@ -175,7 +175,7 @@ impl BatchHeader {
     /// Returns whether the batch belongs to a transaction.
     #[must_use]
     pub const fn is_transactional(&self) -> bool {
-        self.attributes.has(Attributes::TRANSACTIONAL)
+        self.attributes.has(BatchAttributes::TRANSACTIONAL)
     }
 
     /// Returns the compression codec, or `None` if the codec id is unknown.
@@ -187,7 +187,7 @@ impl BatchHeader {
     /// Returns the timestamp type.
     #[must_use]
     pub const fn timestamp_type(&self) -> TimestampType {
-        if self.attributes.has(Attributes::LOG_APPEND_TIME) {
+        if self.attributes.has(BatchAttributes::LOG_APPEND_TIME) {
             TimestampType::LogAppendTime
         } else {
             TimestampType::CreateTime
@@ -198,7 +198,7 @@ impl BatchHeader {
     /// tombstones (`docs/protocol.md` §8.9).
     #[must_use]
     pub const fn delete_horizon_ms(&self) -> Option<i64> {
-        if self.attributes.has(Attributes::DELETE_HORIZON) {
+        if self.attributes.has(BatchAttributes::DELETE_HORIZON) {
             Some(self.base_timestamp)
         } else {
             None
@@ -208,7 +208,7 @@ impl BatchHeader {
     /// Returns whether this is a control batch.
     #[must_use]
     pub const fn is_control(&self) -> bool {
-        self.attributes.has(Attributes::CONTROL)
+        self.attributes.has(BatchAttributes::CONTROL)
     }
 }
 

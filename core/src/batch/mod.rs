@@ -30,28 +30,28 @@ use crate::types::Offset;
 
 pub use self::build::{BatchBuilder, control_batch, parse_marker};
 pub use self::compress::Compression;
-pub use self::fault::{BatchFault, FaultReason, FaultScope};
-pub use self::header::{Attributes, BatchHeader, TimestampType};
-pub(crate) use self::order::Order;
-pub use self::parts::{Headers, headers, join};
-pub use self::records::{HoldsRecords, Record, RecordHeader, Records, records};
+pub use self::fault::{BatchError, BatchErrorReason, BatchErrorScope};
+pub use self::header::{BatchAttributes, BatchHeader, TimestampType};
+pub(crate) use self::order::ContinuityCheck;
+pub use self::parts::{BatchHeaderIter, headers, join};
+pub use self::records::{Record, RecordHeader, RecordIter, RecordSource, records};
 pub(crate) use self::rewrite::recompressed;
 pub use self::rewrite::{emptied, rewrite};
-pub use self::screen::{Batches, ScreenLimits, Screened, batches, screen};
-pub(crate) use self::spread::spread;
+pub use self::screen::{BatchIter, ValidatedRecords, ValidationLimits, batches, validate};
+pub(crate) use self::spread::split_tombstones;
 
 /// Exactly one complete batch whose length and CRC were verified.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct CheckedBatch {
     header: BatchHeader,
     bytes: Bytes,
-    facts: Option<RecordFacts>,
+    facts: Option<RecordSummary>,
 }
 
 /// A summary of a batch's records, so that the partition can validate them without parsing them
 /// again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct RecordFacts {
+pub(crate) struct RecordSummary {
     /// The smallest record timestamp, in ms.
     pub(crate) min_timestamp: i64,
     /// The largest record timestamp, in ms.
@@ -86,8 +86,8 @@ impl CheckedBatch {
     }
 
     /// Returns the record summary, or one derived from the header if the records were never parsed.
-    pub(crate) fn facts(&self) -> RecordFacts {
-        self.facts.unwrap_or(RecordFacts {
+    pub(crate) fn facts(&self) -> RecordSummary {
+        self.facts.unwrap_or(RecordSummary {
             min_timestamp: self.header.base_timestamp,
             max_timestamp: self.header.max_timestamp,
             has_null_key: false,
@@ -123,12 +123,12 @@ impl CheckedBatch {
             header.crc = crc_of(&header, &records);
         }
         if records.len() > COPIED_BYTES_MAX {
-            return StoredBatch { header, parts: [encode_head(&header), records] };
+            return StoredBatch { header, parts: [encode_header(&header), records] };
         }
-        let mut whole = BytesMut::with_capacity(BatchHeader::LENGTH + records.len());
-        header.encode(&mut whole);
-        whole.extend_from_slice(&records);
-        StoredBatch { header, parts: [whole.freeze(), Bytes::new()] }
+        let mut buffer = BytesMut::with_capacity(BatchHeader::LENGTH + records.len());
+        header.encode(&mut buffer);
+        buffer.extend_from_slice(&records);
+        StoredBatch { header, parts: [buffer.freeze(), Bytes::new()] }
     }
 }
 
@@ -197,7 +197,7 @@ impl From<CheckedBatch> for StoredBatch {
     }
 }
 
-fn encode_head(header: &BatchHeader) -> Bytes {
+fn encode_header(header: &BatchHeader) -> Bytes {
     Bytes::copy_from_slice(&header.bytes())
 }
 

@@ -8,14 +8,14 @@ use crate::types::Offset;
 
 /// Tracks the offset at which the next batch of a file may start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Order {
+pub(crate) struct ContinuityCheck {
     next: Offset,
     is_exact: bool,
     holes_end: Offset,
     end: Offset,
 }
 
-impl Order {
+impl ContinuityCheck {
     /// Creates a check for batches from `first` up to `end` (exclusive). Unless `exact` is set, the
     /// first batch may start after `first`. Gaps from compaction are allowed only below
     /// `holes_end`.
@@ -24,7 +24,7 @@ impl Order {
     }
 
     /// Returns whether `batch` is a valid next batch, and advances past it.
-    pub(crate) fn admits(&mut self, batch: &BatchHeader) -> bool {
+    pub(crate) fn accepts(&mut self, batch: &BatchHeader) -> bool {
         let is_next = batch.base_offset == self.next;
         let may_be_later = !self.is_exact || self.next < self.holes_end;
         let fits = (is_next || (may_be_later && batch.base_offset > self.next))
@@ -46,31 +46,31 @@ mod tests {
 
     #[test]
     fn batches_must_be_contiguous_and_below_end_offset() {
-        let order = Order::new(5, true, 0, 10);
-        let admits = |batches: &[BatchHeader]| {
-            let mut order = order;
-            batches.iter().map(|batch| order.admits(batch)).collect::<alloc::vec::Vec<_>>()
+        let check = ContinuityCheck::new(5, true, 0, 10);
+        let accepts = |batches: &[BatchHeader]| {
+            let mut check = check;
+            batches.iter().map(|batch| check.accepts(batch)).collect::<alloc::vec::Vec<_>>()
         };
-        assert_eq!(admits(&[batch(5, 2), batch(7, 3)]), [true, true]);
-        assert_eq!(admits(&[batch(5, 2), batch(8, 1)]), [true, false], "gap");
+        assert_eq!(accepts(&[batch(5, 2), batch(7, 3)]), [true, true]);
+        assert_eq!(accepts(&[batch(5, 2), batch(8, 1)]), [true, false], "gap");
         assert_eq!(
-            admits(&[batch(5, 2), batch(6, 1)]),
+            accepts(&[batch(5, 2), batch(6, 1)]),
             [true, false],
             "overlaps the previous batch"
         );
-        assert_eq!(admits(&[batch(5, 6)]), [false], "beyond the end offset");
-        assert_eq!(admits(&[batch(6, 1)]), [false], "does not start at the file's base offset");
-        assert_eq!(admits(&[batch(i64::MAX, 2)]), [false]);
+        assert_eq!(accepts(&[batch(5, 6)]), [false], "beyond the end offset");
+        assert_eq!(accepts(&[batch(6, 1)]), [false], "does not start at the file's base offset");
+        assert_eq!(accepts(&[batch(i64::MAX, 2)]), [false]);
     }
 
     #[test]
     fn gaps_are_allowed_in_cleaned_range_and_at_inexact_start() {
-        let mut order = Order::new(0, true, 6, 10);
-        assert!(order.admits(&batch(2, 1)), "gap");
-        assert!(order.admits(&batch(5, 2)), "another");
-        assert!(!order.admits(&batch(8, 1)), "gap after the cleaned range");
-        let mut order = Order::new(0, false, 0, 10);
-        assert!(order.admits(&batch(4, 1)), "inexact start offset");
-        assert!(!order.admits(&batch(6, 1)));
+        let mut check = ContinuityCheck::new(0, true, 6, 10);
+        assert!(check.accepts(&batch(2, 1)), "gap");
+        assert!(check.accepts(&batch(5, 2)), "another");
+        assert!(!check.accepts(&batch(8, 1)), "gap after the cleaned range");
+        let mut check = ContinuityCheck::new(0, false, 0, 10);
+        assert!(check.accepts(&batch(4, 1)), "inexact start offset");
+        assert!(!check.accepts(&batch(6, 1)));
     }
 }

@@ -9,19 +9,20 @@ use kacrab_protocol::compression::{gzip, zstd};
 use super::Compression;
 
 /// Magic, version 1 and minimum compatible version 1 (`SnappyOutputStream`).
-const XERIAL_HEAD: [u8; 16] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0, 0, 0, 0, 1, 0, 0, 0, 1];
+const XERIAL_HEADER: [u8; 16] =
+    [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0, 0, 0, 0, 1, 0, 0, 0, 1];
 /// The uncompressed block size, as in `snappy-java`.
 const SNAPPY_BLOCK_BYTES: usize = 1 << 15;
 /// Magic, flags (version 1, independent blocks), a maximum block size of 64 KiB, and the header
 /// checksum: the second byte of the xxHash32 of those two bytes (`Lz4BlockOutputStream`).
-const LZ4_HEAD: [u8; 7] = [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82];
+const LZ4_HEADER: [u8; 7] = [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82];
 /// The uncompressed block size.
 const LZ4_BLOCK_BYTES: usize = 1 << 16;
 /// The flag in a block's length that marks it as uncompressed.
 const LZ4_RAW_BLOCK: u32 = 0x8000_0000;
 
 /// Compresses `bytes` at the codec's default level. Returns `None` if the codec fails.
-pub(super) fn pack(codec: Compression, bytes: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn compress(codec: Compression, bytes: &[u8]) -> Option<Vec<u8>> {
     match codec {
         Compression::None => Some(bytes.to_vec()),
         Compression::Gzip => gzip::compress_with_level(bytes, None).ok(),
@@ -32,22 +33,25 @@ pub(super) fn pack(codec: Compression, bytes: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn snappy(bytes: &[u8]) -> Option<Vec<u8>> {
-    let mut out = XERIAL_HEAD.to_vec();
+    let mut out = XERIAL_HEADER.to_vec();
     let mut encoder = snap::raw::Encoder::new();
     for block in bytes.chunks(SNAPPY_BLOCK_BYTES) {
-        let packed = encoder.compress_vec(block).ok()?;
-        out.extend_from_slice(&u32::try_from(packed.len()).ok()?.to_be_bytes());
-        out.extend_from_slice(&packed);
+        let compressed = encoder.compress_vec(block).ok()?;
+        out.extend_from_slice(&u32::try_from(compressed.len()).ok()?.to_be_bytes());
+        out.extend_from_slice(&compressed);
     }
     Some(out)
 }
 
 fn lz4(bytes: &[u8]) -> Vec<u8> {
-    let mut out = LZ4_HEAD.to_vec();
+    let mut out = LZ4_HEADER.to_vec();
     for block in bytes.chunks(LZ4_BLOCK_BYTES) {
-        let packed = lz4_flex::block::compress(block);
-        let (data, raw) =
-            if packed.len() < block.len() { (&packed[..], 0) } else { (block, LZ4_RAW_BLOCK) };
+        let compressed = lz4_flex::block::compress(block);
+        let (data, raw) = if compressed.len() < block.len() {
+            (&compressed[..], 0)
+        } else {
+            (block, LZ4_RAW_BLOCK)
+        };
         // A block is at most 64 KiB, so the cast is lossless.
         out.extend_from_slice(&(data.len() as u32 | raw).to_le_bytes());
         out.extend_from_slice(data);
@@ -58,7 +62,7 @@ fn lz4(bytes: &[u8]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::compress::unpack;
+    use super::super::compress::decompress;
     use super::*;
 
     #[test]
@@ -68,8 +72,8 @@ mod tests {
         for bytes in [Vec::new(), b"verdict".to_vec(), alloc::vec![7; 200_000], noise] {
             for codec in 0..5 {
                 let codec = Compression::of(codec).unwrap();
-                let packed = pack(codec, &bytes).unwrap();
-                assert_eq!(unpack(codec, &packed, 200_000), Ok(bytes.clone()), "{codec:?}");
+                let compressed = compress(codec, &bytes).unwrap();
+                assert_eq!(decompress(codec, &compressed, 200_000), Ok(bytes.clone()), "{codec:?}");
             }
         }
     }

@@ -24,19 +24,19 @@ pub fn join(parts: &[Bytes]) -> Bytes {
 /// Iterates over the batch headers in the buffers without parsing the records. A header must not
 /// span two buffers. Stops at the first unreadable header.
 #[must_use]
-pub const fn headers(parts: &[Bytes]) -> Headers<'_> {
-    Headers { parts, skip: 0 }
+pub const fn headers(parts: &[Bytes]) -> BatchHeaderIter<'_> {
+    BatchHeaderIter { parts, skip: 0 }
 }
 
 /// The iterator returned by [`headers`].
 #[derive(Clone, Debug)]
-pub struct Headers<'a> {
+pub struct BatchHeaderIter<'a> {
     parts: &'a [Bytes],
     /// Bytes until the next header.
     skip: usize,
 }
 
-impl Iterator for Headers<'_> {
+impl Iterator for BatchHeaderIter<'_> {
     type Item = BatchHeader;
 
     fn next(&mut self) -> Option<BatchHeader> {

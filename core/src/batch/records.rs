@@ -5,11 +5,11 @@ use core::ops::Range;
 
 use bytes::Bytes;
 
-use super::compress::{self, UnpackError};
-use super::view::{Cursor, can_hold};
+use super::compress::{self, DecompressError};
+use super::view::{RecordCursor, can_hold};
 use super::{
-    BatchFault, BatchHeader, CheckedBatch, Compression, FaultReason, RecordFacts, ScreenLimits,
-    StoredBatch, TimestampType,
+    BatchError, BatchErrorReason, BatchHeader, CheckedBatch, Compression, RecordSummary,
+    StoredBatch, TimestampType, ValidationLimits,
 };
 
 /// A record's header.
@@ -38,76 +38,76 @@ pub struct Record {
 
 /// An iterator over the records of a batch. It ends after the first error.
 #[derive(Clone, Debug)]
-pub struct Records {
+pub struct RecordIter {
     header: BatchHeader,
-    unpacked: Result<Bytes, FaultReason>,
-    at: usize,
+    decompressed: Result<Bytes, BatchErrorReason>,
+    position: usize,
     index: u32,
-    left: i32,
+    remaining: i32,
 }
 
 /// A batch whose records can be iterated.
-pub trait HoldsRecords {
+pub trait RecordSource {
     /// Returns the batch's header and payload.
     fn header_and_payload(&self) -> (&BatchHeader, Bytes);
 }
 
-impl HoldsRecords for CheckedBatch {
+impl RecordSource for CheckedBatch {
     fn header_and_payload(&self) -> (&BatchHeader, Bytes) {
         (self.header(), self.payload())
     }
 }
 
-impl HoldsRecords for StoredBatch {
+impl RecordSource for StoredBatch {
     fn header_and_payload(&self) -> (&BatchHeader, Bytes) {
         (self.header(), self.payload())
     }
 }
 
 /// Decompresses an already accepted batch and iterates over its records.
-pub fn records(batch: &impl HoldsRecords) -> Records {
+pub fn records(batch: &impl RecordSource) -> RecordIter {
     let (header, payload) = batch.header_and_payload();
-    let limit = ScreenLimits::STORED_BATCH_BYTES;
-    Records {
+    let limit = ValidationLimits::STORED_BATCH_BYTES;
+    RecordIter {
         header: *header,
-        unpacked: unpack(header, &payload, limit),
-        at: 0,
+        decompressed: decompress_payload(header, &payload, limit),
+        position: 0,
         index: 0,
-        left: header.record_count,
+        remaining: header.record_count,
     }
 }
 
-impl Iterator for Records {
-    type Item = Result<Record, BatchFault>;
+impl Iterator for RecordIter {
+    type Item = Result<Record, BatchError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.left <= 0 {
+        if self.remaining <= 0 {
             return None;
         }
-        match self.unpacked.as_ref().map_err(|reason| *reason).and_then(|all| self.read(all)) {
+        match self.decompressed.as_ref().map_err(|reason| *reason).and_then(|all| self.read(all)) {
             Ok((record, at)) => {
-                self.at = at;
+                self.position = at;
                 self.index = self.index.saturating_add(1);
-                self.left -= 1;
+                self.remaining -= 1;
                 Some(Ok(record))
             }
             Err(reason) => {
-                self.left = 0;
-                Some(Err(BatchFault::in_batch(reason, &self.header)))
+                self.remaining = 0;
+                Some(Err(BatchError::in_batch(reason, &self.header)))
             }
         }
     }
 }
 
-impl Records {
-    fn read(&self, all: &Bytes) -> Result<(Record, usize), FaultReason> {
-        let malformed = FaultReason::BadRecord(self.index);
-        let mut cursor = Cursor::new(all, self.at);
+impl RecordIter {
+    fn read(&self, all: &Bytes) -> Result<(Record, usize), BatchErrorReason> {
+        let malformed = BatchErrorReason::BadRecord(self.index);
+        let mut cursor = RecordCursor::new(all, self.position);
         let view = cursor.record().ok_or(malformed)?;
         let slice = |range: Range<usize>| all.slice(range);
-        let mut walk = Cursor::within(all, view.headers);
+        let mut header_cursor = RecordCursor::within(all, view.headers);
         let headers = (0..view.header_count).map(|_| {
-            let (key, value) = walk.header()?;
+            let (key, value) = header_cursor.header()?;
             Some(RecordHeader { key: slice(key), value: value.map(slice) })
         });
         let headers = headers.collect::<Option<Vec<_>>>().ok_or(malformed)?;
@@ -130,14 +130,18 @@ fn timestamp_of(header: &BatchHeader, delta: i64) -> i64 {
 }
 
 /// Returns the decompressed payload.
-fn unpack(header: &BatchHeader, payload: &Bytes, limit: usize) -> Result<Bytes, FaultReason> {
+fn decompress_payload(
+    header: &BatchHeader,
+    payload: &Bytes,
+    limit: usize,
+) -> Result<Bytes, BatchErrorReason> {
     match header.compression() {
-        None => Err(FaultReason::UnknownCodec(header.attributes.codec())),
+        None => Err(BatchErrorReason::UnknownCodec(header.attributes.codec())),
         Some(Compression::None) => Ok(payload.clone()),
-        Some(codec) => match compress::unpack(codec, payload, limit) {
+        Some(codec) => match compress::decompress(codec, payload, limit) {
             Ok(bytes) => Ok(bytes.into()),
-            Err(UnpackError::Corrupt) => Err(FaultReason::Undecodable),
-            Err(UnpackError::TooLarge) => Err(FaultReason::DecompressedTooLarge),
+            Err(DecompressError::Corrupt) => Err(BatchErrorReason::Undecodable),
+            Err(DecompressError::TooLarge) => Err(BatchErrorReason::DecompressedTooLarge),
         },
     }
 }
@@ -147,34 +151,34 @@ fn unpack(header: &BatchHeader, payload: &Bytes, limit: usize) -> Result<Bytes, 
 ///
 /// This is stricter than Apache Kafka in one respect. Kafka accepts wrong offset deltas in an
 /// uncompressed batch, which gives the records wrong offsets. Verdict rejects them.
-pub(super) fn judge(
+pub(super) fn validate_records(
     header: &BatchHeader,
     payload: &Bytes,
-    limits: &ScreenLimits,
-) -> Result<RecordFacts, FaultReason> {
-    let all = unpack(header, payload, limits.max_decompressed_batch_bytes)?;
+    limits: &ValidationLimits,
+) -> Result<RecordSummary, BatchErrorReason> {
+    let all = decompress_payload(header, payload, limits.max_decompressed_batch_bytes)?;
     let count = u32::try_from(header.record_count).unwrap_or(0);
     if !can_hold(all.len(), count as usize) {
-        return Err(FaultReason::BadRecord(count.saturating_sub(1)));
+        return Err(BatchErrorReason::BadRecord(count.saturating_sub(1)));
     }
-    let mut cursor = Cursor::new(&all, 0);
-    let mut facts =
-        RecordFacts { min_timestamp: i64::MAX, max_timestamp: i64::MIN, has_null_key: false };
+    let mut cursor = RecordCursor::new(&all, 0);
+    let mut summary =
+        RecordSummary { min_timestamp: i64::MAX, max_timestamp: i64::MIN, has_null_key: false };
     for index in 0..count {
-        let record = cursor.record().ok_or(FaultReason::BadRecord(index))?;
+        let record = cursor.record().ok_or(BatchErrorReason::BadRecord(index))?;
         if record.body_length > limits.max_decompressed_record_bytes {
-            return Err(FaultReason::RecordTooLarge(index));
+            return Err(BatchErrorReason::RecordTooLarge(index));
         }
         if i64::from(record.offset_delta) != i64::from(index) {
-            return Err(FaultReason::BadOffsetDelta(index));
+            return Err(BatchErrorReason::BadOffsetDelta(index));
         }
         let timestamp = timestamp_of(header, record.timestamp_delta);
-        facts.min_timestamp = facts.min_timestamp.min(timestamp);
-        facts.max_timestamp = facts.max_timestamp.max(timestamp);
-        facts.has_null_key |= record.key.is_none();
+        summary.min_timestamp = summary.min_timestamp.min(timestamp);
+        summary.max_timestamp = summary.max_timestamp.max(timestamp);
+        summary.has_null_key |= record.key.is_none();
     }
     match cursor.remaining() {
-        0 => Ok(facts),
-        left => Err(FaultReason::TrailingBytes(left)),
+        0 => Ok(summary),
+        left => Err(BatchErrorReason::TrailingBytes(left)),
     }
 }

@@ -7,13 +7,14 @@ use bytes::{Bytes, BytesMut};
 
 use super::build::put_record;
 use super::{
-    Attributes, BatchHeader, CheckedBatch, Compression, Record, ScreenLimits, compress, crc_of,
-    encode_head, pack,
+    BatchAttributes, BatchHeader, CheckedBatch, Compression, Record, ValidationLimits, compress,
+    crc_of, encode_header, pack,
 };
 
 /// The attribute bits that are retained when a batch is rebuilt. Clients may not set a delete
 /// horizon, and the remaining bits are unused.
-const KEPT: i16 = Attributes::LOG_APPEND_TIME | Attributes::TRANSACTIONAL | Attributes::CONTROL;
+const RETAINED_ATTRIBUTES: i16 =
+    BatchAttributes::LOG_APPEND_TIME | BatchAttributes::TRANSACTIONAL | BatchAttributes::CONTROL;
 
 /// Rebuilds a batch with a subset of its records, using its original codec. The records keep their
 /// offsets and timestamps, and the batch keeps its offset range, producer and sequences.
@@ -29,7 +30,7 @@ pub fn rewrite(
 ) -> Option<CheckedBatch> {
     let mut header = *original;
     if let Some(horizon_ms) = delete_horizon_ms {
-        header.attributes.0 |= Attributes::DELETE_HORIZON;
+        header.attributes.0 |= BatchAttributes::DELETE_HORIZON;
         header.base_timestamp = horizon_ms;
     } else if header.delete_horizon_ms().is_none() {
         header.base_timestamp = records.first()?.timestamp;
@@ -40,8 +41,8 @@ pub fn rewrite(
     }
     header.record_count = i32::try_from(records.len()).ok()?;
     header.max_timestamp = records.iter().map(|record| record.timestamp).max()?;
-    let packed = pack::pack(header.compression()?, &body)?;
-    seal(header, packed.into())
+    let compressed = pack::compress(header.compression()?, &body)?;
+    finish_batch(header, compressed.into())
 }
 
 /// Rebuilds a batch without records, to preserve a producer's sequences or the end offset of the
@@ -49,12 +50,12 @@ pub fn rewrite(
 #[must_use]
 pub fn emptied(original: &BatchHeader) -> Option<CheckedBatch> {
     let header = BatchHeader {
-        attributes: Attributes(original.attributes.0 & KEPT),
+        attributes: BatchAttributes(original.attributes.0 & RETAINED_ATTRIBUTES),
         base_timestamp: original.max_timestamp,
         record_count: 0,
         ..*original
     };
-    seal(header, Bytes::new())
+    finish_batch(header, Bytes::new())
 }
 
 /// Recompresses a batch with another codec, keeping its record summary. Returns `None` if the
@@ -62,17 +63,18 @@ pub fn emptied(original: &BatchHeader) -> Option<CheckedBatch> {
 #[must_use]
 pub(crate) fn recompressed(batch: &CheckedBatch, codec: Compression) -> Option<CheckedBatch> {
     let mut header = *batch.header();
-    let limit = ScreenLimits::STORED_BATCH_BYTES;
-    let plain = compress::unpack(header.compression()?, &batch.payload(), limit).ok()?;
-    let packed = pack::pack(codec, &plain)?;
-    header.attributes = Attributes(header.attributes.0 & KEPT).with_codec(codec);
-    Some(CheckedBatch { facts: batch.facts, ..seal(header, packed.into())? })
+    let limit = ValidationLimits::STORED_BATCH_BYTES;
+    let plain = compress::decompress(header.compression()?, &batch.payload(), limit).ok()?;
+    let compressed = pack::compress(codec, &plain)?;
+    header.attributes =
+        BatchAttributes(header.attributes.0 & RETAINED_ATTRIBUTES).with_codec(codec);
+    Some(CheckedBatch { facts: batch.facts, ..finish_batch(header, compressed.into())? })
 }
 
-fn seal(mut header: BatchHeader, records: Bytes) -> Option<CheckedBatch> {
+fn finish_batch(mut header: BatchHeader, records: Bytes) -> Option<CheckedBatch> {
     let size = BatchHeader::LENGTH.checked_add(records.len())?;
     header.batch_length = i32::try_from(size - BatchHeader::LOG_OVERHEAD).ok()?;
     header.crc = crc_of(&header, &records);
-    let parts: Vec<Bytes> = [encode_head(&header), records].into();
+    let parts: Vec<Bytes> = [encode_header(&header), records].into();
     Some(CheckedBatch { header, bytes: super::join(&parts), facts: None })
 }

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::error::ErrorCode;
-use crate::types::{Decision, Marker, NO_SEQUENCE};
+use crate::types::{NO_SEQUENCE, TxnDecision, TxnMarker};
 
 const VERSION: i16 = 11;
 
@@ -27,8 +27,8 @@ fn batch_of(values: &[&'static str]) -> CheckedBatch {
     values.iter().fold(builder, |builder, value| builder.record(None, text(value), &[])).build()
 }
 
-fn look(bytes: &[u8]) -> Screened {
-    screen(Some(Bytes::copy_from_slice(bytes)), VERSION, &ScreenLimits::default())
+fn validate_bytes(bytes: &[u8]) -> ValidatedRecords {
+    validate(Some(Bytes::copy_from_slice(bytes)), VERSION, &ValidationLimits::default())
 }
 
 /// Returns the batch's bytes with `patches` applied and the CRC recomputed.
@@ -43,7 +43,7 @@ fn patched(batch: &CheckedBatch, patches: &[(usize, &[u8])]) -> Vec<u8> {
 }
 
 /// Returns the batch with its payload replaced by the given compressed records.
-fn packed(batch: &CheckedBatch, codec: i16, records: &[u8]) -> Bytes {
+fn with_compressed_payload(batch: &CheckedBatch, codec: i16, records: &[u8]) -> Bytes {
     let mut header = *batch.header();
     header.attributes.0 |= codec;
     header.batch_length = (BatchHeader::LENGTH - BatchHeader::LOG_OVERHEAD + records.len()) as i32;
@@ -54,27 +54,27 @@ fn packed(batch: &CheckedBatch, codec: i16, records: &[u8]) -> Bytes {
     bytes.freeze()
 }
 
-fn code(screened: &Screened) -> ErrorCode {
-    match screened {
-        Screened::Batch(_) => ErrorCode::None,
-        Screened::Empty => ErrorCode::from(&BatchFault::EMPTY),
-        Screened::Fault(fault) => ErrorCode::from(fault),
+fn code(validated: &ValidatedRecords) -> ErrorCode {
+    match validated {
+        ValidatedRecords::Batch(_) => ErrorCode::None,
+        ValidatedRecords::Empty => ErrorCode::from(&BatchError::EMPTY),
+        ValidatedRecords::Fault(error) => ErrorCode::from(error),
     }
 }
 
-fn fault(screened: Screened) -> BatchFault {
-    match screened {
-        Screened::Fault(fault) => fault,
+fn expect_error(validated: ValidatedRecords) -> BatchError {
+    match validated {
+        ValidatedRecords::Fault(error) => error,
         other => panic!("expected a batch error, got {other:?}"),
     }
 }
 
 #[test]
 fn commit_marker_matches_kafka_bytes() {
-    let marker = Marker {
+    let marker = TxnMarker {
         producer_id: 1,
         producer_epoch: 2,
-        decision: Decision::Commit,
+        decision: TxnDecision::Commit,
         coordinator_epoch: 3,
         transaction_version: 2,
     };
@@ -102,18 +102,18 @@ fn commit_marker_matches_kafka_bytes() {
         000000000003\
         00";
     assert_eq!(hex(batch.bytes()), golden);
-    assert_eq!(parse_marker(&batch), Some((Decision::Commit, 3)));
-    let abort = control_batch(&Marker { decision: Decision::Abort, ..marker }, 0);
-    assert_eq!(parse_marker(&abort), Some((Decision::Abort, 3)));
+    assert_eq!(parse_marker(&batch), Some((TxnDecision::Commit, 3)));
+    let abort = control_batch(&TxnMarker { decision: TxnDecision::Abort, ..marker }, 0);
+    assert_eq!(parse_marker(&abort), Some((TxnDecision::Abort, 3)));
     assert_eq!(batch.header().base_sequence, NO_SEQUENCE);
 }
 
 #[test]
 fn independent_decoder_reads_marker() {
-    let marker = Marker {
+    let marker = TxnMarker {
         producer_id: 1,
         producer_epoch: 2,
-        decision: Decision::Abort,
+        decision: TxnDecision::Abort,
         coordinator_epoch: 3,
         transaction_version: 0,
     };
@@ -157,8 +157,10 @@ fn log_append_time_updates_attribute_timestamp_and_crc() {
 
 #[test]
 fn wrong_max_timestamp_is_corrected() {
-    let lie = patched(&batch_of(&["a"]), &[(35, &9_999_i64.to_be_bytes())]);
-    let Screened::Batch(batch) = look(&lie) else { panic!("expected a valid batch") };
+    let wrong_timestamp = patched(&batch_of(&["a"]), &[(35, &9_999_i64.to_be_bytes())]);
+    let ValidatedRecords::Batch(batch) = validate_bytes(&wrong_timestamp) else {
+        panic!("expected a valid batch")
+    };
     let stored = batch.store_at(0, 0, None);
     assert_eq!(stored.header().max_timestamp, 1_000);
     assert!(batches(stored.to_bytes()).next().expect("one").is_ok());
@@ -218,9 +220,9 @@ fn malformed_lengths_and_counts_get_expected_error_codes() {
             ErrorCode::CorruptMessage,
         ),
     ];
-    for (say, bytes, expected) in cases {
-        let screened = look(&bytes);
-        assert_eq!(code(&screened), expected, "{say}: {screened:?}");
+    for (case, bytes, expected) in cases {
+        let validated = validate_bytes(&bytes);
+        assert_eq!(code(&validated), expected, "{case}: {validated:?}");
     }
 }
 
@@ -228,9 +230,13 @@ fn malformed_lengths_and_counts_get_expected_error_codes() {
 fn truncated_batch_is_treated_as_empty() {
     let whole = batch_of(&["abcdef"]);
     for length in 0..whole.size() {
-        assert_eq!(look(&whole.bytes()[..length]), Screened::Empty, "{length} bytes");
+        assert_eq!(
+            validate_bytes(&whole.bytes()[..length]),
+            ValidatedRecords::Empty,
+            "{length} bytes"
+        );
     }
-    assert_eq!(screen(None, VERSION, &ScreenLimits::default()), Screened::Empty);
+    assert_eq!(validate(None, VERSION, &ValidationLimits::default()), ValidatedRecords::Empty);
 }
 
 #[test]
@@ -239,30 +245,30 @@ fn batch_error_reports_its_scope() {
     let one = one.build();
     let mut bad_crc = one.bytes().to_vec();
     bad_crc[17] ^= 1;
-    let found = fault(look(&bad_crc));
-    assert_eq!((found.scope(), found.size), (FaultScope::AfterSize, one.size()));
+    let found = expect_error(validate_bytes(&bad_crc));
+    assert_eq!((found.scope(), found.size), (BatchErrorScope::AfterSize, one.size()));
     assert!(found.transactional, "the transactional flag is reported despite a bad CRC");
     assert_eq!(found.header.map(|header| header.producer_id), Some(7));
 
-    let found = fault(look(&patched(&one, &[(0, &[1])])));
-    assert_eq!(found.scope(), FaultScope::BeforeSize);
-    let found = fault(look(&patched(&one, &[(8, &[0; 4])])));
-    assert_eq!((found.scope(), found.transactional), (FaultScope::Request, false));
-    let found = fault(look(&[one.bytes().as_ref(), one.bytes()].concat()));
-    assert_eq!((found.scope(), found.transactional), (FaultScope::Shape, true));
-    let short = fault(look(&patched(&one, &[(8, &20_i32.to_be_bytes())])[..32]));
-    assert_eq!((short.reason, short.transactional), (FaultReason::TooShort(32), true));
+    let found = expect_error(validate_bytes(&patched(&one, &[(0, &[1])])));
+    assert_eq!(found.scope(), BatchErrorScope::BeforeSize);
+    let found = expect_error(validate_bytes(&patched(&one, &[(8, &[0; 4])])));
+    assert_eq!((found.scope(), found.transactional), (BatchErrorScope::Request, false));
+    let found = expect_error(validate_bytes(&[one.bytes().as_ref(), one.bytes()].concat()));
+    assert_eq!((found.scope(), found.transactional), (BatchErrorScope::Shape, true));
+    let short = expect_error(validate_bytes(&patched(&one, &[(8, &20_i32.to_be_bytes())])[..32]));
+    assert_eq!((short.reason, short.transactional), (BatchErrorReason::TooShort(32), true));
 }
 
 #[test]
 fn zstd_requires_produce_v7() {
     let one = batch_of(&["abc"]);
     let records = kacrab_protocol::compression::zstd::compress_with_level(&one.payload(), None);
-    let bytes = packed(&one, 4, &records.expect("compresses"));
-    let limits = ScreenLimits::default();
-    let old = fault(screen(Some(bytes.clone()), 6, &limits));
+    let bytes = with_compressed_payload(&one, 4, &records.expect("compresses"));
+    let limits = ValidationLimits::default();
+    let old = expect_error(validate(Some(bytes.clone()), 6, &limits));
     assert_eq!(ErrorCode::from(&old), ErrorCode::UnsupportedCompressionType);
-    assert!(matches!(screen(Some(bytes), 7, &limits), Screened::Batch(_)));
+    assert!(matches!(validate(Some(bytes), 7, &limits), ValidatedRecords::Batch(_)));
 }
 
 #[test]
@@ -271,7 +277,9 @@ fn compressed_records_are_validated_like_uncompressed() {
     let gzip = |payload: &[u8]| {
         kacrab_protocol::compression::gzip::compress_with_level(payload, None).expect("compresses")
     };
-    let Screened::Batch(good) = look(&packed(&plain, 1, &gzip(&plain.payload()))) else {
+    let ValidatedRecords::Batch(good) =
+        validate_bytes(&with_compressed_payload(&plain, 1, &gzip(&plain.payload())))
+    else {
         panic!("expected a valid batch")
     };
     let all: Vec<_> = records(&good).collect::<Result<_, _>>().expect("reads");
@@ -279,8 +287,8 @@ fn compressed_records_are_validated_like_uncompressed() {
 
     let mut trailing = plain.payload().to_vec();
     trailing.push(0);
-    let found = fault(look(&packed(&plain, 1, &gzip(&trailing))));
-    assert_eq!(found.reason, FaultReason::TrailingBytes(1));
+    let found = expect_error(validate_bytes(&with_compressed_payload(&plain, 1, &gzip(&trailing))));
+    assert_eq!(found.reason, BatchErrorReason::TrailingBytes(1));
 }
 
 #[test]
@@ -288,13 +296,14 @@ fn decompression_enforces_batch_and_record_limits() {
     let value = Bytes::from(vec![b'x'; 100_000]);
     let batch = BatchBuilder::new(0).record(None, Some(value), &[]).build();
     let small = kacrab_protocol::compression::gzip::compress_with_level(&batch.payload(), None);
-    let bytes = packed(&batch, 1, &small.expect("compresses"));
-    let mut limits = ScreenLimits { max_decompressed_batch_bytes: 99_999, ..Default::default() };
-    let found = fault(screen(Some(bytes.clone()), VERSION, &limits));
-    assert_eq!(found.reason, FaultReason::DecompressedTooLarge);
-    limits = ScreenLimits { max_decompressed_record_bytes: 99_999, ..Default::default() };
-    let found = fault(screen(Some(bytes), VERSION, &limits));
-    assert_eq!(found.reason, FaultReason::RecordTooLarge(0));
+    let bytes = with_compressed_payload(&batch, 1, &small.expect("compresses"));
+    let mut limits =
+        ValidationLimits { max_decompressed_batch_bytes: 99_999, ..Default::default() };
+    let found = expect_error(validate(Some(bytes.clone()), VERSION, &limits));
+    assert_eq!(found.reason, BatchErrorReason::DecompressedTooLarge);
+    limits = ValidationLimits { max_decompressed_record_bytes: 99_999, ..Default::default() };
+    let found = expect_error(validate(Some(bytes), VERSION, &limits));
+    assert_eq!(found.reason, BatchErrorReason::RecordTooLarge(0));
 }
 
 #[test]
@@ -304,10 +313,10 @@ fn batch_iterator_stops_at_incomplete_or_corrupt_batch() {
     let mut cut = batches(Bytes::copy_from_slice(&two[..two.len() - 1]));
     assert_eq!(cut.by_ref().count(), 1);
     assert_eq!(cut.rest().len(), one.size() - 1);
-    let mut damaged = two.clone();
-    let last = damaged.len() - 2;
-    damaged[last] ^= 1;
-    let found: Vec<_> = batches(damaged.into()).map(|batch| batch.is_ok()).collect();
+    let mut corrupt = two.clone();
+    let last = corrupt.len() - 2;
+    corrupt[last] ^= 1;
+    let found: Vec<_> = batches(corrupt.into()).map(|batch| batch.is_ok()).collect();
     assert_eq!(found, [true, false]);
 }
 
@@ -362,7 +371,7 @@ fn batches_compressed_by_kafka_are_readable_and_valid() {
                 Some(&b"verdict verdict verdict verdict verdict"[..])
             );
         }
-        assert!(matches!(look(&bytes), Screened::Batch(_)), "{codec:?}");
+        assert!(matches!(validate_bytes(&bytes), ValidatedRecords::Batch(_)), "{codec:?}");
     }
 }
 
@@ -393,7 +402,7 @@ proptest! {
             builder = builder.at(*time).record(key.clone(), value.clone(), &headers);
         }
         let batch = builder.build();
-        prop_assert_eq!(look(batch.bytes()), Screened::Batch(batch.clone()));
+        prop_assert_eq!(validate_bytes(batch.bytes()), ValidatedRecords::Batch(batch.clone()));
         let ours: Vec<_> = records(&batch).collect::<Result<_, _>>().expect("reads");
         let theirs = RecordBatchDecoder::decode(&mut batch.bytes().clone()).expect("decodes");
         prop_assert_eq!(ours.len(), all.len());
@@ -410,7 +419,7 @@ proptest! {
 
     #[test]
     fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
-        let _ = look(&bytes);
+        let _ = validate_bytes(&bytes);
         for batch in batches(bytes.into()).flatten() {
             let _ = records(&batch).count();
         }
@@ -428,7 +437,7 @@ proptest! {
         bytes[again % length] ^= with;
         let crc = crc32c::crc32c(&bytes[BatchHeader::CRC_START..]);
         bytes[17..21].copy_from_slice(&crc.to_be_bytes());
-        if let Screened::Batch(batch) = look(&bytes) {
+        if let ValidatedRecords::Batch(batch) = validate_bytes(&bytes) {
             prop_assert_eq!(records(&batch).filter(Result::is_ok).count(), 3);
         }
     }
@@ -451,8 +460,8 @@ fn recompression_preserves_records_and_summary() {
             assert_eq!(second.header().compression(), Some(to));
             assert_eq!(all(&second), all(&plain), "{from:?} to {to:?}");
             assert_eq!(second.facts(), plain.facts());
-            let found = screen(Some(second.bytes().clone()), 12, &ScreenLimits::default());
-            assert!(matches!(found, Screened::Batch(_)), "{from:?} to {to:?}: {found:?}");
+            let found = validate(Some(second.bytes().clone()), 12, &ValidationLimits::default());
+            assert!(matches!(found, ValidatedRecords::Batch(_)), "{from:?} to {to:?}: {found:?}");
         }
     }
 }
@@ -461,9 +470,9 @@ fn recompression_preserves_records_and_summary() {
 fn recompression_clears_attributes_clients_may_not_set() {
     let plain = batch_of(&["a", "b"]);
     let bytes = patched(&plain, &[(21, &0x7fd0_i16.to_be_bytes())]);
-    let Screened::Batch(odd) = look(&bytes) else {
+    let ValidatedRecords::Batch(odd) = validate_bytes(&bytes) else {
         panic!("expected the batch to be accepted, as in Kafka")
     };
-    let packed = recompressed(&odd, Compression::of(1).unwrap()).unwrap();
-    assert_eq!(packed.header().attributes.0, Attributes::TRANSACTIONAL | 1);
+    let compressed = recompressed(&odd, Compression::of(1).unwrap()).unwrap();
+    assert_eq!(compressed.header().attributes.0, BatchAttributes::TRANSACTIONAL | 1);
 }

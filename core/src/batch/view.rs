@@ -13,7 +13,7 @@ const RECORD_BYTES_MIN: usize = 7;
 
 /// A read cursor. Positions are relative to the start of the records.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Cursor<'a> {
+pub(super) struct RecordCursor<'a> {
     bytes: &'a [u8],
     at: usize,
     end: usize,
@@ -28,11 +28,11 @@ pub(super) struct RecordView {
     pub(super) key: Option<Range<usize>>,
     pub(super) value: Option<Range<usize>>,
     pub(super) header_count: usize,
-    /// The byte range of the headers. Read them with [`Cursor::header`].
+    /// The byte range of the headers. Read them with [`RecordCursor::header`].
     pub(super) headers: Range<usize>,
 }
 
-impl<'a> Cursor<'a> {
+impl<'a> RecordCursor<'a> {
     pub(super) const fn new(bytes: &'a [u8], at: usize) -> Self {
         Self { bytes, at, end: bytes.len() }
     }
@@ -153,25 +153,25 @@ mod tests {
             (&[0xc8, 1], 100),
             (&[0xff, 0xff, 0xff, 0xff, 0x0f], i32::MIN),
         ] {
-            assert_eq!(Cursor::new(bytes, 0).varint(), Some(value));
-            assert_eq!(Cursor::new(bytes, 0).varlong(), Some(i64::from(value)));
+            assert_eq!(RecordCursor::new(bytes, 0).varint(), Some(value));
+            assert_eq!(RecordCursor::new(bytes, 0).varlong(), Some(i64::from(value)));
         }
     }
 
     #[test]
     fn overlong_or_truncated_varint_is_rejected() {
-        assert_eq!(Cursor::new(&[0x80, 0x80, 0x80, 0x80, 0x80, 0], 0).varint(), None);
-        assert_eq!(Cursor::new(&[0x80], 0).varint(), None);
+        assert_eq!(RecordCursor::new(&[0x80, 0x80, 0x80, 0x80, 0x80, 0], 0).varint(), None);
+        assert_eq!(RecordCursor::new(&[0x80], 0).varint(), None);
     }
 
     #[test]
     fn record_fields_must_match_record_length() {
         let good = [0x0e, 0, 0, 0, 1, 2, b'v', 0];
-        assert!(Cursor::new(&good, 0).record().is_some());
+        assert!(RecordCursor::new(&good, 0).record().is_some());
         for length in [0x0c, 0x10, 1, 0, 3] {
             let mut bad = good;
             bad[0] = length;
-            assert_eq!(Cursor::new(&bad, 0).record(), None, "length byte {length}");
+            assert_eq!(RecordCursor::new(&bad, 0).record(), None, "length byte {length}");
         }
     }
 }

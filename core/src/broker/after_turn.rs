@@ -6,12 +6,12 @@ use bytes::Bytes;
 
 use super::message::MarkerReply;
 use crate::io::RequestId;
-use crate::types::{Marker, Offset, PartitionId};
+use crate::types::{Offset, PartitionId, TxnMarker};
 use crate::{group, txn};
 
 /// An action that runs, in append order, when its turn is persisted, and fails if the turn fails.
 #[derive(Clone, Debug)]
-pub(crate) enum AfterTurn {
+pub(crate) enum OnPersisted {
     /// Advances the high watermark of a partition past an append. Precedes every other action for
     /// that append.
     HighWatermark { partition: PartitionId, last_offset: Offset },
@@ -27,7 +27,7 @@ pub(crate) enum AfterTurn {
     /// change.
     Change,
     /// Reports that a marker has been written.
-    Marker { partition: PartitionId, marker: Marker, reply: MarkerReply },
+    Marker { partition: PartitionId, marker: TxnMarker, reply: MarkerReply },
     /// Completes the creation of a log.
     LogCreated { partition: PartitionId },
     /// Applies a new log start offset.
@@ -37,7 +37,7 @@ pub(crate) enum AfterTurn {
     Import { partition: PartitionId, epoch: i32 },
 }
 
-impl AfterTurn {
+impl OnPersisted {
     /// Returns the partition that this broker must still lead for the action to succeed.
     pub(crate) const fn partition(&self) -> Option<PartitionId> {
         match self {
@@ -55,9 +55,9 @@ impl AfterTurn {
 
 /// The reason why an action that waited for persistence failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Failure {
+pub(crate) enum PersistFailure {
     /// The write to disk failed.
     Storage,
     /// This broker no longer leads the partition.
-    Lost,
+    LeadershipLost,
 }

@@ -15,8 +15,8 @@
 
 use alloc::collections::BTreeMap;
 
-use super::phase::{Loading, Phase};
-use super::{Broker, Listener, Notice, Timer};
+use super::phase::{BrokerPhase, LoadTarget};
+use super::{Broker, BrokerEvent, BrokerTimer, EventSink};
 use crate::io::Output;
 use crate::mark;
 use crate::partition::{LogConfig, Partition};
@@ -31,11 +31,11 @@ const CREATE_LOG_RETRY_MS: u64 = 1_000;
 /// name, in ms.
 const SET_ASIDE_MS: u64 = 5;
 
-impl<L: Listener> Broker<L> {
+impl<L: EventSink> Broker<L> {
     pub(crate) fn start(&mut self) {
-        self.phase = Phase::Recovering;
-        if self.is_told_of_topics() {
-            let founding = self.meta.plan_founding();
+        self.phase = BrokerPhase::Recovering;
+        if self.has_external_metadata() {
+            let founding = self.meta.plan_bootstrap();
             self.metadata_persisted(&founding, self.metadata_end);
         }
         self.store.start();
@@ -50,17 +50,17 @@ impl<L: Listener> Broker<L> {
         let now_ms = self.now.wall_ms;
         let partition = Partition::recover(log.id, log.topic.clone(), config, 0, &log, now_ms);
         self.partitions.insert(log.id, partition);
-        self.load_on(Loading::Metadata, log.id, log.log_start);
+        self.continue_load(LoadTarget::Metadata, log.id, log.log_start);
     }
 
     /// Tells the store which logs belong to this broker, as soon as the metadata is available. If
     /// the metadata is damaged or lost, ownership is unknown and the files are left untouched.
-    pub(super) fn judge_logs(&mut self) {
-        let is_coming = self.partitions.contains_key(&PartitionId::METADATA);
-        if self.boot.unjudged && (self.boot.metadata_read || !is_coming) {
-            self.boot.unjudged = false;
-            let (meta, is_alone) = (&self.meta, self.cluster.is_none());
-            self.store.judge_logs(|id| is_alone && meta.has_partition(id));
+    pub(super) fn classify_logs(&mut self) {
+        let has_metadata_log = self.partitions.contains_key(&PartitionId::METADATA);
+        if self.boot.needs_classification && (self.boot.metadata_read || !has_metadata_log) {
+            self.boot.needs_classification = false;
+            let (meta, is_standalone) = (&self.meta, self.cluster.is_none());
+            self.store.resolve_log_ownership(|id| is_standalone && meta.has_partition(id));
         }
     }
 
@@ -86,14 +86,14 @@ impl<L: Listener> Broker<L> {
             return;
         }
         self.boot.prepared = true;
-        self.phase = Phase::Booting;
+        self.phase = BrokerPhase::Booting;
         let epoch = self.meta.leader_epoch();
         let now_ms = self.now.wall_ms;
         // A clustered broker leads only the partitions assigned to it, and receives their logs with
         // the assignment.
-        let (meta, is_alone) = (&self.meta, self.cluster.is_none());
-        let is_ours = |id| is_alone && (id == PartitionId::METADATA || meta.has_partition(id));
-        self.store.judge_strangers(is_ours);
+        let (meta, is_standalone) = (&self.meta, self.cluster.is_none());
+        let is_ours = |id| is_standalone && (id == PartitionId::METADATA || meta.has_partition(id));
+        self.store.resolve_unknown_dirs(is_ours);
         let mut configs = BTreeMap::new();
         for log in core::mem::take(&mut self.boot.recovered) {
             if !self.store.holds(log.id) {
@@ -135,16 +135,16 @@ impl<L: Listener> Broker<L> {
             if cluster.has_metadata() {
                 self.booted();
                 // Some requests that arrived earlier are waiting for the boot to complete.
-                L::notify(self, Notice::MetadataChanged);
+                L::notify(self, BrokerEvent::MetadataChanged);
             }
             return;
         }
         if !self.create_metadata_log() {
-            return self.timers.set(self.now.at.after_ms(SET_ASIDE_MS), Timer::Boot);
+            return self.timers.set(self.now.at.after_ms(SET_ASIDE_MS), BrokerTimer::Boot);
         }
         let records = self.meta.plan_boot();
         if self.append_metadata(records).is_err() {
-            self.fault("failed to append the boot record to the metadata log".into());
+            self.report_fatal_error("failed to append the boot record to the metadata log".into());
         }
     }
 
@@ -171,9 +171,9 @@ impl<L: Listener> Broker<L> {
     /// a disk that is full at startup must not prevent the broker from serving once space is
     /// available.
     pub(super) fn boot_record_failed(&mut self) {
-        if self.phase == Phase::Booting {
+        if self.phase == BrokerPhase::Booting {
             mark!(BootRecordRetried);
-            self.timers.set(self.now.at.after_ms(CREATE_LOG_RETRY_MS), Timer::Boot);
+            self.timers.set(self.now.at.after_ms(CREATE_LOG_RETRY_MS), BrokerTimer::Boot);
         }
     }
 
@@ -183,7 +183,7 @@ impl<L: Listener> Broker<L> {
         if core::mem::replace(&mut self.boot.booted, true) {
             return;
         }
-        self.phase = Phase::Serving;
+        self.phase = BrokerPhase::Serving;
         let epoch = self.meta.leader_epoch();
         if let Some(metadata) = self.partitions.get_mut(&PartitionId::METADATA) {
             metadata.lead(epoch);
@@ -199,7 +199,7 @@ impl<L: Listener> Broker<L> {
         }
         self.output(Output::Ready);
         self.start_expiry();
-        self.plan_cleaning(false);
+        self.schedule_cleaning(false);
     }
 
     /// Deletes the logs of topics that are not in the metadata: the deletion was persisted but the
@@ -239,13 +239,13 @@ impl<L: Listener> Broker<L> {
         if let Some(partition) = self.partitions.remove(&id) {
             self.resign(partition.topic());
         }
-        self.timers.set(self.now.at.after_ms(CREATE_LOG_RETRY_MS), Timer::CreateLogs);
+        self.timers.set(self.now.at.after_ms(CREATE_LOG_RETRY_MS), BrokerTimer::CreateLogs);
     }
 
     /// Schedules another attempt to create a log whose directory name is still taken by a directory
     /// that is being renamed aside.
     pub(super) fn create_log_when_free(&mut self) {
-        self.timers.set(self.now.at.after_ms(SET_ASIDE_MS), Timer::CreateLogs);
+        self.timers.set(self.now.at.after_ms(SET_ASIDE_MS), BrokerTimer::CreateLogs);
     }
 
     fn resign(&mut self, topic: &TopicPartition) {
@@ -298,18 +298,18 @@ impl<L: Listener> Broker<L> {
         // this one.
         self.loads.retain(|_, load| load.partition != id);
         self.partitions.insert(id, partition);
-        self.tell_beginnings(id);
+        self.set_initial_sequences(id);
         self.set_segment_limits(id);
         match topic.topic.as_str() {
             TRANSACTION_STATE_TOPIC => {
                 self.txn.load(self.now, topic.partition, epoch);
-                self.load_on(Loading::Transactions(topic.partition), id, start);
+                self.continue_load(LoadTarget::Transactions(topic.partition), id, start);
             }
             CONSUMER_OFFSETS_TOPIC => {
                 self.group.load(topic.partition);
-                self.load_on(Loading::Offsets(topic.partition), id, start);
+                self.continue_load(LoadTarget::Offsets(topic.partition), id, start);
             }
-            _ => L::notify(self, Notice::PartitionMoved { partition: id }),
+            _ => L::notify(self, BrokerEvent::PartitionChanged { partition: id }),
         }
     }
 
@@ -319,12 +319,12 @@ impl<L: Listener> Broker<L> {
         if !self.boot.booted {
             return self.stopped();
         }
-        self.phase = Phase::Stopping;
+        self.phase = BrokerPhase::Stopping;
         self.store.stop();
     }
 
     pub(super) fn stopped(&mut self) {
-        self.phase = Phase::Stopped;
+        self.phase = BrokerPhase::Stopped;
         self.output(Output::Stopped);
     }
 

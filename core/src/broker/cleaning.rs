@@ -1,51 +1,51 @@
 //! Selects the next log to clean (Kafka's `LogCleanerManager`).
 
-use super::{Broker, Listener, Timer};
+use super::{Broker, BrokerTimer, EventSink};
 use crate::clean::CleanPlan;
 use crate::partition::{AbortedTxn, LogConfig, Partition};
-use crate::store::Cleanable;
+use crate::store::CleanableRange;
 use crate::types::{Offset, PartitionId};
 
 /// A ratio of 1, in parts per million.
-const ONE: u64 = 1_000_000;
+const PPM: u64 = 1_000_000;
 
-impl<L: Listener> Broker<L> {
+impl<L: EventSink> Broker<L> {
     /// Schedules the next search for a log to clean. After a log was cleaned the search runs
     /// immediately, because there may be more.
-    pub(super) fn plan_cleaning(&mut self, at_once: bool) {
+    pub(super) fn schedule_cleaning(&mut self, immediately: bool) {
         if !self.config.log_cleaner_enable {
             return;
         }
         let backoff = u64::try_from(self.config.log_cleaner_backoff_ms).unwrap_or(0).max(1);
-        let wait_ms = if at_once { 1 } else { backoff };
+        let wait_ms = if immediately { 1 } else { backoff };
         let at = self.now.at.after_ms(wait_ms);
         if let Some(before) = self.cleaning_at.replace(at) {
-            self.timers.cancel(before, Timer::Clean);
+            self.timers.cancel(before, BrokerTimer::Clean);
         }
-        self.timers.set(at, Timer::Clean);
+        self.timers.set(at, BrokerTimer::Clean);
     }
 
     /// Starts cleaning the log with the highest dirty ratio, if any log is eligible.
     pub(super) fn clean_next(&mut self) {
         self.cleaning_at = None;
-        self.retain_compacted();
+        self.enforce_compacted_retention();
         // With a bucket, compaction rewrites the remote segments; local segments are only a cache.
         if !self.store.is_cleaning() && !self.is_in_bucket() {
             let best = self
                 .partitions
                 .compacted()
-                .filter_map(|partition| self.how_dirty(partition))
+                .filter_map(|partition| self.dirty_ratio(partition))
                 .max_by_key(|(dirty, id, _)| (*dirty, core::cmp::Reverse(*id)));
             if let Some((_, id, cleanable)) = best {
                 self.clean(id, cleanable);
             }
         }
-        self.plan_cleaning(false);
+        self.schedule_cleaning(false);
     }
 
     /// Returns the dirty ratio of a compacted log in parts per million, or `None` if it is not
     /// eligible for cleaning.
-    fn how_dirty(&self, partition: &Partition) -> Option<(u64, PartitionId, Cleanable)> {
+    fn dirty_ratio(&self, partition: &Partition) -> Option<(u64, PartitionId, CleanableRange)> {
         let config = partition.config();
         let old_ms = match config.min_compaction_lag_ms {
             0 => i64::MAX,
@@ -57,7 +57,7 @@ impl<L: Listener> Broker<L> {
         Some((dirty, partition.id(), found))
     }
 
-    fn clean(&mut self, id: PartitionId, cleanable: Cleanable) {
+    fn clean(&mut self, id: PartitionId, cleanable: CleanableRange) {
         let Some(partition) = self.partitions.get(&id) else { return };
         let (remembered, fenced) = partition.remembered();
         let plan = CleanPlan {
@@ -87,15 +87,15 @@ impl<L: Listener> Broker<L> {
     }
 
     pub(super) fn cleaning_ended(&mut self, done: bool) {
-        self.plan_cleaning(done);
+        self.schedule_cleaning(done);
     }
 }
 
 /// Returns the dirty ratio in parts per million if it exceeds `min.cleanable.dirty.ratio` or the
 /// oldest dirty record is older than `max.compaction.lag.ms`.
-fn dirty_ppm(now_ms: i64, config: &LogConfig, found: &Cleanable) -> Option<u64> {
+fn dirty_ppm(now_ms: i64, config: &LogConfig, found: &CleanableRange) -> Option<u64> {
     let all = found.clean_bytes.saturating_add(found.dirty_bytes).max(1);
-    let dirty = found.dirty_bytes.saturating_mul(ONE) / all;
+    let dirty = found.dirty_bytes.saturating_mul(PPM) / all;
     let overdue_ms = now_ms.saturating_sub(config.max_compaction_lag_ms);
     let overdue = config.max_compaction_lag_ms < i64::MAX
         && found.dirty_since_ms >= 0
@@ -126,7 +126,7 @@ mod tests {
             (90, 0, 0, 1_000, None),
         ] {
             let config = LogConfig { max_compaction_lag_ms, ..LogConfig::default() };
-            let cleanable = Cleanable {
+            let cleanable = CleanableRange {
                 start: 0,
                 holes_end: 0,
                 first_dirty: 0,

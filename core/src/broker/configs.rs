@@ -8,13 +8,13 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::internal_topics::metadata_log_config;
-use super::{AfterTurn, Broker, Listener, Notice, Refused, settings};
+use super::{AppendRejection, Broker, BrokerEvent, EventSink, OnPersisted, settings};
 use crate::config::{check_names, check_value, is_dynamic};
 use crate::io::RequestId;
 use crate::partition::LogConfig;
 use crate::types::{METADATA_TOPIC, PartitionId, TopicName};
 
-impl<L: Listener> Broker<L> {
+impl<L: EventSink> Broker<L> {
     /// Returns the effective log configuration of a topic.
     pub(crate) fn log_config(&self, topic: &TopicName) -> LogConfig {
         if topic.as_str() == METADATA_TOPIC {
@@ -29,7 +29,7 @@ impl<L: Listener> Broker<L> {
     /// Returns whether a change to configs or partition counts is being written. The next change
     /// must wait for it, because changes are planned against persisted state.
     pub(crate) const fn is_changing(&self) -> bool {
-        self.changing
+        self.change_in_flight
     }
 
     /// Appends a change. The request has a single part, which completes when the change is
@@ -38,18 +38,18 @@ impl<L: Listener> Broker<L> {
         &mut self,
         request: RequestId,
         records: Vec<Bytes>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), AppendRejection> {
         self.append_metadata(records)?;
-        self.changing = true;
+        self.change_in_flight = true;
         let partition = PartitionId::METADATA;
-        self.when_changed(AfterTurn::Part { request, part: 0, partition });
-        self.when_changed(AfterTurn::Change);
+        self.when_changed(OnPersisted::Part { request, part: 0, partition });
+        self.when_changed(OnPersisted::Change);
         Ok(())
     }
 
-    pub(super) fn change_decided(&mut self) {
-        self.changing = false;
-        L::notify(self, Notice::MetadataChanged);
+    pub(super) fn change_completed(&mut self) {
+        self.change_in_flight = false;
+        L::notify(self, BrokerEvent::MetadataChanged);
     }
 
     /// Validates a dynamic configuration update for this broker or for the cluster-wide default.
@@ -60,11 +60,11 @@ impl<L: Listener> Broker<L> {
     /// Returns a human-readable reason if the update is invalid.
     pub(crate) fn check_dynamic(
         &self,
-        is_for_all: bool,
+        is_cluster_default: bool,
         set: &BTreeMap<Arc<str>, Arc<str>>,
         values: &BTreeMap<Arc<str>, Arc<str>>,
     ) -> Result<(), String> {
-        check_names(set, is_for_all)?;
+        check_names(set, is_cluster_default)?;
         set.iter().try_for_each(|(name, value)| check_value(name, value))?;
         let mut config = self.static_config.clone();
         for (name, value) in values {
@@ -76,19 +76,19 @@ impl<L: Listener> Broker<L> {
         }
         // If the configuration is already invalid, do not reject the change: it may be part of the
         // fix.
-        let is_sound = self.config.validate().is_ok();
-        config.validate().or_else(|error| if is_sound { Err(error.to_string()) } else { Ok(()) })
+        let was_valid = self.config.validate().is_ok();
+        config.validate().or_else(|error| if was_valid { Err(error.to_string()) } else { Ok(()) })
     }
 
     /// Applies the changed configs of a group. They take effect at its next heartbeat.
     pub(super) fn group_config_changed(&mut self, group: &Arc<str>) {
-        let own = self.meta.own_settings(&self.config, group);
+        let own = self.meta.group_overrides(&self.config, group);
         self.group.settings_changed(group, own);
     }
 
     /// Applies changed dynamic broker configs to the broker and to its topics.
     pub(super) fn broker_configs_changed(&mut self) {
-        self.take_dynamic_configs();
+        self.apply_dynamic_configs();
         let names: Vec<TopicName> = self.meta.topics().map(|topic| topic.name.clone()).collect();
         for name in names {
             self.topic_config_changed(&name);
@@ -97,7 +97,7 @@ impl<L: Listener> Broker<L> {
 
     /// Recomputes the effective configuration from the dynamic broker configs in the metadata
     /// image.
-    pub(super) fn take_dynamic_configs(&mut self) {
+    pub(super) fn apply_dynamic_configs(&mut self) {
         let mut config = self.static_config.clone();
         for (name, value) in self.meta.dynamic_configs() {
             // Ignore configs that only a later release can set dynamically.

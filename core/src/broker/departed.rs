@@ -2,58 +2,59 @@
 
 use alloc::collections::BTreeMap;
 
-use super::{Broker, Listener};
-use crate::partition::{Beginnings, Partition};
+use super::{Broker, EventSink};
+use crate::partition::{InitialSequences, Partition};
 use crate::types::{PartitionId, TopicPartition};
 
 /// The maximum combined number of logs and producers that are retained.
-const REMEMBERED_MAX: usize = 20_000;
+const ENTRIES_MAX: usize = 20_000;
 
 /// The sequences at which the producers of deleted logs may continue.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Departed {
-    logs: BTreeMap<TopicPartition, Beginnings>,
+pub(super) struct DeletedLogProducers {
+    logs: BTreeMap<TopicPartition, InitialSequences>,
     /// The number of logs plus the number of producers in `logs`.
     size: usize,
 }
 
-impl Departed {
+impl DeletedLogProducers {
     fn insert(&mut self, partition: Partition) {
         let topic = partition.topic().clone();
-        let beginnings = partition.beginnings_of_successor();
+        let sequences = partition.into_initial_sequences();
         self.remove(&topic);
-        self.size += 1 + beginnings.producers();
-        self.logs.insert(topic, beginnings);
+        self.size += 1 + sequences.producers();
+        self.logs.insert(topic, sequences);
         // Any entry may be evicted: the recreated log then behaves as it would after a restart.
-        while self.size > REMEMBERED_MAX
-            && let Some((_, forgotten)) = self.logs.pop_first()
+        while self.size > ENTRIES_MAX
+            && let Some((_, evicted)) = self.logs.pop_first()
         {
-            self.size -= 1 + forgotten.producers();
+            self.size -= 1 + evicted.producers();
         }
     }
 
-    fn remove(&mut self, topic: &TopicPartition) -> Option<Beginnings> {
-        let beginnings = self.logs.remove(topic)?;
-        self.size -= 1 + beginnings.producers();
-        Some(beginnings)
+    fn remove(&mut self, topic: &TopicPartition) -> Option<InitialSequences> {
+        let sequences = self.logs.remove(topic)?;
+        self.size -= 1 + sequences.producers();
+        Some(sequences)
     }
 }
 
-impl<L: Listener> Broker<L> {
+impl<L: EventSink> Broker<L> {
     /// Records the producer state of a deleted log.
-    pub(super) fn log_departed(&mut self, partition: Partition) {
+    pub(super) fn record_deleted_log(&mut self, partition: Partition) {
         if !partition.topic().topic.is_internal() {
-            self.departed.insert(partition);
+            self.deleted_logs.insert(partition);
         }
     }
 
     /// Sets the initial sequences that producers may use in a log that has never held a record.
-    pub(super) fn tell_beginnings(&mut self, id: PartitionId) {
+    pub(super) fn set_initial_sequences(&mut self, id: PartitionId) {
         let Some(partition) = self.partitions.get_mut(&id) else { return };
-        let departed = self.departed.remove(partition.topic());
+        let deleted = self.deleted_logs.remove(partition.topic());
         let is_successor = self.meta.is_successor(id.topic_id);
-        let unknown = if is_successor { Beginnings::ANYWHERE } else { Beginnings::NONE };
-        partition.succeed(departed.unwrap_or(unknown));
+        let unknown =
+            if is_successor { InitialSequences::ANYWHERE } else { InitialSequences::NONE };
+        partition.set_initial_sequences(deleted.unwrap_or(unknown));
     }
 }
 
@@ -64,15 +65,15 @@ mod tests {
 
     #[test]
     fn deleted_log_producer_state_is_bounded() {
-        let mut departed = Departed::default();
-        for n in 0..REMEMBERED_MAX + 5 {
+        let mut deleted = DeletedLogProducers::default();
+        for n in 0..ENTRIES_MAX + 5 {
             let topic = TopicPartition::new("t", i32::try_from(n).unwrap());
             let partition = Partition::new(PartitionId::METADATA, topic, LogConfig::default(), 0);
-            departed.insert(partition.clone());
-            departed.insert(partition);
+            deleted.insert(partition.clone());
+            deleted.insert(partition);
         }
-        assert_eq!((departed.size, departed.logs.len()), (REMEMBERED_MAX, REMEMBERED_MAX));
-        assert!(departed.remove(&TopicPartition::new("t", 9)).is_some());
-        assert_eq!(departed.size, REMEMBERED_MAX - 1);
+        assert_eq!((deleted.size, deleted.logs.len()), (ENTRIES_MAX, ENTRIES_MAX));
+        assert!(deleted.remove(&TopicPartition::new("t", 9)).is_some());
+        assert_eq!(deleted.size, ENTRIES_MAX - 1);
     }
 }

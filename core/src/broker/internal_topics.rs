@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use super::settings::{TOMBSTONE_BATCH_BYTES, log_config};
-use super::{Broker, Listener, Refused};
+use super::{AppendRejection, Broker, EventSink};
 use crate::batch::BatchHeader;
 use crate::partition::{AppendError, LogConfig};
 use crate::types::{CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
@@ -22,10 +22,10 @@ pub(super) fn metadata_log_config() -> LogConfig {
     LogConfig { max_message_bytes: METADATA_BATCH_BYTES_MAX, ..LogConfig::default() }
 }
 
-impl<L: Listener> Broker<L> {
+impl<L: EventSink> Broker<L> {
     /// Returns whether `records` exceed the limits for one metadata change. A change is atomic, so
     /// it must also fit in one turn.
-    pub(crate) fn is_too_large_a_change(&self, records: &[Bytes]) -> bool {
+    pub(crate) fn is_change_too_large(&self, records: &[Bytes]) -> bool {
         let bytes: usize = records.iter().map(|record| record.len() + RECORD_OVERHEAD_BYTES).sum();
         let bytes_max = u64::from(METADATA_BATCH_BYTES_MAX.unsigned_abs());
         let bytes_max = bytes_max.min(self.store.max_turn_bytes());
@@ -53,12 +53,12 @@ impl<L: Listener> Broker<L> {
 
 /// Logs that an internal append exceeded a limit of its log. A waiting request also gets the error,
 /// but often there is none. Errors that concern a producer's state are not logged.
-pub(super) fn log_refusal(topic: &str, refused: &Refused) {
-    if let Refused::Partition(
+pub(super) fn log_rejected_append(topic: &str, rejection: &AppendRejection) {
+    if let AppendRejection::Partition(
         error @ (AppendError::MessageTooLarge { .. }
         | AppendError::RecordListTooLarge { .. }
         | AppendError::OffsetsExhausted),
-    ) = refused
+    ) = rejection
     {
         tracing::warn!(topic, %error, "append to an internal topic was rejected");
     }

@@ -4,35 +4,35 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::phase::{Load, Loading};
-use super::{Broker, Listener};
+use super::phase::{LoadTarget, LogLoad};
+use super::{Broker, EventSink};
 use crate::batch::{self, CheckedBatch, Record};
 use crate::group::LoadedBatch;
 use crate::mark;
 use crate::partition::Partition;
-use crate::store::{Batches, ReadOutcome, StorageError, Wanted};
+use crate::store::{ReadBatches, ReadOutcome, ReadRequest, StorageError};
 use crate::types::{Offset, PartitionId};
 
 /// The size of each read while loading a log, in bytes.
 const LOAD_CHUNK_BYTES: u32 = 1 << 20;
 
-impl<L: Listener> Broker<L> {
+impl<L: EventSink> Broker<L> {
     /// Reads the next chunk of a log that is being loaded, or finishes the load at the end of the
     /// log.
-    pub(super) fn load_on(&mut self, loading: Loading, id: PartitionId, next: Offset) {
+    pub(super) fn continue_load(&mut self, loading: LoadTarget, id: PartitionId, next: Offset) {
         let mut next = next;
         loop {
             let end = self.partitions.get(&id).map_or(next, Partition::high_watermark);
             if next >= end {
                 return self.load_ended(loading);
             }
-            match self.store.read(id, Wanted::all(next, end, LOAD_CHUNK_BYTES)) {
+            match self.store.read(id, ReadRequest::all(next, end, LOAD_CHUNK_BYTES)) {
                 ReadOutcome::Ready(found) => match self.load_parts(loading, &found.parts) {
                     Some(after) if after > next => next = after,
                     _ => return self.load_failed(loading, &"no valid batch at the next offset"),
                 },
                 ReadOutcome::Pending(read) => {
-                    self.loads.insert(read, Load { into: loading, partition: id, next });
+                    self.loads.insert(read, LogLoad { into: loading, partition: id, next });
                     return;
                 }
                 ReadOutcome::Error(error) => return self.load_failed(loading, &error),
@@ -41,15 +41,15 @@ impl<L: Listener> Broker<L> {
     }
 
     /// Handles a completed read of a log that is being loaded.
-    pub(super) fn load_read(&mut self, load: Load, result: Result<Batches, StorageError>) {
-        let Load { into: loading, partition, next } = load;
+    pub(super) fn load_read(&mut self, load: LogLoad, result: Result<ReadBatches, StorageError>) {
+        let LogLoad { into: loading, partition, next } = load;
         // A clustered broker may have lost the partition while the read was in flight.
-        if self.is_member() && !self.partitions.contains_key(&partition) {
+        if self.is_clustered() && !self.partitions.contains_key(&partition) {
             return;
         }
         match result {
             Ok(found) => match self.load_parts(loading, &found.parts) {
-                Some(after) if after > next => self.load_on(loading, partition, after),
+                Some(after) if after > next => self.continue_load(loading, partition, after),
                 _ => self.load_failed(loading, &"no valid batch at the next offset"),
             },
             Err(error) => self.load_failed(loading, &error),
@@ -58,7 +58,7 @@ impl<L: Listener> Broker<L> {
 
     /// Replays the batches of one read. Returns the offset after the last batch, or `None` if a
     /// record cannot be decoded.
-    fn load_parts(&mut self, loading: Loading, parts: &[Bytes]) -> Option<Offset> {
+    fn load_parts(&mut self, loading: LoadTarget, parts: &[Bytes]) -> Option<Offset> {
         let mut after = None;
         for batch in batch::batches(batch::join(parts)) {
             let batch = batch.ok()?;
@@ -71,7 +71,7 @@ impl<L: Listener> Broker<L> {
 
     fn load_batch(
         &mut self,
-        loading: Loading,
+        loading: LoadTarget,
         batch: &CheckedBatch,
         records: &[Record],
     ) -> Option<()> {
@@ -80,26 +80,26 @@ impl<L: Listener> Broker<L> {
         let marker = batch::parse_marker(batch);
         // Control batches hold no coordinator state. Any client may write a marker to any partition
         // (WriteTxnMarkers), and only markers in the offsets topic have an effect.
-        let is_offsets = matches!(loading, Loading::Offsets(_));
+        let is_offsets = matches!(loading, LoadTarget::Offsets(_));
         if batch.header().is_control() && !(is_offsets && marker.is_some()) {
             return Some(());
         }
         match loading {
-            Loading::Metadata => {
+            LoadTarget::Metadata => {
                 for record in records {
                     if let Some(value) = &record.value {
                         self.meta.replay(offset_of(record), value).ok()?;
                     }
                 }
             }
-            Loading::Transactions(partition) => {
+            LoadTarget::Transactions(partition) => {
                 for record in records {
                     if let Some(key) = &record.key {
                         self.txn.load_record(partition, key, record.value.as_ref()).ok()?;
                     }
                 }
             }
-            Loading::Offsets(partition) => {
+            LoadTarget::Offsets(partition) => {
                 let all: Vec<_> = records
                     .iter()
                     .map(|record| (offset_of(record), record.key.clone(), record.value.clone()))
@@ -114,36 +114,36 @@ impl<L: Listener> Broker<L> {
         Some(())
     }
 
-    fn load_ended(&mut self, loading: Loading) {
+    fn load_ended(&mut self, loading: LoadTarget) {
         match loading {
-            Loading::Metadata => {
+            LoadTarget::Metadata => {
                 self.boot.metadata_read = true;
                 let log = self.partitions.get(&PartitionId::METADATA);
                 self.metadata_end = log.map_or(0, Partition::high_watermark);
-                self.tell_groups_all();
+                self.notify_groups_of_all_topics();
                 let level = self.meta.feature_level(crate::meta::TRANSACTION_VERSION);
                 self.txn.set_transaction_version(level);
                 // Logs pick up their configs when they are opened.
-                self.take_dynamic_configs();
+                self.apply_dynamic_configs();
                 self.internal_topics_changed();
                 let groups: Vec<_> = self.meta.groups_with_configs().cloned().collect();
                 for group in groups {
                     self.group_config_changed(&group);
                 }
-                self.judge_logs();
+                self.classify_logs();
                 self.prepare_logs();
             }
-            Loading::Transactions(partition) => {
+            LoadTarget::Transactions(partition) => {
                 self.txn.loaded(self.now, partition);
             }
-            Loading::Offsets(partition) => self.group.loaded(self.now, partition),
+            LoadTarget::Offsets(partition) => self.group.loaded(self.now, partition),
         }
     }
 
     /// Reports a log that cannot be read. Its coordinator stays in the loading state, so clients
     /// retry.
-    fn load_failed(&mut self, loading: Loading, error: &dyn core::fmt::Display) {
+    fn load_failed(&mut self, loading: LoadTarget, error: &dyn core::fmt::Display) {
         mark!(LoadFailed);
-        self.fault(alloc::format!("failed to load {loading:?}: {error}"));
+        self.report_fatal_error(alloc::format!("failed to load {loading:?}: {error}"));
     }
 }

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use crate::error::ErrorCode;
 use crate::io::RequestId;
 use crate::txn::{MarkerToken, VerifyId};
-use crate::types::{Marker, ProducerEpoch, ProducerId, TopicPartition};
+use crate::types::{ProducerEpoch, ProducerId, TopicPartition, TxnMarker};
 
 /// The recipient of the result of a marker write.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -18,7 +18,7 @@ pub(crate) enum MarkerReply {
     /// The transaction coordinator on this broker.
     Coordinator(MarkerToken),
     /// No recipient: the coordinator has proceeded without waiting for the result.
-    Nobody,
+    Discard,
     /// One part of a request. The request assigns the part numbers.
     Request { request: RequestId, part: usize },
 }
@@ -45,7 +45,7 @@ pub(crate) enum Message {
     /// requested partitions.
     Verified { verify: VerifyId, whole: ErrorCode, results: Vec<(TopicPartition, ErrorCode)> },
     /// Coordinator or admin client to leader: ends the transaction in this partition.
-    WriteMarker { to: TopicPartition, marker: Marker, reply: MarkerReply },
+    WriteMarker { to: TopicPartition, marker: TxnMarker, reply: MarkerReply },
     /// Leader to coordinator: the result of the marker write.
     MarkerWritten { reply: MarkerReply, result: Result<(), ErrorCode> },
 }

@@ -2,13 +2,13 @@
 //! coordinators) and routes effects and messages between them.
 //!
 //! This layer does not handle requests or responses. When something happens that a pending request
-//! may be waiting for, it immediately passes a [`Notice`] to its [event sink](Listener).
+//! may be waiting for, it immediately passes a [`BrokerEvent`] to its [event sink](EventSink).
 //!
 //! * Each input is one *turn*. So is each [`Message`] between state machines, even when both are on
 //!   this broker. A crash can occur between any two turns.
 //! * The appends of a turn are written to the journal as one frame. Work that depends on them is a
-//!   list of [`AfterTurn`] actions, which run when the frame is persisted and fail if it is not.
-//! * The state machines never call each other. They queue effects, and [`Broker::settle`] delivers
+//!   list of [`OnPersisted`] actions, which run when the frame is persisted and fail if it is not.
+//! * The state machines never call each other. They queue effects, and [`Broker::process_effects`] delivers
 //!   them.
 
 mod after_turn;
@@ -37,31 +37,31 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-pub(crate) use self::after_turn::AfterTurn;
-use self::cluster::state::Cluster;
-use self::departed::Departed;
+pub(crate) use self::after_turn::OnPersisted;
+use self::cluster::state::BrokerClusterState;
+use self::departed::DeletedLogProducers;
 pub(crate) use self::message::{MarkerReply, Message, VerifyRequest};
-pub(crate) use self::notice::Notice;
-pub(crate) use self::partitions::Partitions;
-use self::phase::{Boot, Load, Phase};
-pub(crate) use self::refused::Refused;
-pub(crate) use self::timers::Timer;
-use self::timers::Timers;
+pub(crate) use self::notice::BrokerEvent;
+pub(crate) use self::partitions::OpenPartitions;
+use self::phase::{BootState, BrokerPhase, LogLoad};
+pub(crate) use self::refused::AppendRejection;
+pub(crate) use self::timers::BrokerTimer;
+use self::timers::BrokerTimerQueue;
 use crate::config::BrokerConfig;
 use crate::group::GroupCoordinator;
-use crate::ids::IdSource;
+use crate::ids::IdGenerator;
 use crate::io::Output;
-use crate::meta::Meta;
+use crate::meta::MetadataImage;
 use crate::store::{ReadId, Store, TurnId};
 use crate::time::{Now, Timestamp};
 use crate::txn::{TxnCoordinator, VerifyId};
 use crate::types::Offset;
 
 /// The receiver of broker events.
-pub(crate) trait Listener: Sized {
+pub(crate) trait EventSink: Sized {
     /// Handles an event. The handler may use the broker immediately; its appends join the open
     /// turn.
-    fn notify(broker: &mut Broker<Self>, notice: Notice);
+    fn notify(broker: &mut Broker<Self>, notice: BrokerEvent);
 }
 
 /// The state machines, the open turn and the actions that wait for persistence.
@@ -73,30 +73,30 @@ pub(crate) struct Broker<L> {
     pub(crate) config: BrokerConfig,
     static_config: BrokerConfig,
     /// Whether a change to configs or partition counts is being written.
-    changing: bool,
+    change_in_flight: bool,
     pub(crate) now: Now,
-    phase: Phase,
-    boot: Boot,
-    pub(crate) meta: Meta,
-    pub(crate) partitions: Partitions,
+    phase: BrokerPhase,
+    boot: BootState,
+    pub(crate) meta: MetadataImage,
+    pub(crate) partitions: OpenPartitions,
     pub(crate) txn: TxnCoordinator,
     pub(crate) group: GroupCoordinator,
     pub(crate) store: Store,
     messages: VecDeque<Message>,
     outputs: VecDeque<Output>,
     /// Actions that wait for the appends of the open turn.
-    open_turn: Vec<AfterTurn>,
+    open_turn: Vec<OnPersisted>,
     /// Actions that wait for closed turns that are not yet persisted, oldest first.
-    unpersisted: VecDeque<(TurnId, Vec<AfterTurn>)>,
+    unpersisted: VecDeque<(TurnId, Vec<OnPersisted>)>,
     /// Pending reads of the logs that are being loaded.
-    loads: BTreeMap<ReadId, Load>,
-    pub(crate) timers: Timers,
+    loads: BTreeMap<ReadId, LogLoad>,
+    pub(crate) timers: BrokerTimerQueue,
     next_verify: u64,
     /// Cluster state; `None` on a standalone broker.
-    cluster: Option<Box<Cluster>>,
+    cluster: Option<Box<BrokerClusterState>>,
     /// The time of the next search for a log to clean.
     cleaning_at: Option<Timestamp>,
-    departed: Departed,
+    deleted_logs: DeletedLogProducers,
     /// The offset after the last applied metadata record.
     metadata_end: Offset,
     /// Markers of decided transactions that are being held back; `None` if markers are sent
@@ -104,20 +104,21 @@ pub(crate) struct Broker<L> {
     held_markers: Option<Vec<Message>>,
 }
 
-impl<L: Listener> Broker<L> {
+impl<L: EventSink> Broker<L> {
     /// Creates a broker. No files are read until it is started.
     pub(crate) fn new(config: BrokerConfig, clients: L) -> Self {
-        let mut meta = Meta::new(settings::meta(&config), IdSource::new(config.entropy));
+        let mut meta =
+            MetadataImage::new(settings::meta(&config), IdGenerator::new(config.entropy));
         if !config.verdict_dynamic_settings {
-            meta.pass_over_dynamic();
+            meta.ignore_dynamic_configs();
         }
         Self {
             clients,
             now: Now::default(),
-            phase: Phase::New,
-            boot: Boot::default(),
+            phase: BrokerPhase::New,
+            boot: BootState::default(),
             meta,
-            partitions: Partitions::default(),
+            partitions: OpenPartitions::default(),
             txn: TxnCoordinator::new(settings::txn(&config)),
             group: GroupCoordinator::new(settings::group(&config)),
             store: Store::new(settings::store(&config)),
@@ -126,14 +127,14 @@ impl<L: Listener> Broker<L> {
             open_turn: Vec::new(),
             unpersisted: VecDeque::new(),
             loads: BTreeMap::new(),
-            timers: Timers::default(),
+            timers: BrokerTimerQueue::default(),
             next_verify: 0,
             cluster: None,
             cleaning_at: None,
-            departed: Departed::default(),
+            deleted_logs: DeletedLogProducers::default(),
             metadata_end: 0,
             held_markers: None,
-            changing: false,
+            change_in_flight: false,
             static_config: config.clone(),
             config,
         }
@@ -146,16 +147,16 @@ impl<L: Listener> Broker<L> {
 
     /// Returns whether the broker is serving requests.
     pub(crate) fn is_serving(&self) -> bool {
-        self.phase == Phase::Serving
+        self.phase == BrokerPhase::Serving
     }
 
     /// Finishes an input by processing the effects that it queued.
     pub(crate) fn end_input(&mut self) {
         self.open_recovered_logs();
-        self.settle();
-        if self.imports_wait() {
-            self.advance_imports();
-            self.settle();
+        self.process_effects();
+        if self.has_pending_leader_loads() {
+            self.advance_leader_loads();
+            self.process_effects();
         }
     }
 
@@ -174,14 +175,14 @@ impl<L: Listener> Broker<L> {
             }
             if let Some(message) = self.messages.pop_front() {
                 self.deliver(message);
-                self.settle();
+                self.process_effects();
                 continue;
             }
             self.store.flush();
             if !self.store.has_events() {
                 return self.next_output();
             }
-            self.settle();
+            self.process_effects();
         }
     }
 
@@ -198,10 +199,10 @@ impl<L: Listener> Broker<L> {
 
     /// Returns the time at which the next tick is needed, if any.
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
-        if self.phase == Phase::Stopped {
+        if self.phase == BrokerPhase::Stopped {
             return None;
         }
-        let unopened = self.boot.wants_to_go_on().then_some(self.now.at);
+        let unopened = self.boot.has_logs_to_open().then_some(self.now.at);
         [
             self.timers.next(),
             self.txn.next_timeout(),
@@ -219,7 +220,7 @@ impl<L: Listener> Broker<L> {
         self.outputs.push_back(output);
     }
 
-    fn fault(&mut self, reason: String) {
+    fn report_fatal_error(&mut self, reason: String) {
         self.output(Output::Fault { reason });
     }
 

@@ -6,15 +6,15 @@ use alloc::vec::Vec;
 use crate::error::ErrorCode;
 use crate::group::GroupReply;
 use crate::io::RequestId;
-use crate::store::{Batches, ReadId, StorageError};
+use crate::store::{ReadBatches, ReadId, StorageError};
 use crate::txn::{TxnReply, VerifyId};
 use crate::types::{PartitionId, TopicPartition};
 
 /// An event that a pending request may be waiting for.
 #[derive(Debug)]
-pub(crate) enum Notice {
+pub(crate) enum BrokerEvent {
     /// A part of a request was persisted or failed. The request assigns the part numbers.
-    PartDecided { request: RequestId, part: usize, result: Result<(), ErrorCode> },
+    PartCompleted { request: RequestId, part: usize, result: Result<(), ErrorCode> },
     /// The transaction coordinator's reply to a request.
     TxnReply { request: RequestId, reply: TxnReply },
     /// The group coordinator's reply to a request.
@@ -23,12 +23,12 @@ pub(crate) enum Notice {
     /// applies to all requested partitions.
     Verified { verify: VerifyId, whole: ErrorCode, results: Vec<(TopicPartition, ErrorCode)> },
     /// The transaction with this id changed state. Requests that found it completing may retry.
-    TransactionMoved { transactional_id: Arc<str> },
+    TransactionChanged { transactional_id: Arc<str> },
     /// A partition changed: its high watermark or last stable offset advanced, or it was opened or
     /// removed.
-    PartitionMoved { partition: PartitionId },
+    PartitionChanged { partition: PartitionId },
     /// An asynchronous read from the store completed.
-    ReadDone { read: ReadId, result: Result<Batches, StorageError> },
+    ReadDone { read: ReadId, result: Result<ReadBatches, StorageError> },
     /// A topic creation, topic deletion or config change completed or failed.
     MetadataChanged,
     /// The deadline of a request has passed.

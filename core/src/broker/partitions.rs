@@ -9,12 +9,12 @@ use crate::types::PartitionId;
 
 /// The open partitions.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Partitions {
+pub(crate) struct OpenPartitions {
     all: BTreeMap<PartitionId, Partition>,
     compacted: BTreeSet<PartitionId>,
 }
 
-impl Deref for Partitions {
+impl Deref for OpenPartitions {
     type Target = BTreeMap<PartitionId, Partition>;
 
     fn deref(&self) -> &Self::Target {
@@ -22,7 +22,7 @@ impl Deref for Partitions {
     }
 }
 
-impl Partitions {
+impl OpenPartitions {
     pub(crate) fn get_mut(&mut self, id: &PartitionId) -> Option<&mut Partition> {
         self.all.get_mut(id)
     }
@@ -32,7 +32,7 @@ impl Partitions {
     }
 
     pub(super) fn insert(&mut self, id: PartitionId, partition: Partition) {
-        self.note(id, partition.config().compacted);
+        self.set_compacted(id, partition.config().compacted);
         self.all.insert(id, partition);
     }
 
@@ -46,7 +46,7 @@ impl Partitions {
     pub(super) fn set_config(&mut self, id: PartitionId, config: &LogConfig) {
         if let Some(partition) = self.all.get_mut(&id) {
             partition.set_config(config.clone());
-            self.note(id, config.compacted);
+            self.set_compacted(id, config.compacted);
         }
     }
 
@@ -55,7 +55,7 @@ impl Partitions {
         self.compacted.iter().filter_map(|id| self.all.get(id))
     }
 
-    fn note(&mut self, id: PartitionId, compacted: bool) {
+    fn set_compacted(&mut self, id: PartitionId, compacted: bool) {
         if compacted {
             self.compacted.insert(id);
         } else {
@@ -73,13 +73,13 @@ mod tests {
     fn compacted_index_follows_partition_config() {
         let id = |partition| PartitionId { topic_id: TopicId(1), partition };
         let config = |compacted| LogConfig { compacted, ..LogConfig::default() };
-        let mut partitions = Partitions::default();
+        let mut partitions = OpenPartitions::default();
         for (partition, compacted) in [(0, true), (1, false), (2, true)] {
             let topic = TopicPartition::new("t", partition);
             let new = Partition::new(id(partition), topic, config(compacted), 0);
             partitions.insert(id(partition), new);
         }
-        let compacted = |partitions: &Partitions| -> alloc::vec::Vec<i32> {
+        let compacted = |partitions: &OpenPartitions| -> alloc::vec::Vec<i32> {
             partitions.compacted().map(|partition| partition.id().partition).collect()
         };
         assert_eq!(compacted(&partitions), [0, 2]);

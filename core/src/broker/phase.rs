@@ -8,7 +8,7 @@ use crate::types::{Offset, PartitionId};
 
 /// The lifecycle phase of the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Phase {
+pub(super) enum BrokerPhase {
     /// The broker has not been started.
     New,
     /// The store is recovering the logs.
@@ -25,7 +25,7 @@ pub(super) enum Phase {
 
 /// The progress of startup.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Boot {
+pub(super) struct BootState {
     /// Logs that the store has recovered, held until the metadata is loaded.
     pub(super) recovered: VecDeque<RecoveredLog>,
     /// Partitions that are rebuilt but not yet open, internal ones first.
@@ -33,7 +33,7 @@ pub(super) struct Boot {
     pub(super) rebuilt: BTreeMap<PartitionId, Partition>,
     pub(super) metadata_read: bool,
     /// Whether the store is waiting to learn which of the logs it found belong to this broker.
-    pub(super) unjudged: bool,
+    pub(super) needs_classification: bool,
     pub(super) store_recovered: bool,
     pub(super) prepared: bool,
     pub(super) booted: bool,
@@ -41,8 +41,8 @@ pub(super) struct Boot {
     pub(super) wants_checkpoint: bool,
 }
 
-impl Boot {
-    pub(super) fn wants_to_go_on(&self) -> bool {
+impl BootState {
+    pub(super) fn has_logs_to_open(&self) -> bool {
         self.booted && !self.unopened.is_empty()
     }
 
@@ -54,7 +54,7 @@ impl Boot {
 
 /// The state into which a log is loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Loading {
+pub(super) enum LoadTarget {
     /// The metadata image.
     Metadata,
     /// A partition of the transaction coordinator.
@@ -65,8 +65,8 @@ pub(super) enum Loading {
 
 /// A log that is being loaded, and the next offset to read.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Load {
-    pub(super) into: Loading,
+pub(super) struct LogLoad {
+    pub(super) into: LoadTarget,
     pub(super) partition: PartitionId,
     pub(super) next: Offset,
 }

@@ -7,27 +7,27 @@ use crate::partition::AppendError;
 
 /// The reason why an append was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Refused {
+pub(crate) enum AppendRejection {
     /// This broker has no open log for the partition: [`ErrorCode::NotLeaderOrFollower`].
-    NotHere,
+    NotLeader,
     /// The partition rejected the append.
     Partition(AppendError),
 }
 
-impl From<&Refused> for ErrorCode {
-    fn from(refused: &Refused) -> Self {
-        match refused {
-            Refused::NotHere => Self::NotLeaderOrFollower,
-            Refused::Partition(error) => error.into(),
+impl From<&AppendRejection> for ErrorCode {
+    fn from(rejection: &AppendRejection) -> Self {
+        match rejection {
+            AppendRejection::NotLeader => Self::NotLeaderOrFollower,
+            AppendRejection::Partition(error) => error.into(),
         }
     }
 }
 
-impl Refused {
+impl AppendRejection {
     /// Returns a human-readable error message.
-    pub(crate) fn text(&self) -> String {
+    pub(crate) fn message(&self) -> String {
         match self {
-            Self::NotHere => "this node does not lead the partition".into(),
+            Self::NotLeader => "this node does not lead the partition".into(),
             Self::Partition(error) => alloc::format!("{error}"),
         }
     }

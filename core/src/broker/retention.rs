@@ -3,7 +3,7 @@
 
 use core::ops::Bound;
 
-use super::{AfterTurn, Broker, Listener, Timer};
+use super::{Broker, BrokerTimer, EventSink, OnPersisted};
 use crate::mark;
 use crate::partition::{LogConfig, Partition};
 use crate::types::PartitionId;
@@ -13,48 +13,48 @@ const LOGS_PER_TICK: usize = 500;
 /// The delay between ticks of one retention pass, in ms.
 const PAUSE_MS: u64 = 10;
 
-impl<L: Listener> Broker<L> {
+impl<L: EventSink> Broker<L> {
     /// Schedules the next pass over all logs after `log.retention.check.interval.ms`.
-    fn plan_retention(&mut self) {
+    fn schedule_retention(&mut self) {
         let interval = u64::try_from(self.config.log_retention_check_interval_ms).unwrap_or(1);
-        self.timers.set(self.now.at.after_ms(interval), Timer::Retention(None));
+        self.timers.set(self.now.at.after_ms(interval), BrokerTimer::Retention(None));
     }
 
     /// Enforces retention on the next logs that sort after `after`.
-    pub(super) fn retain(&mut self, after: Option<PartitionId>) {
+    pub(super) fn enforce_retention(&mut self, after: Option<PartitionId>) {
         let begin = after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut last = None;
         let mut due = alloc::vec::Vec::new();
-        let mut seen = 0;
+        let mut checked = 0;
         for (id, partition) in self.partitions.range((begin, Bound::Unbounded)).take(LOGS_PER_TICK)
         {
             last = Some(*id);
-            seen += 1;
+            checked += 1;
             if partition.config().deleted && *id != PartitionId::METADATA {
                 due.push(*id);
             }
         }
         for id in due {
-            self.retain_one(id);
+            self.enforce_log_retention(id);
         }
-        if seen == LOGS_PER_TICK {
-            self.timers.set(self.now.at.after_ms(PAUSE_MS), Timer::Retention(last));
+        if checked == LOGS_PER_TICK {
+            self.timers.set(self.now.at.after_ms(PAUSE_MS), BrokerTimer::Retention(last));
         } else {
-            self.plan_retention();
+            self.schedule_retention();
         }
     }
 
     /// Enforces retention on logs that are also compacted. As in Kafka, this runs on the cleaner's
     /// schedule.
-    pub(super) fn retain_compacted(&mut self) {
+    pub(super) fn enforce_compacted_retention(&mut self) {
         let both = self.partitions.compacted().filter(|partition| partition.config().deleted);
         let both: alloc::vec::Vec<PartitionId> = both.map(Partition::id).collect();
         for id in both {
-            self.retain_one(id);
+            self.enforce_log_retention(id);
         }
     }
 
-    fn retain_one(&mut self, id: PartitionId) {
+    fn enforce_log_retention(&mut self, id: PartitionId) {
         let Some(partition) = self.partitions.get(&id) else { return };
         let config = partition.config();
         let (ms, bytes, end) =
@@ -64,7 +64,7 @@ impl<L: Listener> Broker<L> {
         };
         mark!(RetentionMovedLogStart);
         self.move_log_start(id, offset);
-        self.when_persisted(AfterTurn::LogStart { partition: id, offset });
+        self.when_persisted(OnPersisted::LogStart { partition: id, offset });
         self.split_large_turn();
     }
 
@@ -78,11 +78,11 @@ impl<L: Listener> Broker<L> {
 
     /// Returns the maximum size (bytes) and age (ms) of a log's segments.
     pub(super) fn segment_limits(&self, config: &LogConfig) -> (u32, i64) {
-        let most = if self.config.segment_bytes_max == 0 {
+        let max_bytes = if self.config.segment_bytes_max == 0 {
             u32::MAX
         } else {
             self.config.segment_bytes_max
         };
-        (config.segment_bytes.min(most), config.segment_ms)
+        (config.segment_bytes.min(max_bytes), config.segment_ms)
     }
 }

@@ -7,7 +7,7 @@ use alloc::sync::Arc;
 use crate::batch::{Compression, TimestampType};
 use crate::config::{BrokerConfig, Durability};
 use crate::group::{ConsumerConfig, GroupConfig};
-use crate::meta::{MetaConfig, TopicSettings};
+use crate::meta::{EffectiveTopicConfig, MetadataImageConfig};
 use crate::partition::LogConfig;
 use crate::store::{self, StoreConfig};
 use crate::txn::TxnConfig;
@@ -23,7 +23,7 @@ const WRITE_BEHIND_PARTS: u64 = 256;
 const JOURNAL_BYTES_PER_SYNCED_FILE: u64 = 32 << 10;
 
 /// The default minimum batch size for a direct segment write, in bytes.
-const PLACE_BYTES: u64 = 8 << 10;
+const DIRECT_WRITE_BYTES: u64 = 8 << 10;
 
 fn ms(value: i32) -> u64 {
     u64::try_from(value).unwrap_or(0)
@@ -86,7 +86,7 @@ pub(super) fn store(config: &BrokerConfig) -> StoreConfig {
         )
         .unwrap_or(usize::MAX)
         .max(1),
-        place_bytes_min: place_bytes_min(config),
+        place_bytes_min: direct_write_bytes_min(config),
         unread_bytes_min: config.verdict_sendfile_min_bytes,
         ..StoreConfig::default()
     }
@@ -96,10 +96,10 @@ pub(super) fn store(config: &BrokerConfig) -> StoreConfig {
 ///
 /// With fsync, direct writes are off by default: each log in a turn would need its own sync before
 /// the journal's, which costs more than writing its batches twice.
-fn place_bytes_min(config: &BrokerConfig) -> u64 {
+fn direct_write_bytes_min(config: &BrokerConfig) -> u64 {
     match (config.verdict_place_bytes, config.verdict_durability) {
         (i64::MAX, _) | (..0, Durability::Fsync) => u64::MAX,
-        (..0, Durability::Os) => PLACE_BYTES,
+        (..0, Durability::Os) => DIRECT_WRITE_BYTES,
         (bytes, _) => bytes.unsigned_abs(),
     }
 }
@@ -109,14 +109,14 @@ fn place_bytes_min(config: &BrokerConfig) -> u64 {
 /// to.
 fn static_configs(config: &BrokerConfig) -> BTreeMap<Arc<str>, Arc<str>> {
     let defaults = BrokerConfig::default();
-    let mut given: BTreeMap<Arc<str>, Arc<str>> = config
+    let mut configs: BTreeMap<Arc<str>, Arc<str>> = config
         .differing(&defaults)
         .into_iter()
         .map(|(name, value)| (Arc::from(name), Arc::from(value)))
         .collect();
     for name in &config.given {
         if let Some(value) = config.get(name) {
-            given.insert(Arc::from(*name), Arc::from(value));
+            configs.insert(Arc::from(*name), Arc::from(value));
         }
     }
     let in_ms = [
@@ -125,17 +125,17 @@ fn static_configs(config: &BrokerConfig) -> BTreeMap<Arc<str>, Arc<str>> {
     ];
     for (name, ms) in in_ms {
         if ms(config) != ms(&defaults) {
-            given.insert(Arc::from(name), Arc::from(ms(config).to_string().as_str()));
+            configs.insert(Arc::from(name), Arc::from(ms(config).to_string().as_str()));
         }
     }
-    given
+    configs
 }
 
-pub(super) fn meta(config: &BrokerConfig) -> MetaConfig {
+pub(super) fn meta(config: &BrokerConfig) -> MetadataImageConfig {
     let mut static_configs = static_configs(config);
     let others = config.given_others.iter();
     static_configs.extend(others.map(|(name, value)| (Arc::from(&**name), Arc::from(&**value))));
-    MetaConfig {
+    MetadataImageConfig {
         node_id: config.node_id,
         advertised_host: Arc::from(config.advertised_host.as_str()),
         advertised_port: u16::try_from(config.advertised_port).unwrap_or(0),
@@ -147,7 +147,7 @@ pub(super) fn meta(config: &BrokerConfig) -> MetaConfig {
 }
 
 /// Returns the effective log configuration of a topic.
-pub(super) fn log_config(settings: &TopicSettings, config: &BrokerConfig) -> LogConfig {
+pub(super) fn log_config(settings: &EffectiveTopicConfig, config: &BrokerConfig) -> LogConfig {
     LogConfig {
         max_message_bytes: settings.max_message_bytes,
         timestamp_type: if settings.log_append_time {
@@ -227,7 +227,7 @@ mod tests {
                 verdict_durability: durability,
                 ..BrokerConfig::default()
             };
-            assert_eq!(place_bytes_min(&config), min, "{bytes} {durability:?}");
+            assert_eq!(direct_write_bytes_min(&config), min, "{bytes} {durability:?}");
         }
     }
 
@@ -275,38 +275,38 @@ mod tests {
             entropy: 14,
             ..BrokerConfig::default()
         };
-        let given = group(&config);
-        let numbers = (given.partitions, given.offset_metadata_units_max, given.members_max);
-        assert_eq!((numbers, given.entropy), ((3, 4, 8), 14));
+        let configs = group(&config);
+        let numbers = (configs.partitions, configs.offset_metadata_units_max, configs.members_max);
+        assert_eq!((numbers, configs.entropy), ((3, 4, 8), 14));
         let times = [
-            given.initial_rebalance_delay_ms,
-            given.session_timeout_min_ms,
-            given.session_timeout_max_ms,
-            given.consumer.session_timeout_ms,
-            given.consumer.heartbeat_interval_ms,
+            configs.initial_rebalance_delay_ms,
+            configs.session_timeout_min_ms,
+            configs.session_timeout_max_ms,
+            configs.consumer.session_timeout_ms,
+            configs.consumer.heartbeat_interval_ms,
         ];
-        assert_eq!((times, given.consumer.members_max), ([5, 6, 7, 9, 10], 11));
-        assert_eq!(given.offsets_retention_ms, config.offsets_retention_ms());
-        assert_eq!(given.consumer.assignment_interval_ms, 12);
-        assert_eq!(given.consumer.assignors, Assignors::Range);
-        assert_eq!(given.consumer.regex_refresh_interval_ms, 13);
+        assert_eq!((times, configs.consumer.members_max), ([5, 6, 7, 9, 10], 11));
+        assert_eq!(configs.offsets_retention_ms, config.offsets_retention_ms());
+        assert_eq!(configs.consumer.assignment_interval_ms, 12);
+        assert_eq!(configs.consumer.assignors, Assignors::Range);
+        assert_eq!(configs.consumer.regex_refresh_interval_ms, 13);
     }
 
     #[test]
     fn static_configs_omit_unset_defaults() {
         assert!(static_configs(&BrokerConfig::default()).is_empty());
         let config = BrokerConfig { log_roll_hours: 1, ..BrokerConfig::default() };
-        let given = static_configs(&config);
-        assert_eq!(given.get("log.roll.ms").map(|ms| &**ms), Some("3600000"));
-        assert_eq!(given.get("log.retention.ms"), None);
+        let configs = static_configs(&config);
+        assert_eq!(configs.get("log.roll.ms").map(|ms| &**ms), Some("3600000"));
+        assert_eq!(configs.get("log.retention.ms"), None);
     }
 
     #[test]
     fn static_configs_include_explicitly_set_default() {
         let mut config = BrokerConfig::default();
         config.set("num.partitions", "1").unwrap();
-        let given = static_configs(&config);
-        assert_eq!(given.get("num.partitions").map(|one| &**one), Some("1"));
-        assert_eq!(given.len(), 1);
+        let configs = static_configs(&config);
+        assert_eq!(configs.get("num.partitions").map(|one| &**one), Some("1"));
+        assert_eq!(configs.len(), 1);
     }
 }

@@ -4,36 +4,36 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::after_turn::AfterTurn;
-use super::internal_topics::log_refusal;
+use super::after_turn::OnPersisted;
+use super::internal_topics::log_rejected_append;
 use super::message::{MarkerReply, Message};
-use super::{Broker, Listener, Notice, Refused};
+use super::{AppendRejection, Broker, BrokerEvent, EventSink};
 use crate::batch::{BatchBuilder, CheckedBatch};
 use crate::cluster::ClusterOutput;
 use crate::error::ErrorCode;
 use crate::group::GroupEffect;
 use crate::io::Output;
-use crate::partition::{AppendError, Appended, Guard, Origin};
+use crate::partition::{AppendError, AppendOrigin, AppendOutcome, VerificationGuard};
 use crate::store::StoreEvent;
 use crate::txn::{LogAppendError, TxnEffect, TxnReply, TxnReplyTo};
 use crate::types::{
-    CONSUMER_OFFSETS_TOPIC, Marker, NO_SEQUENCE, PartitionId, TRANSACTION_STATE_TOPIC,
-    TopicPartition,
+    CONSUMER_OFFSETS_TOPIC, NO_SEQUENCE, PartitionId, TRANSACTION_STATE_TOPIC, TopicPartition,
+    TxnMarker,
 };
 use crate::{mark, txn};
 
-impl<L: Listener> Broker<L> {
+impl<L: EventSink> Broker<L> {
     /// Processes effects and events until none remain, then closes the turn.
-    pub(crate) fn settle(&mut self) {
+    pub(crate) fn process_effects(&mut self) {
         loop {
-            while self.settle_once() {}
+            while self.process_one_effect() {}
             if !self.close_turn() {
                 return;
             }
         }
     }
 
-    fn settle_once(&mut self) -> bool {
+    fn process_one_effect(&mut self) -> bool {
         if let Some(event) = self.store.poll_event() {
             self.store_event(event);
         } else if let Some(effect) = self.txn.poll_effect() {
@@ -52,15 +52,15 @@ impl<L: Listener> Broker<L> {
             StoreEvent::TurnsFailed { from, error } => self.turns_failed(from, error),
             StoreEvent::LogRecovered(log) => self.log_recovered(*log),
             StoreEvent::LogsUnjudged => {
-                self.boot.unjudged = true;
-                self.judge_logs();
+                self.boot.needs_classification = true;
+                self.classify_logs();
             }
             StoreEvent::Recovered => self.recovered(),
             StoreEvent::ReadDone { id, result } => {
                 if let Some(load) = self.loads.remove(&id) {
                     self.load_read(load, result);
                 } else {
-                    L::notify(self, Notice::ReadDone { read: id, result });
+                    L::notify(self, BrokerEvent::ReadDone { read: id, result });
                 }
             }
             StoreEvent::CheckpointDue => self.checkpoint(),
@@ -68,7 +68,7 @@ impl<L: Listener> Broker<L> {
             StoreEvent::LogCleaned { id, end, aborted } => self.log_cleaned(id, end, aborted),
             StoreEvent::CleaningEnded { done, .. } => self.cleaning_ended(done),
             StoreEvent::Stopped => self.stopped(),
-            StoreEvent::Fault(reason) => self.fault(reason),
+            StoreEvent::Fault(reason) => self.report_fatal_error(reason),
         }
     }
 
@@ -78,7 +78,7 @@ impl<L: Listener> Broker<L> {
                 self.append_txn_log(id, partition, records);
             }
             TxnEffect::Reply { to: TxnReplyTo::Client(request), reply } => {
-                L::notify(self, Notice::TxnReply { request, reply });
+                L::notify(self, BrokerEvent::TxnReply { request, reply });
             }
             TxnEffect::Reply { to: TxnReplyTo::Verify(verify), reply } => {
                 let (whole, results) = verify_results(reply);
@@ -121,12 +121,12 @@ impl<L: Listener> Broker<L> {
         let batch = coordinator_batch(self.now.wall_ms, records);
         match self.append_internal(TRANSACTION_STATE_TOPIC, partition, &batch, None) {
             Ok((partition, _)) => {
-                self.when_persisted(AfterTurn::TxnLog { append, key, partition });
+                self.when_persisted(OnPersisted::TxnLog { append, key, partition });
             }
-            Err(refused) => {
-                let error = match refused {
-                    Refused::NotHere => LogAppendError::NotLeader,
-                    Refused::Partition(error) => log_append_error(&error),
+            Err(rejection) => {
+                let error = match rejection {
+                    AppendRejection::NotLeader => LogAppendError::NotLeader,
+                    AppendRejection::Partition(error) => log_append_error(&error),
                 };
                 self.txn.appended(self.now, append, Err(error));
             }
@@ -145,21 +145,21 @@ impl<L: Listener> Broker<L> {
                     batch.push(Some(key), value.as_deref(), &[]);
                 }
                 self.split_large_turn();
-                let guard = txn.and_then(|txn| txn.guard).map(Guard);
+                let guard = txn.and_then(|txn| txn.guard).map(VerificationGuard);
                 let batch = batch.build();
                 match self.append_internal(CONSUMER_OFFSETS_TOPIC, partition, &batch, guard) {
                     Ok((partition, appended)) => {
                         let base_offset = appended.base_offset();
-                        let done = AfterTurn::GroupLog { append: id, base_offset, partition };
+                        let done = OnPersisted::GroupLog { append: id, base_offset, partition };
                         self.when_persisted(done);
                     }
-                    Err(refused) => {
-                        self.group.appended(self.now, id, Err((&refused).into()));
+                    Err(rejection) => {
+                        self.group.appended(self.now, id, Err((&rejection).into()));
                     }
                 }
             }
             GroupEffect::Reply { to: request, reply } => {
-                L::notify(self, Notice::GroupReply { request, reply });
+                L::notify(self, BrokerEvent::GroupReply { request, reply });
             }
         }
     }
@@ -169,15 +169,15 @@ impl<L: Listener> Broker<L> {
         topic: &str,
         partition: i32,
         batch: &CheckedBatch,
-        guard: Option<Guard>,
-    ) -> Result<(PartitionId, Appended), Refused> {
+        guard: Option<VerificationGuard>,
+    ) -> Result<(PartitionId, AppendOutcome), AppendRejection> {
         let to = TopicPartition::new(topic, partition);
-        let id = self.meta.partition_id(&to).ok_or(Refused::NotHere)?;
-        match self.append(id, batch, Origin::Coordinator, guard) {
+        let id = self.meta.partition_id(&to).ok_or(AppendRejection::NotLeader)?;
+        match self.append(id, batch, AppendOrigin::Coordinator, guard) {
             Ok(appended) => Ok((id, appended)),
-            Err(refused) => {
-                log_refusal(topic, &refused);
-                Err(refused)
+            Err(rejection) => {
+                log_rejected_append(topic, &rejection);
+                Err(rejection)
             }
         }
     }
@@ -198,15 +198,15 @@ impl<L: Listener> Broker<L> {
                 }
             }
             Message::Verified { verify, whole, results } => {
-                L::notify(self, Notice::Verified { verify, whole, results });
+                L::notify(self, BrokerEvent::Verified { verify, whole, results });
             }
             Message::WriteMarker { to, marker, reply } => self.write_marker(&to, &marker, reply),
             Message::MarkerWritten { reply: MarkerReply::Coordinator(token), result } => {
                 self.txn.marker_done(self.now, token, result);
             }
-            Message::MarkerWritten { reply: MarkerReply::Nobody, .. } => {}
+            Message::MarkerWritten { reply: MarkerReply::Discard, .. } => {}
             Message::MarkerWritten { reply: MarkerReply::Request { request, part }, result } => {
-                L::notify(self, Notice::PartDecided { request, part, result });
+                L::notify(self, BrokerEvent::PartCompleted { request, part, result });
             }
         }
     }
@@ -214,7 +214,7 @@ impl<L: Listener> Broker<L> {
     /// Writes a marker as the partition leader. If the log is not open yet, the write fails and is
     /// retried. Only a partition that is absent from the metadata is permanently gone, which counts
     /// as success for the coordinator.
-    fn write_marker(&mut self, to: &TopicPartition, marker: &Marker, reply: MarkerReply) {
+    fn write_marker(&mut self, to: &TopicPartition, marker: &TxnMarker, reply: MarkerReply) {
         let Some(id) = self.meta.partition_id(to) else {
             mark!(MarkerToDeletedTopic);
             let result = match reply {
@@ -229,13 +229,13 @@ impl<L: Listener> Broker<L> {
         match self.append_marker(id, marker) {
             Ok(_) => {
                 let marker = *marker;
-                self.when_persisted(AfterTurn::Marker { partition: id, marker, reply });
+                self.when_persisted(OnPersisted::Marker { partition: id, marker, reply });
             }
-            Err(refused) => {
-                if refused == Refused::NotHere {
+            Err(rejection) => {
+                if rejection == AppendRejection::NotLeader {
                     mark!(MarkerToUnopenedLog);
                 }
-                let result = Err((&refused).into());
+                let result = Err((&rejection).into());
                 self.send(Message::MarkerWritten { reply, result });
             }
         }
@@ -249,9 +249,9 @@ impl<L: Listener> Broker<L> {
 
     /// Notifies requests that found the previous transaction of this transactional id still
     /// completing.
-    pub(super) fn transaction_moved(&mut self, key: &Bytes) {
+    pub(super) fn notify_transaction_changed(&mut self, key: &Bytes) {
         if let Ok(transactional_id) = txn::decode_key(key) {
-            L::notify(self, Notice::TransactionMoved { transactional_id });
+            L::notify(self, BrokerEvent::TransactionChanged { transactional_id });
         }
     }
 }

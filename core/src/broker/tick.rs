@@ -1,22 +1,26 @@
 //! Runs expired timers and periodic tasks.
 
-use super::timers::Timer;
-use super::{Broker, Listener, Notice};
+use super::timers::BrokerTimer;
+use super::{Broker, BrokerEvent, EventSink};
 
-impl<L: Listener> Broker<L> {
+impl<L: EventSink> Broker<L> {
     /// Runs all expired timers and ticks the state machines.
     pub(crate) fn tick(&mut self) {
         while let Some(timer) = self.timers.pop(self.now.at) {
             match timer {
-                Timer::Deadline(request) => L::notify(self, Notice::Deadline { request }),
-                Timer::VerifyAgain(request) => L::notify(self, Notice::VerifyAgain { request }),
-                Timer::CreateLogs => self.create_missing_logs(),
-                Timer::Import(partition) => self.import_again(partition),
-                Timer::Boot => self.write_boot_record(),
-                Timer::ExpireProducers => self.expire_producers(),
-                Timer::ExpireOffsets => self.expire_offsets(),
-                Timer::Clean => self.clean_next(),
-                Timer::Retention(after) => self.retain(after),
+                BrokerTimer::Deadline(request) => {
+                    L::notify(self, BrokerEvent::Deadline { request })
+                }
+                BrokerTimer::VerifyAgain(request) => {
+                    L::notify(self, BrokerEvent::VerifyAgain { request })
+                }
+                BrokerTimer::CreateLogs => self.create_missing_logs(),
+                BrokerTimer::Import(partition) => self.retry_leader_load(partition),
+                BrokerTimer::Boot => self.write_boot_record(),
+                BrokerTimer::ExpireProducers => self.expire_producers(),
+                BrokerTimer::ExpireOffsets => self.expire_offsets(),
+                BrokerTimer::Clean => self.clean_next(),
+                BrokerTimer::Retention(after) => self.enforce_retention(after),
             }
         }
         self.txn.tick(self.now);
@@ -26,27 +30,27 @@ impl<L: Listener> Broker<L> {
 
     /// Schedules the periodic tasks that expire idle producers, offsets and old segments.
     pub(super) fn start_expiry(&mut self) {
-        self.plan_producer_expiry();
-        self.plan_offset_expiry();
+        self.schedule_producer_expiry();
+        self.schedule_offset_expiry();
         let delay_ms = u64::try_from(self.config.log_initial_task_delay_ms).unwrap_or(0);
-        self.timers.set(self.now.at.after_ms(delay_ms), Timer::Retention(None));
+        self.timers.set(self.now.at.after_ms(delay_ms), BrokerTimer::Retention(None));
     }
 
-    fn plan_producer_expiry(&mut self) {
+    fn schedule_producer_expiry(&mut self) {
         let interval = self.config.producer_id_expiration_check_interval_ms;
         let interval = u64::try_from(interval).unwrap_or(1);
-        self.timers.set(self.now.at.after_ms(interval), Timer::ExpireProducers);
+        self.timers.set(self.now.at.after_ms(interval), BrokerTimer::ExpireProducers);
     }
 
-    fn plan_offset_expiry(&mut self) {
+    fn schedule_offset_expiry(&mut self) {
         let interval = self.config.offsets_retention_check_interval_ms;
         let interval = u64::try_from(interval).unwrap_or(1);
-        self.timers.set(self.now.at.after_ms(interval), Timer::ExpireOffsets);
+        self.timers.set(self.now.at.after_ms(interval), BrokerTimer::ExpireOffsets);
     }
 
     fn expire_offsets(&mut self) {
         self.group.expire_offsets(self.now);
-        self.plan_offset_expiry();
+        self.schedule_offset_expiry();
     }
 
     fn expire_producers(&mut self) {
@@ -54,6 +58,6 @@ impl<L: Listener> Broker<L> {
         for partition in self.partitions.values_mut() {
             partition.expire_producers(now_ms);
         }
-        self.plan_producer_expiry();
+        self.schedule_producer_expiry();
     }
 }

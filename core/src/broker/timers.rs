@@ -8,7 +8,7 @@ use crate::types::PartitionId;
 
 /// The task to run when a timer expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Timer {
+pub(crate) enum BrokerTimer {
     /// The deadline of a request.
     Deadline(RequestId),
     /// Retries a request's verification with the transaction coordinator.
@@ -31,16 +31,16 @@ pub(crate) enum Timer {
 
 /// All timers, ordered by deadline, so that a tick visits only the expired ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Timers {
-    due: BTreeSet<(Timestamp, Timer)>,
+pub(crate) struct BrokerTimerQueue {
+    due: BTreeSet<(Timestamp, BrokerTimer)>,
 }
 
-impl Timers {
-    pub(crate) fn set(&mut self, at: Timestamp, timer: Timer) {
+impl BrokerTimerQueue {
+    pub(crate) fn set(&mut self, at: Timestamp, timer: BrokerTimer) {
         self.due.insert((at, timer));
     }
 
-    pub(crate) fn cancel(&mut self, at: Timestamp, timer: Timer) {
+    pub(crate) fn cancel(&mut self, at: Timestamp, timer: BrokerTimer) {
         self.due.remove(&(at, timer));
     }
 
@@ -49,7 +49,7 @@ impl Timers {
     }
 
     /// Removes and returns one timer that has expired at `now`.
-    pub(crate) fn pop(&mut self, now: Timestamp) -> Option<Timer> {
+    pub(crate) fn pop(&mut self, now: Timestamp) -> Option<BrokerTimer> {
         if self.next()? > now {
             return None;
         }

@@ -5,21 +5,21 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::internal_topics::log_refusal;
-use super::{AfterTurn, Broker, Listener, Notice, Refused};
+use super::internal_topics::log_rejected_append;
+use super::{AppendRejection, Broker, BrokerEvent, EventSink, OnPersisted};
 use crate::batch::BatchBuilder;
 use crate::mark;
-use crate::meta::{MetaChange, MetaError, TRANSACTION_VERSION, TopicPlan};
-use crate::partition::{Origin, Partition};
+use crate::meta::{MetadataChange, MetadataError, TRANSACTION_VERSION, TopicPlan};
+use crate::partition::{AppendOrigin, Partition};
 use crate::types::{
     CONSUMER_OFFSETS_TOPIC, METADATA_TOPIC, Offset, PartitionId, TRANSACTION_STATE_TOPIC, TopicId,
     TopicName, TopicPartition,
 };
 
-impl<L: Listener> Broker<L> {
+impl<L: EventSink> Broker<L> {
     /// Appends records to the metadata log in the open turn. They are applied to the image once
     /// persisted.
-    pub(crate) fn append_metadata(&mut self, records: Vec<Bytes>) -> Result<(), Refused> {
+    pub(crate) fn append_metadata(&mut self, records: Vec<Bytes>) -> Result<(), AppendRejection> {
         if self.cluster.is_some() {
             self.propose(records);
             return Ok(());
@@ -29,17 +29,17 @@ impl<L: Listener> Broker<L> {
             batch.push(None, Some(record), &[]);
         }
         let batch = batch.build();
-        match self.append(PartitionId::METADATA, &batch, Origin::Coordinator, None) {
+        match self.append(PartitionId::METADATA, &batch, AppendOrigin::Coordinator, None) {
             Ok(appended) => {
                 let base_offset = appended.base_offset();
-                self.when_persisted(AfterTurn::Metadata { records, base_offset });
+                self.when_persisted(OnPersisted::Metadata { records, base_offset });
                 Ok(())
             }
-            Err(refused) => {
+            Err(rejection) => {
                 mark!(OwnRecordsTooLarge);
-                log_refusal(METADATA_TOPIC, &refused);
+                log_rejected_append(METADATA_TOPIC, &rejection);
                 self.metadata_failed(&records);
-                Err(refused)
+                Err(rejection)
             }
         }
     }
@@ -50,7 +50,10 @@ impl<L: Listener> Broker<L> {
     /// deleted topic. Those partitions are removed from the transactions in the same turn.
     /// `__consumer_offsets` is exempt, because AddOffsetsToTxn derives its partition from the group
     /// id before the topic is created.
-    pub(crate) fn append_creation(&mut self, plan: &TopicPlan) -> Result<(), Refused> {
+    pub(crate) fn append_topic_creation(
+        &mut self,
+        plan: &TopicPlan,
+    ) -> Result<(), AppendRejection> {
         if !plan.name.is_internal() && self.cluster.is_none() {
             self.txn.forget_partitions(&plan.name);
         }
@@ -64,19 +67,19 @@ impl<L: Listener> Broker<L> {
             match self.meta.replay(offset, record) {
                 // Each record changes one config, so apply the combined result once, after the
                 // loop.
-                Ok(MetaChange::BrokerConfigChanged) => broker = true,
-                Ok(MetaChange::TopicConfigChanged { name }) => {
+                Ok(MetadataChange::BrokerConfigChanged) => broker = true,
+                Ok(MetadataChange::TopicConfigChanged { name }) => {
                     topics.insert(name);
                 }
                 Ok(change) => {
-                    internal |= matches!(&change, MetaChange::PartitionCreated { topic, .. }
+                    internal |= matches!(&change, MetadataChange::PartitionCreated { topic, .. }
                         if topic.topic.is_internal());
-                    self.tell_groups(&change, offset);
+                    self.notify_groups(&change, offset);
                     self.metadata_changed(change);
                 }
-                Err(error) => {
-                    self.fault(alloc::format!("failed to apply a corrupt metadata record: {error}"))
-                }
+                Err(error) => self.report_fatal_error(alloc::format!(
+                    "failed to apply a corrupt metadata record: {error}"
+                )),
             }
         }
         if broker {
@@ -89,7 +92,7 @@ impl<L: Listener> Broker<L> {
         if internal {
             self.internal_topics_changed();
         }
-        L::notify(self, Notice::MetadataChanged);
+        L::notify(self, BrokerEvent::MetadataChanged);
     }
 
     pub(super) fn metadata_failed(&mut self, records: &[Bytes]) {
@@ -99,62 +102,62 @@ impl<L: Listener> Broker<L> {
             }
         }
         self.boot_record_failed();
-        L::notify(self, Notice::MetadataChanged);
+        L::notify(self, BrokerEvent::MetadataChanged);
     }
 
     /// Notifies the group coordinator of created, expanded and deleted topics.
-    fn tell_groups(&mut self, change: &MetaChange, at: Offset) {
+    fn notify_groups(&mut self, change: &MetadataChange, at: Offset) {
         match change {
-            MetaChange::PartitionCreated { id, topic } => {
+            MetadataChange::PartitionCreated { id, topic } => {
                 // Partitions are created in index order.
                 self.group.topic_changed(&topic.topic, id.topic_id, id.partition + 1, at);
             }
-            MetaChange::TopicDeleted { id, .. } => self.group.topic_gone(*id, at),
+            MetadataChange::TopicDeleted { id, .. } => self.group.topic_gone(*id, at),
             _ => {}
         }
     }
 
     /// Notifies the group coordinator of all existing topics after the metadata log is loaded.
-    pub(super) fn tell_groups_all(&mut self) {
+    pub(super) fn notify_groups_of_all_topics(&mut self) {
         let at = self.partitions.get(&PartitionId::METADATA).map_or(0, Partition::high_watermark);
         for topic in self.meta.topics() {
             self.group.topic_changed(&topic.name, topic.id, topic.partitions, at);
         }
     }
 
-    fn metadata_changed(&mut self, change: MetaChange) {
+    fn metadata_changed(&mut self, change: MetadataChange) {
         match change {
-            MetaChange::PartitionCreated { id, topic } => self.create_partition(id, topic),
-            MetaChange::TopicDeleted { id, name, partitions } => {
+            MetadataChange::PartitionCreated { id, topic } => self.create_partition(id, topic),
+            MetadataChange::TopicDeleted { id, name, partitions } => {
                 self.topic_deleted(id, &name, partitions);
             }
-            MetaChange::ProducerIds { first, count } => {
+            MetadataChange::ProducerIds { first, count } => {
                 self.txn.producer_ids_allocated(first, count);
             }
-            MetaChange::Booted { .. } => self.booted(),
-            MetaChange::Feature { name, level } if *name == *TRANSACTION_VERSION => {
+            MetadataChange::Booted { .. } => self.booted(),
+            MetadataChange::Feature { name, level } if *name == *TRANSACTION_VERSION => {
                 self.txn.set_transaction_version(level);
             }
-            MetaChange::GroupConfigChanged { group } => self.group_config_changed(&group),
+            MetadataChange::GroupConfigChanged { group } => self.group_config_changed(&group),
             // A creation by another broker also reassigns the name to a new topic.
-            MetaChange::TopicCreated { name, .. } if self.is_in_bucket() => {
+            MetadataChange::TopicCreated { name, .. } if self.is_in_bucket() => {
                 if !name.is_internal() {
                     self.txn.forget_partitions(&name);
                 }
             }
             // The caller applies config changes together.
-            MetaChange::BrokerConfigChanged
-            | MetaChange::TopicConfigChanged { .. }
-            | MetaChange::TopicCreated { .. }
-            | MetaChange::Feature { .. }
-            | MetaChange::Other => {}
+            MetadataChange::BrokerConfigChanged
+            | MetadataChange::TopicConfigChanged { .. }
+            | MetadataChange::TopicCreated { .. }
+            | MetadataChange::Feature { .. }
+            | MetadataChange::Other => {}
         }
     }
 
     /// Opens a new, empty log.
     pub(super) fn create_partition(&mut self, id: PartitionId, topic: TopicPartition) {
-        let is_member = self.cluster.is_some();
-        if is_member
+        let is_clustered = self.cluster.is_some();
+        if is_clustered
             || self.partitions.contains_key(&id)
             || self.store.holds(id)
             || !self.is_booted()
@@ -168,11 +171,11 @@ impl<L: Listener> Broker<L> {
         let epoch = self.meta.leader_epoch();
         let (segment_bytes, _) = self.segment_limits(&config);
         self.store.create_log(id, &topic, segment_bytes);
-        self.when_persisted(AfterTurn::LogCreated { partition: id });
+        self.when_persisted(OnPersisted::LogCreated { partition: id });
         let partition = topic.partition;
         let name = topic.topic.clone();
         self.partitions.insert(id, Partition::new(id, topic, config, epoch));
-        self.tell_beginnings(id);
+        self.set_initial_sequences(id);
         match name.as_str() {
             TRANSACTION_STATE_TOPIC => {
                 self.txn.load(self.now, partition, epoch);
@@ -194,13 +197,13 @@ impl<L: Listener> Broker<L> {
             // Groups also hold offsets for partitions that other brokers lead.
             deleted.push(TopicPartition::new(name.clone(), partition));
             if let Some(partition) = self.partitions.remove(&id) {
-                self.log_departed(partition);
+                self.record_deleted_log(partition);
             }
             // At every start, a clustered broker replays all past topic deletions.
             if self.is_booted() {
                 self.store.delete_log(id);
             }
-            L::notify(self, Notice::PartitionMoved { partition: id });
+            L::notify(self, BrokerEvent::PartitionChanged { partition: id });
         }
         self.group.partitions_deleted(self.now, &deleted);
     }
@@ -217,7 +220,7 @@ impl<L: Listener> Broker<L> {
     }
 
     /// Creates one of the coordinators' topics, unless its creation is already in progress.
-    pub(crate) fn create_internal_topic(&mut self, topic: &str) -> Result<(), MetaError> {
+    pub(crate) fn create_internal_topic(&mut self, topic: &str) -> Result<(), MetadataError> {
         if self.meta.is_being_created(topic) {
             return Ok(());
         }
@@ -233,7 +236,7 @@ impl<L: Listener> Broker<L> {
         };
         let plan = self.meta.plan_create(&spec, false)?;
         // On rejection the plan has been rolled back and the waiting requests have been notified.
-        let _ = self.append_creation(&plan);
+        let _ = self.append_topic_creation(&plan);
         Ok(())
     }
 

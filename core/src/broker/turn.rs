@@ -3,21 +3,21 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::after_turn::{AfterTurn, Failure};
-use super::{Broker, Listener, Message, Notice, Refused};
+use super::after_turn::{OnPersisted, PersistFailure};
+use super::{AppendRejection, Broker, BrokerEvent, EventSink, Message};
 use crate::batch::CheckedBatch;
 use crate::error::ErrorCode;
 use crate::mark;
-use crate::partition::{Appended, Guard, NewBatch, Origin};
+use crate::partition::{AppendOrigin, AppendOutcome, NewBatch, VerificationGuard};
 use crate::store::{StorageError, TurnId};
 use crate::txn::LogAppendError;
-use crate::types::{Decision, Marker, Offset, PartitionId};
+use crate::types::{Offset, PartitionId, TxnDecision, TxnMarker};
 
 /// Returns, for each partition, an offset within its first failed append.
-fn first_offsets(failed: &[Vec<AfterTurn>]) -> BTreeMap<PartitionId, Offset> {
+fn first_offsets(failed: &[Vec<OnPersisted>]) -> BTreeMap<PartitionId, Offset> {
     let mut first = BTreeMap::new();
-    for one in failed.iter().flatten() {
-        if let &AfterTurn::HighWatermark { partition, last_offset } = one {
+    for action in failed.iter().flatten() {
+        if let &OnPersisted::HighWatermark { partition, last_offset } = action {
             let lowest = first.entry(partition).or_insert(last_offset);
             *lowest = last_offset.min(*lowest);
         }
@@ -25,22 +25,22 @@ fn first_offsets(failed: &[Vec<AfterTurn>]) -> BTreeMap<PartitionId, Offset> {
     first
 }
 
-impl<L: Listener> Broker<L> {
+impl<L: EventSink> Broker<L> {
     /// Appends a data batch in the open turn.
     pub(crate) fn append(
         &mut self,
         id: PartitionId,
         batch: &CheckedBatch,
-        origin: Origin,
-        guard: Option<Guard>,
-    ) -> Result<Appended, Refused> {
+        origin: AppendOrigin,
+        guard: Option<VerificationGuard>,
+    ) -> Result<AppendOutcome, AppendRejection> {
         let now_ms = self.now.wall_ms;
-        let partition = self.partitions.get_mut(&id).ok_or(Refused::NotHere)?;
+        let partition = self.partitions.get_mut(&id).ok_or(AppendRejection::NotLeader)?;
         let appended =
-            partition.append(now_ms, batch, origin, guard).map_err(Refused::Partition)?;
+            partition.append(now_ms, batch, origin, guard).map_err(AppendRejection::Partition)?;
         match &appended {
-            Appended::New(new) => self.store_new(id, new),
-            Appended::Duplicate { .. } => mark!(DedupHit),
+            AppendOutcome::New(new) => self.store_new(id, new),
+            AppendOutcome::Duplicate { .. } => mark!(DedupHit),
         }
         Ok(appended)
     }
@@ -49,11 +49,11 @@ impl<L: Listener> Broker<L> {
     pub(crate) fn append_marker(
         &mut self,
         id: PartitionId,
-        marker: &Marker,
-    ) -> Result<NewBatch, Refused> {
+        marker: &TxnMarker,
+    ) -> Result<NewBatch, AppendRejection> {
         let now_ms = self.now.wall_ms;
-        let partition = self.partitions.get_mut(&id).ok_or(Refused::NotHere)?;
-        let new = partition.append_marker(now_ms, marker).map_err(Refused::Partition)?;
+        let partition = self.partitions.get_mut(&id).ok_or(AppendRejection::NotLeader)?;
+        let new = partition.append_marker(now_ms, marker).map_err(AppendRejection::Partition)?;
         self.store_new(id, &new);
         Ok(new)
     }
@@ -62,7 +62,7 @@ impl<L: Listener> Broker<L> {
         self.store.append(id, new.batch.clone());
         self.share_append(id, &new.batch);
         self.open_turn
-            .push(AfterTurn::HighWatermark { partition: id, last_offset: new.last_offset });
+            .push(OnPersisted::HighWatermark { partition: id, last_offset: new.last_offset });
     }
 
     /// Closes the open turn early if it is close to outgrowing a journal frame. Use only for work
@@ -76,8 +76,8 @@ impl<L: Listener> Broker<L> {
     }
 
     /// Registers an action to run when the open turn is persisted.
-    pub(crate) fn when_persisted(&mut self, one: AfterTurn) {
-        self.open_turn.push(one);
+    pub(crate) fn when_persisted(&mut self, action: OnPersisted) {
+        self.open_turn.push(action);
     }
 
     /// Closes the open turn, whose appends become one journal frame. Returns `false` if there was
@@ -110,7 +110,7 @@ impl<L: Listener> Broker<L> {
         while self.unpersisted.front().is_some_and(|(turn, _)| *turn <= through) {
             if let Some((turn, waiting)) = self.unpersisted.pop_front() {
                 if self.cluster.is_some() {
-                    self.ask_to_confirm(turn, waiting);
+                    self.request_confirmation(turn, waiting);
                 } else {
                     self.complete(waiting);
                 }
@@ -118,38 +118,40 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    pub(super) fn complete(&mut self, waiting: Vec<AfterTurn>) {
-        for one in waiting {
-            self.complete_one(one);
+    pub(super) fn complete(&mut self, waiting: Vec<OnPersisted>) {
+        for action in waiting {
+            self.complete_one(action);
         }
     }
 
-    fn complete_one(&mut self, one: AfterTurn) {
-        match one {
-            AfterTurn::HighWatermark { partition, last_offset } => {
+    fn complete_one(&mut self, action: OnPersisted) {
+        match action {
+            OnPersisted::HighWatermark { partition, last_offset } => {
                 self.high_watermark_passed(partition, last_offset);
             }
-            AfterTurn::Part { request, part, .. } => {
-                L::notify(self, Notice::PartDecided { request, part, result: Ok(()) });
+            OnPersisted::Part { request, part, .. } => {
+                L::notify(self, BrokerEvent::PartCompleted { request, part, result: Ok(()) });
             }
-            AfterTurn::TxnLog { append, key, .. } => {
+            OnPersisted::TxnLog { append, key, .. } => {
                 self.txn.appended(self.now, append, Ok(()));
-                self.transaction_moved(&key);
+                self.notify_transaction_changed(&key);
             }
-            AfterTurn::GroupLog { append, base_offset, .. } => {
+            OnPersisted::GroupLog { append, base_offset, .. } => {
                 self.group.appended(self.now, append, Ok(base_offset));
             }
-            AfterTurn::Metadata { records, base_offset } => {
+            OnPersisted::Metadata { records, base_offset } => {
                 self.metadata_persisted(&records, base_offset);
             }
-            AfterTurn::Change => self.change_decided(),
-            AfterTurn::Marker { partition, marker, reply } => {
+            OnPersisted::Change => self.change_completed(),
+            OnPersisted::Marker { partition, marker, reply } => {
                 self.marker_persisted(partition, &marker);
                 self.send(Message::MarkerWritten { reply, result: Ok(()) });
             }
-            AfterTurn::LogCreated { partition } => self.set_segment_limits(partition),
-            AfterTurn::Import { partition, epoch } => self.imported(partition, epoch),
-            AfterTurn::LogStart { partition, offset } => {
+            OnPersisted::LogCreated { partition } => self.set_segment_limits(partition),
+            OnPersisted::Import { partition, epoch } => {
+                self.on_leader_load_persisted(partition, epoch)
+            }
+            OnPersisted::LogStart { partition, offset } => {
                 if let Some(partition) = self.partitions.get_mut(&partition) {
                     partition.delete_records_to(offset);
                 }
@@ -163,14 +165,14 @@ impl<L: Listener> Broker<L> {
         for aborted in partition.drain_new_aborted() {
             self.store.record_aborted(id, &aborted);
         }
-        L::notify(self, Notice::PartitionMoved { partition: id });
+        L::notify(self, BrokerEvent::PartitionChanged { partition: id });
     }
 
-    fn marker_persisted(&mut self, id: PartitionId, marker: &Marker) {
+    fn marker_persisted(&mut self, id: PartitionId, marker: &TxnMarker) {
         if let Some(partition) = self.offsets_partition(id) {
             self.group.marker(partition, marker.producer_id, marker.decision);
         }
-        if marker.decision == Decision::Abort {
+        if marker.decision == TxnDecision::Abort {
             mark!(AbortMarkerPersisted);
         }
     }
@@ -195,7 +197,7 @@ impl<L: Listener> Broker<L> {
         for (id, offset) in first_offsets(&failed) {
             let own = id == PartitionId::METADATA || self.cluster.is_none();
             if error == StorageError::Faulted && !own {
-                self.give_up(id);
+                self.resign_leadership(id);
             } else if let Some(partition) = self.partitions.get_mut(&id) {
                 partition.roll_back(offset);
             }
@@ -205,36 +207,40 @@ impl<L: Listener> Broker<L> {
         }
         mark!(TurnsFailed);
         tracing::warn!(%error, "failed to persist appends; rolling them back");
-        for one in failed.into_iter().rev().flatten() {
-            self.fail_one(one, Failure::Storage);
+        for action in failed.into_iter().rev().flatten() {
+            self.fail_one(action, PersistFailure::Storage);
         }
     }
 
-    pub(super) fn fail_one(&mut self, one: AfterTurn, why: Failure) {
-        let (code, log_error) = match why {
-            Failure::Storage => (ErrorCode::KafkaStorageError, LogAppendError::Storage),
-            Failure::Lost => (ErrorCode::NotLeaderOrFollower, LogAppendError::NotLeader),
-        };
-        match one {
-            // The next retention pass retries the log start offset change.
-            AfterTurn::HighWatermark { .. } | AfterTurn::LogStart { .. } => {}
-            AfterTurn::Part { request, part, .. } => {
-                L::notify(self, Notice::PartDecided { request, part, result: Err(code) });
+    pub(super) fn fail_one(&mut self, action: OnPersisted, failure: PersistFailure) {
+        let (code, log_error) = match failure {
+            PersistFailure::Storage => (ErrorCode::KafkaStorageError, LogAppendError::Storage),
+            PersistFailure::LeadershipLost => {
+                (ErrorCode::NotLeaderOrFollower, LogAppendError::NotLeader)
             }
-            AfterTurn::TxnLog { append, .. } => {
+        };
+        match action {
+            // The next retention pass retries the log start offset change.
+            OnPersisted::HighWatermark { .. } | OnPersisted::LogStart { .. } => {}
+            OnPersisted::Part { request, part, .. } => {
+                L::notify(self, BrokerEvent::PartCompleted { request, part, result: Err(code) });
+            }
+            OnPersisted::TxnLog { append, .. } => {
                 self.txn.appended(self.now, append, Err(log_error));
             }
-            AfterTurn::GroupLog { append, .. } => {
+            OnPersisted::GroupLog { append, .. } => {
                 self.group.appended(self.now, append, Err(code));
             }
-            AfterTurn::Metadata { records, .. } => self.metadata_failed(&records),
-            AfterTurn::Change => self.change_decided(),
-            AfterTurn::Marker { reply, .. } => {
+            OnPersisted::Metadata { records, .. } => self.metadata_failed(&records),
+            OnPersisted::Change => self.change_completed(),
+            OnPersisted::Marker { reply, .. } => {
                 let result = Err(code);
                 self.send(Message::MarkerWritten { reply, result });
             }
-            AfterTurn::LogCreated { partition } => self.log_not_created(partition),
-            AfterTurn::Import { partition, epoch } => self.import_failed(partition, epoch),
+            OnPersisted::LogCreated { partition } => self.log_not_created(partition),
+            OnPersisted::Import { partition, epoch } => {
+                self.on_leader_load_failed(partition, epoch)
+            }
         }
     }
 }

@@ -11,7 +11,7 @@ const ENTRY_BYTES: usize = 48;
 
 /// Map from key to latest offset, with a memory limit.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Keys {
+pub(super) struct OffsetMap {
     offsets: BTreeMap<Box<[u8]>, Offset>,
     bytes: usize,
     bytes_max: usize,
@@ -20,7 +20,7 @@ pub(super) struct Keys {
     full: bool,
 }
 
-impl Keys {
+impl OffsetMap {
     /// Creates an empty map. Offsets below `first_dirty` were scanned by an earlier run.
     pub(super) const fn new(bytes_max: usize, first_dirty: Offset) -> Self {
         let latest = first_dirty.saturating_sub(1);
@@ -45,8 +45,8 @@ impl Keys {
         if self.full {
             return false;
         }
-        if let Some(known) = self.offsets.get_mut(key) {
-            *known = offset;
+        if let Some(existing) = self.offsets.get_mut(key) {
+            *existing = offset;
         } else {
             let bytes = self.bytes.saturating_add(key.len()).saturating_add(ENTRY_BYTES);
             if bytes > self.bytes_max && !self.offsets.is_empty() {
@@ -61,7 +61,7 @@ impl Keys {
     }
 
     /// Marks all offsets up to `offset` as scanned, unless the map is full.
-    pub(super) fn passed(&mut self, offset: Offset) {
+    pub(super) fn update_latest_offset(&mut self, offset: Offset) {
         if !self.full {
             self.latest = self.latest.max(offset);
         }

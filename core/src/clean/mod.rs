@@ -6,7 +6,7 @@
 //! batches to retain. Both passes read in chunks, so memory is bounded by the chunk size and by
 //! [`CleanPlan::map_bytes_max`].
 //!
-//! Each chunk is a [`Job`]: a pure function of its bytes and the cleaner's state. Jobs do not run
+//! Each chunk is a [`CleanerJob`]: a pure function of its bytes and the cleaner's state. Jobs do not run
 //! on the core's thread. The server runs them on a worker, and the simulator runs them inline.
 //!
 //! Rules:
@@ -30,10 +30,10 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-pub use self::job::{Job, JobDone, Piece};
-use self::keys::Keys;
-use self::transactions::Transactions;
-use crate::batch::{self, BatchHeader, CheckedBatch, Order, Record};
+pub use self::job::{CleanedChunk, CleanerJob, CleanerJobResult};
+use self::keys::OffsetMap;
+use self::transactions::CleanedTransactionMetadata;
+use crate::batch::{self, BatchHeader, CheckedBatch, ContinuityCheck, Record};
 use crate::mark;
 use crate::partition::AbortedTxn;
 use crate::types::{Offset, ProducerEpoch, ProducerId};
@@ -67,15 +67,15 @@ pub struct CleanPlan {
 /// The bytes are not valid batches of this log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[error("failed to decode a record batch")]
-pub struct Unreadable;
+pub struct UnreadableBatch;
 
 /// State of one cleaning run.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Cleaner {
     plan: CleanPlan,
-    keys: Keys,
-    transactions: Transactions,
-    order: Order,
+    offset_map: OffsetMap,
+    transactions: CleanedTransactionMetadata,
+    continuity: ContinuityCheck,
 }
 
 impl Cleaner {
@@ -83,9 +83,9 @@ impl Cleaner {
     #[must_use]
     pub fn new(plan: CleanPlan) -> Self {
         Self {
-            keys: Keys::new(plan.map_bytes_max, plan.first_dirty),
-            transactions: Transactions::new(&plan.aborted, plan.first_dirty),
-            order: Order::new(plan.start, false, plan.holes_end, plan.end),
+            offset_map: OffsetMap::new(plan.map_bytes_max, plan.first_dirty),
+            transactions: CleanedTransactionMetadata::new(&plan.aborted, plan.first_dirty),
+            continuity: ContinuityCheck::new(plan.start, false, plan.holes_end, plan.end),
             plan,
         }
     }
@@ -96,107 +96,108 @@ impl Cleaner {
     /// would end them, so the producer's later records would be dropped as aborted.
     pub fn begin_filter(&mut self) {
         let plan = &self.plan;
-        self.transactions = Transactions::new(&plan.aborted, plan.start);
-        self.order = Order::new(plan.start, true, plan.holes_end, plan.end);
+        self.transactions = CleanedTransactionMetadata::new(&plan.aborted, plan.start);
+        self.continuity = ContinuityCheck::new(plan.start, true, plan.holes_end, plan.end);
     }
 
     /// Returns whether the offset map is full. The remaining records are left for the next run.
     #[must_use]
     pub const fn is_full(&self) -> bool {
-        self.keys.is_full()
+        self.offset_map.is_full()
     }
 
     /// Returns the offset below which the log is clean once this run completes.
     #[must_use]
     pub fn clean_end(&self) -> Offset {
-        if self.keys.is_full() {
-            self.keys.latest().saturating_add(1).max(self.plan.first_dirty)
+        if self.offset_map.is_full() {
+            self.offset_map.latest().saturating_add(1).max(self.plan.first_dirty)
         } else {
             self.plan.end
         }
     }
 
     /// Adds the keys of a batch in the dirty section to the offset map.
-    fn collect(&mut self, batch: &CheckedBatch) -> Result<(), Unreadable> {
+    fn collect(&mut self, batch: &CheckedBatch) -> Result<(), UnreadableBatch> {
         let header = batch.header();
-        self.is_in_order(header)?;
+        self.check_continuity(header)?;
         if header.is_control() {
-            self.transactions.marker(batch);
-        } else if !self.transactions.data(header) {
+            self.transactions.on_control_batch_read(batch);
+        } else if !self.transactions.on_batch_read(header) {
             for record in batch::records(batch) {
-                let record = record.map_err(|_| Unreadable)?;
+                let record = record.map_err(|_| UnreadableBatch)?;
                 let offset = offset_of(header, &record);
                 if let Some(key) = &record.key
                     && offset >= self.plan.first_dirty
-                    && !self.keys.put(key, offset)
+                    && !self.offset_map.put(key, offset)
                 {
                     return Ok(());
                 }
             }
         }
-        self.keys.passed(header.last_offset());
+        self.offset_map.update_latest_offset(header.last_offset());
         Ok(())
     }
 
     /// Returns the retained part of a batch, or `None` if the whole batch is dropped.
-    fn filter(&mut self, batch: CheckedBatch) -> Result<Option<CheckedBatch>, Unreadable> {
+    fn filter(&mut self, batch: CheckedBatch) -> Result<Option<CheckedBatch>, UnreadableBatch> {
         let header = *batch.header();
-        self.is_in_order(&header)?;
-        let needless = if header.is_control() {
-            self.transactions.marker(&batch)
+        self.check_continuity(&header)?;
+        let discardable = if header.is_control() {
+            self.transactions.on_control_batch_read(&batch)
         } else {
-            self.transactions.data(&header)
+            self.transactions.on_batch_read(&header)
         };
-        let overdue = header.delete_horizon_ms().is_some_and(|at| at <= self.plan.now_ms);
-        let dropped = needless && (!header.is_control() || overdue);
-        let mut kept: Vec<Record> = Vec::new();
+        let horizon_passed = header.delete_horizon_ms().is_some_and(|at| at <= self.plan.now_ms);
+        let dropped = discardable && (!header.is_control() || horizon_passed);
+        let mut retained: Vec<Record> = Vec::new();
         if !dropped {
             for record in batch::records(&batch) {
-                let record = record.map_err(|_| Unreadable)?;
-                if header.is_control() || self.stays(&header, &record) {
-                    kept.push(record);
+                let record = record.map_err(|_| UnreadableBatch)?;
+                if header.is_control() || self.should_retain_record(&header, &record) {
+                    retained.push(record);
                 }
             }
         }
-        if kept.is_empty() {
-            return if self.must_stay(&header) {
+        if retained.is_empty() {
+            return if self.must_retain_batch(&header) {
                 if header.is_control() && header.record_count > 0 {
                     mark!(CleanedMarkerStays);
                 }
-                batch::emptied(&header).ok_or(Unreadable).map(Some)
+                batch::emptied(&header).ok_or(UnreadableBatch).map(Some)
             } else {
                 Ok(None)
             };
         }
-        let tombstones = kept.iter().any(|record| record.value.is_none());
-        let horizon = ((tombstones || (needless && header.is_control()))
+        let tombstones = retained.iter().any(|record| record.value.is_none());
+        let horizon = ((tombstones || (discardable && header.is_control()))
             && header.delete_horizon_ms().is_none())
         .then(|| self.plan.now_ms.saturating_add(self.plan.delete_retention_ms));
-        if horizon.is_none() && kept.len() == usize::try_from(header.record_count).unwrap_or(0) {
+        if horizon.is_none() && retained.len() == usize::try_from(header.record_count).unwrap_or(0)
+        {
             return Ok(Some(batch));
         }
-        batch::rewrite(&header, &kept, horizon).ok_or(Unreadable).map(Some)
+        batch::rewrite(&header, &retained, horizon).ok_or(UnreadableBatch).map(Some)
     }
 
     /// Returns whether a non-aborted data record is the latest for its key and is not an expired
     /// tombstone. Records without a key are dropped, as in Kafka.
-    fn stays(&self, header: &BatchHeader, record: &Record) -> bool {
+    fn should_retain_record(&self, header: &BatchHeader, record: &Record) -> bool {
         let offset = offset_of(header, record);
-        if offset > self.keys.latest() {
+        if offset > self.offset_map.latest() {
             return true;
         }
         let Some(key) = &record.key else { return false };
-        let newest = self.keys.get(key).is_none_or(|last| offset >= last);
+        let newest = self.offset_map.get(key).is_none_or(|last| offset >= last);
         let expired = header.delete_horizon_ms().is_some_and(|at| at <= self.plan.now_ms);
         newest && (record.value.is_some() || !expired)
     }
 
     /// Checks offset continuity. A misplaced batch would join or end the wrong transaction.
-    fn is_in_order(&mut self, header: &BatchHeader) -> Result<(), Unreadable> {
-        if self.order.admits(header) { Ok(()) } else { Err(Unreadable) }
+    fn check_continuity(&mut self, header: &BatchHeader) -> Result<(), UnreadableBatch> {
+        if self.continuity.accepts(header) { Ok(()) } else { Err(UnreadableBatch) }
     }
 
-    fn must_stay(&self, header: &BatchHeader) -> bool {
+    fn must_retain_batch(&self, header: &BatchHeader) -> bool {
         let fences = header.is_control()
             && self.plan.fenced.get(&header.producer_id) == Some(&header.producer_epoch);
         self.plan.remembered.contains(&header.last_offset())
@@ -216,14 +217,14 @@ fn offset_of(header: &BatchHeader, record: &Record) -> Offset {
 }
 
 /// Splits the next batch off `bytes`. Returns `None` if it is incomplete.
-fn next_batch(bytes: &mut Bytes) -> Result<Option<CheckedBatch>, Unreadable> {
+fn next_batch(bytes: &mut Bytes) -> Result<Option<CheckedBatch>, UnreadableBatch> {
     let mut all = batch::batches(bytes.clone());
     match all.next() {
         Some(Ok(batch)) => {
             *bytes = all.rest().clone();
             Ok(Some(batch))
         }
-        Some(Err(_)) => Err(Unreadable),
+        Some(Err(_)) => Err(UnreadableBatch),
         None => Ok(None),
     }
 }

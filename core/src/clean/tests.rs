@@ -8,16 +8,17 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use super::{CleanPlan, Cleaner, Job, JobDone};
+use super::{CleanPlan, Cleaner, CleanerJob, CleanerJobResult};
 use crate::batch::{
-    self, Attributes, BatchBuilder, CheckedBatch, Compression, HoldsRecords, Record, StoredBatch,
+    self, BatchAttributes, BatchBuilder, CheckedBatch, Compression, Record, RecordSource,
+    StoredBatch,
 };
 use crate::partition::AbortedTxn;
-use crate::types::{Decision, Marker, Offset, ProducerId};
+use crate::types::{Offset, ProducerId, TxnDecision, TxnMarker};
 
 /// A log as a list of batches, with its partition's transaction state.
 #[derive(Clone, Debug, Default)]
-struct Log {
+struct ModelLog {
     batches: Vec<CheckedBatch>,
     end: Offset,
     open: BTreeMap<ProducerId, Offset>,
@@ -25,7 +26,7 @@ struct Log {
     clean_end: Offset,
 }
 
-impl Log {
+impl ModelLog {
     fn push(&mut self, batch: &CheckedBatch) {
         let stored = batch.clone().store_at(self.end, 0, None);
         let batch = checked(&stored);
@@ -48,8 +49,8 @@ impl Log {
         self.push(&batch.build());
     }
 
-    fn end_txn(&mut self, pid: ProducerId, decision: Decision) {
-        let marker = Marker {
+    fn end_txn(&mut self, pid: ProducerId, decision: TxnDecision) {
+        let marker = TxnMarker {
             producer_id: pid,
             producer_epoch: 0,
             coordinator_epoch: 0,
@@ -59,7 +60,7 @@ impl Log {
         let at = self.end;
         self.push(&batch::control_batch(&marker, 1_000));
         if let Some(first_offset) = self.open.remove(&pid)
-            && decision == Decision::Abort
+            && decision == TxnDecision::Abort
         {
             let oldest = self.open.values().min().copied();
             self.aborted.push(AbortedTxn {
@@ -73,18 +74,18 @@ impl Log {
 
     /// Returns the records that a `read_committed` consumer sees, filtered as clients do: by the
     /// aborted list and the markers.
-    fn committed(&self) -> Vec<Shown> {
+    fn committed(&self) -> Vec<ConsumedRecord> {
         let mut list: Vec<AbortedTxn> = self.aborted.clone();
         list.sort_by_key(|txn| txn.first_offset);
         let (mut list, mut hidden) = (list.into_iter().peekable(), BTreeSet::new());
-        let mut shown = Vec::new();
+        let mut visible = Vec::new();
         for batch in &self.batches {
             let header = batch.header();
             while let Some(txn) = list.next_if(|txn| txn.first_offset <= header.last_offset()) {
                 hidden.insert(txn.producer_id);
             }
             if header.is_control() {
-                if let Some((Decision::Abort, _)) = batch::parse_marker(batch) {
+                if let Some((TxnDecision::Abort, _)) = batch::parse_marker(batch) {
                     hidden.remove(&header.producer_id);
                 }
                 continue;
@@ -95,10 +96,10 @@ impl Log {
             for record in batch::records(batch).map(Result::unwrap) {
                 let offset = header.base_offset + i64::from(record.offset_delta);
                 let value = record.value.map(|value| value.to_vec());
-                shown.push((offset, record.key.unwrap().to_vec(), value));
+                visible.push((offset, record.key.unwrap().to_vec(), value));
             }
         }
-        shown
+        visible
     }
 
     fn plan(&self, now_ms: i64) -> CleanPlan {
@@ -153,8 +154,12 @@ fn drive(
     let (mut at, mut size, mut kept) = (0, piece, Vec::new());
     while at < bytes.len() {
         let part = bytes.slice(at..bytes.len().min(at + size));
-        let job = if collects { Job::collect(cleaner, part) } else { Job::filter(cleaner, part) };
-        let JobDone { cleaner: back, piece: found } = job.run();
+        let job = if collects {
+            CleanerJob::collect(cleaner, part)
+        } else {
+            CleanerJob::filter(cleaner, part)
+        };
+        let CleanerJobResult { cleaner: back, piece: found } = job.run();
         cleaner = back;
         if cleaner.is_full() && collects {
             break;
@@ -168,12 +173,12 @@ fn drive(
 }
 
 /// A record as a consumer sees it: offset, key, value.
-type Shown = (Offset, Vec<u8>, Option<Vec<u8>>);
+type ConsumedRecord = (Offset, Vec<u8>, Option<Vec<u8>>);
 
 /// Materializes the records into a key-value table.
-fn table(shown: &[Shown]) -> BTreeMap<Vec<u8>, Vec<u8>> {
+fn table(visible: &[ConsumedRecord]) -> BTreeMap<Vec<u8>, Vec<u8>> {
     let mut table = BTreeMap::new();
-    for (_, key, value) in shown {
+    for (_, key, value) in visible {
         match value {
             Some(value) => table.insert(key.clone(), value.clone()),
             None => table.remove(key),
@@ -182,26 +187,26 @@ fn table(shown: &[Shown]) -> BTreeMap<Vec<u8>, Vec<u8>> {
     table
 }
 
-fn keys(log: &Log) -> Vec<(Offset, u8)> {
+fn keys(log: &ModelLog) -> Vec<(Offset, u8)> {
     log.committed().into_iter().map(|(offset, key, _)| (offset, key[0])).collect()
 }
 
 #[derive(Clone, Debug)]
-enum Action {
+enum CleanerTestAction {
     Data { pid: ProducerId, txn: bool, records: Vec<(u8, Option<u8>)> },
     End { pid: ProducerId, commit: bool },
     Clean { piece: usize, small: bool, wait_ms: i64, remember: u8 },
 }
 
-fn action() -> impl Strategy<Value = Action> {
+fn action() -> impl Strategy<Value = CleanerTestAction> {
     let record = (0..6_u8, prop::option::weighted(0.8, any::<u8>()));
     prop_oneof![
         6 => (1..4_i64, any::<bool>(), prop::collection::vec(record, 1..4))
-            .prop_map(|(pid, txn, records)| Action::Data { pid, txn, records }),
-        4 => (1..4_i64, any::<bool>()).prop_map(|(pid, commit)| Action::End { pid, commit }),
+            .prop_map(|(pid, txn, records)| CleanerTestAction::Data { pid, txn, records }),
+        4 => (1..4_i64, any::<bool>()).prop_map(|(pid, commit)| CleanerTestAction::End { pid, commit }),
         2 => (61..900_usize, any::<bool>(), 0..150_i64, any::<u8>())
             .prop_map(|(piece, small, wait_ms, remember)| {
-                Action::Clean { piece, small, wait_ms, remember }
+                CleanerTestAction::Clean { piece, small, wait_ms, remember }
             }),
     ]
 }
@@ -211,21 +216,21 @@ proptest! {
     fn cleaning_retains_latest_committed_values_and_invents_no_records(
         actions in prop::collection::vec(action(), 1..80),
     ) {
-        let (mut log, mut whole) = (Log::default(), Log::default());
+        let (mut log, mut whole) = (ModelLog::default(), ModelLog::default());
         let mut now_ms = 1_000;
         for action in actions {
             match action {
-                Action::Data { pid, txn, records } => {
+                CleanerTestAction::Data { pid, txn, records } => {
                     let txn = txn || log.open.contains_key(&pid);
                     log.data(pid, txn, &records);
                     whole.data(pid, txn, &records);
                 }
-                Action::End { pid, commit } => {
-                    let decision = if commit { Decision::Commit } else { Decision::Abort };
+                CleanerTestAction::End { pid, commit } => {
+                    let decision = if commit { TxnDecision::Commit } else { TxnDecision::Abort };
                     log.end_txn(pid, decision);
                     whole.end_txn(pid, decision);
                 }
-                Action::Clean { piece, small, wait_ms, remember } => {
+                CleanerTestAction::Clean { piece, small, wait_ms, remember } => {
                     now_ms += wait_ms;
                     let mut plan = log.plan(now_ms);
                     plan.map_bytes_max = if small { 120 } else { 1 << 20 };
@@ -260,13 +265,13 @@ const Q: ProducerId = 2;
 
 #[test]
 fn committed_value_is_retained_when_later_values_are_aborted_or_open() {
-    let mut log = Log::default();
+    let mut log = ModelLog::default();
     log.data(P, true, &[(1, Some(1))]);
-    log.end_txn(P, Decision::Commit);
+    log.end_txn(P, TxnDecision::Commit);
     log.data(P, true, &[(1, Some(2))]);
-    log.end_txn(P, Decision::Abort);
+    log.end_txn(P, TxnDecision::Abort);
     log.data(Q, true, &[(1, Some(3))]);
-    log.end_txn(Q, Decision::Abort);
+    log.end_txn(Q, TxnDecision::Abort);
     log.data(3, true, &[(1, Some(4))]);
     let before = log.committed();
     assert_eq!(before[0], (0, [1].into(), Some([1].into())));
@@ -280,30 +285,30 @@ fn committed_value_is_retained_when_later_values_are_aborted_or_open() {
 
 #[test]
 fn marker_is_removed_one_retention_period_after_its_last_record() {
-    let mut log = Log::default();
+    let mut log = ModelLog::default();
     log.data(P, true, &[(1, Some(1))]);
-    log.end_txn(P, Decision::Abort);
+    log.end_txn(P, TxnDecision::Abort);
     log.data(Q, false, &[(9, Some(9))]);
-    let there = |log: &Log| log.batches.iter().any(|batch| batch.header().is_control());
+    let has_marker = |log: &ModelLog| log.batches.iter().any(|batch| batch.header().is_control());
     log.clean(log.plan(1_000), 4096);
     assert!(
-        there(&log) && log.aborted.len() == 1,
+        has_marker(&log) && log.aborted.len() == 1,
         "the run that removes the record retains the marker"
     );
     log.clean(log.plan(2_000), 4096);
-    assert!(there(&log) && log.aborted.is_empty(), "the next run sets the delete horizon");
+    assert!(has_marker(&log) && log.aborted.is_empty(), "the next run sets the delete horizon");
     let marker = log.batches.iter().find(|batch| batch.header().is_control()).unwrap();
     assert_eq!(marker.header().delete_horizon_ms(), Some(2_100));
     assert!(batch::parse_marker(marker).is_some());
     log.clean(log.plan(2_099), 4096);
-    assert!(there(&log));
+    assert!(has_marker(&log));
     log.clean(log.plan(2_100), 4096);
-    assert!(!there(&log));
+    assert!(!has_marker(&log));
 }
 
 #[test]
 fn tombstone_removes_older_values_and_expires_after_retention() {
-    let mut log = Log::default();
+    let mut log = ModelLog::default();
     log.data(P, false, &[(1, Some(1)), (2, Some(2))]);
     log.data(P, false, &[(1, None)]);
     log.data(P, false, &[(3, Some(3))]);
@@ -318,7 +323,7 @@ fn tombstone_removes_older_values_and_expires_after_retention() {
 
 #[test]
 fn batch_in_producer_state_is_retained_as_empty_batch() {
-    let mut log = Log::default();
+    let mut log = ModelLog::default();
     let batch = BatchBuilder::new(1_000)
         .producer(P, 3, 40)
         .record(Some(Bytes::from_static(b"k")), Some(Bytes::from_static(b"1")), &[])
@@ -338,11 +343,11 @@ fn batch_in_producer_state_is_retained_as_empty_batch() {
 /// Retention has deleted the segment with the ABORT marker.
 #[test]
 fn abort_below_the_range_does_not_drop_later_committed_records() {
-    let mut log = Log::default();
+    let mut log = ModelLog::default();
     log.data(P, true, &[(b'k', Some(1))]);
-    log.end_txn(P, Decision::Abort);
+    log.end_txn(P, TxnDecision::Abort);
     log.data(P, true, &[(b'k', Some(2))]);
-    log.end_txn(P, Decision::Commit);
+    log.end_txn(P, TxnDecision::Commit);
     log.data(Q, false, &[(b'q', Some(3))]);
     log.batches.drain(..2);
     let plan = CleanPlan { start: 2, ..log.plan(0) };
@@ -352,10 +357,10 @@ fn abort_below_the_range_does_not_drop_later_committed_records() {
 
 #[test]
 fn fencing_marker_is_retained_as_empty_batch() {
-    let mut log = Log::default();
-    log.end_txn(P, Decision::Commit);
+    let mut log = ModelLog::default();
+    log.end_txn(P, TxnDecision::Commit);
     log.data(Q, false, &[(1, Some(1))]);
-    let plan = |log: &Log, now_ms| CleanPlan { fenced: [(P, 0)].into(), ..log.plan(now_ms) };
+    let plan = |log: &ModelLog, now_ms| CleanPlan { fenced: [(P, 0)].into(), ..log.plan(now_ms) };
     log.clean(plan(&log, 1_000), 4096);
     log.clean(plan(&log, 2_000), 4096);
     let kept = log.batches[0].header();
@@ -373,10 +378,10 @@ fn cleaning_preserves_compression_and_timestamps() {
         let plain = builder.build();
         let all: Vec<Record> = batch::records(&plain).map(Result::unwrap).collect();
         let mut header = *plain.header();
-        header.attributes = Attributes(header.attributes.0 | codec);
+        header.attributes = BatchAttributes(header.attributes.0 | codec);
         let packed = batch::rewrite(&header, &all, None).unwrap();
         assert!(packed.size() < plain.size(), "{codec}");
-        let mut log = Log::default();
+        let mut log = ModelLog::default();
         log.push(&packed);
         log.clean(log.plan(0), 4096);
         let left = &log.batches[0];
@@ -390,7 +395,7 @@ fn cleaning_preserves_compression_and_timestamps() {
 
 #[test]
 fn keys_beyond_offset_map_capacity_are_left_for_next_run() {
-    let mut log = Log::default();
+    let mut log = ModelLog::default();
     for key in 0..8 {
         log.data(P, false, &[(key, Some(1))]);
     }

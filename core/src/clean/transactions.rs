@@ -6,11 +6,11 @@ use alloc::vec::Vec;
 
 use crate::batch::{self, BatchHeader, CheckedBatch};
 use crate::partition::AbortedTxn;
-use crate::types::{Decision, Offset, ProducerId};
+use crate::types::{Offset, ProducerId, TxnDecision};
 
 /// An aborted transaction whose first offset the pass has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Aborting {
+struct OngoingAbortedTxn {
     txn: AbortedTxn,
     /// Whether a data batch of the transaction has been read.
     has_data: bool,
@@ -18,36 +18,36 @@ struct Aborting {
 
 /// Transaction state of one cleaning pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Transactions {
+pub(super) struct CleanedTransactionMetadata {
     /// Aborted transactions not reached yet, sorted by first offset.
-    ahead: VecDeque<AbortedTxn>,
-    aborting: BTreeMap<ProducerId, Aborting>,
+    upcoming: VecDeque<AbortedTxn>,
+    aborting: BTreeMap<ProducerId, OngoingAbortedTxn>,
     /// Producers with non-aborted transactional data since their last marker.
     committing: BTreeSet<ProducerId>,
     /// Aborted transactions whose marker is retained because they still had data.
-    left: Vec<AbortedTxn>,
+    retained_aborted: Vec<AbortedTxn>,
 }
 
-impl Transactions {
+impl CleanedTransactionMetadata {
     /// Creates the state for a pass that starts at `from`. Transactions that ended earlier are
     /// skipped, because they would be mistaken for the producer's next transaction.
     pub(super) fn new(aborted: &[AbortedTxn], from: Offset) -> Self {
         let reached = aborted.iter().filter(|txn| txn.last_offset >= from);
-        let mut ahead: Vec<AbortedTxn> = reached.copied().collect();
-        ahead.sort_unstable_by_key(|txn| (txn.first_offset, txn.last_offset));
-        Self { ahead: ahead.into(), ..Self::default() }
+        let mut upcoming: Vec<AbortedTxn> = reached.copied().collect();
+        upcoming.sort_unstable_by_key(|txn| (txn.first_offset, txn.last_offset));
+        Self { upcoming: upcoming.into(), ..Self::default() }
     }
 
-    fn reach(&mut self, offset: Offset) {
-        while let Some(txn) = self.ahead.pop_front_if(|txn| txn.first_offset <= offset) {
-            let aborting = Aborting { txn, has_data: false };
+    fn advance_to(&mut self, offset: Offset) {
+        while let Some(txn) = self.upcoming.pop_front_if(|txn| txn.first_offset <= offset) {
+            let aborting = OngoingAbortedTxn { txn, has_data: false };
             self.aborting.entry(txn.producer_id).or_insert(aborting);
         }
     }
 
     /// Handles a data batch. Returns whether it belongs to an aborted transaction.
-    pub(super) fn data(&mut self, header: &BatchHeader) -> bool {
-        self.reach(header.last_offset());
+    pub(super) fn on_batch_read(&mut self, header: &BatchHeader) -> bool {
+        self.advance_to(header.last_offset());
         if !header.is_transactional() {
             return false;
         }
@@ -64,27 +64,27 @@ impl Transactions {
     }
 
     /// Handles a control batch. Returns whether it can be discarded.
-    pub(super) fn marker(&mut self, batch: &CheckedBatch) -> bool {
+    pub(super) fn on_control_batch_read(&mut self, batch: &CheckedBatch) -> bool {
         let header = batch.header();
-        self.reach(header.last_offset());
+        self.advance_to(header.last_offset());
         if header.record_count == 0 {
             // An earlier run emptied this marker. It only preserves the producer epoch.
             return true;
         }
         match batch::parse_marker(batch) {
-            Some((Decision::Abort, _)) => match self.aborting.remove(&header.producer_id) {
-                Some(Aborting { txn, has_data: true }) => {
-                    self.left.push(txn);
+            Some((TxnDecision::Abort, _)) => match self.aborting.remove(&header.producer_id) {
+                Some(OngoingAbortedTxn { txn, has_data: true }) => {
+                    self.retained_aborted.push(txn);
                     false
                 }
                 _ => true,
             },
-            Some((Decision::Commit, _)) => !self.committing.remove(&header.producer_id),
+            Some((TxnDecision::Commit, _)) => !self.committing.remove(&header.producer_id),
             None => false,
         }
     }
 
     pub(super) fn take_aborted(&mut self) -> Vec<AbortedTxn> {
-        core::mem::take(&mut self.left)
+        core::mem::take(&mut self.retained_aborted)
     }
 }

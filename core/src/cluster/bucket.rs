@@ -65,7 +65,7 @@ impl BucketOp {
             | Self::Get { key }
             | Self::Read { key, .. }
             | Self::Delete { key } => key,
-            Self::List { folder } => folder,
+            Self::List { folder: prefix } => prefix,
         }
     }
 
@@ -109,7 +109,7 @@ impl BucketOutcome {
 /// The outcome of an operation is unknown. It may have been applied, or may be applied later.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, thiserror::Error)]
 #[error("the outcome of the bucket operation is unknown")]
-pub struct BucketSilent;
+pub struct UnknownOutcome;
 
 /// The result of a bucket operation.
-pub type BucketResult = Result<BucketOutcome, BucketSilent>;
+pub type BucketResult = Result<BucketOutcome, UnknownOutcome>;

@@ -5,41 +5,44 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
-use super::Pause;
+use super::Backoff;
 use super::bucket::{BucketOp, BucketOutcome, BucketResult};
 use crate::time::Timestamp;
 
 #[derive(Clone, Debug)]
-struct Errand<P> {
+struct RetryEntry<P> {
     purpose: P,
     op: BucketOp,
     /// Whether the outcome of the PUT is unknown, so that the next attempt is a GET of the key.
-    looks: bool,
-    pause: Pause,
+    verify_by_get: bool,
+    backoff: Backoff,
 }
 
 /// Operations that are retried, each tagged with its purpose.
 #[derive(Clone, Debug)]
-pub(super) struct Errands<P> {
-    open: BTreeMap<u64, Errand<P>>,
+pub(super) struct RetryQueue<P> {
+    open: BTreeMap<u64, RetryEntry<P>>,
     due: BTreeSet<(Timestamp, u64)>,
     last: u64,
 }
 
-impl<P> Errands<P> {
+impl<P> RetryQueue<P> {
     pub(super) const fn new() -> Self {
         Self { open: BTreeMap::new(), due: BTreeSet::new(), last: 0 }
     }
 
     pub(super) fn push(&mut self, purpose: P, op: BucketOp) {
         self.last += 1;
-        self.open.insert(self.last, Errand { purpose, op, looks: false, pause: Pause::default() });
+        self.open.insert(
+            self.last,
+            RetryEntry { purpose, op, verify_by_get: false, backoff: Backoff::default() },
+        );
         self.due.insert((Timestamp::default(), self.last));
     }
 
     /// Cancels the operations whose purpose matches. Their results are dropped.
-    pub(super) fn forget(&mut self, is_over: impl Fn(&P) -> bool) {
-        self.open.retain(|_, errand| !is_over(&errand.purpose));
+    pub(super) fn cancel(&mut self, is_over: impl Fn(&P) -> bool) {
+        self.open.retain(|_, entry| !is_over(&entry.purpose));
         self.due.retain(|(_, number)| self.open.contains_key(number));
     }
 
@@ -48,59 +51,59 @@ impl<P> Errands<P> {
     }
 
     /// Returns the next operation that is due, with the id to pass back with its result.
-    pub(super) fn op(&mut self, now: Timestamp) -> Option<(u64, BucketOp)> {
+    pub(super) fn poll_op(&mut self, now: Timestamp) -> Option<(u64, BucketOp)> {
         self.next_timeout().filter(|at| *at <= now)?;
         let (_, number) = self.due.pop_first()?;
-        let Errand { op, looks, .. } = self.open.get(&number)?;
+        let RetryEntry { op, verify_by_get: looks, .. } = self.open.get(&number)?;
         Some((number, if *looks { BucketOp::look_for(op.key().into()) } else { op.clone() }))
     }
 
     /// Handles the result of an attempt. Returns the purpose and outcome if the operation is
     /// complete.
-    pub(super) fn answered(
+    pub(super) fn on_result(
         &mut self,
         now: Timestamp,
         number: u64,
         result: BucketResult,
     ) -> Option<(P, BucketOutcome)> {
-        let errand = self.open.get_mut(&number)?;
-        let is_creation = matches!(errand.op, BucketOp::Create { .. });
+        let entry = self.open.get_mut(&number)?;
+        let is_put = matches!(entry.op, BucketOp::Create { .. });
         let outcome = match result {
-            Ok(outcome) if !is_creation => outcome,
+            Ok(outcome) if !is_put => outcome,
             Ok(BucketOutcome::Done | BucketOutcome::Bytes(_)) => BucketOutcome::Done,
             // `Exists` is also returned when two PUTs of one key conflict and neither succeeds.
-            doubt => {
-                errand.looks = is_creation && doubt != Ok(BucketOutcome::Absent);
-                self.due.insert((errand.pause.next(now), number));
+            uncertain => {
+                entry.verify_by_get = is_put && uncertain != Ok(BucketOutcome::Absent);
+                self.due.insert((entry.backoff.next(now), number));
                 return None;
             }
         };
-        self.open.remove(&number).map(|errand| (errand.purpose, outcome))
+        self.open.remove(&number).map(|entry| (entry.purpose, outcome))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::BucketSilent;
+    use crate::cluster::UnknownOutcome;
 
     const LATER: Timestamp = Timestamp(1 << 40);
 
     #[test]
     fn put_completes_only_after_its_object_is_read_back() {
-        let mut errands = Errands::new();
-        errands.push((), BucketOp::Create { key: "a".into(), data: alloc::vec![] });
+        let mut queue = RetryQueue::new();
+        queue.push((), BucketOp::Create { key: "a".into(), data: alloc::vec![] });
         for (name, result, is_over) in [
             ("create", Ok(BucketOutcome::Exists), false),
             ("read", Ok(BucketOutcome::Absent), false),
-            ("create", Err(BucketSilent), false),
-            ("read", Err(BucketSilent), false),
+            ("create", Err(UnknownOutcome), false),
+            ("read", Err(UnknownOutcome), false),
             ("read", Ok(BucketOutcome::Bytes("x".into())), true),
         ] {
-            let (number, op) = errands.op(LATER).unwrap();
+            let (number, op) = queue.poll_op(LATER).unwrap();
             assert_eq!(op.name(), name);
-            assert_eq!(errands.answered(Timestamp(0), number, result).is_some(), is_over);
-            assert_eq!(errands.op(Timestamp(0)), None, "a retry must wait for the backoff");
+            assert_eq!(queue.on_result(Timestamp(0), number, result).is_some(), is_over);
+            assert_eq!(queue.poll_op(Timestamp(0)), None, "a retry must wait for the backoff");
         }
     }
 }

@@ -3,11 +3,11 @@
 use bytes::Bytes;
 
 use super::chain::changes;
-use super::chain::object::{self, Kind, Stamp};
+use super::chain::object::{self, BucketObjectKind, ObjectHeader};
 use super::logs::described;
-use super::metadata::state::State;
+use super::metadata::state::ClusterMetadata;
 use super::metadata::{entry, volume};
-use super::{Known, Life};
+use super::{Incarnation, LogStateSnapshot};
 use crate::batch::join;
 use crate::meta::assignment;
 
@@ -15,19 +15,19 @@ use crate::meta::assignment;
 /// entries survive a round trip and can be applied.
 pub fn read_any_object(data: &[u8]) {
     let bytes = Bytes::copy_from_slice(data);
-    let stamp = Stamp { kind: Kind::Volume, writer: Life(0), nonce: 0 };
+    let stamp = ObjectHeader { kind: BucketObjectKind::Bundle, writer: Incarnation(0), nonce: 0 };
     let _unreadable = (
         object::unpack(&bytes),
         volume::decode(&join(&object::pack(stamp, alloc::vec![bytes.clone()]))),
         changes::decode(&bytes),
-        described::decode(Kind::Checkpoint, &bytes),
-        described::decode(Kind::FirstCheckpoint, &bytes),
-        Known::decode(data),
+        described::decode(BucketObjectKind::Checkpoint, &bytes),
+        described::decode(BucketObjectKind::CheckpointV1, &bytes),
+        LogStateSnapshot::decode(data),
         assignment::decode(data),
     );
     if let Ok(entries) = entry::decode(&bytes) {
         assert_eq!(entry::decode(&entry::encode(&entries)).as_ref(), Ok(&entries));
-        let _other_format = State::default().apply(Life(0), entries);
+        let _other_format = ClusterMetadata::default().apply(Incarnation(0), entries);
     }
 }
 
@@ -35,6 +35,6 @@ pub fn read_any_object(data: &[u8]) {
 mod tests {
     #[test]
     fn object_decoders_do_not_panic_on_random_input() {
-        crate::testing::noise(4_000, super::read_any_object);
+        crate::testing::for_random_inputs(4_000, super::read_any_object);
     }
 }

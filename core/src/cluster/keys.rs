@@ -15,25 +15,25 @@
 use alloc::format;
 use alloc::string::String;
 
-use super::Life;
+use super::Incarnation;
 use crate::file::FilePath;
 use crate::types::{Offset, PartitionId, TopicId};
 
 /// Returns the key prefix of an incarnation's objects.
-pub(super) fn life(life: Life) -> String {
+pub(super) fn incarnation(life: Incarnation) -> String {
     let spread = life.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56;
     format!("lives/{spread:02x}-{}", life.0)
 }
 
 /// Returns the key of a journal object.
-pub(super) fn journal(of: Life, number: u64) -> String {
-    format!("{}/journal/{number:020}", life(of))
+pub(super) fn journal(of: Incarnation, number: u64) -> String {
+    format!("{}/journal/{number:020}", incarnation(of))
 }
 
 /// Returns the key of a checkpoint, which is named after the first journal object that it does not
 /// cover.
-pub(super) fn checkpoint(of: Life, number: u64) -> String {
-    format!("{}/checkpoint/{number:020}", life(of))
+pub(super) fn checkpoint(of: Incarnation, number: u64) -> String {
+    format!("{}/checkpoint/{number:020}", incarnation(of))
 }
 
 /// Returns the key of a metadata object.
@@ -62,7 +62,7 @@ pub(super) fn object(path: &FilePath) -> Option<(&str, u64)> {
 }
 
 /// Returns the key of a log state snapshot written by the leader of `epoch`.
-pub(super) fn known(id: PartitionId, epoch: i32, number: u64) -> String {
+pub(super) fn log_state(id: PartitionId, epoch: i32, number: u64) -> String {
     format!("{}/known-{epoch}-{number}", log(id))
 }
 
@@ -82,7 +82,7 @@ pub(super) fn topic(id: TopicId) -> String {
 }
 
 /// Returns the key of a metadata bundle.
-pub(super) fn volume(number: u64) -> String {
+pub(super) fn bundle(number: u64) -> String {
     format!("volumes/{number:020}")
 }
 
@@ -93,25 +93,25 @@ pub(super) fn probe(nonce: u128) -> String {
 
 /// The state of an incarnation's journal, derived from a LIST of its prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Found {
+pub(super) struct JournalListing {
     /// The newest checkpoint.
     pub(super) checkpoint: Option<u64>,
     /// The first journal object number that was missing at the time of the LIST.
     pub(super) end: u64,
 }
 
-impl Found {
+impl JournalListing {
     /// Returns whether a checkpoint covers `number`. If so, the original object was deleted, and a
     /// seal at that number is invalid.
-    pub(super) fn has_passed(&self, number: u64) -> bool {
+    pub(super) fn is_checkpointed(&self, number: u64) -> bool {
         self.checkpoint > Some(number)
     }
 
     /// Parses the keys under an incarnation's prefix, given in ascending order.
-    pub(super) fn read(of: Life, keys: &[String]) -> Self {
-        let folder = life(of);
+    pub(super) fn parse(of: Incarnation, keys: &[String]) -> Self {
+        let prefix = incarnation(of);
         let number = |key: &str, kind: &str| {
-            let rest = key.strip_prefix(folder.as_str())?.strip_prefix(kind)?;
+            let rest = key.strip_prefix(prefix.as_str())?.strip_prefix(kind)?;
             rest.parse::<u64>().ok()
         };
         let checkpoint = keys.iter().filter_map(|key| number(key, "/checkpoint/")).max();
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn journal_ends_at_first_missing_object_after_checkpoint() {
-        let of = Life(7);
+        let of = Incarnation(7);
         for (checkpoints, numbers, checkpoint, end) in [
             (&[][..], &[][..], None, 0),
             (&[], &[0, 1, 2], None, 3),
@@ -146,8 +146,12 @@ mod tests {
             let mut keys: Vec<_> =
                 checkpoints.iter().map(|at| super::checkpoint(of, *at)).collect();
             keys.extend(numbers.iter().map(|at| journal(of, *at)));
-            keys.push(journal(Life(8), end));
-            assert_eq!(Found::read(of, &keys), Found { checkpoint, end }, "{keys:?}");
+            keys.push(journal(Incarnation(8), end));
+            assert_eq!(
+                JournalListing::parse(of, &keys),
+                JournalListing { checkpoint, end },
+                "{keys:?}"
+            );
         }
     }
 }

@@ -31,11 +31,11 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-pub use self::bucket::{BucketOp, BucketOutcome, BucketResult, BucketSilent, BucketTicket};
-pub(crate) use self::logs::known::Known;
-pub(crate) use self::membership::{Membership, MembershipConfig, NodeState, Said};
-pub use self::observer::Observer;
-pub(crate) use self::told::{Earlier, ProposalId, Stored, Told};
+pub use self::bucket::{BucketOp, BucketOutcome, BucketResult, BucketTicket, UnknownOutcome};
+pub(crate) use self::logs::known::LogStateSnapshot;
+pub(crate) use self::membership::{BrokerView, Membership, MembershipConfig, MembershipOutput};
+pub use self::observer::MetadataObserver;
+pub(crate) use self::told::{MembershipEvent, ProposalId, RemotePrefix, UploadedSegments};
 
 use crate::batch::StoredBatch;
 use crate::time::Timestamp;
@@ -45,21 +45,21 @@ use crate::wire::Response;
 /// One incarnation of a broker, from joining the cluster until it leaves or is sealed. The value is
 /// the number of the metadata object in which it joined.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Life(pub u64);
+pub struct Incarnation(pub u64);
 
 /// Exponential backoff after consecutive failures.
 #[derive(Clone, Copy, Debug, Default)]
-struct Pause {
+struct Backoff {
     failures: u32,
 }
 
-impl Pause {
+impl Backoff {
     const FIRST_MS: u64 = 10;
-    const DOUBLED_MAX: u32 = 6;
+    const DOUBLINGS_MAX: u32 = 6;
 
     /// Records a failure and returns the time of the next attempt.
     fn next(&mut self, now: Timestamp) -> Timestamp {
-        let ms = Self::FIRST_MS << self.failures.min(Self::DOUBLED_MAX);
+        let ms = Self::FIRST_MS << self.failures.min(Self::DOUBLINGS_MAX);
         self.failures += 1;
         now.after_ms(ms)
     }
@@ -70,7 +70,7 @@ pub type NodeId = i32;
 
 /// The address at which clients and other brokers reach a broker.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Member {
+pub struct BrokerEndpoint {
     /// The broker's `node.id`.
     pub id: NodeId,
     /// The advertised host.
@@ -81,7 +81,7 @@ pub struct Member {
 
 /// The advertised endpoints of a bucket-backed broker.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Contact {
+pub struct BrokerRegistration {
     /// The broker's `node.id`.
     pub id: NodeId,
     /// The host of the first listener.
@@ -92,15 +92,15 @@ pub struct Contact {
     pub listeners: String,
 }
 
-impl From<&Contact> for Member {
-    fn from(contact: &Contact) -> Self {
-        Self { id: contact.id, host: contact.host.clone(), port: contact.port }
+impl From<&BrokerRegistration> for BrokerEndpoint {
+    fn from(registration: &BrokerRegistration) -> Self {
+        Self { id: registration.id, host: registration.host.clone(), port: registration.port }
     }
 }
 
 /// The lag of the bucket behind a broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Lag {
+pub struct BucketLag {
     /// The size of the uncommitted changes, in bytes.
     pub bytes: u64,
     /// The age of the oldest uncommitted change, in ms.
@@ -111,7 +111,7 @@ pub struct Lag {
 
 /// The leader of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Leader {
+pub struct PartitionLeader {
     /// The leader's node id.
     pub node: NodeId,
     /// The leader epoch. It increases with every leader change, even to the same node. For a
@@ -129,22 +129,22 @@ pub struct PlacedTopic {
     /// The topic-level config overrides.
     pub configs: Vec<(String, String)>,
     /// The leaders, indexed by partition.
-    pub leaders: Vec<Leader>,
+    pub leaders: Vec<PartitionLeader>,
 }
 
 /// A snapshot of the live brokers and partition leaders. A leader with a stale epoch is ignored, so
 /// snapshots may arrive in any order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Placement {
+pub struct ClusterPlacement {
     /// All live brokers.
-    pub members: Vec<Member>,
+    pub members: Vec<BrokerEndpoint>,
     /// All topics.
     pub topics: Vec<PlacedTopic>,
 }
 
 /// The assignment of a partition's leadership to this node, with the committed log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Lead {
+pub struct LeaderAssignment {
     /// The partition.
     pub partition: PartitionId,
     /// The leader epoch.
@@ -163,12 +163,12 @@ pub struct SharedChange {
     /// The leader epoch at which the change was made.
     pub epoch: i32,
     /// The change.
-    pub what: Change,
+    pub what: LogChange,
 }
 
 /// A change to a partition's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum LogChange {
     /// A batch was appended.
     Append(StoredBatch),
     /// The log start offset advanced.
@@ -200,9 +200,9 @@ pub enum PeerError {
 #[derive(Clone, Debug)]
 pub enum ClusterInput {
     /// The current brokers and partition leaders.
-    Placement(Arc<Placement>),
+    Placement(Arc<ClusterPlacement>),
     /// This node becomes the leader of a partition.
-    Lead(Lead),
+    Lead(LeaderAssignment),
     /// The changes of a [`ClusterOutput::Confirm`] are committed, except those of the `fenced`
     /// partitions, which now have another leader.
     Confirmed {

@@ -5,24 +5,24 @@ use alloc::string::String;
 
 use bytes::Bytes;
 
-use crate::cluster::chain::object::{self, Kind};
-use crate::cluster::keys::Found;
+use crate::cluster::chain::object::{self, BucketObjectKind};
+use crate::cluster::keys::JournalListing;
 use crate::cluster::logs::takeover::Takeover;
-use crate::cluster::metadata::entry::{self, Entry};
-use crate::cluster::metadata::state::{State, Stretch};
-use crate::cluster::{BucketOp, BucketOutcome, Leader, Life, keys};
+use crate::cluster::metadata::entry::{self, MetadataEntry};
+use crate::cluster::metadata::state::{ClusterMetadata, JournalSpan};
+use crate::cluster::{BucketOp, BucketOutcome, Incarnation, PartitionLeader, keys};
 use crate::time::Timestamp;
 use crate::types::{PartitionId, TopicName};
 
 /// A reader that follows the metadata chain.
 #[derive(Clone, Debug, Default)]
-pub struct Observer {
-    state: State,
+pub struct MetadataObserver {
+    state: ClusterMetadata,
     /// Ended incarnations that `next_ended` has not yet returned.
-    ended: BTreeSet<Life>,
+    ended: BTreeSet<Incarnation>,
 }
 
-impl Observer {
+impl MetadataObserver {
     /// Returns the key of the next metadata object.
     #[must_use]
     pub fn next_key(&self) -> String {
@@ -32,12 +32,13 @@ impl Observer {
     /// Applies the next metadata object. Returns `false` if it cannot be decoded or applied.
     pub fn take(&mut self, object: &Bytes) -> bool {
         let Ok((stamp, content)) = object::unpack(object) else { return false };
-        let entries = entry::decode(&content).ok().filter(|_| stamp.kind == Kind::Metadata);
+        let entries =
+            entry::decode(&content).ok().filter(|_| stamp.kind == BucketObjectKind::Metadata);
         for entry in entries.iter().flatten() {
-            if let &Entry::End { life, .. } = entry
-                && self.state.lives(life)
+            if let &MetadataEntry::End { incarnation, .. } = entry
+                && self.state.is_live(incarnation)
             {
-                self.ended.insert(life);
+                self.ended.insert(incarnation);
             }
         }
         entries.is_some_and(|entries| self.state.apply(stamp.writer, entries).is_ok())
@@ -47,57 +48,65 @@ impl Observer {
     /// seal in its journal.
     pub fn next_ended(
         &mut self,
-        look: impl Fn(BucketOp) -> BucketOutcome,
-    ) -> Option<(Life, Option<String>)> {
-        let life = self.ended.pop_first()?;
-        let Found { checkpoint, end } = found(life, &look);
-        let seal =
-            (checkpoint.unwrap_or(0)..end).map(|number| keys::journal(life, number)).find(|key| {
-                look(BucketOp::Get { key: key.clone() })
+        perform: impl Fn(BucketOp) -> BucketOutcome,
+    ) -> Option<(Incarnation, Option<String>)> {
+        let incarnation = self.ended.pop_first()?;
+        let JournalListing { checkpoint, end } = list_journal(incarnation, &perform);
+        let seal = (checkpoint.unwrap_or(0)..end)
+            .map(|number| keys::journal(incarnation, number))
+            .find(|key| {
+                perform(BucketOp::Get { key: key.clone() })
                     .into_bytes()
                     .is_some_and(|it| object::is_seal(&it))
             });
-        Some((life, seal))
+        Some((incarnation, seal))
     }
 
     /// Returns the keys of the log objects that recovery would need if all brokers crashed now. The
     /// bucket must not change during the call.
-    pub fn pieces(&self, look: impl Fn(BucketOp) -> BucketOutcome) -> BTreeSet<String> {
+    pub fn pieces(&self, perform: impl Fn(BucketOp) -> BucketOutcome) -> BTreeSet<String> {
         let mut wanted = BTreeMap::new();
         for (node, joined) in self.state.members() {
-            let life = joined.life;
-            let end = found(life, &look).end;
-            for (id, placed) in
+            let incarnation = joined.incarnation;
+            let end = list_journal(incarnation, &perform).end;
+            for (id, placement) in
                 self.state.partitions().iter().filter(|(_, it)| it.leader == Some(*node))
             {
-                let own = [Stretch { life, epoch: placed.epoch, end }];
-                wanted.insert((*id, placed.epoch), [&placed.before[..], &own].concat());
+                let own = [JournalSpan { incarnation, epoch: placement.epoch, end }];
+                wanted
+                    .insert((*id, placement.epoch), [&placement.previous_spans[..], &own].concat());
             }
         }
         let (mut takeover, now) = (Takeover::new(wanted), Timestamp::default());
-        while let Some((part, op)) = takeover.op(now)
-            && takeover.answered(now, part, look(op)).is_ok()
+        while let Some((part, op)) = takeover.poll_op(now)
+            && takeover.on_result(now, part, perform(op)).is_ok()
         {}
         let mut names = BTreeSet::new();
-        for ((id, _), mut image) in takeover.take() {
-            image.drop_dead_pieces(id);
-            names.extend(image.names(id));
+        for ((id, _), mut image) in takeover.take_complete() {
+            image.drop_deleted_segments(id);
+            names.extend(image.object_keys(id));
         }
         names
     }
 
     /// Returns every partition with its topic name and leader.
-    pub fn leaders(&self) -> impl Iterator<Item = (&TopicName, PartitionId, Option<Leader>)> {
-        self.state.partitions().iter().filter_map(|(id, placed)| {
-            let leader = placed.leader.map(|node| Leader { node, epoch: placed.epoch });
+    pub fn leaders(
+        &self,
+    ) -> impl Iterator<Item = (&TopicName, PartitionId, Option<PartitionLeader>)> {
+        self.state.partitions().iter().filter_map(|(id, placement)| {
+            let leader =
+                placement.leader.map(|node| PartitionLeader { node, epoch: placement.epoch });
             Some((self.state.topic(id.topic_id)?, *id, leader))
         })
     }
 }
 
-fn found(life: Life, look: impl Fn(BucketOp) -> BucketOutcome) -> Found {
-    match look(BucketOp::List { folder: keys::life(life) }) {
-        BucketOutcome::Keys(names) => Found::read(life, &names),
-        _ => Found::default(),
+fn list_journal(
+    incarnation: Incarnation,
+    perform: impl Fn(BucketOp) -> BucketOutcome,
+) -> JournalListing {
+    match perform(BucketOp::List { folder: keys::incarnation(incarnation) }) {
+        BucketOutcome::Keys(names) => JournalListing::parse(incarnation, &names),
+        _ => JournalListing::default(),
     }
 }

@@ -5,8 +5,11 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{ClusterInput, ConfirmId, Known, Lead, Leader, Member, NodeId};
-use crate::file::Elsewhere;
+use super::{
+    BrokerEndpoint, ClusterInput, ConfirmId, LeaderAssignment, LogStateSnapshot, NodeId,
+    PartitionLeader,
+};
+use crate::file::RemoteFile;
 use crate::partition::AbortedTxn;
 use crate::types::{Offset, PartitionId};
 
@@ -16,23 +19,23 @@ pub(crate) struct ProposalId(pub(crate) u64);
 
 /// The prefix of a log that stays in remote segments instead of being copied to a new leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Earlier {
+pub(crate) struct RemotePrefix {
     /// The remote segments, in offset order.
-    pub(crate) segments: Vec<Elsewhere>,
+    pub(crate) segments: Vec<RemoteFile>,
     /// The offset after the last segment.
     pub(crate) end: Offset,
     /// The offset below which compaction may have left gaps.
     pub(crate) holes_end: Offset,
     /// The log state as of `end`.
-    pub(crate) known: Known,
+    pub(crate) log_state: LogStateSnapshot,
 }
 
 /// New remote segments of a log. They replace any segments with the same offsets.
 #[derive(Clone, Debug)]
-pub(crate) struct Stored {
+pub(crate) struct UploadedSegments {
     /// The partition and its leader epoch.
-    pub(crate) of: (PartitionId, i32),
-    pub(crate) segments: Vec<Elsewhere>,
+    pub(crate) leadership: (PartitionId, i32),
+    pub(crate) segments: Vec<RemoteFile>,
     /// The offset after the last segment.
     pub(crate) end: Offset,
     /// If the segments result from compaction, the remaining aborted transactions whose markers are
@@ -42,7 +45,7 @@ pub(crate) struct Stored {
 
 /// An event from the membership state machine to the broker.
 #[derive(Clone, Debug)]
-pub(crate) enum Told {
+pub(crate) enum MembershipEvent {
     /// An input that any clustered broker can receive.
     Input(ClusterInput),
     /// Committed metadata records. All brokers receive them in the same order.
@@ -54,26 +57,26 @@ pub(crate) enum Told {
         proposal: Option<ProposalId>,
     },
     /// A proposal was rejected because another broker made a conflicting change first.
-    Refused(ProposalId),
+    ProposalRejected(ProposalId),
     /// The live brokers, and the leaders of some partitions. The first such event allows the broker
     /// to serve.
-    Leaders { members: Vec<Member>, leaders: Vec<(PartitionId, Leader)> },
+    Leaders { members: Vec<BrokerEndpoint>, leaders: Vec<(PartitionId, PartitionLeader)> },
     /// This broker becomes the leader of a partition. A prefix of the log may stay in remote
     /// segments.
-    Lead(Lead, Option<Earlier>),
+    BecomeLeader(LeaderAssignment, Option<RemotePrefix>),
     /// Logs that this broker leads have new remote segments.
-    Stored(Vec<Stored>),
+    SegmentsUploaded(Vec<UploadedSegments>),
     /// These partitions may now have another leader, which is not yet known.
-    Lose(Vec<PartitionId>),
+    LeadershipLost(Vec<PartitionId>),
     /// This incarnation has ended, so the broker loses all partitions that it leads.
-    Fell,
+    Sealed,
     /// All changes of a turn are sequenced in the journal, so later changes can commit only if
     /// these do. The transaction coordinator may proceed as if they were committed, provided that
     /// nothing leaves the broker.
-    InLine(ConfirmId),
+    TurnSequenced(ConfirmId),
     /// An operator assigned a partition to these brokers. The first live one should lead it; if
     /// none is live, any broker may.
     Assigned(PartitionId, Vec<NodeId>),
     /// These brokers cannot reach the others and should lead no partitions until they can.
-    Aside(Vec<NodeId>),
+    Isolated(Vec<NodeId>),
 }

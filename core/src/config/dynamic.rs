@@ -10,7 +10,7 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::{BrokerConfig, OTHERS, Other};
+use super::{BrokerConfig, DESCRIBE_ONLY_CONFIGS, DescribeOnlyConfig};
 
 const CLIENT_AUTH: &str = "ssl.client.auth";
 
@@ -44,7 +44,7 @@ pub const DYNAMIC: &[&str] = &[
 
 /// Dynamic properties that have no effect in Verdict, sorted by name. They are accepted and
 /// reported by DescribeConfigs.
-const WITHOUT_EFFECT: &[&str] = &[
+const DYNAMIC_WITHOUT_EFFECT: &[&str] = &[
     "background.threads",
     "compression.gzip.level",
     "compression.lz4.level",
@@ -102,59 +102,59 @@ const WITHOUT_EFFECT: &[&str] = &[
 
 /// TLS properties that require a restart. The other TLS properties are dynamic per listener and
 /// broker.
-const OF_TLS_AND_FIXED: &[&str] =
+const STATIC_TLS_KEYS: &[&str] =
     &["ssl.allow.dn.changes", "ssl.allow.san.changes", "ssl.principal.mapping.rules"];
 
 /// Dynamic per-listener properties other than TLS. Those in the next list are also prefixed with a
 /// SASL mechanism.
-const OF_A_LISTENER: &[&str] =
+const PER_LISTENER_KEYS: &[&str] =
     &["max.connection.creation.rate", "max.connections", "sasl.enabled.mechanisms"];
-const OF_A_MECHANISM: &[&str] = &["connections.max.reauth.ms", "sasl.jaas.config"];
+const PER_MECHANISM_KEYS: &[&str] = &["connections.max.reauth.ms", "sasl.jaas.config"];
 
 /// Returns Kafka's dynamic properties that have no effect in Verdict. They are only stored and
 /// reported.
 pub fn dynamic_without_effect() -> impl Iterator<Item = &'static str> {
-    WITHOUT_EFFECT.iter().copied()
+    DYNAMIC_WITHOUT_EFFECT.iter().copied()
 }
 
 /// Returns whether a property can be changed at runtime under exactly this name.
 #[must_use]
 pub fn is_dynamic(name: &str) -> bool {
     DYNAMIC.binary_search(&name).is_ok()
-        || WITHOUT_EFFECT.binary_search(&name).is_ok()
-        || of_listener(name).is_some_and(|own| {
-            is_of_tls(own)
-                || OF_A_LISTENER.contains(&own)
-                || OF_A_MECHANISM.iter().any(|known| is_at_the_end(own, known))
+        || DYNAMIC_WITHOUT_EFFECT.binary_search(&name).is_ok()
+        || strip_listener_prefix(name).is_some_and(|unprefixed| {
+            is_dynamic_tls_key(unprefixed)
+                || PER_LISTENER_KEYS.contains(&unprefixed)
+                || PER_MECHANISM_KEYS.iter().any(|known| has_key_suffix(unprefixed, known))
         })
 }
 
 /// Strips the `listener.name.NAME.` prefix. Returns `None` if the name does not have one.
 #[must_use]
-pub(crate) fn of_listener(name: &str) -> Option<&str> {
+pub(crate) fn strip_listener_prefix(name: &str) -> Option<&str> {
     Some(name.strip_prefix("listener.name.")?.split_once('.')?.1)
 }
 
-fn is_of_tls(name: &str) -> bool {
+fn is_dynamic_tls_key(name: &str) -> bool {
     name.starts_with("ssl.")
-        && !OF_TLS_AND_FIXED.contains(&name)
-        && OTHERS.iter().any(|other| other.name == name)
+        && !STATIC_TLS_KEYS.contains(&name)
+        && DESCRIBE_ONLY_CONFIGS.iter().any(|other| other.name == name)
 }
 
-/// Looks up a property in [`OTHERS`], ignoring any listener and SASL mechanism prefix.
-pub(crate) fn other_of(name: &str) -> Option<&'static Other> {
-    let general = of_listener(name).unwrap_or(name);
-    OTHERS.iter().find(|other| is_at_the_end(general, other.name))
+/// Looks up a property in [`DESCRIBE_ONLY_CONFIGS`], ignoring any listener and SASL mechanism prefix.
+pub(crate) fn find_describe_only(name: &str) -> Option<&'static DescribeOnlyConfig> {
+    let general = strip_listener_prefix(name).unwrap_or(name);
+    DESCRIBE_ONLY_CONFIGS.iter().find(|other| has_key_suffix(general, other.name))
 }
 
-fn is_at_the_end(name: &str, last: &str) -> bool {
+fn has_key_suffix(name: &str, last: &str) -> bool {
     name.strip_suffix(last).is_some_and(|before| before.is_empty() || before.ends_with('.'))
 }
 
-/// Validates the value of a property in [`OTHERS`] or of a property with a listener prefix.
+/// Validates the value of a property in [`DESCRIBE_ONLY_CONFIGS`] or of a property with a listener prefix.
 pub(crate) fn check_value(name: &str, value: &str) -> Result<(), String> {
-    let general = of_listener(name).unwrap_or(name);
-    let other = other_of(name);
+    let general = strip_listener_prefix(name).unwrap_or(name);
+    let other = find_describe_only(name);
     if other.is_none() && general != name {
         // A property that exists both per listener and broker-wide.
         return BrokerConfig::default().set(general, value).map_err(|error| error.to_string());
@@ -162,8 +162,10 @@ pub(crate) fn check_value(name: &str, value: &str) -> Result<(), String> {
     let is_unknown = general == CLIENT_AUTH
         && !["required", "requested", "none"].iter().any(|known| known.eq_ignore_ascii_case(value));
     let unknown = is_unknown.then_some("String must be one of: required, requested, none");
-    match unknown.or_else(|| other.and_then(|other| other.kind.misfit(value))) {
-        Some(why) => Err(alloc::format!("Invalid value {value} for configuration {name}: {why}")),
+    match unknown.or_else(|| other.and_then(|other| other.kind.type_error(value))) {
+        Some(reason) => {
+            Err(alloc::format!("Invalid value {value} for configuration {name}: {reason}"))
+        }
         None => Ok(()),
     }
 }
@@ -172,31 +174,35 @@ pub(crate) fn check_value(name: &str, value: &str) -> Result<(), String> {
 /// default. Errors use Kafka's messages.
 pub(crate) fn check_names(
     values: &BTreeMap<Arc<str>, Arc<str>>,
-    is_for_all: bool,
+    is_cluster_default: bool,
 ) -> Result<(), String> {
-    let refuse = |why: &str, is_one: &dyn Fn(&str) -> bool| {
+    let reject = |reason: &str, is_match: &dyn Fn(&str) -> bool| {
         let names: Vec<&str> =
-            values.keys().map(|name| &**name).filter(|one| is_one(one)).collect();
+            values.keys().map(|name| &**name).filter(|one| is_match(one)).collect();
         if names.is_empty() {
             return Ok(());
         }
-        Err(alloc::format!("{why}: [{}]", names.join(", ")))
+        Err(alloc::format!("{reason}: [{}]", names.join(", ")))
     };
-    refuse("Cannot update these configs dynamically", &|name| {
-        !is_dynamic(name) && !is_of_tls(name)
+    reject("Cannot update these configs dynamically", &|name| {
+        !is_dynamic(name) && !is_dynamic_tls_key(name)
     })?;
-    refuse(
+    reject(
         "These security configs can be dynamically updated only per-listener using the listener prefix",
-        &is_of_tls,
+        &is_dynamic_tls_key,
     )?;
-    refuse(
+    reject(
         "Cannot update these configs at default cluster level, broker id must be specified",
-        &|name| is_for_all && of_listener(name).is_some_and(|own| !is_of_connections(own)),
+        &|name| {
+            is_cluster_default
+                && strip_listener_prefix(name)
+                    .is_some_and(|unprefixed| !is_connection_limit(unprefixed))
+        },
     )
 }
 
-fn is_of_connections(own: &str) -> bool {
-    own.starts_with("max.connection")
+fn is_connection_limit(unprefixed: &str) -> bool {
+    unprefixed.starts_with("max.connection")
 }
 
 #[cfg(test)]
@@ -206,20 +212,20 @@ mod tests {
 
     #[test]
     fn dynamic_lists_are_sorted_and_match_the_static_tables() {
-        for names in [DYNAMIC, WITHOUT_EFFECT] {
+        for names in [DYNAMIC, DYNAMIC_WITHOUT_EFFECT] {
             assert!(names.is_sorted(), "{names:?}");
         }
         for name in DYNAMIC {
             assert!(BrokerConfig::default().get(name).is_some(), "{name}");
         }
-        for name in WITHOUT_EFFECT {
+        for name in DYNAMIC_WITHOUT_EFFECT {
             assert!(has_no_effect(name), "{name}");
         }
     }
 
     #[test]
     fn listener_value_is_validated_like_the_unprefixed_property() {
-        for (name, value, is_one) in [
+        for (name, value, is_match) in [
             ("listener.name.inside.max.connections", "5", true),
             ("listener.name.inside.max.connections", "x", false),
             ("listener.name.inside.ssl.client.auth", "REQUIRED", true),
@@ -228,27 +234,29 @@ mod tests {
             ("log.cleaner.threads", "2", true),
             ("log.cleaner.threads", "two", false),
         ] {
-            assert_eq!(check_value(name, value).is_ok(), is_one, "{name}={value}");
+            assert_eq!(check_value(name, value).is_ok(), is_match, "{name}={value}");
         }
     }
 
     #[test]
     fn non_dynamic_properties_are_rejected_by_name() {
-        let refused = |names: &[&str], is_for_all| {
+        let rejected = |names: &[&str], is_cluster_default| {
             let values = names.iter().map(|name| (Arc::from(*name), Arc::from("1"))).collect();
-            check_names(&values, is_for_all).err().unwrap_or_default()
+            check_names(&values, is_cluster_default).err().unwrap_or_default()
         };
         let keystore = "listener.name.inside.ssl.keystore.location";
         let jaas = "listener.name.inside.plain.sasl.jaas.config";
         for names in [["max.connections", "log.cleaner.threads"], [keystore, jaas]] {
-            assert_eq!(refused(&names, false), "");
+            assert_eq!(rejected(&names, false), "");
         }
         let fixed = ["advertised.listeners", "listeners", "log.cleaner.threads"];
         let expected = "Cannot update these configs dynamically: [advertised.listeners, listeners]";
-        assert_eq!(refused(&fixed, false), expected);
-        assert!(refused(&["ssl.keystore.location"], false).contains("listener prefix: [ssl.k"));
-        assert!(refused(&[keystore], true).contains("broker id must be specified: [listener.name"));
-        assert_eq!(refused(&["listener.name.inside.max.connections"], true), "");
-        assert_ne!(refused(&["listener.name.inside.xsasl.jaas.config"], false), "");
+        assert_eq!(rejected(&fixed, false), expected);
+        assert!(rejected(&["ssl.keystore.location"], false).contains("listener prefix: [ssl.k"));
+        assert!(
+            rejected(&[keystore], true).contains("broker id must be specified: [listener.name")
+        );
+        assert_eq!(rejected(&["listener.name.inside.max.connections"], true), "");
+        assert_ne!(rejected(&["listener.name.inside.xsasl.jaas.config"], false), "");
     }
 }

@@ -4,7 +4,7 @@ use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use super::value::Value;
+use super::value::ConfigValue;
 use crate::access::Principal;
 
 const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -16,7 +16,7 @@ pub enum AuthorizerClass {
     Standard,
 }
 
-impl Value for AuthorizerClass {
+impl ConfigValue for AuthorizerClass {
     const KIND: &'static str =
         "class (only org.apache.kafka.metadata.authorizer.StandardAuthorizer)";
 
@@ -44,7 +44,7 @@ impl Principals {
     }
 }
 
-impl Value for Principals {
+impl ConfigValue for Principals {
     const KIND: &'static str = "list of principals (User:alice;User:bob)";
 
     fn parse(text: &str) -> Option<Self> {

@@ -13,11 +13,11 @@ const CHARS_PER_ERROR: usize = 5;
 /// The comparison is case-insensitive and treats `_` and `-` as dots. A name also matches if it has
 /// one extra word, lacks one word, or has its words in a different order.
 #[must_use]
-pub fn likeliest(name: &str) -> Option<&'static str> {
-    let written = plain(name);
+pub fn suggest_property(name: &str) -> Option<&'static str> {
+    let written = normalize(name);
     let known = || PROPERTIES.iter().map(|property| property.name).chain(IGNORED.iter().copied());
     let (errors, nearest) =
-        known().map(|known| (distance(&written, known.as_bytes()), known)).min()?;
+        known().map(|known| (edit_distance(&written, known.as_bytes()), known)).min()?;
     if errors * CHARS_PER_ERROR <= nearest.len() {
         return Some(nearest);
     }
@@ -25,16 +25,16 @@ pub fn likeliest(name: &str) -> Option<&'static str> {
     known()
         .filter_map(|known| {
             let other = self::words(known.as_bytes());
-            let shared = shared(&words, &other);
+            let shared = common_word_count(&words, &other);
             let wrong = words.len().max(other.len()) - shared;
-            let is_like = wrong == 0 || (wrong == 1 && words.len() != other.len());
-            is_like.then_some((wrong, distance(&written, known.as_bytes()), known))
+            let is_similar = wrong == 0 || (wrong == 1 && words.len() != other.len());
+            is_similar.then_some((wrong, edit_distance(&written, known.as_bytes()), known))
         })
         .min()
         .map(|(.., known)| known)
 }
 
-fn plain(name: &str) -> Vec<u8> {
+fn normalize(name: &str) -> Vec<u8> {
     let dotted = name.replace(['_', '-'], ".");
     String::into_bytes(dotted.to_ascii_lowercase())
 }
@@ -46,7 +46,7 @@ fn words(name: &[u8]) -> Vec<&[u8]> {
 }
 
 /// Returns the number of words that two sorted lists have in common.
-fn shared(one: &[&[u8]], other: &[&[u8]]) -> usize {
+fn common_word_count(one: &[&[u8]], other: &[&[u8]]) -> usize {
     let mut left = other.to_vec();
     let take = |word: &&&[u8]| {
         let place = left.iter().position(|other| other == *word);
@@ -57,7 +57,7 @@ fn shared(one: &[&[u8]], other: &[&[u8]]) -> usize {
 
 /// Returns the edit distance, counting insertions, deletions, substitutions and adjacent
 /// transpositions.
-fn distance(one: &[u8], other: &[u8]) -> usize {
+fn edit_distance(one: &[u8], other: &[u8]) -> usize {
     let mut before_last: Vec<usize> = Vec::new();
     let mut last: Vec<usize> = (0..=other.len()).collect();
     for (i, x) in one.iter().enumerate() {
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn misspelled_name_suggests_the_intended_property() {
-        for (written, meant) in [
+        for (written, intended) in [
             ("num.partition", "num.partitions"),
             ("num.partitons", "num.partitions"),
             ("num.patritions", "num.partitions"),
@@ -94,7 +94,7 @@ mod tests {
             ("durability", "verdict.durability"),
             ("log.retention.size.bytes", "log.retention.bytes"),
         ] {
-            assert_eq!(likeliest(written), Some(meant), "{written}");
+            assert_eq!(suggest_property(written), Some(intended), "{written}");
         }
     }
 
@@ -109,7 +109,7 @@ mod tests {
             "external.kafka.metrics.enabled",
             "",
         ] {
-            assert_eq!(likeliest(name), None, "{name}");
+            assert_eq!(suggest_property(name), None, "{name}");
         }
     }
 }

@@ -55,12 +55,12 @@ impl LogLevel {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogLevels {
     root: LogLevel,
-    own: BTreeMap<&'static str, LogLevel>,
+    overrides: BTreeMap<&'static str, LogLevel>,
 }
 
 impl Default for LogLevels {
     fn default() -> Self {
-        Self { root: LogLevel::Info, own: BTreeMap::new() }
+        Self { root: LogLevel::Info, overrides: BTreeMap::new() }
     }
 }
 
@@ -68,7 +68,7 @@ impl LogLevels {
     /// Returns the effective level of a logger. An unknown logger has the root level.
     #[must_use]
     pub fn of(&self, logger: &str) -> LogLevel {
-        self.own.get(logger).copied().unwrap_or(self.root)
+        self.overrides.get(logger).copied().unwrap_or(self.root)
     }
 
     /// Sets the level of a logger. `None` makes it inherit the root level again, and leaves the
@@ -77,8 +77,8 @@ impl LogLevels {
         let Some(known) = LOGGERS.into_iter().find(|known| *known == logger) else { return false };
         match level {
             Some(level) if known == ROOT_LOGGER => self.root = level,
-            Some(level) => drop(self.own.insert(known, level)),
-            None => drop(self.own.remove(known)),
+            Some(level) => drop(self.overrides.insert(known, level)),
+            None => drop(self.overrides.remove(known)),
         }
         true
     }

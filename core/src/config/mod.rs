@@ -31,23 +31,27 @@ use alloc::vec::Vec;
 use thiserror::Error;
 
 pub use self::dynamic::{DYNAMIC, dynamic_without_effect, is_dynamic};
-pub(crate) use self::dynamic::{check_names, check_value, of_listener, other_of};
-pub use self::file::{Entry, decode, entries, load, split};
+pub(crate) use self::dynamic::{
+    check_names, check_value, find_describe_only, strip_listener_prefix,
+};
+pub use self::file::{PropertyEntry, decode, entries, load, split};
 pub use self::foreign::is_foreign;
 pub use self::guard::{AuthorizerClass, Principals};
 pub use self::ignored::{IGNORED, is_ignored};
 pub(crate) use self::internal::is_internal;
-pub use self::likely::likeliest;
+pub use self::likely::suggest_property;
 pub use self::log_levels::{LOGGERS, LogLevel, LogLevels, ROOT_LOGGER};
-pub use self::others::{GivenOthers, OTHERS, Other, OtherKind};
-pub use self::pending::{PENDING, has_no_effect};
-pub use self::per_address::PerAddress;
-pub use self::properties::Property;
-pub use self::server::{OF_THE_SERVER, is_of_the_server};
+pub use self::others::{
+    ConfigDefType, DESCRIBE_ONLY_CONFIGS, DescribeOnlyConfig, DescribeOnlyValues,
+};
+pub use self::pending::{UNIMPLEMENTED, has_no_effect};
+pub use self::per_address::ConnectionLimitOverrides;
+pub use self::properties::PropertyDef;
+pub use self::server::{SERVER_KEYS, is_server_key};
 pub use self::table::{BrokerConfig, PROPERTIES};
-use self::value::Refused;
+use self::value::ValueError;
 pub use self::value::{
-    Address, Assignors, CleanupPolicy, CompressionType, Durability, MessageTimestampType,
+    Assignors, CleanupPolicy, CompressionType, Durability, HostPort, MessageTimestampType,
     MigrationPolicy, Ratio,
 };
 
@@ -103,7 +107,8 @@ pub enum ConfigError {
 }
 
 fn did_you_mean(name: &str) -> String {
-    likeliest(name).map_or_else(String::new, |known| alloc::format!("; did you mean {known}?"))
+    suggest_property(name)
+        .map_or_else(String::new, |known| alloc::format!("; did you mean {known}?"))
 }
 
 /// An invalid properties file.
@@ -147,10 +152,10 @@ impl BrokerConfig {
                 self.given.extend(known.map(|property| property.name));
                 Ok(())
             }
-            Some(Err(Refused::NotA(expected))) => {
+            Some(Err(ValueError::WrongType(expected))) => {
                 Err(ConfigError::BadValue { name: name.into(), value: value.into(), expected })
             }
-            Some(Err(Refused::OutOfBounds { min, max })) => {
+            Some(Err(ValueError::OutOfBounds { min, max })) => {
                 Err(ConfigError::OutOfBounds { name: name.into(), value: value.into(), min, max })
             }
             None if is_ignored(name) => {
@@ -171,7 +176,7 @@ impl BrokerConfig {
         let mut changed = self.clone();
         let mut warnings = Vec::new();
         for entry in load(text) {
-            let Entry { line, name, value } = entry?;
+            let PropertyEntry { line, name, value } = entry?;
             changed.set(&name, &value).map_err(|error| FileError::Line { line, error })?;
             if has_no_effect(&name) {
                 warnings.push(ConfigWarning { name });
@@ -256,8 +261,8 @@ impl BrokerConfig {
                 "must be at least socket.request.max.bytes",
             ),
         ];
-        let broken = rules.into_iter().filter(|(holds, ..)| !holds);
-        broken.map(|(_, name, rule)| ConfigError::Contradiction { name, rule }).collect()
+        let violated = rules.into_iter().filter(|(is_satisfied, ..)| !is_satisfied);
+        violated.map(|(_, name, rule)| ConfigError::Contradiction { name, rule }).collect()
     }
 
     /// Returns the log retention time in ms, regardless of the unit it was configured in. -1 means

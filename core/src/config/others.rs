@@ -10,7 +10,7 @@ use super::BrokerConfig;
 
 /// Kafka's `ConfigDef.Type`. The discriminants are the ids that DescribeConfigs returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OtherKind {
+pub enum ConfigDefType {
     /// `true` or `false`.
     Boolean = 1,
     /// A string.
@@ -31,14 +31,14 @@ pub enum OtherKind {
     Password = 9,
 }
 
-impl OtherKind {
+impl ConfigDefType {
     /// Returns Kafka's error message if `value` is not of this type.
-    pub(crate) fn misfit(self, value: &str) -> Option<&'static str> {
+    pub(crate) fn type_error(self, value: &str) -> Option<&'static str> {
         let value = value.trim();
-        let (is_one, otherwise) = match self {
+        let (is_valid, message) = match self {
             Self::Boolean => {
-                let is_one = ["true", "false"].iter().any(|one| one.eq_ignore_ascii_case(value));
-                (is_one, "Expected value to be either true or false")
+                let is_valid = ["true", "false"].iter().any(|one| one.eq_ignore_ascii_case(value));
+                (is_valid, "Expected value to be either true or false")
             }
             Self::Int => (value.parse::<i32>().is_ok(), "Not a number of type INT"),
             Self::Short => (value.parse::<i16>().is_ok(), "Not a number of type SHORT"),
@@ -46,41 +46,41 @@ impl OtherKind {
             Self::Double => (value.parse::<f64>().is_ok(), "Not a number of type DOUBLE"),
             Self::Text | Self::List | Self::Class | Self::Password => (true, ""),
         };
-        (!is_one).then_some(otherwise)
+        (!is_valid).then_some(message)
     }
 }
 
 /// A property that the core does not use, but DescribeConfigs reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Other {
+pub struct DescribeOnlyConfig {
     /// The property name.
     pub name: &'static str,
     /// The value type.
-    pub kind: OtherKind,
+    pub kind: ConfigDefType,
     /// The default value, or "" if there is none.
     pub default: &'static str,
     /// Whether the property has a default. Distinguishes an empty default from none.
     pub has_default: bool,
 }
 
-use OtherKind::{Boolean, Class, Double, Int, List, Long, Password, Short, Text};
+use ConfigDefType::{Boolean, Class, Double, Int, List, Long, Password, Short, Text};
 
-const fn row(name: &'static str, kind: OtherKind, default: &'static str) -> Other {
-    Other { name, kind, default, has_default: true }
+const fn row(name: &'static str, kind: ConfigDefType, default: &'static str) -> DescribeOnlyConfig {
+    DescribeOnlyConfig { name, kind, default, has_default: true }
 }
 
-const fn unset(name: &'static str, kind: OtherKind) -> Other {
-    Other { name, kind, default: "", has_default: false }
+const fn unset(name: &'static str, kind: ConfigDefType) -> DescribeOnlyConfig {
+    DescribeOnlyConfig { name, kind, default: "", has_default: false }
 }
 
 /// Configured values of the properties that the core does not use, by name.
-pub type GivenOthers = BTreeMap<String, String>;
+pub type DescribeOnlyValues = BTreeMap<String, String>;
 
 impl BrokerConfig {
-    /// Returns the actual values of some [`OTHERS`] properties. They take precedence over the
+    /// Returns the actual values of some [`DESCRIBE_ONLY_CONFIGS`] properties. They take precedence over the
     /// configured values.
     #[must_use]
-    pub fn true_others(&self) -> [(&'static str, String); 5] {
+    pub fn actual_describe_only_values(&self) -> [(&'static str, String); 5] {
         let or = |given: &String, one: String| if given.is_empty() { one } else { given.clone() };
         let address = format!("PLAINTEXT://{}:{}", self.advertised_host, self.advertised_port);
         let listeners = match self.listen_address.as_str() {
@@ -99,7 +99,7 @@ impl BrokerConfig {
 
 /// All describe-only properties, sorted by name.
 #[rustfmt::skip] // keep one row per line
-pub const OTHERS: &[Other] = &[
+pub const DESCRIBE_ONLY_CONFIGS: &[DescribeOnlyConfig] = &[
     unset("advertised.listeners", List),
     unset("alter.config.policy.class.name", Class),
     row("alter.log.dirs.replication.quota.window.num", Int, "11"),
@@ -369,8 +369,8 @@ mod tests {
 
     #[test]
     fn describe_only_configs_are_ignored_and_listed_only_once() {
-        assert!(OTHERS.is_sorted_by_key(|other| other.name));
-        for other in OTHERS {
+        assert!(DESCRIBE_ONLY_CONFIGS.is_sorted_by_key(|other| other.name));
+        for other in DESCRIBE_ONLY_CONFIGS {
             assert!(is_ignored(other.name), "{}", other.name);
             assert!(
                 PROPERTIES.iter().all(|property| property.name != other.name),
@@ -382,11 +382,11 @@ mod tests {
 
     #[test]
     fn defaults_match_their_types_and_invalid_values_do_not() {
-        for other in OTHERS.iter().filter(|other| other.has_default) {
-            assert_eq!(other.kind.misfit(other.default), None, "{}", other.name);
+        for other in DESCRIBE_ONLY_CONFIGS.iter().filter(|other| other.has_default) {
+            assert_eq!(other.kind.type_error(other.default), None, "{}", other.name);
         }
         for kind in [Boolean, Int, Short, Long, Double] {
-            assert!(kind.misfit("x").is_some(), "{kind:?}");
+            assert!(kind.type_error("x").is_some(), "{kind:?}");
         }
     }
 
@@ -397,12 +397,16 @@ mod tests {
         config.set("broker.id", "5").unwrap();
         config.listen_address = String::from("0.0.0.0:9092");
         assert_eq!(config.given_others.get("num.io.threads").map(String::as_str), Some("3"));
-        let truth = config.true_others();
-        assert!(truth.iter().all(|(name, _)| OTHERS.iter().any(|other| other.name == *name)));
-        let truth = truth.map(|(_, value)| value);
-        let told = ["PLAINTEXT://localhost:9092", "7", "PLAINTEXT://0.0.0.0:9092"];
-        assert_eq!(truth[..3], told);
+        let actual = config.actual_describe_only_values();
+        assert!(
+            actual
+                .iter()
+                .all(|(name, _)| DESCRIBE_ONLY_CONFIGS.iter().any(|other| other.name == *name))
+        );
+        let actual = actual.map(|(_, value)| value);
+        let expected = ["PLAINTEXT://localhost:9092", "7", "PLAINTEXT://0.0.0.0:9092"];
+        assert_eq!(actual[..3], expected);
         config.listeners = String::from("IN://0.0.0.0:1,OUT://0.0.0.0:2");
-        assert_eq!(config.true_others()[2].1, config.listeners);
+        assert_eq!(config.actual_describe_only_values()[2].1, config.listeners);
     }
 }

@@ -2,7 +2,7 @@
 //! causes a warning. Remove a property from the list when you implement it.
 
 /// The names of the unimplemented properties, sorted.
-pub const PENDING: &[&str] = &[
+pub const UNIMPLEMENTED: &[&str] = &[
     "default.replication.factor",
     "log.index.size.max.bytes",
     "log.segment.delete.delay.ms",
@@ -27,5 +27,5 @@ pub const PENDING: &[&str] = &[
 /// yet.
 #[must_use]
 pub fn has_no_effect(name: &str) -> bool {
-    PENDING.binary_search(&name).is_ok() || super::is_ignored(name)
+    UNIMPLEMENTED.binary_search(&name).is_ok() || super::is_ignored(name)
 }

@@ -3,13 +3,13 @@
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 
-use super::value::Value;
+use super::value::ConfigValue;
 
 /// Connection limits by host name or IP address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct PerAddress(BTreeMap<String, i32>);
+pub struct ConnectionLimitOverrides(BTreeMap<String, i32>);
 
-impl PerAddress {
+impl ConnectionLimitOverrides {
     /// No overrides.
     pub const NONE: Self = Self(BTreeMap::new());
 
@@ -19,7 +19,7 @@ impl PerAddress {
     }
 }
 
-impl Value for PerAddress {
+impl ConfigValue for ConnectionLimitOverrides {
     const KIND: &'static str = "list of HOST:NUMBER";
 
     fn parse(text: &str) -> Option<Self> {
@@ -45,11 +45,11 @@ mod tests {
 
     #[test]
     fn hosts_can_be_names_or_ipv4_or_ipv6_addresses() {
-        let read = PerAddress::parse(" 10.0.0.1:5, [::1]:7 ,db:0,").unwrap();
+        let read = ConnectionLimitOverrides::parse(" 10.0.0.1:5, [::1]:7 ,db:0,").unwrap();
         assert_eq!(read.to_text(), "10.0.0.1:5,::1:7,db:0");
-        assert_eq!(PerAddress::parse(&read.to_text()), Some(read));
+        assert_eq!(ConnectionLimitOverrides::parse(&read.to_text()), Some(read));
         for text in ["10.0.0.1", "a:b", ":5", "a:-1"] {
-            assert_eq!(PerAddress::parse(text), None, "{text}");
+            assert_eq!(ConnectionLimitOverrides::parse(text), None, "{text}");
         }
     }
 }

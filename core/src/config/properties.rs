@@ -3,7 +3,7 @@
 
 /// The definition of one broker property, for documentation and DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Property {
+pub struct PropertyDef {
     /// The name in a properties file.
     pub name: &'static str,
     /// The type, using Kafka's type names.
@@ -18,7 +18,7 @@ pub struct Property {
     pub doc: &'static str,
 }
 
-impl Property {
+impl PropertyDef {
     /// Returns the `ConfigDef.Type` id that DescribeConfigs reports.
     #[must_use]
     pub fn type_id(&self) -> i8 {
@@ -78,7 +78,7 @@ macro_rules! properties {
             /// The driver's initial log levels.
             pub log_levels: super::LogLevels,
             /// Configured values of the properties that the core does not use.
-            pub given_others: super::GivenOthers,
+            pub given_others: super::DescribeOnlyValues,
             $($(#[doc = $doc])+ pub $field: $type,)*
         }
 
@@ -95,16 +95,16 @@ macro_rules! properties {
                     listeners: String::new(),
                     advertised_listeners: String::new(),
                     log_levels: super::LogLevels::default(),
-                    given_others: super::GivenOthers::new(),
+                    given_others: super::DescribeOnlyValues::new(),
                     $($field: $default,)*
                 }
             }
         }
 
-        /// All properties of [`BrokerConfig`]. Those in [`super::PENDING`] have no effect yet.
-        pub const PROPERTIES: &[super::Property] = &[$(super::Property {
+        /// All properties of [`BrokerConfig`]. Those in [`super::UNIMPLEMENTED`] have no effect yet.
+        pub const PROPERTIES: &[super::PropertyDef] = &[$(super::PropertyDef {
             name: $name,
-            kind: <$type as super::value::Value>::KIND,
+            kind: <$type as super::value::ConfigValue>::KIND,
             default: $text,
             min: if $min == i64::MIN { None } else { Some($min) },
             max: if $max == i64::MAX { None } else { Some($max) },
@@ -117,7 +117,7 @@ macro_rules! properties {
                 &mut self,
                 name: &str,
                 text: &str,
-            ) -> Option<Result<(), super::value::Refused>> {
+            ) -> Option<Result<(), super::value::ValueError>> {
                 match name {
                     $($name => Some(
                         super::value::parse_bounded(text, $min, $max).map(|v| self.$field = v)
@@ -132,7 +132,7 @@ macro_rules! properties {
             pub fn differing(&self, other: &Self) -> alloc::vec::Vec<(&'static str, String)> {
                 let values = [$(
                     (self.$field != other.$field)
-                        .then(|| ($name, super::value::Value::to_text(&self.$field))),
+                        .then(|| ($name, super::value::ConfigValue::to_text(&self.$field))),
                 )*];
                 values.into_iter().flatten().collect()
             }
@@ -142,7 +142,7 @@ macro_rules! properties {
             #[must_use]
             pub fn get(&self, name: &str) -> Option<String> {
                 match name {
-                    $($name => Some(super::value::Value::to_text(&self.$field)),)*
+                    $($name => Some(super::value::ConfigValue::to_text(&self.$field)),)*
                     _ => None,
                 }
             }

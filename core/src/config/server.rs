@@ -3,7 +3,7 @@
 
 /// The server's properties with their descriptions, sorted by name.
 #[rustfmt::skip] // keep one row per line
-pub const OF_THE_SERVER: &[(&str, &str)] = &[
+pub const SERVER_KEYS: &[(&str, &str)] = &[
     ("advertised.listeners", "The address advertised to clients for each listener."),
     ("broker.id", "The node id, if `node.id` is not set."),
     ("config.providers", "The names of the config providers that resolve `${name:…}` references in values."),
@@ -55,28 +55,30 @@ pub const OF_THE_SERVER: &[(&str, &str)] = &[
 ];
 
 /// The prefix of config provider properties.
-const PROVIDERS: &str = "config.providers.";
+const PROVIDERS_PREFIX: &str = "config.providers.";
 
 /// The prefix of per-listener properties.
-const LISTENER: &str = "listener.name.";
+const LISTENER_PREFIX: &str = "listener.name.";
 /// Properties that belong to the core when set broker-wide, and to the server when set per
 /// listener.
-const OF_LISTENERS: [&str; 2] = ["max.connection.creation.rate", "max.connections"];
+const PER_LISTENER_LIMITS: [&str; 2] = ["max.connection.creation.rate", "max.connections"];
 
-/// Returns whether the server uses a property. That is the case for those in [`OF_THE_SERVER`],
+/// Returns whether the server uses a property. That is the case for those in [`SERVER_KEYS`],
 /// also with a listener prefix (`listener.name.NAME.…`) or a listener and mechanism prefix
 /// (`listener.name.NAME.MECHANISM.…`).
 #[must_use]
-pub fn is_of_the_server(name: &str) -> bool {
-    let is_listed =
-        |name: &str| OF_THE_SERVER.binary_search_by_key(&name, |(name, _)| name).is_ok();
-    let after_a_dot = |name: &str| name.split_once('.').is_some_and(|(_, rest)| is_listed(rest));
+pub fn is_server_key(name: &str) -> bool {
+    let is_listed = |name: &str| SERVER_KEYS.binary_search_by_key(&name, |(name, _)| name).is_ok();
+    let is_listed_after_dot =
+        |name: &str| name.split_once('.').is_some_and(|(_, rest)| is_listed(rest));
     is_listed(name)
-        || name.starts_with(PROVIDERS)
-        || name.strip_prefix(LISTENER).is_some_and(|own| {
-            after_a_dot(own)
-                || own.split_once('.').is_some_and(|(_, rest)| OF_LISTENERS.contains(&rest))
-                || own.split_once('.').is_some_and(|(_, rest)| after_a_dot(rest))
+        || name.starts_with(PROVIDERS_PREFIX)
+        || name.strip_prefix(LISTENER_PREFIX).is_some_and(|unprefixed| {
+            is_listed_after_dot(unprefixed)
+                || unprefixed
+                    .split_once('.')
+                    .is_some_and(|(_, rest)| PER_LISTENER_LIMITS.contains(&rest))
+                || unprefixed.split_once('.').is_some_and(|(_, rest)| is_listed_after_dot(rest))
         })
 }
 
@@ -95,7 +97,7 @@ mod tests {
             ("listener.name.inside", false),
             ("num.network.threads", false),
         ] {
-            assert_eq!(is_of_the_server(name), expected, "{name}");
+            assert_eq!(is_server_key(name), expected, "{name}");
         }
     }
 }

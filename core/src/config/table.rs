@@ -1,6 +1,6 @@
 //! The table of broker properties. Names, defaults and bounds are those of Kafka 4.4.0
 //! (`AbstractKafkaConfig.CONFIG_DEF`), and Verdict's own properties start with `verdict.`. Those in
-//! [`super::PENDING`] have no effect yet.
+//! [`super::UNIMPLEMENTED`] have no effect yet.
 //!
 //! Each row has the field, type, default, default as text, property name, minimum and maximum.
 //! Replication factors default to the values for a single node. The doc comments are the
@@ -9,10 +9,10 @@
 use alloc::string::String;
 
 use super::guard::{AuthorizerClass, Principals};
-use super::per_address::PerAddress;
+use super::per_address::ConnectionLimitOverrides;
 use super::properties::properties;
 use super::value::{
-    Address, Assignors, CleanupPolicy, CompressionType, Durability, MessageTimestampType,
+    Assignors, CleanupPolicy, CompressionType, Durability, HostPort, MessageTimestampType,
     MigrationPolicy, Ratio,
 };
 
@@ -42,7 +42,7 @@ properties! {
     verdict_dynamic_settings: bool = true, "true", "verdict.dynamic.settings", [MIN, MAX];
     /// Address of the HTTP endpoint that serves the console, `/metrics`, `/ready` and `/live`. If
     /// not set, the endpoint is disabled.
-    verdict_http_listen: Option<Address> = None, "", "verdict.http.listen", [MIN, MAX];
+    verdict_http_listen: Option<HostPort> = None, "", "verdict.http.listen", [MIN, MAX];
     /// The id that identifies this node to clients and other nodes.
     node_id: i32 = 1, "1", "node.id", [0, MAX];
     /// Default number of partitions for a new topic.
@@ -200,8 +200,8 @@ properties! {
     /// Maximum number of open connections from one IP address.
     max_connections_per_ip: i32 = i32::MAX, "2147483647", "max.connections.per.ip", [0, MAX];
     /// Per-host overrides of `max.connections.per.ip`, for example `10.0.0.1:100,db.example:20`.
-    max_connections_per_ip_overrides: PerAddress =
-        PerAddress::NONE, "", "max.connections.per.ip.overrides", [MIN, MAX];
+    max_connections_per_ip_overrides: ConnectionLimitOverrides =
+        ConnectionLimitOverrides::NONE, "", "max.connections.per.ip.overrides", [MIN, MAX];
     /// Maximum number of new connections per second, measured over `quota.window.num` windows.
     max_connection_creation_rate: i32 =
         i32::MAX, "2147483647", "max.connection.creation.rate", [0, MAX];

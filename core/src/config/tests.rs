@@ -44,13 +44,13 @@ fn defaults_match_kafka() {
 #[test]
 fn property_lists_are_sorted_unique_and_disjoint() {
     assert!(IGNORED.is_sorted());
-    assert!(PENDING.is_sorted());
-    assert!(OF_THE_SERVER.is_sorted());
+    assert!(UNIMPLEMENTED.is_sorted());
+    assert!(SERVER_KEYS.is_sorted());
     assert!(
-        OF_THE_SERVER.iter().all(|(name, _)| IGNORED.contains(name)),
+        SERVER_KEYS.iter().all(|(name, _)| IGNORED.contains(name)),
         "the core must ignore every server key"
     );
-    for name in PENDING {
+    for name in UNIMPLEMENTED {
         assert!(PROPERTIES.iter().any(|property| property.name == *name), "{name}");
     }
     for property in PROPERTIES {
@@ -102,8 +102,8 @@ fn error_message_names_the_offending_property() {
 fn zero_max_connections_per_ip_requires_overrides() {
     let mut config = BrokerConfig::default();
     config.set("max.connections.per.ip", "0").unwrap();
-    let refused = std::format!("{}", config.validate().unwrap_err());
-    assert!(refused.starts_with("max.connections.per.ip: "), "{refused}");
+    let rejected = std::format!("{}", config.validate().unwrap_err());
+    assert!(rejected.starts_with("max.connections.per.ip: "), "{rejected}");
     config.set("max.connections.per.ip.overrides", "10.0.0.1:5").unwrap();
     assert_eq!(config.validate(), Ok(()));
 }

@@ -5,15 +5,15 @@ use alloc::vec::Vec;
 
 /// An error from parsing a property value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Refused {
+pub(super) enum ValueError {
     /// The text is not of the named type.
-    NotA(&'static str),
+    WrongType(&'static str),
     /// The number is outside the valid range.
     OutOfBounds { min: i64, max: i64 },
 }
 
 /// A type that a property can have.
-pub(super) trait Value: Sized {
+pub(super) trait ConfigValue: Sized {
     const KIND: &'static str;
     fn parse(text: &str) -> Option<Self>;
     fn to_text(&self) -> String;
@@ -23,17 +23,21 @@ pub(super) trait Value: Sized {
     }
 }
 
-pub(super) fn parse_bounded<V: Value>(text: &str, min: i64, max: i64) -> Result<V, Refused> {
-    let value = V::parse(text.trim()).ok_or(Refused::NotA(V::KIND))?;
+pub(super) fn parse_bounded<V: ConfigValue>(
+    text: &str,
+    min: i64,
+    max: i64,
+) -> Result<V, ValueError> {
+    let value = V::parse(text.trim()).ok_or(ValueError::WrongType(V::KIND))?;
     match value.number() {
-        Some(number) if number < min || number > max => Err(Refused::OutOfBounds { min, max }),
+        Some(number) if number < min || number > max => Err(ValueError::OutOfBounds { min, max }),
         _ => Ok(value),
     }
 }
 
 macro_rules! numbers {
     ($($type:ty = $kind:literal,)*) => {$(
-        impl Value for $type {
+        impl ConfigValue for $type {
             const KIND: &'static str = $kind;
             fn parse(text: &str) -> Option<Self> {
                 text.parse().ok()
@@ -49,7 +53,7 @@ macro_rules! numbers {
 }
 numbers! { i16 = "short", i32 = "int", i64 = "long", u64 = "long", }
 
-impl<V: Value> Value for Option<V> {
+impl<V: ConfigValue> ConfigValue for Option<V> {
     const KIND: &'static str = V::KIND;
 
     fn parse(text: &str) -> Option<Self> {
@@ -65,7 +69,7 @@ impl<V: Value> Value for Option<V> {
     }
 }
 
-impl Value for bool {
+impl ConfigValue for bool {
     const KIND: &'static str = "boolean";
 
     fn parse(text: &str) -> Option<Self> {
@@ -89,7 +93,7 @@ macro_rules! choices {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum $type { $($(#[$choice_doc])* $choice,)* }
 
-        impl Value for $type {
+        impl ConfigValue for $type {
             const KIND: &'static str = $kind;
             fn parse(text: &str) -> Option<Self> {
                 match text {
@@ -162,7 +166,7 @@ impl CleanupPolicy {
     pub const DELETE: Self = Self { delete: true, compact: false };
 }
 
-impl Value for CleanupPolicy {
+impl ConfigValue for CleanupPolicy {
     const KIND: &'static str = "list of compact, delete";
 
     fn parse(text: &str) -> Option<Self> {
@@ -226,7 +230,7 @@ impl Assignors {
     }
 }
 
-impl Value for Assignors {
+impl ConfigValue for Assignors {
     const KIND: &'static str = "list of uniform, range";
 
     /// Accepts short names and the corresponding Apache Kafka class names.
@@ -253,9 +257,9 @@ impl Value for Assignors {
 
 /// An address in `HOST:PORT` form.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Address(pub String);
+pub struct HostPort(pub String);
 
-impl Value for Address {
+impl ConfigValue for HostPort {
     const KIND: &'static str = "HOST:PORT";
 
     fn parse(text: &str) -> Option<Self> {
@@ -275,7 +279,7 @@ pub struct Ratio {
     pub ppm: u32,
 }
 
-impl Value for Ratio {
+impl ConfigValue for Ratio {
     const KIND: &'static str = "double between 0 and 1";
 
     fn parse(text: &str) -> Option<Self> {

@@ -6,8 +6,8 @@
 
 use alloc::vec::Vec;
 
-use super::{Entry, GroupCoordinator, InFlight, Purpose};
-use crate::batch::spread;
+use super::{AppendPurpose, GroupCoordinator, GroupRecord, InFlightAppend};
+use crate::batch::split_tombstones;
 use crate::mark;
 use crate::time::Now;
 
@@ -21,15 +21,15 @@ impl GroupCoordinator {
     }
 
     /// Writes tombstones to a partition of `__consumer_offsets`.
-    pub(super) fn clean_up(&mut self, now: Now, partition: i32, entries: Vec<Entry>) {
+    pub(super) fn write_tombstones(&mut self, now: Now, partition: i32, entries: Vec<GroupRecord>) {
         let bytes_max = self.config.tombstone_batch_bytes_max;
-        let batches = spread(entries, bytes_max, |entry| entry.key.encode().len());
+        let batches = split_tombstones(entries, bytes_max, |entry| entry.key.encode().len());
         if batches.len() > 1 {
             mark!(GroupCleanupSeveralBatches);
         }
         for entries in batches {
-            let purpose = Purpose::Cleanup;
-            self.append(now, InFlight { partition, txn: None, entries, purpose });
+            let purpose = AppendPurpose::Cleanup;
+            self.append(now, InFlightAppend { partition, txn: None, entries, purpose });
         }
     }
 }

@@ -11,8 +11,8 @@ use crate::types::{Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition};
 
 use super::records::{GroupKey, OffsetValue};
 use super::{
-    Entry, GroupCoordinator, GroupError, GroupId, GroupReply, GroupState, InFlight, Phase, Purpose,
-    Value,
+    AppendPurpose, GroupCoordinator, GroupError, GroupId, GroupRecord, GroupRecordValue,
+    GroupReply, GroupState, InFlightAppend, ShardState,
 };
 
 /// The offsets of an OffsetCommit or TxnOffsetCommit request.
@@ -88,10 +88,10 @@ impl GroupCoordinator {
     pub fn commit(&mut self, now: Now, to: RequestId, commit: &OffsetCommit) {
         let checked = self.coordinator_for(&commit.group).and_then(|partition| {
             self.check_commit(partition, commit, false)?;
-            self.committed_by(now, partition, &commit.group, &commit.member);
+            self.refresh_session_on_commit(now, partition, &commit.group, &commit.member);
             Ok(partition)
         });
-        self.write_or_refuse(now, to, commit, None, checked);
+        self.append_or_reject(now, to, commit, None, checked);
     }
 
     /// Writes pending transactional offsets (TxnOffsetCommit), after the transaction was verified.
@@ -109,7 +109,7 @@ impl GroupCoordinator {
             })?;
             Ok(partition)
         });
-        self.write_or_refuse(now, to, commit, Some(txn), checked);
+        self.append_or_reject(now, to, commit, Some(txn), checked);
     }
 
     /// Returns the partition of `__consumer_offsets` to verify a TxnOffsetCommit for `group`
@@ -139,10 +139,10 @@ impl GroupCoordinator {
             return Err(GroupError::InvalidGroupId);
         }
         let found = match self.shards.get(&partition) {
-            Some(Phase::Active(shard)) => shard.group(&commit.group),
+            Some(ShardState::Active(shard)) => shard.group(&commit.group),
             _ => return Err(GroupError::NotCoordinator),
         };
-        let names_nobody = commit.member.is_empty() && commit.instance.is_none();
+        let is_anonymous = commit.member.is_empty() && commit.instance.is_none();
         let not_found_from =
             if transactional { TXN_VERSION_GROUP_NOT_FOUND } else { VERSION_GROUP_NOT_FOUND };
         let Some(found) = found else {
@@ -153,7 +153,7 @@ impl GroupCoordinator {
             };
         };
         if let Some(consumer) = &found.consumer {
-            if self.dying.contains(&commit.group) {
+            if self.deleting.contains(&commit.group) {
                 return Err(GroupError::Dead);
             }
             return consumer.check_commit(commit, transactional);
@@ -164,7 +164,7 @@ impl GroupCoordinator {
             GroupState::Empty if commit.generation < 0 => return Ok(()),
             _ => {}
         }
-        if commit.generation >= 0 || !names_nobody {
+        if commit.generation >= 0 || !is_anonymous {
             group.check_member(&commit.member, commit.instance.as_deref())?;
             if commit.generation != group.generation {
                 return Err(GroupError::IllegalGeneration);
@@ -179,7 +179,7 @@ impl GroupCoordinator {
         Ok(())
     }
 
-    fn write_or_refuse(
+    fn append_or_reject(
         &mut self,
         now: Now,
         to: RequestId,
@@ -190,35 +190,35 @@ impl GroupCoordinator {
         let partition = match checked {
             Ok(partition) => partition,
             Err(error) => {
-                let refused = commit.partitions.iter().map(|p| (p.tp.clone(), Err(error)));
-                return self.reply(to, GroupReply::Commit(refused.collect()));
+                let rejected = commit.partitions.iter().map(|p| (p.tp.clone(), Err(error)));
+                return self.reply(to, GroupReply::Commit(rejected.collect()));
             }
         };
-        let mut answer = Vec::with_capacity(commit.partitions.len());
+        let mut results = Vec::with_capacity(commit.partitions.len());
         let mut entries = Vec::with_capacity(commit.partitions.len());
         for part in &commit.partitions {
-            match self.entry(now, commit, part) {
+            match self.offset_record(now, commit, part) {
                 Ok(entry) => {
-                    answer.push((part.tp.clone(), Ok(())));
+                    results.push((part.tp.clone(), Ok(())));
                     entries.push(entry);
                 }
-                Err(error) => answer.push((part.tp.clone(), Err(error))),
+                Err(error) => results.push((part.tp.clone(), Err(error))),
             }
         }
         if entries.is_empty() {
             crate::mark!(GroupCommitNothingLeft);
-            return self.reply(to, GroupReply::Commit(answer));
+            return self.reply(to, GroupReply::Commit(results));
         }
-        let purpose = Purpose::Commit { to, answer };
-        self.append(now, InFlight { partition, txn, entries, purpose });
+        let purpose = AppendPurpose::Commit { to, results };
+        self.append(now, InFlightAppend { partition, txn, entries, purpose });
     }
 
-    fn entry(
+    fn offset_record(
         &self,
         now: Now,
         commit: &OffsetCommit,
         part: &CommitPartition,
-    ) -> Result<Entry, GroupError> {
+    ) -> Result<GroupRecord, GroupError> {
         let metadata = part.metadata.clone().unwrap_or_default();
         let units = metadata.encode_utf16().count();
         if units > self.config.offset_metadata_units_max || metadata.len() > STRING_BYTES_MAX {
@@ -235,6 +235,6 @@ impl GroupCoordinator {
             topic_id: part.topic_id,
         };
         let key = GroupKey::Offset { group: commit.group.clone(), tp: part.tp.clone() };
-        Ok(Entry { key, value: Some(Value::Offset(value.as_written())) })
+        Ok(GroupRecord { key, value: Some(GroupRecordValue::Offset(value.as_written())) })
     }
 }

@@ -11,8 +11,8 @@ use crate::types::TopicPartition;
 use super::offsets::Group;
 use super::records::GroupKey;
 use super::{
-    Entry, GroupCoordinator, GroupError, GroupId, GroupReply, GroupState, InFlight,
-    PartitionResults, Phase, Purpose,
+    AppendPurpose, GroupCoordinator, GroupError, GroupId, GroupRecord, GroupReply, GroupState,
+    InFlightAppend, PartitionResults, ShardState,
 };
 
 impl GroupCoordinator {
@@ -22,43 +22,51 @@ impl GroupCoordinator {
     pub fn delete_group(&mut self, now: Now, to: RequestId, group: &GroupId) {
         match self.check_delete(group) {
             Ok((partition, entries)) => {
-                let purpose = Purpose::Delete { to, group: group.clone() };
-                self.append(now, InFlight { partition, txn: None, entries, purpose });
+                let purpose = AppendPurpose::Delete { to, group: group.clone() };
+                self.append(now, InFlightAppend { partition, txn: None, entries, purpose });
             }
             Err(error) => self.reply(to, GroupReply::Deleted(group.clone(), Err(error))),
         }
     }
 
-    fn check_delete(&self, group: &GroupId) -> Result<(i32, Vec<Entry>), GroupError> {
-        let (partition, found) = self.found(group)?;
+    fn check_delete(&self, group: &GroupId) -> Result<(i32, Vec<GroupRecord>), GroupError> {
+        let (partition, found) = self.live_group(group)?;
         let is_idle = found.classic.state == GroupState::Empty;
-        let is_left = found.consumer.as_ref().is_none_or(|one| one.members.is_empty());
-        if !is_idle || !is_left || !found.open.is_empty() || self.is_being_written(group) {
+        let has_no_consumers = found.consumer.as_ref().is_none_or(|one| one.members.is_empty());
+        if !is_idle
+            || !has_no_consumers
+            || !found.pending_producers.is_empty()
+            || self.has_append_in_flight(group)
+        {
             return Err(GroupError::NonEmptyGroup);
         }
-        let offsets = found.committed.keys().map(|tp| Entry {
+        let offsets = found.committed.keys().map(|tp| GroupRecord {
             key: GroupKey::Offset { group: group.clone(), tp: tp.clone() },
             value: None,
         });
-        let whole: Vec<GroupKey> = match &found.consumer {
+        let group_keys: Vec<GroupKey> = match &found.consumer {
             None => alloc::vec![GroupKey::Classic(group.clone())],
             Some(consumer) => {
                 let keys = consumer.keys().into_iter();
-                keys.map(|what| GroupKey::Consumer { group: group.clone(), what }).collect()
+                keys.map(|consumer_key| GroupKey::Consumer {
+                    group: group.clone(),
+                    what: consumer_key,
+                })
+                .collect()
             }
         };
-        let whole = whole.into_iter().map(|key| Entry { key, value: None });
-        Ok((partition, offsets.chain(whole).collect()))
+        let group_keys = group_keys.into_iter().map(|key| GroupRecord { key, value: None });
+        Ok((partition, offsets.chain(group_keys).collect()))
     }
 
     /// Returns a group that exists and is not being deleted, with its partition.
-    fn found(&self, group: &GroupId) -> Result<(i32, &Group), GroupError> {
+    fn live_group(&self, group: &GroupId) -> Result<(i32, &Group), GroupError> {
         let partition = self.coordinator_for(group)?;
-        let Some(Phase::Active(shard)) = self.shards.get(&partition) else {
+        let Some(ShardState::Active(shard)) = self.shards.get(&partition) else {
             return Err(GroupError::NotCoordinator);
         };
         match shard.group(group) {
-            Some(found) if !self.dying.contains(group) => Ok((partition, found)),
+            Some(found) if !self.deleting.contains(group) => Ok((partition, found)),
             _ => Err(GroupError::GroupIdNotFound),
         }
     }
@@ -73,31 +81,31 @@ impl GroupCoordinator {
         group: &GroupId,
         partitions: Vec<TopicPartition>,
     ) {
-        let (partition, answer, entries) = match self.check_delete_offsets(group, partitions) {
+        let (partition, results, entries) = match self.check_delete_offsets(group, partitions) {
             Ok(checked) => checked,
             Err(error) => return self.reply(to, GroupReply::OffsetsDeleted(Err(error))),
         };
         if entries.is_empty() {
-            return self.reply(to, GroupReply::OffsetsDeleted(Ok(answer)));
+            return self.reply(to, GroupReply::OffsetsDeleted(Ok(results)));
         }
-        let purpose = Purpose::DeleteOffsets { to, answer };
-        self.append(now, InFlight { partition, txn: None, entries, purpose });
+        let purpose = AppendPurpose::DeleteOffsets { to, results };
+        self.append(now, InFlightAppend { partition, txn: None, entries, purpose });
     }
 
     fn check_delete_offsets(
         &self,
         group: &GroupId,
         partitions: Vec<TopicPartition>,
-    ) -> Result<(i32, PartitionResults, Vec<Entry>), GroupError> {
+    ) -> Result<(i32, PartitionResults, Vec<GroupRecord>), GroupError> {
         if group.is_empty() {
             return Err(GroupError::InvalidGroupId);
         }
-        let (partition, found) = self.found(group)?;
+        let (partition, found) = self.live_group(group)?;
         let classic = &found.classic;
-        if classic.state != GroupState::Empty && !classic.is_of_consumers() {
+        if classic.state != GroupState::Empty && !classic.uses_consumer_protocol_type() {
             return Err(GroupError::NonEmptyGroup);
         }
-        let mut answer = Vec::with_capacity(partitions.len());
+        let mut results = Vec::with_capacity(partitions.len());
         let mut entries = Vec::new();
         for tp in partitions {
             let is_subscribed = match &found.consumer {
@@ -105,30 +113,30 @@ impl GroupCoordinator {
                 None => classic.is_subscribed(&tp.topic),
             };
             if is_subscribed {
-                answer.push((tp, Err(GroupError::SubscribedToTopic)));
+                results.push((tp, Err(GroupError::SubscribedToTopic)));
                 continue;
             }
-            if found.committed.contains_key(&tp) || found.open.contains_key(&tp) {
+            if found.committed.contains_key(&tp) || found.pending_producers.contains_key(&tp) {
                 let key = GroupKey::Offset { group: group.clone(), tp: tp.clone() };
-                entries.push(Entry { key, value: None });
+                entries.push(GroupRecord { key, value: None });
             }
-            answer.push((tp, Ok(())));
+            results.push((tp, Ok(())));
         }
-        Ok((partition, answer, entries))
+        Ok((partition, results, entries))
     }
 
     /// Removes the committed and pending offsets of deleted partitions from every group on this
     /// node. No request waits for the write. If it fails the offsets remain, but their topic id
     /// prevents them from being served for a recreated topic with the same name.
     pub fn partitions_deleted(&mut self, now: Now, deleted: &[TopicPartition]) {
-        let mut by_partition: BTreeMap<i32, Vec<Entry>> = BTreeMap::new();
-        for (partition, phase) in &self.shards {
-            let Phase::Active(shard) = phase else { continue };
+        let mut by_partition: BTreeMap<i32, Vec<GroupRecord>> = BTreeMap::new();
+        for (partition, shard_state) in &self.shards {
+            let ShardState::Active(shard) = shard_state else { continue };
             for (group, found) in shard.groups() {
-                let held = deleted
-                    .iter()
-                    .filter(|tp| found.committed.contains_key(*tp) || found.open.contains_key(*tp));
-                let tombstones = held.map(|tp| Entry {
+                let held = deleted.iter().filter(|tp| {
+                    found.committed.contains_key(*tp) || found.pending_producers.contains_key(*tp)
+                });
+                let tombstones = held.map(|tp| GroupRecord {
                     key: GroupKey::Offset { group: group.clone(), tp: tp.clone() },
                     value: None,
                 });
@@ -136,7 +144,7 @@ impl GroupCoordinator {
             }
         }
         for (partition, entries) in by_partition {
-            self.clean_up(now, partition, entries);
+            self.write_tombstones(now, partition, entries);
         }
     }
 }

@@ -11,9 +11,9 @@
 
 use alloc::vec::Vec;
 
-use super::offsets::{Group, Stored};
+use super::offsets::{Group, StoredOffset};
 use super::records::{GroupKey, OffsetValue};
-use super::{Entry, GroupCoordinator, GroupId, GroupState, Phase};
+use super::{GroupCoordinator, GroupId, GroupRecord, GroupState, ShardState};
 use crate::time::Now;
 use crate::types::TopicPartition;
 
@@ -21,53 +21,62 @@ impl GroupCoordinator {
     /// Writes tombstones for expired offsets and for empty groups that have no offsets left. Must
     /// be called every `offsets.retention.check.interval.ms`.
     pub fn expire_offsets(&mut self, now: Now) {
-        let mut sweeps = Vec::new();
-        let mut dissolved = Vec::new();
-        for (partition, phase) in &self.shards {
-            let Phase::Active(shard) = phase else { continue };
-            let idle = shard.groups().filter(|(group, _)| !self.is_being_written(group));
-            let mut entries: Vec<Entry> = Vec::new();
+        let mut tombstones = Vec::new();
+        let mut empty_groups = Vec::new();
+        for (partition, shard_state) in &self.shards {
+            let ShardState::Active(shard) = shard_state else { continue };
+            let idle = shard.groups().filter(|(group, _)| !self.has_append_in_flight(group));
+            let mut entries: Vec<GroupRecord> = Vec::new();
             for (group, found) in idle {
-                let expired = self.expired_of(now, group, found);
-                if found.consumer.is_some() && found.is_left_by_all(expired.len()) {
-                    dissolved.push((*partition, group.clone()));
+                let expired = self.expiry_tombstones(now, group, found);
+                if found.consumer.is_some() && found.is_empty_after_expiry(expired.len()) {
+                    empty_groups.push((*partition, group.clone()));
                 }
                 entries.extend(expired);
             }
             if !entries.is_empty() {
-                sweeps.push((*partition, entries));
+                tombstones.push((*partition, entries));
             }
         }
-        for (partition, entries) in sweeps {
+        for (partition, entries) in tombstones {
             crate::mark!(GroupOffsetsExpired);
-            self.clean_up(now, partition, entries);
+            self.write_tombstones(now, partition, entries);
         }
-        for (partition, group) in dissolved {
+        for (partition, group) in empty_groups {
             self.drop_empty_consumer_group(now, partition, &group);
         }
     }
 
-    pub(super) fn is_being_written(&self, group: &str) -> bool {
+    pub(super) fn has_append_in_flight(&self, group: &str) -> bool {
         let mut entries = self.in_flight.values().flat_map(|in_flight| &in_flight.entries);
-        entries.any(|entry| entry.is_of(group))
+        entries.any(|entry| entry.belongs_to(group))
     }
 
-    fn expired_of(&self, now: Now, group: &GroupId, found: &Group) -> Vec<Entry> {
-        let old = |tp: &TopicPartition, stored: &Stored| {
-            !found.open.contains_key(tp) && self.is_old(now, found, tp, &stored.value)
+    fn expiry_tombstones(&self, now: Now, group: &GroupId, found: &Group) -> Vec<GroupRecord> {
+        let old = |tp: &TopicPartition, stored: &StoredOffset| {
+            !found.pending_producers.contains_key(tp)
+                && self.is_expired(now, found, tp, &stored.value)
         };
         let expired = found.committed.iter().filter(|(tp, stored)| old(tp, stored));
         let expired =
             expired.map(|(tp, _)| GroupKey::Offset { group: group.clone(), tp: tp.clone() });
         let mut keys: Vec<GroupKey> = expired.collect();
-        let is_idle = found.open.is_empty() && found.classic.is_idle() && found.consumer.is_none();
+        let is_idle = found.pending_producers.is_empty()
+            && found.classic.is_idle()
+            && found.consumer.is_none();
         if is_idle && keys.len() == found.committed.len() {
             keys.push(GroupKey::Classic(group.clone()));
         }
-        keys.into_iter().map(|key| Entry { key, value: None }).collect()
+        keys.into_iter().map(|key| GroupRecord { key, value: None }).collect()
     }
 
-    fn is_old(&self, now: Now, found: &Group, tp: &TopicPartition, value: &OffsetValue) -> bool {
+    fn is_expired(
+        &self,
+        now: Now,
+        found: &Group,
+        tp: &TopicPartition,
+        value: &OffsetValue,
+    ) -> bool {
         let committed_ms = value.commit_timestamp_ms;
         let classic = &found.classic;
         let since_ms = match (&classic.protocol_type, classic.state) {
@@ -94,8 +103,8 @@ impl GroupCoordinator {
 
 impl Group {
     /// Returns whether the group has no members and no offsets after `expired` offsets are removed.
-    fn is_left_by_all(&self, expired: usize) -> bool {
+    fn is_empty_after_expiry(&self, expired: usize) -> bool {
         let has_members = self.consumer.as_ref().is_some_and(|one| !one.members.is_empty());
-        !has_members && self.open.is_empty() && self.committed.len() == expired
+        !has_members && self.pending_producers.is_empty() && self.committed.len() == expired
     }
 }

@@ -13,7 +13,7 @@ use crate::types::{Offset, TopicId, TopicName, TopicPartition};
 
 use super::offsets::Group;
 use super::records::{GroupKey, OffsetValue};
-use super::{GroupCoordinator, GroupError, Phase};
+use super::{GroupCoordinator, GroupError, ShardState};
 
 /// The OffsetFetch result for one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -44,7 +44,7 @@ impl FetchedOffset {
 }
 
 /// A partition and its OffsetFetch result.
-pub type Fetched = (TopicPartition, FetchedOffset);
+pub type FetchedPartition = (TopicPartition, FetchedOffset);
 
 impl GroupCoordinator {
     /// Returns the offsets of the requested partitions, in request order. Each partition is passed
@@ -56,16 +56,16 @@ impl GroupCoordinator {
     pub fn fetch(
         &self,
         group: &str,
-        asked: &[(TopicPartition, TopicId)],
+        requested: &[(TopicPartition, TopicId)],
         require_stable: bool,
-    ) -> Result<Vec<Fetched>, GroupError> {
+    ) -> Result<Vec<FetchedPartition>, GroupError> {
         let found = self.find(group)?;
-        let staged = self.being_staged(group, require_stable);
+        let in_flight_txn = self.in_flight_txn_partitions(group, require_stable);
         let fetch = |(tp, id): &(TopicPartition, TopicId)| {
-            let one = fetch_one(found, tp, *id, require_stable, &staged);
+            let one = fetch_one(found, tp, *id, require_stable, &in_flight_txn);
             (tp.clone(), one)
         };
-        Ok(asked.iter().map(fetch).collect())
+        Ok(requested.iter().map(fetch).collect())
     }
 
     /// Validates the member id and epoch of an OffsetFetch for a consumer group. Classic groups are
@@ -97,12 +97,12 @@ impl GroupCoordinator {
         group: &str,
         topic_id: impl Fn(&TopicName) -> TopicId,
         require_stable: bool,
-    ) -> Result<Vec<Fetched>, GroupError> {
+    ) -> Result<Vec<FetchedPartition>, GroupError> {
         let found = self.find(group)?;
-        let staged = self.being_staged(group, require_stable);
+        let in_flight_txn = self.in_flight_txn_partitions(group, require_stable);
         let partitions = found.into_iter().flat_map(|found| found.committed.keys());
         let fetch = |tp: &TopicPartition| {
-            (tp.clone(), fetch_one(found, tp, topic_id(&tp.topic), require_stable, &staged))
+            (tp.clone(), fetch_one(found, tp, topic_id(&tp.topic), require_stable, &in_flight_txn))
         };
         let all = partitions.map(fetch);
         Ok(all.filter(|(_, offset)| *offset != FetchedOffset::None).collect())
@@ -111,14 +111,18 @@ impl GroupCoordinator {
     fn find(&self, group: &str) -> Result<Option<&Group>, GroupError> {
         let partition = self.coordinator_for(group)?;
         match self.shards.get(&partition) {
-            Some(Phase::Active(shard)) => Ok(shard.group(group)),
+            Some(ShardState::Active(shard)) => Ok(shard.group(group)),
             _ => Err(GroupError::NotCoordinator),
         }
     }
 
     /// Returns the partitions for which the group has transactional offsets appended but not yet
     /// persisted. Empty unless `require_stable` is set.
-    fn being_staged(&self, group: &str, require_stable: bool) -> BTreeSet<&TopicPartition> {
+    fn in_flight_txn_partitions(
+        &self,
+        group: &str,
+        require_stable: bool,
+    ) -> BTreeSet<&TopicPartition> {
         let entries = self
             .in_flight
             .values()
@@ -137,19 +141,19 @@ fn fetch_one(
     tp: &TopicPartition,
     current_id: TopicId,
     require_stable: bool,
-    staged: &BTreeSet<&TopicPartition>,
+    in_flight_txn: &BTreeSet<&TopicPartition>,
 ) -> FetchedOffset {
-    if staged.contains(tp) {
+    if in_flight_txn.contains(tp) {
         crate::mark!(GroupFetchSeesUnpersistedStage);
         return FetchedOffset::Unstable;
     }
     let Some(group) = group else { return FetchedOffset::None };
-    if require_stable && group.open.contains_key(tp) {
+    if require_stable && group.pending_producers.contains_key(tp) {
         return FetchedOffset::Unstable;
     }
     let Some(stored) = group.committed.get(tp) else { return FetchedOffset::None };
-    let kept_id = stored.value.topic_id;
-    if !kept_id.is_zero() && !current_id.is_zero() && kept_id != current_id {
+    let stored_id = stored.value.topic_id;
+    if !stored_id.is_zero() && !current_id.is_zero() && stored_id != current_id {
         crate::mark!(GroupFetchOtherTopicId);
         return FetchedOffset::None;
     }

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::codec::{Reader, RecordFault, put_string};
+use crate::codec::{RecordDecodeError, RecordReader, put_string};
 
 const VERSION_WRITTEN: i16 = 3;
 const VERSION_FLEXIBLE: i16 = 4;
@@ -90,11 +90,11 @@ impl GroupMetadata {
     ///
     /// # Errors
     /// Fails if the version is unknown or the bytes are malformed.
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordFault> {
-        let mut reader = Reader::new(bytes);
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordDecodeError> {
+        let mut reader = RecordReader::new(bytes);
         let version = reader.i16()?;
         if !(0..=VERSION_FLEXIBLE).contains(&version) {
-            return Err(RecordFault::UnknownVersion(i32::from(version)));
+            return Err(RecordDecodeError::UnknownVersion(i32::from(version)));
         }
         let flexible = version >= VERSION_FLEXIBLE;
         let protocol_type = text(&mut reader, flexible)?;
@@ -118,7 +118,7 @@ impl GroupMetadata {
 }
 
 impl MemberMetadata {
-    fn read(reader: &mut Reader<'_>, version: i16) -> Result<Self, RecordFault> {
+    fn read(reader: &mut RecordReader<'_>, version: i16) -> Result<Self, RecordDecodeError> {
         let flexible = version >= VERSION_FLEXIBLE;
         let id = text(reader, flexible)?;
         let instance = if version >= 3 { nullable_text(reader, flexible)? } else { None };
@@ -141,26 +141,29 @@ impl MemberMetadata {
             assignment: blob(reader, flexible)?,
         };
         if flexible {
-            reader.tagged(|_, _| Ok(()))?;
+            reader.tagged_fields(|_, _| Ok(()))?;
         }
         Ok(member)
     }
 }
 
-fn text(reader: &mut Reader<'_>, flexible: bool) -> Result<Arc<str>, RecordFault> {
-    nullable_text(reader, flexible)?.ok_or(RecordFault::UnexpectedNull)
+fn text(reader: &mut RecordReader<'_>, flexible: bool) -> Result<Arc<str>, RecordDecodeError> {
+    nullable_text(reader, flexible)?.ok_or(RecordDecodeError::UnexpectedNull)
 }
 
-fn nullable_text(reader: &mut Reader<'_>, flexible: bool) -> Result<Option<Arc<str>>, RecordFault> {
+fn nullable_text(
+    reader: &mut RecordReader<'_>,
+    flexible: bool,
+) -> Result<Option<Arc<str>>, RecordDecodeError> {
     let text = if flexible { reader.compact_nullable_string() } else { reader.nullable_string() }?;
     Ok(text.map(Arc::from))
 }
 
-fn blob(reader: &mut Reader<'_>, flexible: bool) -> Result<Bytes, RecordFault> {
+fn blob(reader: &mut RecordReader<'_>, flexible: bool) -> Result<Bytes, RecordDecodeError> {
     let length = if flexible {
-        reader.uvarint()?.checked_sub(1).ok_or(RecordFault::UnexpectedNull)?
+        reader.uvarint()?.checked_sub(1).ok_or(RecordDecodeError::UnexpectedNull)?
     } else {
-        u32::try_from(reader.i32()?).map_err(|_| RecordFault::BadLength)?
+        u32::try_from(reader.i32()?).map_err(|_| RecordDecodeError::BadLength)?
     };
     reader.take(length as usize).map(Bytes::copy_from_slice)
 }
@@ -241,7 +244,7 @@ mod tests {
             \x00\x00\x00\x00\x00\x00\x00\x09\x02\
             \x02m\x02i\x02c\x03/h\x00\x00\x00\x07\x00\x00\x00\x06\x03su\x02a\x00\x00";
         assert_eq!(GroupMetadata::decode(v4), Ok(group()));
-        assert_eq!(GroupMetadata::decode(b"\x00\x05"), Err(RecordFault::UnknownVersion(5)));
+        assert_eq!(GroupMetadata::decode(b"\x00\x05"), Err(RecordDecodeError::UnknownVersion(5)));
     }
 
     proptest! {

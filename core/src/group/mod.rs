@@ -46,33 +46,33 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use self::classic::{Assignment, Classic, Replacing, Timers};
-use self::consumer::{ConsumerRecord, Topics};
+use self::classic::{ClassicGroup, GroupTimers, PendingAssignment, StaticMemberReplacement};
+use self::consumer::{ConsumerRecord, GroupTopicsImage};
 use self::metadata_record::GroupMetadata;
-use self::offsets::{Group, Shard};
+use self::offsets::{Group, GroupShard};
 use self::records::{GroupKey, OffsetValue};
 use crate::batch::BatchHeader;
-use crate::codec::RecordFault;
+use crate::codec::RecordDecodeError;
 use crate::error::ErrorCode;
-use crate::ids::IdSource;
+use crate::ids::IdGenerator;
 use crate::io::RequestId;
 use crate::time::Now;
 use crate::types::{
-    Decision, Offset, ProducerId, TopicId, TopicName, TopicPartition, partition_for,
+    Offset, ProducerId, TopicId, TopicName, TopicPartition, TxnDecision, partition_for,
 };
 
 pub use self::classic::{
-    DescribedGroup, DescribedMember, Heartbeat, JoinGroup, JoinReply, JoinedMember, LeaveReply,
-    LeavingMember, ListedGroup, MemberId, Protocol, SyncGroup, Synced,
+    DescribedGroup, DescribedMember, Heartbeat, JoinGroup, JoinProtocol, JoinReply, JoinedMember,
+    LeaveReply, LeavingMember, ListedGroup, MemberId, SyncGroup, SyncReply,
 };
 pub use self::commit::{CommitPartition, OffsetCommit, TxnOffsets};
 pub use self::consumer::{
-    ConsumerBeat, ConsumerConfig, ConsumerHeartbeat, ConsumerKey, ConsumerState, DescribedConsumer,
-    DescribedConsumerGroup, OwnSettings, Partitions,
+    ConsumerConfig, ConsumerHeartbeat, ConsumerHeartbeatReply, ConsumerKey, ConsumerState,
+    DescribedConsumer, DescribedConsumerGroup, GroupConfigOverrides, PartitionsByTopicId,
 };
 pub use self::error::GroupError;
-pub use self::fetch::{Fetched, FetchedOffset};
-pub use self::watch::{SeenGroup, SeenMember};
+pub use self::fetch::{FetchedOffset, FetchedPartition};
+pub use self::watch::{GroupView, MemberView};
 
 /// A group id. OffsetCommit and OffsetFetch accept "", TxnOffsetCommit does not.
 pub type GroupId = Arc<str>;
@@ -168,19 +168,19 @@ pub enum GroupReply {
     /// Response to [`GroupCoordinator::join`].
     Join(Box<JoinReply>),
     /// Response to [`GroupCoordinator::sync`].
-    Sync(Result<Synced, GroupError>),
+    Sync(Result<SyncReply, GroupError>),
     /// Response to [`GroupCoordinator::leave`].
     Leave(Box<LeaveReply>),
     /// Response to [`GroupCoordinator::consumer_heartbeat`].
-    ConsumerHeartbeat(Box<Result<ConsumerBeat, GroupError>>),
+    ConsumerHeartbeat(Box<Result<ConsumerHeartbeatReply, GroupError>>),
 }
 
 impl GroupReply {
     /// Converts a membership response into the matching error response. Other responses are
     /// unchanged.
-    fn refused(self, error: GroupError) -> Self {
+    fn into_error(self, error: GroupError) -> Self {
         match self {
-            Self::Join(reply) => Self::Join(Box::new(JoinReply::refused(reply.member, error))),
+            Self::Join(reply) => Self::Join(Box::new(JoinReply::rejected(reply.member, error))),
             Self::Sync(_) => Self::Sync(Err(error)),
             Self::Leave(_) => {
                 Self::Leave(Box::new(LeaveReply { result: Err(error), members: Vec::new() }))
@@ -226,14 +226,14 @@ pub enum LoadedBatch<'a> {
     /// A data batch: offset, key and value of each record. Records without key are skipped.
     Records(&'a [(Offset, Option<Bytes>, Option<Bytes>)]),
     /// A control batch with a transaction marker.
-    Marker(Decision),
+    Marker(TxnDecision),
 }
 
 /// The load state of a partition of `__consumer_offsets` on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Phase {
-    Loading(Shard),
-    Active(Shard),
+enum ShardState {
+    Loading(GroupShard),
+    Active(GroupShard),
     /// A record could not be decoded. Requests get NOT_COORDINATOR; partially loaded state is never
     /// served.
     Failed,
@@ -241,32 +241,32 @@ enum Phase {
 
 /// Returns a group of an active partition. Borrows only the shards, so that the caller can still
 /// use the other fields of the coordinator.
-fn group_in<'s>(
-    shards: &'s mut BTreeMap<i32, Phase>,
+fn active_group_mut<'s>(
+    shards: &'s mut BTreeMap<i32, ShardState>,
     partition: i32,
     id: &str,
 ) -> Option<&'s mut Group> {
-    let Some(Phase::Active(shard)) = shards.get_mut(&partition) else { return None };
+    let Some(ShardState::Active(shard)) = shards.get_mut(&partition) else { return None };
     shard.group_mut(id)
 }
 
 /// A decoded record of `__consumer_offsets`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Entry {
+struct GroupRecord {
     key: GroupKey,
-    value: Option<Value>,
+    value: Option<GroupRecordValue>,
 }
 
 /// A decoded record value.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Value {
+enum GroupRecordValue {
     Offset(OffsetValue),
     Group(Box<GroupMetadata>),
     Consumer(Box<ConsumerRecord>),
 }
 
-impl Entry {
-    fn is_of(&self, group: &str) -> bool {
+impl GroupRecord {
+    fn belongs_to(&self, group: &str) -> bool {
         match &self.key {
             GroupKey::Offset { group: other, .. }
             | GroupKey::Classic(other)
@@ -278,10 +278,10 @@ impl Entry {
 
 /// The operation that an in-flight append belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Purpose {
+enum AppendPurpose {
     Commit {
         to: RequestId,
-        answer: PartitionResults,
+        results: PartitionResults,
     },
     Delete {
         to: RequestId,
@@ -289,7 +289,7 @@ enum Purpose {
     },
     DeleteOffsets {
         to: RequestId,
-        answer: PartitionResults,
+        results: PartitionResults,
     },
     Cleanup,
     /// A JoinGroup request created the group.
@@ -301,7 +301,7 @@ enum Purpose {
     /// The assignment of a generation.
     Assigned {
         group: GroupId,
-        assignment: Assignment,
+        assignment: PendingAssignment,
     },
     /// A change to a consumer group that is already applied in memory, and the responses that wait
     /// for it.
@@ -313,7 +313,7 @@ enum Purpose {
     Replaced {
         to: RequestId,
         join: Box<JoinGroup>,
-        replacing: Replacing,
+        replacing: StaticMemberReplacement,
     },
 }
 
@@ -323,17 +323,18 @@ const RECORD_BYTES_MAX: usize = 64 << 20;
 
 /// An append whose result is not known yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct InFlight {
+struct InFlightAppend {
     partition: i32,
     txn: Option<TxnOffsets>,
-    entries: Vec<Entry>,
-    purpose: Purpose,
+    entries: Vec<GroupRecord>,
+    purpose: AppendPurpose,
 }
 
-impl InFlight {
+impl InFlightAppend {
     /// Returns whether this append holds a change to the given consumer group.
-    fn decides(&self, partition: i32, id: &GroupId) -> bool {
-        let of_group = matches!(&self.purpose, Purpose::Consumer { group, .. } if group == id);
+    fn updates_consumer_group(&self, partition: i32, id: &GroupId) -> bool {
+        let of_group =
+            matches!(&self.purpose, AppendPurpose::Consumer { group, .. } if group == id);
         of_group && self.partition == partition
     }
 }
@@ -342,17 +343,17 @@ impl InFlight {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct GroupCoordinator {
     config: GroupConfig,
-    shards: BTreeMap<i32, Phase>,
-    in_flight: BTreeMap<AppendId, InFlight>,
+    shards: BTreeMap<i32, ShardState>,
+    in_flight: BTreeMap<AppendId, InFlightAppend>,
     next_append: u64,
     effects: VecDeque<GroupEffect>,
-    timers: Timers,
+    timers: GroupTimers,
     /// Groups whose deletion is in flight.
-    dying: BTreeSet<GroupId>,
-    ids: IdSource,
-    topics: Topics,
+    deleting: BTreeSet<GroupId>,
+    ids: IdGenerator,
+    topics: GroupTopicsImage,
     /// Per-group configuration overrides.
-    own_settings: BTreeMap<GroupId, OwnSettings>,
+    config_overrides: BTreeMap<GroupId, GroupConfigOverrides>,
 }
 
 impl GroupCoordinator {
@@ -365,13 +366,13 @@ impl GroupCoordinator {
             in_flight: BTreeMap::new(),
             next_append: 0,
             effects: VecDeque::new(),
-            timers: Timers::new(),
-            dying: BTreeSet::new(),
+            timers: GroupTimers::new(),
+            deleting: BTreeSet::new(),
             // XOR with a constant so that member ids differ from topic ids, which use the same
             // entropy.
-            ids: IdSource::new(config.entropy ^ 0x6d65_6d62_6572_6964),
-            topics: Topics::new(),
-            own_settings: BTreeMap::new(),
+            ids: IdGenerator::new(config.entropy ^ 0x6d65_6d62_6572_6964),
+            topics: GroupTopicsImage::new(),
+            config_overrides: BTreeMap::new(),
         }
     }
 
@@ -384,7 +385,7 @@ impl GroupCoordinator {
     /// [`GroupError::Loading`].
     pub fn load(&mut self, partition: i32) {
         self.resign(partition);
-        self.shards.insert(partition, Phase::Loading(Shard::default()));
+        self.shards.insert(partition, ShardState::Loading(GroupShard::default()));
     }
 
     /// Replays one batch of a loading partition. Batches must be passed in log order.
@@ -397,14 +398,14 @@ impl GroupCoordinator {
         partition: i32,
         header: &BatchHeader,
         batch: LoadedBatch<'_>,
-    ) -> Result<(), RecordFault> {
-        let Some(Phase::Loading(shard)) = self.shards.get_mut(&partition) else {
+    ) -> Result<(), RecordDecodeError> {
+        let Some(ShardState::Loading(shard)) = self.shards.get_mut(&partition) else {
             return Ok(());
         };
         let loaded = load_into(shard, header, batch);
         if loaded.is_err() {
             crate::mark!(GroupLoadFailed);
-            self.shards.insert(partition, Phase::Failed);
+            self.shards.insert(partition, ShardState::Failed);
         }
         loaded
     }
@@ -412,10 +413,10 @@ impl GroupCoordinator {
     /// Finishes loading a partition and starts serving it. Restarts the session timers of its
     /// members.
     pub fn loaded(&mut self, now: Now, partition: i32) {
-        if let Some(phase) = self.shards.get_mut(&partition)
-            && let Phase::Loading(shard) = phase
+        if let Some(shard_state) = self.shards.get_mut(&partition)
+            && let ShardState::Loading(shard) = shard_state
         {
-            *phase = Phase::Active(core::mem::take(shard));
+            *shard_state = ShardState::Active(core::mem::take(shard));
             self.start_sessions(now, partition);
         }
     }
@@ -428,7 +429,7 @@ impl GroupCoordinator {
         let ids: Vec<AppendId> = ids.map(|(id, _)| *id).collect();
         for id in ids {
             if let Some(in_flight) = self.in_flight.remove(&id) {
-                self.refuse(in_flight.purpose, GroupError::NotCoordinator);
+                self.fail_append(in_flight.purpose, GroupError::NotCoordinator);
             }
         }
     }
@@ -447,9 +448,9 @@ impl GroupCoordinator {
     pub fn coordinator_for(&self, group: &str) -> Result<i32, GroupError> {
         let partition = self.partition_of(group);
         match self.shards.get(&partition) {
-            Some(Phase::Active(_)) => Ok(partition),
-            Some(Phase::Loading(_)) => Err(GroupError::Loading),
-            Some(Phase::Failed) | None => Err(GroupError::NotCoordinator),
+            Some(ShardState::Active(_)) => Ok(partition),
+            Some(ShardState::Loading(_)) => Err(GroupError::Loading),
+            Some(ShardState::Failed) | None => Err(GroupError::NotCoordinator),
         }
     }
 
@@ -458,7 +459,7 @@ impl GroupCoordinator {
     #[must_use]
     pub fn state(&self, group: &str) -> Option<GroupState> {
         let partition = self.partition_of(group);
-        let Some(Phase::Active(shard)) = self.shards.get(&partition) else { return None };
+        let Some(ShardState::Active(shard)) = self.shards.get(&partition) else { return None };
         let found = shard.group(group).filter(|found| found.consumer.is_none());
         found.map(|found| self.state_of(group, found))
     }
@@ -475,11 +476,11 @@ impl GroupCoordinator {
     }
 
     /// Replaces the configuration overrides of a group. Running timers keep their deadlines.
-    pub fn settings_changed(&mut self, group: &GroupId, own: OwnSettings) {
-        if own == OwnSettings::default() {
-            self.own_settings.remove(group);
+    pub fn settings_changed(&mut self, group: &GroupId, overrides: GroupConfigOverrides) {
+        if overrides == GroupConfigOverrides::default() {
+            self.config_overrides.remove(group);
         } else {
-            self.own_settings.insert(group.clone(), own);
+            self.config_overrides.insert(group.clone(), overrides);
         }
     }
 
@@ -491,16 +492,16 @@ impl GroupCoordinator {
 
     /// Returns the effective configuration of a consumer group.
     fn consumer_config(&self, group: &str) -> ConsumerConfig {
-        let own = self.own_settings.get(group);
-        own.map_or(self.config.consumer, |own| self.config.consumer.with(own))
+        let overrides = self.config_overrides.get(group);
+        overrides.map_or(self.config.consumer, |overrides| self.config.consumer.with(overrides))
     }
 
     fn state_of(&self, group: &str, found: &Group) -> GroupState {
-        if self.dying.contains(group) { GroupState::Dead } else { found.classic.state }
+        if self.deleting.contains(group) { GroupState::Dead } else { found.classic.state }
     }
 
-    fn knows(&self, partition: i32, group: &str) -> bool {
-        matches!(self.shards.get(&partition), Some(Phase::Active(shard)) if shard.group(group).is_some())
+    fn has_group(&self, partition: i32, group: &str) -> bool {
+        matches!(self.shards.get(&partition), Some(ShardState::Active(shard)) if shard.group(group).is_some())
     }
 
     /// Handles the result of an append: the base offset of the persisted batch, or the log's error
@@ -510,20 +511,27 @@ impl GroupCoordinator {
         let Some(in_flight) = self.in_flight.remove(&id) else { return };
         let outcome = match result {
             Ok(base_offset) => {
-                if let Purpose::Delete { group, .. } = &in_flight.purpose {
-                    self.in_group(now, in_flight.partition, group, Classic::drop_pending);
+                if let AppendPurpose::Delete { group, .. } = &in_flight.purpose {
+                    self.with_classic_group(
+                        now,
+                        in_flight.partition,
+                        group,
+                        ClassicGroup::remove_pending_members,
+                    );
                 }
                 let producer = in_flight.txn.map(|txn| txn.producer_id);
-                let is_decided = matches!(in_flight.purpose, Purpose::Consumer { .. });
-                if !is_decided
-                    && let Some(Phase::Active(shard)) = self.shards.get_mut(&in_flight.partition)
+                let is_already_applied =
+                    matches!(in_flight.purpose, AppendPurpose::Consumer { .. });
+                if !is_already_applied
+                    && let Some(ShardState::Active(shard)) =
+                        self.shards.get_mut(&in_flight.partition)
                 {
                     for (offset, entry) in (base_offset..).zip(&in_flight.entries) {
                         match &entry.value {
                             // Membership changes are applied in memory before their record is
                             // written.
-                            Some(Value::Group(_) | Value::Consumer(_)) => {}
-                            Some(Value::Offset(value)) => {
+                            Some(GroupRecordValue::Group(_) | GroupRecordValue::Consumer(_)) => {}
+                            Some(GroupRecordValue::Offset(value)) => {
                                 shard.replay(offset, producer, &entry.key, Some(value));
                             }
                             None => shard.replay(offset, producer, &entry.key, None),
@@ -535,34 +543,34 @@ impl GroupCoordinator {
             Err(code) => {
                 crate::mark!(GroupAppendFailed);
                 let too_large = [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge];
-                if in_flight.purpose == Purpose::Cleanup && too_large.contains(&code) {
+                if in_flight.purpose == AppendPurpose::Cleanup && too_large.contains(&code) {
                     crate::mark!(OwnRecordsTooLarge);
                 }
                 Err(GroupError::Log(code))
             }
         };
-        if let Purpose::Consumer { group, .. } = &in_flight.purpose {
+        if let AppendPurpose::Consumer { group, .. } = &in_flight.purpose {
             let (partition, entries) = (in_flight.partition, &in_flight.entries);
-            self.decision_written(now, partition, group, (id, entries), outcome);
+            self.on_update_appended(now, partition, group, (id, entries), outcome);
         }
-        self.answer(now, in_flight.partition, in_flight.purpose, outcome);
+        self.complete_append(now, in_flight.partition, in_flight.purpose, outcome);
     }
 
     /// Applies a transaction marker that was persisted in a partition of `__consumer_offsets`.
-    pub fn marker(&mut self, partition: i32, producer_id: ProducerId, decision: Decision) {
-        if let Some(Phase::Active(shard)) = self.shards.get_mut(&partition) {
+    pub fn marker(&mut self, partition: i32, producer_id: ProducerId, decision: TxnDecision) {
+        if let Some(ShardState::Active(shard)) = self.shards.get_mut(&partition) {
             shard.marker(producer_id, decision);
         }
     }
 
-    fn append(&mut self, now: Now, in_flight: InFlight) {
+    fn append(&mut self, now: Now, in_flight: InFlightAppend) {
         let id = AppendId(self.next_append);
         self.next_append += 1;
         let too_large = in_flight.entries.iter().any(|entry| {
             let bytes = match &entry.value {
-                Some(Value::Group(group)) => group.payload_bytes(),
-                Some(Value::Consumer(record)) => record.payload_bytes(),
-                Some(Value::Offset(_)) | None => 0,
+                Some(GroupRecordValue::Group(group)) => group.payload_bytes(),
+                Some(GroupRecordValue::Consumer(record)) => record.payload_bytes(),
+                Some(GroupRecordValue::Offset(_)) | None => 0,
             };
             bytes > RECORD_BYTES_MAX
         });
@@ -570,11 +578,11 @@ impl GroupCoordinator {
             self.in_flight.insert(id, in_flight);
             return self.appended(now, id, Err(ErrorCode::RecordListTooLarge));
         }
-        let encode = |entry: &Entry| {
+        let encode = |entry: &GroupRecord| {
             let value = entry.value.as_ref().map(|value| match value {
-                Value::Offset(offset) => offset.encode(),
-                Value::Group(group) => group.encode(),
-                Value::Consumer(record) => record.encode(),
+                GroupRecordValue::Offset(offset) => offset.encode(),
+                GroupRecordValue::Group(group) => group.encode(),
+                GroupRecordValue::Consumer(record) => record.encode(),
             });
             (entry.key.encode(), value)
         };
@@ -584,89 +592,94 @@ impl GroupCoordinator {
             records: in_flight.entries.iter().map(encode).collect(),
             txn: in_flight.txn,
         });
-        if let Purpose::Delete { group, .. } = &in_flight.purpose {
-            self.dying.insert(group.clone());
+        if let AppendPurpose::Delete { group, .. } = &in_flight.purpose {
+            self.deleting.insert(group.clone());
         }
         self.in_flight.insert(id, in_flight);
     }
 
     /// Completes the operation that was waiting for an append.
-    fn answer(
+    fn complete_append(
         &mut self,
         now: Now,
         partition: i32,
-        purpose: Purpose,
+        purpose: AppendPurpose,
         outcome: Result<(), GroupError>,
     ) {
         match (purpose, outcome) {
-            (Purpose::Assigned { group, assignment }, outcome) => {
-                self.assigned(now, partition, &group, &assignment, outcome);
+            (AppendPurpose::Assigned { group, assignment }, outcome) => {
+                self.on_assignment_appended(now, partition, &group, &assignment, outcome);
             }
             (purpose, Err(error)) => {
-                if let Purpose::Replaced { replacing, .. } = &purpose {
-                    self.not_replaced(now, replacing);
+                if let AppendPurpose::Replaced { replacing, .. } = &purpose {
+                    self.revert_replacement(now, replacing);
                 }
-                self.refuse(purpose, error);
+                self.fail_append(purpose, error);
             }
-            (Purpose::Consumer { waiting, .. }, Ok(())) => {
+            (AppendPurpose::Consumer { waiting, .. }, Ok(())) => {
                 for (to, reply) in waiting {
                     self.reply(to, reply);
                 }
             }
-            (Purpose::Commit { to, answer }, Ok(())) => self.reply(to, GroupReply::Commit(answer)),
-            (Purpose::Delete { to, group }, Ok(())) => {
-                self.dying.remove(&group);
+            (AppendPurpose::Commit { to, results }, Ok(())) => {
+                self.reply(to, GroupReply::Commit(results))
+            }
+            (AppendPurpose::Delete { to, group }, Ok(())) => {
+                self.deleting.remove(&group);
                 self.reply(to, GroupReply::Deleted(group, Ok(())));
             }
-            (Purpose::DeleteOffsets { to, answer }, Ok(())) => {
-                self.reply(to, GroupReply::OffsetsDeleted(Ok(answer)));
+            (AppendPurpose::DeleteOffsets { to, results }, Ok(())) => {
+                self.reply(to, GroupReply::OffsetsDeleted(Ok(results)));
             }
-            (Purpose::Emptied { leaving: Some((to, reply)) }, Ok(())) => {
+            (AppendPurpose::Emptied { leaving: Some((to, reply)) }, Ok(())) => {
                 self.reply(to, GroupReply::Leave(reply));
             }
-            (Purpose::Replaced { to, join, replacing }, Ok(())) => {
-                self.replaced(now, to, *join, &replacing);
+            (AppendPurpose::Replaced { to, join, replacing }, Ok(())) => {
+                self.complete_replacement(now, to, *join, &replacing);
             }
-            (Purpose::Cleanup | Purpose::Created | Purpose::Emptied { .. }, Ok(())) => {}
+            (
+                AppendPurpose::Cleanup | AppendPurpose::Created | AppendPurpose::Emptied { .. },
+                Ok(()),
+            ) => {}
         }
     }
 
     /// Sends an error response to the requests waiting for a failed append. Does not change
     /// membership.
-    fn refuse(&mut self, purpose: Purpose, error: GroupError) {
+    fn fail_append(&mut self, purpose: AppendPurpose, error: GroupError) {
         match purpose {
-            Purpose::Commit { to, mut answer } => {
-                for (_, result) in &mut answer {
+            AppendPurpose::Commit { to, mut results } => {
+                for (_, result) in &mut results {
                     *result = result.and(Err(error));
                 }
-                self.reply(to, GroupReply::Commit(answer));
+                self.reply(to, GroupReply::Commit(results));
             }
-            Purpose::Delete { to, group } => {
-                self.dying.remove(&group);
+            AppendPurpose::Delete { to, group } => {
+                self.deleting.remove(&group);
                 self.reply(to, GroupReply::Deleted(group, Err(error)));
             }
-            Purpose::DeleteOffsets { to, .. } => {
+            AppendPurpose::DeleteOffsets { to, .. } => {
                 self.reply(to, GroupReply::OffsetsDeleted(Err(error)));
             }
-            Purpose::Emptied { leaving: Some((to, mut reply)) } => {
+            AppendPurpose::Emptied { leaving: Some((to, mut reply)) } => {
                 *reply = LeaveReply { result: Err(error), members: Vec::new() };
                 self.reply(to, GroupReply::Leave(reply));
             }
-            Purpose::Consumer { waiting, .. } => {
+            AppendPurpose::Consumer { waiting, .. } => {
                 for (to, reply) in waiting {
-                    self.reply(to, reply.refused(error));
+                    self.reply(to, reply.into_error(error));
                 }
             }
-            Purpose::Replaced { to, join, .. } => {
-                let reply = Box::new(JoinReply::refused(join.member, error));
+            AppendPurpose::Replaced { to, join, .. } => {
+                let reply = Box::new(JoinReply::rejected(join.member, error));
                 self.reply(to, GroupReply::Join(reply));
             }
             // The JoinGroup that created the group continues: the group is written again with its
             // assignment.
-            Purpose::Created
-            | Purpose::Emptied { .. }
-            | Purpose::Assigned { .. }
-            | Purpose::Cleanup => {}
+            AppendPurpose::Created
+            | AppendPurpose::Emptied { .. }
+            | AppendPurpose::Assigned { .. }
+            | AppendPurpose::Cleanup => {}
         }
     }
 
@@ -676,10 +689,10 @@ impl GroupCoordinator {
 }
 
 fn load_into(
-    shard: &mut Shard,
+    shard: &mut GroupShard,
     header: &BatchHeader,
     batch: LoadedBatch<'_>,
-) -> Result<(), RecordFault> {
+) -> Result<(), RecordDecodeError> {
     match batch {
         LoadedBatch::Marker(decision) => shard.marker(header.producer_id, decision),
         LoadedBatch::Records(records) => {
@@ -694,16 +707,18 @@ fn load_into(
                         shard.replay(*offset, producer, &key, Some(&value));
                     }
                     (GroupKey::Classic(group), Some(value)) => {
-                        shard
-                            .load_group(group, Classic::from_record(GroupMetadata::decode(value)?));
+                        shard.load_group(
+                            group,
+                            ClassicGroup::from_record(GroupMetadata::decode(value)?),
+                        );
                     }
                     (GroupKey::Classic(group), None) => {
-                        shard.load_group(group, Classic::default());
+                        shard.load_group(group, ClassicGroup::default());
                         shard.replay(*offset, producer, &key, None);
                     }
-                    (GroupKey::Consumer { group, what }, Some(value)) => {
-                        let value = ConsumerRecord::decode(what, value)?;
-                        shard.replay_consumer(group, what, Some(&value));
+                    (GroupKey::Consumer { group, what: consumer_key }, Some(value)) => {
+                        let value = ConsumerRecord::decode(consumer_key, value)?;
+                        shard.replay_consumer(group, consumer_key, Some(&value));
                     }
                     (_, None) => shard.replay(*offset, producer, &key, None),
                     (GroupKey::Other(_), Some(_)) => {}

@@ -2,7 +2,7 @@
 //! transactional offsets per producer id, and the partitions that have pending offsets
 //! (`docs/protocol.md` §9.4, Kafka's `OffsetMetadataManager`).
 //!
-//! Offsets change only through [`Shard::replay`] and [`Shard::marker`], which both apply persisted
+//! Offsets change only through [`GroupShard::replay`] and [`GroupShard::marker`], which both apply persisted
 //! records. Loading and normal operation use the same two methods, so the state equals a replay of
 //! the log.
 
@@ -11,17 +11,17 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 
 use crate::time::Timestamp;
-use crate::types::{Decision, Offset, ProducerId, TopicPartition};
+use crate::types::{Offset, ProducerId, TopicPartition, TxnDecision};
 
 use super::GroupId;
-use super::classic::{Classic, MemberId};
-use super::consumer::{Consumer, ConsumerKey, ConsumerRecord, Unpersisted, apply};
+use super::classic::{ClassicGroup, MemberId};
+use super::consumer::{ConsumerGroup, ConsumerKey, ConsumerRecord, RollbackState, apply};
 use super::records::{GroupKey, OffsetValue};
-use super::timers::Alarm;
+use super::timers::MemberTimeoutKind;
 
 /// An offset, and the log offset of its record in `__consumer_offsets`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Stored {
+pub(super) struct StoredOffset {
     pub(super) record_offset: Offset,
     pub(super) value: OffsetValue,
 }
@@ -30,33 +30,33 @@ pub(super) struct Stored {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Group {
     /// The classic group state. Without members, this is what Kafka calls a simple classic group.
-    pub(super) classic: Classic,
+    pub(super) classic: ClassicGroup,
     /// The consumer group state, if this is a consumer group. Includes changes that are not
     /// persisted yet.
-    pub(super) consumer: Option<Arc<Consumer>>,
+    pub(super) consumer: Option<Arc<ConsumerGroup>>,
     /// The state from before those unpersisted changes.
-    pub(super) unpersisted: Option<Box<Unpersisted>>,
+    pub(super) rollback: Option<Box<RollbackState>>,
     /// Deadlines of the consumer group's members.
-    pub(super) alarms: BTreeMap<(Alarm, MemberId), Timestamp>,
+    pub(super) member_deadlines: BTreeMap<(MemberTimeoutKind, MemberId), Timestamp>,
     /// The topic metadata version that the consumer group last processed.
-    pub(super) seen_topics: u64,
+    pub(super) topics_version: u64,
     /// The committed offsets, visible to OffsetFetch.
-    pub(super) committed: BTreeMap<TopicPartition, Stored>,
+    pub(super) committed: BTreeMap<TopicPartition, StoredOffset>,
     /// For each partition, the producers that have a pending transactional offset for it.
-    pub(super) open: BTreeMap<TopicPartition, BTreeSet<ProducerId>>,
+    pub(super) pending_producers: BTreeMap<TopicPartition, BTreeSet<ProducerId>>,
 }
 
 /// The pending offsets of one producer.
-type Staged = BTreeMap<(GroupId, TopicPartition), Stored>;
+type PendingTxnOffsets = BTreeMap<(GroupId, TopicPartition), StoredOffset>;
 
 /// The in-memory state of one partition of `__consumer_offsets`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Shard {
+pub(super) struct GroupShard {
     groups: BTreeMap<GroupId, Group>,
-    pending: BTreeMap<ProducerId, Staged>,
+    pending: BTreeMap<ProducerId, PendingTxnOffsets>,
 }
 
-impl Shard {
+impl GroupShard {
     pub(super) fn group(&self, group: &str) -> Option<&Group> {
         self.groups.get(group)
     }
@@ -77,7 +77,7 @@ impl Shard {
     }
 
     /// Replaces the classic group state with that of a loaded record. Must be called in log order.
-    pub(super) fn load_group(&mut self, group: &GroupId, classic: Classic) {
+    pub(super) fn load_group(&mut self, group: &GroupId, classic: ClassicGroup) {
         self.groups.entry(group.clone()).or_default().classic = classic;
     }
 
@@ -96,12 +96,14 @@ impl Shard {
     ) {
         match (key, value) {
             (GroupKey::Offset { group, tp }, Some(value)) => {
-                let stored = Stored { record_offset, value: value.clone() };
+                let stored = StoredOffset { record_offset, value: value.clone() };
                 self.put(producer, group, tp, stored);
             }
-            (GroupKey::Offset { group, tp }, None) => self.forget(group, tp),
-            (GroupKey::Classic(group), None) => self.forget_group(group),
-            (GroupKey::Consumer { group, what }, None) => self.replay_consumer(group, what, None),
+            (GroupKey::Offset { group, tp }, None) => self.remove_offset(group, tp),
+            (GroupKey::Classic(group), None) => self.remove_classic_group(group),
+            (GroupKey::Consumer { group, what: consumer_key }, None) => {
+                self.replay_consumer(group, consumer_key, None)
+            }
             (GroupKey::Classic(_) | GroupKey::Other(_) | GroupKey::Consumer { .. }, _) => {}
         }
     }
@@ -110,13 +112,13 @@ impl Shard {
     pub(super) fn replay_consumer(
         &mut self,
         group: &GroupId,
-        what: &ConsumerKey,
+        consumer_key: &ConsumerKey,
         value: Option<&ConsumerRecord>,
     ) {
         if value.is_some() {
-            apply(&mut self.groups.entry(group.clone()).or_default().consumer, what, value);
+            apply(&mut self.groups.entry(group.clone()).or_default().consumer, consumer_key, value);
         } else if let Some(found) = self.groups.get_mut(group) {
-            apply(&mut found.consumer, what, None);
+            apply(&mut found.consumer, consumer_key, None);
             self.drop_unused(group);
         }
     }
@@ -126,14 +128,14 @@ impl Shard {
         producer: Option<ProducerId>,
         group: &GroupId,
         tp: &TopicPartition,
-        stored: Stored,
+        stored: StoredOffset,
     ) {
         let entry = self.groups.entry(group.clone()).or_default();
         match producer {
             Some(producer) => {
-                entry.open.entry(tp.clone()).or_default().insert(producer);
-                let staged = self.pending.entry(producer).or_default();
-                staged.insert((group.clone(), tp.clone()), stored);
+                entry.pending_producers.entry(tp.clone()).or_default().insert(producer);
+                let pending_offsets = self.pending.entry(producer).or_default();
+                pending_offsets.insert((group.clone(), tp.clone()), stored);
             }
             None => {
                 entry.committed.insert(tp.clone(), stored);
@@ -142,13 +144,13 @@ impl Shard {
     }
 
     /// Applies an offset tombstone: removes the committed offset and all pending ones.
-    fn forget(&mut self, group: &GroupId, tp: &TopicPartition) {
+    fn remove_offset(&mut self, group: &GroupId, tp: &TopicPartition) {
         let Some(entry) = self.groups.get_mut(group) else { return };
         entry.committed.remove(tp);
-        for producer in entry.open.remove(tp).unwrap_or_default() {
-            if let Some(staged) = self.pending.get_mut(&producer) {
-                staged.remove(&(group.clone(), tp.clone()));
-                if staged.is_empty() {
+        for producer in entry.pending_producers.remove(tp).unwrap_or_default() {
+            if let Some(pending_offsets) = self.pending.get_mut(&producer) {
+                pending_offsets.remove(&(group.clone(), tp.clone()));
+                if pending_offsets.is_empty() {
                     self.pending.remove(&producer);
                 }
             }
@@ -158,10 +160,10 @@ impl Shard {
     /// Applies a group tombstone, which removes no offsets. A deletion writes the offset tombstones
     /// first, and Kafka also writes a group tombstone when it upgrades a classic group to a
     /// consumer group, which keeps its offsets.
-    fn forget_group(&mut self, group: &GroupId) {
+    fn remove_classic_group(&mut self, group: &GroupId) {
         let Some(found) = self.groups.get_mut(group) else { return };
         if found.classic.is_idle() {
-            found.classic = Classic::default();
+            found.classic = ClassicGroup::default();
         }
         self.drop_unused(group);
     }
@@ -169,9 +171,9 @@ impl Shard {
     /// Removes the group if it has no members and no offsets.
     pub(super) fn drop_unused(&mut self, group: &GroupId) {
         let unused = |found: &Group| {
-            let holds_nothing = found.committed.is_empty() && found.open.is_empty();
-            let is_nobodys = found.consumer.is_none() && found.unpersisted.is_none();
-            holds_nothing && is_nobodys && found.classic.is_idle()
+            let has_no_offsets = found.committed.is_empty() && found.pending_producers.is_empty();
+            let has_no_consumer_state = found.consumer.is_none() && found.rollback.is_none();
+            has_no_offsets && has_no_consumer_state && found.classic.is_idle()
         };
         if self.groups.get(group).is_some_and(unused) {
             self.groups.remove(group);
@@ -181,16 +183,16 @@ impl Shard {
     /// Applies the marker that ends the transaction of `producer`. On commit, each pending offset
     /// becomes committed unless the log holds a newer commit. On abort, the pending offsets are
     /// dropped.
-    pub(super) fn marker(&mut self, producer: ProducerId, decision: Decision) {
+    pub(super) fn marker(&mut self, producer: ProducerId, decision: TxnDecision) {
         for ((group, tp), stored) in self.pending.remove(&producer).unwrap_or_default() {
             let Some(entry) = self.groups.get_mut(&group) else { continue };
-            if let Some(open) = entry.open.get_mut(&tp) {
+            if let Some(open) = entry.pending_producers.get_mut(&tp) {
                 open.remove(&producer);
                 if open.is_empty() {
-                    entry.open.remove(&tp);
+                    entry.pending_producers.remove(&tp);
                 }
             }
-            if decision == Decision::Abort {
+            if decision == TxnDecision::Abort {
                 continue;
             }
             match entry.committed.get(&tp) {

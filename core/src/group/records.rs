@@ -9,7 +9,7 @@ use alloc::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::codec::{Reader, RecordFault, put_compact_string, put_string, put_uvarint};
+use crate::codec::{RecordDecodeError, RecordReader, put_compact_string, put_string, put_uvarint};
 use crate::types::{Offset, TopicId, TopicPartition};
 
 use super::GroupId;
@@ -83,8 +83,8 @@ impl GroupKey {
     ///
     /// # Errors
     /// Fails if the bytes are not a valid key of their type.
-    pub fn decode(bytes: &[u8]) -> Result<Self, RecordFault> {
-        let mut reader = Reader::new(bytes);
+    pub fn decode(bytes: &[u8]) -> Result<Self, RecordDecodeError> {
+        let mut reader = RecordReader::new(bytes);
         Ok(match reader.i16()? {
             OFFSET_COMMIT_LEGACY | OFFSET_COMMIT => Self::Offset {
                 group: Arc::from(reader.string()?),
@@ -173,11 +173,11 @@ impl OffsetValue {
     ///
     /// # Errors
     /// Fails if the version is unknown or the bytes are malformed.
-    pub fn decode(bytes: &[u8]) -> Result<Self, RecordFault> {
-        let mut reader = Reader::new(bytes);
+    pub fn decode(bytes: &[u8]) -> Result<Self, RecordDecodeError> {
+        let mut reader = RecordReader::new(bytes);
         let version = reader.i16()?;
         if !(0..=VALUE_VERSION).contains(&version) {
-            return Err(RecordFault::UnknownVersion(i32::from(version)));
+            return Err(RecordDecodeError::UnknownVersion(i32::from(version)));
         }
         let offset = reader.i64()?;
         let leader_epoch = if version >= 3 { reader.i32()? } else { -1 };
@@ -189,7 +189,7 @@ impl OffsetValue {
         };
         let mut topic_id = TopicId::default();
         if version >= 4 {
-            reader.tagged(|tag, mut field| {
+            reader.tagged_fields(|tag, mut field| {
                 if tag == 0 {
                     topic_id = TopicId(field.uuid()?);
                 }
@@ -280,7 +280,7 @@ mod tests {
 
     #[test]
     fn unknown_value_version_is_rejected() {
-        assert_eq!(OffsetValue::decode(&[0, 5, 0]), Err(RecordFault::UnknownVersion(5)));
+        assert_eq!(OffsetValue::decode(&[0, 5, 0]), Err(RecordDecodeError::UnknownVersion(5)));
     }
 
     proptest! {

@@ -7,11 +7,11 @@ use core::fmt;
 use bytes::Bytes;
 
 use super::records::GroupKey;
-use crate::codec::Reader;
+use crate::codec::RecordReader;
 
 /// The live records of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Counted {
+struct GroupSummaryEntry {
     kind: &'static str,
     offsets: BTreeSet<(String, i32)>,
     /// Keys of the live records that are not offsets.
@@ -21,34 +21,34 @@ struct Counted {
 /// A summary of the groups in a log, by group id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupSummary {
-    groups: BTreeMap<String, Counted>,
+    groups: BTreeMap<String, GroupSummaryEntry>,
 }
 
 impl GroupSummary {
     /// Applies the next record. A record whose key cannot be decoded is ignored.
     pub fn replay(&mut self, key: &Bytes, value: Option<&Bytes>) {
-        let mut reader = Reader::new(key);
+        let mut reader = RecordReader::new(key);
         let (Ok(kind), Ok(group)) = (reader.i16(), reader.string()) else { return };
-        let counted = self.groups.entry(group.to_string()).or_default();
+        let entry = self.groups.entry(group.to_string()).or_default();
         if let Ok(GroupKey::Offset { tp, .. }) = GroupKey::decode(key) {
             let partition = (tp.topic.as_str().to_string(), tp.partition);
             if value.is_some() {
-                counted.offsets.insert(partition);
+                entry.offsets.insert(partition);
             } else {
-                counted.offsets.remove(&partition);
+                entry.offsets.remove(&partition);
             }
         } else if value.is_some() {
-            counted.kind = match kind {
+            entry.kind = match kind {
                 2 => "classic",
                 3..=8 | 16 => "consumer",
                 9..=15 => "share",
                 _ => "streams",
             };
-            counted.others.insert(key.clone());
+            entry.others.insert(key.clone());
         } else {
-            counted.others.remove(key);
+            entry.others.remove(key);
         }
-        if counted.offsets.is_empty() && counted.others.is_empty() {
+        if entry.offsets.is_empty() && entry.others.is_empty() {
             self.groups.remove(group);
         }
     }
@@ -68,9 +68,9 @@ impl GroupSummary {
 
 impl fmt::Display for GroupSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (name, counted) in &self.groups {
-            let kind = if counted.kind.is_empty() { "simple" } else { counted.kind };
-            let offsets = counted.offsets.len();
+        for (name, entry) in &self.groups {
+            let kind = if entry.kind.is_empty() { "simple" } else { entry.kind };
+            let offsets = entry.offsets.len();
             writeln!(f, "group {name} ({kind}): {offsets} offsets")?;
         }
         Ok(())

@@ -43,7 +43,7 @@ pub(super) const fn txn(producer_id: ProducerId) -> TxnOffsets {
 }
 
 /// Takes the next effect, which must be an append.
-pub(super) fn the_append(groups: &mut GroupCoordinator) -> AppendId {
+pub(super) fn take_append(groups: &mut GroupCoordinator) -> AppendId {
     match groups.poll_effect() {
         Some(GroupEffect::Append { id, .. }) => id,
         other => panic!("expected an append, got {other:?}"),
@@ -61,7 +61,7 @@ fn codes(groups: &mut GroupCoordinator) -> Vec<ErrorCode> {
 }
 
 fn persist(groups: &mut GroupCoordinator, base_offset: Offset) -> Vec<ErrorCode> {
-    let id = the_append(groups);
+    let id = take_append(groups);
     groups.appended(NOW, id, Ok(base_offset));
     codes(groups)
 }
@@ -78,7 +78,7 @@ fn at(offset: Offset) -> FetchedOffset {
 fn commit_is_visible_and_acknowledged_once_persisted() {
     let mut groups = coordinator();
     groups.commit(NOW, TO, &commit_of("g", 4));
-    let id = the_append(&mut groups);
+    let id = take_append(&mut groups);
     assert_eq!(groups.poll_effect(), None);
     assert_eq!(fetch(&groups, "g", true), FetchedOffset::None);
     groups.appended(NOW, id, Ok(0));
@@ -88,7 +88,7 @@ fn commit_is_visible_and_acknowledged_once_persisted() {
 
 #[test]
 fn pending_offsets_are_unstable_from_append_to_marker() {
-    for (decision, after) in [(Decision::Commit, at(10)), (Decision::Abort, at(4))] {
+    for (decision, after) in [(TxnDecision::Commit, at(10)), (TxnDecision::Abort, at(4))] {
         let mut groups = coordinator();
         groups.commit(NOW, TO, &commit_of("g", 4));
         persist(&mut groups, 0);
@@ -113,10 +113,10 @@ fn last_pending_offset_wins_and_later_markers_are_ignored_p19() {
     persist(&mut groups, 0);
     groups.commit_txn(NOW, TO, &commit_of("g", 7), txn(5));
     persist(&mut groups, 1);
-    groups.marker(0, 5, Decision::Commit);
+    groups.marker(0, 5, TxnDecision::Commit);
     assert_eq!(fetch(&groups, "g", true), at(7));
-    groups.marker(0, 5, Decision::Abort);
-    groups.marker(0, 5, Decision::Commit);
+    groups.marker(0, 5, TxnDecision::Abort);
+    groups.marker(0, 5, TxnDecision::Commit);
     assert_eq!(fetch(&groups, "g", true), at(7));
 }
 
@@ -127,7 +127,7 @@ fn later_non_transactional_commit_overrides_pending_offset() {
     persist(&mut groups, 0);
     groups.commit(NOW, TO, &commit_of("g", 20));
     persist(&mut groups, 1);
-    groups.marker(0, 5, Decision::Commit);
+    groups.marker(0, 5, TxnDecision::Commit);
     assert_eq!(fetch(&groups, "g", true), at(20));
 }
 
@@ -138,10 +138,10 @@ fn marker_does_not_affect_other_producers_pending_offsets_p20() {
         groups.commit_txn(NOW, TO, &commit_of("g", offset), txn(producer));
         persist(&mut groups, base);
     }
-    groups.marker(0, 5, Decision::Commit);
+    groups.marker(0, 5, TxnDecision::Commit);
     assert_eq!(fetch(&groups, "g", true), FetchedOffset::Unstable);
     assert_eq!(fetch(&groups, "g", false), at(10));
-    groups.marker(0, 6, Decision::Abort);
+    groups.marker(0, 6, TxnDecision::Abort);
     assert_eq!(fetch(&groups, "g", true), at(10));
 }
 
@@ -212,7 +212,7 @@ fn metadata_limit_counts_utf_16_units_per_partition() {
     groups.commit_txn(NOW, TO, &commit, txn(5));
     let codes = persist(&mut groups, 0);
     assert_eq!(codes, [ErrorCode::None, ErrorCode::OffsetMetadataTooLarge]);
-    groups.marker(0, 5, Decision::Commit);
+    groups.marker(0, 5, TxnDecision::Commit);
     let all = groups.fetch_all("g", |_| TopicId(7), true).unwrap();
     assert_eq!(all.len(), 1);
 }
@@ -249,7 +249,7 @@ fn failed_append_leaves_no_pending_offset_and_translates_error_p27() {
     for (log, client) in table {
         let mut groups = coordinator();
         groups.commit_txn(NOW, TO, &commit_of("g", 4), txn(5));
-        let id = the_append(&mut groups);
+        let id = take_append(&mut groups);
         groups.appended(NOW, id, Err(log));
         assert_eq!(codes(&mut groups), [client]);
         assert_eq!(fetch(&groups, "g", true), FetchedOffset::None);
@@ -274,7 +274,7 @@ fn requests_fail_while_partition_is_loading_or_not_owned() {
 fn resign_fails_pending_requests_and_ignores_late_append_result() {
     let mut groups = coordinator();
     groups.commit(NOW, TO, &commit_of("g", 4));
-    let id = the_append(&mut groups);
+    let id = take_append(&mut groups);
     groups.resign(0);
     assert_eq!(codes(&mut groups), [ErrorCode::NotCoordinator]);
     groups.load(0);
@@ -334,9 +334,9 @@ fn topic_deletion_removes_committed_and_pending_offsets() {
     groups.commit_txn(NOW, TO, &commit_of("g", 10), txn(5));
     persist(&mut groups, 1);
     groups.partitions_deleted(NOW, &[in0()]);
-    let id = the_append(&mut groups);
+    let id = take_append(&mut groups);
     groups.appended(NOW, id, Ok(2));
-    groups.marker(0, 5, Decision::Commit);
+    groups.marker(0, 5, TxnDecision::Commit);
     assert_eq!(fetch(&groups, "g", true), FetchedOffset::None);
     groups.partitions_deleted(NOW, &[in0()]);
     assert_eq!(groups.poll_effect(), None);
@@ -344,19 +344,19 @@ fn topic_deletion_removes_committed_and_pending_offsets() {
 
 #[test]
 fn topic_deletion_removes_committed_only_and_pending_only_offsets() {
-    for staged in [false, true] {
+    for is_pending in [false, true] {
         let mut groups = coordinator();
-        if staged {
+        if is_pending {
             groups.commit_txn(NOW, TO, &commit_of("g", 4), txn(5));
         } else {
             groups.commit(NOW, TO, &commit_of("g", 4));
         }
         persist(&mut groups, 0);
         groups.partitions_deleted(NOW, &[in0()]);
-        let id = the_append(&mut groups);
+        let id = take_append(&mut groups);
         groups.appended(NOW, id, Ok(1));
-        groups.marker(0, 5, Decision::Commit);
-        assert_eq!(fetch(&groups, "g", true), FetchedOffset::None, "pending: {staged}");
+        groups.marker(0, 5, TxnDecision::Commit);
+        assert_eq!(fetch(&groups, "g", true), FetchedOffset::None, "pending: {is_pending}");
     }
 }
 
@@ -367,13 +367,13 @@ fn group_being_deleted_is_not_found_by_second_deletion() {
     groups.commit(NOW, TO, &commit_of("g", 4));
     persist(&mut groups, 0);
     groups.delete_group(NOW, TO, &group);
-    the_append(&mut groups);
+    take_append(&mut groups);
     groups.delete_group(NOW, TO, &group);
-    let refused = GroupReply::Deleted(group.clone(), Err(GroupError::GroupIdNotFound));
-    assert_eq!(groups.poll_effect(), Some(GroupEffect::Reply { to: TO, reply: refused }));
+    let rejected = GroupReply::Deleted(group.clone(), Err(GroupError::GroupIdNotFound));
+    assert_eq!(groups.poll_effect(), Some(GroupEffect::Reply { to: TO, reply: rejected }));
     groups.delete_offsets(NOW, TO, &group, vec![in0()]);
-    let refused = GroupReply::OffsetsDeleted(Err(GroupError::GroupIdNotFound));
-    assert_eq!(groups.poll_effect(), Some(GroupEffect::Reply { to: TO, reply: refused }));
+    let rejected = GroupReply::OffsetsDeleted(Err(GroupError::GroupIdNotFound));
+    assert_eq!(groups.poll_effect(), Some(GroupEffect::Reply { to: TO, reply: rejected }));
 }
 
 #[test]
@@ -406,15 +406,15 @@ fn in_flight_append_does_not_block_expiry_of_other_groups() {
     groups.commit(NOW, TO, &commit_of("g", 4));
     persist(&mut groups, 0);
     groups.commit(NOW, TO, &commit_of("busy", 4));
-    the_append(&mut groups);
+    take_append(&mut groups);
     let due = NOW.wall_ms + GroupConfig::default().offsets_retention_ms;
     groups.expire_offsets(Now { wall_ms: due, ..NOW });
-    let id = the_append(&mut groups);
+    let id = take_append(&mut groups);
     groups.appended(NOW, id, Ok(1));
     assert_eq!(groups.state("g"), None);
 }
 
-fn an_offset() -> OffsetValue {
+fn sample_offset() -> OffsetValue {
     OffsetValue {
         offset: 4,
         leader_epoch: 2,
@@ -429,7 +429,7 @@ fn an_offset() -> OffsetValue {
 fn loaded_offset_is_pending_only_if_batch_is_transactional() {
     let mut groups = GroupCoordinator::new(GroupConfig { partitions: 1, ..Default::default() });
     groups.load(0);
-    let value = an_offset();
+    let value = sample_offset();
     let key = GroupKey::Offset { group: Arc::from("g"), tp: in0() }.encode();
     let mut header = BatchHeader::decode(&[0; BatchHeader::LENGTH]).unwrap();
     header.producer_id = 5;
@@ -472,11 +472,11 @@ fn group_is_dead_during_deletion_and_unknown_afterwards() {
     groups.commit_txn(NOW, TO, &commit_of("g", 4), txn(5));
     persist(&mut groups, 0);
     groups.delete_group(NOW, TO, &group);
-    let refused = GroupReply::Deleted(group.clone(), Err(GroupError::NonEmptyGroup));
-    assert_eq!(groups.poll_effect(), Some(GroupEffect::Reply { to: TO, reply: refused }));
-    groups.marker(0, 5, Decision::Commit);
+    let rejected = GroupReply::Deleted(group.clone(), Err(GroupError::NonEmptyGroup));
+    assert_eq!(groups.poll_effect(), Some(GroupEffect::Reply { to: TO, reply: rejected }));
+    groups.marker(0, 5, TxnDecision::Commit);
     groups.delete_group(NOW, TO, &group);
-    let id = the_append(&mut groups);
+    let id = take_append(&mut groups);
     assert_eq!(groups.state("g"), Some(GroupState::Dead));
     groups.commit(NOW, TO, &commit_of("g", 9));
     assert_eq!(codes(&mut groups), [ErrorCode::CoordinatorNotAvailable]);
@@ -493,7 +493,7 @@ fn undecodable_record_prevents_partition_from_being_served() {
     let bad = [(0, Some(key), Some(Bytes::from_static(&[0, 9])))];
     let header = BatchHeader::decode(&[0; BatchHeader::LENGTH]).unwrap();
     let loaded = groups.load_batch(0, &header, LoadedBatch::Records(&bad));
-    assert_eq!(loaded, Err(RecordFault::UnknownVersion(9)));
+    assert_eq!(loaded, Err(RecordDecodeError::UnknownVersion(9)));
     groups.loaded(NOW, 0);
     assert_eq!(groups.fetch("g", &[], true), Err(GroupError::NotCoordinator));
 }
@@ -509,11 +509,11 @@ fn offsets_expire_after_retention_unless_transaction_is_open() {
     persist(&mut groups, 1);
     groups.expire_offsets(at_ms(due));
     assert_eq!(groups.poll_effect(), None, "a transaction is open");
-    groups.marker(0, 5, Decision::Abort);
+    groups.marker(0, 5, TxnDecision::Abort);
     groups.expire_offsets(at_ms(due - 1));
     assert_eq!(groups.poll_effect(), None, "not due yet");
     groups.expire_offsets(at_ms(due));
-    let id = the_append(&mut groups);
+    let id = take_append(&mut groups);
     groups.expire_offsets(at_ms(due));
     assert_eq!(groups.poll_effect(), None, "the tombstones are in flight");
     groups.appended(NOW, id, Ok(2));
@@ -528,7 +528,7 @@ fn expire_timestamp_overrides_retention_time() {
     groups.expire_offsets(Now { wall_ms: 1_499, ..NOW });
     assert_eq!(groups.poll_effect(), None);
     groups.expire_offsets(Now { wall_ms: 1_500, ..NOW });
-    let id = the_append(&mut groups);
+    let id = take_append(&mut groups);
     groups.appended(NOW, id, Ok(1));
     assert_eq!(fetch(&groups, "g", true), FetchedOffset::None);
 }
@@ -538,7 +538,7 @@ fn group_tombstone_does_not_remove_offsets() {
     let mut groups = GroupCoordinator::new(GroupConfig { partitions: 1, ..Default::default() });
     groups.load(0);
     let group: GroupId = Arc::from("g");
-    let value = an_offset();
+    let value = sample_offset();
     let offset = GroupKey::Offset { group: group.clone(), tp: in0() }.encode();
     let records = [
         (0, Some(offset), Some(value.encode())),

@@ -8,7 +8,7 @@ use crate::time::Timestamp;
 
 /// The kind of timeout for a member of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Alarm {
+pub(super) enum MemberTimeoutKind {
     /// The member must send a heartbeat.
     Session,
     /// The member must revoke partitions.
@@ -19,13 +19,13 @@ pub(super) enum Alarm {
     Sync,
 }
 
-impl Alarm {
+impl MemberTimeoutKind {
     pub(super) const ALL: [Self; 4] = [Self::Session, Self::Rebalance, Self::Join, Self::Sync];
 }
 
 /// Identifies a timer within a group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum TimerKey {
+pub(super) enum GroupTimerKey {
     /// Session timeout of a classic member, or of a pending member that was only given an id.
     Session(MemberId),
     /// Timeout for the members to send JoinGroup.
@@ -33,25 +33,25 @@ pub(super) enum TimerKey {
     /// Timeout for the members to send SyncGroup.
     Sync,
     /// A timeout of a consumer group member.
-    Consumer(Alarm, MemberId),
+    Consumer(MemberTimeoutKind, MemberId),
 }
 
 /// The timer queue. Setting, cancelling and popping a timer take logarithmic time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Timers {
-    due: BTreeSet<(Timestamp, GroupId, TimerKey)>,
+pub(super) struct GroupTimers {
+    due: BTreeSet<(Timestamp, GroupId, GroupTimerKey)>,
 }
 
-impl Timers {
+impl GroupTimers {
     pub(super) const fn new() -> Self {
         Self { due: BTreeSet::new() }
     }
 
-    pub(super) fn set(&mut self, at: Timestamp, group: &GroupId, key: TimerKey) {
+    pub(super) fn set(&mut self, at: Timestamp, group: &GroupId, key: GroupTimerKey) {
         self.due.insert((at, group.clone(), key));
     }
 
-    pub(super) fn cancel(&mut self, at: Timestamp, group: &GroupId, key: TimerKey) {
+    pub(super) fn cancel(&mut self, at: Timestamp, group: &GroupId, key: GroupTimerKey) {
         self.due.remove(&(at, group.clone(), key));
     }
 
@@ -60,7 +60,7 @@ impl Timers {
     }
 
     /// Removes and returns the earliest expired timer.
-    pub(super) fn pop(&mut self, now: Timestamp) -> Option<(GroupId, TimerKey)> {
+    pub(super) fn pop(&mut self, now: Timestamp) -> Option<(GroupId, GroupTimerKey)> {
         if self.next()? > now {
             return None;
         }

@@ -4,13 +4,13 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
-use super::offsets::{Group, Shard};
-use super::{GroupCoordinator, GroupId, MemberId, Phase};
+use super::offsets::{Group, GroupShard};
+use super::{GroupCoordinator, GroupId, MemberId, ShardState};
 use crate::types::{Offset, TopicId, TopicName, TopicPartition};
 
 /// A summary of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct SeenGroup {
+pub struct GroupView {
     /// The group id.
     pub id: GroupId,
     /// The name of the group's state.
@@ -23,7 +23,7 @@ pub struct SeenGroup {
 
 /// A member and its assignment.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct SeenMember {
+pub struct MemberView {
     /// The member id.
     pub id: MemberId,
     /// The group instance id of a static member.
@@ -38,21 +38,23 @@ pub struct SeenMember {
 
 impl GroupCoordinator {
     /// Returns the active partitions of `__consumer_offsets`, starting at `partition`.
-    pub(crate) fn served_from(&self, partition: i32) -> impl Iterator<Item = i32> {
+    pub(crate) fn active_partitions_from(&self, partition: i32) -> impl Iterator<Item = i32> {
         let served = self.shards.range(partition..);
-        served.filter(|(_, phase)| matches!(phase, Phase::Active(_))).map(|(at, _)| *at)
+        served
+            .filter(|(_, shard_state)| matches!(shard_state, ShardState::Active(_)))
+            .map(|(at, _)| *at)
     }
 
     /// Returns the groups of one partition.
-    pub(crate) fn seen_in(&self, partition: i32) -> impl Iterator<Item = SeenGroup> {
+    pub(crate) fn group_views(&self, partition: i32) -> impl Iterator<Item = GroupView> {
         let shard = match self.shards.get(&partition) {
-            Some(Phase::Active(shard)) => Some(shard),
+            Some(ShardState::Active(shard)) => Some(shard),
             _ => None,
         };
-        let groups = shard.into_iter().flat_map(Shard::groups);
-        groups.filter(|(_, found)| !found.is_unborn()).map(|(id, found)| {
+        let groups = shard.into_iter().flat_map(GroupShard::groups);
+        groups.filter(|(_, found)| !found.is_creation_in_flight()).map(|(id, found)| {
             let consumer = found.persisted_consumer();
-            SeenGroup {
+            GroupView {
                 id: id.clone(),
                 state: match consumer {
                     Some(consumer) => consumer.state().name(),
@@ -68,34 +70,34 @@ impl GroupCoordinator {
     }
 
     /// Returns the members of a group, or none if the group no longer exists.
-    pub(crate) fn seen_members(&self, group: &SeenGroup) -> Vec<SeenMember> {
+    pub(crate) fn member_views(&self, group: &GroupView) -> Vec<MemberView> {
         if group.is_consumer {
             let found = self.describe_consumer(&group.id);
             let members = found.into_iter().flat_map(|found| found.members);
-            let seen = members.map(|member| SeenMember {
+            let views = members.map(|member| MemberView {
                 id: member.id,
                 instance: member.instance,
                 client_id: member.client_id,
                 client_host: member.client_host,
                 partitions: member.assignment.into_iter().map(|(_, name, at)| (name, at)).collect(),
             });
-            return seen.collect();
+            return views.collect();
         }
         let found = self.describe(&group.id);
         let members = found.into_iter().flat_map(|found| found.members);
-        let seen = members.map(|member| SeenMember {
+        let views = members.map(|member| MemberView {
             id: member.id,
             instance: member.instance,
             client_id: member.client_id,
             client_host: member.client_host,
             partitions: super::consumer::assigned_partitions(&member.assignment),
         });
-        seen.collect()
+        views.collect()
     }
 
     /// Returns up to `max` committed offsets of a group, for partitions after `after`. `topic_id`
     /// returns a topic's current id. The offset is `None` if its topic was deleted or recreated.
-    pub(crate) fn seen_offsets(
+    pub(crate) fn committed_offsets_after(
         &self,
         group: &str,
         after: Option<&TopicPartition>,
@@ -103,19 +105,19 @@ impl GroupCoordinator {
         max: usize,
     ) -> Vec<(TopicPartition, Option<Offset>)> {
         let found = match self.shards.get(&self.partition_of(group)) {
-            Some(Phase::Active(shard)) => shard.group(group),
+            Some(ShardState::Active(shard)) => shard.group(group),
             _ => None,
         };
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let behind = |found| {
+        let remaining = |found| {
             let Group { committed, .. }: &Group = found;
             committed.range::<TopicPartition, _>((from, Bound::Unbounded))
         };
-        let seen = found.into_iter().flat_map(behind).take(max).map(|(tp, stored)| {
-            let (kept, current) = (stored.value.topic_id, topic_id(&tp.topic));
-            let counts = current.is_some_and(|id| kept.is_zero() || kept == id);
-            (tp.clone(), counts.then_some(stored.value.offset))
+        let views = found.into_iter().flat_map(remaining).take(max).map(|(tp, stored)| {
+            let (stored_id, current) = (stored.value.topic_id, topic_id(&tp.topic));
+            let is_current = current.is_some_and(|id| stored_id.is_zero() || stored_id == id);
+            (tp.clone(), is_current.then_some(stored.value.offset))
         });
-        seen.collect()
+        views.collect()
     }
 }

@@ -9,15 +9,15 @@ use crate::cluster::{BucketOp, BucketOutcome};
 
 /// An in-memory object store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Bucket {
+pub struct InMemoryBucket {
     /// The objects by key.
     pub objects: BTreeMap<String, Bytes>,
 }
 
-impl Bucket {
+impl InMemoryBucket {
     /// Performs an operation.
     pub fn perform(&mut self, op: BucketOp) -> BucketOutcome {
-        let outcome = self.look(&op);
+        let outcome = self.peek(&op);
         match op {
             BucketOp::Create { key, data } if outcome == BucketOutcome::Done => {
                 self.objects.insert(key, data.concat().into());
@@ -30,7 +30,7 @@ impl Bucket {
 
     /// Returns the outcome that an operation would have, without applying it.
     #[must_use]
-    pub fn look(&self, op: &BucketOp) -> BucketOutcome {
+    pub fn peek(&self, op: &BucketOp) -> BucketOutcome {
         match (self.objects.get(op.key()), op) {
             (Some(_), BucketOp::Create { .. }) => BucketOutcome::Exists,
             (_, BucketOp::Create { .. } | BucketOp::Delete { .. }) => BucketOutcome::Done,
@@ -40,15 +40,15 @@ impl Bucket {
                 let from = usize::try_from(position).unwrap_or(usize::MAX).min(bytes.len());
                 BucketOutcome::Bytes(bytes.slice(from..(from + length as usize).min(bytes.len())))
             }
-            (_, BucketOp::List { folder }) => {
-                BucketOutcome::Keys(self.in_folder(folder).map(|(key, _)| key.clone()).collect())
+            (_, BucketOp::List { folder: prefix }) => {
+                BucketOutcome::Keys(self.with_prefix(prefix).map(|(key, _)| key.clone()).collect())
             }
         }
     }
 
     /// Returns the objects whose keys start with the given prefix followed by `/`.
-    pub fn in_folder(&self, folder: &str) -> impl Iterator<Item = (&String, &Bytes)> {
-        let front = alloc::format!("{folder}/");
-        self.objects.range(front.clone()..).take_while(move |(key, _)| key.starts_with(&front))
+    pub fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = (&String, &Bytes)> {
+        let start = alloc::format!("{prefix}/");
+        self.objects.range(start.clone()..).take_while(move |(key, _)| key.starts_with(&start))
     }
 }

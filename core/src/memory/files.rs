@@ -7,18 +7,18 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::io::{FileError, FileOp, FileOutcome, FileResult, FileRun};
+use crate::io::{FileError, FileOp, FileOutcome, FileRegion, FileResult};
 
 /// File contents by path relative to the data directory.
 #[derive(Clone, Debug, Default)]
-pub struct Files(pub(crate) BTreeMap<String, Vec<u8>>);
+pub struct InMemoryFiles(pub(crate) BTreeMap<String, Vec<u8>>);
 
 /// Converts a file position to an index.
 fn index(position: u64) -> usize {
     usize::try_from(position).expect("an in-memory file position fits in usize")
 }
 
-impl Files {
+impl InMemoryFiles {
     /// Returns the memory that the contents use in bytes, including spare capacity.
     #[must_use]
     pub fn held_bytes(&self) -> usize {
@@ -27,10 +27,10 @@ impl Files {
 
     /// Reads a file region that a response refers to.
     #[must_use]
-    pub fn read(&self, run: &FileRun) -> Option<Bytes> {
-        let start = index(run.position);
-        let end = start.saturating_add(index(run.length));
-        Some(Bytes::copy_from_slice(self.0.get(run.path.as_str())?.get(start..end)?))
+    pub fn read(&self, region: &FileRegion) -> Option<Bytes> {
+        let start = index(region.position);
+        let end = start.saturating_add(index(region.length));
+        Some(Bytes::copy_from_slice(self.0.get(region.path.as_str())?.get(start..end)?))
     }
 
     /// Performs one operation.
@@ -40,7 +40,7 @@ impl Files {
     /// Returns [`FileError::NotFound`] if the operation needs a file that does not exist.
     pub fn perform(&mut self, op: FileOp) -> FileResult {
         match op {
-            FileOp::List { folder } => return Ok(FileOutcome::Names(self.list(folder.as_str()))),
+            FileOp::List { folder: dir } => return Ok(FileOutcome::Names(self.list(dir.as_str()))),
             FileOp::Length { path } => {
                 let length = self.0.get(path.as_str()).map(|bytes| bytes.len() as u64);
                 return Ok(FileOutcome::Length(length));
@@ -61,14 +61,14 @@ impl Files {
                 if let Some(bytes) = self.0.remove(source.as_str()) {
                     self.0.insert(target.as_str().into(), bytes);
                 } else {
-                    self.rename_folder(source.as_str(), target.as_str())?;
+                    self.rename_dir(source.as_str(), target.as_str())?;
                 }
             }
             FileOp::Remove { path } => {
                 self.0.remove(path.as_str());
             }
-            FileOp::RemoveFolder { folder } => {
-                let prefix = format!("{folder}/");
+            FileOp::RemoveFolder { folder: dir } => {
+                let prefix = format!("{dir}/");
                 self.0.retain(|path, _| !path.starts_with(&prefix));
             }
             FileOp::Sync { .. }
@@ -85,7 +85,7 @@ impl Files {
         self.0.retain(|path, bytes| change(path, bytes));
     }
 
-    fn rename_folder(&mut self, source: &str, target: &str) -> Result<(), FileError> {
+    fn rename_dir(&mut self, source: &str, target: &str) -> Result<(), FileError> {
         let prefix = format!("{source}/");
         let within = |path: &String| path.starts_with(&prefix);
         let paths: Vec<String> = self.0.keys().filter(|path| within(path)).cloned().collect();
@@ -107,8 +107,8 @@ impl Files {
         }
     }
 
-    fn list(&self, folder: &str) -> Vec<String> {
-        let prefix = if folder.is_empty() { String::new() } else { format!("{folder}/") };
+    fn list(&self, dir: &str) -> Vec<String> {
+        let prefix = if dir.is_empty() { String::new() } else { format!("{dir}/") };
         let below = self.0.range(prefix.clone()..).take_while(|(p, _)| p.starts_with(&prefix));
         let mut names: Vec<String> = below
             .map(|(path, _)| path[prefix.len()..].split('/').next().unwrap_or_default().to_string())

@@ -9,20 +9,20 @@ use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::CreateTopicsRequestData;
 use kacrab_protocol::generated::create_topics_request::CreatableTopic;
 
-use super::{Files, Machine, Outcome, small};
+use super::{InMemoryDriver, InMemoryFiles, RequestOutcome, small};
 use crate::io::{ConnId, Input};
 use crate::time::{Now, Timestamp};
-use crate::wire::hostile::{Hostile, Known};
+use crate::wire::hostile::{KnownResources, RequestFuzzer};
 use crate::wire::{
-    APIS, ApiVersionsRequest, Limits, Request, Response, decode_request, encode_response,
+    APIS, ApiVersionsRequest, DecodeLimits, Request, Response, decode_request, encode_response,
     split_frame,
 };
 
 /// The connection under test, and (next constant) the connection of a well-behaved client.
 const CONN: u64 = 9;
-const WITNESS: u64 = 1;
+const GOOD_CONN: u64 = 1;
 /// The time to wait for a request before moving on to the next one, in virtual ms.
-const PATIENCE_MS: u64 = 1_000;
+const TIMEOUT_MS: u64 = 1_000;
 
 /// Returns a broker with one topic and a stopped clock, for [`serve_any_connection`].
 ///
@@ -30,17 +30,17 @@ const PATIENCE_MS: u64 = 1_000;
 ///
 /// Panics if the topic cannot be created.
 #[must_use]
-pub fn machine() -> Machine {
+pub fn machine() -> InMemoryDriver {
     let now = Now { at: Timestamp(1), wall_ms: 1_000_000 };
-    let mut machine = Machine::start(small(), Files::default(), now);
+    let mut machine = InMemoryDriver::start(small(), InMemoryFiles::default(), now);
     let topic = CreatableTopic::default()
         .with_name(KafkaString::from_static("t0"))
         .with_num_partitions(2)
         .with_replication_factor(1);
     let create = CreateTopicsRequestData::default().with_topics(Vec::from([topic]));
-    let id = machine.send(WITNESS, 5, Request::CreateTopics(create));
-    let created = machine.await_outcome(id, PATIENCE_MS);
-    assert!(matches!(created, Some(Outcome::Answer(_))), "failed to create the topic");
+    let id = machine.send(GOOD_CONN, 5, Request::CreateTopics(create));
+    let created = machine.await_outcome(id, TIMEOUT_MS);
+    assert!(matches!(created, Some(RequestOutcome::Answer(_))), "failed to create the topic");
     machine
 }
 
@@ -51,9 +51,9 @@ pub fn machine() -> Machine {
 ///
 /// Panics if the broker reports a fatal error, produces a response that cannot be encoded in the
 /// request's version, or stops serving.
-pub fn serve_any_connection(broker: &Machine, data: &[u8]) {
+pub fn serve_any_connection(broker: &InMemoryDriver, data: &[u8]) {
     let mut machine = broker.clone();
-    let limits = Limits::from(&machine.config);
+    let limits = DecodeLimits::from(&machine.config);
     machine.input(Input::ConnectionOpened { conn: ConnId(CONN), host: Arc::from("/127.0.0.1") });
     let mut arrived = BytesMut::from(data);
     while let Ok(Some(frame)) = split_frame(&mut arrived, &limits) {
@@ -63,28 +63,28 @@ pub fn serve_any_connection(broker: &Machine, data: &[u8]) {
     }
     machine.input(Input::ConnectionClosed { conn: ConnId(CONN) });
     let good = Request::ApiVersions(ApiVersionsRequest::default());
-    let id = machine.send(WITNESS, 3, good);
+    let id = machine.send(GOOD_CONN, 3, good);
     assert!(
         matches!(machine.take(id), Some(Response::ApiVersions(_))),
         "the broker must still serve other clients"
     );
-    machine.pass_ms(PATIENCE_MS);
+    machine.pass_ms(TIMEOUT_MS);
     assert!(machine.faults.is_empty(), "{:?}", machine.faults);
 }
 
 /// Serves one frame. Returns whether the connection stays open.
-fn serve(machine: &mut Machine, frame: Bytes, limits: &Limits) -> bool {
+fn serve(machine: &mut InMemoryDriver, frame: Bytes, limits: &DecodeLimits) -> bool {
     let Ok(decoded) = decode_request(frame, limits) else { return false };
     let version = decoded.header.version;
     let id = machine.send(CONN, version, decoded.request);
-    match machine.await_outcome(id, PATIENCE_MS) {
-        Some(Outcome::Answer(response)) => {
+    match machine.await_outcome(id, TIMEOUT_MS) {
+        Some(RequestOutcome::Answer(response)) => {
             let written = encode_response(version, 1, &response, &mut BytesMut::new());
             written.expect("the response can be encoded in the request's version");
             true
         }
-        Some(Outcome::Silent) | None => true,
-        Some(Outcome::Disconnect) => false,
+        Some(RequestOutcome::Silent) | None => true,
+        Some(RequestOutcome::Disconnect) => false,
     }
 }
 
@@ -93,20 +93,21 @@ fn serve(machine: &mut Machine, frame: Bytes, limits: &Limits) -> bool {
 #[must_use]
 pub fn any_connection(seed: u64) -> Vec<u8> {
     let text = |text: &str| Vec::from([text.into()]);
-    let known = Known {
+    let known = KnownResources {
         topics: text("t0"),
         groups: text("g0"),
         members: text(""),
         transactional_ids: text("x0"),
         producer_ids: Vec::from([0]),
         now_ms: 1_000_000,
-        ..Known::default()
+        ..KnownResources::default()
     };
-    let mut hostile = Hostile::new(seed, known);
+    let mut hostile = RequestFuzzer::new(seed, known);
     let mut out = Vec::new();
     for _ in 0..=hostile.below(8) {
         let api = hostile.one_of(APIS);
-        let frame = if seed.is_multiple_of(2) { hostile.sound(api) } else { hostile.broken(api) };
+        let frame =
+            if seed.is_multiple_of(2) { hostile.well_formed(api) } else { hostile.malformed(api) };
         out.extend_from_slice(&u32::try_from(frame.len()).unwrap_or(u32::MAX).to_be_bytes());
         out.extend_from_slice(&frame);
     }
@@ -120,7 +121,7 @@ mod tests {
     #[test]
     fn connections_with_random_bytes_are_served_or_closed() {
         let broker = machine();
-        crate::testing::noise(300, |data| serve_any_connection(&broker, data));
+        crate::testing::for_random_inputs(300, |data| serve_any_connection(&broker, data));
     }
 
     #[test]

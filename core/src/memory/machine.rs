@@ -6,7 +6,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::Files;
+use super::InMemoryFiles;
 use crate::config::BrokerConfig;
 use crate::io::{ConnId, Input, Output, RequestId};
 use crate::node::Node;
@@ -14,11 +14,11 @@ use crate::time::{Now, Timestamp};
 use crate::wire::{Request, Response};
 
 /// A function that runs a closure and returns a measurement of it.
-pub type Meter = fn(&mut dyn FnMut()) -> u64;
+pub type StepMeter = fn(&mut dyn FnMut()) -> u64;
 
 /// The outcome of a request.
 #[derive(Clone, Debug)]
-pub enum Outcome {
+pub enum RequestOutcome {
     /// The node sent a response.
     Answer(Response),
     /// The protocol requires no response (Produce with acks=0).
@@ -29,11 +29,11 @@ pub enum Outcome {
 
 /// A driver that owns a node, its files and its clock.
 #[derive(Clone, Debug)]
-pub struct Machine {
+pub struct InMemoryDriver {
     /// The node.
     pub node: Node,
     /// The node's files.
-    pub files: Files,
+    pub files: InMemoryFiles,
     /// The monotonic and wall clock time.
     pub now: Now,
     /// The configuration of this node and of any node restarted from it.
@@ -41,19 +41,19 @@ pub struct Machine {
     /// The reasons from [`Output::Fault`]. A correct node reports none on these files.
     pub faults: Vec<String>,
     /// An optional function that measures each step of the node.
-    pub meter: Option<Meter>,
+    pub meter: Option<StepMeter>,
     /// The sum of those measurements.
     pub counted: u64,
-    outcomes: BTreeMap<RequestId, Outcome>,
+    outcomes: BTreeMap<RequestId, RequestOutcome>,
     outputs: Vec<Output>,
     next_request: u64,
 }
 
-impl Machine {
+impl InMemoryDriver {
     /// Starts a node on `files` at time `now` and runs it until it is serving.
     #[must_use]
-    pub fn start(config: BrokerConfig, files: Files, now: Now) -> Self {
-        let mut machine = Self {
+    pub fn start(config: BrokerConfig, files: InMemoryFiles, now: Now) -> Self {
+        let mut driver = Self {
             node: Node::new(config.clone()),
             files,
             now,
@@ -65,8 +65,8 @@ impl Machine {
             outputs: Vec::with_capacity(4_096),
             next_request: 0,
         };
-        machine.input(Input::Start);
-        machine
+        driver.input(Input::Start);
+        driver
     }
 
     /// Returns a new node started on a copy of this node's files, as after `kill -9`.
@@ -88,7 +88,7 @@ impl Machine {
         while let Some(input) = inputs.pop_front() {
             self.step(input);
             let mut outputs = core::mem::take(&mut self.outputs);
-            inputs.extend(outputs.drain(..).filter_map(|output| self.follow(output)));
+            inputs.extend(outputs.drain(..).filter_map(|output| self.perform_output(output)));
             self.outputs = outputs;
         }
     }
@@ -111,7 +111,7 @@ impl Machine {
     }
 
     /// Performs an output. Returns the input that reports its completion, if any.
-    fn follow(&mut self, output: Output) -> Option<Input> {
+    fn perform_output(&mut self, output: Output) -> Option<Input> {
         match output {
             Output::File { ticket, op } => {
                 return Some(Input::FileDone { ticket, result: self.files.perform(op) });
@@ -122,13 +122,13 @@ impl Machine {
             Output::Respond { id, mut response } => {
                 let whole = response.read_files(|run| self.files.read(run));
                 whole.expect("the file regions of a response exist");
-                self.outcomes.insert(id, Outcome::Answer(response));
+                self.outcomes.insert(id, RequestOutcome::Answer(response));
             }
             Output::Silent { id } => {
-                self.outcomes.insert(id, Outcome::Silent);
+                self.outcomes.insert(id, RequestOutcome::Silent);
             }
             Output::Disconnect { id, .. } => {
-                self.outcomes.insert(id, Outcome::Disconnect);
+                self.outcomes.insert(id, RequestOutcome::Disconnect);
             }
             Output::Fault { reason } => self.faults.push(reason),
             Output::Ready | Output::Stopped | Output::Cluster(_) => {}
@@ -169,21 +169,21 @@ impl Machine {
     }
 
     /// Takes the outcome of a request, if it has completed.
-    pub fn take_outcome(&mut self, id: RequestId) -> Option<Outcome> {
+    pub fn take_outcome(&mut self, id: RequestId) -> Option<RequestOutcome> {
         self.outcomes.remove(&id)
     }
 
     /// Takes the response to a request, if there is one.
     pub fn take(&mut self, id: RequestId) -> Option<Response> {
         match self.take_outcome(id)? {
-            Outcome::Answer(response) => Some(response),
-            Outcome::Silent | Outcome::Disconnect => None,
+            RequestOutcome::Answer(response) => Some(response),
+            RequestOutcome::Silent | RequestOutcome::Disconnect => None,
         }
     }
 
     /// Advances the clock until a request completes or the timeout expires, and takes its outcome.
-    pub fn await_outcome(&mut self, id: RequestId, patience_ms: u64) -> Option<Outcome> {
-        let end = self.now.at.after_ms(patience_ms);
+    pub fn await_outcome(&mut self, id: RequestId, timeout_ms: u64) -> Option<RequestOutcome> {
+        let end = self.now.at.after_ms(timeout_ms);
         loop {
             if let Some(outcome) = self.take_outcome(id) {
                 return Some(outcome);

@@ -1,8 +1,8 @@
 //! Runs a node on in-memory files with a manually advanced clock.
 //!
-//! [`Machine`] is a minimal driver: it performs every file operation immediately and in order, and
+//! [`InMemoryDriver`] is a minimal driver: it performs every file operation immediately and in order, and
 //! runs jobs inline. It drives recordings, benchmarks and tests of the crate's public API, and is
-//! not used by the server. Everything in [`Files`] is durable, so a crash is simulated by starting
+//! not used by the server. Everything in [`InMemoryFiles`] is durable, so a crash is simulated by starting
 //! a new node on the same files.
 
 use crate::config::BrokerConfig;
@@ -12,9 +12,9 @@ mod files;
 pub mod fuzz;
 mod machine;
 
-pub use self::bucket::Bucket;
-pub use self::files::Files;
-pub use self::machine::{Machine, Meter, Outcome};
+pub use self::bucket::InMemoryBucket;
+pub use self::files::InMemoryFiles;
+pub use self::machine::{InMemoryDriver, RequestOutcome, StepMeter};
 
 /// Returns the configuration of a small node that generates the same ids in every run.
 #[must_use]

@@ -13,14 +13,14 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::configs::topic_config;
-use super::create::{PARTITIONS_PER_REQUEST_MAX, check_settings};
-use super::records::MetaRecord;
-use super::{CONFIG_OF_BROKER, CONFIG_OF_TOPIC, Meta, MetaError};
+use super::create::{PARTITIONS_PER_REQUEST_MAX, validate_topic_configs};
+use super::records::MetadataRecord;
+use super::{MetadataError, MetadataImage, RESOURCE_TYPE_BROKER, RESOURCE_TYPE_TOPIC};
 use crate::config::PROPERTIES;
 
 /// Kafka's `AlterConfigOp.OpType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum AlterOpKind {
+pub enum AlterConfigOpType {
     /// Sets the value.
     Set,
     /// Removes the value.
@@ -33,11 +33,11 @@ pub enum AlterOpKind {
 
 /// One incremental config change.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct AlterOp {
+pub struct AlterConfigOp {
     /// The config name.
     pub name: String,
     /// The operation.
-    pub kind: AlterOpKind,
+    pub kind: AlterConfigOpType,
     /// The operand. Unused for a deletion.
     pub value: String,
 }
@@ -54,43 +54,47 @@ pub struct NewPartitions {
 }
 
 /// The records to append, and the dynamic configs that result from them.
-pub type BrokerPlan = (Vec<Bytes>, BTreeMap<Arc<str>, Arc<str>>);
+pub type BrokerConfigPlan = (Vec<Bytes>, BTreeMap<Arc<str>, Arc<str>>);
 
-pub(super) type Values = BTreeMap<Arc<str>, Arc<str>>;
+pub(super) type ConfigMap = BTreeMap<Arc<str>, Arc<str>>;
 
-impl Meta {
+impl MetadataImage {
     /// Returns the records that incrementally alter a topic's configs.
     ///
     /// # Errors
     /// Returns the first validation error, in Kafka's order.
-    pub fn plan_alter_topic(&self, name: &str, ops: &[AlterOp]) -> Result<Vec<Bytes>, MetaError> {
+    pub fn plan_alter_topic(
+        &self,
+        name: &str,
+        ops: &[AlterConfigOp],
+    ) -> Result<Vec<Bytes>, MetadataError> {
         // The configs are validated first, even if the topic does not exist.
-        let topic = self.topic(name).ok_or(MetaError::UnknownTopic);
+        let topic = self.topic(name).ok_or(MetadataError::UnknownTopic);
         let mut after = topic.as_ref().map(|topic| topic.configs.clone()).unwrap_or_default();
         for op in ops {
             let list = topic_config(&op.name);
             let list = list.map(|config| (config.is_list(), config.default));
             apply(&mut after, op, list)?;
         }
-        check_settings(&after)?;
+        validate_topic_configs(&after)?;
         topic?;
-        Ok(config_records(CONFIG_OF_TOPIC, name, &after, ops.iter().map(|op| &*op.name)))
+        Ok(config_records(RESOURCE_TYPE_TOPIC, name, &after, ops.iter().map(|op| &*op.name)))
     }
 
     /// Returns the records that replace all config overrides of a topic.
     ///
     /// # Errors
-    /// See [`Meta::plan_alter_topic`].
+    /// See [`MetadataImage::plan_alter_topic`].
     pub fn plan_replace_topic(
         &self,
         name: &str,
         values: &[(String, String)],
-    ) -> Result<Vec<Bytes>, MetaError> {
-        let after: Values = owned(values);
-        check_settings(&after)?;
-        let topic = self.topic(name).ok_or(MetaError::UnknownTopic)?;
+    ) -> Result<Vec<Bytes>, MetadataError> {
+        let after: ConfigMap = to_config_map(values);
+        validate_topic_configs(&after)?;
+        let topic = self.topic(name).ok_or(MetadataError::UnknownTopic)?;
         let touched = topic.configs.keys().chain(after.keys()).map(|name| &**name);
-        Ok(config_records(CONFIG_OF_TOPIC, name, &after, touched))
+        Ok(config_records(RESOURCE_TYPE_TOPIC, name, &after, touched))
     }
 
     /// Plans an incremental change to this broker's dynamic configs, or to the cluster-wide
@@ -101,28 +105,33 @@ impl Meta {
     pub fn plan_alter_broker(
         &self,
         resource: &str,
-        ops: &[AlterOp],
-    ) -> Result<BrokerPlan, MetaError> {
-        let mut after = self.dynamic_of(resource).clone();
+        ops: &[AlterConfigOp],
+    ) -> Result<BrokerConfigPlan, MetadataError> {
+        let mut after = self.dynamic_configs_for(resource).clone();
         for op in ops {
             let property = PROPERTIES.iter().find(|property| property.name == op.name);
             let list = property.map(|property| (property.is_list(), property.default));
             apply(&mut after, op, list)?;
         }
         let touched = ops.iter().map(|op| &*op.name);
-        Ok((config_records(CONFIG_OF_BROKER, resource, &after, touched), after))
+        Ok((config_records(RESOURCE_TYPE_BROKER, resource, &after, touched), after))
     }
 
     /// Plans the replacement of all of this broker's dynamic configs, or of the cluster-wide
     /// defaults if `resource` is "".
     #[must_use]
-    pub fn plan_replace_broker(&self, resource: &str, values: &[(String, String)]) -> BrokerPlan {
-        let after = owned(values);
-        let touched = self.dynamic_of(resource).keys().chain(after.keys()).map(|name| &**name);
-        (config_records(CONFIG_OF_BROKER, resource, &after, touched), after)
+    pub fn plan_replace_broker(
+        &self,
+        resource: &str,
+        values: &[(String, String)],
+    ) -> BrokerConfigPlan {
+        let after = to_config_map(values);
+        let touched =
+            self.dynamic_configs_for(resource).keys().chain(after.keys()).map(|name| &**name);
+        (config_records(RESOURCE_TYPE_BROKER, resource, &after, touched), after)
     }
 
-    fn dynamic_of(&self, resource: &str) -> &Values {
+    fn dynamic_configs_for(&self, resource: &str) -> &ConfigMap {
         if resource.is_empty() { &self.cluster_configs } else { &self.broker_configs }
     }
 
@@ -133,47 +142,52 @@ impl Meta {
     /// Returns the first validation error, in Kafka's order.
     pub fn plan_partitions(
         &self,
-        wish: &NewPartitions,
+        request: &NewPartitions,
         left: &mut usize,
-    ) -> Result<Vec<Bytes>, MetaError> {
-        let topic = self.topic(&wish.topic).ok_or(MetaError::UnknownTopic)?;
+    ) -> Result<Vec<Bytes>, MetadataError> {
+        let topic = self.topic(&request.topic).ok_or(MetadataError::UnknownTopic)?;
         if topic.name.is_internal() {
-            return Err(MetaError::Internal);
+            return Err(MetadataError::Internal);
         }
-        let (has, wants) = (topic.partitions, wish.count);
-        if wants == has {
-            let message = format!("Topic already has {has} partition(s).");
-            return Err(MetaError::PartitionCount(message.into()));
+        let (current, requested) = (topic.partitions, request.count);
+        if requested == current {
+            let message = format!("Topic already has {current} partition(s).");
+            return Err(MetadataError::PartitionCount(message.into()));
         }
-        if wants < has {
+        if requested < current {
             let message = format!(
-                "The topic {} currently has {has} partition(s); {wants} would not be an increase.",
+                "The topic {} currently has {current} partition(s); {requested} would not be an increase.",
                 topic.name
             );
-            return Err(MetaError::PartitionCount(message.into()));
+            return Err(MetadataError::PartitionCount(message.into()));
         }
-        let added = usize::try_from(wants.saturating_sub(has)).unwrap_or(usize::MAX);
-        self.check_new_assignments(wish, added)?;
+        let added = usize::try_from(requested.saturating_sub(current)).unwrap_or(usize::MAX);
+        self.check_new_assignments(request, added)?;
         if added > PARTITIONS_PER_REQUEST_MAX {
-            return Err(MetaError::TooManyPartitions);
+            return Err(MetadataError::TooManyPartitions);
         }
-        *left = left.checked_sub(added).ok_or(MetaError::TooManyPartitions)?;
-        let mut wanted = wish.assignments.iter().flatten().map(|nodes| nodes[0]);
-        let record = |partition| self.partition_record(topic.id, partition, wanted.next());
-        let records = (has..wants).map(record).map(|record| self.encode(&record));
-        let wishes = (has..).zip(wish.assignments.iter().flatten().map(Vec::as_slice));
-        Ok(records.chain(self.assignment_records(topic.id, wishes)).collect())
+        *left = left.checked_sub(added).ok_or(MetadataError::TooManyPartitions)?;
+        let mut preferred_leaders = request.assignments.iter().flatten().map(|nodes| nodes[0]);
+        let record =
+            |partition| self.partition_record(topic.id, partition, preferred_leaders.next());
+        let records = (current..requested).map(record).map(|record| self.encode(&record));
+        let assignments = (current..).zip(request.assignments.iter().flatten().map(Vec::as_slice));
+        Ok(records.chain(self.assignment_records(topic.id, assignments)).collect())
     }
 
-    fn check_new_assignments(&self, wish: &NewPartitions, added: usize) -> Result<(), MetaError> {
-        let Some(assignments) = &wish.assignments else { return Ok(()) };
+    fn check_new_assignments(
+        &self,
+        request: &NewPartitions,
+        added: usize,
+    ) -> Result<(), MetadataError> {
+        let Some(assignments) = &request.assignments else { return Ok(()) };
         if assignments.len() != added {
             let message = format!(
                 "Attempted to add {added} additional partition(s), but only {} assignment(s) were \
                  specified.",
                 assignments.len()
             );
-            return Err(MetaError::PartitionAssignment(message.into()));
+            return Err(MetadataError::PartitionAssignment(message.into()));
         }
         for nodes in assignments {
             self.check_replicas(nodes)?;
@@ -182,33 +196,33 @@ impl Meta {
     }
 }
 
-pub(super) fn owned(values: &[(String, String)]) -> Values {
+pub(super) fn to_config_map(values: &[(String, String)]) -> ConfigMap {
     values.iter().map(|(name, value)| (Arc::from(&**name), Arc::from(&**value))).collect()
 }
 
 /// Applies one operation to `values`. `list` has whether the config is a list, and its default. It
 /// is `None` for an unknown config, which the caller rejects when it validates the result.
 pub(super) fn apply(
-    values: &mut Values,
-    op: &AlterOp,
+    values: &mut ConfigMap,
+    op: &AlterConfigOp,
     list: Option<(bool, &'static str)>,
-) -> Result<(), MetaError> {
+) -> Result<(), MetadataError> {
     let name: Arc<str> = Arc::from(&*op.name);
-    let (verb, adds) = match op.kind {
-        AlterOpKind::Set => {
+    let (op_name, adds) = match op.kind {
+        AlterConfigOpType::Set => {
             values.insert(name, Arc::from(&*op.value));
             return Ok(());
         }
-        AlterOpKind::Delete => {
+        AlterConfigOpType::Delete => {
             values.remove(&name);
             return Ok(());
         }
-        AlterOpKind::Append => ("APPEND", true),
-        AlterOpKind::Subtract => ("SUBTRACT", false),
+        AlterConfigOpType::Append => ("APPEND", true),
+        AlterConfigOpType::Subtract => ("SUBTRACT", false),
     };
     let Some((true, default)) = list else {
-        let message = format!("Can't {verb} to key {name} because its type is not LIST.");
-        return Err(MetaError::Config(message.into()));
+        let message = format!("Can't {op_name} to key {name} because its type is not LIST.");
+        return Err(MetadataError::Config(message.into()));
     };
     let old = values.get(&name).map_or(default, |value| &**value);
     let mut words: Vec<&str> = words(old).collect();
@@ -232,13 +246,13 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 pub(super) fn config_records<'a>(
     resource_type: i8,
     resource: &str,
-    after: &Values,
+    after: &ConfigMap,
     touched: impl Iterator<Item = &'a str>,
 ) -> Vec<Bytes> {
     let names: alloc::collections::BTreeSet<&str> = touched.collect();
     names
         .into_iter()
-        .map(|name| MetaRecord::Config {
+        .map(|name| MetadataRecord::Config {
             resource_type,
             resource: Arc::from(resource),
             name: Arc::from(name),

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::codec::{Reader, RecordFault, put_compact_length, put_uvarint};
+use crate::codec::{RecordDecodeError, RecordReader, put_compact_length, put_uvarint};
 use crate::types::{PartitionId, TopicId};
 
 /// The record's API key.
@@ -33,16 +33,16 @@ pub(crate) fn encode(id: PartitionId, nodes: &[i32]) -> Bytes {
 }
 
 /// Decodes an assignment record.
-pub(crate) fn decode(record: &[u8]) -> Result<(PartitionId, Vec<i32>), RecordFault> {
-    let mut reader = Reader::new(record);
+pub(crate) fn decode(record: &[u8]) -> Result<(PartitionId, Vec<i32>), RecordDecodeError> {
+    let mut reader = RecordReader::new(record);
     for _ in FRAME {
         reader.uvarint()?;
     }
     let id = PartitionId { partition: reader.i32()?, topic_id: TopicId(reader.uuid()?) };
     let mut nodes = Vec::new();
-    reader.tagged(|tag, mut field| {
+    reader.tagged_fields(|tag, mut field| {
         if tag == REPLICAS_TAG {
-            nodes = field.compact_array(Reader::i32)?;
+            nodes = field.compact_array(RecordReader::i32)?;
         }
         Ok(())
     })?;

@@ -13,9 +13,9 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::features::{SUPPORTED, TRANSACTION_VERSION};
-use super::records::{MetaRecord, RegisterBroker};
-use super::{CONFIG_OF_BROKER, Meta};
+use super::features::{SUPPORTED_FEATURES, TRANSACTION_VERSION};
+use super::records::{MetadataRecord, RegisterBrokerRecord};
+use super::{MetadataImage, RESOURCE_TYPE_BROKER};
 
 /// The name of the config that stores the cluster id.
 pub const CLUSTER_ID_CONFIG: &str = "verdict.cluster.id";
@@ -23,14 +23,14 @@ pub const CLUSTER_ID_CONFIG: &str = "verdict.cluster.id";
 /// Kafka's id of the PLAINTEXT security protocol.
 const PLAINTEXT: i16 = 0;
 
-impl Meta {
+impl MetadataImage {
     /// Returns the records for this start, which must be appended in one batch before serving
     /// requests. On the first start they begin with the features, as in every metadata log,
     /// followed by the cluster id.
     pub fn plan_boot(&mut self) -> Vec<Bytes> {
-        let mut records = self.founding();
+        let mut records = self.bootstrap_records();
         let incarnation = self.ids.next_id().0;
-        records.push(MetaRecord::RegisterBroker(RegisterBroker {
+        records.push(MetadataRecord::RegisterBroker(RegisterBrokerRecord {
             broker_id: self.config.node_id,
             incarnation,
             broker_epoch: self.broker_epoch.saturating_add(1),
@@ -40,7 +40,10 @@ impl Meta {
                 self.config.advertised_port,
                 PLAINTEXT,
             )],
-            features: SUPPORTED.iter().map(|f| (Arc::from(f.name), f.min, f.max)).collect(),
+            features: SUPPORTED_FEATURES
+                .iter()
+                .map(|f| (Arc::from(f.name), f.min, f.max))
+                .collect(),
             fenced: false,
             log_dirs: vec![self.config.directory_id],
         }));
@@ -48,18 +51,18 @@ impl Meta {
     }
 
     /// Returns the bootstrap records of a new cluster: the feature levels and the cluster id.
-    pub fn plan_founding(&mut self) -> Vec<Bytes> {
-        self.founding().iter().map(|record| self.encode(record)).collect()
+    pub fn plan_bootstrap(&mut self) -> Vec<Bytes> {
+        self.bootstrap_records().iter().map(|record| self.encode(record)).collect()
     }
 
-    fn founding(&mut self) -> Vec<MetaRecord> {
+    fn bootstrap_records(&mut self) -> Vec<MetadataRecord> {
         let mut records = vec![];
         if self.features.is_empty() {
             records.extend(self.initial_features());
         }
         if self.cluster_id.is_none() {
-            records.push(MetaRecord::Config {
-                resource_type: CONFIG_OF_BROKER,
+            records.push(MetadataRecord::Config {
+                resource_type: RESOURCE_TYPE_BROKER,
                 resource: Arc::from(""),
                 name: Arc::from(CLUSTER_ID_CONFIG),
                 value: Some(Arc::from(self.ids.next_id().to_kafka().to_string())),
@@ -68,15 +71,15 @@ impl Meta {
         records
     }
 
-    fn initial_features(&self) -> impl Iterator<Item = MetaRecord> {
+    fn initial_features(&self) -> impl Iterator<Item = MetadataRecord> {
         let transaction_version = self.config.transaction_version;
-        let levels = SUPPORTED.iter().map(move |feature| {
+        let levels = SUPPORTED_FEATURES.iter().map(move |feature| {
             let is_transaction = feature.name == TRANSACTION_VERSION;
             (feature.name, if is_transaction { transaction_version } else { feature.initial })
         });
         levels
             .filter(|(_, level)| *level > 0)
-            .map(|(name, level)| MetaRecord::FeatureLevel { name: Arc::from(name), level })
+            .map(|(name, level)| MetadataRecord::FeatureLevel { name: Arc::from(name), level })
     }
 
     /// Returns the cluster id in Kafka's format (22 characters of URL-safe base64), or `None` until

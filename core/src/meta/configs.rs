@@ -5,12 +5,12 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 
-use super::MetaError;
+use super::MetadataError;
 use crate::codec::parts_per_million;
 
 /// The type and valid values of a topic config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ConfigKind {
+pub enum TopicConfigType {
     /// `true` or `false`.
     Bool,
     /// An integer in an inclusive range.
@@ -27,11 +27,11 @@ pub enum ConfigKind {
 
 /// The definition of a topic config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct TopicConfig {
+pub struct TopicConfigDef {
     /// The config name.
     pub name: &'static str,
     /// The type and valid values.
-    pub kind: ConfigKind,
+    pub kind: TopicConfigType,
     /// The default value.
     pub default: &'static str,
     /// The broker config that applies if the topic has no override.
@@ -48,22 +48,22 @@ const POLICIES: &[&str] = &["compact", "delete"];
 const CODECS: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
 const TIMESTAMPS: &[&str] = &["CreateTime", "LogAppendTime"];
 
-use ConfigKind::{Bool, Int, Ratio, Throttle, Word, Words};
+use TopicConfigType::{Bool, Int, Ratio, Throttle, Word, Words};
 
 const fn row(
     name: &'static str,
-    kind: ConfigKind,
+    kind: TopicConfigType,
     default: &'static str,
     synonym: &'static str,
     doc: &'static str,
-) -> TopicConfig {
+) -> TopicConfigDef {
     let broker_synonym = if synonym.is_empty() { None } else { Some(synonym) };
-    TopicConfig { name, kind, default, broker_synonym, doc }
+    TopicConfigDef { name, kind, default, broker_synonym, doc }
 }
 
 /// All topic configs, sorted by name.
 #[rustfmt::skip] // keep one row per line
-pub const TOPIC_CONFIGS: &[TopicConfig] = &[
+pub const TOPIC_CONFIGS: &[TopicConfigDef] = &[
     row("cleanup.policy", Words(POLICIES), "delete", "log.cleanup.policy", "Whether old records are deleted, compacted, both or neither."),
     row("compression.gzip.level", Int(-1, 9), "-1", "compression.gzip.level", "The compression level if compression.type is gzip."),
     row("compression.lz4.level", Int(1, 17), "9", "compression.lz4.level", "The compression level if compression.type is lz4."),
@@ -105,7 +105,7 @@ pub const TOPIC_CONFIGS: &[TopicConfig] = &[
 
 /// Topic configs that are validated, stored and reported but have no effect, sorted by name. Their
 /// feature is not implemented or does not apply to a single node.
-pub const TOPIC_PENDING: &[&str] = &[
+pub const UNIMPLEMENTED_TOPIC_CONFIGS: &[&str] = &[
     "compression.gzip.level",
     "compression.lz4.level",
     "compression.zstd.level",
@@ -133,7 +133,7 @@ pub const TOPIC_PENDING: &[&str] = &[
 
 /// Overrides `segment.bytes` and may be below its minimum, for tests that need many segments. Kafka
 /// does not document it.
-pub(super) const INTERNAL_SEGMENT_BYTES: TopicConfig = row(
+pub(super) const INTERNAL_SEGMENT_BYTES: TopicConfigDef = row(
     "internal.segment.bytes",
     Int(1, INT_MAX),
     "",
@@ -143,7 +143,7 @@ pub(super) const INTERNAL_SEGMENT_BYTES: TopicConfig = row(
 
 /// Looks up a topic config by name.
 #[must_use]
-pub fn topic_config(name: &str) -> Option<&'static TopicConfig> {
+pub fn topic_config(name: &str) -> Option<&'static TopicConfigDef> {
     if name == INTERNAL_SEGMENT_BYTES.name {
         return Some(&INTERNAL_SEGMENT_BYTES);
     }
@@ -151,10 +151,10 @@ pub fn topic_config(name: &str) -> Option<&'static TopicConfig> {
 }
 
 /// Looks up a topic config at compile time. An unknown name is a compile error.
-const fn known(name: &str) -> &'static TopicConfig {
+const fn const_topic_config(name: &str) -> &'static TopicConfigDef {
     let mut at = 0;
     while at < TOPIC_CONFIGS.len() {
-        if is_same(TOPIC_CONFIGS[at].name.as_bytes(), name.as_bytes()) {
+        if const_bytes_eq(TOPIC_CONFIGS[at].name.as_bytes(), name.as_bytes()) {
             return &TOPIC_CONFIGS[at];
         }
         at += 1;
@@ -162,7 +162,7 @@ const fn known(name: &str) -> &'static TopicConfig {
     panic!("unknown topic config name")
 }
 
-const fn is_same(one: &[u8], other: &[u8]) -> bool {
+const fn const_bytes_eq(one: &[u8], other: &[u8]) -> bool {
     let mut at = 0;
     while at < one.len() && at < other.len() && one[at] == other[at] {
         at += 1;
@@ -170,7 +170,7 @@ const fn is_same(one: &[u8], other: &[u8]) -> bool {
     at == one.len() && at == other.len()
 }
 
-impl TopicConfig {
+impl TopicConfigDef {
     /// Returns whether the value is a list, which supports APPEND and SUBTRACT.
     #[must_use]
     pub const fn is_list(&self) -> bool {
@@ -208,22 +208,22 @@ impl TopicConfig {
     /// Validates a value as Kafka does, ignoring surrounding whitespace.
     ///
     /// # Errors
-    /// Returns [`MetaError::Config`] if the value has the wrong type or is out of range.
-    pub fn check(&self, value: &str) -> Result<(), MetaError> {
+    /// Returns [`MetadataError::Config`] if the value has the wrong type or is out of range.
+    pub fn check(&self, value: &str) -> Result<(), MetadataError> {
         let value = value.trim();
-        let Some(wrong) = self.fault(value) else { return Ok(()) };
+        let Some(wrong) = self.validation_error(value) else { return Ok(()) };
         let message = format!("Invalid value {value} for configuration {}: {wrong}", self.name);
-        Err(MetaError::Config(message.into()))
+        Err(MetadataError::Config(message.into()))
     }
 
     /// Returns Kafka's error message if the value is invalid.
-    fn fault(&self, value: &str) -> Option<String> {
-        let wrong = |fits: bool, why: &str| (!fits).then(|| String::from(why));
+    fn validation_error(&self, value: &str) -> Option<String> {
+        let wrong = |is_valid: bool, reason: &str| (!is_valid).then(|| String::from(reason));
         match self.kind {
             Bool => {
-                let fits =
+                let is_valid =
                     value.eq_ignore_ascii_case("true") || value.eq_ignore_ascii_case("false");
-                wrong(fits, "Expected value to be either true or false")
+                wrong(is_valid, "Expected value to be either true or false")
             }
             Int(min, max) => match value.parse::<i64>() {
                 Err(_) if max <= INT_MAX => wrong(false, "Not a number of type INT"),
@@ -242,9 +242,9 @@ impl TopicConfig {
             }
             Ratio => wrong(parts_per_million(value).is_some(), "Value must be between 0 and 1"),
             Throttle => {
-                let fits = value.is_empty() || value == "*" || value.split(',').all(is_pair);
+                let is_valid = value.is_empty() || value == "*" || value.split(',').all(is_pair);
                 wrong(
-                    fits,
+                    is_valid,
                     "must be the literal '*' or a list of replicas in the form \
                              [partitionId]:[brokerId],[partitionId]:[brokerId],...",
                 )
@@ -267,14 +267,14 @@ fn is_pair(text: &str) -> bool {
     text.split_once(':').is_some_and(|(left, right)| numbers(left) && numbers(right))
 }
 
-pub(super) fn invalid(name: &str, reason: &'static str) -> MetaError {
-    MetaError::InvalidConfig { name: Arc::from(name), reason }
+pub(super) fn invalid(name: &str, reason: &'static str) -> MetadataError {
+    MetadataError::InvalidConfig { name: Arc::from(name), reason }
 }
 
 /// A topic's effective config in typed form. Times are in ms and sizes in bytes. As in Kafka, -1
 /// means unlimited for some fields.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct TopicSettings {
+pub struct EffectiveTopicConfig {
     /// Whether `cleanup.policy` includes `compact`.
     pub compact: bool,
     /// Whether `cleanup.policy` includes `delete`.
@@ -315,48 +315,55 @@ pub struct TopicSettings {
     pub min_cleanable_dirty_ppm: u32,
 }
 
-impl TopicSettings {
+impl EffectiveTopicConfig {
     /// Builds the typed config. `value_of` returns the validated text of a config, or `None` if it
     /// is not set.
-    pub(super) fn read<'a>(value_of: impl Fn(&TopicConfig) -> Option<&'a str>) -> Self {
-        let text = |config: &'static TopicConfig| -> &'a str {
+    pub(super) fn read<'a>(value_of: impl Fn(&TopicConfigDef) -> Option<&'a str>) -> Self {
+        let text = |config: &'static TopicConfigDef| -> &'a str {
             let given = value_of(config).filter(|value| config.check(value).is_ok());
             given.unwrap_or(config.default).trim()
         };
         // Do not check the bounds again. They were checked when the value was set, and a broker
         // config may be below the minimum of its topic config.
-        let long = |config: &'static TopicConfig| -> i64 {
+        let long = |config: &'static TopicConfigDef| -> i64 {
             let given = value_of(config).and_then(|value| value.trim().parse().ok());
             given.or_else(|| config.default.parse().ok()).unwrap_or_default()
         };
         // The table's bounds fit in an `i32`, so nothing is truncated.
         let int = |config| i32::try_from(long(config)).unwrap_or(i32::MAX);
-        let policies = text(const { known("cleanup.policy") });
+        let policies = text(const { const_topic_config("cleanup.policy") });
         let has_policy = |name: &str| policies.split(',').any(|policy| policy.trim() == name);
         Self {
             compact: has_policy("compact"),
             delete: has_policy("delete"),
-            compression_type: Arc::from(text(const { known("compression.type") })),
-            retention_ms: long(const { known("retention.ms") }),
-            retention_bytes: long(const { known("retention.bytes") }),
+            compression_type: Arc::from(text(const { const_topic_config("compression.type") })),
+            retention_ms: long(const { const_topic_config("retention.ms") }),
+            retention_bytes: long(const { const_topic_config("retention.bytes") }),
             segment_bytes: match value_of(&INTERNAL_SEGMENT_BYTES) {
                 Some(_) => int(&INTERNAL_SEGMENT_BYTES),
-                None => int(const { known("segment.bytes") }),
+                None => int(const { const_topic_config("segment.bytes") }),
             },
-            segment_ms: long(const { known("segment.ms") }),
-            max_message_bytes: int(const { known("max.message.bytes") }),
-            max_decompressed_message_bytes: int(const { known("max.decompressed.message.bytes") }),
-            log_append_time: text(const { known("message.timestamp.type") }) == "LogAppendTime",
-            timestamp_before_max_ms: long(const { known("message.timestamp.before.max.ms") }),
-            timestamp_after_max_ms: long(const { known("message.timestamp.after.max.ms") }),
-            min_insync_replicas: int(const { known("min.insync.replicas") }),
-            delete_retention_ms: long(const { known("delete.retention.ms") }),
-            min_compaction_lag_ms: long(const { known("min.compaction.lag.ms") }),
-            max_compaction_lag_ms: long(const { known("max.compaction.lag.ms") }),
-            file_delete_delay_ms: long(const { known("file.delete.delay.ms") }),
-            index_interval_bytes: int(const { known("index.interval.bytes") }),
+            segment_ms: long(const { const_topic_config("segment.ms") }),
+            max_message_bytes: int(const { const_topic_config("max.message.bytes") }),
+            max_decompressed_message_bytes: int(const {
+                const_topic_config("max.decompressed.message.bytes")
+            }),
+            log_append_time: text(const { const_topic_config("message.timestamp.type") })
+                == "LogAppendTime",
+            timestamp_before_max_ms: long(
+                const { const_topic_config("message.timestamp.before.max.ms") },
+            ),
+            timestamp_after_max_ms: long(
+                const { const_topic_config("message.timestamp.after.max.ms") },
+            ),
+            min_insync_replicas: int(const { const_topic_config("min.insync.replicas") }),
+            delete_retention_ms: long(const { const_topic_config("delete.retention.ms") }),
+            min_compaction_lag_ms: long(const { const_topic_config("min.compaction.lag.ms") }),
+            max_compaction_lag_ms: long(const { const_topic_config("max.compaction.lag.ms") }),
+            file_delete_delay_ms: long(const { const_topic_config("file.delete.delay.ms") }),
+            index_interval_bytes: int(const { const_topic_config("index.interval.bytes") }),
             min_cleanable_dirty_ppm: parts_per_million(text(
-                const { known("min.cleanable.dirty.ratio") },
+                const { const_topic_config("min.cleanable.dirty.ratio") },
             ))
             .unwrap_or_default(),
         }

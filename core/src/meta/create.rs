@@ -10,8 +10,8 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::configs::{invalid, topic_config};
-use super::records::{MetaRecord, PartitionRecord};
-use super::{CONFIG_OF_TOPIC, Meta, MetaError};
+use super::records::{MetadataRecord, PartitionRecord};
+use super::{MetadataError, MetadataImage, RESOURCE_TYPE_TOPIC};
 use crate::meta::assignment;
 use crate::types::{
     CONSUMER_OFFSETS_TOPIC, METADATA_TOPIC, PartitionId, TRANSACTION_STATE_TOPIC, TopicId,
@@ -21,7 +21,7 @@ use crate::types::{
 /// The maximum length of a topic name in bytes, so that `name-partition` is a valid directory name.
 pub(crate) const NAME_BYTES_MAX: usize = 249;
 /// The leader id of a partition that has not been assigned a leader yet.
-pub(crate) const NOBODY: i32 = -1;
+pub(crate) const NO_LEADER: i32 = -1;
 /// The maximum number of partitions that one request may create (Kafka's
 /// `MAX_PARTITIONS_PER_BATCH`).
 pub const PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
@@ -81,52 +81,53 @@ pub(crate) fn topic_records(
     partitions: i32,
     configs: &[(&str, &str)],
 ) -> Vec<Bytes> {
-    let config = |(name_of_config, value): &(&str, &str)| MetaRecord::Config {
-        resource_type: CONFIG_OF_TOPIC,
+    let config = |(config_name, value): &(&str, &str)| MetadataRecord::Config {
+        resource_type: RESOURCE_TYPE_TOPIC,
         resource: Arc::from(name.as_str()),
-        name: Arc::from(*name_of_config),
+        name: Arc::from(*config_name),
         value: Some(Arc::from(*value)),
     };
     let partition = |partition| {
-        MetaRecord::Partition(PartitionRecord {
+        MetadataRecord::Partition(PartitionRecord {
             topic_id: id,
             partition,
-            replicas: vec![NOBODY],
-            leader: NOBODY,
+            replicas: vec![NO_LEADER],
+            leader: NO_LEADER,
             leader_epoch: 0,
             directories: vec![],
         })
     };
-    let topic = MetaRecord::Topic { name: name.clone(), id };
+    let topic = MetadataRecord::Topic { name: name.clone(), id };
     let rest = configs.iter().map(config).chain((0..partitions).map(partition));
     [topic].into_iter().chain(rest).map(|record| record.encode()).collect()
 }
 
-impl Meta {
+impl MetadataImage {
     /// Plans the topics of one CreateTopics request and returns one result for each, in order. The
-    /// name of a planned topic is reserved until its records are persisted ([`Meta::replay`]) or
-    /// [`Meta::creation_failed`] releases it.
+    /// name of a planned topic is reserved until its records are persisted ([`MetadataImage::replay`]) or
+    /// [`MetadataImage::creation_failed`] releases it.
     pub fn plan_create_all(
         &mut self,
         specs: &[TopicSpec],
         validate_only: bool,
-    ) -> Vec<Result<TopicPlan, MetaError>> {
+    ) -> Vec<Result<TopicPlan, MetadataError>> {
         let mut count: BTreeMap<&str, usize> = BTreeMap::new();
         for spec in specs {
             *count.entry(&spec.name).or_default() += 1;
         }
         // The limit on the total number of partitions is checked before the individual topics.
         let once = |spec: &&TopicSpec| count[spec.name.as_str()] == 1;
-        let wanted = specs.iter().filter(once).filter(|spec| spec.name != METADATA_TOPIC);
-        let wanted = wanted.map(|spec| self.partitions_wanted(spec)).fold(0, usize::saturating_add);
+        let requested = specs.iter().filter(once).filter(|spec| spec.name != METADATA_TOPIC);
+        let requested =
+            requested.map(|spec| self.requested_partitions(spec)).fold(0, usize::saturating_add);
         let mut plans = Vec::with_capacity(specs.len());
         for spec in specs {
             plans.push(if count[spec.name.as_str()] > 1 {
-                Err(MetaError::DuplicateInRequest)
+                Err(MetadataError::DuplicateInRequest)
             } else if spec.name == METADATA_TOPIC {
-                Err(MetaError::Internal)
-            } else if wanted > PARTITIONS_PER_REQUEST_MAX {
-                Err(MetaError::TooManyPartitions)
+                Err(MetadataError::Internal)
+            } else if requested > PARTITIONS_PER_REQUEST_MAX {
+                Err(MetadataError::TooManyPartitions)
             } else {
                 self.plan_one(spec, validate_only)
             });
@@ -134,7 +135,7 @@ impl Meta {
         plans
     }
 
-    fn partitions_wanted(&self, spec: &TopicSpec) -> usize {
+    fn requested_partitions(&self, spec: &TopicSpec) -> usize {
         match (spec.assignments.len(), spec.partitions) {
             (0, -1) => usize::try_from(self.config.num_partitions).unwrap_or(0),
             (0, partitions) => usize::try_from(partitions).unwrap_or(0),
@@ -142,7 +143,7 @@ impl Meta {
         }
     }
 
-    /// Plans one topic. See [`Meta::plan_create_all`].
+    /// Plans one topic. See [`MetadataImage::plan_create_all`].
     ///
     /// # Errors
     /// Returns the first validation error, in Kafka's order.
@@ -150,19 +151,23 @@ impl Meta {
         &mut self,
         spec: &TopicSpec,
         validate_only: bool,
-    ) -> Result<TopicPlan, MetaError> {
+    ) -> Result<TopicPlan, MetadataError> {
         let plans = self.plan_create_all(core::slice::from_ref(spec), validate_only);
         plans.into_iter().next().expect("plan_create_all returns one result per topic")
     }
 
-    fn plan_one(&mut self, spec: &TopicSpec, validate_only: bool) -> Result<TopicPlan, MetaError> {
+    fn plan_one(
+        &mut self,
+        spec: &TopicSpec,
+        validate_only: bool,
+    ) -> Result<TopicPlan, MetadataError> {
         check_topic_name(&spec.name)?;
         let name = TopicName::from(spec.name.as_str());
         if self.topics.contains_key(&name) || self.creating.contains_key(&name) {
-            return Err(MetaError::TopicExists);
+            return Err(MetadataError::TopicExists);
         }
-        if let Some(other) = self.colliding(&spec.name) {
-            return Err(MetaError::NameCollision(other));
+        if let Some(other) = self.find_collision(&spec.name) {
+            return Err(MetadataError::NameCollision(other));
         }
         let configs = check_configs(&spec.configs)?;
         let partitions = self.check_counts(spec)?;
@@ -178,8 +183,8 @@ impl Meta {
         };
         if !validate_only {
             plan.records = self.creation_records(&plan, &assigned);
-            let wishes = spec.assignments.iter().map(|(index, nodes)| (*index, &nodes[..]));
-            plan.records.extend(self.assignment_records(plan.id, wishes));
+            let assignments = spec.assignments.iter().map(|(index, nodes)| (*index, &nodes[..]));
+            plan.records.extend(self.assignment_records(plan.id, assignments));
             self.creating.insert(plan.name.clone(), plan.id);
         }
         Ok(plan)
@@ -219,62 +224,66 @@ impl Meta {
         self.creating.contains_key(name)
     }
 
-    fn colliding(&self, name: &str) -> Option<Arc<str>> {
-        let own = undotted(name);
+    fn find_collision(&self, name: &str) -> Option<Arc<str>> {
+        let own = unify_collision_chars(name);
         let taken = self.topics.keys().chain(self.creating.keys());
         taken
             .filter(|other| other.as_str().len() == name.len())
-            .find(|other| undotted(other.as_str()).eq(own.clone()))
+            .find(|other| unify_collision_chars(other.as_str()).eq(own.clone()))
             .map(|other| Arc::from(other.as_str()))
     }
 
-    fn check_counts(&self, spec: &TopicSpec) -> Result<i32, MetaError> {
+    fn check_counts(&self, spec: &TopicSpec) -> Result<i32, MetadataError> {
         if !spec.assignments.is_empty() {
             if spec.replication_factor != -1 || spec.partitions != -1 {
-                return Err(MetaError::AssignmentWithCounts);
+                return Err(MetadataError::AssignmentWithCounts);
             }
             return self.check_assignments(&spec.assignments);
         }
         let is_a_count = |number: i32| number == -1 || number > 0;
         if !is_a_count(spec.replication_factor.into()) {
-            return Err(MetaError::InvalidReplicationFactor);
+            return Err(MetadataError::InvalidReplicationFactor);
         }
         if !is_a_count(spec.partitions) {
-            return Err(MetaError::InvalidPartitions);
+            return Err(MetadataError::InvalidPartitions);
         }
         // The replication factor cannot exceed the number of brokers.
-        if usize::try_from(spec.replication_factor).is_ok_and(|wanted| wanted > self.node_count()) {
-            return Err(MetaError::InvalidReplicationFactor);
+        if usize::try_from(spec.replication_factor)
+            .is_ok_and(|requested| requested > self.node_count())
+        {
+            return Err(MetadataError::InvalidReplicationFactor);
         }
         Ok(if spec.partitions == -1 { self.config.num_partitions.max(1) } else { spec.partitions })
     }
 
-    fn check_assignments(&self, assignments: &[(i32, Vec<i32>)]) -> Result<i32, MetaError> {
+    fn check_assignments(&self, assignments: &[(i32, Vec<i32>)]) -> Result<i32, MetadataError> {
         let mut seen = BTreeSet::new();
         for (partition, replicas) in assignments {
             if !seen.insert(*partition) {
-                return Err(MetaError::InvalidAssignment("a partition is assigned more than once"));
+                return Err(MetadataError::InvalidAssignment(
+                    "a partition is assigned more than once",
+                ));
             }
             self.check_replicas(replicas)?;
         }
         // The set is sorted, so any mismatch with 0, 1, 2, ... is a gap.
         if !(0..).zip(&seen).all(|(expected, partition)| expected == *partition) {
-            return Err(MetaError::InvalidAssignment("partitions are not consecutive from 0"));
+            return Err(MetadataError::InvalidAssignment("partitions are not consecutive from 0"));
         }
-        i32::try_from(seen.len()).map_err(|_| MetaError::TooManyPartitions)
+        i32::try_from(seen.len()).map_err(|_| MetadataError::TooManyPartitions)
     }
 
     /// Validates the replica list of one partition.
-    pub(super) fn check_replicas(&self, replicas: &[i32]) -> Result<(), MetaError> {
+    pub(super) fn check_replicas(&self, replicas: &[i32]) -> Result<(), MetadataError> {
         let mut seen = BTreeSet::new();
         if replicas.is_empty() {
-            return Err(MetaError::InvalidAssignment("a replica list is empty"));
+            return Err(MetadataError::InvalidAssignment("a replica list is empty"));
         }
         if !replicas.iter().all(|node| self.has_node(*node)) {
-            return Err(MetaError::InvalidAssignment("a broker is not registered"));
+            return Err(MetadataError::InvalidAssignment("a broker is not registered"));
         }
         if !replicas.iter().all(|node| seen.insert(node)) {
-            return Err(MetaError::InvalidAssignment(
+            return Err(MetadataError::InvalidAssignment(
                 "a broker appears more than once in a replica list",
             ));
         }
@@ -297,13 +306,13 @@ impl Meta {
         &self,
         topic_id: TopicId,
         partition: i32,
-        wanted: Option<i32>,
-    ) -> MetaRecord {
+        requested: Option<i32>,
+    ) -> MetadataRecord {
         let leader = match &self.nodes {
             None => self.config.node_id,
-            Some(_) => wanted.unwrap_or(NOBODY),
+            Some(_) => requested.unwrap_or(NO_LEADER),
         };
-        MetaRecord::Partition(PartitionRecord {
+        MetadataRecord::Partition(PartitionRecord {
             topic_id,
             partition,
             replicas: vec![leader],
@@ -318,26 +327,26 @@ impl Meta {
     pub(super) fn assignment_records<'a>(
         &self,
         topic_id: TopicId,
-        wishes: impl Iterator<Item = (i32, &'a [i32])>,
+        assignments: impl Iterator<Item = (i32, &'a [i32])>,
     ) -> Vec<Bytes> {
         let record =
             |(partition, nodes)| assignment::encode(PartitionId { topic_id, partition }, nodes);
-        wishes.filter(|_| self.nodes.is_some()).map(record).collect()
+        assignments.filter(|_| self.nodes.is_some()).map(record).collect()
     }
 
     /// Returns the topic record, then its config records, then its partition records, so that the
     /// configs are known when the first partition is replayed.
     fn creation_records(&self, plan: &TopicPlan, leaders: &BTreeMap<i32, i32>) -> Vec<Bytes> {
-        let topic = MetaRecord::Topic { name: plan.name.clone(), id: plan.id };
-        let configs = plan.configs.iter().map(|(name, value)| MetaRecord::Config {
-            resource_type: CONFIG_OF_TOPIC,
+        let topic = MetadataRecord::Topic { name: plan.name.clone(), id: plan.id };
+        let configs = plan.configs.iter().map(|(name, value)| MetadataRecord::Config {
+            resource_type: RESOURCE_TYPE_TOPIC,
             resource: Arc::from(plan.name.as_str()),
             name: name.clone(),
             value: Some(value.clone()),
         });
         let partitions = (0..plan.partitions).map(|partition| {
-            let wanted = leaders.get(&partition).copied();
-            self.partition_record(plan.id, partition, wanted)
+            let requested = leaders.get(&partition).copied();
+            self.partition_record(plan.id, partition, requested)
         });
         let records = [topic].into_iter().chain(configs).chain(partitions);
         records.map(|record| self.encode(&record)).collect()
@@ -382,15 +391,15 @@ fn internal_topic(name: &str, partitions: i32, configs: &[(&str, &str)]) -> Topi
     TopicSpec { partitions, configs: configs.iter().map(owned).collect(), ..TopicSpec::named(name) }
 }
 
-fn undotted(name: &str) -> impl Iterator<Item = u8> + Clone {
+fn unify_collision_chars(name: &str) -> impl Iterator<Item = u8> + Clone {
     name.bytes().map(|byte| if byte == b'.' { b'_' } else { byte })
 }
 
 /// Validates a topic name by Kafka's rules (`Topic.validate`).
 ///
 /// # Errors
-/// Returns [`MetaError::InvalidName`] with the violated rule.
-pub fn check_topic_name(name: &str) -> Result<(), MetaError> {
+/// Returns [`MetadataError::InvalidName`] with the violated rule.
+pub fn check_topic_name(name: &str) -> Result<(), MetadataError> {
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     let reason = match name {
         "" => "the empty string is not allowed",
@@ -401,12 +410,12 @@ pub fn check_topic_name(name: &str) -> Result<(), MetaError> {
         }
         _ => return Ok(()),
     };
-    Err(MetaError::InvalidName(reason))
+    Err(MetadataError::InvalidName(reason))
 }
 
 fn check_configs(
     given: &[(String, Option<String>)],
-) -> Result<BTreeMap<Arc<str>, Arc<str>>, MetaError> {
+) -> Result<BTreeMap<Arc<str>, Arc<str>>, MetadataError> {
     let mut configs: BTreeMap<Arc<str>, Arc<str>> = BTreeMap::new();
     for (name, value) in given {
         let Some(value) = value else {
@@ -414,15 +423,17 @@ fn check_configs(
         };
         configs.insert(Arc::from(name.as_str()), Arc::from(value.as_str()));
     }
-    check_settings(&configs)?;
+    validate_topic_configs(&configs)?;
     Ok(configs)
 }
 
 /// Validates a topic's config overrides, individually and in combination (`LogConfig.validate`).
-pub(super) fn check_settings(configs: &BTreeMap<Arc<str>, Arc<str>>) -> Result<(), MetaError> {
+pub(super) fn validate_topic_configs(
+    configs: &BTreeMap<Arc<str>, Arc<str>>,
+) -> Result<(), MetadataError> {
     for (name, value) in configs {
         let config = topic_config(name).ok_or_else(|| {
-            MetaError::Config(alloc::format!("Unknown topic config name: {name}").into())
+            MetadataError::Config(alloc::format!("Unknown topic config name: {name}").into())
         })?;
         config.check(value)?;
         if &**name == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true") {

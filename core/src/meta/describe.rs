@@ -7,8 +7,10 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::configs::INTERNAL_SEGMENT_BYTES;
-use super::{Meta, TOPIC_CONFIGS, Topic, TopicConfig};
-use crate::config::{OTHERS, Other, PROPERTIES, Property, is_dynamic, is_internal};
+use super::{MetadataImage, TOPIC_CONFIGS, TopicConfigDef, TopicImage};
+use crate::config::{
+    DESCRIBE_ONLY_CONFIGS, DescribeOnlyConfig, PROPERTIES, PropertyDef, is_dynamic, is_internal,
+};
 
 /// Kafka's `ConfigSource`, with its wire ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -29,7 +31,7 @@ pub enum ConfigSource {
 
 /// One candidate value of a config.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Synonym {
+pub struct ConfigSynonym {
     /// The name of the config that provides the value.
     pub name: &'static str,
     /// The value.
@@ -40,7 +42,7 @@ pub struct Synonym {
 
 /// One entry of a DescribeConfigs response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Described {
+pub struct DescribedConfig {
     /// The config name.
     pub name: &'static str,
     /// The effective value, or `None` if it is not set.
@@ -54,16 +56,16 @@ pub struct Described {
     /// The description.
     pub doc: &'static str,
     /// All candidate values in order of precedence, starting with the effective one.
-    pub synonyms: Vec<Synonym>,
+    pub synonyms: Vec<ConfigSynonym>,
 }
 
-impl Meta {
+impl MetadataImage {
     pub(super) fn is_this_broker(&self, resource: &str) -> bool {
         resource.parse() == Ok(self.config.node_id)
     }
 
     /// Returns the values of a broker config in order of precedence, without the default.
-    fn of_broker<'a>(
+    fn broker_values<'a>(
         &'a self,
         name: &'a str,
     ) -> impl Iterator<Item = (ConfigSource, &'a Arc<str>)> {
@@ -77,9 +79,12 @@ impl Meta {
 
     /// Returns the values of a broker config as synonyms, in order of precedence and without the
     /// default.
-    pub(super) fn synonyms_of_broker(&self, name: &'static str) -> impl Iterator<Item = Synonym> {
-        let of_broker = self.of_broker(name);
-        of_broker.map(move |(source, value)| Synonym {
+    pub(super) fn broker_synonyms(
+        &self,
+        name: &'static str,
+    ) -> impl Iterator<Item = ConfigSynonym> {
+        let of_broker = self.broker_values(name);
+        of_broker.map(move |(source, value)| ConfigSynonym {
             name,
             value: String::from(&**value),
             source,
@@ -88,24 +93,27 @@ impl Meta {
 
     /// Returns the topic's override if it has one, and otherwise the configured value of the broker
     /// synonym.
-    pub(super) fn given_value<'a>(
+    pub(super) fn configured_value<'a>(
         &'a self,
-        topic: &'a Topic,
-        config: &TopicConfig,
+        topic: &'a TopicImage,
+        config: &TopicConfigDef,
     ) -> Option<&'a str> {
         let of_broker = || {
-            let holds = |source: &ConfigSource| {
-                !self.passes_over_dynamic || *source == ConfigSource::StaticBroker
+            let effective = |source: &ConfigSource| {
+                !self.ignores_dynamic_configs || *source == ConfigSource::StaticBroker
             };
-            let values = self.of_broker(config.broker_synonym?);
-            let mut values = values.filter(|(source, _)| holds(source));
+            let values = self.broker_values(config.broker_synonym?);
+            let mut values = values.filter(|(source, _)| effective(source));
             values.next().map(|(_, value)| value)
         };
         topic.configs.get(config.name).or_else(of_broker).map(|value| &**value)
     }
 
     /// Describes all configs of a topic.
-    pub fn describe_topic<'a>(&'a self, topic: &'a Topic) -> impl Iterator<Item = Described> + 'a {
+    pub fn describe_topic<'a>(
+        &'a self,
+        topic: &'a TopicImage,
+    ) -> impl Iterator<Item = DescribedConfig> + 'a {
         self.describe_topic_with(&topic.configs)
     }
 
@@ -114,11 +122,11 @@ impl Meta {
     pub fn describe_topic_with<'a>(
         &'a self,
         own: &'a alloc::collections::BTreeMap<Arc<str>, Arc<str>>,
-    ) -> impl Iterator<Item = Described> + 'a {
+    ) -> impl Iterator<Item = DescribedConfig> + 'a {
         let internal = [&INTERNAL_SEGMENT_BYTES].into_iter();
         let internal = internal.filter(|config| own.contains_key(config.name));
-        let told = TOPIC_CONFIGS.iter().chain(internal);
-        told.map(|config| self.describe_topic_config(own, config))
+        let reported = TOPIC_CONFIGS.iter().chain(internal);
+        reported.map(|config| self.describe_topic_config(own, config))
     }
 
     /// Describes one config of a topic that has the overrides `own`.
@@ -126,30 +134,30 @@ impl Meta {
     pub fn describe_topic_config(
         &self,
         own: &alloc::collections::BTreeMap<Arc<str>, Arc<str>>,
-        config: &TopicConfig,
-    ) -> Described {
+        config: &TopicConfigDef,
+    ) -> DescribedConfig {
         let mut synonyms = vec![];
         if let Some(value) = own.get(config.name) {
-            synonyms.push(Synonym {
+            synonyms.push(ConfigSynonym {
                 name: config.name,
                 value: String::from(&**value),
                 source: ConfigSource::Topic,
             });
         }
         if let Some(name) = config.broker_synonym {
-            synonyms.extend(self.synonyms_of_broker(name));
+            synonyms.extend(self.broker_synonyms(name));
             let property = PROPERTIES.iter().find(|property| property.name == name);
-            let other = OTHERS.iter().find(|other| other.name == name);
+            let other = DESCRIBE_ONLY_CONFIGS.iter().find(|other| other.name == name);
             let default = property.map(|property| property.default);
             let default = default.or_else(|| other.map(|other| other.default));
             synonyms.extend(default_synonym(name, default.unwrap_or(config.default)));
         }
-        let holds = synonyms.first();
-        let value = holds.map_or(config.default, |synonym| &synonym.value);
-        Described {
+        let effective = synonyms.first();
+        let value = effective.map_or(config.default, |synonym| &synonym.value);
+        DescribedConfig {
             name: config.name,
             value: Some(String::from(value)),
-            source: holds.map_or(ConfigSource::Default, |synonym| synonym.source),
+            source: effective.map_or(ConfigSource::Default, |synonym| synonym.source),
             type_id: config.type_id(),
             read_only: false,
             doc: config.doc,
@@ -161,88 +169,95 @@ impl Meta {
     /// configs, which replace the configured values.
     pub fn describe_broker<'a>(
         &'a self,
-        truth: &'a [(&'static str, String)],
-    ) -> impl Iterator<Item = Described> + 'a {
+        actual: &'a [(&'static str, String)],
+    ) -> impl Iterator<Item = DescribedConfig> + 'a {
         let known = PROPERTIES.iter().map(|property| {
-            let mut synonyms: Vec<_> = self.synonyms_of_broker(property.name).collect();
+            let mut synonyms: Vec<_> = self.broker_synonyms(property.name).collect();
             synonyms.extend(default_synonym(property.name, property.default));
-            described(property, synonyms)
+            property_entry(property, synonyms)
         });
-        let others = OTHERS.iter().map(|other| {
-            let truth = truth.iter().find(|(name, _)| *name == other.name);
-            self.describe_other(other, truth.map(|(_, value)| value))
+        let others = DESCRIBE_ONLY_CONFIGS.iter().map(|other| {
+            let actual = actual.iter().find(|(name, _)| *name == other.name);
+            self.describe_unused_config(other, actual.map(|(_, value)| value))
         });
-        let is_told =
-            |one: &Described| one.source != ConfigSource::Default || !is_internal(one.name);
-        known.chain(others).filter(is_told)
+        let is_reported =
+            |one: &DescribedConfig| one.source != ConfigSource::Default || !is_internal(one.name);
+        known.chain(others).filter(is_reported)
     }
 
     /// Describes a config that the core does not use. The caller must redact sensitive values.
-    fn describe_other(&self, other: &'static Other, truth: Option<&String>) -> Described {
-        let default = other.has_default.then(|| Synonym {
+    fn describe_unused_config(
+        &self,
+        other: &'static DescribeOnlyConfig,
+        actual: Option<&String>,
+    ) -> DescribedConfig {
+        let default = other.has_default.then(|| ConfigSynonym {
             name: other.name,
             value: String::from(other.default),
             source: ConfigSource::Default,
         });
-        let truth = truth.map(|value| Synonym {
+        let actual = actual.map(|value| ConfigSynonym {
             name: other.name,
             value: value.clone(),
             source: ConfigSource::StaticBroker,
         });
-        let given = self.synonyms_of_broker(other.name).filter(|_| truth.is_none());
-        let mut synonyms: Vec<_> = given.chain(default).collect();
-        if let Some(truth) = truth {
-            synonyms.insert(0, truth);
+        let configured = self.broker_synonyms(other.name).filter(|_| actual.is_none());
+        let mut synonyms: Vec<_> = configured.chain(default).collect();
+        if let Some(actual) = actual {
+            synonyms.insert(0, actual);
         }
-        described_other(other, synonyms)
+        describe_only_entry(other, synonyms)
     }
 
     /// Describes the dynamic cluster-wide defaults.
-    pub fn describe_cluster_defaults(&self) -> impl Iterator<Item = Described> + '_ {
-        let given = |property: &'static Property| {
+    pub fn describe_cluster_defaults(&self) -> impl Iterator<Item = DescribedConfig> + '_ {
+        let configured = |property: &'static PropertyDef| {
             let value = self.cluster_configs.get(property.name)?;
-            let given = Synonym {
+            let configured = ConfigSynonym {
                 name: property.name,
                 value: String::from(&**value),
                 source: ConfigSource::DynamicDefaultBroker,
             };
-            Some(described(property, vec![given]))
+            Some(property_entry(property, vec![configured]))
         };
-        let of_others = OTHERS.iter().filter_map(|other| {
+        let describe_only = DESCRIBE_ONLY_CONFIGS.iter().filter_map(|other| {
             let value = self.cluster_configs.get(other.name)?;
-            let given = Synonym {
+            let configured = ConfigSynonym {
                 name: other.name,
                 value: String::from(&**value),
                 source: ConfigSource::DynamicDefaultBroker,
             };
-            Some(described_other(other, vec![given]))
+            Some(describe_only_entry(other, vec![configured]))
         });
-        PROPERTIES.iter().filter_map(given).chain(of_others)
+        PROPERTIES.iter().filter_map(configured).chain(describe_only)
     }
 
     /// Returns the dynamic configs of this broker in the order in which to apply them, lowest
     /// precedence first.
     pub fn dynamic_configs(&self) -> impl Iterator<Item = (&str, &str)> {
         let all = self.cluster_configs.iter().chain(&self.broker_configs);
-        let all = all.filter(|_| !self.passes_over_dynamic);
+        let all = all.filter(|_| !self.ignores_dynamic_configs);
         all.map(|(name, value)| (&**name, &**value))
     }
 }
 
 /// Returns the synonym for a default value, or `None` if the config has no default.
-pub(super) fn default_synonym(name: &'static str, default: &str) -> Option<Synonym> {
+pub(super) fn default_synonym(name: &'static str, default: &str) -> Option<ConfigSynonym> {
     let value = String::from(default);
     // "" means no default, except for the one config whose default is the empty string.
     let has_default = !default.is_empty() || name == "authorizer.class.name";
-    has_default.then_some(Synonym { name, value, source: ConfigSource::Default })
+    has_default.then_some(ConfigSynonym { name, value, source: ConfigSource::Default })
 }
 
-fn described_other(other: &'static Other, synonyms: Vec<Synonym>) -> Described {
-    let holds = synonyms.first();
-    Described {
+fn describe_only_entry(
+    other: &'static DescribeOnlyConfig,
+    synonyms: Vec<ConfigSynonym>,
+) -> DescribedConfig {
+    let effective = synonyms.first();
+    DescribedConfig {
         name: other.name,
-        value: holds.map(|synonym| synonym.value.clone()),
-        source: holds.map_or(ConfigSource::Default, |synonym| synonym.source),
+        value: effective.map(|synonym| synonym.value.clone()),
+        source: effective.map_or(ConfigSource::Default, |synonym| synonym.source),
         type_id: other.kind as i8,
         read_only: !is_dynamic(other.name),
         doc: "An Apache Kafka config. See Verdict's configuration reference for whether it has \
@@ -251,12 +266,15 @@ fn described_other(other: &'static Other, synonyms: Vec<Synonym>) -> Described {
     }
 }
 
-pub(super) fn described(property: &'static Property, synonyms: Vec<Synonym>) -> Described {
-    let holds = synonyms.first();
-    Described {
+pub(super) fn property_entry(
+    property: &'static PropertyDef,
+    synonyms: Vec<ConfigSynonym>,
+) -> DescribedConfig {
+    let effective = synonyms.first();
+    DescribedConfig {
         name: property.name,
-        value: holds.map(|synonym| synonym.value.clone()),
-        source: holds.map_or(ConfigSource::Default, |synonym| synonym.source),
+        value: effective.map(|synonym| synonym.value.clone()),
+        source: effective.map_or(ConfigSource::Default, |synonym| synonym.source),
         type_id: property.type_id(),
         read_only: !property.is_dynamic(),
         doc: property.doc,

@@ -2,11 +2,11 @@
 
 use alloc::sync::Arc;
 
-use crate::codec::RecordFault;
+use crate::codec::RecordDecodeError;
 
 /// The reason why a metadata change was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
-pub enum MetaError {
+pub enum MetadataError {
     /// The name violates Kafka's rules for topic names.
     #[error("Topic name is invalid: {0}")]
     InvalidName(&'static str),
@@ -72,5 +72,5 @@ pub enum MetaError {
     ProducerIdsExhausted,
     /// A record of the metadata log could not be decoded.
     #[error("failed to decode a metadata log record: {0}")]
-    Damaged(#[from] RecordFault),
+    Damaged(#[from] RecordDecodeError),
 }

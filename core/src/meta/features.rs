@@ -30,7 +30,7 @@ const fn feature(name: &'static str, min: i16, max: i16, initial: i16) -> Suppor
 }
 
 /// All supported features. `metadata.version` comes first, as it does in a metadata log.
-pub const SUPPORTED: &[SupportedFeature] = &[
+pub const SUPPORTED_FEATURES: &[SupportedFeature] = &[
     feature("metadata.version", 7, 33, 33),
     feature("eligible.leader.replicas.version", 0, 1, 1),
     feature(GROUP_VERSION, 0, 1, 1),
@@ -42,7 +42,7 @@ pub const SUPPORTED: &[SupportedFeature] = &[
 
 /// The feature information in an ApiVersions response.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Features {
+pub struct FinalizedFeatures {
     /// All features with their ranges. ApiVersions before v4 omits those whose `min` is 0.
     pub supported: &'static [SupportedFeature],
     /// The finalized levels that are above 0.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::import::KafkaMetadata;
-use super::records::MetaRecord;
+use super::records::MetadataRecord;
 
 /// Decodes arbitrary bytes as a metadata record, both unchanged and with a valid frame prepended
 /// (the first byte selects the record type). A record that decodes must survive a round trip.
@@ -11,14 +11,17 @@ pub fn read_any_record(data: &[u8]) {
     read(data);
     let Some((kind, rest)) = data.split_first() else { return };
     let kinds = [(0, 4), (2, 0), (3, 2), (4, 0), (9, 0), (12, 0), (15, 0)];
-    let of_clients = [(11, 0), (14, 0), (18, 0), (19, 0), (22, 0)];
-    let at = usize::from(*kind) % (kinds.len() + of_clients.len());
-    let (kind, version) =
-        *kinds.iter().chain(&of_clients).nth(at).expect("the index is reduced modulo the length");
-    let mut fitting = alloc::vec![1, kind, version];
-    fitting.extend_from_slice(rest);
-    read(&fitting);
-    import(&fitting);
+    let access_and_quota_kinds = [(11, 0), (14, 0), (18, 0), (19, 0), (22, 0)];
+    let at = usize::from(*kind) % (kinds.len() + access_and_quota_kinds.len());
+    let (kind, version) = *kinds
+        .iter()
+        .chain(&access_and_quota_kinds)
+        .nth(at)
+        .expect("the index is reduced modulo the length");
+    let mut framed = alloc::vec![1, kind, version];
+    framed.extend_from_slice(rest);
+    read(&framed);
+    import(&framed);
 }
 
 /// Applies a record to imported Kafka metadata, with its own type and with each type that only an
@@ -34,10 +37,10 @@ fn import(record: &[u8]) {
 }
 
 fn read(bytes: &[u8]) {
-    match MetaRecord::decode(bytes) {
-        Err(_) | Ok(MetaRecord::Other(_)) => {}
+    match MetadataRecord::decode(bytes) {
+        Err(_) | Ok(MetadataRecord::Other(_)) => {}
         Ok(record) => {
-            let again = MetaRecord::decode(&record.encode());
+            let again = MetadataRecord::decode(&record.encode());
             assert_eq!(again, Ok(record), "the record changed in a round trip");
         }
     }
@@ -45,10 +48,10 @@ fn read(bytes: &[u8]) {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::noise;
+    use crate::testing::for_random_inputs;
 
     #[test]
     fn random_inputs_do_not_panic() {
-        noise(4_000, super::read_any_record);
+        for_random_inputs(4_000, super::read_any_record);
     }
 }

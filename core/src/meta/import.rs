@@ -11,10 +11,10 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::assignment::PARTITION_CHANGE;
-use super::records::{MetaRecord, PartitionRecord, RegisterBroker};
-use super::unenforced::Unenforced;
-use super::{CLUSTER_ID_CONFIG, CONFIG_OF_BROKER, CONFIG_OF_TOPIC, SUPPORTED};
-use crate::codec::{Reader, RecordFault};
+use super::records::{MetadataRecord, PartitionRecord, RegisterBrokerRecord};
+use super::unenforced::UnsupportedDelegationTokens;
+use super::{CLUSTER_ID_CONFIG, RESOURCE_TYPE_BROKER, RESOURCE_TYPE_TOPIC, SUPPORTED_FEATURES};
+use crate::codec::{RecordDecodeError, RecordReader};
 use crate::types::{ProducerId, TopicId, TopicName};
 
 const BEGIN_TRANSACTION: u32 = 23;
@@ -22,7 +22,7 @@ const END_TRANSACTION: u32 = 24;
 const ABORT_TRANSACTION: u32 = 25;
 /// The types of records about the Kafka cluster's own nodes, such as registrations and fencing.
 /// They are dropped, because those nodes no longer exist. Records of other types are kept.
-const OF_ITS_NODES: &[u32] = &[0, 1, 5, 7, 8, 17, 20, 21, 23, 24, 25, 27, 28, 29];
+const NODE_RECORD_TYPES: &[u32] = &[0, 1, 5, 7, 8, 17, 20, 21, 23, 24, 25, 27, 28, 29];
 
 /// The part of a partition's state that determines which replica to import.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,8 +55,8 @@ pub struct KafkaMetadata {
     next_producer_id: ProducerId,
     broker_epoch: i64,
     node_id: i32,
-    kept: Vec<Bytes>,
-    unenforced: Unenforced,
+    passthrough: Vec<Bytes>,
+    unenforced: UnsupportedDelegationTokens,
     /// The records of an open metadata transaction, which are applied atomically when it ends.
     pending: Option<Vec<Bytes>>,
 }
@@ -66,33 +66,37 @@ impl KafkaMetadata {
     ///
     /// # Errors
     /// Fails if the record cannot be decoded.
-    pub fn apply(&mut self, record: &Bytes) -> Result<(), RecordFault> {
-        match (MetaRecord::decode(record)?, &mut self.pending) {
-            (MetaRecord::Other(BEGIN_TRANSACTION), _) => self.pending = Some(Vec::new()),
-            (MetaRecord::Other(ABORT_TRANSACTION), _) => self.pending = None,
-            (MetaRecord::Other(END_TRANSACTION), _) => {
+    pub fn apply(&mut self, record: &Bytes) -> Result<(), RecordDecodeError> {
+        match (MetadataRecord::decode(record)?, &mut self.pending) {
+            (MetadataRecord::Other(BEGIN_TRANSACTION), _) => self.pending = Some(Vec::new()),
+            (MetadataRecord::Other(ABORT_TRANSACTION), _) => self.pending = None,
+            (MetadataRecord::Other(END_TRANSACTION), _) => {
                 for record in self.pending.take().unwrap_or_default() {
                     self.apply(&record)?;
                 }
             }
             (_, Some(pending)) => pending.push(record.clone()),
-            (decoded, None) => return self.take(decoded, record),
+            (decoded, None) => return self.apply_decoded(decoded, record),
         }
         Ok(())
     }
 
-    fn take(&mut self, decoded: MetaRecord, record: &Bytes) -> Result<(), RecordFault> {
+    fn apply_decoded(
+        &mut self,
+        decoded: MetadataRecord,
+        record: &Bytes,
+    ) -> Result<(), RecordDecodeError> {
         match decoded {
-            MetaRecord::RegisterBroker(broker) => {
+            MetadataRecord::RegisterBroker(broker) => {
                 self.broker_epoch = self.broker_epoch.max(broker.broker_epoch);
                 self.node_id = broker.broker_id;
             }
-            MetaRecord::Topic { name, id } => {
+            MetadataRecord::Topic { name, id } => {
                 let (partitions, configs) = (BTreeMap::new(), BTreeMap::new());
                 self.by_name.insert(name.clone(), id);
                 self.topics.insert(id, KafkaTopic { name, partitions, configs });
             }
-            MetaRecord::Partition(PartitionRecord {
+            MetadataRecord::Partition(PartitionRecord {
                 topic_id,
                 partition,
                 replicas,
@@ -103,20 +107,22 @@ impl KafkaMetadata {
                     topic.partitions.insert(partition, KafkaPartition { replicas, leader });
                 }
             }
-            MetaRecord::Config { resource_type, resource, name, value } => {
+            MetadataRecord::Config { resource_type, resource, name, value } => {
                 self.configure(resource_type, resource, name, value);
             }
-            MetaRecord::RemoveTopic { id } => drop(self.topics.remove(&id)),
-            MetaRecord::FeatureLevel { name, level } => drop(self.features.insert(name, level)),
-            MetaRecord::ProducerIds { next, .. } => {
+            MetadataRecord::RemoveTopic { id } => drop(self.topics.remove(&id)),
+            MetadataRecord::FeatureLevel { name, level } => drop(self.features.insert(name, level)),
+            MetadataRecord::ProducerIds { next, .. } => {
                 self.next_producer_id = self.next_producer_id.max(next);
             }
-            MetaRecord::Other(PARTITION_CHANGE) => self.change_partition(record)?,
-            MetaRecord::Other(kind) if OF_ITS_NODES.contains(&kind) => {}
-            MetaRecord::Access(_) | MetaRecord::Quota(_) => self.kept.push(record.clone()),
-            MetaRecord::Other(_) => {
+            MetadataRecord::Other(PARTITION_CHANGE) => self.change_partition(record)?,
+            MetadataRecord::Other(kind) if NODE_RECORD_TYPES.contains(&kind) => {}
+            MetadataRecord::Access(_) | MetadataRecord::Quota(_) => {
+                self.passthrough.push(record.clone())
+            }
+            MetadataRecord::Other(_) => {
                 self.unenforced.replay(record)?;
-                self.kept.push(record.clone());
+                self.passthrough.push(record.clone());
             }
         }
         Ok(())
@@ -129,7 +135,7 @@ impl KafkaMetadata {
         name: Arc<str>,
         value: Option<Arc<str>>,
     ) {
-        if resource_type == CONFIG_OF_TOPIC {
+        if resource_type == RESOURCE_TYPE_TOPIC {
             let id = self.by_name.get(&*resource);
             let Some(topic) = id.and_then(|id| self.topics.get_mut(id)) else { return };
             match value {
@@ -146,8 +152,8 @@ impl KafkaMetadata {
     }
 
     /// Applies a `PartitionChangeRecord`, which contains only the fields that change.
-    fn change_partition(&mut self, record: &[u8]) -> Result<(), RecordFault> {
-        let mut reader = Reader::new(record);
+    fn change_partition(&mut self, record: &[u8]) -> Result<(), RecordDecodeError> {
+        let mut reader = RecordReader::new(record);
         for _frame in 0..3 {
             reader.uvarint()?;
         }
@@ -157,14 +163,14 @@ impl KafkaMetadata {
         let Some(known) = topic.and_then(|topic| topic.partitions.get_mut(&partition)) else {
             return Ok(());
         };
-        reader.tagged(|tag, mut field| {
+        reader.tagged_fields(|tag, mut field| {
             match tag {
                 1 => {
                     // -2 means that the leader is unchanged.
                     let leader = field.i32()?;
                     known.leader = if leader == -2 { known.leader } else { leader };
                 }
-                2 => known.replicas = field.compact_array(Reader::i32)?,
+                2 => known.replicas = field.compact_array(RecordReader::i32)?,
                 _ => {}
             }
             Ok(())
@@ -186,13 +192,13 @@ impl KafkaMetadata {
     /// Returns the cluster id if the log was written by Verdict, and "" otherwise.
     #[must_use]
     pub fn cluster_id(&self) -> &str {
-        let key = (CONFIG_OF_BROKER, Arc::from(""), Arc::from(CLUSTER_ID_CONFIG));
+        let key = (RESOURCE_TYPE_BROKER, Arc::from(""), Arc::from(CLUSTER_ID_CONFIG));
         self.configs.get(&key).map_or("", |id| &**id)
     }
 
     /// Returns the delegation tokens, which Apache Kafka accepts but this release does not support.
     #[must_use]
-    pub const fn unenforced(&self) -> &Unenforced {
+    pub const fn unenforced(&self) -> &UnsupportedDelegationTokens {
         &self.unenforced
     }
 
@@ -200,7 +206,7 @@ impl KafkaMetadata {
     /// there is one.
     #[must_use]
     pub fn too_new(&self) -> Option<(&str, i16)> {
-        let known = |name: &str| SUPPORTED.iter().find(|feature| feature.name == name);
+        let known = |name: &str| SUPPORTED_FEATURES.iter().find(|feature| feature.name == name);
         let too_new = |(name, level): &(&Arc<str>, &i16)| {
             known(name).is_none_or(|feature| feature.max < **level) && **level > 0
         };
@@ -211,26 +217,27 @@ impl KafkaMetadata {
     /// highest epoch in any imported log, and the node's epochs start above it.
     #[must_use]
     pub fn records(&self, node_id: i32, cluster_id: &str, leader_epoch: i32) -> Vec<Bytes> {
-        let level = self.features.get(SUPPORTED[0].name).copied().unwrap_or(SUPPORTED[0].max);
-        let mut records: Vec<MetaRecord> = Vec::new();
+        let level = self
+            .features
+            .get(SUPPORTED_FEATURES[0].name)
+            .copied()
+            .unwrap_or(SUPPORTED_FEATURES[0].max);
+        let mut records: Vec<MetadataRecord> = Vec::new();
         // `metadata.version` comes first, as in every metadata log, because it determines how to
         // read the rest.
         let (first, others): (Vec<_>, Vec<_>) =
-            self.features.iter().partition(|(name, _)| ***name == *SUPPORTED[0].name);
-        records.extend(
-            first.into_iter().chain(others).map(|(name, level)| MetaRecord::FeatureLevel {
-                name: name.clone(),
-                level: *level,
-            }),
-        );
+            self.features.iter().partition(|(name, _)| ***name == *SUPPORTED_FEATURES[0].name);
+        records.extend(first.into_iter().chain(others).map(|(name, level)| {
+            MetadataRecord::FeatureLevel { name: name.clone(), level: *level }
+        }));
         let config = |resource_type, resource: &Arc<str>, name: &Arc<str>, value: &Arc<str>| {
             let (resource, name) = (resource.clone(), name.clone());
-            MetaRecord::Config { resource_type, resource, name, value: Some(value.clone()) }
+            MetadataRecord::Config { resource_type, resource, name, value: Some(value.clone()) }
         };
         let all_brokers = Arc::from("");
         let cluster_id = Arc::from(cluster_id);
         records.push(config(
-            CONFIG_OF_BROKER,
+            RESOURCE_TYPE_BROKER,
             &all_brokers,
             &Arc::from(CLUSTER_ID_CONFIG),
             &cluster_id,
@@ -242,7 +249,7 @@ impl KafkaMetadata {
         }
         // Register a previous run, so that the next start uses a leader epoch above all imported
         // ones.
-        records.push(MetaRecord::RegisterBroker(RegisterBroker {
+        records.push(MetadataRecord::RegisterBroker(RegisterBrokerRecord {
             broker_id: node_id,
             incarnation: 0,
             broker_epoch: i64::from(leader_epoch).saturating_add(1).max(1),
@@ -252,13 +259,13 @@ impl KafkaMetadata {
             log_dirs: Vec::new(),
         }));
         for (id, topic) in &self.topics {
-            records.push(MetaRecord::Topic { name: topic.name.clone(), id: *id });
+            records.push(MetadataRecord::Topic { name: topic.name.clone(), id: *id });
             let resource: Arc<str> = Arc::from(topic.name.as_str());
             for (name, value) in &topic.configs {
-                records.push(config(CONFIG_OF_TOPIC, &resource, name, value));
+                records.push(config(RESOURCE_TYPE_TOPIC, &resource, name, value));
             }
             for partition in topic.partitions.keys() {
-                records.push(MetaRecord::Partition(PartitionRecord {
+                records.push(MetadataRecord::Partition(PartitionRecord {
                     topic_id: *id,
                     partition: *partition,
                     replicas: alloc::vec![node_id],
@@ -269,7 +276,7 @@ impl KafkaMetadata {
             }
         }
         if self.next_producer_id > 0 {
-            records.push(MetaRecord::ProducerIds {
+            records.push(MetadataRecord::ProducerIds {
                 broker_id: node_id,
                 broker_epoch: self.broker_epoch,
                 next: self.next_producer_id,
@@ -278,7 +285,7 @@ impl KafkaMetadata {
         records
             .iter()
             .map(|record| record.encode_at(level))
-            .chain(self.kept.iter().cloned())
+            .chain(self.passthrough.iter().cloned())
             .collect()
     }
 }

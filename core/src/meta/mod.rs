@@ -3,7 +3,7 @@
 //! Kafka's KRaft schemas.
 //!
 //! # Invariants
-//! * The image changes only in [`Meta::replay`], one record at a time, after the record is
+//! * The image changes only in [`MetadataImage::replay`], one record at a time, after the record is
 //!   persisted or when it is read during recovery. The planning functions (`plan_…`) return records
 //!   to append. They track only what is in flight: topics being created or deleted, and producer
 //!   ids being reserved.
@@ -37,46 +37,47 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use self::namesakes::Namesakes;
-use self::records::MetaRecord;
-use crate::access::{Access, AccessRecord, Acl};
-use crate::quota::Quotas;
+use self::namesakes::RecreatedTopics;
+use self::records::MetadataRecord;
+use crate::access::{AccessImage, AccessRecord, Acl};
+use crate::quota::ClientQuotas;
 use crate::types::{Offset, PartitionId, ProducerId, TopicId, TopicName, TopicPartition};
 
-pub use self::alter::{AlterOp, AlterOpKind, BrokerPlan, NewPartitions};
+pub use self::alter::{AlterConfigOp, AlterConfigOpType, BrokerConfigPlan, NewPartitions};
 pub use self::cluster::CLUSTER_ID_CONFIG;
 pub use self::configs::{
-    ConfigKind, TOPIC_CONFIGS, TOPIC_PENDING, TopicConfig, TopicSettings, topic_config,
+    EffectiveTopicConfig, TOPIC_CONFIGS, TopicConfigDef, TopicConfigType,
+    UNIMPLEMENTED_TOPIC_CONFIGS, topic_config,
 };
 pub(crate) use self::create::NAME_BYTES_MAX;
 #[cfg(test)]
 pub(crate) use self::create::topic_records;
 pub use self::create::{PARTITIONS_PER_REQUEST_MAX, TopicPlan, TopicSpec, check_topic_name};
-pub use self::describe::{ConfigSource, Described, Synonym};
-pub use self::error::MetaError;
+pub use self::describe::{ConfigSource, ConfigSynonym, DescribedConfig};
+pub use self::error::MetadataError;
 pub use self::features::{
-    Features, GROUP_VERSION, SUPPORTED, SupportedFeature, TRANSACTION_VERSION,
+    FinalizedFeatures, GROUP_VERSION, SUPPORTED_FEATURES, SupportedFeature, TRANSACTION_VERSION,
 };
 pub use self::groups::{GROUP_CONFIGS, GroupConfigKey};
-use self::subscriptions::Subscriptions;
-pub use self::unenforced::Unenforced;
-pub use self::unlisted::Unlisted;
-pub use crate::ids::IdSource;
+use self::subscriptions::ClientMetricsSubscriptions;
+pub use self::unenforced::UnsupportedDelegationTokens;
+pub use self::unlisted::ListenerConfigEntry;
+pub use crate::ids::IdGenerator;
 
 /// The number of producer ids in one block.
 pub const PRODUCER_ID_BLOCK: i64 = 1_000;
 /// Kafka's `ConfigResource.Type.TOPIC`.
-const CONFIG_OF_TOPIC: i8 = 2;
+const RESOURCE_TYPE_TOPIC: i8 = 2;
 /// Kafka's `ConfigResource.Type.BROKER`.
-const CONFIG_OF_BROKER: i8 = 4;
+const RESOURCE_TYPE_BROKER: i8 = 4;
 /// Kafka's `ConfigResource.Type.GROUP`.
-const CONFIG_OF_GROUP: i8 = 32;
+const RESOURCE_TYPE_GROUP: i8 = 32;
 /// Kafka's `ConfigResource.Type.CLIENT_METRICS`.
-const CONFIG_OF_CLIENT_METRICS: i8 = 16;
+const RESOURCE_TYPE_CLIENT_METRICS: i8 = 16;
 
 /// The part of the broker configuration that the metadata image needs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct MetaConfig {
+pub struct MetadataImageConfig {
     /// `node.id`.
     pub node_id: i32,
     /// The host advertised to clients.
@@ -94,7 +95,7 @@ pub struct MetaConfig {
     pub static_configs: BTreeMap<Arc<str>, Arc<str>>,
 }
 
-impl Default for MetaConfig {
+impl Default for MetadataImageConfig {
     fn default() -> Self {
         Self {
             node_id: 1,
@@ -110,7 +111,7 @@ impl Default for MetaConfig {
 
 /// A topic in the metadata image.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Topic {
+pub struct TopicImage {
     /// The topic name.
     pub name: TopicName,
     /// The topic id.
@@ -123,7 +124,7 @@ pub struct Topic {
 
 /// The effect of a persisted metadata record that the node must act on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum MetaChange {
+pub enum MetadataChange {
     /// A topic was created. Its partition records follow.
     TopicCreated {
         /// The topic id.
@@ -184,25 +185,25 @@ pub enum MetaChange {
 
 /// The image of the metadata log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Meta {
-    config: MetaConfig,
+pub struct MetadataImage {
+    config: MetadataImageConfig,
     /// The node ids of the cluster, or `None` for a standalone node.
     nodes: Option<BTreeSet<i32>>,
-    ids: IdSource,
-    topics: BTreeMap<TopicName, Topic>,
+    ids: IdGenerator,
+    topics: BTreeMap<TopicName, TopicImage>,
     by_id: BTreeMap<TopicId, TopicName>,
     /// Cluster-wide dynamic broker configs. The next field has the per-broker ones.
     cluster_configs: BTreeMap<Arc<str>, Arc<str>>,
     broker_configs: BTreeMap<Arc<str>, Arc<str>>,
     /// Whether dynamic broker configs are only reported and not applied.
-    passes_over_dynamic: bool,
+    ignores_dynamic_configs: bool,
     /// Group config overrides, including those of groups that do not exist.
     group_configs: BTreeMap<Arc<str>, BTreeMap<Arc<str>, Arc<str>>>,
     /// Client metrics subscriptions (KIP-714).
-    subscriptions: Subscriptions,
-    access: Access,
-    quotas: Quotas,
-    unenforced: Unenforced,
+    subscriptions: ClientMetricsSubscriptions,
+    access: AccessImage,
+    quotas: ClientQuotas,
+    unenforced: UnsupportedDelegationTokens,
     features: BTreeMap<Arc<str>, i16>,
     features_epoch: Offset,
     cluster_id: Option<Arc<str>>,
@@ -217,30 +218,30 @@ pub struct Meta {
     reserving: BTreeMap<ProducerId, ProducerId>,
     /// The exclusive end of the last planned block. Never decreases.
     next_planned_producer_id: ProducerId,
-    namesakes: Namesakes,
+    recreated_topics: RecreatedTopics,
 }
 
 /// Sets or removes a config of a resource. A resource with no configs left is removed from the map.
-fn put(
+fn put_config(
     all: &mut BTreeMap<Arc<str>, BTreeMap<Arc<str>, Arc<str>>>,
     of: Arc<str>,
     name: Arc<str>,
     value: Option<Arc<str>>,
 ) {
-    let settings = all.entry(of.clone()).or_default();
+    let configs = all.entry(of.clone()).or_default();
     match value {
-        Some(value) => settings.insert(name, value),
-        None => settings.remove(&name),
+        Some(value) => configs.insert(name, value),
+        None => configs.remove(&name),
     };
-    if settings.is_empty() {
+    if configs.is_empty() {
         all.remove(&of);
     }
 }
 
-impl Meta {
+impl MetadataImage {
     /// Creates the image of an empty log.
     #[must_use]
-    pub const fn new(config: MetaConfig, ids: IdSource) -> Self {
+    pub const fn new(config: MetadataImageConfig, ids: IdGenerator) -> Self {
         Self {
             config,
             nodes: None,
@@ -249,12 +250,12 @@ impl Meta {
             by_id: BTreeMap::new(),
             cluster_configs: BTreeMap::new(),
             broker_configs: BTreeMap::new(),
-            passes_over_dynamic: false,
+            ignores_dynamic_configs: false,
             group_configs: BTreeMap::new(),
-            subscriptions: Subscriptions::new(),
-            access: Access::new(),
-            quotas: Quotas::new(),
-            unenforced: Unenforced::new(),
+            subscriptions: ClientMetricsSubscriptions::new(),
+            access: AccessImage::new(),
+            quotas: ClientQuotas::new(),
+            unenforced: UnsupportedDelegationTokens::new(),
             features: BTreeMap::new(),
             features_epoch: -1,
             cluster_id: None,
@@ -264,7 +265,7 @@ impl Meta {
             deleting: BTreeSet::new(),
             reserving: BTreeMap::new(),
             next_planned_producer_id: 0,
-            namesakes: Namesakes::new(),
+            recreated_topics: RecreatedTopics::new(),
         }
     }
 
@@ -274,37 +275,41 @@ impl Meta {
     /// # Errors
     /// Fails if the record cannot be decoded. The image then no longer matches the log, and the
     /// node must not serve from it.
-    pub fn replay(&mut self, offset: Offset, record: &[u8]) -> Result<MetaChange, MetaError> {
-        Ok(match MetaRecord::decode(record)? {
-            MetaRecord::RegisterBroker(record) => {
+    pub fn replay(
+        &mut self,
+        offset: Offset,
+        record: &[u8],
+    ) -> Result<MetadataChange, MetadataError> {
+        Ok(match MetadataRecord::decode(record)? {
+            MetadataRecord::RegisterBroker(record) => {
                 self.broker_epoch = self.broker_epoch.max(record.broker_epoch);
-                MetaChange::Booted { epoch: self.leader_epoch() }
+                MetadataChange::Booted { epoch: self.leader_epoch() }
             }
-            MetaRecord::Topic { name, id } => self.replay_topic(name, id),
-            MetaRecord::Partition(record) => {
+            MetadataRecord::Topic { name, id } => self.replay_topic(name, id),
+            MetadataRecord::Partition(record) => {
                 self.replay_partition(record.topic_id, record.partition)
             }
-            MetaRecord::Config { resource_type, resource, name, value } => {
+            MetadataRecord::Config { resource_type, resource, name, value } => {
                 self.replay_config(resource_type, &resource, name, value)
             }
-            MetaRecord::RemoveTopic { id } => self.replay_removal(offset, id),
-            MetaRecord::FeatureLevel { name, level } => {
+            MetadataRecord::RemoveTopic { id } => self.replay_removal(offset, id),
+            MetadataRecord::FeatureLevel { name, level } => {
                 self.features_epoch = offset;
                 self.features.insert(name.clone(), level);
-                MetaChange::Feature { name, level }
+                MetadataChange::Feature { name, level }
             }
-            MetaRecord::ProducerIds { next, .. } => self.replay_producer_ids(next),
-            MetaRecord::Access(record) => {
+            MetadataRecord::ProducerIds { next, .. } => self.replay_producer_ids(next),
+            MetadataRecord::Access(record) => {
                 self.access.replay(record);
-                MetaChange::Other
+                MetadataChange::Other
             }
-            MetaRecord::Quota(record) => {
+            MetadataRecord::Quota(record) => {
                 self.quotas.replay(record);
-                MetaChange::Other
+                MetadataChange::Other
             }
-            MetaRecord::Other(_) => {
+            MetadataRecord::Other(_) => {
                 self.unenforced.replay(record)?;
-                MetaChange::Other
+                MetadataChange::Other
             }
         })
     }
@@ -324,46 +329,46 @@ impl Meta {
 
     /// Stops applying dynamic broker configs. They are still reported, so that an operator can
     /// delete them.
-    pub const fn pass_over_dynamic(&mut self) {
-        self.passes_over_dynamic = true;
+    pub const fn ignore_dynamic_configs(&mut self) {
+        self.ignores_dynamic_configs = true;
     }
 
     /// Returns the ACLs and SCRAM credentials.
     #[must_use]
-    pub const fn access(&self) -> &Access {
+    pub const fn access(&self) -> &AccessImage {
         &self.access
     }
 
     /// Returns the client quotas.
     #[must_use]
-    pub const fn quotas(&self) -> &Quotas {
+    pub const fn quotas(&self) -> &ClientQuotas {
         &self.quotas
     }
 
     /// Returns the delegation tokens, which Apache Kafka would accept but this release does not
     /// support.
     #[must_use]
-    pub const fn unenforced(&self) -> &Unenforced {
+    pub const fn unenforced(&self) -> &UnsupportedDelegationTokens {
         &self.unenforced
     }
 
-    fn replay_topic(&mut self, name: TopicName, id: TopicId) -> MetaChange {
+    fn replay_topic(&mut self, name: TopicName, id: TopicId) -> MetadataChange {
         self.creating.remove(&name);
-        self.namesakes.created(&name, id);
+        self.recreated_topics.on_created(&name, id);
         self.by_id.insert(id, name.clone());
         let configs = BTreeMap::new();
-        let topic = Topic { name: name.clone(), id, partitions: 0, configs };
+        let topic = TopicImage { name: name.clone(), id, partitions: 0, configs };
         self.topics.insert(name.clone(), topic);
-        MetaChange::TopicCreated { id, name }
+        MetadataChange::TopicCreated { id, name }
     }
 
-    fn replay_partition(&mut self, topic_id: TopicId, partition: i32) -> MetaChange {
+    fn replay_partition(&mut self, topic_id: TopicId, partition: i32) -> MetadataChange {
         let Some(topic) = self.by_id.get(&topic_id).and_then(|name| self.topics.get_mut(name))
         else {
-            return MetaChange::Other;
+            return MetadataChange::Other;
         };
         topic.partitions = topic.partitions.max(partition.saturating_add(1));
-        MetaChange::PartitionCreated {
+        MetadataChange::PartitionCreated {
             id: PartitionId { topic_id, partition },
             topic: TopicPartition { topic: topic.name.clone(), partition },
         }
@@ -375,29 +380,31 @@ impl Meta {
         resource: &str,
         name: Arc<str>,
         value: Option<Arc<str>>,
-    ) -> MetaChange {
-        if resource_type == CONFIG_OF_BROKER && &*name == CLUSTER_ID_CONFIG {
+    ) -> MetadataChange {
+        if resource_type == RESOURCE_TYPE_BROKER && &*name == CLUSTER_ID_CONFIG {
             self.cluster_id = value;
-            return MetaChange::Other;
+            return MetadataChange::Other;
         }
         let (configs, change) = match resource_type {
-            CONFIG_OF_TOPIC => {
-                let Some(topic) = self.topics.get_mut(resource) else { return MetaChange::Other };
+            RESOURCE_TYPE_TOPIC => {
+                let Some(topic) = self.topics.get_mut(resource) else {
+                    return MetadataChange::Other;
+                };
                 let name = topic.name.clone();
-                (&mut topic.configs, MetaChange::TopicConfigChanged { name })
+                (&mut topic.configs, MetadataChange::TopicConfigChanged { name })
             }
-            CONFIG_OF_BROKER if resource.is_empty() => {
-                (&mut self.cluster_configs, MetaChange::BrokerConfigChanged)
+            RESOURCE_TYPE_BROKER if resource.is_empty() => {
+                (&mut self.cluster_configs, MetadataChange::BrokerConfigChanged)
             }
-            CONFIG_OF_BROKER if self.is_this_broker(resource) => {
-                (&mut self.broker_configs, MetaChange::BrokerConfigChanged)
+            RESOURCE_TYPE_BROKER if self.is_this_broker(resource) => {
+                (&mut self.broker_configs, MetadataChange::BrokerConfigChanged)
             }
-            CONFIG_OF_GROUP => return self.replay_group_config(resource, name, value),
-            CONFIG_OF_CLIENT_METRICS => {
+            RESOURCE_TYPE_GROUP => return self.replay_group_config(resource, name, value),
+            RESOURCE_TYPE_CLIENT_METRICS => {
                 self.replay_subscription(resource, name, value);
-                return MetaChange::Other;
+                return MetadataChange::Other;
             }
-            _ => return MetaChange::Other,
+            _ => return MetadataChange::Other,
         };
         match value {
             Some(value) => configs.insert(name, value),
@@ -411,19 +418,19 @@ impl Meta {
         group: &str,
         name: Arc<str>,
         value: Option<Arc<str>>,
-    ) -> MetaChange {
+    ) -> MetadataChange {
         let group: Arc<str> = Arc::from(group);
-        put(&mut self.group_configs, group.clone(), name, value);
-        MetaChange::GroupConfigChanged { group }
+        put_config(&mut self.group_configs, group.clone(), name, value);
+        MetadataChange::GroupConfigChanged { group }
     }
 
-    fn replay_removal(&mut self, offset: Offset, id: TopicId) -> MetaChange {
+    fn replay_removal(&mut self, offset: Offset, id: TopicId) -> MetadataChange {
         self.deleting.remove(&id);
         let removed = self.by_id.remove(&id).and_then(|name| self.topics.remove(&name));
         if let Some(topic) = &removed {
-            self.namesakes.deleted(offset, &topic.name, id);
+            self.recreated_topics.deleted(offset, &topic.name, id);
         }
-        removed.map_or(MetaChange::Other, |topic| MetaChange::TopicDeleted {
+        removed.map_or(MetadataChange::Other, |topic| MetadataChange::TopicDeleted {
             id,
             name: topic.name,
             partitions: topic.partitions,
@@ -432,26 +439,27 @@ impl Meta {
 
     /// Hands out a block only if it was planned since the last restart. Blocks that are replayed
     /// during recovery may already be in use.
-    fn replay_producer_ids(&mut self, next: ProducerId) -> MetaChange {
+    fn replay_producer_ids(&mut self, next: ProducerId) -> MetadataChange {
         self.next_producer_id = self.next_producer_id.max(next);
-        self.reserving.remove(&next).map_or(MetaChange::Other, |first| MetaChange::ProducerIds {
-            first,
-            count: next.saturating_sub(first),
+        self.reserving.remove(&next).map_or(MetadataChange::Other, |first| {
+            MetadataChange::ProducerIds { first, count: next.saturating_sub(first) }
         })
     }
 
-    /// Reserves the next producer id block. [`MetaChange::ProducerIds`] hands it out once the
+    /// Reserves the next producer id block. [`MetadataChange::ProducerIds`] hands it out once the
     /// record is persisted. A failed write only leaves a gap in the ids.
     ///
     /// # Errors
     /// Fails if the producer ids are exhausted.
-    pub fn plan_producer_ids(&mut self) -> Result<Vec<Bytes>, MetaError> {
+    pub fn plan_producer_ids(&mut self) -> Result<Vec<Bytes>, MetadataError> {
         let first = self.next_producer_id.max(self.next_planned_producer_id);
-        let next = first.checked_add(PRODUCER_ID_BLOCK).ok_or(MetaError::ProducerIdsExhausted)?;
+        let next =
+            first.checked_add(PRODUCER_ID_BLOCK).ok_or(MetadataError::ProducerIdsExhausted)?;
         self.next_planned_producer_id = next;
         self.reserving.insert(next, first);
         let broker_id = self.config.node_id;
-        let record = MetaRecord::ProducerIds { broker_id, broker_epoch: self.broker_epoch, next };
+        let record =
+            MetadataRecord::ProducerIds { broker_id, broker_epoch: self.broker_epoch, next };
         Ok(vec![self.encode(&record)])
     }
 
@@ -462,8 +470,12 @@ impl Meta {
 
     /// Encodes a record for the cluster's metadata version, so that the data can be exported back
     /// to an Apache Kafka release of that version.
-    fn encode(&self, record: &MetaRecord) -> Bytes {
-        let level = self.features.get(SUPPORTED[0].name).copied().unwrap_or(SUPPORTED[0].max);
+    fn encode(&self, record: &MetadataRecord) -> Bytes {
+        let level = self
+            .features
+            .get(SUPPORTED_FEATURES[0].name)
+            .copied()
+            .unwrap_or(SUPPORTED_FEATURES[0].max);
         record.encode_at(level)
     }
 
@@ -471,26 +483,26 @@ impl Meta {
     ///
     /// # Errors
     /// Fails if the topic does not exist, is already being deleted, or is internal.
-    pub fn plan_delete(&mut self, name: &str) -> Result<Vec<Bytes>, MetaError> {
-        let topic = self.topics.get(name).ok_or(MetaError::UnknownTopic)?;
+    pub fn plan_delete(&mut self, name: &str) -> Result<Vec<Bytes>, MetadataError> {
+        let topic = self.topics.get(name).ok_or(MetadataError::UnknownTopic)?;
         let id = topic.id;
         if topic.name.is_internal() {
-            return Err(MetaError::Internal);
+            return Err(MetadataError::Internal);
         }
         if !self.deleting.insert(id) {
-            return Err(MetaError::UnknownTopic);
+            return Err(MetadataError::UnknownTopic);
         }
-        Ok(vec![MetaRecord::RemoveTopic { id }.encode()])
+        Ok(vec![MetadataRecord::RemoveTopic { id }.encode()])
     }
 
     /// Plans the deletion of a topic by id.
     ///
     /// # Errors
     /// Fails if the topic does not exist, is already being deleted, or is internal.
-    pub fn plan_delete_by_id(&mut self, id: TopicId) -> Result<Vec<Bytes>, MetaError> {
-        let name = self.by_id.get(&id).cloned().ok_or(MetaError::UnknownTopicId)?;
+    pub fn plan_delete_by_id(&mut self, id: TopicId) -> Result<Vec<Bytes>, MetadataError> {
+        let name = self.by_id.get(&id).cloned().ok_or(MetadataError::UnknownTopicId)?;
         self.plan_delete(name.as_str()).map_err(|error| match error {
-            MetaError::UnknownTopic => MetaError::UnknownTopicId,
+            MetadataError::UnknownTopic => MetadataError::UnknownTopicId,
             other => other,
         })
     }
@@ -510,10 +522,10 @@ impl Meta {
     /// Cancels the plan for a record that could not be written. Returns true if the record was a
     /// producer id block, which leaves a gap in the ids.
     pub fn append_failed(&mut self, record: &[u8]) -> bool {
-        match MetaRecord::decode(record) {
-            Ok(MetaRecord::Topic { name, .. }) => self.creation_failed(&name),
-            Ok(MetaRecord::RemoveTopic { id }) => self.deletion_failed(id),
-            Ok(MetaRecord::ProducerIds { next, .. }) => {
+        match MetadataRecord::decode(record) {
+            Ok(MetadataRecord::Topic { name, .. }) => self.creation_failed(&name),
+            Ok(MetadataRecord::RemoveTopic { id }) => self.deletion_failed(id),
+            Ok(MetadataRecord::ProducerIds { next, .. }) => {
                 self.reserving.remove(&next);
                 return true;
             }
@@ -525,14 +537,14 @@ impl Meta {
     /// Returns every partition of every topic, by id and by name.
     #[must_use]
     pub fn partitions(&self) -> Vec<(PartitionId, TopicPartition)> {
-        let of_topic = |topic: &Topic| {
+        let topic_partitions = |topic: &TopicImage| {
             let (topic_id, name) = (topic.id, topic.name.clone());
             (0..topic.partitions).map(move |partition| {
                 let topic = name.clone();
                 (PartitionId { topic_id, partition }, TopicPartition { topic, partition })
             })
         };
-        self.topics.values().flat_map(of_topic).collect()
+        self.topics.values().flat_map(topic_partitions).collect()
     }
 
     /// Returns whether the partition exists.
@@ -543,7 +555,7 @@ impl Meta {
     }
 
     /// Returns all topics in name order.
-    pub fn topics(&self) -> impl Iterator<Item = &Topic> {
+    pub fn topics(&self) -> impl Iterator<Item = &TopicImage> {
         self.topics.values()
     }
 
@@ -555,13 +567,13 @@ impl Meta {
 
     /// Looks up a topic by name.
     #[must_use]
-    pub fn topic(&self, name: &str) -> Option<&Topic> {
+    pub fn topic(&self, name: &str) -> Option<&TopicImage> {
         self.topics.get(name)
     }
 
     /// Looks up a topic by id.
     #[must_use]
-    pub fn topic_by_id(&self, id: TopicId) -> Option<&Topic> {
+    pub fn topic_by_id(&self, id: TopicId) -> Option<&TopicImage> {
         self.by_id.get(&id).and_then(|name| self.topics.get(name))
     }
 
@@ -577,22 +589,22 @@ impl Meta {
     /// Returns a topic's effective config in typed form. The node derives the log config of its
     /// partitions from it.
     #[must_use]
-    pub fn settings(&self, topic: &Topic) -> TopicSettings {
-        TopicSettings::read(|config| self.given_value(topic, config))
+    pub fn settings(&self, topic: &TopicImage) -> EffectiveTopicConfig {
+        EffectiveTopicConfig::read(|config| self.configured_value(topic, config))
     }
 
     /// Returns the record that sets a feature level.
     #[must_use]
     pub fn plan_feature(&self, name: &str, level: i16) -> Bytes {
-        MetaRecord::FeatureLevel { name: Arc::from(name), level }.encode()
+        MetadataRecord::FeatureLevel { name: Arc::from(name), level }.encode()
     }
 
     /// Returns the supported and finalized features for ApiVersions.
     #[must_use]
-    pub fn features(&self) -> Features {
+    pub fn features(&self) -> FinalizedFeatures {
         let finalized = self.features.iter().filter(|(_, level)| **level > 0);
-        Features {
-            supported: SUPPORTED,
+        FinalizedFeatures {
+            supported: SUPPORTED_FEATURES,
             finalized: finalized.map(|(name, level)| (name.clone(), *level)).collect(),
             epoch: self.features_epoch,
         }

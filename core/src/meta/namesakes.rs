@@ -3,7 +3,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
-use super::Meta;
+use super::MetadataImage;
 use crate::types::{Offset, TopicId, TopicName};
 
 /// The maximum number of deleted topic names to remember. The oldest are evicted first.
@@ -11,27 +11,27 @@ const NAMES_MAX: usize = 10_000;
 
 /// Recently deleted topic names, and the topics that were recreated under such a name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Namesakes {
+pub(super) struct RecreatedTopics {
     deleted: BTreeMap<TopicName, Offset>,
     /// The deleted names by the offset of their removal record in the metadata log.
     by_age: BTreeMap<Offset, TopicName>,
-    successors: BTreeSet<TopicId>,
+    recreated: BTreeSet<TopicId>,
 }
 
-impl Namesakes {
+impl RecreatedTopics {
     pub(super) const fn new() -> Self {
-        Self { deleted: BTreeMap::new(), by_age: BTreeMap::new(), successors: BTreeSet::new() }
+        Self { deleted: BTreeMap::new(), by_age: BTreeMap::new(), recreated: BTreeSet::new() }
     }
 
-    pub(super) fn created(&mut self, name: &TopicName, id: TopicId) {
+    pub(super) fn on_created(&mut self, name: &TopicName, id: TopicId) {
         if let Some(at) = self.deleted.remove(name) {
             self.by_age.remove(&at);
-            self.successors.insert(id);
+            self.recreated.insert(id);
         }
     }
 
     pub(super) fn deleted(&mut self, at: Offset, name: &TopicName, id: TopicId) {
-        self.successors.remove(&id);
+        self.recreated.remove(&id);
         self.deleted.insert(name.clone(), at);
         self.by_age.insert(at, name.clone());
         if self.by_age.len() > NAMES_MAX
@@ -42,11 +42,11 @@ impl Namesakes {
     }
 }
 
-impl Meta {
+impl MetadataImage {
     /// Returns whether the topic reuses the name of a deleted topic.
     #[must_use]
     pub fn is_successor(&self, id: TopicId) -> bool {
-        self.namesakes.successors.contains(&id)
+        self.recreated_topics.recreated.contains(&id)
     }
 }
 
@@ -56,20 +56,20 @@ mod tests {
 
     #[test]
     fn topic_counts_as_recreated_if_its_name_was_deleted_recently() {
-        let mut namesakes = Namesakes::new();
+        let mut topics = RecreatedTopics::new();
         let name = |n: usize| TopicName::from(alloc::format!("t{n}").as_str());
         let id = |n: usize| TopicId(n as u128);
-        namesakes.created(&name(0), id(1));
-        assert!(!namesakes.successors.contains(&id(1)));
+        topics.on_created(&name(0), id(1));
+        assert!(!topics.recreated.contains(&id(1)));
         for n in 0..=NAMES_MAX {
-            namesakes.deleted(n as Offset, &name(n), id(n + 1));
+            topics.deleted(n as Offset, &name(n), id(n + 1));
         }
-        namesakes.created(&name(0), id(90_000));
-        assert!(!namesakes.successors.contains(&id(90_000)), "the name was evicted");
-        namesakes.created(&name(1), id(90_001));
-        assert!(namesakes.successors.contains(&id(90_001)));
-        namesakes.deleted(90_000, &name(1), id(90_001));
-        assert!(namesakes.successors.is_empty());
-        assert_eq!(namesakes.deleted.len(), namesakes.by_age.len());
+        topics.on_created(&name(0), id(90_000));
+        assert!(!topics.recreated.contains(&id(90_000)), "the name was evicted");
+        topics.on_created(&name(1), id(90_001));
+        assert!(topics.recreated.contains(&id(90_001)));
+        topics.deleted(90_000, &name(1), id(90_001));
+        assert!(topics.recreated.is_empty());
+        assert_eq!(topics.deleted.len(), topics.by_age.len());
     }
 }

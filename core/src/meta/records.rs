@@ -2,7 +2,7 @@
 //! unsigned varints (frame version 1, API key, version) followed by a flexible message.
 //!
 //! The API keys are persisted and must never change. Records with other API keys decode as
-//! [`MetaRecord::Other`].
+//! [`MetadataRecord::Other`].
 
 use alloc::sync::Arc;
 use alloc::vec;
@@ -12,8 +12,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::access::{self, AccessRecord};
 use crate::codec::{
-    Reader, RecordFault, put_compact_length, put_compact_nullable_string, put_compact_string,
-    put_uvarint,
+    RecordDecodeError, RecordReader, put_compact_length, put_compact_nullable_string,
+    put_compact_string, put_uvarint,
 };
 use crate::quota::{QUOTA, QuotaRecord};
 use crate::types::{ProducerId, TopicId, TopicName};
@@ -29,9 +29,9 @@ const PRODUCER_IDS: u32 = 15;
 
 /// One record of the metadata log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum MetaRecord {
+pub enum MetadataRecord {
     /// A broker starts (version 4).
-    RegisterBroker(RegisterBroker),
+    RegisterBroker(RegisterBrokerRecord),
     /// A topic is created (version 0).
     Topic {
         /// The topic name.
@@ -83,7 +83,7 @@ pub enum MetaRecord {
 
 /// Kafka's `RegisterBrokerRecord`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct RegisterBroker {
+pub struct RegisterBrokerRecord {
     /// The node id.
     pub broker_id: i32,
     /// The unique id of the broker process.
@@ -118,8 +118,8 @@ pub struct PartitionRecord {
     pub directories: Vec<u128>,
 }
 
-impl MetaRecord {
-    /// Encodes the record with its frame, in the latest version. [`MetaRecord::Other`] is never
+impl MetadataRecord {
+    /// Encodes the record with its frame, in the latest version. [`MetadataRecord::Other`] is never
     /// persisted, and encodes to a frame with an empty message.
     #[must_use]
     pub fn encode(&self) -> Bytes {
@@ -203,8 +203,8 @@ impl MetaRecord {
     ///
     /// # Errors
     /// Fails if the frame version or record version is unknown, or the record is malformed.
-    pub fn decode(bytes: &[u8]) -> Result<Self, RecordFault> {
-        let mut reader = Reader::new(bytes);
+    pub fn decode(bytes: &[u8]) -> Result<Self, RecordDecodeError> {
+        let mut reader = RecordReader::new(bytes);
         let frame = reader.uvarint()?;
         let api_key = reader.uvarint()?;
         let version = reader.uvarint()?;
@@ -221,11 +221,12 @@ impl MetaRecord {
             _ => return Ok(Self::Other(api_key)),
         };
         if frame != FRAME_VERSION || !known {
-            return Err(RecordFault::UnknownVersion(version.cast_signed()));
+            return Err(RecordDecodeError::UnknownVersion(version.cast_signed()));
         }
         let record = match api_key {
             REGISTER_BROKER => {
-                return RegisterBroker::decode(&mut reader, version).map(Self::RegisterBroker);
+                return RegisterBrokerRecord::decode(&mut reader, version)
+                    .map(Self::RegisterBroker);
             }
             TOPIC => Self::Topic {
                 name: TopicName::from(reader.compact_string()?),
@@ -249,12 +250,12 @@ impl MetaRecord {
                 next: reader.i64()?,
             },
         };
-        reader.tagged(|_, _| Ok(()))?;
+        reader.tagged_fields(|_, _| Ok(()))?;
         Ok(record)
     }
 }
 
-impl RegisterBroker {
+impl RegisterBrokerRecord {
     fn encode(&self, out: &mut BytesMut, version: u32) {
         out.put_i32(self.broker_id);
         if version >= 2 {
@@ -294,7 +295,7 @@ impl RegisterBroker {
         out.put_slice(&field);
     }
 
-    fn decode(reader: &mut Reader<'_>, version: u32) -> Result<Self, RecordFault> {
+    fn decode(reader: &mut RecordReader<'_>, version: u32) -> Result<Self, RecordDecodeError> {
         let broker_id = reader.i32()?;
         if version >= 2 {
             reader.bool()?;
@@ -305,12 +306,12 @@ impl RegisterBroker {
             let name = Arc::from(reader.compact_string()?);
             let host = Arc::from(reader.compact_string()?);
             let endpoint = (name, host, reader.u16()?, reader.i16()?);
-            reader.tagged(|_, _| Ok(()))?;
+            reader.tagged_fields(|_, _| Ok(()))?;
             Ok(endpoint)
         })?;
         let features = reader.compact_array(|reader| {
             let feature = (Arc::from(reader.compact_string()?), reader.i16()?, reader.i16()?);
-            reader.tagged(|_, _| Ok(()))?;
+            reader.tagged_fields(|_, _| Ok(()))?;
             Ok(feature)
         })?;
         reader.compact_nullable_string()?;
@@ -319,9 +320,9 @@ impl RegisterBroker {
             reader.bool()?;
         }
         let mut log_dirs = vec![];
-        reader.tagged(|tag, mut field| {
+        reader.tagged_fields(|tag, mut field| {
             if tag == 0 {
-                log_dirs = field.compact_array(Reader::uuid)?;
+                log_dirs = field.compact_array(RecordReader::uuid)?;
             }
             Ok(())
         })?;
@@ -345,17 +346,18 @@ impl PartitionRecord {
         }
     }
 
-    fn decode(reader: &mut Reader<'_>, version: u32) -> Result<Self, RecordFault> {
+    fn decode(reader: &mut RecordReader<'_>, version: u32) -> Result<Self, RecordDecodeError> {
         let partition = reader.i32()?;
         let topic_id = TopicId(reader.uuid()?);
-        let replicas = reader.compact_array(Reader::i32)?;
+        let replicas = reader.compact_array(RecordReader::i32)?;
         for _isr_removing_adding in 0..3 {
-            reader.compact_array(Reader::i32)?;
+            reader.compact_array(RecordReader::i32)?;
         }
         let leader = reader.i32()?;
         let leader_epoch = reader.i32()?;
         reader.i32()?;
-        let directories = if version >= 1 { reader.compact_array(Reader::uuid)? } else { vec![] };
+        let directories =
+            if version >= 1 { reader.compact_array(RecordReader::uuid)? } else { vec![] };
         Ok(Self { topic_id, partition, replicas, leader, leader_epoch, directories })
     }
 }
@@ -412,7 +414,7 @@ mod tests {
     fn kafka_records_round_trip_byte_for_byte() {
         for hex in GOLDEN {
             let golden = bytes(hex);
-            let record = MetaRecord::decode(&golden).unwrap();
+            let record = MetadataRecord::decode(&golden).unwrap();
             assert_eq!(&record.encode()[..], &golden[..], "{record:?}");
         }
     }
@@ -422,7 +424,7 @@ mod tests {
         let table = [
             (
                 GOLDEN[3],
-                MetaRecord::Config {
+                MetadataRecord::Config {
                     resource_type: 4,
                     resource: Arc::from(""),
                     name: Arc::from("min.insync.replicas"),
@@ -431,31 +433,31 @@ mod tests {
             ),
             (
                 GOLDEN[5],
-                MetaRecord::FeatureLevel { name: Arc::from("transaction.version"), level: 2 },
+                MetadataRecord::FeatureLevel { name: Arc::from("transaction.version"), level: 2 },
             ),
-            (GOLDEN[6], MetaRecord::ProducerIds { broker_id: 1, broker_epoch: 12, next: 1000 }),
+            (GOLDEN[6], MetadataRecord::ProducerIds { broker_id: 1, broker_epoch: 12, next: 1000 }),
             (
                 "0109000000000000000000000000000000000700",
-                MetaRecord::RemoveTopic { id: TopicId(7) },
+                MetadataRecord::RemoveTopic { id: TopicId(7) },
             ),
-            ("01140000", MetaRecord::Other(20)),
+            ("01140000", MetadataRecord::Other(20)),
         ];
         for (hex, record) in table {
-            assert_eq!(MetaRecord::decode(&bytes(hex)), Ok(record));
+            assert_eq!(MetadataRecord::decode(&bytes(hex)), Ok(record));
         }
     }
 
     #[test]
     fn record_version_follows_metadata_version() {
-        let broker = MetaRecord::decode(&bytes(GOLDEN[0])).unwrap();
-        let partition = MetaRecord::decode(&bytes(GOLDEN[2])).unwrap();
-        for (level, of_broker, of_partition) in
+        let broker = MetadataRecord::decode(&bytes(GOLDEN[0])).unwrap();
+        let partition = MetadataRecord::decode(&bytes(GOLDEN[2])).unwrap();
+        for (level, broker_version, partition_version) in
             [(7, 1, 0), (8, 2, 0), (16, 2, 0), (17, 3, 1), (25, 3, 2), (30, 4, 2), (33, 4, 2)]
         {
-            for (record, version) in [(&broker, of_broker), (&partition, of_partition)] {
+            for (record, version) in [(&broker, broker_version), (&partition, partition_version)] {
                 let written = record.encode_at(level);
                 assert_eq!(written[2], version, "level {level}");
-                let again = MetaRecord::decode(&written).unwrap();
+                let again = MetadataRecord::decode(&written).unwrap();
                 assert_eq!(again.encode_at(level), written, "level {level}");
             }
         }
@@ -464,7 +466,10 @@ mod tests {
     #[test]
     fn newer_record_or_frame_version_is_rejected() {
         for hex in ["010201", "020200", "010303", "010005"] {
-            assert!(matches!(MetaRecord::decode(&bytes(hex)), Err(RecordFault::UnknownVersion(_))));
+            assert!(matches!(
+                MetadataRecord::decode(&bytes(hex)),
+                Err(RecordDecodeError::UnknownVersion(_))
+            ));
         }
     }
 
@@ -476,7 +481,7 @@ mod tests {
         ) {
             let mut bytes = vec![1, head, 0];
             bytes.extend(rest);
-            let _ = MetaRecord::decode(&bytes);
+            let _ = MetadataRecord::decode(&bytes);
         }
     }
 }

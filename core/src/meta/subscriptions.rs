@@ -9,37 +9,39 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::alter::{Values, apply, config_records, owned};
-use super::{AlterOp, CONFIG_OF_CLIENT_METRICS, Meta, MetaError, put};
+use super::alter::{ConfigMap, apply, config_records, to_config_map};
+use super::{
+    AlterConfigOp, MetadataError, MetadataImage, RESOURCE_TYPE_CLIENT_METRICS, put_config,
+};
 
 /// Subscriptions by name.
-pub(super) type Subscriptions = BTreeMap<Arc<str>, Values>;
+pub(super) type ClientMetricsSubscriptions = BTreeMap<Arc<str>, ConfigMap>;
 
 /// The records to append, and the subscription's resulting configs.
-type Plan = (Vec<Bytes>, BTreeMap<Arc<str>, Arc<str>>);
+type SubscriptionPlan = (Vec<Bytes>, BTreeMap<Arc<str>, Arc<str>>);
 
-impl Meta {
+impl MetadataImage {
     /// Returns the names of all subscriptions.
     pub(crate) fn subscriptions(&self) -> impl Iterator<Item = &Arc<str>> {
         self.subscriptions.keys()
     }
 
     /// Returns one config of a subscription, if it is set.
-    pub(crate) fn subscription(&self, name: &str, setting: &str) -> Option<&str> {
-        self.subscriptions.get(name)?.get(setting).map(|value| &**value)
+    pub(crate) fn subscription(&self, name: &str, key: &str) -> Option<&str> {
+        self.subscriptions.get(name)?.get(key).map(|value| &**value)
     }
 
     /// Plans an incremental change to a subscription's configs.
     pub(crate) fn plan_alter_subscription(
         &self,
         name: &str,
-        ops: &[AlterOp],
-    ) -> Result<Plan, MetaError> {
+        ops: &[AlterConfigOp],
+    ) -> Result<SubscriptionPlan, MetadataError> {
         let mut after = self.subscriptions.get(name).cloned().unwrap_or_default();
         // Apache Kafka does not support APPEND or SUBTRACT on these configs.
         ops.iter().try_for_each(|op| apply(&mut after, op, None))?;
         let touched = ops.iter().map(|op| &*op.name);
-        Ok((config_records(CONFIG_OF_CLIENT_METRICS, name, &after, touched), after))
+        Ok((config_records(RESOURCE_TYPE_CLIENT_METRICS, name, &after, touched), after))
     }
 
     /// Plans the replacement of all configs of a subscription.
@@ -47,19 +49,19 @@ impl Meta {
         &self,
         name: &str,
         values: &[(String, String)],
-    ) -> Plan {
-        let after = owned(values);
-        let before = self.subscriptions.get(name).into_iter().flat_map(Values::keys);
+    ) -> SubscriptionPlan {
+        let after = to_config_map(values);
+        let before = self.subscriptions.get(name).into_iter().flat_map(ConfigMap::keys);
         let touched = before.chain(after.keys()).map(|name| &**name);
-        (config_records(CONFIG_OF_CLIENT_METRICS, name, &after, touched), after)
+        (config_records(RESOURCE_TYPE_CLIENT_METRICS, name, &after, touched), after)
     }
 
     pub(super) fn replay_subscription(
         &mut self,
         name: &str,
-        setting: Arc<str>,
+        key: Arc<str>,
         value: Option<Arc<str>>,
     ) {
-        put(&mut self.subscriptions, Arc::from(name), setting, value);
+        put_config(&mut self.subscriptions, Arc::from(name), key, value);
     }
 }

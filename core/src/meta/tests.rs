@@ -7,12 +7,16 @@ use proptest::prelude::*;
 use super::*;
 use crate::error::ErrorCode;
 
-fn empty() -> Meta {
-    Meta::new(MetaConfig::default(), IdSource::new(42))
+fn empty() -> MetadataImage {
+    MetadataImage::new(MetadataImageConfig::default(), IdGenerator::new(42))
 }
 
 /// Appends records to the log and replays them, as if they had been persisted.
-fn persist(meta: &mut Meta, log: &mut Vec<Bytes>, records: Vec<Bytes>) -> Vec<MetaChange> {
+fn persist(
+    meta: &mut MetadataImage,
+    log: &mut Vec<Bytes>,
+    records: Vec<Bytes>,
+) -> Vec<MetadataChange> {
     let mut changes = vec![];
     for record in records {
         changes.push(meta.replay(log.len() as Offset, &record).unwrap());
@@ -21,20 +25,20 @@ fn persist(meta: &mut Meta, log: &mut Vec<Bytes>, records: Vec<Bytes>) -> Vec<Me
     changes
 }
 
-fn booted() -> (Meta, Vec<Bytes>) {
+fn booted() -> (MetadataImage, Vec<Bytes>) {
     let (mut meta, mut log) = (empty(), vec![]);
     let boot = meta.plan_boot();
     persist(&mut meta, &mut log, boot);
     (meta, log)
 }
 
-fn create(meta: &mut Meta, log: &mut Vec<Bytes>, spec: &TopicSpec) -> TopicId {
+fn create(meta: &mut MetadataImage, log: &mut Vec<Bytes>, spec: &TopicSpec) -> TopicId {
     let plan = meta.plan_create(spec, false).unwrap();
     persist(meta, log, plan.records);
     plan.id
 }
 
-fn reload(log: &[Bytes]) -> Meta {
+fn reload(log: &[Bytes]) -> MetadataImage {
     let mut meta = empty();
     for (offset, record) in (0..).zip(log) {
         meta.replay(offset, record).unwrap();
@@ -42,7 +46,7 @@ fn reload(log: &[Bytes]) -> Meta {
     meta
 }
 
-fn code(result: Result<TopicPlan, MetaError>) -> ErrorCode {
+fn code(result: Result<TopicPlan, MetadataError>) -> ErrorCode {
     result.as_ref().err().map_or(ErrorCode::None, ErrorCode::from)
 }
 
@@ -56,7 +60,7 @@ fn only_first_start_writes_features_and_cluster_id() {
     let again = meta.plan_boot();
     assert_eq!(again.len(), 1);
     let changes = persist(&mut meta, &mut log, again);
-    assert_eq!(changes, [MetaChange::Booted { epoch: 1 }]);
+    assert_eq!(changes, [MetadataChange::Booted { epoch: 1 }]);
     assert_eq!(meta.cluster_id(), Some(cluster_id.as_str()));
 }
 
@@ -81,8 +85,8 @@ fn initial_features_match_kafka_4_4() {
 
 #[test]
 fn cluster_can_start_at_transaction_version_0() {
-    let config = MetaConfig { transaction_version: 0, ..MetaConfig::default() };
-    let (mut meta, mut log) = (Meta::new(config, IdSource::new(1)), vec![]);
+    let config = MetadataImageConfig { transaction_version: 0, ..MetadataImageConfig::default() };
+    let (mut meta, mut log) = (MetadataImage::new(config, IdGenerator::new(1)), vec![]);
     let boot = meta.plan_boot();
     persist(&mut meta, &mut log, boot);
     assert!(!meta.features().finalized.iter().any(|(name, _)| &**name == TRANSACTION_VERSION));
@@ -95,12 +99,12 @@ fn topic_exists_once_its_records_are_persisted() {
     let plan = meta.plan_create(&spec, false).unwrap();
     assert_eq!(meta.topic("in"), None);
     let changes = persist(&mut meta, &mut log, plan.records);
-    let partition = |partition| MetaChange::PartitionCreated {
+    let partition = |partition| MetadataChange::PartitionCreated {
         id: PartitionId { topic_id: plan.id, partition },
         topic: TopicPartition::new("in", partition),
     };
     let name = TopicName::from("in");
-    let created = MetaChange::TopicCreated { id: plan.id, name };
+    let created = MetadataChange::TopicCreated { id: plan.id, name };
     assert_eq!(changes, [created, partition(0), partition(1)]);
     let found = meta.partition_id(&TopicPartition::new("in", 1));
     assert_eq!(found, Some(PartitionId { topic_id: plan.id, partition: 1 }));
@@ -206,8 +210,8 @@ fn topic_config_falls_back_to_broker_config_then_default() {
     let static_configs = [("message.max.bytes", "777"), ("log.message.timestamp.type", "nonsense")];
     let static_configs =
         static_configs.map(|(name, value)| (Arc::from(name), Arc::from(value))).into();
-    let config = MetaConfig { static_configs, ..MetaConfig::default() };
-    let (mut meta, mut log) = (Meta::new(config, IdSource::new(1)), vec![]);
+    let config = MetadataImageConfig { static_configs, ..MetadataImageConfig::default() };
+    let (mut meta, mut log) = (MetadataImage::new(config, IdGenerator::new(1)), vec![]);
     create(&mut meta, &mut log, &TopicSpec::named("t"));
     let settings = meta.settings(meta.topic("t").unwrap());
     assert_eq!(settings.max_message_bytes, 777);
@@ -257,13 +261,13 @@ fn recreated_topic_has_new_id_and_no_old_configs() {
     let removal = meta.plan_delete("t").unwrap();
     assert_eq!(
         meta.plan_delete("t"),
-        Err(MetaError::UnknownTopic),
+        Err(MetadataError::UnknownTopic),
         "the topic is already being deleted"
     );
     let changes = persist(&mut meta, &mut log, removal);
     let name = TopicName::from("t");
-    assert_eq!(changes, [MetaChange::TopicDeleted { id: old, name, partitions: 1 }]);
-    assert_eq!(meta.plan_delete_by_id(old), Err(MetaError::UnknownTopicId));
+    assert_eq!(changes, [MetadataChange::TopicDeleted { id: old, name, partitions: 1 }]);
+    assert_eq!(meta.plan_delete_by_id(old), Err(MetadataError::UnknownTopicId));
     let new = create(&mut meta, &mut log, &TopicSpec::named("t"));
     assert_ne!(old, new);
     assert!(meta.topic("t").unwrap().configs.is_empty());
@@ -290,31 +294,31 @@ fn internal_topics_match_kafka_and_cannot_be_deleted() {
         assert_eq!(topic.partitions, 50);
         let settings = meta.settings(topic);
         assert!(settings.compact && settings.segment_bytes == 104_857_600);
-        assert_eq!(meta.plan_delete(name), Err(MetaError::Internal));
+        assert_eq!(meta.plan_delete(name), Err(MetadataError::Internal));
     }
 }
 
 #[test]
 fn producer_id_blocks_are_not_reused_after_restart_p32() {
     let (mut meta, mut log) = booted();
-    let block = |first| [MetaChange::ProducerIds { first, count: 1_000 }];
+    let block = |first| [MetadataChange::ProducerIds { first, count: 1_000 }];
     let first = meta.plan_producer_ids().unwrap();
     let second = meta.plan_producer_ids().unwrap();
     assert_eq!(persist(&mut meta, &mut log, first), block(0));
     assert_eq!(persist(&mut meta, &mut log, second), block(1_000));
-    let mut next_life = reload(&log);
-    let third = next_life.plan_producer_ids().unwrap();
-    assert_eq!(persist(&mut next_life, &mut log, third), block(2_000));
+    let mut restarted = reload(&log);
+    let third = restarted.plan_producer_ids().unwrap();
+    assert_eq!(persist(&mut restarted, &mut log, third), block(2_000));
 }
 
 #[test]
 fn corrupt_record_is_an_error() {
     let (mut meta, _) = booted();
-    assert!(matches!(meta.replay(9, &[1, 2, 0, 9]), Err(MetaError::Damaged(_))));
+    assert!(matches!(meta.replay(9, &[1, 2, 0, 9]), Err(MetadataError::Damaged(_))));
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum MetadataModelStep {
     Create(u8, i32),
     Delete(u8),
     Reserve,
@@ -322,22 +326,22 @@ enum Step {
     Crash,
 }
 
-fn step() -> impl Strategy<Value = (Step, bool)> {
+fn step() -> impl Strategy<Value = (MetadataModelStep, bool)> {
     let step = prop_oneof![
-        4 => (0_u8..4, 1_i32..4).prop_map(|(name, partitions)| Step::Create(name, partitions)),
-        2 => (0_u8..4).prop_map(Step::Delete),
-        3 => Just(Step::Reserve),
-        1 => Just(Step::Boot),
-        1 => Just(Step::Crash),
+        4 => (0_u8..4, 1_i32..4).prop_map(|(name, partitions)| MetadataModelStep::Create(name, partitions)),
+        2 => (0_u8..4).prop_map(MetadataModelStep::Delete),
+        3 => Just(MetadataModelStep::Reserve),
+        1 => Just(MetadataModelStep::Boot),
+        1 => Just(MetadataModelStep::Crash),
     ];
     (step, any::<bool>())
 }
 
 /// Returns the image without its in-flight state and id generator. A replay of the log must produce
 /// the same.
-fn image(meta: &Meta) -> Meta {
-    Meta {
-        ids: IdSource::new(0),
+fn image(meta: &MetadataImage) -> MetadataImage {
+    MetadataImage {
+        ids: IdGenerator::new(0),
         creating: BTreeMap::new(),
         deleting: BTreeSet::new(),
         reserving: BTreeMap::new(),
@@ -357,34 +361,34 @@ proptest! {
         let mut blocks = BTreeSet::new();
         for (step, succeeds) in steps {
             let planned = match &step {
-                Step::Create(name, partitions) => {
+                MetadataModelStep::Create(name, partitions) => {
                     let named = TopicSpec::named(&name.to_string());
                     meta.plan_create(&TopicSpec { partitions: *partitions, ..named }, false)
                         .map(|plan| plan.records)
                 }
-                Step::Delete(name) => meta.plan_delete(&name.to_string()),
-                Step::Reserve => meta.plan_producer_ids(),
-                Step::Boot => Ok(meta.plan_boot()),
-                Step::Crash => {
+                MetadataModelStep::Delete(name) => meta.plan_delete(&name.to_string()),
+                MetadataModelStep::Reserve => meta.plan_producer_ids(),
+                MetadataModelStep::Boot => Ok(meta.plan_boot()),
+                MetadataModelStep::Crash => {
                     meta = reload(&log);
                     lives += 1;
-                    meta.ids = IdSource::new(lives);
+                    meta.ids = IdGenerator::new(lives);
                     continue;
                 }
             };
             let Ok(records) = planned else { continue };
             if succeeds {
                 for change in persist(&mut meta, &mut log, records) {
-                    if let MetaChange::TopicCreated { id, .. } = change {
+                    if let MetadataChange::TopicCreated { id, .. } = change {
                         prop_assert!(topic_ids.insert(id));
-                    } else if let MetaChange::ProducerIds { first, count } = change {
+                    } else if let MetadataChange::ProducerIds { first, count } = change {
                         prop_assert_eq!(count, PRODUCER_ID_BLOCK);
                         prop_assert!(blocks.insert(first));
                     }
                 }
-            } else if let Step::Create(name, _) = step {
+            } else if let MetadataModelStep::Create(name, _) = step {
                 meta.creation_failed(&TopicName::from(name.to_string().as_str()));
-            } else if let Step::Delete(name) = step {
+            } else if let MetadataModelStep::Delete(name) = step {
                 let id = meta.topic(&name.to_string()).map(|topic| topic.id);
                 meta.deletion_failed(id.expect("a planned deletion refers to an existing topic"));
             }

@@ -5,18 +5,18 @@ use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
 use core::fmt;
 
-use crate::codec::{Reader, RecordFault};
+use crate::codec::{RecordDecodeError, RecordReader};
 
 const DELEGATION_TOKEN: u32 = 10;
 const REMOVE_DELEGATION_TOKEN: u32 = 26;
 
 /// Delegation tokens that are preserved in the metadata but not supported.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Unenforced {
+pub struct UnsupportedDelegationTokens {
     tokens: BTreeSet<String>,
 }
 
-impl Unenforced {
+impl UnsupportedDelegationTokens {
     pub(super) const fn new() -> Self {
         Self { tokens: BTreeSet::new() }
     }
@@ -25,8 +25,8 @@ impl Unenforced {
     ///
     /// # Errors
     /// Fails if a delegation token record cannot be decoded.
-    pub fn replay(&mut self, record: &[u8]) -> Result<(), RecordFault> {
-        let mut reader = Reader::new(record);
+    pub fn replay(&mut self, record: &[u8]) -> Result<(), RecordDecodeError> {
+        let mut reader = RecordReader::new(record);
         reader.uvarint()?;
         let kind = reader.uvarint()?;
         reader.uvarint()?;
@@ -53,7 +53,7 @@ impl Unenforced {
     }
 }
 
-impl fmt::Display for Unenforced {
+impl fmt::Display for UnsupportedDelegationTokens {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.tokens.is_empty() {
             return Ok(());
@@ -79,18 +79,18 @@ mod tests {
     fn removed_token_is_not_counted() {
         let time = "0000000000000001";
         let token = format!("010a00 02 61 02 62 01 {time} {time} {time} 03 6964 00");
-        let mut kept = Unenforced::default();
-        kept.replay(&bytes(&token)).expect("valid token record");
-        assert_eq!(kept.to_string(), "1 delegation tokens");
-        kept.replay(&bytes("011a00 03 6964 00")).expect("valid removal record");
-        assert!(kept.is_empty());
+        let mut tokens = UnsupportedDelegationTokens::default();
+        tokens.replay(&bytes(&token)).expect("valid token record");
+        assert_eq!(tokens.to_string(), "1 delegation tokens");
+        tokens.replay(&bytes("011a00 03 6964 00")).expect("valid removal record");
+        assert!(tokens.is_empty());
     }
 
     #[test]
     fn truncated_records_are_errors() {
         for kind in ["0a", "1a"] {
-            let cut = bytes(&format!("01{kind}00 05"));
-            assert!(Unenforced::default().replay(&cut).is_err(), "{kind}");
+            let truncated = bytes(&format!("01{kind}00 05"));
+            assert!(UnsupportedDelegationTokens::default().replay(&truncated).is_err(), "{kind}");
         }
     }
 }

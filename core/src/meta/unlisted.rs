@@ -4,12 +4,15 @@
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 
-use super::{ConfigSource, Meta};
-use crate::config::{OTHERS, OtherKind, PROPERTIES, Property, of_listener, other_of};
+use super::{ConfigSource, MetadataImage};
+use crate::config::{
+    ConfigDefType, DESCRIBE_ONLY_CONFIGS, PROPERTIES, PropertyDef, find_describe_only,
+    strip_listener_prefix,
+};
 
 /// A configured broker config whose name is in no table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Unlisted<'a> {
+pub struct ListenerConfigEntry<'a> {
     /// The full name, including prefixes.
     pub name: &'a str,
     /// The effective value.
@@ -20,25 +23,28 @@ pub struct Unlisted<'a> {
     pub type_id: i8,
 }
 
-impl Meta {
+impl MetadataImage {
     /// Describes the prefixed configs of this broker. If `cluster_defaults_only` is true, describes
     /// only the dynamic cluster-wide defaults.
-    pub fn describe_unlisted(&self, of_all: bool) -> impl Iterator<Item = Unlisted<'_>> {
+    pub fn describe_unlisted(
+        &self,
+        cluster_defaults_only: bool,
+    ) -> impl Iterator<Item = ListenerConfigEntry<'_>> {
         let layers = [
             (ConfigSource::StaticBroker, &self.config.static_configs),
             (ConfigSource::DynamicDefaultBroker, &self.cluster_configs),
             (ConfigSource::DynamicBroker, &self.broker_configs),
         ];
-        let mut holding: BTreeMap<&str, (&Arc<str>, ConfigSource)> = BTreeMap::new();
+        let mut effective: BTreeMap<&str, (&Arc<str>, ConfigSource)> = BTreeMap::new();
         for (source, values) in layers {
-            if of_all && source != ConfigSource::DynamicDefaultBroker {
+            if cluster_defaults_only && source != ConfigSource::DynamicDefaultBroker {
                 continue;
             }
             // Sources with higher precedence come later and overwrite earlier ones.
             let named = values.iter().filter(|(name, _)| is_unlisted(name));
-            holding.extend(named.map(|(name, value)| (&**name, (value, source))));
+            effective.extend(named.map(|(name, value)| (&**name, (value, source))));
         }
-        holding.into_iter().map(|(name, (value, source))| Unlisted {
+        effective.into_iter().map(|(name, (value, source))| ListenerConfigEntry {
             name,
             value,
             source,
@@ -49,16 +55,18 @@ impl Meta {
 
 fn is_unlisted(name: &str) -> bool {
     PROPERTIES.iter().all(|known| known.name != name)
-        && OTHERS.iter().all(|known| known.name != name)
+        && DESCRIBE_ONLY_CONFIGS.iter().all(|known| known.name != name)
 }
 
 /// Returns the type of the unprefixed config. An unknown config is treated as a password, because
 /// it may be sensitive.
 fn type_id(name: &str) -> i8 {
-    let own = of_listener(name);
-    let known = PROPERTIES.iter().find(|known| Some(known.name) == own).map(Property::type_id);
-    let of_others = || own.and_then(|_| other_of(name)).map(|other| other.kind as i8);
-    known.or_else(of_others).unwrap_or(OtherKind::Password as i8)
+    let unprefixed = strip_listener_prefix(name);
+    let known =
+        PROPERTIES.iter().find(|known| Some(known.name) == unprefixed).map(PropertyDef::type_id);
+    let describe_only =
+        || unprefixed.and_then(|_| find_describe_only(name)).map(|other| other.kind as i8);
+    known.or_else(describe_only).unwrap_or(ConfigDefType::Password as i8)
 }
 
 #[cfg(test)]
@@ -68,11 +76,11 @@ mod tests {
     #[test]
     fn listener_config_has_the_type_of_the_unprefixed_config() {
         for (name, kind) in [
-            ("listener.name.inside.ssl.keystore.location", OtherKind::Text),
-            ("listener.name.inside.ssl.keystore.password", OtherKind::Password),
-            ("listener.name.inside.plain.sasl.jaas.config", OtherKind::Password),
-            ("listener.name.inside.max.connections", OtherKind::Int),
-            ("config.providers.vault.param.token", OtherKind::Password),
+            ("listener.name.inside.ssl.keystore.location", ConfigDefType::Text),
+            ("listener.name.inside.ssl.keystore.password", ConfigDefType::Password),
+            ("listener.name.inside.plain.sasl.jaas.config", ConfigDefType::Password),
+            ("listener.name.inside.max.connections", ConfigDefType::Int),
+            ("config.providers.vault.param.token", ConfigDefType::Password),
         ] {
             assert!(is_unlisted(name));
             assert_eq!(type_id(name), kind as i8, "{name}");

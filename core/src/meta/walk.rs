@@ -2,12 +2,15 @@
 
 use core::ops::Bound;
 
-use super::{Meta, Topic};
+use super::{MetadataImage, TopicImage};
 use crate::types::TopicName;
 
-impl Meta {
+impl MetadataImage {
     /// Returns the topics after `name` in name order, or all topics if it is `None`.
-    pub(crate) fn topics_after(&self, name: Option<&TopicName>) -> impl Iterator<Item = &Topic> {
+    pub(crate) fn topics_after(
+        &self,
+        name: Option<&TopicName>,
+    ) -> impl Iterator<Item = &TopicImage> {
         let from = name.map_or(Bound::Unbounded, Bound::Excluded);
         self.topics.range::<TopicName, _>((from, Bound::Unbounded)).map(|(_, topic)| topic)
     }

@@ -15,7 +15,7 @@ use kacrab_protocol::generated::{
     ListGroupsRequestData, SyncGroupRequestData,
 };
 
-use super::testing::Bench;
+use super::testing::TestNode;
 use crate::error::ErrorCode;
 use crate::io::{ConnId, Input, RequestId};
 use crate::wire::{Request, Response};
@@ -41,9 +41,9 @@ fn join(member: &KafkaString) -> Request {
 fn sync(
     member: &KafkaString,
     generation_id: i32,
-    given: &[(&KafkaString, &'static [u8])],
+    assignments: &[(&KafkaString, &'static [u8])],
 ) -> Request {
-    let given = given.iter().map(|(member, assignment)| SyncGroupRequestAssignment {
+    let assignments = assignments.iter().map(|(member, assignment)| SyncGroupRequestAssignment {
         member_id: (*member).clone(),
         assignment: Bytes::from_static(assignment),
         ..Default::default()
@@ -54,80 +54,82 @@ fn sync(
         member_id: member.clone(),
         protocol_type: Some(KafkaString::from_static("consumer")),
         protocol_name: Some(KafkaString::from_static("range")),
-        assignments: given.collect(),
+        assignments: assignments.collect(),
         ..Default::default()
     })
 }
 
-fn beat(bench: &mut Bench, member: &KafkaString, generation_id: i32) -> ErrorCode {
+fn heartbeat(node: &mut TestNode, member: &KafkaString, generation_id: i32) -> ErrorCode {
     let request = Request::Heartbeat(HeartbeatRequestData {
         group_id: G,
         generation_id,
         member_id: member.clone(),
         ..Default::default()
     });
-    let Response::Heartbeat(answer) = bench.ask(4, request) else { panic!() };
-    ErrorCode::from(answer.error_code)
+    let Response::Heartbeat(response) = node.call(4, request) else { panic!() };
+    ErrorCode::from(response.error_code)
 }
 
 /// Starts a node that is ready to coordinate groups. As in Kafka, FindCoordinator creates the
 /// offsets topic.
-fn serving() -> Bench {
-    let mut bench = Bench::start();
+fn start_coordinator() -> TestNode {
+    let mut node = TestNode::start();
     let coordinator_keys = vec![G];
     let request = FindCoordinatorRequestData { coordinator_keys, ..Default::default() };
-    let id = bench.send(4, Request::FindCoordinator(request));
-    bench.pass_ms(1_000);
-    let Some(Response::FindCoordinator(found)) = bench.take(id) else { panic!() };
+    let id = node.send(4, Request::FindCoordinator(request));
+    node.pass_ms(1_000);
+    let Some(Response::FindCoordinator(found)) = node.take(id) else { panic!() };
     assert_eq!(found.coordinators.len(), 1);
-    bench
+    node
 }
 
-fn joined(bench: &mut Bench, id: RequestId) -> JoinGroupResponseData {
-    let Some(Response::JoinGroup(answer)) = bench.take(id) else {
+fn joined(node: &mut TestNode, id: RequestId) -> JoinGroupResponseData {
+    let Some(Response::JoinGroup(response)) = node.take(id) else {
         panic!("expected a JoinGroup response")
     };
-    answer
+    response
 }
 
 /// Obtains a member id and sends a JoinGroup. Returns the member id and the pending request.
-fn enter(bench: &mut Bench) -> (KafkaString, RequestId) {
-    let Response::JoinGroup(answer) = bench.ask(9, join(&KafkaString::default())) else { panic!() };
-    assert_eq!(answer.error_code, ErrorCode::MemberIdRequired.code());
-    assert_eq!((answer.generation_id, answer.protocol_name), (-1, None));
-    let id = bench.send(9, join(&answer.member_id));
-    (answer.member_id, id)
+fn start_join(node: &mut TestNode) -> (KafkaString, RequestId) {
+    let Response::JoinGroup(response) = node.call(9, join(&KafkaString::default())) else {
+        panic!()
+    };
+    assert_eq!(response.error_code, ErrorCode::MemberIdRequired.code());
+    assert_eq!((response.generation_id, response.protocol_name), (-1, None));
+    let id = node.send(9, join(&response.member_id));
+    (response.member_id, id)
 }
 
-fn assignment(bench: &mut Bench, id: RequestId) -> Bytes {
-    let Some(Response::SyncGroup(answer)) = bench.take(id) else {
+fn assignment(node: &mut TestNode, id: RequestId) -> Bytes {
+    let Some(Response::SyncGroup(response)) = node.take(id) else {
         panic!("expected a SyncGroup response")
     };
-    assert_eq!(answer.error_code, 0);
-    answer.assignment
+    assert_eq!(response.error_code, 0);
+    response.assignment
 }
 
 #[test]
 fn group_survives_a_crash_and_is_deleted_after_members_leave() {
-    let mut bench = serving();
+    let mut node = start_coordinator();
     let conn = ConnId(1);
-    bench.input(Input::ConnectionOpened { conn, host: Arc::from("/10.0.0.1") });
-    let ((a, join_a), (b, join_b)) = (enter(&mut bench), enter(&mut bench));
-    bench.pass_ms(7_000);
-    let (reply_a, reply_b) = (joined(&mut bench, join_a), joined(&mut bench, join_b));
+    node.input(Input::ConnectionOpened { conn, host: Arc::from("/10.0.0.1") });
+    let ((a, join_a), (b, join_b)) = (start_join(&mut node), start_join(&mut node));
+    node.pass_ms(7_000);
+    let (reply_a, reply_b) = (joined(&mut node, join_a), joined(&mut node, join_b));
     assert_eq!(reply_a.leader, reply_b.leader);
     let (leader, other) = if reply_a.leader == a { (a, b) } else { (b, a) };
-    let waiting = bench.send(5, sync(&other, 1, &[]));
-    let led = bench.send(5, sync(&leader, 1, &[(&leader, b"L"), (&other, b"O")]));
-    assert_eq!(assignment(&mut bench, led), "L");
-    assert_eq!(assignment(&mut bench, waiting), "O");
+    let waiting = node.send(5, sync(&other, 1, &[]));
+    let led = node.send(5, sync(&leader, 1, &[(&leader, b"L"), (&other, b"O")]));
+    assert_eq!(assignment(&mut node, led), "L");
+    assert_eq!(assignment(&mut node, waiting), "O");
 
-    let mut bench = bench.crash();
-    assert_eq!(beat(&mut bench, &other, 1), ErrorCode::None);
-    let again = bench.send(5, sync(&other, 1, &[]));
-    assert_eq!(assignment(&mut bench, again), "O");
+    let mut node = node.crash();
+    assert_eq!(heartbeat(&mut node, &other, 1), ErrorCode::None);
+    let again = node.send(5, sync(&other, 1, &[]));
+    assert_eq!(assignment(&mut node, again), "O");
     let request = DescribeGroupsRequestData { groups: vec![G], ..Default::default() };
-    let described = bench.ask(6, Request::DescribeGroups(request));
+    let described = node.call(6, Request::DescribeGroups(request));
     let Response::DescribeGroups(described) = described else { panic!() };
     let group = &described.groups[0];
     assert_eq!((group.group_state.as_str(), group.protocol_data.as_str()), ("Stable", "range"));
@@ -137,21 +139,21 @@ fn group_survives_a_crash_and_is_deleted_after_members_leave() {
     for member in [&leader, &other] {
         let members = vec![MemberIdentity { member_id: member.clone(), ..Default::default() }];
         let request = LeaveGroupRequestData { group_id: G, members, ..Default::default() };
-        let Response::LeaveGroup(left) = bench.ask(5, Request::LeaveGroup(request)) else {
+        let Response::LeaveGroup(left) = node.call(5, Request::LeaveGroup(request)) else {
             panic!()
         };
         assert_eq!((left.error_code, left.members[0].error_code), (0, 0));
     }
-    bench.pass_ms(60_000);
+    node.pass_ms(60_000);
     let Response::ListGroups(listed) =
-        bench.ask(5, Request::ListGroups(ListGroupsRequestData::default()))
+        node.call(5, Request::ListGroups(ListGroupsRequestData::default()))
     else {
         panic!()
     };
     assert_eq!(listed.groups[0].group_state.as_str(), "Empty");
     let groups_names = vec![G, KafkaString::from_static("none")];
     let request = DeleteGroupsRequestData { groups_names, ..Default::default() };
-    let Response::DeleteGroups(deleted) = bench.ask(3, Request::DeleteGroups(request)) else {
+    let Response::DeleteGroups(deleted) = node.call(3, Request::DeleteGroups(request)) else {
         panic!()
     };
     let codes: Vec<i16> = deleted.results.iter().map(|one| one.error_code).collect();
@@ -160,12 +162,12 @@ fn group_survives_a_crash_and_is_deleted_after_members_leave() {
 
 #[test]
 fn member_that_disconnects_during_join_stays_until_session_timeout() {
-    let mut bench = serving();
-    let (member, join) = enter(&mut bench);
-    bench.input(Input::ConnectionClosed { conn: ConnId(1) });
-    bench.pass_ms(7_000);
-    assert_eq!(bench.take(join), None);
-    assert_eq!(beat(&mut bench, &member, 1), ErrorCode::None);
-    bench.pass_ms(60_000);
-    assert_eq!(beat(&mut bench, &member, 1), ErrorCode::UnknownMemberId);
+    let mut node = start_coordinator();
+    let (member, join) = start_join(&mut node);
+    node.input(Input::ConnectionClosed { conn: ConnId(1) });
+    node.pass_ms(7_000);
+    assert_eq!(node.take(join), None);
+    assert_eq!(heartbeat(&mut node, &member, 1), ErrorCode::None);
+    node.pass_ms(60_000);
+    assert_eq!(heartbeat(&mut node, &member, 1), ErrorCode::UnknownMemberId);
 }

@@ -14,18 +14,19 @@ mod testing;
 mod tests;
 
 pub use self::figures::{
-    CommittedOffset, Figures, GroupFigures, HeldPartition, PartitionFigures, Survey, TopicFigures,
+    BlockedPartition, BrokerMetrics, CommittedOffset, GroupMetrics, MetricsScan, PartitionMetrics,
+    TopicMetrics,
 };
-use self::shared::Shared;
-use crate::access::Access;
-use crate::api::{self, Broker, Clients, Context};
-use crate::cluster::{Contact, Lag};
+use self::shared::ClusterRuntime;
+use crate::access::AccessImage;
+use crate::api::{self, ApiBroker, ApiState, RequestContext};
+use crate::cluster::{BrokerRegistration, BucketLag};
 use crate::config::{BrokerConfig, LogLevels};
 use crate::io::{ConnId, Input, Output, Ticket};
-use crate::meta::Unenforced;
+use crate::meta::UnsupportedDelegationTokens;
 use crate::partition::Partition;
-use crate::quota::Quotas;
-use crate::store::Load;
+use crate::quota::ClientQuotas;
+use crate::store::StorePressure;
 use crate::store::TurnId;
 use crate::time::{Now, Timestamp};
 use crate::txn::TxnCoordinator;
@@ -34,34 +35,34 @@ use crate::types::Offset;
 /// A sans-IO broker.
 #[derive(Clone, Debug)]
 pub struct Node {
-    broker: Broker,
+    broker: ApiBroker,
     /// The cluster state, if the node stores its logs in a bucket.
-    shared: Option<alloc::boxed::Box<Shared>>,
+    cluster: Option<alloc::boxed::Box<ClusterRuntime>>,
 }
 
 impl Node {
     /// Creates a standalone node. It reads nothing until it receives [`Input::Start`].
     #[must_use]
     pub fn new(config: BrokerConfig) -> Self {
-        let clients = Clients::new(&config);
-        Self { broker: Broker::new(config, clients), shared: None }
+        let clients = ApiState::new(&config);
+        Self { broker: ApiBroker::new(config, clients), cluster: None }
     }
 
     /// Creates a clustered node whose driver assigns partition leadership and acts as the shared
     /// store that persists its changes.
     #[must_use]
     pub fn member(config: BrokerConfig) -> Self {
-        let clients = Clients::new(&config);
-        Self { broker: Broker::member(config, clients), shared: None }
+        let clients = ApiState::new(&config);
+        Self { broker: ApiBroker::clustered(config, clients), cluster: None }
     }
 
     /// Creates a clustered node that stores its logs in a bucket shared with the other brokers.
     #[must_use]
     pub fn in_bucket(config: BrokerConfig) -> Self {
-        let clients = Clients::new(&config);
-        let mut broker = Broker::in_bucket(config, clients);
-        let shared = Some(alloc::boxed::Box::new(Shared::new(&mut broker)));
-        Self { broker, shared }
+        let clients = ApiState::new(&config);
+        let mut broker = ApiBroker::in_bucket(config, clients);
+        let cluster = Some(alloc::boxed::Box::new(ClusterRuntime::new(&mut broker)));
+        Self { broker, cluster }
     }
 
     /// Handles one input. All outputs of the previous input must have been polled.
@@ -73,13 +74,13 @@ impl Node {
         let broker = &mut self.broker;
         debug_assert!(broker.is_drained(), "all outputs must be polled before the next input");
         broker.now = now;
-        if let Some(shared) = &mut self.shared {
-            match shared.takes(broker, now, input) {
-                Some(input) => take(broker, input),
+        if let Some(cluster) = &mut self.cluster {
+            match cluster.intercept_input(broker, now, input) {
+                Some(input) => route_input(broker, input),
                 None => return,
             }
         } else {
-            take(broker, input);
+            route_input(broker, input);
         }
         broker.end_input();
     }
@@ -87,8 +88,8 @@ impl Node {
     /// Returns the next output, or `None` once the input and all internal messages it caused have
     /// been processed.
     pub fn poll_output(&mut self, now: Now) -> Option<Output> {
-        match &mut self.shared {
-            Some(shared) => shared.poll_output(&mut self.broker, now),
+        match &mut self.cluster {
+            Some(cluster) => cluster.poll_output(&mut self.broker, now),
             None => self.broker.poll_output(now),
         }
     }
@@ -96,36 +97,36 @@ impl Node {
     /// Returns the time at which the node needs the next [`Input::Tick`], if any.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Timestamp> {
-        let shared = self.shared.as_ref().and_then(|shared| shared.membership.next_timeout());
-        self.broker.next_timeout().into_iter().chain(shared).min()
+        let cluster = self.cluster.as_ref().and_then(|cluster| cluster.membership.next_timeout());
+        self.broker.next_timeout().into_iter().chain(cluster).min()
     }
 
     /// Returns a read-only view for oracles and tools.
     #[must_use]
-    pub fn view(&self) -> View<'_> {
-        View { broker: &self.broker, shared: self.shared.as_deref() }
+    pub fn view(&self) -> NodeView<'_> {
+        NodeView { broker: &self.broker, cluster: self.cluster.as_deref() }
     }
 }
 
 /// Routes an input to the component that handles it.
-fn take(broker: &mut Broker, input: Input) {
+fn route_input(broker: &mut ApiBroker, input: Input) {
     let now = broker.now;
     match input {
         Input::Start => broker.start(),
         Input::Request { id, conn, version, client_id, request } => {
-            let context = Context {
+            let context = RequestContext {
                 id,
                 conn,
                 version,
                 client_id,
-                admitted: false,
+                authorized: false,
                 charged: false,
                 resumed: false,
             };
             api::dispatch(broker, context, request);
         }
         Input::ConnectionOpened { conn, host } => broker.clients.connected(conn, host),
-        Input::LoggedIn { conn, principal } => broker.clients.logged_in(conn, principal),
+        Input::LoggedIn { conn, principal } => broker.clients.authenticated(conn, principal),
         Input::ConnectionClosed { conn } => api::disconnected(broker, conn),
         Input::FileDone { ticket, result } => broker.store.done(now, ticket, result),
         Input::JobDone { ticket, done } => broker.store.job_done(ticket, done),
@@ -138,12 +139,12 @@ fn take(broker: &mut Broker, input: Input) {
 
 /// A read-only view of a node, for drivers, oracles and tools.
 #[derive(Clone, Copy, Debug)]
-pub struct View<'a> {
-    broker: &'a Broker,
-    shared: Option<&'a Shared>,
+pub struct NodeView<'a> {
+    broker: &'a ApiBroker,
+    cluster: Option<&'a ClusterRuntime>,
 }
 
-impl<'a> View<'a> {
+impl<'a> NodeView<'a> {
     /// Returns all open partitions.
     pub fn partitions(&self) -> impl Iterator<Item = &'a Partition> {
         self.broker.partitions.values()
@@ -164,7 +165,7 @@ impl<'a> View<'a> {
 
     /// Returns the ACLs and SCRAM credentials.
     #[must_use]
-    pub const fn access(&self) -> &'a Access {
+    pub const fn access(&self) -> &'a AccessImage {
         self.broker.meta.access()
     }
 
@@ -189,7 +190,7 @@ impl<'a> View<'a> {
 
     /// Returns the client quotas. The driver enforces the per-address quotas.
     #[must_use]
-    pub const fn quotas(&self) -> &'a Quotas {
+    pub const fn quotas(&self) -> &'a ClientQuotas {
         self.broker.meta.quotas()
     }
 
@@ -203,34 +204,34 @@ impl<'a> View<'a> {
 
     /// Returns the metadata that Apache Kafka would enforce but this release does not.
     #[must_use]
-    pub const fn unenforced(&self) -> &'a Unenforced {
+    pub const fn unenforced(&self) -> &'a UnsupportedDelegationTokens {
         self.broker.meta.unenforced()
     }
 
     /// Returns the live brokers, including this one. Empty if the node does not use a bucket or has
     /// not joined the cluster yet.
     #[must_use]
-    pub fn members(&self) -> &'a [Contact] {
-        self.shared.map_or(&[], |shared| shared.membership.contacts())
+    pub fn members(&self) -> &'a [BrokerRegistration] {
+        self.cluster.map_or(&[], |cluster| cluster.membership.brokers())
     }
 
     /// Returns whether the node uses a bucket and, as far as it knows, is currently part of the
     /// cluster. If it is not, other brokers take over its partitions.
     #[must_use]
     pub fn is_in_bucket(&self) -> bool {
-        let membership = self.shared.map(|shared| &shared.membership);
-        membership.is_some_and(|it| !it.is_out() && !it.is_cut_off(self.broker.now.at))
+        let membership = self.cluster.map(|cluster| &cluster.membership);
+        membership.is_some_and(|it| !it.has_no_incarnation() && !it.is_cut_off(self.broker.now.at))
     }
 
     /// Returns the backlog of writes to the bucket, which is empty if the node does not use one.
     #[must_use]
-    pub fn lag(&self) -> Lag {
-        self.shared.map(|shared| shared.membership.lag()).unwrap_or_default()
+    pub fn lag(&self) -> BucketLag {
+        self.cluster.map(|cluster| cluster.membership.lag()).unwrap_or_default()
     }
 
     /// Returns the current load on the store.
     #[must_use]
-    pub fn load(&self) -> Load {
+    pub fn load(&self) -> StorePressure {
         self.broker.store.load()
     }
 

@@ -63,16 +63,16 @@ impl AbortedIndex {
     }
 
     /// Removes the entries that no fetch at or above `log_start` can overlap.
-    pub(super) fn forget_below(&mut self, log_start: Offset) {
+    pub(super) fn remove_below(&mut self, log_start: Offset) {
         while self.entries.front().is_some_and(|first| first.last_offset < log_start) {
             self.entries.pop_front();
         }
     }
 
     /// Replaces the entries with a marker below `end`.
-    pub(super) fn replace_below(&mut self, end: Offset, left: Vec<AbortedTxn>) {
+    pub(super) fn replace_below(&mut self, end: Offset, remaining: Vec<AbortedTxn>) {
         let above = self.entries.split_off(self.entries.partition_point(|it| it.last_offset < end));
-        self.entries = left.into_iter().chain(above).collect();
+        self.entries = remaining.into_iter().chain(above).collect();
     }
 
     /// Returns the entries with a marker below `offset` that have not been drained yet.
@@ -155,9 +155,9 @@ mod tests {
         let mut index = AbortedIndex::default();
         index.push(Q);
         index.push(P);
-        index.forget_below(Q.last_offset);
+        index.remove_below(Q.last_offset);
         assert_eq!(index.overlapping(0, 4), [P, Q], "a marker at the log start offset is kept");
-        index.forget_below(P.last_offset);
+        index.remove_below(P.last_offset);
         assert_eq!(index.overlapping(0, 4), [P]);
     }
 }

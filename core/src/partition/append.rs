@@ -2,17 +2,17 @@
 //! (`docs/protocol.md` §2.1 rows 12 and 19 to 25, §2.2, §2.3, §2.5, §6.4; `UnifiedLog.append`).
 
 use super::error::AppendError;
-use super::producers::ProducerEntry;
-use super::rollback::{ProducerUndo, TxnChange, Undo};
-use super::verification::{Guard, Verification};
+use super::producers::ProducerStateEntry;
+use super::rollback::{AppendUndo, ProducerUndo, TxnChange};
+use super::verification::{VerificationGuard, VerificationRequirement};
 use super::{AbortedTxn, Partition, TimestampType, log_validator, markers};
 use crate::batch::{BatchHeader, CheckedBatch, StoredBatch, control_batch, recompressed};
 use crate::mark;
-use crate::types::{Decision, Marker, Offset, ProducerEpoch, ProducerId};
+use crate::types::{Offset, ProducerEpoch, ProducerId, TxnDecision, TxnMarker};
 
 /// The source of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Origin {
+pub enum AppendOrigin {
     /// A client's Produce request.
     Client,
     /// A coordinator on this node. Sequence and duplicate checks are skipped.
@@ -34,7 +34,7 @@ pub struct NewBatch {
 
 /// The outcome of appending a data batch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Appended {
+pub enum AppendOutcome {
     /// The batch is new.
     New(NewBatch),
     /// The batch is already in the log, though possibly not yet persisted. The response waits for
@@ -50,7 +50,7 @@ pub enum Appended {
     },
 }
 
-impl Appended {
+impl AppendOutcome {
     /// Returns the offset of the batch's first record.
     #[must_use]
     pub const fn base_offset(&self) -> Offset {
@@ -71,54 +71,54 @@ impl Partition {
         &mut self,
         now_ms: i64,
         batch: &CheckedBatch,
-        origin: Origin,
-        guard: Option<Guard>,
-    ) -> Result<Appended, AppendError> {
-        let appended = self.append_judged(now_ms, batch, origin, guard);
+        origin: AppendOrigin,
+        guard: Option<VerificationGuard>,
+    ) -> Result<AppendOutcome, AppendError> {
+        let appended = self.validate_and_append(now_ms, batch, origin, guard);
         if let Err(error) = &appended
-            && origin == Origin::Client
+            && origin == AppendOrigin::Client
         {
-            self.note_refusal(now_ms, batch.header(), error);
+            self.on_batch_rejected(now_ms, batch.header(), error);
         }
         appended
     }
 
-    fn append_judged(
+    fn validate_and_append(
         &mut self,
         now_ms: i64,
         batch: &CheckedBatch,
-        origin: Origin,
-        guard: Option<Guard>,
-    ) -> Result<Appended, AppendError> {
+        origin: AppendOrigin,
+        guard: Option<VerificationGuard>,
+    ) -> Result<AppendOutcome, AppendError> {
         let header = batch.header();
-        self.judge_size(batch.size())?;
+        self.check_max_message_bytes(batch.size())?;
         if header.is_control() {
             return Err(AppendError::ControlBatch);
         }
-        if origin == Origin::Client {
-            log_validator::judge(&self.config, &self.topic, now_ms, batch)?;
+        if origin == AppendOrigin::Client {
+            log_validator::validate_keys_and_timestamps(&self.config, &self.topic, now_ms, batch)?;
         }
-        self.judge_segment(batch.size())?;
+        self.check_segment_bytes(batch.size())?;
         let entry = self.producers.get(&header.producer_id).filter(|_| header.has_producer());
-        if let Some(known) = entry.filter(|_| origin == Origin::Client)
+        if let Some(known) = entry.filter(|_| origin == AppendOrigin::Client)
             && let Some(same) = known.duplicate_of(header)
         {
             mark!(DedupHit);
-            return Ok(Appended::Duplicate {
+            return Ok(AppendOutcome::Duplicate {
                 base_offset: same.first_offset(),
                 last_offset: same.last_offset,
                 timestamp_ms: same.timestamp_ms,
             });
         }
         if header.has_producer() {
-            let entry = entry.unwrap_or(&ProducerEntry::UNKNOWN);
-            self.judge_transaction(header, entry, guard)?;
-            self.judge_sequence(header, entry, origin)?;
+            let entry = entry.unwrap_or(&ProducerStateEntry::UNKNOWN);
+            self.check_transaction(header, entry, guard)?;
+            self.check_sequence(header, entry, origin)?;
         }
-        let batch = self.in_topics_codec(batch)?;
-        let new = self.place(now_ms, batch)?;
-        self.take_data(new.batch.header());
-        Ok(Appended::New(new))
+        let batch = self.maybe_recompress(batch)?;
+        let new = self.assign_offsets(now_ms, batch)?;
+        self.update_producer_state(new.batch.header());
+        Ok(AppendOutcome::New(new))
     }
 
     /// Validates a marker (`docs/protocol.md` §6.4) and assigns its control batch the next offset.
@@ -128,10 +128,14 @@ impl Partition {
     /// Returns an [`AppendError`], usually [`AppendError::InvalidProducerEpoch`] or
     /// [`AppendError::CoordinatorFenced`], if the marker is rejected. The partition is unchanged in
     /// that case.
-    pub fn append_marker(&mut self, now_ms: i64, marker: &Marker) -> Result<NewBatch, AppendError> {
+    pub fn append_marker(
+        &mut self,
+        now_ms: i64,
+        marker: &TxnMarker,
+    ) -> Result<NewBatch, AppendError> {
         let known = self.producers.get(&marker.producer_id).copied();
-        let mut entry = known.unwrap_or(ProducerEntry::UNKNOWN);
-        markers::judge(marker, &entry)?;
+        let mut entry = known.unwrap_or(ProducerStateEntry::UNKNOWN);
+        markers::validate_marker(marker, &entry)?;
         let base_offset = self.log_end;
         let log_end = base_offset.checked_add(1).ok_or(AppendError::OffsetsExhausted)?;
         let batch = control_batch(marker, now_ms).store_at(
@@ -143,7 +147,7 @@ impl Partition {
         let verification =
             self.verifications.remove_for_marker(marker.producer_id, marker.producer_epoch);
         self.log_end = log_end;
-        self.complete(marker.producer_id, first, base_offset, marker.decision);
+        self.complete_transaction(marker.producer_id, first, base_offset, marker.decision);
         self.producers.insert(marker.producer_id, entry);
         let producer = Some(ProducerUndo {
             producer_id: marker.producer_id,
@@ -151,7 +155,7 @@ impl Partition {
             verification,
             transaction: first.map_or(TxnChange::None, TxnChange::Completed),
         });
-        self.undo.push_back(Undo { last_offset: base_offset, producer });
+        self.undo.push_back(AppendUndo { last_offset: base_offset, producer });
         Ok(NewBatch { batch, base_offset, last_offset: base_offset, log_append_time_ms: -1 })
     }
 
@@ -172,17 +176,17 @@ impl Partition {
         producer_epoch: ProducerEpoch,
         base_sequence: i32,
         supports_epoch_bump: bool,
-    ) -> Result<Verification, AppendError> {
+    ) -> Result<VerificationRequirement, AppendError> {
         if !self.config.verification_enabled && !supports_epoch_bump {
-            return Ok(Verification::NotNeeded);
+            return Ok(VerificationRequirement::NotNeeded);
         }
         if let Some(entry) = self.producers.get(&producer_id) {
-            judge_epoch(producer_id, producer_epoch, entry)?;
+            check_producer_epoch(producer_id, producer_epoch, entry)?;
             if entry.has_open_transaction(producer_epoch) {
-                return Ok(Verification::NotNeeded);
+                return Ok(VerificationRequirement::NotNeeded);
             }
         }
-        Ok(Verification::Needed(self.verifications.begin(
+        Ok(VerificationRequirement::Needed(self.verifications.begin(
             now_ms,
             producer_id,
             producer_epoch,
@@ -193,20 +197,20 @@ impl Partition {
 
     /// Recompresses the batch with the topic's codec if necessary, and checks its size again, as
     /// Kafka does.
-    fn in_topics_codec(&self, batch: &CheckedBatch) -> Result<CheckedBatch, AppendError> {
+    fn maybe_recompress(&self, batch: &CheckedBatch) -> Result<CheckedBatch, AppendError> {
         match self.config.compression {
             Some(codec) if batch.header().compression() != Some(codec) => {
                 mark!(BatchRecompressed);
-                let packed = recompressed(batch, codec).ok_or(AppendError::Recompression)?;
-                self.judge_size(packed.size())?;
-                self.judge_segment(packed.size())?;
-                Ok(packed)
+                let compressed = recompressed(batch, codec).ok_or(AppendError::Recompression)?;
+                self.check_max_message_bytes(compressed.size())?;
+                self.check_segment_bytes(compressed.size())?;
+                Ok(compressed)
             }
             _ => Ok(batch.clone()),
         }
     }
 
-    fn judge_size(&self, size: usize) -> Result<(), AppendError> {
+    fn check_max_message_bytes(&self, size: usize) -> Result<(), AppendError> {
         let max = self.config.max_message_bytes;
         if size > usize::try_from(max).unwrap_or(0) {
             return Err(AppendError::MessageTooLarge { size, max });
@@ -214,7 +218,7 @@ impl Partition {
         Ok(())
     }
 
-    fn judge_segment(&self, size: usize) -> Result<(), AppendError> {
+    fn check_segment_bytes(&self, size: usize) -> Result<(), AppendError> {
         let segment_bytes = self.config.segment_bytes;
         if size > segment_bytes as usize {
             return Err(AppendError::RecordListTooLarge { size, segment_bytes });
@@ -224,16 +228,16 @@ impl Partition {
 
     /// Checks that a transactional batch was verified, unless a transaction with its epoch is
     /// already open (`docs/protocol.md` §2.1, row 24).
-    fn judge_transaction(
+    fn check_transaction(
         &self,
         header: &BatchHeader,
-        entry: &ProducerEntry,
-        guard: Option<Guard>,
+        entry: &ProducerStateEntry,
+        guard: Option<VerificationGuard>,
     ) -> Result<(), AppendError> {
         if !header.is_transactional() || entry.has_open_transaction(header.producer_epoch) {
             return Ok(());
         }
-        judge_epoch(header.producer_id, header.producer_epoch, entry)?;
+        check_producer_epoch(header.producer_id, header.producer_epoch, entry)?;
         let verified = self.verifications.get(header.producer_id).map(|state| state.guard);
         if self.config.verification_enabled && (guard.is_none() || guard != verified) {
             mark!(GuardRefused);
@@ -243,18 +247,18 @@ impl Partition {
     }
 
     /// Checks the producer epoch and sequence (`docs/protocol.md` §2.2).
-    fn judge_sequence(
+    fn check_sequence(
         &self,
         header: &BatchHeader,
-        entry: &ProducerEntry,
-        origin: Origin,
+        entry: &ProducerStateEntry,
+        origin: AppendOrigin,
     ) -> Result<(), AppendError> {
         let producer_id = header.producer_id;
-        judge_epoch(producer_id, header.producer_epoch, entry)?;
-        if origin == Origin::Client {
+        check_producer_epoch(producer_id, header.producer_epoch, entry)?;
+        if origin == AppendOrigin::Client {
             let verification = self.verifications.get(producer_id);
-            let beginnings = (self.log_end == 0).then_some(&self.beginnings);
-            if !entry.accepts_sequence(header, verification, beginnings) {
+            let initial_sequences = (self.log_end == 0).then_some(&self.initial_sequences);
+            if !entry.accepts_sequence(header, verification, initial_sequences) {
                 mark!(SequenceOutOfOrder);
                 let same_epoch = entry.producer_epoch == header.producer_epoch;
                 let expected = if same_epoch { entry.next_sequence() } else { 0 };
@@ -274,7 +278,11 @@ impl Partition {
         (self.config.timestamp_type == TimestampType::LogAppendTime).then_some(now_ms)
     }
 
-    fn place(&mut self, now_ms: i64, batch: CheckedBatch) -> Result<NewBatch, AppendError> {
+    fn assign_offsets(
+        &mut self,
+        now_ms: i64,
+        batch: CheckedBatch,
+    ) -> Result<NewBatch, AppendError> {
         let base_offset = self.log_end;
         let last_offset = base_offset
             .checked_add(i64::from(batch.header().last_offset_delta))
@@ -291,10 +299,10 @@ impl Partition {
         })
     }
 
-    fn take_data(&mut self, stored: &BatchHeader) {
+    fn update_producer_state(&mut self, stored: &BatchHeader) {
         let producer = stored.has_producer().then(|| {
             let known = self.producers.get(&stored.producer_id).copied();
-            let mut entry = known.unwrap_or(ProducerEntry::UNKNOWN);
+            let mut entry = known.unwrap_or(ProducerStateEntry::UNKNOWN);
             let transaction = self.add_data(&mut entry, stored);
             self.producers.insert(stored.producer_id, entry);
             let verification = if stored.is_transactional() {
@@ -309,13 +317,13 @@ impl Partition {
                 transaction,
             }
         });
-        self.undo.push_back(Undo { last_offset: stored.last_offset(), producer });
+        self.undo.push_back(AppendUndo { last_offset: stored.last_offset(), producer });
     }
 
     /// Adds a data batch to its producer's entry, and opens a transaction if the batch starts one.
     pub(super) fn add_data(
         &mut self,
-        entry: &mut ProducerEntry,
+        entry: &mut ProducerStateEntry,
         stored: &BatchHeader,
     ) -> TxnChange {
         let was_open = entry.current_txn_first_offset.is_some();
@@ -331,19 +339,19 @@ impl Partition {
 
     /// Completes the transaction starting at `first_offset`, if there is one, with the marker at
     /// `marker_offset`.
-    pub(super) fn complete(
+    pub(super) fn complete_transaction(
         &mut self,
         producer_id: ProducerId,
         first_offset: Option<Offset>,
         marker_offset: Offset,
-        decision: Decision,
+        decision: TxnDecision,
     ) {
         let Some(first_offset) = first_offset else {
             mark!(MarkerWithoutTransaction);
             return;
         };
         let last_stable_offset = self.transactions.complete(first_offset, marker_offset);
-        if decision == Decision::Abort {
+        if decision == TxnDecision::Abort {
             self.aborted.push(AbortedTxn {
                 producer_id,
                 first_offset,
@@ -354,10 +362,10 @@ impl Partition {
     }
 }
 
-fn judge_epoch(
+fn check_producer_epoch(
     producer_id: ProducerId,
     producer_epoch: ProducerEpoch,
-    entry: &ProducerEntry,
+    entry: &ProducerStateEntry,
 ) -> Result<(), AppendError> {
     if producer_epoch < entry.producer_epoch {
         mark!(ProducerEpochBelow);

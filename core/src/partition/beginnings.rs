@@ -10,7 +10,7 @@
 
 use alloc::collections::BTreeMap;
 
-use super::producers::ProducerEntry;
+use super::producers::ProducerStateEntry;
 use super::{AppendError, Partition};
 use crate::batch::BatchHeader;
 use crate::mark;
@@ -18,7 +18,7 @@ use crate::types::{ProducerEpoch, ProducerId};
 
 /// The range of sequences that one producer may start at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Beginning {
+struct InitialSequenceRange {
     producer_epoch: ProducerEpoch,
     /// The lowest sequence that may be retried. The deleted log accepted it, but the response may
     /// have been lost when the topic was deleted.
@@ -30,18 +30,18 @@ struct Beginning {
 
 /// The sequences that the producers of one log may start at.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Beginnings {
-    known: BTreeMap<ProducerId, Beginning>,
+pub struct InitialSequences {
+    known: BTreeMap<ProducerId, InitialSequenceRange>,
     /// Whether any sequence is accepted, because an earlier log had this name and its producer
     /// state is lost.
-    anywhere: bool,
+    accepts_any: bool,
 }
 
-impl Beginnings {
+impl InitialSequences {
     /// The value for a log whose name was not used before.
-    pub const NONE: Self = Self { known: BTreeMap::new(), anywhere: false };
+    pub const NONE: Self = Self { known: BTreeMap::new(), accepts_any: false };
     /// The value for the successor of a log whose producer state is lost.
-    pub const ANYWHERE: Self = Self { known: BTreeMap::new(), anywhere: true };
+    pub const ANYWHERE: Self = Self { known: BTreeMap::new(), accepts_any: true };
 
     /// Returns the number of tracked producers.
     #[must_use]
@@ -51,7 +51,7 @@ impl Beginnings {
 
     /// Returns whether a producer unknown to this log may start with this batch.
     pub(super) fn accept(&self, batch: &BatchHeader) -> bool {
-        if batch.base_sequence == 0 || self.anywhere {
+        if batch.base_sequence == 0 || self.accepts_any {
             return true;
         }
         let known = self.known.get(&batch.producer_id);
@@ -63,27 +63,27 @@ impl Beginnings {
     }
 
     /// Records that a batch was permanently rejected, so that the next sequence is accepted.
-    fn refused(&mut self, now_ms: i64, batch: &BatchHeader) {
-        if !self.accept(batch) || self.anywhere {
+    fn record_rejection(&mut self, now_ms: i64, batch: &BatchHeader) {
+        if !self.accept(batch) || self.accepts_any {
             return;
         }
         let next = batch.last_sequence().wrapping_add(1) & i32::MAX;
-        let beginning = Beginning {
+        let range = InitialSequenceRange {
             producer_epoch: batch.producer_epoch,
             first: next,
             next,
             timestamp_ms: now_ms,
         };
-        self.known.insert(batch.producer_id, beginning);
+        self.known.insert(batch.producer_id, range);
     }
 
     fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
-        self.known.retain(|_, one| now_ms.saturating_sub(one.timestamp_ms) < expiration_ms);
+        self.known.retain(|_, range| now_ms.saturating_sub(range.timestamp_ms) < expiration_ms);
     }
 }
 
-impl Beginning {
-    fn behind(entry: &ProducerEntry) -> Option<Self> {
+impl InitialSequenceRange {
+    fn from_entry(entry: &ProducerStateEntry) -> Option<Self> {
         let first = entry.window.batches().first()?.first_sequence();
         let (next, timestamp_ms) = (entry.next_sequence(), entry.last_timestamp_ms);
         (first >= 0).then_some(Self {
@@ -99,24 +99,29 @@ impl Partition {
     /// Returns the sequences that this partition's producers may start at in the next log of the
     /// same name.
     #[must_use]
-    pub fn beginnings_of_successor(mut self) -> Beginnings {
-        let behind = |(id, entry): (&ProducerId, &ProducerEntry)| {
-            Beginning::behind(entry).map(|beginning| (*id, beginning))
+    pub fn into_initial_sequences(mut self) -> InitialSequences {
+        let behind = |(id, entry): (&ProducerId, &ProducerStateEntry)| {
+            InitialSequenceRange::from_entry(entry).map(|range| (*id, range))
         };
-        self.beginnings.known.extend(self.producers.iter().filter_map(behind));
-        self.beginnings
+        self.initial_sequences.known.extend(self.producers.iter().filter_map(behind));
+        self.initial_sequences
     }
 
     /// Sets the sequences that producers may start at, if the log has never held a record.
-    pub fn succeed(&mut self, beginnings: Beginnings) {
+    pub fn set_initial_sequences(&mut self, initial_sequences: InitialSequences) {
         if self.log_end == 0 {
-            self.beginnings = beginnings;
+            self.initial_sequences = initial_sequences;
         }
     }
 
     /// Records a rejected batch if the producer will not retry it. An oversized batch is split and
     /// retried, unless it has a single record.
-    pub(super) fn note_refusal(&mut self, now_ms: i64, batch: &BatchHeader, error: &AppendError) {
+    pub(super) fn on_batch_rejected(
+        &mut self,
+        now_ms: i64,
+        batch: &BatchHeader,
+        error: &AppendError,
+    ) {
         let is_final = match error {
             AppendError::InvalidRecords { .. } => true,
             AppendError::MessageTooLarge { .. } | AppendError::RecordListTooLarge { .. } => {
@@ -126,16 +131,16 @@ impl Partition {
         };
         if is_final && self.log_end == 0 && batch.has_producer() {
             mark!(FirstBatchRefused);
-            self.beginnings.refused(now_ms, batch);
+            self.initial_sequences.record_rejection(now_ms, batch);
         }
     }
 
     /// Removes entries older than `producer.id.expiration.ms`, or all entries once the log has a
     /// persisted record.
-    pub(super) fn expire_beginnings(&mut self, now_ms: i64) {
+    pub(super) fn expire_initial_sequences(&mut self, now_ms: i64) {
         if self.high_watermark > 0 {
-            self.beginnings = Beginnings::NONE;
+            self.initial_sequences = InitialSequences::NONE;
         }
-        self.beginnings.expire(now_ms, self.config.producer_id_expiration_ms);
+        self.initial_sequences.expire(now_ms, self.config.producer_id_expiration_ms);
     }
 }

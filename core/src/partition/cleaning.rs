@@ -3,7 +3,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use super::{AbortedTxn, Partition, ProducerEntry};
+use super::{AbortedTxn, Partition, ProducerStateEntry};
 use crate::types::{Offset, ProducerEpoch, ProducerId};
 
 impl Partition {
@@ -19,7 +19,7 @@ impl Partition {
         });
         let now = self.producers.iter().map(|(id, entry)| (*id, entry));
         for (producer_id, entry) in before.chain(now) {
-            let entry: &ProducerEntry = entry;
+            let entry: &ProducerStateEntry = entry;
             batches.extend(entry.window.batches().iter().map(|batch| batch.last_offset));
             if entry.window.last().is_none() {
                 fenced.insert(producer_id, entry.producer_epoch);
@@ -31,7 +31,7 @@ impl Partition {
     /// Updates the aborted index after the log below `end` was cleaned. Of the transactions with
     /// markers in that range, only the given ones remain. Listing a transaction whose marker was
     /// removed would make consumers drop the same producer's later committed records.
-    pub fn cleaned(&mut self, end: Offset, left: Vec<AbortedTxn>) {
-        self.aborted.replace_below(end, left);
+    pub fn cleaned(&mut self, end: Offset, remaining: Vec<AbortedTxn>) {
+        self.aborted.replace_below(end, remaining);
     }
 }

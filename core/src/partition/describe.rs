@@ -1,6 +1,6 @@
 //! Describes a partition's producers (DescribeProducers, `docs/protocol.md` §8.5).
 
-use super::{Partition, ProducerEntry};
+use super::{Partition, ProducerStateEntry};
 use crate::types::{Offset, ProducerId};
 
 /// The state of one producer on a partition, as reported by DescribeProducers.
@@ -21,7 +21,7 @@ pub struct ProducerDescription {
 }
 
 impl ProducerDescription {
-    fn of(producer_id: ProducerId, entry: &ProducerEntry) -> Self {
+    fn of(producer_id: ProducerId, entry: &ProducerStateEntry) -> Self {
         Self {
             producer_id,
             producer_epoch: i32::from(entry.producer_epoch),

@@ -8,20 +8,20 @@ use super::snapshot::{decode, encode};
 /// CRC. Checks that the decoded entries survive a round trip.
 pub fn read_any_snapshot(data: &[u8]) {
     let _ = decode(data);
-    let mut fitting = vec![0, 1];
-    fitting.extend_from_slice(&crc32c::crc32c(data).to_be_bytes());
-    fitting.extend_from_slice(data);
-    let Ok(entries) = decode(&fitting) else { return };
+    let mut framed = vec![0, 1];
+    framed.extend_from_slice(&crc32c::crc32c(data).to_be_bytes());
+    framed.extend_from_slice(data);
+    let Ok(entries) = decode(&framed) else { return };
     let written = encode(entries.iter().map(|(id, entry)| (*id, entry)));
     assert_eq!(decode(&written), Ok(entries), "snapshot changed in a round trip");
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::noise;
+    use crate::testing::for_random_inputs;
 
     #[test]
     fn fuzz_target_passes_on_random_inputs() {
-        noise(4_000, super::read_any_snapshot);
+        for_random_inputs(4_000, super::read_any_snapshot);
     }
 }

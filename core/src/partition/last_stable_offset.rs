@@ -9,7 +9,7 @@ use crate::types::{Offset, ProducerId};
 
 /// A completed transaction whose marker is not below the high watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Completed {
+struct CompletedTxn {
     first_offset: Offset,
     /// Offset of the marker.
     last_offset: Offset,
@@ -17,13 +17,13 @@ struct Completed {
 
 /// Open transactions, and completed ones that are not replicated yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Transactions {
+pub(super) struct UnstableTransactions {
     ongoing: BTreeMap<Offset, ProducerId>,
     /// In marker order, with one entry per marker in flight.
-    unreplicated: VecDeque<Completed>,
+    unreplicated: VecDeque<CompletedTxn>,
 }
 
-impl Transactions {
+impl UnstableTransactions {
     /// Opens a transaction whose first record was appended at `first_offset`.
     pub(super) fn open(&mut self, first_offset: Offset, producer_id: ProducerId) {
         self.ongoing.insert(first_offset, producer_id);
@@ -39,7 +39,7 @@ impl Transactions {
     /// marker.
     pub(super) fn complete(&mut self, first_offset: Offset, marker_offset: Offset) -> Offset {
         self.ongoing.remove(&first_offset);
-        self.unreplicated.push_back(Completed { first_offset, last_offset: marker_offset });
+        self.unreplicated.push_back(CompletedTxn { first_offset, last_offset: marker_offset });
         self.oldest_open().unwrap_or(marker_offset.saturating_add(1))
     }
 

@@ -6,11 +6,11 @@ use crate::types::Offset;
 
 /// Leader epochs with their first offsets, both ascending.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct LeaderEpochs {
+pub(super) struct LeaderEpochCache {
     entries: Vec<(i32, Offset)>,
 }
 
-impl LeaderEpochs {
+impl LeaderEpochCache {
     pub(super) fn entries(&self) -> &[(i32, Offset)] {
         &self.entries
     }
@@ -30,8 +30,8 @@ impl LeaderEpochs {
     /// Removes the epochs that ended at or below `log_start`, and moves the start of the first
     /// remaining epoch up to it.
     pub(super) fn truncate_below(&mut self, log_start: Offset) {
-        let gone = self.entries.partition_point(|entry| entry.1 <= log_start).saturating_sub(1);
-        self.entries.drain(..gone);
+        let removed = self.entries.partition_point(|entry| entry.1 <= log_start).saturating_sub(1);
+        self.entries.drain(..removed);
         if let Some(first) = self.entries.first_mut() {
             first.1 = first.1.max(log_start);
         }
@@ -57,12 +57,12 @@ mod tests {
 
     #[test]
     fn epoch_ends_at_start_of_next_epoch() {
-        let mut epochs = LeaderEpochs::default();
+        let mut epochs = LeaderEpochCache::default();
         for (epoch, start) in [(1, 0), (2, 0), (4, 10), (3, 12), (7, 20)] {
             epochs.assign(epoch, start);
         }
         assert_eq!(epochs.entries(), [(2, 0), (4, 10), (7, 20)]);
-        for (asked, answer) in [
+        for (requested, expected) in [
             (-1, (-1, -1)),
             (-2, (-2, 0)),
             (1, (1, 0)),
@@ -73,13 +73,13 @@ mod tests {
             (7, (7, 25)),
             (8, (-1, -1)),
         ] {
-            assert_eq!(epochs.end_of(asked, 25), answer, "epoch {asked}");
+            assert_eq!(epochs.end_of(requested, 25), expected, "epoch {requested}");
         }
     }
 
     #[test]
     fn epoch_containing_log_start_is_kept() {
-        let mut epochs = LeaderEpochs::default();
+        let mut epochs = LeaderEpochCache::default();
         for (epoch, start) in [(1, 0), (2, 10), (3, 20)] {
             epochs.assign(epoch, start);
         }

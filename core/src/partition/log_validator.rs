@@ -17,20 +17,20 @@ use crate::types::TopicPartition;
 const NO_TIMESTAMP: i64 = -1;
 
 /// Validates the keys and timestamps of a client's batch.
-pub(super) fn judge(
+pub(super) fn validate_keys_and_timestamps(
     config: &LogConfig,
     topic: &TopicPartition,
     now_ms: i64,
     batch: &CheckedBatch,
 ) -> Result<(), AppendError> {
-    let facts = batch.facts();
+    let summary = batch.facts();
     let claims_append_time = batch.header().timestamp_type() == TimestampType::LogAppendTime;
-    let keys_fine = !config.compacted || !facts.has_null_key;
-    let times_fine = !claims_append_time
+    let keys_valid = !config.compacted || !summary.has_null_key;
+    let timestamps_valid = !claims_append_time
         && (config.timestamp_type == TimestampType::LogAppendTime
-            || is_in_range(config, now_ms, facts.min_timestamp)
-                && is_in_range(config, now_ms, facts.max_timestamp));
-    if keys_fine && times_fine {
+            || is_in_range(config, now_ms, summary.min_timestamp)
+                && is_in_range(config, now_ms, summary.max_timestamp));
+    if keys_valid && timestamps_valid {
         return Ok(());
     }
     let mut errors = Vec::new();
@@ -38,9 +38,9 @@ pub(super) fn judge(
     for (index, record) in records(batch).flatten().enumerate() {
         let message = if config.compacted && record.key.is_none() {
             format!("Compacted topic cannot accept message without key in topic partition {topic}.")
-        } else if is_time_wrong(config, now_ms, record.timestamp, claims_append_time) {
+        } else if is_timestamp_invalid(config, now_ms, record.timestamp, claims_append_time) {
             timestamp = true;
-            time_message(config, now_ms, record.timestamp, index)
+            timestamp_error_message(config, now_ms, record.timestamp, index)
         } else {
             continue;
         };
@@ -53,7 +53,7 @@ pub(super) fn judge(
     Err(AppendError::InvalidRecords { timestamp, errors })
 }
 
-fn is_time_wrong(
+fn is_timestamp_invalid(
     config: &LogConfig,
     now_ms: i64,
     timestamp: i64,
@@ -66,7 +66,12 @@ fn is_time_wrong(
     }
 }
 
-fn time_message(config: &LogConfig, now_ms: i64, timestamp: i64, offset: usize) -> String {
+fn timestamp_error_message(
+    config: &LogConfig,
+    now_ms: i64,
+    timestamp: i64,
+    offset: usize,
+) -> String {
     if config.timestamp_type == TimestampType::LogAppendTime || timestamp == NO_TIMESTAMP {
         return format!(
             "Invalid timestamp type in message with offset {offset}. Producer should not set \

@@ -1,10 +1,10 @@
 //! Validation of transaction markers on the partition leader (`docs/protocol.md` §6.4; KIP-98,
 //! KIP-1228).
 
-use crate::types::{Marker, ProducerEpoch};
+use crate::types::{ProducerEpoch, TxnMarker};
 
 use super::error::AppendError;
-use super::producers::ProducerEntry;
+use super::producers::ProducerStateEntry;
 
 /// The first transaction version in which a marker's epoch must be above that of its transaction.
 const STRICT_TRANSACTION_VERSION: i8 = 2;
@@ -12,7 +12,10 @@ const STRICT_TRANSACTION_VERSION: i8 = 2;
 /// Validates a marker against the producer's entry, following the table in `docs/protocol.md` §6.4
 /// from top to bottom. A marker with a negative producer id or epoch is rejected first; Kafka
 /// returns UNKNOWN_SERVER_ERROR for it and writes nothing.
-pub(super) fn judge(marker: &Marker, entry: &ProducerEntry) -> Result<(), AppendError> {
+pub(super) fn validate_marker(
+    marker: &TxnMarker,
+    entry: &ProducerStateEntry,
+) -> Result<(), AppendError> {
     if marker.producer_id < 0 || marker.producer_epoch < 0 {
         return Err(AppendError::MarkerOfNobody {
             producer_id: marker.producer_id,
@@ -56,15 +59,15 @@ pub(super) fn judge(marker: &Marker, entry: &ProducerEntry) -> Result<(), Append
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::Decision;
+    use crate::types::TxnDecision;
 
     /// Returns the expected result, as a literal transcription of the table in `docs/protocol.md`
     /// §6.4.
-    fn by_the_table(
+    fn expected_error(
         version: i8,
         epoch: i16,
         coordinator: i32,
-        entry: &ProducerEntry,
+        entry: &ProducerStateEntry,
     ) -> Option<&'static str> {
         if epoch < 0 {
             return Some("no producer");
@@ -93,40 +96,43 @@ mod tests {
     fn marker_validation_matches_every_table_row() {
         let epochs = [-1, 0, 1, 2, 32766, 32767];
         let coordinators = [-1, 0, 1, 2];
-        let mut judged = 0;
+        let mut checked = 0;
         for entry_epoch in epochs {
             for entry_coordinator in coordinators {
                 for open in [None, Some(4)] {
-                    let entry = ProducerEntry {
+                    let entry = ProducerStateEntry {
                         producer_epoch: entry_epoch,
                         coordinator_epoch: entry_coordinator,
                         current_txn_first_offset: open,
-                        ..ProducerEntry::UNKNOWN
+                        ..ProducerStateEntry::UNKNOWN
                     };
                     for epoch in epochs {
                         for coordinator in coordinators {
                             for version in [0, 1, 2, 3] {
-                                let marker = Marker {
+                                let marker = TxnMarker {
                                     producer_id: 7,
                                     producer_epoch: epoch,
-                                    decision: Decision::Commit,
+                                    decision: TxnDecision::Commit,
                                     coordinator_epoch: coordinator,
                                     transaction_version: version,
                                 };
-                                let got = judge(&marker, &entry).err().map(|error| match error {
-                                    AppendError::InvalidProducerEpoch { .. } => "epoch",
-                                    AppendError::MarkerOfNobody { .. } => "no producer",
-                                    _ => "coordinator",
-                                });
-                                let want = by_the_table(version, epoch, coordinator, &entry);
+                                let got =
+                                    validate_marker(&marker, &entry).err().map(
+                                        |error| match error {
+                                            AppendError::InvalidProducerEpoch { .. } => "epoch",
+                                            AppendError::MarkerOfNobody { .. } => "no producer",
+                                            _ => "coordinator",
+                                        },
+                                    );
+                                let want = expected_error(version, epoch, coordinator, &entry);
                                 assert_eq!(got, want, "{marker:?} on {entry:?}");
-                                judged += 1;
+                                checked += 1;
                             }
                         }
                     }
                 }
             }
         }
-        assert_eq!(judged, 6 * 4 * 2 * 6 * 4 * 4);
+        assert_eq!(checked, 6 * 4 * 2 * 6 * 4 * 4);
     }
 }

@@ -33,21 +33,21 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use self::aborted_index::AbortedIndex;
-use self::last_stable_offset::Transactions;
-use self::leader_epochs::LeaderEpochs;
-use self::rollback::Undo;
-use self::verification::Verifications;
-use crate::types::{Isolation, Offset, PartitionId, ProducerId, TopicPartition};
+use self::last_stable_offset::UnstableTransactions;
+use self::leader_epochs::LeaderEpochCache;
+use self::rollback::AppendUndo;
+use self::verification::InFlightVerifications;
+use crate::types::{IsolationLevel, Offset, PartitionId, ProducerId, TopicPartition};
 
 pub use self::aborted_index::AbortedTxn;
-pub use self::append::{Appended, NewBatch, Origin};
-pub use self::beginnings::Beginnings;
+pub use self::append::{AppendOrigin, AppendOutcome, NewBatch};
+pub use self::beginnings::InitialSequences;
 pub use self::config::{LogConfig, TimestampType};
 pub use self::describe::ProducerDescription;
 pub use self::error::{AppendError, RecordError};
-pub use self::producers::{BatchMeta, ProducerEntry, REMEMBERED_BATCHES_MAX, Window};
+pub use self::producers::{BatchMeta, ProducerStateEntry, RETAINED_BATCHES_MAX, RetainedBatches};
 pub use self::recovered::{BatchSummary, RecoveredLog};
-pub use self::verification::{Guard, Verification};
+pub use self::verification::{VerificationGuard, VerificationRequirement};
 
 /// A partition that this node leads.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -56,21 +56,21 @@ pub struct Partition {
     topic: TopicPartition,
     config: LogConfig,
     leader_epoch: i32,
-    leader_epochs: LeaderEpochs,
+    leader_epochs: LeaderEpochCache,
     log_start: Offset,
     /// The offset below which records are permanently deleted. It lags `log_start` until the
     /// cluster has agreed on the deletion.
     deleted_to: Offset,
     log_end: Offset,
     high_watermark: Offset,
-    producers: BTreeMap<ProducerId, ProducerEntry>,
-    verifications: Verifications,
-    transactions: Transactions,
+    producers: BTreeMap<ProducerId, ProducerStateEntry>,
+    verifications: InFlightVerifications,
+    transactions: UnstableTransactions,
     aborted: AbortedIndex,
     /// Appends at or above the high watermark, oldest first.
-    undo: VecDeque<Undo>,
+    undo: VecDeque<AppendUndo>,
     /// The sequences that producers may start at while the log has never held a record.
-    beginnings: Beginnings,
+    initial_sequences: InitialSequences,
 }
 
 impl Partition {
@@ -82,7 +82,7 @@ impl Partition {
         config: LogConfig,
         leader_epoch: i32,
     ) -> Self {
-        let mut leader_epochs = LeaderEpochs::default();
+        let mut leader_epochs = LeaderEpochCache::default();
         leader_epochs.assign(leader_epoch, 0);
         Self {
             id,
@@ -95,11 +95,11 @@ impl Partition {
             log_end: 0,
             high_watermark: 0,
             producers: BTreeMap::new(),
-            verifications: Verifications::new(leader_epoch),
-            transactions: Transactions::default(),
+            verifications: InFlightVerifications::new(leader_epoch),
+            transactions: UnstableTransactions::default(),
             aborted: AbortedIndex::default(),
             undo: VecDeque::new(),
-            beginnings: Beginnings::NONE,
+            initial_sequences: InitialSequences::NONE,
         }
     }
 
@@ -183,10 +183,10 @@ impl Partition {
     /// Returns the exclusive upper bound of a fetch at the given isolation level
     /// (`docs/protocol.md` §8.3).
     #[must_use]
-    pub fn fetch_bound(&self, isolation: Isolation) -> Offset {
+    pub fn fetch_bound(&self, isolation: IsolationLevel) -> Offset {
         match isolation {
-            Isolation::ReadUncommitted => self.high_watermark,
-            Isolation::ReadCommitted => self.last_stable_offset(),
+            IsolationLevel::ReadUncommitted => self.high_watermark,
+            IsolationLevel::ReadCommitted => self.last_stable_offset(),
         }
     }
 

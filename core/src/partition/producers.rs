@@ -7,11 +7,11 @@ use crate::batch::BatchHeader;
 use crate::mark;
 use crate::types::{NO_SEQUENCE, Offset, ProducerEpoch};
 
-use super::beginnings::Beginnings;
+use super::beginnings::InitialSequences;
 use super::verification::VerificationState;
 
 /// The number of batches retained per producer (`ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
-pub const REMEMBERED_BATCHES_MAX: usize = 5;
+pub const RETAINED_BATCHES_MAX: usize = 5;
 
 /// The metadata of a retained data batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -46,13 +46,13 @@ impl BatchMeta {
 
 /// The most recent batches of a producer, oldest first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Window {
+pub struct RetainedBatches {
     // Unused slots always hold the default value, so that the derived equality is correct.
-    batches: [BatchMeta; REMEMBERED_BATCHES_MAX],
+    batches: [BatchMeta; RETAINED_BATCHES_MAX],
     length: u8,
 }
 
-impl Window {
+impl RetainedBatches {
     /// Returns the retained batches, oldest first.
     #[must_use]
     pub fn batches(&self) -> &[BatchMeta] {
@@ -68,12 +68,12 @@ impl Window {
     /// Adds a batch, evicting the oldest if five are already retained.
     pub(super) fn push(&mut self, batch: BatchMeta) {
         let length = usize::from(self.length);
-        if length < REMEMBERED_BATCHES_MAX {
+        if length < RETAINED_BATCHES_MAX {
             self.batches[length] = batch;
             self.length += 1;
         } else {
             self.batches.rotate_left(1);
-            self.batches[REMEMBERED_BATCHES_MAX - 1] = batch;
+            self.batches[RETAINED_BATCHES_MAX - 1] = batch;
         }
     }
 
@@ -88,7 +88,7 @@ impl Window {
 
 /// A partition's state for one producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct ProducerEntry {
+pub struct ProducerStateEntry {
     /// Its current epoch in this partition.
     pub producer_epoch: ProducerEpoch,
     /// Epoch of the coordinator that wrote the last marker, or -1.
@@ -98,23 +98,23 @@ pub struct ProducerEntry {
     /// First offset of its open transaction.
     pub current_txn_first_offset: Option<Offset>,
     /// Its most recent batches in this epoch.
-    pub window: Window,
+    pub window: RetainedBatches,
 }
 
-impl ProducerEntry {
+impl ProducerStateEntry {
     /// The state that stands in for a producer without an entry.
     pub(super) const UNKNOWN: Self = Self {
         producer_epoch: -1,
         coordinator_epoch: -1,
         last_timestamp_ms: -1,
         current_txn_first_offset: None,
-        window: Window {
+        window: RetainedBatches {
             batches: [BatchMeta {
                 last_sequence: 0,
                 last_offset: 0,
                 offset_delta: 0,
                 timestamp_ms: 0,
-            }; REMEMBERED_BATCHES_MAX],
+            }; RETAINED_BATCHES_MAX],
             length: 0,
         },
     };
@@ -153,7 +153,7 @@ impl ProducerEntry {
         &self,
         batch: &BatchHeader,
         verification: Option<&VerificationState>,
-        beginnings: Option<&Beginnings>,
+        initial_sequences: Option<&InitialSequences>,
     ) -> bool {
         let first = batch.base_sequence;
         if let Some(verification) = verification {
@@ -167,13 +167,14 @@ impl ProducerEntry {
             }
         }
         if self.producer_epoch == -1 {
-            let fits = beginnings.is_none_or(|beginnings| beginnings.accept(batch));
-            if !fits {
+            let accepted =
+                initial_sequences.is_none_or(|initial_sequences| initial_sequences.accept(batch));
+            if !accepted {
                 mark!(SequenceOvertookOnNewLog);
-            } else if beginnings.is_some() && first != 0 {
+            } else if initial_sequences.is_some() && first != 0 {
                 mark!(SequenceGoesOnInNewLog);
             }
-            return fits;
+            return accepted;
         }
         if self.producer_epoch != batch.producer_epoch {
             return first == 0;
@@ -185,7 +186,7 @@ impl ProducerEntry {
     pub(super) fn add_batch(&mut self, stored: &BatchHeader) {
         if self.producer_epoch != stored.producer_epoch {
             self.producer_epoch = stored.producer_epoch;
-            self.window = Window::default();
+            self.window = RetainedBatches::default();
         }
         self.window.push(BatchMeta {
             last_sequence: stored.last_sequence(),
@@ -209,7 +210,7 @@ impl ProducerEntry {
     ) -> Option<Offset> {
         if self.producer_epoch != epoch {
             self.producer_epoch = epoch;
-            self.window = Window::default();
+            self.window = RetainedBatches::default();
         }
         self.coordinator_epoch = coordinator_epoch;
         self.last_timestamp_ms = timestamp_ms;

@@ -6,12 +6,12 @@
 use alloc::collections::{BTreeMap, VecDeque};
 
 use super::aborted_index::AbortedIndex;
-use super::last_stable_offset::Transactions;
-use super::leader_epochs::LeaderEpochs;
-use super::producers::ProducerEntry;
+use super::last_stable_offset::UnstableTransactions;
+use super::leader_epochs::LeaderEpochCache;
+use super::producers::ProducerStateEntry;
 use super::recovered::{BatchSummary, RecoveredLog};
-use super::verification::Verifications;
-use super::{Beginnings, LogConfig, Partition, snapshot};
+use super::verification::InFlightVerifications;
+use super::{InitialSequences, LogConfig, Partition, snapshot};
 use crate::mark;
 use crate::types::{Offset, PartitionId, TopicPartition};
 
@@ -48,17 +48,17 @@ impl Partition {
             topic,
             config,
             leader_epoch,
-            leader_epochs: LeaderEpochs::default(),
+            leader_epochs: LeaderEpochCache::default(),
             log_start: log.log_start,
             deleted_to: log.log_start,
             log_end: log.log_end,
             high_watermark: log.log_end,
             producers: BTreeMap::new(),
-            verifications: Verifications::new(leader_epoch),
-            transactions: Transactions::default(),
+            verifications: InFlightVerifications::new(leader_epoch),
+            transactions: UnstableTransactions::default(),
             aborted: AbortedIndex::recovered(kept.copied(), log.log_end),
             undo: VecDeque::new(),
-            beginnings: Beginnings::NONE,
+            initial_sequences: InitialSequences::NONE,
         };
         for (producer_id, entry) in entries {
             if entry.is_expired(now_ms, partition.config.producer_id_expiration_ms) {
@@ -88,7 +88,7 @@ impl Partition {
             return;
         }
         let known = self.producers.get(&header.producer_id).copied();
-        let mut entry = known.unwrap_or(ProducerEntry::UNKNOWN);
+        let mut entry = known.unwrap_or(ProducerStateEntry::UNKNOWN);
         match batch.marker {
             Some((decision, coordinator_epoch)) => {
                 let first = entry.add_marker(
@@ -96,7 +96,12 @@ impl Partition {
                     coordinator_epoch,
                     header.max_timestamp,
                 );
-                self.complete(header.producer_id, first, header.last_offset(), decision);
+                self.complete_transaction(
+                    header.producer_id,
+                    first,
+                    header.last_offset(),
+                    decision,
+                );
             }
             // A marker emptied by the cleaner only preserves the producer epoch. Its transaction
             // has been removed.
@@ -136,7 +141,7 @@ impl Partition {
             mark!(OpenTransactionDeleted);
         }
         self.log_start = offset;
-        self.aborted.forget_below(offset);
+        self.aborted.remove_below(offset);
         self.leader_epochs.truncate_below(offset);
     }
 }

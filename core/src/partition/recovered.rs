@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::AbortedTxn;
 use crate::batch::BatchHeader;
-use crate::types::{Decision, Offset, PartitionId, TopicPartition};
+use crate::types::{Offset, PartitionId, TopicPartition, TxnDecision};
 
 /// One batch of a log, without its records.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -14,7 +14,7 @@ pub struct BatchSummary {
     /// Its header.
     pub header: BatchHeader,
     /// For a transaction marker, its decision and coordinator epoch (`batch::parse_marker`).
-    pub marker: Option<(Decision, i32)>,
+    pub marker: Option<(TxnDecision, i32)>,
 }
 
 /// A log as recovered from its files.

@@ -9,7 +9,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::producers::ProducerEntry;
+use super::producers::ProducerStateEntry;
 use super::verification::VerificationState;
 use super::{Partition, snapshot};
 use crate::mark;
@@ -29,14 +29,14 @@ pub(super) enum TxnChange {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct ProducerUndo {
     pub(super) producer_id: ProducerId,
-    pub(super) entry: Option<ProducerEntry>,
+    pub(super) entry: Option<ProducerStateEntry>,
     pub(super) verification: Option<VerificationState>,
     pub(super) transaction: TxnChange,
 }
 
 /// The undo record of an append that is not yet persisted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Undo {
+pub(super) struct AppendUndo {
     pub(super) last_offset: Offset,
     /// `None` for a batch without a producer.
     pub(super) producer: Option<ProducerUndo>,
@@ -81,7 +81,7 @@ impl Partition {
                 None => self.producers.remove(&undo.producer_id),
             };
             if let Some(state) = undo.verification {
-                self.verifications.put_back(undo.producer_id, state);
+                self.verifications.restore(undo.producer_id, state);
             }
         }
         let before = self.undo.back().map(|undo| undo.last_offset.saturating_add(1));
@@ -95,7 +95,7 @@ impl Partition {
     /// Returns the producer state at [`Partition::high_watermark`], in Kafka's snapshot format.
     #[must_use]
     pub fn snapshot(&self) -> Bytes {
-        let mut before: BTreeMap<ProducerId, Option<&ProducerEntry>> = BTreeMap::new();
+        let mut before: BTreeMap<ProducerId, Option<&ProducerStateEntry>> = BTreeMap::new();
         for undo in self.undo.iter().rev().filter_map(|undo| undo.producer.as_ref()) {
             before.insert(undo.producer_id, undo.entry.as_ref());
         }
@@ -124,6 +124,6 @@ impl Partition {
             mark!(ProducerExpired);
         }
         self.verifications.expire(now_ms, expiration_ms);
-        self.expire_beginnings(now_ms);
+        self.expire_initial_sequences(now_ms);
     }
 }

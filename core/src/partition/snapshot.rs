@@ -18,7 +18,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::types::{NO_SEQUENCE, ProducerId};
 
-use super::producers::{BatchMeta, ProducerEntry, REMEMBERED_BATCHES_MAX, Window};
+use super::producers::{BatchMeta, ProducerStateEntry, RETAINED_BATCHES_MAX, RetainedBatches};
 
 // These values are persisted in every partition directory and must never change.
 const VERSION: i16 = 1;
@@ -45,7 +45,9 @@ pub enum SnapshotError {
 }
 
 /// Encodes entries, which must come in ascending order of producer id.
-pub(super) fn encode<'a>(entries: impl Iterator<Item = (ProducerId, &'a ProducerEntry)>) -> Bytes {
+pub(super) fn encode<'a>(
+    entries: impl Iterator<Item = (ProducerId, &'a ProducerStateEntry)>,
+) -> Bytes {
     let mut out = BytesMut::with_capacity(CRC_END + 4 + ENTRY_LENGTH * entries.size_hint().0);
     out.put_i16(VERSION);
     out.put_u32(0);
@@ -77,15 +79,15 @@ pub fn empty() -> Bytes {
 }
 
 /// Returns the retained batches that Kafka's entry alone can represent.
-fn window_of(last: Option<&BatchMeta>, last_timestamp_ms: i64) -> Window {
-    let mut window = Window::default();
+fn window_of(last: Option<&BatchMeta>, last_timestamp_ms: i64) -> RetainedBatches {
+    let mut window = RetainedBatches::default();
     if let Some(last) = last {
         window.push(BatchMeta { timestamp_ms: last_timestamp_ms, ..*last });
     }
     window
 }
 
-fn put_entry(out: &mut BytesMut, producer_id: ProducerId, entry: &ProducerEntry) {
+fn put_entry(out: &mut BytesMut, producer_id: ProducerId, entry: &ProducerStateEntry) {
     let last = entry.window.last();
     out.put_i64(producer_id);
     out.put_i16(entry.producer_epoch);
@@ -97,7 +99,7 @@ fn put_entry(out: &mut BytesMut, producer_id: ProducerId, entry: &ProducerEntry)
     out.put_i64(entry.current_txn_first_offset.unwrap_or(-1));
 }
 
-fn put_window(out: &mut BytesMut, producer_id: ProducerId, window: &Window) {
+fn put_window(out: &mut BytesMut, producer_id: ProducerId, window: &RetainedBatches) {
     let batches = window.batches();
     out.put_i64(producer_id);
     out.put_u8(batches.len() as u8);
@@ -114,7 +116,7 @@ fn put_window(out: &mut BytesMut, producer_id: ProducerId, window: &Window) {
 /// # Errors
 ///
 /// Returns a [`SnapshotError`] if the snapshot is incomplete, corrupt or of an unknown version.
-pub fn decode(bytes: &[u8]) -> Result<Vec<(ProducerId, ProducerEntry)>, SnapshotError> {
+pub fn decode(bytes: &[u8]) -> Result<Vec<(ProducerId, ProducerStateEntry)>, SnapshotError> {
     let mut rest = bytes;
     let version = rest.try_get_i16().map_err(|_| SnapshotError::Length)?;
     if version != VERSION {
@@ -141,7 +143,7 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<(ProducerId, ProducerEntry)>, Snapshot
     Ok(entries)
 }
 
-fn get_entry(rest: &mut &[u8]) -> Option<(ProducerId, ProducerEntry)> {
+fn get_entry(rest: &mut &[u8]) -> Option<(ProducerId, ProducerStateEntry)> {
     let producer_id = rest.try_get_i64().ok()?;
     let producer_epoch = rest.try_get_i16().ok()?;
     let last_sequence = rest.try_get_i32().ok()?;
@@ -152,7 +154,7 @@ fn get_entry(rest: &mut &[u8]) -> Option<(ProducerId, ProducerEntry)> {
     let first_offset = rest.try_get_i64().ok()?;
     let last =
         BatchMeta { last_sequence, last_offset, offset_delta, timestamp_ms: last_timestamp_ms };
-    let entry = ProducerEntry {
+    let entry = ProducerStateEntry {
         producer_epoch,
         coordinator_epoch,
         last_timestamp_ms,
@@ -164,7 +166,7 @@ fn get_entry(rest: &mut &[u8]) -> Option<(ProducerId, ProducerEntry)> {
 
 fn get_windows(
     mut rest: &[u8],
-    entries: &mut [(ProducerId, ProducerEntry)],
+    entries: &mut [(ProducerId, ProducerStateEntry)],
 ) -> Result<(), SnapshotError> {
     if rest.is_empty() {
         return Ok(());
@@ -181,8 +183,9 @@ fn get_windows(
         let (producer_id, window) = get_window(&mut rest).ok_or(SnapshotError::Length)?;
         let at = entries.binary_search_by_key(&producer_id, |entry| entry.0);
         let entry = &mut entries[at.map_err(|_| SnapshotError::Content)?].1;
-        let newest =
-            |window: &Window| window.last().map(|batch| (batch.last_sequence, batch.last_offset));
+        let newest = |window: &RetainedBatches| {
+            window.last().map(|batch| (batch.last_sequence, batch.last_offset))
+        };
         if newest(&window) != newest(&entry.window) {
             return Err(SnapshotError::Content);
         }
@@ -191,13 +194,13 @@ fn get_windows(
     if rest.is_empty() { Ok(()) } else { Err(SnapshotError::Length) }
 }
 
-fn get_window(rest: &mut &[u8]) -> Option<(ProducerId, Window)> {
+fn get_window(rest: &mut &[u8]) -> Option<(ProducerId, RetainedBatches)> {
     let producer_id = rest.try_get_i64().ok()?;
     let length = usize::from(rest.try_get_u8().ok()?);
-    if length > REMEMBERED_BATCHES_MAX {
+    if length > RETAINED_BATCHES_MAX {
         return None;
     }
-    let mut window = Window::default();
+    let mut window = RetainedBatches::default();
     for _ in 0..length {
         window.push(BatchMeta {
             last_sequence: rest.try_get_i32().ok()?,

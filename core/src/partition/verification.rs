@@ -13,22 +13,22 @@ use crate::types::{ProducerEpoch, ProducerId};
 
 /// A token that identifies one verification. It is unique within one run of the partition's leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Guard(pub u64);
+pub struct VerificationGuard(pub u64);
 
 /// Whether a write must be verified with the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Verification {
+pub enum VerificationRequirement {
     /// The transaction is already open on this partition, or verification is disabled.
     NotNeeded,
     /// The caller must verify with the coordinator and then append with this guard.
-    Needed(Guard),
+    Needed(VerificationGuard),
 }
 
 /// An in-flight verification (`VerificationStateEntry`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct VerificationState {
     /// The guard that the append must present.
-    pub(super) guard: Guard,
+    pub(super) guard: VerificationGuard,
     /// The start time, in ms.
     pub(super) created_ms: i64,
     /// The lowest base sequence of the requests that wait for it.
@@ -41,12 +41,12 @@ pub(super) struct VerificationState {
 
 /// The in-flight verifications, one per producer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Verifications {
+pub(super) struct InFlightVerifications {
     states: BTreeMap<ProducerId, VerificationState>,
     next_guard: u64,
 }
 
-impl Verifications {
+impl InFlightVerifications {
     /// Creates an empty set. Guards are unique across leader epochs.
     pub(super) const fn new(leader_epoch: i32) -> Self {
         Self { states: BTreeMap::new(), next_guard: (leader_epoch.cast_unsigned() as u64) << 32 }
@@ -61,7 +61,7 @@ impl Verifications {
     }
 
     /// Restores a verification that a failed append removed, unless a newer one has started.
-    pub(super) fn put_back(&mut self, producer_id: ProducerId, state: VerificationState) {
+    pub(super) fn restore(&mut self, producer_id: ProducerId, state: VerificationState) {
         self.states.entry(producer_id).or_insert(state);
     }
 
@@ -78,7 +78,7 @@ impl Verifications {
         producer_epoch: ProducerEpoch,
         base_sequence: i32,
         supports_epoch_bump: bool,
-    ) -> Guard {
+    ) -> VerificationGuard {
         if let Some(state) = self.states.get_mut(&producer_id) {
             mark!(VerificationJoined);
             if producer_epoch > state.producer_epoch {
@@ -91,7 +91,7 @@ impl Verifications {
             }
             return state.guard;
         }
-        let guard = Guard(self.next_guard);
+        let guard = VerificationGuard(self.next_guard);
         self.next_guard = self.next_guard.wrapping_add(1);
         let state = VerificationState {
             guard,

@@ -1,7 +1,7 @@
 //! Client quotas: the limits, the entities that they apply to, and throttle times.
 //!
-//! The limits are an image of the metadata log ([`Quotas`]). Usage is tracked separately
-//! ([`Meters`]) and, as in Apache Kafka, only in memory.
+//! The limits are an image of the metadata log ([`ClientQuotas`]). Usage is tracked separately
+//! ([`QuotaMeters`]) and, as in Apache Kafka, only in memory.
 
 mod entity;
 mod meter;
@@ -10,8 +10,8 @@ mod record;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 
-pub use self::entity::{Entity, Name};
-pub use self::meter::{Meters, Payer, Window};
+pub use self::entity::{QuotaEntity, QuotaEntityName};
+pub use self::meter::{QuotaEntityKey, QuotaMeters, QuotaWindow};
 pub use self::record::{QUOTA, QuotaRecord};
 
 /// The type of a quota.
@@ -70,9 +70,9 @@ impl QuotaKey {
 
 /// A quota value, stored as its bit pattern so that images can be compared for equality.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Limit(u64);
+pub struct QuotaLimit(u64);
 
-impl Limit {
+impl QuotaLimit {
     /// Creates a limit with the given value.
     #[must_use]
     pub const fn new(value: f64) -> Self {
@@ -88,13 +88,13 @@ impl Limit {
 
 /// The maximum number of bytes of a client id that are used. Clients choose their ids, and the
 /// meters store them.
-const NAME_BYTES: usize = 256;
+const CLIENT_ID_BYTES_MAX: usize = 256;
 
 /// All configured quotas.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Quotas(BTreeMap<Entity, BTreeMap<Arc<str>, Limit>>);
+pub struct ClientQuotas(BTreeMap<QuotaEntity, BTreeMap<Arc<str>, QuotaLimit>>);
 
-impl Quotas {
+impl ClientQuotas {
     /// Creates an image with no quotas.
     #[must_use]
     pub const fn new() -> Self {
@@ -123,7 +123,7 @@ impl Quotas {
     }
 
     /// Returns each entity with its quotas.
-    pub fn iter(&self) -> impl Iterator<Item = (&Entity, &BTreeMap<Arc<str>, Limit>)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&QuotaEntity, &BTreeMap<Arc<str>, QuotaLimit>)> {
         self.0.iter()
     }
 
@@ -132,23 +132,24 @@ impl Quotas {
     /// The precedence follows Kafka: the user, then the default user, then no user. Within each,
     /// the client id comes before the default client id, and that before no client id.
     #[must_use]
-    pub fn of(&self, key: QuotaKey, user: &str, client_id: &str) -> Option<(Payer, f64)> {
+    pub fn of(&self, key: QuotaKey, user: &str, client_id: &str) -> Option<(QuotaEntityKey, f64)> {
         // Client ids that differ only after this prefix share a quota.
-        let client_id = &client_id[..client_id.floor_char_boundary(NAME_BYTES)];
-        let named = |name: &str| Some(Name::Is(Arc::from(name)));
-        let users = [named(user), Some(Name::Default)];
-        let clients = [named(client_id), Some(Name::Default), None];
-        let of_users = users.iter().flat_map(|user| clients.iter().map(move |id| (user, id)));
-        let of_clients = clients[..2].iter().map(|id| (&None, id));
-        of_users.chain(of_clients).find_map(|(of_user, of_client)| {
+        let client_id = &client_id[..client_id.floor_char_boundary(CLIENT_ID_BYTES_MAX)];
+        let named = |name: &str| Some(QuotaEntityName::Is(Arc::from(name)));
+        let users = [named(user), Some(QuotaEntityName::Default)];
+        let clients = [named(client_id), Some(QuotaEntityName::Default), None];
+        let user_candidates =
+            users.iter().flat_map(|user| clients.iter().map(move |id| (user, id)));
+        let client_candidates = clients[..2].iter().map(|id| (&None, id));
+        user_candidates.chain(client_candidates).find_map(|(of_user, of_client)| {
             let entity =
-                Entity { user: of_user.clone(), client_id: of_client.clone(), address: None };
+                QuotaEntity { user: of_user.clone(), client_id: of_client.clone(), address: None };
             let limit = self.0.get(&entity)?.get(key.name())?;
-            let payer = Payer {
+            let entity_key = QuotaEntityKey {
                 user: of_user.is_some().then(|| Arc::from(user)),
                 client_id: of_client.is_some().then(|| Arc::from(client_id)),
             };
-            Some((payer, limit.value()))
+            Some((entity_key, limit.value()))
         })
     }
 }
@@ -161,8 +162,8 @@ mod tests {
     fn most_specific_quota_takes_precedence() {
         let name = |name: &str| match name {
             "" => None,
-            "<default>" => Some(Name::Default),
-            name => Some(Name::Is(Arc::from(name))),
+            "<default>" => Some(QuotaEntityName::Default),
+            name => Some(QuotaEntityName::Is(Arc::from(name))),
         };
         // In increasing precedence: each quota overrides those before it.
         let table = [
@@ -175,16 +176,20 @@ mod tests {
             ("bob", "<default>", (true, true)),
             ("bob", "app", (true, true)),
         ];
-        let mut quotas = Quotas::new();
+        let mut quotas = ClientQuotas::new();
         let key = QuotaKey::ProducerByteRate;
         assert!(quotas.of(key, "bob", "app").is_none());
         for (at, (user, client_id, (of_user, of_client))) in (1_u32..).zip(table) {
-            let entity = Entity { user: name(user), client_id: name(client_id), address: None };
-            let value = Some(Limit::new(f64::from(at)));
+            let entity =
+                QuotaEntity { user: name(user), client_id: name(client_id), address: None };
+            let value = Some(QuotaLimit::new(f64::from(at)));
             quotas.replay(QuotaRecord { entity, key: Arc::from(key.name()), value });
-            let (payer, limit) = quotas.of(key, "bob", "app").expect("a quota applies");
+            let (entity_key, limit) = quotas.of(key, "bob", "app").expect("a quota applies");
             assert!((limit - f64::from(at)).abs() < 0.1, "{user} {client_id}");
-            assert_eq!((payer.user.is_some(), payer.client_id.is_some()), (of_user, of_client));
+            assert_eq!(
+                (entity_key.user.is_some(), entity_key.client_id.is_some()),
+                (of_user, of_client)
+            );
         }
         assert!(quotas.of(QuotaKey::ConsumerByteRate, "bob", "app").is_none());
     }

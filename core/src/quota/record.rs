@@ -6,10 +6,10 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::{Entity, Limit, Name};
+use super::{QuotaEntity, QuotaEntityName, QuotaLimit};
 use crate::codec::{
-    Reader, RecordFault, put_compact_length, put_compact_nullable_string, put_compact_string,
-    put_uvarint,
+    RecordDecodeError, RecordReader, put_compact_length, put_compact_nullable_string,
+    put_compact_string, put_uvarint,
 };
 
 const FRAME_VERSION: u32 = 1;
@@ -20,11 +20,11 @@ pub const QUOTA: u32 = 14;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct QuotaRecord {
     /// The entity that the quota applies to.
-    pub entity: Entity,
+    pub entity: QuotaEntity,
     /// Kafka's config key for the quota.
     pub key: Arc<str>,
     /// The new limit, or `None` to remove the quota.
-    pub value: Option<Limit>,
+    pub value: Option<QuotaLimit>,
 }
 
 impl QuotaRecord {
@@ -40,14 +40,14 @@ impl QuotaRecord {
         for (kind, name) in parts {
             put_compact_string(&mut out, kind);
             let name = match name {
-                Name::Default => None,
-                Name::Is(name) => Some(&**name),
+                QuotaEntityName::Default => None,
+                QuotaEntityName::Is(name) => Some(&**name),
             };
             put_compact_nullable_string(&mut out, name);
             put_uvarint(&mut out, 0);
         }
         put_compact_string(&mut out, &self.key);
-        out.put_f64(self.value.map_or(0.0, Limit::value));
+        out.put_f64(self.value.map_or(0.0, QuotaLimit::value));
         out.put_u8(u8::from(self.value.is_none()));
         put_uvarint(&mut out, 0);
         out.freeze()
@@ -57,28 +57,31 @@ impl QuotaRecord {
     ///
     /// # Errors
     /// Fails if the version is unknown or the bytes are malformed.
-    pub fn decode(bytes: &[u8]) -> Result<Self, RecordFault> {
-        let mut reader = Reader::new(bytes);
+    pub fn decode(bytes: &[u8]) -> Result<Self, RecordDecodeError> {
+        let mut reader = RecordReader::new(bytes);
         let (frame, api_key, version) = (reader.uvarint()?, reader.uvarint()?, reader.uvarint()?);
         if frame != FRAME_VERSION || api_key != QUOTA || version != 0 {
-            return Err(RecordFault::UnknownVersion(version.cast_signed()));
+            return Err(RecordDecodeError::UnknownVersion(version.cast_signed()));
         }
-        let parts: Vec<(&str, Name)> = reader.compact_array(|reader| {
+        let parts: Vec<(&str, QuotaEntityName)> = reader.compact_array(|reader| {
             let kind = reader.compact_string()?;
             let name = reader.compact_nullable_string()?;
-            reader.tagged(|_, _| Ok(()))?;
-            Ok((kind, name.map_or(Name::Default, |name| Name::Is(Arc::from(name)))))
+            reader.tagged_fields(|_, _| Ok(()))?;
+            Ok((
+                kind,
+                name.map_or(QuotaEntityName::Default, |name| QuotaEntityName::Is(Arc::from(name))),
+            ))
         })?;
-        let mut entity = Entity::default();
+        let mut entity = QuotaEntity::default();
         for (kind, name) in parts {
             // Reject an entity type from a newer Kafka: ignoring it would apply the quota to other
             // clients too.
-            *entity.part_mut(kind).ok_or(RecordFault::UnknownVersion(0))? = Some(name);
+            *entity.part_mut(kind).ok_or(RecordDecodeError::UnknownVersion(0))? = Some(name);
         }
         let key = Arc::from(reader.compact_string()?);
         let value = f64::from_bits(reader.i64()?.cast_unsigned());
-        let value = (!reader.bool()?).then_some(Limit::new(value));
-        reader.tagged(|_, _| Ok(()))?;
+        let value = (!reader.bool()?).then_some(QuotaLimit::new(value));
+        reader.tagged_fields(|_, _| Ok(()))?;
         Ok(Self { entity, key, value })
     }
 }
@@ -89,10 +92,10 @@ mod tests {
 
     use super::*;
 
-    fn name() -> impl Strategy<Value = Option<Name>> {
+    fn name() -> impl Strategy<Value = Option<QuotaEntityName>> {
         let name = prop_oneof![
-            Just(Name::Default),
-            "[a-zé]{0,5}".prop_map(|name| Name::Is(Arc::from(name.as_str()))),
+            Just(QuotaEntityName::Default),
+            "[a-zé]{0,5}".prop_map(|name| QuotaEntityName::Is(Arc::from(name.as_str()))),
         ];
         prop::option::of(name)
     }
@@ -103,8 +106,8 @@ mod tests {
             (user, client_id, address) in (name(), name(), name()),
             value in prop::option::of(0.1_f64..1e12),
         ) {
-            let entity = Entity { user, client_id, address };
-            let value = value.map(Limit::new);
+            let entity = QuotaEntity { user, client_id, address };
+            let value = value.map(QuotaLimit::new);
             let record = QuotaRecord { entity, key: Arc::from("producer_byte_rate"), value };
             prop_assert_eq!(QuotaRecord::decode(&record.encode()), Ok(record));
         }

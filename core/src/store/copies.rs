@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 
 use super::Store;
 use super::log::segment::Segment;
-use super::writing::removals::Removal;
-use crate::file::Elsewhere;
+use super::writing::removals::FileRemoval;
+use crate::file::RemoteFile;
 use crate::mark;
 use crate::types::{Offset, PartitionId};
 
@@ -21,24 +21,24 @@ impl Store {
 
     /// Records that all offsets below `end` are remote, and adds `files` to the log's remote files.
     /// Offsets below `holes_end` may have gaps. Reads of files that `files` replace are restarted.
-    pub(crate) fn is_elsewhere(
+    pub(crate) fn add_remote_files(
         &mut self,
         id: PartitionId,
-        files: &[Elsewhere],
+        files: &[RemoteFile],
         end: Offset,
         holes_end: Offset,
     ) {
         let Some(log) = self.logs.by_id.get_mut(&id) else { return };
-        let away = log.away.get_or_insert_default();
-        log.cleaned.replaced = log.cleaned.replaced.wrapping_add(away.take(files).into());
-        away.forget_below(log.log_start);
-        (away.end, away.holes_end) = (away.end.max(end), away.holes_end.max(holes_end));
-        let outdated = away.holes_end;
-        while self.drop_copy(id, outdated).is_some() {}
+        let remote = log.remote.get_or_insert_default();
+        log.cleaned.replaced = log.cleaned.replaced.wrapping_add(remote.insert(files).into());
+        remote.forget_below(log.log_start);
+        (remote.end, remote.holes_end) = (remote.end.max(end), remote.holes_end.max(holes_end));
+        let outdated = remote.holes_end;
+        while self.evict_first_segment(id, outdated).is_some() {}
     }
 
     /// Evicts the oldest cached segments until the total segment size is at most `bytes_max`.
-    pub(crate) fn keep_within(&mut self, bytes_max: u64) {
+    pub(crate) fn evict_segments_to_fit(&mut self, bytes_max: u64) {
         let mut bytes = self.segment_bytes();
         if bytes <= bytes_max {
             return;
@@ -50,7 +50,7 @@ impl Store {
         by_age.sort_unstable();
         for (_, id) in by_age {
             if bytes > bytes_max {
-                bytes -= self.drop_copy(id, Offset::MAX).unwrap_or(0);
+                bytes -= self.evict_first_segment(id, Offset::MAX).unwrap_or(0);
             }
         }
     }
@@ -61,9 +61,9 @@ impl Store {
     }
 
     /// Evicts a log's first segment if it is entirely remote and below `bound`. Returns its size.
-    fn drop_copy(&mut self, id: PartitionId, bound: Offset) -> Option<u64> {
+    fn evict_first_segment(&mut self, id: PartitionId, bound: Offset) -> Option<u64> {
         let log = self.logs.by_id.get_mut(&id)?;
-        let bound = bound.min(log.away.as_ref()?.end);
+        let bound = bound.min(log.remote.as_ref()?.end);
         let end = log.end_of(0).filter(|_| log.segments[0].base < bound)?.offset;
         if end > bound.min(log.written_end()) {
             // Roll and flush the segment so that the next attempt can evict it.
@@ -76,10 +76,10 @@ impl Store {
             log.limits.roll_next = false;
         }
         mark!(CopyDropped);
-        let copy = log.segments.remove(0);
+        let segment = log.segments.remove(0);
         log.cleaned.replaced = log.cleaned.replaced.wrapping_add(1);
-        self.removals.queue.extend(Removal::segment(&log.folder.name, copy.base));
+        self.removals.queue.extend(FileRemoval::segment(&log.dir.name, segment.base));
         self.checkpoints.dirty.insert(id);
-        Some(copy.size)
+        Some(segment.size)
     }
 }

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::reading::batches::Batches;
+use super::reading::batches::ReadBatches;
 use super::start::recovered::RecoveredLog;
 use crate::io::FileError;
 use crate::partition::AbortedTxn;
@@ -79,7 +79,7 @@ pub enum StoreEvent {
     /// A log was recovered.
     LogRecovered(alloc::boxed::Box<RecoveredLog>),
     /// The metadata log, if there is one, has been recovered, and the next log is known only from
-    /// its files. Recovery waits until [`Store::judge_logs`](super::Store::judge_logs) specifies
+    /// its files. Recovery waits until [`Store::resolve_log_ownership`](super::Store::resolve_log_ownership) specifies
     /// which of these logs belong to the broker.
     LogsUnjudged,
     /// All logs were recovered. A [`StoreEvent::CheckpointDue`] follows, and appends wait for that
@@ -90,7 +90,7 @@ pub enum StoreEvent {
         /// The read.
         id: ReadId,
         /// The batches, as in [`ReadOutcome::Ready`], or the error.
-        result: Result<Batches, StorageError>,
+        result: Result<ReadBatches, StorageError>,
     },
     /// The node must call [`Store::begin_checkpoint`](super::Store::begin_checkpoint).
     CheckpointDue,
@@ -127,7 +127,7 @@ pub enum StoreEvent {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReadOutcome {
     /// The batches.
-    Ready(Batches),
+    Ready(ReadBatches),
     /// The batches must be read from a file. [`StoreEvent::ReadDone`] delivers them.
     Pending(ReadId),
     /// The read failed.

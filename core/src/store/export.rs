@@ -8,9 +8,9 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::files::checkpoint::{Image, LogImage, SegmentImage};
-use super::files::{self, Kind, SEGMENT_KINDS};
-use super::journal::frame::{Scan, Scanned};
+use super::files::checkpoint::{CheckpointImage, LogImage, SegmentImage};
+use super::files::{self, LogFileKind, SEGMENT_KINDS};
+use super::journal::frame::{FrameScanResult, FrameScanner};
 use crate::types::{Offset, PartitionId, TopicPartition};
 
 /// The reason why a directory cannot be exported.
@@ -68,12 +68,12 @@ pub struct ExportedLog {
 /// # Errors
 /// [`ExportError`] if there is no readable checkpoint, or the journal has later turns.
 pub fn logs(checkpoints: &[Bytes], journals: Vec<Bytes>) -> Result<Vec<ExportedLog>, ExportError> {
-    let images = checkpoints.iter().filter_map(|bytes| Image::decode(bytes));
+    let images = checkpoints.iter().filter_map(|bytes| CheckpointImage::decode(bytes));
     let image = images.max_by_key(|image| image.sequence).ok_or(ExportError::NoCheckpoint)?;
     for journal in journals {
-        let mut scan = Scan::default();
+        let mut scan = FrameScanner::default();
         scan.push(journal);
-        while let Scanned::Frame(frame) = scan.next() {
+        while let FrameScanResult::JournalFrame(frame) = scan.next() {
             if frame.stamp.sequence > image.sequence && !frame.entries.is_empty() {
                 return Err(ExportError::NotStopped);
             }
@@ -87,13 +87,13 @@ impl From<LogImage> for ExportedLog {
         let mut files = Vec::new();
         let count = image.segments.len();
         // Segments entirely below the log start offset may have been deleted since the checkpoint.
-        let gone = image.segments.iter().skip(1).take_while(|next| next.base <= image.log_start);
-        for (at, segment) in image.segments.iter().enumerate().skip(gone.count()) {
+        let deleted = image.segments.iter().skip(1).take_while(|next| next.base <= image.log_start);
+        for (at, segment) in image.segments.iter().enumerate().skip(deleted.count()) {
             files.extend(files_of(segment, at + 1 < count));
         }
         if let Some(snapshot) = image.snapshot {
-            let name = name(Kind::Snapshot, snapshot.offset);
-            let size = u64::from(snapshot.file.length);
+            let name = name(LogFileKind::Snapshot, snapshot.offset);
+            let size = u64::from(snapshot.get_file.length);
             files.push(ExportedFile { source: name.clone(), target: name, size, is_closed: false });
         }
         Self {
@@ -116,7 +116,7 @@ fn files_of(segment: &SegmentImage, is_closed: bool) -> impl Iterator<Item = Exp
     SEGMENT_KINDS
         .into_iter()
         .zip(sizes)
-        .filter(|(kind, size)| *size > 0 || *kind != Kind::TxnIndex)
+        .filter(|(kind, size)| *size > 0 || *kind != LogFileKind::TxnIndex)
         .map(move |(kind, size)| ExportedFile {
             // A cleaned segment may still have its temporary file names.
             source: if cleaned {
@@ -126,11 +126,11 @@ fn files_of(segment: &SegmentImage, is_closed: bool) -> impl Iterator<Item = Exp
             },
             target: name(kind, base),
             size,
-            is_closed: is_closed && kind == Kind::Log,
+            is_closed: is_closed && kind == LogFileKind::Log,
         })
 }
 
-fn name(kind: Kind, offset: Offset) -> String {
+fn name(kind: LogFileKind, offset: Offset) -> String {
     kind.path("", offset).name().to_string()
 }
 
@@ -149,6 +149,6 @@ mod tests {
         let log = ExportedLog::from(LogImage { segments, log_start: 5, log_end: 12, ..empty });
         let logs = log.files.into_iter().filter(|file| file.target.ends_with(".log"));
         let logs: Vec<_> = logs.map(|file| (file.target, file.is_closed)).collect();
-        assert_eq!(logs, [(name(Kind::Log, 5), true), (name(Kind::Log, 9), false)]);
+        assert_eq!(logs, [(name(LogFileKind::Log, 5), true), (name(LogFileKind::Log, 9), false)]);
     }
 }

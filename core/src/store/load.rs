@@ -4,7 +4,7 @@
 //! only while a file operation is in flight, so a scheduler that delays a request because of them
 //! is always woken by a result.
 
-use super::{Purpose, Store};
+use super::{FileOpPurpose, Store};
 use crate::io::Ticket;
 
 /// The last sixteenth of a journal file is reserved for small turns while a checkpoint frees space.
@@ -15,7 +15,7 @@ const UNWRITTEN_PARTS: u64 = 16;
 
 /// The store's current load.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Load {
+pub struct StorePressure {
     /// A turn that ends now must wait for the write of earlier turns.
     pub is_writing: bool,
     /// Bytes of large batches that may still be queued for the journal. `None` while the queue is
@@ -32,31 +32,31 @@ pub struct Load {
 impl Store {
     /// Returns the current load.
     #[must_use]
-    pub fn load(&self) -> Load {
-        let (file, room) = (self.config.journal_bytes, self.journal.room_bytes());
+    pub fn load(&self) -> StorePressure {
+        let (journal_bytes, free_bytes) = (self.config.journal_bytes, self.journal.free_bytes());
         let checkpoint = self.checkpoints.current.as_ref();
-        let is_full = checkpoint.is_some() && room < file / RESERVE_PARTS;
-        let is_crowded =
-            self.writing.in_flight > 0 && self.logs.cache.excess_bytes() > file / UNWRITTEN_PARTS;
+        let is_full = checkpoint.is_some() && free_bytes < journal_bytes / RESERVE_PARTS;
+        let is_crowded = self.writing.in_flight > 0
+            && self.logs.cache.excess_bytes() > journal_bytes / UNWRITTEN_PARTS;
         // A checkpoint of very many files needs all the time until the journal fills.
-        let is_long = checkpoint.is_some_and(|checkpoint| checkpoint.has_logs_to_come());
+        let is_long = checkpoint.is_some_and(|checkpoint| checkpoint.has_remaining_logs());
         let is_working = !self.out.in_flight.is_empty();
         let waiting = self.journal.waiting_bytes();
-        Load {
+        StorePressure {
             is_writing: is_working && self.journal.is_busy(),
-            waiting_room_bytes: (waiting > file / RESERVE_PARTS)
-                .then(|| (file / 2).saturating_sub(waiting)),
+            waiting_room_bytes: (waiting > journal_bytes / RESERVE_PARTS)
+                .then(|| (journal_bytes / 2).saturating_sub(waiting)),
             is_full: is_working && is_full,
             is_crowded,
-            is_pressed: room < if is_long { file } else { file / 2 }
+            is_pressed: free_bytes < if is_long { journal_bytes } else { journal_bytes / 2 }
                 || self.stopping
-                || self.writing.held.as_ref().is_some_and(|held| held.syncs_folders),
+                || self.writing.deferred.as_ref().is_some_and(|held| held.syncs_dirs),
         }
     }
 
     /// Returns whether this operation is a journal write, whose success persists turns.
     #[must_use]
     pub fn persists_turns(&self, ticket: Ticket) -> bool {
-        self.out.in_flight.get(&ticket) == Some(&Purpose::Journal)
+        self.out.in_flight.get(&ticket) == Some(&FileOpPurpose::Journal)
     }
 }

@@ -60,22 +60,22 @@ mod writing;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
 
-use self::checkpoint::Checkpoints;
-pub use self::cleaning::Cleanable;
-use self::cleaning::Cleanings;
+use self::checkpoint::CheckpointState;
+pub use self::cleaning::CleanableRange;
+use self::cleaning::CleaningState;
 pub use self::config::{Durability, StoreConfig};
 pub use self::events::{LogSnapshot, ReadId, ReadOutcome, StorageError, StoreEvent, TurnId};
 use self::journal::Journal;
-pub use self::load::Load;
-use self::log::logs::Logs;
-use self::reading::Reads;
-pub use self::reading::batches::{Batches, Place, Wanted};
-use self::start::Phase;
+pub use self::load::StorePressure;
+use self::log::logs::LogRegistry;
+use self::reading::PendingReads;
+pub use self::reading::batches::{ReadBatches, ReadRequest, SegmentRange};
+use self::start::StorePhase;
 pub use self::start::recovered;
 pub use self::start::recovered::{BatchSummary, RecoveredLog, summary_of};
-use self::start::strangers::Strangers;
-use self::writing::Writing;
-use self::writing::removals::Removals;
+use self::start::strangers::UnknownDirs;
+use self::writing::WritebackState;
+use self::writing::removals::RemovalQueue;
 use crate::io::{FileError, FileOp, FileResult, Ticket};
 use crate::mark;
 use crate::time::{Now, Timestamp};
@@ -83,10 +83,10 @@ use crate::types::PartitionId;
 
 /// The purpose of an in-flight file operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Purpose {
+enum FileOpPurpose {
     Journal,
     /// Direct segment writes that precede a journal write.
-    SegmentFirst,
+    DirectWrite,
     Writeback(PartitionId),
     Removal,
     /// A sync that must precede this many removals.
@@ -95,27 +95,27 @@ enum Purpose {
     Cleaning(u64),
     Read(ReadId),
     Checkpoint,
-    Start,
+    Recovery,
     /// The rename that moves an unknown directory aside.
     SetAside,
     /// The sync that makes this rename durable.
     SetAsideSync,
     /// Best-effort cleanup. The result is ignored.
-    Tidy,
+    Cleanup,
 }
 
 /// Retry state for failed writes.
 #[derive(Clone, Copy, Debug)]
-struct Retries {
+struct WriteRetryState {
     at: Option<Timestamp>,
     last_error: StorageError,
 }
 
 /// Operations and events not yet polled, and the operations in flight.
 #[derive(Clone, Debug)]
-struct Outbox {
+struct StoreOutbox {
     next_ticket: u64,
-    in_flight: BTreeMap<Ticket, Purpose>,
+    in_flight: BTreeMap<Ticket, FileOpPurpose>,
     ops: VecDeque<(Ticket, FileOp)>,
     events: VecDeque<StoreEvent>,
 }
@@ -128,21 +128,21 @@ struct Outbox {
 #[derive(Clone, Debug)]
 pub struct Store {
     config: StoreConfig,
-    phase: Phase,
+    phase: StorePhase,
     /// Shutdown was requested, so a final checkpoint is due.
     stopping: bool,
     /// A sync failed. All further appends are rejected.
     faulted: bool,
     journal: Journal,
-    logs: Logs,
-    writing: Writing,
-    removals: Removals,
-    checkpoints: Checkpoints,
-    cleanings: Cleanings,
-    reads: Reads,
-    strangers: Strangers,
-    retries: Retries,
-    out: Outbox,
+    logs: LogRegistry,
+    writing: WritebackState,
+    removals: RemovalQueue,
+    checkpoints: CheckpointState,
+    cleanings: CleaningState,
+    reads: PendingReads,
+    unknown_dirs: UnknownDirs,
+    retries: WriteRetryState,
+    out: StoreOutbox,
 }
 
 impl Store {
@@ -151,19 +151,19 @@ impl Store {
     pub fn new(config: StoreConfig) -> Self {
         Self {
             config,
-            phase: Phase::New,
+            phase: StorePhase::New,
             stopping: false,
             faulted: false,
             journal: Journal::new(config.journal_bytes, config.place_bytes_min < u64::MAX),
-            logs: Logs::new(config.cache_bytes),
-            writing: Writing::default(),
-            removals: Removals::default(),
-            checkpoints: Checkpoints::default(),
-            cleanings: Cleanings::default(),
-            reads: Reads::default(),
-            strangers: Strangers::default(),
-            retries: Retries { at: None, last_error: StorageError::Io },
-            out: Outbox {
+            logs: LogRegistry::new(config.cache_bytes),
+            writing: WritebackState::default(),
+            removals: RemovalQueue::default(),
+            checkpoints: CheckpointState::default(),
+            cleanings: CleaningState::default(),
+            reads: PendingReads::default(),
+            unknown_dirs: UnknownDirs::default(),
+            retries: WriteRetryState { at: None, last_error: StorageError::Io },
+            out: StoreOutbox {
                 next_ticket: 1,
                 in_flight: BTreeMap::new(),
                 ops: VecDeque::new(),
@@ -175,8 +175,8 @@ impl Store {
     /// Begins recovery: the metadata log first, then `__transaction_state` and
     /// `__consumer_offsets`, then the others, each with its own [`StoreEvent::LogRecovered`].
     pub fn start(&mut self) {
-        if self.phase == Phase::New {
-            self.phase = Phase::Recovering(alloc::boxed::Box::default());
+        if self.phase == StorePhase::New {
+            self.phase = StorePhase::Recovering(alloc::boxed::Box::default());
             self.recover();
         }
     }
@@ -200,7 +200,7 @@ impl Store {
     pub fn stop(&mut self) {
         self.stopping = true;
         self.checkpoints.root_dirty = true;
-        if self.faulted || matches!(self.phase, Phase::Dead | Phase::New) {
+        if self.faulted || matches!(self.phase, StorePhase::Failed | StorePhase::New) {
             self.out.events.push_back(StoreEvent::Stopped);
         }
         self.pump();
@@ -215,7 +215,7 @@ impl Store {
     pub fn poll_event(&mut self) -> Option<StoreEvent> {
         let event = self.out.events.pop_front()?;
         if matches!(event, StoreEvent::TurnsFailed { .. }) {
-            self.journal.failure_taken_in();
+            self.journal.acknowledge_failure();
         }
         Some(event)
     }
@@ -234,18 +234,18 @@ impl Store {
     /// Handles the result of a file operation.
     pub fn done(&mut self, now: Now, ticket: Ticket, result: FileResult) {
         match self.out.in_flight.remove(&ticket) {
-            Some(Purpose::Journal) => self.journal_done(&result),
-            Some(Purpose::SegmentFirst) => self.segment_first_done(now.at, &result),
-            Some(Purpose::Writeback(id)) => self.write_done(now.at, id, &result),
-            Some(Purpose::Removal) => self.removal_done(now.at, &result),
-            Some(Purpose::RemovalSync(removals)) => self.removal_sync_done(removals, &result),
-            Some(Purpose::Cleaning(number)) => self.cleaning_op_done(now.at, number, result),
-            Some(Purpose::Read(id)) => self.read_done(id, result),
-            Some(Purpose::Checkpoint) => self.checkpoint_op_done(now.at, ticket, &result),
-            Some(Purpose::Start) => self.start_answered(now.at, result),
-            Some(Purpose::SetAside) => self.set_aside_done(now.at, false, &result),
-            Some(Purpose::SetAsideSync) => self.set_aside_done(now.at, true, &result),
-            Some(Purpose::Tidy) | None => {}
+            Some(FileOpPurpose::Journal) => self.journal_done(&result),
+            Some(FileOpPurpose::DirectWrite) => self.direct_write_done(now.at, &result),
+            Some(FileOpPurpose::Writeback(id)) => self.write_done(now.at, id, &result),
+            Some(FileOpPurpose::Removal) => self.removal_done(now.at, &result),
+            Some(FileOpPurpose::RemovalSync(removals)) => self.removal_sync_done(removals, &result),
+            Some(FileOpPurpose::Cleaning(number)) => self.cleaning_op_done(now.at, number, result),
+            Some(FileOpPurpose::Read(id)) => self.read_done(id, result),
+            Some(FileOpPurpose::Checkpoint) => self.checkpoint_op_done(now.at, ticket, &result),
+            Some(FileOpPurpose::Recovery) => self.recovery_op_done(now.at, result),
+            Some(FileOpPurpose::SetAside) => self.set_aside_done(now.at, false, &result),
+            Some(FileOpPurpose::SetAsideSync) => self.set_aside_done(now.at, true, &result),
+            Some(FileOpPurpose::Cleanup) | None => {}
         }
         self.pump();
     }
@@ -265,7 +265,7 @@ impl Store {
         }
         let interval = self.checkpoints.last_at.after_ms(self.config.checkpoint_interval_ms);
         if self.has_changes() && interval <= now.at {
-            self.ask_for_checkpoint();
+            self.request_checkpoint();
         }
         self.pump();
     }
@@ -275,16 +275,16 @@ impl Store {
     }
 
     fn may_checkpoint(&self) -> bool {
-        self.phase == Phase::Running
+        self.phase == StorePhase::Running
             && self.checkpoints.current.is_none()
-            && !self.checkpoints.asked
+            && !self.checkpoints.requested
             && !self.faulted
             && self.retries.at.is_none()
     }
 
-    fn ask_for_checkpoint(&mut self) {
+    fn request_checkpoint(&mut self) {
         if self.may_checkpoint() {
-            self.checkpoints.asked = true;
+            self.checkpoints.requested = true;
             self.out.events.push_back(StoreEvent::CheckpointDue);
         }
     }
@@ -303,19 +303,19 @@ impl Store {
             self.report_failed_turns();
         }
         let last = self.stopping && !self.journal.is_busy();
-        let much = self.journal.is_half_full() || self.much_is_referred();
-        if last || stalled || self.checkpoints.again || much {
-            self.ask_for_checkpoint();
+        let journal_filling = self.journal.is_half_full() || self.exceeds_direct_write_limit();
+        if last || stalled || self.checkpoints.needs_retry || journal_filling {
+            self.request_checkpoint();
         }
     }
 
     /// Handles a fatal error. All appends are rejected until a restart.
-    fn fault(&mut self, reason: String) {
+    fn fail_fatally(&mut self, reason: String) {
         mark!(StoreSyncFailed);
         self.faulted = true;
         self.checkpoints.current = None;
         self.cleanings.current = None;
-        self.journal.fault(StorageError::Faulted);
+        self.journal.fail_fatally(StorageError::Faulted);
         self.report_failed_turns();
         self.out.events.push_back(StoreEvent::Fault(reason));
         if self.stopping {
@@ -329,7 +329,7 @@ impl Store {
         self.retries.at.get_or_insert(now.after_ms(self.config.retry_ms));
     }
 
-    fn emit(&mut self, purpose: Purpose, op: FileOp) -> Ticket {
+    fn emit(&mut self, purpose: FileOpPurpose, op: FileOp) -> Ticket {
         let ticket = Ticket(self.out.next_ticket);
         self.out.next_ticket += 1;
         self.out.in_flight.insert(ticket, purpose);

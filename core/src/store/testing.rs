@@ -6,18 +6,18 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::batch::{Attributes, BatchHeader};
+use crate::batch::{BatchAttributes, BatchHeader};
 use crate::io::{FileError, FileOp, FileOutcome, FileResult};
-use crate::store::log::block::Block;
+use crate::store::log::block::LogBatch;
 use crate::types::Offset;
 
 /// Builds a valid non-transactional batch in which every record has `value`.
-pub(super) fn batch(base_offset: Offset, records: i32, value: &[u8]) -> Block {
+pub(super) fn batch(base_offset: Offset, records: i32, value: &[u8]) -> LogBatch {
     batch_at(base_offset, records, value, 1_000)
 }
 
 /// Like `batch`, with a timestamp in ms.
-pub(super) fn batch_at(base_offset: Offset, records: i32, value: &[u8], ms: i64) -> Block {
+pub(super) fn batch_at(base_offset: Offset, records: i32, value: &[u8], ms: i64) -> LogBatch {
     let mut body = BytesMut::new();
     for delta in 0..records {
         let mut record = BytesMut::new();
@@ -36,7 +36,7 @@ pub(super) fn batch_at(base_offset: Offset, records: i32, value: &[u8], ms: i64)
 }
 
 /// Builds a transaction marker for producer 7.
-pub(super) fn marker(base_offset: Offset, commit: bool, coordinator_epoch: i32) -> Block {
+pub(super) fn marker(base_offset: Offset, commit: bool, coordinator_epoch: i32) -> LogBatch {
     let mut record = BytesMut::new();
     record.put_slice(&[0, 0, 0, 8, 0, 0, 0, u8::from(commit), 12, 0, 0]);
     record.put_i32(coordinator_epoch);
@@ -44,7 +44,7 @@ pub(super) fn marker(base_offset: Offset, commit: bool, coordinator_epoch: i32) 
     let mut body = BytesMut::new();
     put_varint(&mut body, record.len() as i64);
     body.put_slice(&record);
-    seal(base_offset, 1, Attributes::TRANSACTIONAL | Attributes::CONTROL, 1_000, &body)
+    seal(base_offset, 1, BatchAttributes::TRANSACTIONAL | BatchAttributes::CONTROL, 1_000, &body)
 }
 
 pub(super) fn seal(
@@ -53,14 +53,14 @@ pub(super) fn seal(
     attributes: i16,
     ms: i64,
     body: &[u8],
-) -> Block {
+) -> LogBatch {
     let mut header = BatchHeader {
         base_offset,
         batch_length: i32::try_from(BatchHeader::LENGTH - 12 + body.len()).unwrap(),
         partition_leader_epoch: 0,
         magic: 2,
         crc: 0,
-        attributes: Attributes(attributes),
+        attributes: BatchAttributes(attributes),
         last_offset_delta: records - 1,
         base_timestamp: ms,
         max_timestamp: ms,
@@ -76,7 +76,7 @@ pub(super) fn seal(
     bytes.clear();
     header.encode(&mut bytes);
     bytes.put_slice(body);
-    Block::split_from(&mut bytes.freeze()).unwrap()
+    LogBatch::split_from(&mut bytes.freeze()).unwrap()
 }
 
 fn put_varint(out: &mut BytesMut, value: i64) {
@@ -96,18 +96,18 @@ struct FakeFile {
     live: Vec<u8>,
     durable: Vec<u8>,
     /// Writes and truncations since the last sync, in order.
-    unsynced: Vec<Change>,
+    unsynced: Vec<UnsyncedChange>,
     /// Whether the parent directory has been synced since the file was created or renamed.
     synced_name: bool,
 }
 
 #[derive(Clone, Debug)]
-enum Change {
+enum UnsyncedChange {
     Write(usize, Vec<u8>),
     Length(usize),
 }
 
-impl Change {
+impl UnsyncedChange {
     fn apply(&self, bytes: &mut Vec<u8>, mut keep: impl FnMut() -> bool) {
         match self {
             Self::Length(length) => {
@@ -137,7 +137,7 @@ impl Change {
 #[derive(Clone, Debug, Default)]
 pub(super) struct FakeDisk {
     files: BTreeMap<String, FakeFile>,
-    folders: BTreeSet<String>,
+    dirs: BTreeSet<String>,
     /// Directory entries as of the last sync of their directory.
     durable_names: BTreeMap<String, FakeFile>,
     /// Durable entries inside removed directories. They disappear when the parent is synced, even
@@ -149,7 +149,7 @@ impl FakeDisk {
     /// Performs an operation.
     pub(super) fn perform(&mut self, op: &FileOp) -> FileResult {
         match op {
-            FileOp::List { folder } => Ok(FileOutcome::Names(self.list(folder.as_str()))),
+            FileOp::List { folder: dir } => Ok(FileOutcome::Names(self.list(dir.as_str()))),
             FileOp::Length { path } => Ok(FileOutcome::Length(
                 self.files.get(path.as_str()).map(|file| file.live.len() as u64),
             )),
@@ -161,10 +161,10 @@ impl FakeDisk {
             }
             FileOp::Write { path, position, data, sync, .. } => {
                 let data: Vec<u8> = data.concat();
-                if path.as_str().contains('/') && !self.folders.contains(path.parent()) {
+                if path.as_str().contains('/') && !self.dirs.contains(path.parent()) {
                     return Err(FileError::NotFound);
                 }
-                self.change(path.as_str(), Change::Write(*position as usize, data));
+                self.change(path.as_str(), UnsyncedChange::Write(*position as usize, data));
                 if *sync {
                     self.sync(path.as_str());
                 }
@@ -177,22 +177,22 @@ impl FakeDisk {
                 self.sync(path.as_str());
                 Ok(FileOutcome::Done)
             }
-            FileOp::SyncFolder { folder } => {
-                self.sync_folder(folder.as_str());
+            FileOp::SyncFolder { folder: dir } => {
+                self.sync_dir(dir.as_str());
                 Ok(FileOutcome::Done)
             }
             FileOp::SyncAll { files, folders } => {
                 files.iter().for_each(|path| self.sync(path.as_str()));
-                folders.iter().for_each(|folder| self.sync_folder(folder.as_str()));
+                folders.iter().for_each(|dir| self.sync_dir(dir.as_str()));
                 Ok(FileOutcome::Done)
             }
             FileOp::Truncate { path, length } | FileOp::Allocate { path, length } => {
-                self.change(path.as_str(), Change::Length(*length as usize));
+                self.change(path.as_str(), UnsyncedChange::Length(*length as usize));
                 Ok(FileOutcome::Done)
             }
             FileOp::Rename { source, target } => {
-                if self.folders.remove(source.as_str()) {
-                    self.rename_folder(source.as_str(), target.as_str());
+                if self.dirs.remove(source.as_str()) {
+                    self.rename_dir(source.as_str(), target.as_str());
                     return Ok(FileOutcome::Done);
                 }
                 let mut file = self.files.remove(source.as_str()).ok_or(FileError::NotFound)?;
@@ -204,13 +204,13 @@ impl FakeDisk {
                 self.files.remove(path.as_str());
                 Ok(FileOutcome::Done)
             }
-            FileOp::CreateFolder { folder } => {
-                self.folders.insert(folder.to_string());
+            FileOp::CreateFolder { folder: dir } => {
+                self.dirs.insert(dir.to_string());
                 Ok(FileOutcome::Done)
             }
-            FileOp::RemoveFolder { folder } => {
-                self.folders.remove(folder.as_str());
-                let prefix = alloc::format!("{folder}/");
+            FileOp::RemoveFolder { folder: dir } => {
+                self.dirs.remove(dir.as_str());
+                let prefix = alloc::format!("{dir}/");
                 self.files.retain(|path, _| !path.starts_with(&prefix));
                 let durable = self.durable_names.keys().filter(|path| path.starts_with(&prefix));
                 self.removed.extend(durable.cloned());
@@ -245,7 +245,7 @@ impl FakeDisk {
             let file = FakeFile { live: bytes.clone(), durable: bytes, ..FakeFile::default() };
             after.insert(name, file);
         }
-        self.folders =
+        self.dirs =
             after.keys().filter_map(|p| p.rsplit_once('/')).map(|(f, _)| f.to_string()).collect();
         for file in after.values_mut() {
             file.synced_name = true;
@@ -261,7 +261,7 @@ impl FakeDisk {
     }
 
     /// Corrupts the durable contents of a file without the store's knowledge.
-    pub(super) fn damage(&mut self, path: &str, change: impl FnOnce(&mut Vec<u8>)) {
+    pub(super) fn corrupt(&mut self, path: &str, change: impl FnOnce(&mut Vec<u8>)) {
         let file = self.files.get_mut(path).unwrap();
         change(&mut file.live);
         file.durable = file.live.clone();
@@ -273,20 +273,20 @@ impl FakeDisk {
         self.files.keys()
     }
 
-    fn list(&self, folder: &str) -> Vec<String> {
-        if folder.is_empty() {
+    fn list(&self, dir: &str) -> Vec<String> {
+        if dir.is_empty() {
             let top = self.files.keys().filter(|path| !path.contains('/'));
-            let names: BTreeSet<String> = top.chain(&self.folders).cloned().collect();
+            let names: BTreeSet<String> = top.chain(&self.dirs).cloned().collect();
             return names.into_iter().filter(|name| !name.is_empty()).collect();
         }
-        let prefix = alloc::format!("{folder}/");
+        let prefix = alloc::format!("{dir}/");
         self.files.keys().filter_map(|path| path.strip_prefix(&prefix)).map(String::from).collect()
     }
 
     /// Renames a directory. The rename is durable immediately, which is stronger than the real
     /// guarantee.
-    fn rename_folder(&mut self, source: &str, target: &str) {
-        self.folders.insert(target.to_string());
+    fn rename_dir(&mut self, source: &str, target: &str) {
+        self.dirs.insert(target.to_string());
         for files in [&mut self.files, &mut self.durable_names] {
             for (path, mut file) in core::mem::take(files) {
                 let rest = path.strip_prefix(source).filter(|rest| rest.starts_with('/'));
@@ -296,7 +296,7 @@ impl FakeDisk {
         }
     }
 
-    fn change(&mut self, path: &str, change: Change) {
+    fn change(&mut self, path: &str, change: UnsyncedChange) {
         let file = self.files.entry(path.to_string()).or_default();
         change.apply(&mut file.live, || true);
         file.unsynced.push(change);
@@ -313,10 +313,10 @@ impl FakeDisk {
         }
     }
 
-    fn sync_folder(&mut self, folder: &str) {
-        let inside = |path: &str| path.rsplit_once('/').map_or("", |(folder, _)| folder) == folder;
+    fn sync_dir(&mut self, dir: &str) {
+        let inside = |path: &str| path.rsplit_once('/').map_or("", |(dir, _)| dir) == dir;
         self.durable_names.retain(|path, _| !inside(path) || self.files.contains_key(path));
-        if folder.is_empty() {
+        if dir.is_empty() {
             // Removing a directory changes its parent, so syncing the parent makes it durable.
             for path in core::mem::take(&mut self.removed) {
                 self.durable_names.remove(&path);

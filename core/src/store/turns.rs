@@ -3,11 +3,11 @@
 
 use alloc::collections::btree_map;
 
-use super::journal::frame::Entry;
+use super::journal::frame::JournalEntry;
 use super::log::Log;
-use super::log::block::Block;
-use super::writing::removals::Removal;
-use super::{Purpose, Store, StoreEvent, TurnId, files};
+use super::log::block::LogBatch;
+use super::writing::removals::FileRemoval;
+use super::{FileOpPurpose, Store, StoreEvent, TurnId, files};
 use crate::batch::StoredBatch;
 use crate::io::FileResult;
 use crate::mark;
@@ -17,18 +17,18 @@ use crate::types::{Offset, PartitionId, TopicPartition};
 impl Store {
     /// Creates an empty log in the open turn.
     pub fn create_log(&mut self, id: PartitionId, topic: &TopicPartition, segment_bytes: u32) {
-        self.journal.push(Entry::Create { id, topic: topic.topic.clone(), segment_bytes });
+        self.journal.push(JournalEntry::Create { id, topic: topic.topic.clone(), segment_bytes });
     }
 
     /// Deletes a log in the open turn. Its files are removed after the turn is persisted.
     pub fn delete_log(&mut self, id: PartitionId) {
-        self.journal.push(Entry::Delete { id });
+        self.journal.push(JournalEntry::Delete { id });
     }
 
     /// Advances the log start offset in the open turn (DeleteRecords, retention). Segments entirely
     /// below it are removed after the turn is persisted.
     pub fn move_log_start(&mut self, id: PartitionId, offset: Offset) {
-        self.journal.push(Entry::LogStart { id, offset });
+        self.journal.push(JournalEntry::LogStart { id, offset });
     }
 
     /// Sets the size and the time span (ms) at which a log's segments roll. Applies to later
@@ -61,8 +61,8 @@ impl Store {
         self.append_block(id, batch.into());
     }
 
-    pub(super) fn append_block(&mut self, id: PartitionId, block: Block) {
-        self.journal.push(Entry::Append { id, block });
+    pub(super) fn append_block(&mut self, id: PartitionId, block: LogBatch) {
+        self.journal.push(JournalEntry::Append { id, block });
     }
 
     /// Ends the open turn, and returns its id if it changed anything. The outcome is reported as
@@ -90,19 +90,19 @@ impl Store {
     /// be treated as missing and recreated.
     #[must_use]
     pub fn holds(&self, id: PartitionId) -> bool {
-        self.logs.by_id.contains_key(&id) || self.logs.damaged.contains(&id)
+        self.logs.by_id.contains_key(&id) || self.logs.corrupt.contains(&id)
     }
 
     /// Returns whether a log with this id and name can be created: it does not exist, and no
     /// pending operation touches its files.
     #[must_use]
     pub fn is_free(&self, id: PartitionId, topic: &TopicPartition) -> bool {
-        let folder = files::folder(topic);
+        let dir = files::dir_name(topic);
         !self.holds(id)
             && self.checkpoints.current.is_none()
-            && !self.out.in_flight.values().any(|purpose| *purpose == Purpose::Writeback(id))
-            && !self.writing.held.as_ref().is_some_and(|held| held.is_of(id))
-            && !self.removals.folders.contains_key(&folder)
+            && !self.out.in_flight.values().any(|purpose| *purpose == FileOpPurpose::Writeback(id))
+            && !self.writing.deferred.as_ref().is_some_and(|held| held.is_of(id))
+            && !self.removals.dirs.contains_key(&dir)
             && !self.reads.pending.values().any(|read| read.is_of(id))
     }
 
@@ -116,8 +116,9 @@ impl Store {
     #[must_use]
     pub fn log_bytes(&self, id: PartitionId) -> u64 {
         let Some(log) = self.logs.by_id.get(&id) else { return 0 };
-        let elsewhere = log.away.as_ref().map_or(0, |away| away.bytes_below(log.segments[0].base));
-        elsewhere + log.segments.iter().map(|segment| segment.size).sum::<u64>()
+        let remote_bytes =
+            log.remote.as_ref().map_or(0, |remote| remote.bytes_below(log.segments[0].base));
+        remote_bytes + log.segments.iter().map(|segment| segment.size).sum::<u64>()
     }
 
     /// Adds an entry to a log's transaction index, skipping duplicates. Call this once the marker
@@ -144,48 +145,48 @@ impl Store {
     }
 
     /// Applies a persisted entry to the in-memory state.
-    pub(super) fn apply(&mut self, entry: Entry) {
+    pub(super) fn apply(&mut self, entry: JournalEntry) {
         match entry {
-            Entry::Append { id, block } => {
+            JournalEntry::Append { id, block } => {
                 // Ignore appends to a log that an earlier turn deleted.
                 let Some(log) = self.logs.by_id.get_mut(&id) else { return };
                 self.logs.cache.added(id, &block);
                 let rolls = log.append(block, self.config.index_interval_bytes);
-                log.keep_boundary(self.config.unread_bytes_min);
+                log.record_boundary(self.config.unread_bytes_min);
                 if rolls {
                     mark!(SegmentRolled);
                     // Cleaning and segment deletion wait until a closed segment is fully written.
                     self.write_now(id);
                 }
                 self.checkpoints.dirty.insert(id);
-                self.want_write(id);
+                self.maybe_queue_write(id);
                 self.evict();
             }
-            Entry::Refer { id, at, block } => {
+            JournalEntry::Refer { id, at, block } => {
                 // `block` is `None` if recovery found the batch in its segment.
                 if let Some(block) = block {
-                    self.apply_referred(id, at.location, block);
+                    self.apply_direct(id, at.location, block);
                 }
             }
-            Entry::Create { id, topic, segment_bytes } => {
+            JournalEntry::Create { id, topic, segment_bytes } => {
                 let topic = TopicPartition::new(topic, id.partition);
-                self.delete_namesake(id, &topic);
+                self.delete_log_with_same_name(id, &topic);
                 if let btree_map::Entry::Vacant(slot) = self.logs.by_id.entry(id) {
                     self.logs.created += 1;
                     let new = Log::new(id, topic, segment_bytes);
                     let log = Log { number: self.logs.created, ..new };
-                    self.logs.folders.insert(log.folder.name.clone(), id);
+                    self.logs.by_dir.insert(log.dir.name.clone(), id);
                     slot.insert(log);
                     self.checkpoints.dirty.insert(id);
-                    self.want_write(id);
+                    self.maybe_queue_write(id);
                 }
             }
-            Entry::Delete { id } => self.drop_log(id),
-            Entry::LogStart { id, offset } => {
+            JournalEntry::Delete { id } => self.drop_log(id),
+            JournalEntry::LogStart { id, offset } => {
                 let Some(log) = self.logs.by_id.get_mut(&id) else { return };
                 let below = log.move_start(offset);
                 for segment in below {
-                    self.removals.queue.extend(Removal::segment(&log.folder.name, segment.base));
+                    self.removals.queue.extend(FileRemoval::segment(&log.dir.name, segment.base));
                 }
                 let waits = log.segments.get(1).is_some_and(|second| second.base <= log.log_start);
                 if waits {
@@ -199,8 +200,8 @@ impl Store {
     /// Deletes an older log that uses the same directory. A directory belongs to the newest log
     /// with its name, even if the turn that deleted the older log failed. (Found by verdict-sim:
     /// removing the older log on the next startup also removed the new log's files.)
-    fn delete_namesake(&mut self, id: PartitionId, topic: &TopicPartition) {
-        if let Some(&other) = self.logs.folders.get(&files::folder(topic))
+    fn delete_log_with_same_name(&mut self, id: PartitionId, topic: &TopicPartition) {
+        if let Some(&other) = self.logs.by_dir.get(&files::dir_name(topic))
             && other != id
         {
             mark!(NamesakeDeleted);
@@ -210,13 +211,13 @@ impl Store {
 
     fn drop_log(&mut self, id: PartitionId) {
         let Some(log) = self.logs.remove(id) else { return };
-        self.cleaning_lost_log(id);
+        self.cancel_cleaning(id);
         self.checkpoints.dirty.remove(&id);
         if let Some(checkpoint) = &mut self.checkpoints.current {
             checkpoint.forget(id);
         }
         self.checkpoints.root_dirty = true;
-        self.remove_folder(Removal::folder(id.topic_id, log.folder.name));
+        self.queue_dir_removal(FileRemoval::dir(id.topic_id, log.dir.name));
     }
 
     pub(super) fn report_failed_turns(&mut self) {

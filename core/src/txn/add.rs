@@ -8,7 +8,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::metadata::TV2;
-use super::under_way::Then;
+use super::under_way::Continuation;
 use super::{TransactionalId, TxnCoordinator, TxnError, TxnReply, TxnReplyTo, TxnState};
 use crate::mark;
 use crate::time::Now;
@@ -32,9 +32,9 @@ impl TxnCoordinator {
         match self.try_add(now, to, transactional_id, producer, partitions, client_version) {
             Ok(true) => {}
             Ok(false) => {
-                self.answer_known(to, transactional_id, TxnReply::AddPartitions(Ok(())));
+                self.respond_from_memory(to, transactional_id, TxnReply::AddPartitions(Ok(())));
             }
-            Err(error) => self.refuse_add(to, error),
+            Err(error) => self.reject_add(to, error),
         }
     }
 
@@ -48,7 +48,7 @@ impl TxnCoordinator {
         partitions: Vec<TopicPartition>,
         client_version: i16,
     ) -> Result<bool, TxnError> {
-        let (partition, entry) = self.known(transactional_id)?;
+        let (partition, entry) = self.lookup_entry(transactional_id)?;
         if entry.pending.is_some() {
             return Err(TxnError::ConcurrentTransactions);
         }
@@ -65,23 +65,23 @@ impl TxnCoordinator {
         {
             return Ok(false);
         }
-        if client_version >= TV2 && !self.admits_tv2(metadata) {
+        if client_version >= TV2 && !self.allows_tv2(metadata) {
             mark!(TxnVersionNotEnabled);
             return Err(TxnError::VersionNotEnabled);
         }
         let target = metadata.prepare_add(partitions, client_version, now.wall_ms);
         let id: TransactionalId = Arc::from(transactional_id);
-        self.append_transition(partition, &id, target, Then::AnswerAdd(to));
+        self.append_transition(partition, &id, target, Continuation::RespondAdd(to));
         Ok(true)
     }
 
-    pub(super) fn refuse_add(&mut self, to: TxnReplyTo, error: TxnError) {
+    pub(super) fn reject_add(&mut self, to: TxnReplyTo, error: TxnError) {
         self.reply(to, TxnReply::AddPartitions(Err(error)));
     }
 
     /// Checks whether each partition is part of the producer's transaction. This changes no state
     /// and does not wait for a pending transition. Only a clustered coordinator confirms a positive
-    /// result first ([`from_memory`](super::from_memory)). The response is a [`TxnReply::Verify`].
+    /// result first ([`from_memory`](super::read_from_cache)). The response is a [`TxnReply::Verify`].
     pub fn verify_partitions(
         &mut self,
         to: TxnReplyTo,
@@ -90,7 +90,7 @@ impl TxnCoordinator {
         producer_epoch: ProducerEpoch,
         partitions: Vec<TopicPartition>,
     ) {
-        let verified = match self.known(transactional_id) {
+        let verified = match self.lookup_entry(transactional_id) {
             Err(error) => Err(error),
             Ok((_, entry)) => {
                 let metadata = &entry.metadata;
@@ -112,7 +112,7 @@ impl TxnCoordinator {
             })
             .collect();
         if results.iter().any(|(_, result)| result.is_ok()) {
-            return self.answer_known(to, transactional_id, TxnReply::Verify(results));
+            return self.respond_from_memory(to, transactional_id, TxnReply::Verify(results));
         }
         self.reply(to, TxnReply::Verify(results));
     }

@@ -13,12 +13,14 @@
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::metadata::Metadata;
-use super::shard::Pending;
-use super::under_way::{Appending, EndFor, InFlight, Then, Timer};
+use super::metadata::TransactionMetadata;
+use super::shard::PendingTransition;
+use super::under_way::{
+    Continuation, EndInitiator, InFlightTxnAppend, RetryTimer, TxnAppendPurpose,
+};
 use super::{
-    AppendId, Initialized, LogAppendError, TransactionalId, TxnCoordinator, TxnEffect, TxnError,
-    TxnReply, TxnReplyTo, TxnState, records,
+    AppendId, InitProducerIdResult, LogAppendError, TransactionalId, TxnCoordinator, TxnEffect,
+    TxnError, TxnReply, TxnReplyTo, TxnState, records,
 };
 use crate::mark;
 use crate::time::Now;
@@ -29,17 +31,17 @@ impl TxnCoordinator {
         &mut self,
         partition: i32,
         id: &TransactionalId,
-        target: Metadata,
-        then: Then,
+        target: TransactionMetadata,
+        continuation: Continuation,
     ) {
         let record = (
             records::encode_key(id),
             Some(records::encode_value(&target, self.config.transaction_version)),
         );
-        let what = Appending::Transition { id: id.clone(), then };
+        let what = TxnAppendPurpose::Transition { id: id.clone(), then: continuation };
         let Some(append) = self.emit_append(partition, vec![record], what) else { return };
         if let Some(pending) = self.shards.get_mut(&partition).and_then(|s| s.pending_mut(id)) {
-            *pending = Some(Pending::Appending { target, append });
+            *pending = Some(PendingTransition::Appending { target, append });
         }
     }
 
@@ -48,19 +50,20 @@ impl TxnCoordinator {
         &mut self,
         partition: i32,
         records: Vec<(bytes::Bytes, Option<bytes::Bytes>)>,
-        what: Appending,
+        what: TxnAppendPurpose,
     ) -> Option<AppendId> {
         let generation = self.shards.get(&partition)?.generation;
         let id = AppendId(self.next_append);
         self.next_append += 1;
-        self.appends.insert(id, InFlight { partition, generation, what });
+        self.appends.insert(id, InFlightTxnAppend { partition, generation, what });
         self.effects.push_back(TxnEffect::Append { id, partition, records });
         Some(id)
     }
 
     /// Handles the result of an append. An unknown id is ignored.
     pub fn appended(&mut self, now: Now, id: AppendId, result: Result<(), LogAppendError>) {
-        let Some(InFlight { partition, generation, what }) = self.appends.remove(&id) else {
+        let Some(InFlightTxnAppend { partition, generation, what }) = self.appends.remove(&id)
+        else {
             return;
         };
         let owned = match self.shards.get(&partition) {
@@ -70,36 +73,36 @@ impl TxnCoordinator {
             Some(_) => Ok(()),
         };
         match what {
-            Appending::Transition { id: txn, then } => match owned {
-                Ok(()) => self.transition_appended(now, partition, &txn, id, then, result),
+            TxnAppendPurpose::Transition { id: txn, then: continuation } => match owned {
+                Ok(()) => self.transition_appended(now, partition, &txn, id, continuation, result),
                 Err(error) => {
                     mark!(TxnAppendOverlookedAfterMove);
-                    self.answer_failure(then, error);
+                    self.respond_with_error(continuation, error);
                 }
             },
-            Appending::Tombstones(ids) if owned.is_ok() => {
+            TxnAppendPurpose::Tombstones(ids) if owned.is_ok() => {
                 if result == Err(LogAppendError::TooLarge) {
                     mark!(OwnRecordsTooLarge);
                 }
                 self.tombstones_appended(partition, id, &ids, result.is_ok());
             }
-            Appending::Again(txn) if owned.is_ok() => {
+            TxnAppendPurpose::Rewrite(txn) if owned.is_ok() => {
                 if result.is_err() {
-                    self.not_written_again(now, partition, txn);
+                    self.schedule_rewrite(now, partition, txn);
                 }
             }
-            Appending::Confirm { to, reply } => {
+            TxnAppendPurpose::Confirm { to, reply } => {
                 let confirmed = owned.and_then(|()| result.map_err(TxnError::from));
                 let reply = match confirmed {
                     Ok(()) => reply,
-                    Err(error) => reply.refused(error),
+                    Err(error) => reply.with_error(error),
                 };
                 self.reply(to, reply);
             }
             // Leadership changed, so the partition's state was dropped or is being reloaded.
-            Appending::Tombstones(_) | Appending::Again(_) => {}
+            TxnAppendPurpose::Tombstones(_) | TxnAppendPurpose::Rewrite(_) => {}
         }
-        self.arm_sweeps(now);
+        self.schedule_sweeps(now);
     }
 
     fn transition_appended(
@@ -108,28 +111,30 @@ impl TxnCoordinator {
         partition: i32,
         txn: &TransactionalId,
         append: AppendId,
-        then: Then,
+        continuation: Continuation,
         result: Result<(), LogAppendError>,
     ) {
         let Some(shard) = self.shards.get_mut(&partition) else { return };
         let Some(pending) = shard.pending_mut(txn) else {
-            return self.answer_failure(then, TxnError::NotCoordinator);
+            return self.respond_with_error(continuation, TxnError::NotCoordinator);
         };
-        match (result, then) {
-            (Err(_), Then::Done { attempts }) => {
+        match (result, continuation) {
+            (Err(_), Continuation::Done { attempts }) => {
                 mark!(TxnCompleteRetry);
                 let failed =
-                    Timer::Complete { partition, id: txn.clone(), failed: append, attempts };
-                self.after_back_off(now, attempts, failed);
+                    RetryTimer::Complete { partition, id: txn.clone(), failed: append, attempts };
+                self.schedule_retry(now, attempts, failed);
             }
             (Err(error), _) => {
                 mark!(TxnAppendFailedPendingCleared);
                 *pending = None;
-                self.forget_now(partition, txn);
-                self.answer_failure(then, error.into());
+                self.apply_deferred_removals(partition, txn);
+                self.respond_with_error(continuation, error.into());
             }
             (Ok(()), _) => {
-                let Some(Pending::Appending { target, append: expected }) = pending.take() else {
+                let Some(PendingTransition::Appending { target, append: expected }) =
+                    pending.take()
+                else {
                     unreachable!(
                         "protocol 5.4: a persisted transition is no longer pending: {txn}"
                     );
@@ -139,47 +144,55 @@ impl TxnCoordinator {
                     entry.metadata.assert_completes_to(&target);
                 }
                 shard.put(now, txn, target);
-                self.forget_now(partition, txn);
-                self.follow(now, partition, txn, then);
+                self.apply_deferred_removals(partition, txn);
+                self.run_continuation(now, partition, txn, continuation);
             }
         }
     }
 
     /// Runs the continuation of a transition that has been persisted and applied.
-    fn follow(&mut self, now: Now, partition: i32, txn: &TransactionalId, then: Then) {
+    fn run_continuation(
+        &mut self,
+        now: Now,
+        partition: i32,
+        txn: &TransactionalId,
+        continuation: Continuation,
+    ) {
         let Some(entry) = self.shards.get(&partition).and_then(|shard| shard.get(txn)) else {
             return;
         };
         let metadata = &entry.metadata;
-        match then {
-            Then::AnswerInit(to) => {
+        match continuation {
+            Continuation::RespondInit(to) => {
                 let (producer_id, producer_epoch) = metadata.client();
                 let ongoing =
                     metadata.is_kept().then_some((metadata.producer_id, metadata.producer_epoch));
-                let answer = Initialized { producer_id, producer_epoch, ongoing };
-                self.reply(TxnReplyTo::Client(to), TxnReply::InitProducerId(Ok(answer)));
+                let response = InitProducerIdResult { producer_id, producer_epoch, ongoing };
+                self.reply(TxnReplyTo::Client(to), TxnReply::InitProducerId(Ok(response)));
             }
-            Then::AnswerAdd(to) => self.reply(to, TxnReply::AddPartitions(Ok(()))),
-            Then::SendMarkers(whom) => self.decision_persisted(now, partition, txn, whom),
-            Then::Done { .. } => match metadata.state {
+            Continuation::RespondAdd(to) => self.reply(to, TxnReply::AddPartitions(Ok(()))),
+            Continuation::SendMarkers(initiator) => {
+                self.decision_persisted(now, partition, txn, initiator)
+            }
+            Continuation::Done { .. } => match metadata.state {
                 TxnState::CompleteCommit => mark!(TxnCompletedCommit),
                 _ => mark!(TxnCompletedAbort),
             },
         }
     }
 
-    fn answer_failure(&mut self, then: Then, error: TxnError) {
-        match then {
-            Then::AnswerInit(to) | Then::SendMarkers(EndFor::Fence(to)) => {
+    fn respond_with_error(&mut self, continuation: Continuation, error: TxnError) {
+        match continuation {
+            Continuation::RespondInit(to) | Continuation::SendMarkers(EndInitiator::Fence(to)) => {
                 self.reply(TxnReplyTo::Client(to), TxnReply::InitProducerId(Err(error)));
             }
-            Then::AnswerAdd(to) => self.refuse_add(to, error),
-            Then::SendMarkers(EndFor::Client(to)) => {
+            Continuation::RespondAdd(to) => self.reject_add(to, error),
+            Continuation::SendMarkers(EndInitiator::Client(to)) => {
                 self.reply(TxnReplyTo::Client(to), TxnReply::EndTxn(Err(error)));
             }
             // The next sweep retries the abort. A lost completion record is written by the current
             // leader.
-            Then::SendMarkers(EndFor::Sweep) | Then::Done { .. } => {}
+            Continuation::SendMarkers(EndInitiator::Sweep) | Continuation::Done { .. } => {}
         }
     }
 }

@@ -10,9 +10,9 @@
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::shard::Pending;
-use super::under_way::Appending;
-use super::under_way::Timer;
+use super::shard::PendingTransition;
+use super::under_way::RetryTimer;
+use super::under_way::TxnAppendPurpose;
 use super::{TransactionalId, TxnCoordinator, records};
 use crate::mark;
 use crate::time::Now;
@@ -30,55 +30,60 @@ impl TxnCoordinator {
                 mark!(TxnPartitionGoneWhileLoading);
                 shard.recreated.insert(topic.clone());
             } else {
-                self.forget_in(partition, topic);
+                self.remove_topic_from_shard(partition, topic);
             }
         }
     }
 
     /// After loading, removes the partitions of topics that were recreated during the load.
-    pub(super) fn forget_recreated(&mut self, partition: i32) {
+    pub(super) fn remove_recreated_topics(&mut self, partition: i32) {
         let Some(shard) = self.shards.get_mut(&partition) else { return };
         for topic in core::mem::take(&mut shard.recreated) {
-            self.forget_in(partition, &topic);
+            self.remove_topic_from_shard(partition, &topic);
         }
     }
 
-    fn forget_in(&mut self, partition: i32, topic: &TopicName) {
+    fn remove_topic_from_shard(&mut self, partition: i32, topic: &TopicName) {
         let Some(shard) = self.shards.get_mut(&partition) else { return };
         let mut found: Vec<(TransactionalId, Vec<TopicPartition>)> = Vec::new();
         for (id, entry) in shard.busy() {
             let pending = match &entry.pending {
-                Some(Pending::Appending { target, .. }) => Some(&target.partitions),
+                Some(PendingTransition::Appending { target, .. }) => Some(&target.partitions),
                 _ => None,
             };
             let all = entry.metadata.partitions.iter().chain(pending.into_iter().flatten());
-            let mut missing: Vec<_> = all.filter(|to| to.topic == *topic).cloned().collect();
-            missing.sort();
-            missing.dedup();
-            if !missing.is_empty() {
-                found.push((id.clone(), missing));
+            let mut deleted: Vec<_> = all.filter(|to| to.topic == *topic).cloned().collect();
+            deleted.sort();
+            deleted.dedup();
+            if !deleted.is_empty() {
+                found.push((id.clone(), deleted));
             }
         }
-        for (id, missing) in found {
+        for (id, deleted) in found {
             mark!(TxnPartitionGone);
-            self.forget(partition, &id, missing);
+            self.remove_partitions(partition, &id, deleted);
         }
     }
 
-    fn forget(&mut self, partition: i32, id: &TransactionalId, missing: Vec<TopicPartition>) {
+    fn remove_partitions(
+        &mut self,
+        partition: i32,
+        id: &TransactionalId,
+        deleted: Vec<TopicPartition>,
+    ) {
         let Some(shard) = self.shards.get_mut(&partition) else { return };
-        let owed: Vec<_> = match shard.get(id).and_then(|entry| entry.pending.as_ref()) {
+        let outstanding: Vec<_> = match shard.get(id).and_then(|entry| entry.pending.as_ref()) {
             // The in-flight record contains the partitions, so remove them once it succeeds or
             // fails.
-            Some(Pending::Appending { .. }) => return shard.forget_later(id, missing),
-            Some(Pending::Markers { owed, .. }) => {
-                missing.iter().filter_map(|to| owed.get(to).copied()).collect()
+            Some(PendingTransition::Appending { .. }) => return shard.defer_removal(id, deleted),
+            Some(PendingTransition::Markers { owed: outstanding, .. }) => {
+                deleted.iter().filter_map(|to| outstanding.get(to).copied()).collect()
             }
-            Some(Pending::Expiring { .. }) | None => Vec::new(),
+            Some(PendingTransition::Expiring { .. }) | None => Vec::new(),
         };
-        shard.forget(id, &missing);
-        self.write_again(partition, id);
-        for token in owed {
+        shard.remove_partitions(id, &deleted);
+        self.rewrite_metadata(partition, id);
+        for token in outstanding {
             if let Some(task) = self.markers.remove(&token) {
                 self.marker_written(&task);
             }
@@ -86,39 +91,39 @@ impl TxnCoordinator {
         self.drop_stale_timers();
     }
 
-    /// Applies the removals that [`forget`](Self::forget) deferred until the end of a transition.
-    pub(super) fn forget_now(&mut self, partition: i32, id: &TransactionalId) {
+    /// Applies the removals that [`remove_partitions`](Self::remove_partitions) deferred until the end of a transition.
+    pub(super) fn apply_deferred_removals(&mut self, partition: i32, id: &TransactionalId) {
         let Some(shard) = self.shards.get_mut(&partition) else { return };
-        if shard.forget_left(id) {
-            self.write_again(partition, id);
+        if shard.apply_deferred_removals(id) {
+            self.rewrite_metadata(partition, id);
         }
     }
 
     /// Rewrites the current metadata to the log. No response waits for this.
-    fn write_again(&mut self, partition: i32, id: &TransactionalId) {
+    fn rewrite_metadata(&mut self, partition: i32, id: &TransactionalId) {
         let Some(entry) = self.shards.get(&partition).and_then(|shard| shard.get(id)) else {
             return;
         };
         let value = records::encode_value(&entry.metadata, self.config.transaction_version);
         let record = (records::encode_key(id), Some(value));
-        self.emit_append(partition, vec![record], Appending::Again(id.clone()));
+        self.emit_append(partition, vec![record], TxnAppendPurpose::Rewrite(id.clone()));
     }
 
     /// Schedules a retry of a failed rewrite. The retry is postponed while another record for the
     /// id is in flight.
-    pub(super) fn not_written_again(&mut self, now: Now, partition: i32, id: TransactionalId) {
-        self.after_back_off(now, 0, Timer::Again { partition, id });
+    pub(super) fn schedule_rewrite(&mut self, now: Now, partition: i32, id: TransactionalId) {
+        self.schedule_retry(now, 0, RetryTimer::Rewrite { partition, id });
     }
 
-    pub(super) fn again(&mut self, now: Now, partition: i32, id: TransactionalId) {
+    pub(super) fn retry_rewrite(&mut self, now: Now, partition: i32, id: TransactionalId) {
         let Some(entry) = self.shards.get(&partition).and_then(|shard| shard.get(&id)) else {
             return;
         };
         match entry.pending {
-            Some(Pending::Appending { .. } | Pending::Expiring { .. }) => {
-                self.not_written_again(now, partition, id);
+            Some(PendingTransition::Appending { .. } | PendingTransition::Expiring { .. }) => {
+                self.schedule_rewrite(now, partition, id);
             }
-            Some(Pending::Markers { .. }) | None => self.write_again(partition, &id),
+            Some(PendingTransition::Markers { .. }) | None => self.rewrite_metadata(partition, &id),
         }
     }
 }

@@ -33,7 +33,7 @@ impl TxnCoordinator {
         if transactional_id.is_empty() {
             return Err(TxnError::InvalidRequest);
         }
-        let (_, shard) = self.owned(transactional_id)?;
+        let (_, shard) = self.active_shard(transactional_id)?;
         let entry = shard.get(transactional_id).ok_or(TxnError::TransactionalIdNotFound)?;
         let metadata = &entry.metadata;
         Ok(TxnDescription {

@@ -3,20 +3,20 @@
 
 use alloc::sync::Arc;
 
-use super::metadata::{EXHAUSTED_EPOCH, Metadata, TV2};
-use super::under_way::{EndFor, Then};
+use super::metadata::{EXHAUSTED_EPOCH, TV2, TransactionMetadata};
+use super::under_way::{Continuation, EndInitiator};
 use super::{TransactionalId, TxnCoordinator, TxnError, TxnReply, TxnReplyTo, TxnState};
 use crate::io::RequestId;
 use crate::mark;
 use crate::time::Now;
-use crate::types::{Decision, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerEpoch, ProducerId};
+use crate::types::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerEpoch, ProducerId, TxnDecision};
 
 /// No producer id and no epoch.
-const NOBODY: (ProducerId, ProducerEpoch) = (NO_PRODUCER_ID, NO_PRODUCER_EPOCH);
+const NO_PRODUCER: (ProducerId, ProducerEpoch) = (NO_PRODUCER_ID, NO_PRODUCER_EPOCH);
 
 /// The action for an EndTxn request that passed validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum EndRow {
+pub(crate) enum EndTxnAction {
     /// Write the decision.
     Append,
     /// The request is a retry of a completed one, so send the same response.
@@ -33,16 +33,16 @@ impl TxnCoordinator {
         transactional_id: &str,
         producer_id: ProducerId,
         producer_epoch: ProducerEpoch,
-        decision: Decision,
+        decision: TxnDecision,
         v5: bool,
     ) {
         let producer = (producer_id, producer_epoch);
         match self.try_end(now, to, transactional_id, producer, decision, v5) {
             Ok(None) => {}
-            Ok(Some(answer)) => {
+            Ok(Some(response)) => {
                 mark!(TxnEndRetryAnswered);
-                let reply = TxnReply::EndTxn(Ok(answer));
-                self.answer_known(TxnReplyTo::Client(to), transactional_id, reply);
+                let reply = TxnReply::EndTxn(Ok(response));
+                self.respond_from_memory(TxnReplyTo::Client(to), transactional_id, reply);
             }
             Err(error) => self.reply(TxnReplyTo::Client(to), TxnReply::EndTxn(Err(error))),
         }
@@ -55,40 +55,45 @@ impl TxnCoordinator {
         to: RequestId,
         transactional_id: &str,
         producer: (ProducerId, ProducerEpoch),
-        decision: Decision,
+        decision: TxnDecision,
         v5: bool,
     ) -> Result<Option<(ProducerId, ProducerEpoch)>, TxnError> {
-        let (partition, entry) = self.known(transactional_id)?;
+        let (partition, entry) = self.lookup_entry(transactional_id)?;
         let pending = entry.pending.is_some();
         let metadata = entry.metadata.clone();
-        let row = if v5 {
-            end_bumped(&metadata, pending, producer, decision)?
+        let action = if v5 {
+            validate_end_bumped(&metadata, pending, producer, decision)?
         } else {
-            end_classic(&metadata, pending, producer, decision)?
+            validate_end_classic(&metadata, pending, producer, decision)?
         };
-        if row == EndRow::Done {
+        if action == EndTxnAction::Done {
             return Ok(Some((metadata.producer_id, metadata.producer_epoch)));
         }
         let target = if v5 {
-            if !self.admits_tv2(&metadata) {
+            if !self.allows_tv2(&metadata) {
                 mark!(TxnVersionNotEnabled);
                 return Err(TxnError::VersionNotEnabled);
             }
             if metadata.state != TxnState::Ongoing {
                 mark!(TxnEndEmptyAbort);
             }
-            if metadata.producer_epoch == ProducerEpoch::MAX && decision == Decision::Commit {
+            if metadata.producer_epoch == ProducerEpoch::MAX && decision == TxnDecision::Commit {
                 // As in Kafka, the epoch cannot be bumped past its maximum, so only an abort is
                 // allowed.
                 return Err(TxnError::Unknown);
             }
-            let after = self.owner_after(&metadata)?;
+            let after = self.producer_after_end(&metadata)?;
             metadata.prepare_end_bumped(decision, after, TV2, now.wall_ms)
         } else {
             metadata.prepare_end_classic(decision, now.wall_ms)
         };
         let id: TransactionalId = Arc::from(transactional_id);
-        self.append_transition(partition, &id, target, Then::SendMarkers(EndFor::Client(to)));
+        self.append_transition(
+            partition,
+            &id,
+            target,
+            Continuation::SendMarkers(EndInitiator::Client(to)),
+        );
         Ok(None)
     }
 
@@ -99,15 +104,15 @@ impl TxnCoordinator {
         now: Now,
         partition: i32,
         id: &TransactionalId,
-        whom: EndFor,
+        initiator: EndInitiator,
     ) -> Result<(), TxnError> {
-        let (_, entry) = self.known(id)?;
+        let (_, entry) = self.lookup_entry(id)?;
         let metadata = entry.metadata.clone();
         // A kept transaction has two epochs, which requires the TV2 record fields.
         let level = if metadata.is_kept() { TV2 } else { self.config.transaction_version };
-        let after = if level >= TV2 { self.owner_after(&metadata)? } else { NOBODY };
+        let after = if level >= TV2 { self.producer_after_end(&metadata)? } else { NO_PRODUCER };
         let target = metadata.prepare_fence(after, level, now.wall_ms);
-        self.append_transition(partition, id, target, Then::SendMarkers(whom));
+        self.append_transition(partition, id, target, Continuation::SendMarkers(initiator));
         Ok(())
     }
 
@@ -116,9 +121,9 @@ impl TxnCoordinator {
     ///
     /// For a kept transaction both are always explicit, and the epoch is bumped again so that a
     /// late EndTxn with the previous epoch cannot end the next transaction.
-    fn owner_after(
+    fn producer_after_end(
         &mut self,
-        metadata: &Metadata,
+        metadata: &TransactionMetadata,
     ) -> Result<(ProducerId, ProducerEpoch), TxnError> {
         match (metadata.is_exhausted(), metadata.is_kept()) {
             (true, kept) => {
@@ -129,7 +134,7 @@ impl TxnCoordinator {
                 let (producer_id, epoch) = metadata.client();
                 Ok((producer_id, epoch + 1))
             }
-            (false, false) => Ok(NOBODY),
+            (false, false) => Ok(NO_PRODUCER),
         }
     }
 
@@ -139,7 +144,7 @@ impl TxnCoordinator {
     /// downgrade, and version 0 cannot store it at all (Kafka leaves the id stuck in that case). A
     /// kept transaction is always allowed, because a prepared transaction must be able to commit or
     /// abort.
-    pub(super) fn admits_tv2(&self, metadata: &Metadata) -> bool {
+    pub(super) fn allows_tv2(&self, metadata: &TransactionMetadata) -> bool {
         let level = self.config.transaction_version;
         level >= TV2
             || metadata.is_kept()
@@ -154,36 +159,36 @@ impl TxnCoordinator {
         now: Now,
         partition: i32,
         id: &TransactionalId,
-        whom: EndFor,
+        initiator: EndInitiator,
     ) {
         let Some(entry) = self.shards.get(&partition).and_then(|shard| shard.get(id)) else {
             return;
         };
         mark!(TxnPreparePersisted);
         let complete = entry.metadata.prepare_complete(now.wall_ms);
-        match whom {
-            EndFor::Client(to) => {
+        match initiator {
+            EndInitiator::Client(to) => {
                 let producer = (complete.producer_id, complete.producer_epoch);
                 self.reply(TxnReplyTo::Client(to), TxnReply::EndTxn(Ok(producer)));
             }
-            EndFor::Fence(to) => {
-                let again = TxnReply::InitProducerId(Err(TxnError::ConcurrentTransactions));
-                self.reply(TxnReplyTo::Client(to), again);
+            EndInitiator::Fence(to) => {
+                let retry_reply = TxnReply::InitProducerId(Err(TxnError::ConcurrentTransactions));
+                self.reply(TxnReplyTo::Client(to), retry_reply);
             }
-            EndFor::Sweep => mark!(TxnTimeoutAbort),
+            EndInitiator::Sweep => mark!(TxnTimeoutAbort),
         }
         self.send_markers(partition, id, complete);
     }
 }
 
 /// Validates an EndTxn v0-4 request (`docs/protocol.md` §4.4.1 rows 4 to 7).
-pub(crate) fn end_classic(
-    metadata: &Metadata,
+pub(crate) fn validate_end_classic(
+    metadata: &TransactionMetadata,
     pending: bool,
     (producer_id, producer_epoch): (ProducerId, ProducerEpoch),
-    decision: Decision,
-) -> Result<EndRow, TxnError> {
-    use Decision::{Abort, Commit};
+    decision: TxnDecision,
+) -> Result<EndTxnAction, TxnError> {
+    use TxnDecision::{Abort, Commit};
     metadata.check_owner(producer_id, producer_epoch)?;
     if metadata.is_kept() {
         // Only EndTxn v5 can end a kept transaction: without a bump, its two epochs are
@@ -194,8 +199,10 @@ pub(crate) fn end_classic(
         return Err(TxnError::ConcurrentTransactions);
     }
     match (metadata.state, decision) {
-        (TxnState::Ongoing, _) => Ok(EndRow::Append),
-        (TxnState::CompleteCommit, Commit) | (TxnState::CompleteAbort, Abort) => Ok(EndRow::Done),
+        (TxnState::Ongoing, _) => Ok(EndTxnAction::Append),
+        (TxnState::CompleteCommit, Commit) | (TxnState::CompleteAbort, Abort) => {
+            Ok(EndTxnAction::Done)
+        }
         (TxnState::PrepareCommit, Commit) | (TxnState::PrepareAbort, Abort) => {
             Err(TxnError::ConcurrentTransactions)
         }
@@ -212,13 +219,13 @@ pub(crate) fn end_classic(
 }
 
 /// Validates an EndTxn v5 request (`docs/protocol.md` §4.4.2 rows 4 to 7).
-pub(crate) fn end_bumped(
-    metadata: &Metadata,
+pub(crate) fn validate_end_bumped(
+    metadata: &TransactionMetadata,
     pending: bool,
     (producer_id, producer_epoch): (ProducerId, ProducerEpoch),
-    decision: Decision,
-) -> Result<EndRow, TxnError> {
-    use Decision::{Abort, Commit};
+    decision: TxnDecision,
+) -> Result<EndTxnAction, TxnError> {
+    use TxnDecision::{Abort, Commit};
     if pending {
         return Err(TxnError::ConcurrentTransactions);
     }
@@ -228,7 +235,7 @@ pub(crate) fn end_bumped(
         && owner_epoch == 0
         && !metadata.is_kept();
     if owner_id != producer_id && !overflow_retry {
-        return Err(metadata.stranger(producer_id));
+        return Err(metadata.wrong_producer_id_error(producer_id));
     }
     let same = metadata.is_current(producer_epoch);
     // The previous epoch indicates a retry only if the last EndTxn bumped the epoch. If a legacy
@@ -247,11 +254,13 @@ pub(crate) fn end_bumped(
         return Err(TxnError::ProducerFenced);
     }
     match (metadata.state, decision) {
-        (TxnState::Ongoing, _) | (TxnState::Empty, Abort) => Ok(EndRow::Append),
+        (TxnState::Ongoing, _) | (TxnState::Empty, Abort) => Ok(EndTxnAction::Append),
         (TxnState::CompleteCommit, Commit) | (TxnState::CompleteAbort, Abort) if retry => {
-            Ok(EndRow::Done)
+            Ok(EndTxnAction::Done)
         }
-        (TxnState::CompleteCommit | TxnState::CompleteAbort, Abort) if !retry => Ok(EndRow::Append),
+        (TxnState::CompleteCommit | TxnState::CompleteAbort, Abort) if !retry => {
+            Ok(EndTxnAction::Append)
+        }
         (TxnState::PrepareCommit, Commit) | (TxnState::PrepareAbort, Abort) => {
             Err(TxnError::ConcurrentTransactions)
         }

@@ -6,10 +6,10 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::shard::Pending;
-use super::under_way::Appending;
+use super::shard::PendingTransition;
+use super::under_way::TxnAppendPurpose;
 use super::{AppendId, TransactionalId, TxnCoordinator, TxnState, records};
-use crate::batch::spread;
+use crate::batch::split_tombstones;
 use crate::mark;
 use crate::time::Now;
 
@@ -35,12 +35,12 @@ impl TxnCoordinator {
             self.expire(partition, ids);
         }
         self.expiry_sweep_at = None;
-        self.arm_sweeps(now);
+        self.schedule_sweeps(now);
     }
 
     fn expire(&mut self, partition: i32, ids: Vec<TransactionalId>) {
         let bytes_max = self.config.max_tombstone_batch_bytes;
-        let batches = spread(ids, bytes_max, |id| records::encode_key(id).len());
+        let batches = split_tombstones(ids, bytes_max, |id| records::encode_key(id).len());
         if batches.len() > 1 {
             mark!(TxnExpirySeveralBatches);
         }
@@ -51,7 +51,7 @@ impl TxnCoordinator {
 
     fn append_tombstones(&mut self, partition: i32, ids: Vec<TransactionalId>) {
         let tombstones = ids.iter().map(|id| (records::encode_key(id), None)).collect();
-        let what = Appending::Tombstones(ids.clone());
+        let what = TxnAppendPurpose::Tombstones(ids.clone());
         let Some(append) = self.emit_append(partition, tombstones, what) else { return };
         let Some(shard) = self.shards.get_mut(&partition) else { return };
         for id in &ids {
@@ -59,7 +59,7 @@ impl TxnCoordinator {
                 TxnState::Dead.assert_may_follow(entry.metadata.state);
             }
             if let Some(pending) = shard.pending_mut(id) {
-                *pending = Some(Pending::Expiring { append });
+                *pending = Some(PendingTransition::Expiring { append });
             }
         }
     }
@@ -74,7 +74,7 @@ impl TxnCoordinator {
         let Some(shard) = self.shards.get_mut(&partition) else { return };
         for id in ids {
             let Some(pending) = shard.pending_mut(id) else { continue };
-            if *pending != Some(Pending::Expiring { append }) {
+            if *pending != Some(PendingTransition::Expiring { append }) {
                 continue;
             }
             if persisted {

@@ -11,8 +11,8 @@
 use alloc::sync::Arc;
 use alloc::vec;
 
-use super::shard::Pending;
-use super::under_way::Appending;
+use super::shard::PendingTransition;
+use super::under_way::TxnAppendPurpose;
 use super::{
     MarkerToken, TransactionalId, TxnCoordinator, TxnError, TxnReply, TxnReplyTo, records,
 };
@@ -26,47 +26,50 @@ impl TxnCoordinator {
 
     /// Declares that responses are sent only while this node holds a valid lease. The lease relies
     /// on clocks, which is sufficient for verification because it only guards against late batches.
-    pub(crate) const fn answers_within_a_lease(&mut self) {
+    pub(crate) const fn enable_lease(&mut self) {
         self.is_leased = true;
     }
 
     /// Returns whether the response to a marker is still outstanding.
-    pub(crate) fn owes(&self, token: MarkerToken) -> bool {
+    pub(crate) fn is_marker_outstanding(&self, token: MarkerToken) -> bool {
         self.markers.contains_key(&token)
     }
 
     /// Sends a response based on the in-memory state of a known id, confirming it first if
     /// necessary.
-    pub(super) fn answer_known(&mut self, to: TxnReplyTo, id: &str, reply: TxnReply) {
+    pub(super) fn respond_from_memory(&mut self, to: TxnReplyTo, id: &str, reply: TxnReply) {
         if !self.replaceable || (self.is_leased && matches!(reply, TxnReply::Verify(_))) {
             return self.reply(to, reply);
         }
-        let (partition, entry) = match self.known(id) {
+        let (partition, entry) = match self.lookup_entry(id) {
             Ok(known) => known,
-            Err(error) => return self.reply(to, reply.refused(error)),
+            Err(error) => return self.reply(to, reply.with_error(error)),
         };
         // A newer record is in flight, and the current metadata must not be written after it.
-        if matches!(entry.pending, Some(Pending::Appending { .. } | Pending::Expiring { .. })) {
-            return self.reply(to, reply.refused(TxnError::ConcurrentTransactions));
+        if matches!(
+            entry.pending,
+            Some(PendingTransition::Appending { .. } | PendingTransition::Expiring { .. })
+        ) {
+            return self.reply(to, reply.with_error(TxnError::ConcurrentTransactions));
         }
         mark!(TxnAnswerConfirmed);
         let value = records::encode_value(&entry.metadata, self.config.transaction_version);
         let id: TransactionalId = Arc::from(id);
         let record = (records::encode_key(&id), Some(value));
-        self.emit_append(partition, vec![record], Appending::Confirm { to, reply });
+        self.emit_append(partition, vec![record], TxnAppendPurpose::Confirm { to, reply });
     }
 }
 
 impl TxnReply {
     /// Returns the same kind of response with `error` in place of success.
-    pub(super) fn refused(self, error: TxnError) -> Self {
+    pub(super) fn with_error(self, error: TxnError) -> Self {
         match self {
             Self::InitProducerId(_) => Self::InitProducerId(Err(error)),
             Self::AddPartitions(_) => Self::AddPartitions(Err(error)),
             Self::EndTxn(_) => Self::EndTxn(Err(error)),
             Self::Verify(results) => {
-                let refused = results.into_iter().map(|(to, result)| (to, result.and(Err(error))));
-                Self::Verify(refused.collect())
+                let rejected = results.into_iter().map(|(to, result)| (to, result.and(Err(error))));
+                Self::Verify(rejected.collect())
             }
         }
     }

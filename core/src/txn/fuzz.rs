@@ -20,10 +20,10 @@ pub fn read_any_record(data: &[u8]) {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::noise;
+    use crate::testing::for_random_inputs;
 
     #[test]
     fn fuzz_target_passes_on_random_inputs() {
-        noise(4_000, super::read_any_record);
+        for_random_inputs(4_000, super::read_any_record);
     }
 }

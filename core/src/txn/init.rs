@@ -15,9 +15,9 @@
 //! Apache Kafka 4.4.0 rejects `keep_prepared` with UNSUPPORTED_VERSION. This module follows the
 //! KIP.
 
-use super::metadata::{EXHAUSTED_EPOCH, Metadata, NO_TIMEOUT_MS, TV2};
-use super::under_way::EndFor;
-use super::under_way::Then;
+use super::metadata::{EXHAUSTED_EPOCH, NO_TIMEOUT_MS, TV2, TransactionMetadata};
+use super::under_way::Continuation;
+use super::under_way::EndInitiator;
 use super::{TransactionalId, TxnCoordinator, TxnError, TxnReply, TxnReplyTo, TxnState};
 use crate::io::RequestId;
 use crate::mark;
@@ -43,7 +43,7 @@ pub struct InitProducerId {
 
 /// The result of a successful InitProducerId request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Initialized {
+pub struct InitProducerIdResult {
     /// The producer id to use.
     pub producer_id: ProducerId,
     /// The producer epoch to use.
@@ -53,13 +53,13 @@ pub struct Initialized {
     pub ongoing: Option<(ProducerId, ProducerEpoch)>,
 }
 
-type Producer = (ProducerId, ProducerEpoch);
+type ProducerIdAndEpoch = (ProducerId, ProducerEpoch);
 
 /// The validated options of an InitProducerId request.
 #[derive(Clone, Copy)]
-struct Wish {
+struct InitOptions {
     /// The producer id and epoch that the client wants to resume from.
-    expected: Option<Producer>,
+    expected: Option<ProducerIdAndEpoch>,
     timeout_ms: i32,
     keep: bool,
 }
@@ -71,14 +71,14 @@ impl TxnCoordinator {
         match self.try_init(now, to, request) {
             Ok(None) => {}
             Ok(Some(producer_id)) => {
-                let fresh = Initialized { producer_id, producer_epoch: 0, ongoing: None };
+                let fresh = InitProducerIdResult { producer_id, producer_epoch: 0, ongoing: None };
                 self.reply(TxnReplyTo::Client(to), TxnReply::InitProducerId(Ok(fresh)));
             }
             Err(error) => {
                 self.reply(TxnReplyTo::Client(to), TxnReply::InitProducerId(Err(error)));
             }
         }
-        self.arm_sweeps(now);
+        self.schedule_sweeps(now);
     }
 
     /// Returns `Ok(None)` if it started an append, whose completion sends the response.
@@ -112,21 +112,22 @@ impl TxnCoordinator {
         } else {
             return Err(TxnError::InvalidTransactionTimeout);
         };
-        let (partition, shard) = self.owned(&id)?;
+        let (partition, shard) = self.active_shard(&id)?;
         if shard.get(&id).is_none() {
-            let metadata = Metadata::new(self.take_producer_id()?, timeout_ms, now.wall_ms);
+            let metadata =
+                TransactionMetadata::new(self.take_producer_id()?, timeout_ms, now.wall_ms);
             if let Some(shard) = self.shards.get_mut(&partition) {
                 shard.put(now, &id, metadata);
             }
         }
-        let wish = Wish { expected, timeout_ms, keep: request.keep_prepared };
-        self.init_known(now, to, &id, wish).map(|()| None)
+        let options = InitOptions { expected, timeout_ms, keep: request.keep_prepared };
+        self.init_known(now, to, &id, options).map(|()| None)
     }
 
     /// Checks the preconditions of `keep_prepared`. Only a new instance may keep a transaction, so
     /// the request must have no producer id. TV2 is required because only EndTxn v5 can end a kept
     /// transaction.
-    fn check_keep(&self, expected: Option<Producer>) -> Result<(), TxnError> {
+    fn check_keep(&self, expected: Option<ProducerIdAndEpoch>) -> Result<(), TxnError> {
         if expected.is_some() {
             Err(TxnError::InvalidRequest)
         } else if self.config.transaction_version < TV2 {
@@ -144,36 +145,36 @@ impl TxnCoordinator {
         now: Now,
         to: RequestId,
         id: &TransactionalId,
-        wish: Wish,
+        options: InitOptions,
     ) -> Result<(), TxnError> {
-        let (partition, entry) = self.known(id)?;
+        let (partition, entry) = self.lookup_entry(id)?;
         if entry.pending.is_some() {
             return Err(TxnError::ConcurrentTransactions);
         }
         let metadata = entry.metadata.clone();
-        if wish.expected.is_some_and(|producer| !may_resume(&metadata, producer)) {
+        if options.expected.is_some_and(|producer| !may_resume(&metadata, producer)) {
             return Err(TxnError::ProducerFenced);
         }
         match metadata.state {
             TxnState::PrepareCommit | TxnState::PrepareAbort => {
                 Err(TxnError::ConcurrentTransactions)
             }
-            TxnState::Ongoing if wish.keep => {
+            TxnState::Ongoing if options.keep => {
                 mark!(TxnInitKeepsOpen);
                 let owner = self.next_owner(&metadata)?;
-                let target = metadata.prepare_keep(owner, wish.timeout_ms, now.wall_ms);
-                self.append_transition(partition, id, target, Then::AnswerInit(to));
+                let target = metadata.prepare_keep(owner, options.timeout_ms, now.wall_ms);
+                self.append_transition(partition, id, target, Continuation::RespondInit(to));
                 Ok(())
             }
             TxnState::Ongoing => {
                 mark!(TxnInitFencesOpen);
-                self.fence(now, partition, id, EndFor::Fence(to))
+                self.fence(now, partition, id, EndInitiator::Fence(to))
             }
             TxnState::Empty | TxnState::CompleteCommit | TxnState::CompleteAbort => {
-                let (producer_id, epochs) = self.next_producer(&metadata, wish.expected)?;
+                let (producer_id, epochs) = self.next_producer(&metadata, options.expected)?;
                 let target =
-                    metadata.prepare_init(producer_id, epochs, wish.timeout_ms, now.wall_ms);
-                self.append_transition(partition, id, target, Then::AnswerInit(to));
+                    metadata.prepare_init(producer_id, epochs, options.timeout_ms, now.wall_ms);
+                self.append_transition(partition, id, target, Continuation::RespondInit(to));
                 Ok(())
             }
             TxnState::Dead | TxnState::PrepareEpochFence => Err(TxnError::Unknown),
@@ -183,8 +184,8 @@ impl TxnCoordinator {
     /// Returns the next producer id, epoch and last epoch when no transaction is open.
     fn next_producer(
         &mut self,
-        metadata: &Metadata,
-        expected: Option<Producer>,
+        metadata: &TransactionMetadata,
+        expected: Option<ProducerIdAndEpoch>,
     ) -> Result<(ProducerId, (ProducerEpoch, ProducerEpoch)), TxnError> {
         let epoch = metadata.producer_epoch;
         let rotates = metadata.is_exhausted()
@@ -194,12 +195,15 @@ impl TxnCoordinator {
             let last = if expected.is_some() { epoch } else { NO_PRODUCER_EPOCH };
             Ok((self.take_producer_id()?, (0, last)))
         } else {
-            Ok((metadata.producer_id, increment(metadata, expected)?))
+            Ok((metadata.producer_id, increment_epoch(metadata, expected)?))
         }
     }
 
     /// Returns the producer id and epoch for the next owner of an open transaction.
-    fn next_owner(&mut self, metadata: &Metadata) -> Result<Producer, TxnError> {
+    fn next_owner(
+        &mut self,
+        metadata: &TransactionMetadata,
+    ) -> Result<ProducerIdAndEpoch, TxnError> {
         if metadata.is_exhausted() {
             mark!(TxnPidRotated);
             Ok((self.take_producer_id()?, 0))
@@ -213,7 +217,7 @@ impl TxnCoordinator {
 /// Returns whether a client may resume from the given producer id and epoch (`docs/protocol.md`
 /// §3.3 row 2). For an open two-phase transaction, only the owner may. Apache Kafka accepts any
 /// epoch of the producer id, which would let a fenced instance abort a prepared transaction.
-fn may_resume(metadata: &Metadata, (producer_id, epoch): Producer) -> bool {
+fn may_resume(metadata: &TransactionMetadata, (producer_id, epoch): ProducerIdAndEpoch) -> bool {
     if metadata.state == TxnState::Ongoing && metadata.is_two_phase() {
         return metadata.client() == (producer_id, epoch);
     }
@@ -223,9 +227,9 @@ fn may_resume(metadata: &Metadata, (producer_id, epoch): Producer) -> bool {
 }
 
 /// Returns the next epoch and last epoch (Kafka's `prepareIncrementProducerEpoch`).
-fn increment(
-    metadata: &Metadata,
-    expected: Option<Producer>,
+fn increment_epoch(
+    metadata: &TransactionMetadata,
+    expected: Option<ProducerIdAndEpoch>,
 ) -> Result<(ProducerEpoch, ProducerEpoch), TxnError> {
     let epoch = metadata.producer_epoch;
     if metadata.is_exhausted() {

@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::records::{self, TxnRecordError};
-use super::shard::Shard;
+use super::shard::TxnShard;
 use super::{TransactionalId, TxnCoordinator, TxnState};
 use crate::mark;
 use crate::time::Now;
@@ -24,7 +24,7 @@ impl TxnCoordinator {
     /// epoch. Until loading finishes, requests for its ids get COORDINATOR_LOAD_IN_PROGRESS.
     pub fn load(&mut self, now: Now, partition: i32, coordinator_epoch: i32) {
         self.drop_markers(partition);
-        self.shards.insert(partition, Shard::new(now, coordinator_epoch, self.next_generation));
+        self.shards.insert(partition, TxnShard::new(now, coordinator_epoch, self.next_generation));
         self.next_generation += 1;
     }
 
@@ -54,7 +54,7 @@ impl TxnCoordinator {
         };
         match value {
             None => shard.remove(&id),
-            Some(value) => shard.put(shard.since, &id, records::decode_value(value)?),
+            Some(value) => shard.put(shard.load_started, &id, records::decode_value(value)?),
         }
         Ok(())
     }
@@ -65,7 +65,7 @@ impl TxnCoordinator {
             return;
         };
         shard.loading = false;
-        self.forget_recreated(partition);
+        self.remove_recreated_topics(partition);
         let Some(shard) = self.shards.get(&partition) else { return };
         let decided: Vec<(TransactionalId, _)> = shard
             .entries()
@@ -79,7 +79,7 @@ impl TxnCoordinator {
             }
             self.send_markers(partition, &id, metadata.prepare_complete(now.wall_ms));
         }
-        self.arm_sweeps(now);
+        self.schedule_sweeps(now);
     }
 
     /// Drops all state of a partition that this node no longer leads. Requests waiting for an

@@ -5,9 +5,9 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::shard::Shard;
+use super::shard::TxnShard;
 use super::{TxnCoordinator, TxnError, TxnState};
-use crate::pattern::whole_match;
+use crate::pattern::compile_full_match;
 use crate::types::ProducerId;
 
 /// The filters of a ListTransactions request. An id must match all of them.
@@ -57,7 +57,7 @@ impl TxnCoordinator {
         }
         let pattern = match &*filters.transactional_id_pattern {
             "" => None,
-            pattern => Some(whole_match(pattern)?),
+            pattern => Some(compile_full_match(pattern)?),
         };
         let mut listing = TxnListing::default();
         let mut states = BTreeSet::new();
@@ -69,7 +69,7 @@ impl TxnCoordinator {
                 None => listing.unknown_states.push(name.clone()),
             }
         }
-        for (id, entry) in self.shards.values().flat_map(Shard::entries) {
+        for (id, entry) in self.shards.values().flat_map(TxnShard::entries) {
             let metadata = &entry.metadata;
             let matches = (filters.states.is_empty() || states.contains(&metadata.state))
                 && (filters.producer_ids.is_empty()

@@ -8,23 +8,23 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::metadata::Metadata;
-use super::shard::Pending;
-use super::under_way::{MarkerTask, Then, Timer};
+use super::metadata::TransactionMetadata;
+use super::shard::PendingTransition;
+use super::under_way::{Continuation, MarkerTask, RetryTimer};
 use super::{AppendId, MarkerToken, TransactionalId, TxnCoordinator, TxnEffect};
 use crate::error::ErrorCode;
 use crate::mark;
 use crate::time::Now;
-use crate::types::{Marker, TopicPartition};
+use crate::types::{TopicPartition, TxnMarker};
 
 /// The initial retry backoff in milliseconds. It doubles with each attempt, up to the maximum.
-const FIRST_BACK_OFF_MS: u64 = 20;
+const INITIAL_BACKOFF_MS: u64 = 20;
 /// The maximum retry backoff in milliseconds.
-const LAST_BACK_OFF_MS: u64 = 1_000;
+const MAX_BACKOFF_MS: u64 = 1_000;
 
 /// The action to take for a marker response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
+enum MarkerAction {
     Done,
     Retry,
     GiveUp,
@@ -37,24 +37,29 @@ impl TxnCoordinator {
         &mut self,
         partition: i32,
         id: &TransactionalId,
-        complete: Metadata,
+        complete: TransactionMetadata,
     ) {
         let Some(entry) = self.shards.get(&partition).and_then(|shard| shard.get(id)) else {
             return;
         };
         if entry.metadata.partitions.is_empty() {
-            return self.append_transition(partition, id, complete, Then::Done { attempts: 0 });
+            return self.append_transition(
+                partition,
+                id,
+                complete,
+                Continuation::Done { attempts: 0 },
+            );
         }
         let targets: Vec<TopicPartition> = entry.metadata.partitions.iter().cloned().collect();
-        let mut owed = BTreeMap::new();
+        let mut outstanding = BTreeMap::new();
         for to in &targets {
             let task = MarkerTask { partition, id: id.clone(), to: to.clone(), attempts: 0 };
-            owed.insert(to.clone(), self.add_marker(task));
+            outstanding.insert(to.clone(), self.add_marker(task));
         }
         if let Some(pending) = self.shards.get_mut(&partition).and_then(|s| s.pending_mut(id)) {
-            *pending = Some(Pending::Markers { complete, owed: owed.clone() });
+            *pending = Some(PendingTransition::Markers { complete, owed: outstanding.clone() });
         }
-        for token in owed.into_values() {
+        for token in outstanding.into_values() {
             self.emit_marker(token);
         }
     }
@@ -73,7 +78,7 @@ impl TxnCoordinator {
         let decision = metadata
             .decision()
             .expect("protocol 6.1: markers are sent only in PrepareCommit or PrepareAbort");
-        let marker = Marker {
+        let marker = TxnMarker {
             producer_id: metadata.producer_id,
             producer_epoch: metadata.producer_epoch,
             decision,
@@ -88,21 +93,21 @@ impl TxnCoordinator {
     /// Handles a leader's response to a marker. A token that is no longer outstanding is ignored.
     pub fn marker_done(&mut self, now: Now, token: MarkerToken, result: Result<(), ErrorCode>) {
         let Some(task) = self.markers.remove(&token) else { return };
-        match judge(result) {
-            Verdict::Done => self.marker_written(&task),
-            Verdict::Retry => {
+        match classify_response(result) {
+            MarkerAction::Done => self.marker_written(&task),
+            MarkerAction::Retry => {
                 mark!(TxnMarkerRetry);
                 let attempts = task.attempts;
-                self.try_again(now, MarkerTask { attempts: attempts.saturating_add(1), ..task });
+                self.retry_marker(now, MarkerTask { attempts: attempts.saturating_add(1), ..task });
             }
-            Verdict::GiveUp => {
+            MarkerAction::GiveUp => {
                 // This happens only if a newer coordinator exists, so never on a standalone node.
                 self.markers
                     .retain(|_, other| other.partition != task.partition || other.id != task.id);
                 self.drop_stale_timers();
             }
         }
-        self.arm_sweeps(now);
+        self.schedule_sweeps(now);
     }
 
     pub(super) fn marker_written(&mut self, task: &MarkerTask) {
@@ -111,29 +116,34 @@ impl TxnCoordinator {
             return;
         }
         let pending = shard.pending_mut(&task.id).and_then(Option::take);
-        let Some(Pending::Markers { complete, .. }) = pending else {
+        let Some(PendingTransition::Markers { complete, .. }) = pending else {
             unreachable!(
                 "protocol 6.3: last marker of {} completed without a pending transition",
                 task.id
             );
         };
-        self.append_transition(task.partition, &task.id, complete, Then::Done { attempts: 0 });
+        self.append_transition(
+            task.partition,
+            &task.id,
+            complete,
+            Continuation::Done { attempts: 0 },
+        );
     }
 
-    fn try_again(&mut self, now: Now, task: MarkerTask) {
+    fn retry_marker(&mut self, now: Now, task: MarkerTask) {
         let (partition, id, to) = (task.partition, task.id.clone(), task.to.clone());
         let attempts = task.attempts;
         let token = self.add_marker(task);
         let pending = self.shards.get_mut(&partition).and_then(|s| s.pending_mut(&id));
-        if let Some(Some(Pending::Markers { owed, .. })) = pending {
-            owed.insert(to, token);
+        if let Some(Some(PendingTransition::Markers { owed: outstanding, .. })) = pending {
+            outstanding.insert(to, token);
         }
-        self.after_back_off(now, attempts.saturating_sub(1), Timer::Marker(token));
+        self.schedule_retry(now, attempts.saturating_sub(1), RetryTimer::Marker(token));
     }
 
-    pub(super) fn after_back_off(&mut self, now: Now, attempts: u32, timer: Timer) {
-        let back_off_ms = (FIRST_BACK_OFF_MS << attempts.min(8)).min(LAST_BACK_OFF_MS);
-        self.timers.insert((now.at.after_ms(back_off_ms), timer));
+    pub(super) fn schedule_retry(&mut self, now: Now, attempts: u32, timer: RetryTimer) {
+        let backoff_ms = (INITIAL_BACKOFF_MS << attempts.min(8)).min(MAX_BACKOFF_MS);
+        self.timers.insert((now.at.after_ms(backoff_ms), timer));
     }
 
     pub(super) fn fire_timers(&mut self, now: Now) {
@@ -143,16 +153,16 @@ impl TxnCoordinator {
                 return;
             }
             match timer {
-                Timer::Marker(token) => self.emit_marker(token),
-                Timer::Again { partition, id } => self.again(now, partition, id),
-                Timer::Complete { partition, id, failed, attempts } => {
-                    self.complete_again(partition, &id, failed, attempts);
+                RetryTimer::Marker(token) => self.emit_marker(token),
+                RetryTimer::Rewrite { partition, id } => self.retry_rewrite(now, partition, id),
+                RetryTimer::Complete { partition, id, failed, attempts } => {
+                    self.retry_complete(partition, &id, failed, attempts);
                 }
             }
         }
     }
 
-    fn complete_again(
+    fn retry_complete(
         &mut self,
         partition: i32,
         id: &TransactionalId,
@@ -161,13 +171,13 @@ impl TxnCoordinator {
     ) {
         let Some(shard) = self.shards.get_mut(&partition) else { return };
         let Some(pending) = shard.pending_mut(id) else { return };
-        if let Some(Pending::Appending { target, append }) = pending
+        if let Some(PendingTransition::Appending { target, append }) = pending
             && *append == failed
         {
             let target = target.clone();
             *pending = None;
-            let then = Then::Done { attempts: attempts.saturating_add(1) };
-            self.append_transition(partition, id, target, then);
+            let continuation = Continuation::Done { attempts: attempts.saturating_add(1) };
+            self.append_transition(partition, id, target, continuation);
         }
     }
 
@@ -176,8 +186,8 @@ impl TxnCoordinator {
     pub(super) fn drop_markers(&mut self, partition: i32) {
         self.markers.retain(|_, task| task.partition != partition);
         self.timers.retain(|(_, timer)| {
-            !matches!(timer, Timer::Complete { partition: other, .. }
-                | Timer::Again { partition: other, .. } if *other == partition)
+            !matches!(timer, RetryTimer::Complete { partition: other, .. }
+                | RetryTimer::Rewrite { partition: other, .. } if *other == partition)
         });
         self.drop_stale_timers();
     }
@@ -185,25 +195,25 @@ impl TxnCoordinator {
     pub(super) fn drop_stale_timers(&mut self) {
         let markers = &self.markers;
         self.timers.retain(|(_, timer)| match timer {
-            Timer::Marker(token) => markers.contains_key(token),
-            Timer::Complete { .. } | Timer::Again { .. } => true,
+            RetryTimer::Marker(token) => markers.contains_key(token),
+            RetryTimer::Complete { .. } | RetryTimer::Rewrite { .. } => true,
         });
     }
 }
 
 /// Classifies a marker response (`docs/protocol.md` §6.2). Errors that Kafka treats as internal are
 /// retried, because the decision must reach every partition.
-fn judge(result: Result<(), ErrorCode>) -> Verdict {
+fn classify_response(result: Result<(), ErrorCode>) -> MarkerAction {
     match result {
         Ok(())
         | Err(
             ErrorCode::None
             | ErrorCode::UnsupportedForMessageFormat
             | ErrorCode::UnsupportedVersion,
-        ) => Verdict::Done,
+        ) => MarkerAction::Done,
         Err(ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced) => {
-            Verdict::GiveUp
+            MarkerAction::GiveUp
         }
-        Err(_) => Verdict::Retry,
+        Err(_) => MarkerAction::Retry,
     }
 }

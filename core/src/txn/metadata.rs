@@ -13,7 +13,7 @@ use alloc::collections::BTreeSet;
 
 use super::{TxnError, TxnState};
 use crate::types::{
-    Decision, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerEpoch, ProducerId, TopicPartition,
+    NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerEpoch, ProducerId, TopicPartition, TxnDecision,
 };
 
 /// The start timestamp of an id without a transaction.
@@ -27,7 +27,7 @@ pub(crate) const TV2: i16 = 2;
 
 /// The state of one transactional id.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Metadata {
+pub(crate) struct TransactionMetadata {
     /// The current producer id.
     pub(crate) producer_id: ProducerId,
     /// The producer id before the last transition.
@@ -60,7 +60,7 @@ pub(crate) struct Metadata {
     pub(crate) aborted_by_coordinator: bool,
 }
 
-impl Metadata {
+impl TransactionMetadata {
     /// Creates the metadata for an id that has no record yet.
     pub(crate) fn new(producer_id: ProducerId, timeout_ms: i32, now_ms: i64) -> Self {
         Self {
@@ -118,7 +118,7 @@ impl Metadata {
         producer_epoch: ProducerEpoch,
     ) -> Result<(), TxnError> {
         if self.client().0 != producer_id {
-            Err(self.stranger(producer_id))
+            Err(self.wrong_producer_id_error(producer_id))
         } else if self.is_current(producer_epoch) {
             Ok(())
         } else {
@@ -128,7 +128,7 @@ impl Metadata {
 
     /// Returns the error for a producer id that is not the owner's. The original producer id of a
     /// kept transaction belongs to a previous owner, so it is reported as fenced.
-    pub(crate) const fn stranger(&self, producer_id: ProducerId) -> TxnError {
+    pub(crate) const fn wrong_producer_id_error(&self, producer_id: ProducerId) -> TxnError {
         if self.is_kept() && self.producer_id == producer_id {
             TxnError::ProducerFenced
         } else {
@@ -138,7 +138,7 @@ impl Metadata {
 
     /// Returns the time until an open transaction times out, based on its persisted start time and
     /// the wall clock. A start time in the future gives the full timeout.
-    pub(crate) fn left_ms(&self, now_ms: i64) -> Option<u64> {
+    pub(crate) fn remaining_timeout_ms(&self, now_ms: i64) -> Option<u64> {
         let age_ms = u64::try_from(now_ms.saturating_sub(self.start_ms)).unwrap_or(0);
         let timeout_ms = u64::try_from(self.timeout_ms).unwrap_or(0);
         let times_out = self.state == TxnState::Ongoing && self.timeout_ms != NO_TIMEOUT_MS;
@@ -146,10 +146,10 @@ impl Metadata {
     }
 
     /// Returns the decision of a prepared transaction.
-    pub(crate) const fn decision(&self) -> Option<Decision> {
+    pub(crate) const fn decision(&self) -> Option<TxnDecision> {
         match self.state {
-            TxnState::PrepareCommit => Some(Decision::Commit),
-            TxnState::PrepareAbort => Some(Decision::Abort),
+            TxnState::PrepareCommit => Some(TxnDecision::Commit),
+            TxnState::PrepareAbort => Some(TxnDecision::Abort),
             _ => None,
         }
     }
@@ -177,9 +177,13 @@ impl Metadata {
     ) -> Self {
         // A retry changes nothing, so that further retries are recognised too. Apache Kafka loses
         // the producer id from before the rotation on the first retry.
-        let repeat = (producer_id, epoch) == (self.producer_id, self.producer_epoch);
+        let is_retry = (producer_id, epoch) == (self.producer_id, self.producer_epoch);
         Self {
-            previous_producer_id: if repeat { self.previous_producer_id } else { self.producer_id },
+            previous_producer_id: if is_retry {
+                self.previous_producer_id
+            } else {
+                self.producer_id
+            },
             producer_id,
             producer_epoch: epoch,
             last_producer_epoch: last_epoch,
@@ -198,11 +202,11 @@ impl Metadata {
         timeout_ms: i32,
         now_ms: i64,
     ) -> Self {
-        let waits = timeout_ms == NO_TIMEOUT_MS;
+        let no_timeout = timeout_ms == NO_TIMEOUT_MS;
         Self {
             next_producer_id,
             next_producer_epoch,
-            timeout_ms: if waits { NO_TIMEOUT_MS } else { self.timeout_ms },
+            timeout_ms: if no_timeout { NO_TIMEOUT_MS } else { self.timeout_ms },
             ..self.next(TxnState::Ongoing, now_ms)
         }
     }
@@ -224,11 +228,11 @@ impl Metadata {
     }
 
     /// Prepares the decision for EndTxn v0-4, which keeps the epoch.
-    pub(crate) fn prepare_end_classic(&self, decision: Decision, now_ms: i64) -> Self {
+    pub(crate) fn prepare_end_classic(&self, decision: TxnDecision, now_ms: i64) -> Self {
         Self {
             next_producer_id: NO_PRODUCER_ID,
             client_version: 0,
-            ..self.next(prepared(decision), now_ms)
+            ..self.next(prepared_state(decision), now_ms)
         }
     }
 
@@ -237,13 +241,13 @@ impl Metadata {
     /// epoch is exhausted or the transaction is kept.
     pub(crate) fn prepare_end_bumped(
         &self,
-        decision: Decision,
+        decision: TxnDecision,
         after: (ProducerId, ProducerEpoch),
         client_version: i16,
         now_ms: i64,
     ) -> Self {
         let empty = self.state != TxnState::Ongoing;
-        let mut next = self.next(prepared(decision), now_ms);
+        let mut next = self.next(prepared_state(decision), now_ms);
         // KAFKA-20090: an abort at the maximum epoch succeeds without a bump.
         next.producer_epoch = self.producer_epoch.saturating_add(1);
         (next.next_producer_id, next.next_producer_epoch) = after;
@@ -272,13 +276,13 @@ impl Metadata {
             Self {
                 start_ms: self.start_ms,
                 partitions: self.partitions.clone(),
-                ..fenced.prepare_end_bumped(Decision::Abort, after, cluster_version, now_ms)
+                ..fenced.prepare_end_bumped(TxnDecision::Abort, after, cluster_version, now_ms)
             }
         } else {
             Self {
                 producer_epoch: self.producer_epoch.saturating_add(1),
                 last_producer_epoch: NO_PRODUCER_EPOCH,
-                ..fenced.prepare_end_classic(Decision::Abort, now_ms)
+                ..fenced.prepare_end_classic(TxnDecision::Abort, now_ms)
             }
         };
         next.aborted_by_coordinator = true;
@@ -325,7 +329,7 @@ impl Metadata {
     pub(crate) fn assert_completes_to(&self, next: &Self) {
         let same_producer = next.producer_id == self.producer_id;
         let bump = i32::from(next.producer_epoch) - i32::from(self.producer_epoch);
-        let holds = match next.state {
+        let is_valid = match next.state {
             TxnState::Empty => {
                 (if same_producer { (0..=1).contains(&bump) } else { next.producer_epoch == 0 })
                     && next.partitions.is_empty()
@@ -358,14 +362,14 @@ impl Metadata {
             }
             TxnState::Dead | TxnState::PrepareEpochFence => false,
         };
-        assert!(holds, "protocol 5.3: invalid transition from {self:?} to {next:?}");
+        assert!(is_valid, "protocol 5.3: invalid transition from {self:?} to {next:?}");
     }
 }
 
 /// Returns the prepared state for a decision.
-pub(crate) const fn prepared(decision: Decision) -> TxnState {
+pub(crate) const fn prepared_state(decision: TxnDecision) -> TxnState {
     match decision {
-        Decision::Commit => TxnState::PrepareCommit,
-        Decision::Abort => TxnState::PrepareAbort,
+        TxnDecision::Commit => TxnState::PrepareCommit,
+        TxnDecision::Abort => TxnState::PrepareAbort,
     }
 }

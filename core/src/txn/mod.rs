@@ -48,18 +48,18 @@ use bytes::Bytes;
 
 pub use self::describe::TxnDescription;
 pub use self::error::{LogAppendError, TxnError};
-pub use self::init::{InitProducerId, Initialized};
+pub use self::init::{InitProducerId, InitProducerIdResult};
 pub use self::list::{ListFilters, ListedTxn, TxnListing};
 pub use self::open::OpenTransaction;
 pub use self::records::{TxnRecordError, decode_key};
 pub use self::state::TxnState;
 
-use self::producer_ids::ProducerIds;
-use self::shard::{Entry, Shard};
-use self::under_way::{InFlight, MarkerTask, Timer};
+use self::producer_ids::ProducerIdManager;
+use self::shard::{TxnEntry, TxnShard};
+use self::under_way::{InFlightTxnAppend, MarkerTask, RetryTimer};
 use crate::io::RequestId;
 use crate::time::{Now, Timestamp};
-use crate::types::{Marker, ProducerEpoch, ProducerId, TopicPartition, partition_for};
+use crate::types::{ProducerEpoch, ProducerId, TopicPartition, TxnMarker, partition_for};
 
 /// The coordinator's configuration, with Kafka's names and defaults (`docs/protocol.md` §10).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -125,7 +125,7 @@ pub enum TxnReplyTo {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum TxnReply {
     /// The InitProducerId response: the producer id and epoch, and any kept transaction.
-    InitProducerId(Result<Initialized, TxnError>),
+    InitProducerId(Result<InitProducerIdResult, TxnError>),
     /// The AddPartitionsToTxn or AddOffsetsToTxn response: one result for all partitions.
     AddPartitions(Result<(), TxnError>),
     /// The verification response: one result per requested partition.
@@ -161,7 +161,7 @@ pub enum TxnEffect {
         /// The partition to write the marker to.
         to: TopicPartition,
         /// The marker.
-        marker: Marker,
+        marker: TxnMarker,
         /// The token to return with the result.
         token: MarkerToken,
     },
@@ -178,12 +178,12 @@ pub struct TxnCoordinator {
     replaceable: bool,
     /// Whether responses are sent only while this node holds a valid lease.
     is_leased: bool,
-    shards: BTreeMap<i32, Shard>,
-    pids: ProducerIds,
+    shards: BTreeMap<i32, TxnShard>,
+    pids: ProducerIdManager,
     effects: VecDeque<TxnEffect>,
-    appends: BTreeMap<AppendId, InFlight>,
+    appends: BTreeMap<AppendId, InFlightTxnAppend>,
     markers: BTreeMap<MarkerToken, MarkerTask>,
-    timers: BTreeSet<(Timestamp, Timer)>,
+    timers: BTreeSet<(Timestamp, RetryTimer)>,
     abort_sweep_at: Option<Timestamp>,
     expiry_sweep_at: Option<Timestamp>,
     next_append: u64,
@@ -200,7 +200,7 @@ impl TxnCoordinator {
             replaceable: false,
             is_leased: false,
             shards: BTreeMap::new(),
-            pids: ProducerIds::default(),
+            pids: ProducerIdManager::default(),
             effects: VecDeque::new(),
             appends: BTreeMap::new(),
             markers: BTreeMap::new(),
@@ -259,8 +259,8 @@ impl TxnCoordinator {
     /// Returns when [`tick`](Self::tick) should next be called, if ever.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Timestamp> {
-        let open = self.shards.values().any(Shard::has_deadlines);
-        let idle = self.shards.values().any(Shard::has_idle);
+        let open = self.shards.values().any(TxnShard::has_deadlines);
+        let idle = self.shards.values().any(TxnShard::has_idle);
         [
             self.timers.first().map(|(at, _)| *at),
             self.abort_sweep_at.filter(|_| open),
@@ -286,7 +286,7 @@ impl TxnCoordinator {
 
     /// Returns the shard for an id after the checks common to all requests: the id is not empty,
     /// and its partition is led by this node and loaded.
-    fn owned(&self, transactional_id: &str) -> Result<(i32, &Shard), TxnError> {
+    fn active_shard(&self, transactional_id: &str) -> Result<(i32, &TxnShard), TxnError> {
         if transactional_id.is_empty() {
             return Err(TxnError::InvalidRequest);
         }
@@ -298,9 +298,9 @@ impl TxnCoordinator {
         }
     }
 
-    /// Returns the entry for an id. Fails like [`owned`](Self::owned), or if the id is unknown.
-    fn known(&self, transactional_id: &str) -> Result<(i32, &Entry), TxnError> {
-        let (partition, shard) = self.owned(transactional_id)?;
+    /// Returns the entry for an id. Fails like [`active_shard`](Self::active_shard), or if the id is unknown.
+    fn lookup_entry(&self, transactional_id: &str) -> Result<(i32, &TxnEntry), TxnError> {
+        let (partition, shard) = self.active_shard(transactional_id)?;
         let entry = shard.get(transactional_id).ok_or(TxnError::InvalidProducerIdMapping)?;
         Ok((partition, entry))
     }
@@ -318,11 +318,11 @@ impl TxnCoordinator {
     /// Schedules each sweep that may have work to do. An existing deadline is kept even if it has
     /// passed, and only the sweep resets it, so that a stream of requests cannot postpone the
     /// sweep.
-    fn arm_sweeps(&mut self, now: Now) {
-        if self.abort_sweep_at.is_none() && self.shards.values().any(Shard::has_deadlines) {
+    fn schedule_sweeps(&mut self, now: Now) {
+        if self.abort_sweep_at.is_none() && self.shards.values().any(TxnShard::has_deadlines) {
             self.abort_sweep_at = Some(now.at.after_ms(self.config.abort_sweep_ms));
         }
-        if self.expiry_sweep_at.is_none() && self.shards.values().any(Shard::has_idle) {
+        if self.expiry_sweep_at.is_none() && self.shards.values().any(TxnShard::has_idle) {
             self.expiry_sweep_at = Some(now.at.after_ms(self.config.expiry_sweep_ms));
         }
     }

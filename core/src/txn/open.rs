@@ -2,8 +2,8 @@
 
 use alloc::sync::Arc;
 
-use super::metadata::{Metadata, NO_TIMEOUT_MS};
-use super::shard::Shard;
+use super::metadata::{NO_TIMEOUT_MS, TransactionMetadata};
+use super::shard::TxnShard;
 use super::{TxnCoordinator, TxnState};
 use crate::types::{ProducerEpoch, ProducerId};
 
@@ -29,16 +29,19 @@ pub struct OpenTransaction {
 
 impl TxnCoordinator {
     /// Iterates over the loaded partitions of `__transaction_state`, starting at `partition`.
-    pub(crate) fn served_from(&self, partition: i32) -> impl Iterator<Item = i32> {
+    pub(crate) fn loaded_partitions_from(&self, partition: i32) -> impl Iterator<Item = i32> {
         let served = self.shards.range(partition..).filter(|(_, shard)| !shard.loading);
         served.map(|(partition, _)| *partition)
     }
 
     /// Returns the number of transactional ids in a partition, and its open transactions.
-    pub(crate) fn open_in(&self, partition: i32) -> (usize, impl Iterator<Item = OpenTransaction>) {
+    pub(crate) fn open_transactions_in(
+        &self,
+        partition: i32,
+    ) -> (usize, impl Iterator<Item = OpenTransaction>) {
         let shard = self.shards.get(&partition).filter(|shard| !shard.loading);
-        let entries = || shard.into_iter().flat_map(Shard::entries);
-        let is_open = |metadata: &Metadata| !metadata.state.expires();
+        let entries = || shard.into_iter().flat_map(TxnShard::entries);
+        let is_open = |metadata: &TransactionMetadata| !metadata.state.expires();
         let open = entries().filter(move |(_, entry)| is_open(&entry.metadata));
         let open = open.map(|(id, entry)| {
             let metadata = &entry.metadata;
@@ -53,6 +56,6 @@ impl TxnCoordinator {
                 partitions: metadata.partitions.len(),
             }
         });
-        (shard.map_or(0, Shard::len), open)
+        (shard.map_or(0, TxnShard::len), open)
     }
 }

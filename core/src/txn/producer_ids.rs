@@ -10,31 +10,31 @@ use crate::types::ProducerId;
 
 /// A range of unassigned ids: `next..end`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-struct Block {
+struct ProducerIdBlock {
     next: ProducerId,
     end: ProducerId,
     /// The number of remaining ids at which the next block is requested.
     low_water: i64,
 }
 
-impl Block {
-    const fn left(&self) -> i64 {
+impl ProducerIdBlock {
+    const fn remaining(&self) -> i64 {
         self.end - self.next
     }
 }
 
 /// The producer ids available for assignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct ProducerIds {
-    current: Block,
-    following: Option<Block>,
-    asked: bool,
+pub(crate) struct ProducerIdManager {
+    current: ProducerIdBlock,
+    following: Option<ProducerIdBlock>,
+    requested: bool,
 }
 
-impl ProducerIds {
+impl ProducerIdManager {
     /// Returns the next unused id.
     pub(crate) fn take(&mut self) -> Result<ProducerId, TxnError> {
-        if self.current.left() == 0 {
+        if self.current.remaining() == 0 {
             self.current = self.following.take().ok_or(TxnError::ProducerIdsNotAvailable)?;
         }
         let id = self.current.next;
@@ -45,21 +45,21 @@ impl ProducerIds {
     /// Returns whether a new block should be requested now. Returns `true` only once per
     /// outstanding request.
     pub(crate) fn wants_block(&mut self) -> bool {
-        let wants = !self.asked
+        let wants = !self.requested
             && self.following.is_none()
-            && self.current.left() <= self.current.low_water;
-        self.asked |= wants;
+            && self.current.remaining() <= self.current.low_water;
+        self.requested |= wants;
         wants
     }
 
     /// Adds a reserved block. An invalid block counts as a failed reservation.
     pub(crate) fn add_block(&mut self, first: ProducerId, count: i64) {
-        self.asked = false;
+        self.requested = false;
         let Some(end) = first.checked_add(count).filter(|_| first >= 0 && count > 0) else {
             return;
         };
-        let block = Block { next: first, end, low_water: count / 10 };
-        if self.current.left() == 0 {
+        let block = ProducerIdBlock { next: first, end, low_water: count / 10 };
+        if self.current.remaining() == 0 {
             self.current = block;
         } else {
             self.following = Some(block);
@@ -68,7 +68,7 @@ impl ProducerIds {
 
     /// Records a failed reservation, so that the next allocation requests a block again.
     pub(crate) fn block_failed(&mut self) {
-        self.asked = false;
+        self.requested = false;
     }
 }
 
@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn allocation_fails_without_valid_block() {
-        let mut ids = ProducerIds::default();
+        let mut ids = ProducerIdManager::default();
         assert_eq!(ids.take(), Err(TxnError::ProducerIdsNotAvailable));
         assert!(ids.wants_block());
         assert!(!ids.wants_block(), "a request is already outstanding");
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn next_block_is_requested_at_ninety_percent() {
-        let mut ids = ProducerIds::default();
+        let mut ids = ProducerIdManager::default();
         ids.add_block(1000, 1000);
         for id in 1000..1899 {
             assert_eq!(ids.take(), Ok(id));

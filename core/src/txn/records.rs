@@ -21,8 +21,8 @@ use alloc::vec::Vec;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::TxnState;
-use super::metadata::Metadata;
-use crate::codec::{Reader, RecordFault, put_uvarint};
+use super::metadata::TransactionMetadata;
+use crate::codec::{RecordDecodeError, RecordReader, put_uvarint};
 use crate::types::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, TopicName, TopicPartition};
 
 /// The tag for last_producer_epoch (int16), which identifies a retried InitProducerId. Apache Kafka
@@ -58,7 +58,7 @@ pub(crate) fn encode_key(transactional_id: &str) -> Bytes {
 /// # Errors
 /// Returns an error if the key is corrupt or of an unknown type.
 pub fn decode_key(key: &Bytes) -> Result<Arc<str>, TxnRecordError> {
-    let mut reader = Reader::new(key);
+    let mut reader = RecordReader::new(key);
     if reader.i16().map_err(corrupt)? != 0 {
         return Err(TxnRecordError::UnknownVersion);
     }
@@ -68,7 +68,7 @@ pub fn decode_key(key: &Bytes) -> Result<Arc<str>, TxnRecordError> {
 /// Encodes metadata in the format for the cluster's transaction.version. A kept transaction or a
 /// rotated producer id can only be stored in tagged fields, so such records use value version 1
 /// even at transaction.version 0.
-pub(crate) fn encode_value(metadata: &Metadata, transaction_version: i16) -> Bytes {
+pub(crate) fn encode_value(metadata: &TransactionMetadata, transaction_version: i16) -> Bytes {
     let has_next = metadata.next_producer_id != NO_PRODUCER_ID;
     let flexible = transaction_version >= 1 || metadata.is_kept() || has_next;
     let mut out = BytesMut::with_capacity(64);
@@ -86,7 +86,7 @@ pub(crate) fn encode_value(metadata: &Metadata, transaction_version: i16) -> Byt
     out.freeze()
 }
 
-fn put_partitions(out: &mut BytesMut, metadata: &Metadata, flexible: bool) {
+fn put_partitions(out: &mut BytesMut, metadata: &TransactionMetadata, flexible: bool) {
     if metadata.state == TxnState::Empty {
         if flexible {
             out.put_u8(0);
@@ -117,7 +117,7 @@ fn put_partitions(out: &mut BytesMut, metadata: &Metadata, flexible: bool) {
     }
 }
 
-fn put_tags(out: &mut BytesMut, metadata: &Metadata) {
+fn put_tags(out: &mut BytesMut, metadata: &TransactionMetadata) {
     let previous = metadata.previous_producer_id != NO_PRODUCER_ID;
     let next = metadata.next_producer_id != NO_PRODUCER_ID;
     let client = metadata.client_version != 0;
@@ -154,8 +154,8 @@ fn put_tags(out: &mut BytesMut, metadata: &Metadata) {
 }
 
 /// Decodes a value. Fields that version 0 lacks get their defaults.
-pub(crate) fn decode_value(value: &Bytes) -> Result<Metadata, TxnRecordError> {
-    let mut reader = Reader::new(value);
+pub(crate) fn decode_value(value: &Bytes) -> Result<TransactionMetadata, TxnRecordError> {
+    let mut reader = RecordReader::new(value);
     let flexible = match reader.i16().map_err(corrupt)? {
         0 => false,
         1 => true,
@@ -175,7 +175,7 @@ pub(crate) fn decode_value(value: &Bytes) -> Result<Metadata, TxnRecordError> {
     let partitions = read_partitions(&mut reader, flexible).map_err(corrupt)?;
     let last_update_ms = reader.i64().map_err(corrupt)?;
     let start_ms = reader.i64().map_err(corrupt)?;
-    let mut metadata = Metadata {
+    let mut metadata = TransactionMetadata {
         producer_id,
         previous_producer_id: NO_PRODUCER_ID,
         next_producer_id: NO_PRODUCER_ID,
@@ -200,39 +200,45 @@ pub(crate) fn decode_value(value: &Bytes) -> Result<Metadata, TxnRecordError> {
     Ok(metadata)
 }
 
-const fn corrupt(_: RecordFault) -> TxnRecordError {
+const fn corrupt(_: RecordDecodeError) -> TxnRecordError {
     TxnRecordError::Damaged
 }
 
 /// Reads an array length. Returns `None` for null.
-fn read_length(reader: &mut Reader<'_>, flexible: bool) -> Result<Option<usize>, RecordFault> {
+fn read_length(
+    reader: &mut RecordReader<'_>,
+    flexible: bool,
+) -> Result<Option<usize>, RecordDecodeError> {
     match if flexible { i64::from(reader.uvarint()?) - 1 } else { i64::from(reader.i32()?) } {
         -1 => Ok(None),
-        length => usize::try_from(length).map(Some).map_err(|_| RecordFault::BadLength),
+        length => usize::try_from(length).map(Some).map_err(|_| RecordDecodeError::BadLength),
     }
 }
 
 fn read_partitions(
-    reader: &mut Reader<'_>,
+    reader: &mut RecordReader<'_>,
     flexible: bool,
-) -> Result<BTreeSet<TopicPartition>, RecordFault> {
+) -> Result<BTreeSet<TopicPartition>, RecordDecodeError> {
     let mut partitions = BTreeSet::new();
     // Nothing is preallocated for the untrusted length, and each element consumes input.
     for _ in 0..read_length(reader, flexible)?.unwrap_or(0) {
         let topic =
             TopicName::from(if flexible { reader.compact_string()? } else { reader.string()? });
-        for _ in 0..read_length(reader, flexible)?.ok_or(RecordFault::UnexpectedNull)? {
+        for _ in 0..read_length(reader, flexible)?.ok_or(RecordDecodeError::UnexpectedNull)? {
             partitions.insert(TopicPartition { topic: topic.clone(), partition: reader.i32()? });
         }
         if flexible {
-            reader.tagged(|_, _| Ok(()))?;
+            reader.tagged_fields(|_, _| Ok(()))?;
         }
     }
     Ok(partitions)
 }
 
-fn read_tags(reader: &mut Reader<'_>, metadata: &mut Metadata) -> Result<(), RecordFault> {
-    reader.tagged(|tag, mut field| {
+fn read_tags(
+    reader: &mut RecordReader<'_>,
+    metadata: &mut TransactionMetadata,
+) -> Result<(), RecordDecodeError> {
+    reader.tagged_fields(|tag, mut field| {
         match tag {
             0 => metadata.previous_producer_id = field.i64()?,
             1 => metadata.next_producer_id = field.i64()?,

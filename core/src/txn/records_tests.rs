@@ -17,12 +17,12 @@ fn bytes(hex: &str) -> Bytes {
     digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect::<Vec<u8>>().into()
 }
 
-fn metadata(state: TxnState, producer_id: i64, epoch: i16) -> Metadata {
-    Metadata {
+fn metadata(state: TxnState, producer_id: i64, epoch: i16) -> TransactionMetadata {
+    TransactionMetadata {
         previous_producer_id: producer_id,
         producer_epoch: epoch,
         state,
-        ..Metadata::new(producer_id, 60_000, 0)
+        ..TransactionMetadata::new(producer_id, 60_000, 0)
     }
 }
 
@@ -158,9 +158,9 @@ fn unknown_version_is_distinguished_from_corruption() {
 fn unknown_tags_are_ignored() {
     let hex = "0001 0000000000000001 0000 0000ea60 00 00 0000000000000000 ffffffffffffffff
                02 0302 0005 0901 ff";
-    let mut wanted = metadata(TxnState::Empty, 1, 0);
-    wanted.previous_producer_id = NO_PRODUCER_ID;
-    assert_eq!(decode_value(&bytes(hex)), Ok(wanted));
+    let mut expected = metadata(TxnState::Empty, 1, 0);
+    expected.previous_producer_id = NO_PRODUCER_ID;
+    assert_eq!(decode_value(&bytes(hex)), Ok(expected));
 }
 
 proptest! {

@@ -1,6 +1,6 @@
 //! The in-memory state of one `__transaction_state` partition, with indexes for the sweeps.
 //!
-//! All indexed metadata fields change through [`Shard::put`], which keeps the indexes up to date.
+//! All indexed metadata fields change through [`TxnShard::put`], which keeps the indexes up to date.
 //! The cost of a sweep therefore depends on the number of due ids, not on the total.
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -9,45 +9,45 @@ use alloc::vec::Vec;
 
 use super::AppendId;
 use super::MarkerToken;
-use super::metadata::Metadata;
+use super::metadata::TransactionMetadata;
 use crate::time::{Now, Timestamp};
 use crate::types::{TopicName, TopicPartition};
 
 /// A transition that has started but is not yet persisted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Pending {
+pub(crate) enum PendingTransition {
     /// The append of `target` is in flight.
-    Appending { target: Metadata, append: AppendId },
+    Appending { target: TransactionMetadata, append: AppendId },
     /// The decision is persisted and markers are outstanding. `complete` is written after them.
-    Markers { complete: Metadata, owed: BTreeMap<TopicPartition, MarkerToken> },
+    Markers { complete: TransactionMetadata, owed: BTreeMap<TopicPartition, MarkerToken> },
     /// The append of the tombstone is in flight (pending state Dead in Kafka).
     Expiring { append: AppendId },
 }
 
 /// The state of one transactional id.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Entry {
-    pub(crate) metadata: Metadata,
-    pub(crate) pending: Option<Pending>,
+pub(crate) struct TxnEntry {
+    pub(crate) metadata: TransactionMetadata,
+    pub(crate) pending: Option<PendingTransition>,
     /// The transaction's deadline, in ms of the monotonic clock.
     due_ms: Option<u64>,
     /// Partitions whose topic was recreated while a record containing them was in flight.
-    gone: Vec<TopicPartition>,
+    deferred_removals: Vec<TopicPartition>,
 }
 
 /// One partition of the transaction log that this node leads.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Shard {
+pub(crate) struct TxnShard {
     /// The leader epoch of the partition; every marker carries it.
     pub(crate) coordinator_epoch: i32,
     /// A counter that distinguishes loads on this node, even with the same leader epoch.
     pub(crate) generation: u64,
     pub(crate) loading: bool,
     /// The time at which loading started.
-    pub(super) since: Now,
+    pub(super) load_started: Now,
     /// Topics that were created during loading.
     pub(super) recreated: BTreeSet<TopicName>,
-    entries: BTreeMap<Arc<str>, Entry>,
+    entries: BTreeMap<Arc<str>, TxnEntry>,
     /// Open transactions ordered by deadline. Deadlines are in ms of the monotonic clock, because
     /// the wall clock may jump.
     deadlines: BTreeSet<(u64, Arc<str>)>,
@@ -59,13 +59,13 @@ pub(crate) struct Shard {
     busy: BTreeSet<Arc<str>>,
 }
 
-impl Shard {
+impl TxnShard {
     pub(crate) fn new(since: Now, coordinator_epoch: i32, generation: u64) -> Self {
         Self {
             coordinator_epoch,
             generation,
             loading: true,
-            since,
+            load_started: since,
             recreated: BTreeSet::new(),
             entries: BTreeMap::new(),
             deadlines: BTreeSet::new(),
@@ -74,12 +74,12 @@ impl Shard {
         }
     }
 
-    pub(crate) fn get(&self, id: &str) -> Option<&Entry> {
+    pub(crate) fn get(&self, id: &str) -> Option<&TxnEntry> {
         self.entries.get(id)
     }
 
     /// Iterates over the ids that may have partitions in a current or pending transaction.
-    pub(crate) fn busy(&mut self) -> impl Iterator<Item = (&Arc<str>, &Entry)> {
+    pub(crate) fn busy(&mut self) -> impl Iterator<Item = (&Arc<str>, &TxnEntry)> {
         let entries = &self.entries;
         self.busy.retain(|id| {
             entries.get(id).is_some_and(|entry| {
@@ -89,7 +89,7 @@ impl Shard {
         self.busy.iter().filter_map(|id| self.entries.get_key_value(id))
     }
 
-    pub(crate) fn entries(&self) -> impl Iterator<Item = (&Arc<str>, &Entry)> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (&Arc<str>, &TxnEntry)> {
         self.entries.iter()
     }
 
@@ -99,13 +99,18 @@ impl Shard {
     }
 
     /// Inserts or replaces an id's metadata. Any pending transition is kept.
-    pub(crate) fn put(&mut self, now: Now, id: &Arc<str>, metadata: Metadata) {
+    pub(crate) fn put(&mut self, now: Now, id: &Arc<str>, metadata: TransactionMetadata) {
         let before = self.entries.get(id);
         let same = before.filter(|before| before.metadata.start_ms == metadata.start_ms);
         // Only transactions loaded from the log are aged by the wall clock.
-        let left_ms = metadata.left_ms(if self.loading { now.wall_ms } else { metadata.start_ms });
+        let remaining_ms = metadata.remaining_timeout_ms(if self.loading {
+            now.wall_ms
+        } else {
+            metadata.start_ms
+        });
         let before_ms = same.and_then(|before| before.due_ms);
-        let due_ms = left_ms.map(|left_ms| before_ms.unwrap_or(now.at.as_ms() + left_ms));
+        let due_ms =
+            remaining_ms.map(|remaining_ms| before_ms.unwrap_or(now.at.as_ms() + remaining_ms));
         self.unindex(id);
         if let Some(due_ms) = due_ms {
             self.deadlines.insert((due_ms, id.clone()));
@@ -119,7 +124,8 @@ impl Shard {
         match self.entries.get_mut(id) {
             Some(entry) => (entry.metadata, entry.due_ms) = (metadata, due_ms),
             None => {
-                let entry = Entry { metadata, pending: None, due_ms, gone: Vec::new() };
+                let entry =
+                    TxnEntry { metadata, pending: None, due_ms, deferred_removals: Vec::new() };
                 self.entries.insert(id.clone(), entry);
             }
         }
@@ -142,7 +148,7 @@ impl Shard {
     }
 
     /// Returns the slot for an id's pending transition, or `None` for an unknown id.
-    pub(crate) fn pending_mut(&mut self, id: &str) -> Option<&mut Option<Pending>> {
+    pub(crate) fn pending_mut(&mut self, id: &str) -> Option<&mut Option<PendingTransition>> {
         if !self.busy.contains(id)
             && let Some((id, _)) = self.entries.get_key_value(id)
         {
@@ -155,32 +161,34 @@ impl Shard {
     /// sweep indexes do not depend on the partitions, so this bypasses [`put`](Self::put).
     pub(crate) fn marker_written(&mut self, id: &str, partition: &TopicPartition) -> bool {
         let Some(entry) = self.entries.get_mut(id) else { return false };
-        let Some(Pending::Markers { owed, .. }) = &mut entry.pending else { return false };
-        owed.remove(partition);
+        let Some(PendingTransition::Markers { owed: outstanding, .. }) = &mut entry.pending else {
+            return false;
+        };
+        outstanding.remove(partition);
         entry.metadata.partitions.remove(partition);
-        owed.is_empty()
+        outstanding.is_empty()
     }
 
     /// Removes partitions from an id's transaction. The sweep indexes do not depend on them.
-    pub(crate) fn forget(&mut self, id: &str, partitions: &[TopicPartition]) {
+    pub(crate) fn remove_partitions(&mut self, id: &str, partitions: &[TopicPartition]) {
         let Some(entry) = self.entries.get_mut(id) else { return };
         entry.metadata.partitions.retain(|to| !partitions.contains(to));
     }
 
-    /// Like [`forget`](Self::forget), but deferred until the pending transition ends.
-    pub(crate) fn forget_later(&mut self, id: &str, partitions: Vec<TopicPartition>) {
+    /// Like [`remove_partitions`](Self::remove_partitions), but deferred until the pending transition ends.
+    pub(crate) fn defer_removal(&mut self, id: &str, partitions: Vec<TopicPartition>) {
         if let Some(entry) = self.entries.get_mut(id) {
-            entry.gone.extend(partitions);
+            entry.deferred_removals.extend(partitions);
         }
     }
 
-    /// Applies the removals deferred by [`forget_later`](Self::forget_later). Returns whether any
+    /// Applies the removals deferred by [`defer_removal`](Self::defer_removal). Returns whether any
     /// partition was removed.
-    pub(crate) fn forget_left(&mut self, id: &str) -> bool {
+    pub(crate) fn apply_deferred_removals(&mut self, id: &str) -> bool {
         let Some(entry) = self.entries.get_mut(id) else { return false };
-        let gone = core::mem::take(&mut entry.gone);
+        let removed = core::mem::take(&mut entry.deferred_removals);
         let before = entry.metadata.partitions.len();
-        entry.metadata.partitions.retain(|to| !gone.contains(to));
+        entry.metadata.partitions.retain(|to| !removed.contains(to));
         entry.metadata.partitions.len() < before
     }
 
@@ -210,20 +218,20 @@ mod tests {
 
     #[test]
     fn topic_search_scans_only_active_ids() {
-        let mut shard = Shard::new(Now::default(), 1, 1);
+        let mut shard = TxnShard::new(Now::default(), 1, 1);
         for index in 0..1_000 {
             let id: Arc<str> = Arc::from(alloc::format!("idle-{index}"));
-            shard.put(Now::default(), &id, Metadata::new(index, 60_000, 0));
+            shard.put(Now::default(), &id, TransactionMetadata::new(index, 60_000, 0));
             *shard.pending_mut(&id).unwrap() = None;
         }
         let busy: Arc<str> = Arc::from("busy");
-        let mut metadata = Metadata::new(7, 60_000, 0);
+        let mut metadata = TransactionMetadata::new(7, 60_000, 0);
         metadata.state = TxnState::Ongoing;
         metadata.partitions.insert(TopicPartition::new("t", 0));
         shard.put(Now::default(), &busy, metadata);
         assert!(shard.busy().map(|(id, _)| id).eq([&busy]));
         assert_eq!(shard.busy.len(), 1, "idle ids are pruned from the index");
-        shard.forget("busy", &[TopicPartition::new("t", 0)]);
+        shard.remove_partitions("busy", &[TopicPartition::new("t", 0)]);
         assert_eq!(shard.busy().count(), 0);
     }
 }

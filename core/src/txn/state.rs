@@ -147,7 +147,7 @@ mod tests {
     fn transition_table_matches_expected_matrix() {
         // Rows: the state entered; columns: from Empty, Ongoing, PrepareCommit, PrepareAbort,
         // CompleteCommit, CompleteAbort, Dead, PrepareEpochFence.
-        let wanted = [
+        let expected = [
             "y...yy..", // Empty
             "yy..yy..", // Ongoing
             ".y......", // PrepareCommit
@@ -160,7 +160,7 @@ mod tests {
         for target in TxnState::ALL {
             for source in TxnState::ALL {
                 let legal =
-                    wanted[usize::from(target.id())].as_bytes()[usize::from(source.id())] == b'y';
+                    expected[usize::from(target.id())].as_bytes()[usize::from(source.id())] == b'y';
                 assert_eq!(
                     target.legal_predecessors().contains(&source),
                     legal,

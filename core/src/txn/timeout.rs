@@ -3,7 +3,7 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::under_way::EndFor;
+use super::under_way::EndInitiator;
 use super::{TransactionalId, TxnCoordinator};
 use crate::time::Now;
 
@@ -30,10 +30,10 @@ impl TxnCoordinator {
             if idle {
                 // This fails if a new producer id is needed and none is available. The next sweep
                 // retries.
-                let _ = self.fence(now, partition, &id, EndFor::Sweep);
+                let _ = self.fence(now, partition, &id, EndInitiator::Sweep);
             }
         }
         self.abort_sweep_at = None;
-        self.arm_sweeps(now);
+        self.schedule_sweeps(now);
     }
 }

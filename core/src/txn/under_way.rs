@@ -8,24 +8,24 @@ use crate::types::TopicPartition;
 
 /// An append whose result is not known yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct InFlight {
+pub(crate) struct InFlightTxnAppend {
     pub(crate) partition: i32,
     /// The shard's generation when the append started. A later load or resignation makes the result
     /// stale.
     pub(crate) generation: u64,
-    pub(crate) what: Appending,
+    pub(crate) what: TxnAppendPurpose,
 }
 
 /// The purpose of an append, which determines how its result is handled.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Appending {
+pub(crate) enum TxnAppendPurpose {
     Transition {
         id: TransactionalId,
-        then: Then,
+        then: Continuation,
     },
     Tombstones(Vec<TransactionalId>),
     /// A rewrite of the current metadata without the partitions of a deleted topic.
-    Again(TransactionalId),
+    Rewrite(TransactionalId),
     /// A rewrite of the current metadata, to confirm that a response based on it is not stale.
     Confirm {
         to: TxnReplyTo,
@@ -35,10 +35,10 @@ pub(crate) enum Appending {
 
 /// The action to take when the append of a transition succeeds or fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Then {
-    AnswerInit(RequestId),
-    AnswerAdd(TxnReplyTo),
-    SendMarkers(EndFor),
+pub(crate) enum Continuation {
+    RespondInit(RequestId),
+    RespondAdd(TxnReplyTo),
+    SendMarkers(EndInitiator),
     /// The transition completes the transaction. The number of failed attempts determines the
     /// backoff.
     Done {
@@ -48,7 +48,7 @@ pub(crate) enum Then {
 
 /// The initiator of a commit or abort.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum EndFor {
+pub(crate) enum EndInitiator {
     /// A producer's EndTxn.
     Client(RequestId),
     /// An InitProducerId that found an open transaction. The client must retry.
@@ -68,11 +68,11 @@ pub(crate) struct MarkerTask {
 
 /// A scheduled retry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Timer {
+pub(crate) enum RetryTimer {
     /// Resend a marker.
     Marker(MarkerToken),
     /// Retry writing CompleteCommit or CompleteAbort.
     Complete { partition: i32, id: TransactionalId, failed: AppendId, attempts: u32 },
     /// Retry rewriting the current metadata.
-    Again { partition: i32, id: TransactionalId },
+    Rewrite { partition: i32, id: TransactionalId },
 }

@@ -10,7 +10,7 @@ use super::encode::LAST_GENERATED;
 use super::frame::{skip_tagged, write_frame};
 use super::messages::generated_messages;
 use super::{
-    DeleteGroupsResponse, FetchResponse, Limits, Request, Response, TxnOffsetCommitResponse,
+    DecodeLimits, DeleteGroupsResponse, FetchResponse, Request, Response, TxnOffsetCommitResponse,
     WireError, shape,
 };
 
@@ -140,7 +140,7 @@ pub fn decode_response(
 }
 
 fn read_body(api_key: i16, version: i16, mut body: Bytes) -> Result<Response, WireError> {
-    shape::check_response(api_key, version, &body, Limits::MAX_ELEMENTS)
+    shape::check_response(api_key, version, &body, DecodeLimits::MAX_ELEMENTS)
         .map_err(|fault| WireError::BadShape { api_key, version, fault })?;
     let Some(key) = ApiKey::from_i16(api_key) else {
         return Err(WireError::UnknownApi { api_key });

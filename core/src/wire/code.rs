@@ -40,14 +40,14 @@ pub fn code_of(response: &Response) -> i16 {
                 .flat_map(|t| &t.partitions)
                 .map(|p| p.error_code),
         ),
-        Response::Fetch(answer) => first(
-            answer
+        Response::Fetch(fetch) => first(
+            fetch
                 .data
                 .responses
                 .iter()
                 .flat_map(|t| &t.partitions)
                 .map(|p| p.error_code)
-                .chain([answer.data.error_code]),
+                .chain([fetch.data.error_code]),
         ),
         Response::JoinGroup(data) => data.error_code,
         Response::SyncGroup(data) => data.error_code,

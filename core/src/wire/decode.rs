@@ -8,13 +8,13 @@ use super::delete_groups;
 use super::frame::{HeaderKind, read_header};
 use super::messages::generated_messages;
 use super::{
-    ApiVersionsRequest, Limits, ProduceRequest, Request, RequestHeader, TxnOffsetCommitRequest,
-    WireError, shape,
+    ApiVersionsRequest, DecodeLimits, ProduceRequest, Request, RequestHeader,
+    TxnOffsetCommitRequest, WireError, shape,
 };
 
 /// A decoded request and its header.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Decoded {
+pub struct DecodedRequest {
     /// The header.
     pub header: RequestHeader,
     /// The request.
@@ -28,7 +28,7 @@ pub struct Decoded {
 /// # Errors
 ///
 /// On any error the connection must be closed without a response (`docs/protocol.md` §1.4).
-pub fn decode_request(frame: Bytes, limits: &Limits) -> Result<Decoded, WireError> {
+pub fn decode_request(frame: Bytes, limits: &DecodeLimits) -> Result<DecodedRequest, WireError> {
     if frame.len() > limits.max_request_bytes as usize {
         let size = i32::try_from(frame.len()).unwrap_or(i32::MAX);
         return Err(WireError::FrameSize { size, max: limits.max_request_bytes });
@@ -37,16 +37,16 @@ pub fn decode_request(frame: Bytes, limits: &Limits) -> Result<Decoded, WireErro
     let (header, kind) = read_header(&mut body, limits)?;
     let request = match kind {
         HeaderKind::ApiVersionsUnsupported => Request::ApiVersionsUnsupported,
-        HeaderKind::Served => decode_body(header.api_key, header.version, body, limits)?,
+        HeaderKind::Supported => decode_body(header.api_key, header.version, body, limits)?,
     };
-    Ok(Decoded { header, request })
+    Ok(DecodedRequest { header, request })
 }
 
 fn decode_body(
     api_key: i16,
     version: i16,
     mut body: Bytes,
-    limits: &Limits,
+    limits: &DecodeLimits,
 ) -> Result<Request, WireError> {
     let frame_bytes = body.len();
     shape::check_request(api_key, version, &body, limits.max_elements)
@@ -62,7 +62,7 @@ fn decode_body(
                 $(ApiKey::$name => kafka::$request::read(&mut body, version).map(Request::$name),)*
                 ApiKey::Fetch => kafka::FetchRequestData::read(&mut body, version).map(Request::Fetch),
                 ApiKey::Produce => kafka::ProduceRequestData::read(&mut body, version).map(|data| {
-                    Request::Produce(ProduceRequest::screened(
+                    Request::Produce(ProduceRequest::validated(
                         data,
                         version,
                         &limits.screen,

@@ -7,7 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kacrab_protocol::generated::ApiVersionsResponseData;
 
 use super::apis::has_tagged_response_header;
-use super::fetch::Shared;
+use super::fetch::ZeroCopyParts;
 use super::frame::{SIZE_BYTES, write_frame};
 use super::messages::generated_messages;
 use super::{Response, WireError};
@@ -32,7 +32,7 @@ pub fn encode_response(
             "the response refers to file regions that have not been read",
         ));
     }
-    encode(version, correlation_id, response, out, &mut Shared::nothing())
+    encode(version, correlation_id, response, out, &mut ZeroCopyParts::copy_all())
 }
 
 /// Record buffers of at least this size are shared instead of copied.
@@ -61,7 +61,7 @@ pub fn encode_response_parts(
     response: &Response,
     out: &mut BytesMut,
 ) -> Result<FrameParts, WireError> {
-    let mut shared = Shared::from_size(SHARED_BYTES_MIN, response.files());
+    let mut shared = ZeroCopyParts::from_size(SHARED_BYTES_MIN, response.files());
     encode(version, correlation_id, response, out, &mut shared)?;
     let mut parts = Vec::with_capacity(2 * shared.parts.len() + 1);
     let mut taken = 0;
@@ -81,12 +81,12 @@ fn encode(
     correlation_id: i32,
     response: &Response,
     out: &mut BytesMut,
-    shared: &mut Shared<'_>,
+    shared: &mut ZeroCopyParts<'_>,
 ) -> Result<(), WireError> {
     let api_key = response.api_key() as i16;
     let unencodable = |source| WireError::Unencodable { api_key, version, source };
     if let Response::Fetch(fetch) = response {
-        out.reserve(fetch.frame_bytes_at_most(version, shared).map_err(unencodable)?);
+        out.reserve(fetch.max_frame_bytes(version, shared).map_err(unencodable)?);
     }
     let start = out.len();
     write_frame(out, |out| {
@@ -97,8 +97,8 @@ fn encode(
         write_body(version, response, out, shared).map_err(unencodable)
     })?;
     let Some(size) = (out.len() - start - SIZE_BYTES)
-        .checked_add(shared.left_out)
-        .and_then(|size| size.checked_add(shared.in_files))
+        .checked_add(shared.skipped_bytes)
+        .and_then(|size| size.checked_add(shared.file_bytes))
         .and_then(|size| i32::try_from(size).ok())
     else {
         out.truncate(start);
@@ -112,7 +112,7 @@ fn write_body(
     version: i16,
     response: &Response,
     out: &mut BytesMut,
-    shared: &mut Shared<'_>,
+    shared: &mut ZeroCopyParts<'_>,
 ) -> Result<(), kacrab_protocol::ProtocolError> {
     macro_rules! write {
         ($($name:ident $request:ident $response:ident,)*) => {

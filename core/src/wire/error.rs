@@ -3,7 +3,7 @@
 use kacrab_protocol::ProtocolError;
 use thiserror::Error;
 
-use super::shape::ShapeFault;
+use super::shape::SchemaError;
 
 /// An invalid frame, or a message that cannot be encoded. If decoding returns one, the driver logs
 /// it and closes the connection.
@@ -50,7 +50,7 @@ pub enum WireError {
         /// The API version.
         version: i16,
         /// The mismatch.
-        fault: ShapeFault,
+        fault: SchemaError,
     },
     /// The body cannot be decoded.
     #[error("failed to decode message for API key {api_key} version {version}: {source}")]

@@ -22,43 +22,43 @@ use kacrab_protocol::uuid::write_uuid;
 use kacrab_protocol::{Result, UnsupportedFieldVersion};
 
 use super::FetchResponse;
-use crate::file::FileRun;
+use crate::file::FileRegion;
 
 const FLEXIBLE: i16 = 12;
 
 /// The record bytes that the encoder skips instead of copying.
-pub(super) struct Shared<'a> {
+pub(super) struct ZeroCopyParts<'a> {
     /// Buffers shorter than this are copied.
     pub(super) min_bytes: usize,
     /// The skipped buffers with their positions in the written bytes, in ascending order.
     pub(super) parts: Vec<(usize, Bytes)>,
     /// The total size of `parts`.
-    pub(super) left_out: usize,
+    pub(super) skipped_bytes: usize,
     /// The file regions that have not been reached yet ([`FetchResponse::files`]).
-    pub(super) files: &'a [(usize, FileRun)],
+    pub(super) files: &'a [(usize, FileRegion)],
     /// For each file region reached, the number of in-memory bytes that precede it.
     pub(super) files_at: Vec<usize>,
     /// The total size of the file regions reached.
-    pub(super) in_files: usize,
+    pub(super) file_bytes: usize,
     /// The number of partitions encoded so far.
     partitions: usize,
 }
 
-impl<'a> Shared<'a> {
+impl<'a> ZeroCopyParts<'a> {
     /// Creates a state that copies everything.
-    pub(super) const fn nothing() -> Self {
+    pub(super) const fn copy_all() -> Self {
         Self::from_size(usize::MAX, &[])
     }
 
     /// Creates a state that copies buffers shorter than `min_bytes`. File regions are never copied.
-    pub(super) const fn from_size(min_bytes: usize, files: &'a [(usize, FileRun)]) -> Self {
+    pub(super) const fn from_size(min_bytes: usize, files: &'a [(usize, FileRegion)]) -> Self {
         Self {
             min_bytes,
             parts: Vec::new(),
-            left_out: 0,
+            skipped_bytes: 0,
             files,
             files_at: Vec::new(),
-            in_files: 0,
+            file_bytes: 0,
             partitions: 0,
         }
     }
@@ -68,9 +68,9 @@ impl<'a> Shared<'a> {
         let number = self.partitions;
         self.partitions += 1;
         match self.files {
-            [(at, run), rest @ ..] if *at == number => {
+            [(at, region), rest @ ..] if *at == number => {
                 self.files = rest;
-                usize::try_from(run.length).unwrap_or(usize::MAX)
+                usize::try_from(region.length).unwrap_or(usize::MAX)
             }
             _ => 0,
         }
@@ -82,7 +82,11 @@ impl FetchResponse {
     const SLACK_BYTES: usize = 16;
 
     /// Returns an upper bound on the bytes to write, so that the buffer is never reallocated.
-    pub(super) fn frame_bytes_at_most(&self, version: i16, shared: &Shared<'_>) -> Result<usize> {
+    pub(super) fn max_frame_bytes(
+        &self,
+        version: i16,
+        shared: &ZeroCopyParts<'_>,
+    ) -> Result<usize> {
         let mut total = self.data.encoded_len(version)?.saturating_add(Self::SLACK_BYTES);
         for partition in self.records.iter().flatten() {
             let copied = partition.iter().map(Bytes::len).filter(|len| *len < shared.min_bytes);
@@ -96,14 +100,14 @@ impl FetchResponse {
         &self,
         out: &mut BytesMut,
         version: i16,
-        shared: &mut Shared<'_>,
+        shared: &mut ZeroCopyParts<'_>,
     ) -> Result<()> {
         write_i32(out, self.data.throttle_time_ms);
         if version >= 7 {
             write_i16(out, self.data.error_code);
             write_i32(out, self.data.session_id);
         } else if self.data.session_id != 0 {
-            return Err(absent("session_id", version));
+            return Err(unsupported_field("session_id", version));
         }
         put_length(out, version, self.data.responses.len());
         for (i, topic) in self.data.responses.iter().enumerate() {
@@ -146,7 +150,7 @@ fn write_topic(
     version: i16,
     topic: &FetchableTopicResponse,
     records: &[Vec<Bytes>],
-    shared: &mut Shared<'_>,
+    shared: &mut ZeroCopyParts<'_>,
 ) -> Result<()> {
     match version {
         13.. => write_uuid(out, &topic.topic_id),
@@ -169,7 +173,7 @@ fn write_partition(
     version: i16,
     partition: &PartitionData,
     parts: &[Bytes],
-    shared: &mut Shared<'_>,
+    shared: &mut ZeroCopyParts<'_>,
 ) -> Result<()> {
     write_i32(out, partition.partition_index);
     write_i16(out, partition.error_code);
@@ -189,14 +193,19 @@ fn write_partition(
     if version >= 11 {
         write_i32(out, partition.preferred_read_replica);
     } else if partition.preferred_read_replica != -1 {
-        return Err(absent("preferred_read_replica", version));
+        return Err(unsupported_field("preferred_read_replica", version));
     }
     write_records(out, version, parts, shared);
     if version >= FLEXIBLE { write_partition_tags(out, version, partition) } else { Ok(()) }
 }
 
 /// Writes a partition's record set. As in Kafka, an empty set has length 0 and is never null.
-fn write_records(out: &mut BytesMut, version: i16, parts: &[Bytes], shared: &mut Shared<'_>) {
+fn write_records(
+    out: &mut BytesMut,
+    version: i16,
+    parts: &[Bytes],
+    shared: &mut ZeroCopyParts<'_>,
+) {
     let in_file = shared.next_in_file();
     let bytes = parts.iter().map(Bytes::len).fold(in_file, usize::saturating_add);
     // An oversized frame is rejected later, when the frame size is written.
@@ -206,14 +215,14 @@ fn write_records(out: &mut BytesMut, version: i16, parts: &[Bytes], shared: &mut
         write_i32(out, i32::try_from(bytes).unwrap_or(i32::MAX));
     }
     if in_file > 0 {
-        shared.files_at.push(out.len().saturating_add(shared.left_out));
-        shared.in_files = shared.in_files.saturating_add(in_file);
+        shared.files_at.push(out.len().saturating_add(shared.skipped_bytes));
+        shared.file_bytes = shared.file_bytes.saturating_add(in_file);
     }
     for part in parts {
         if part.len() < shared.min_bytes {
             out.extend_from_slice(part);
         } else {
-            shared.left_out = shared.left_out.saturating_add(part.len());
+            shared.skipped_bytes = shared.skipped_bytes.saturating_add(part.len());
             shared.parts.push((out.len(), part.clone()));
         }
     }
@@ -249,6 +258,6 @@ fn put_length(out: &mut BytesMut, version: i16, length: usize) {
     }
 }
 
-fn absent(field: &'static str, version: i16) -> kacrab_protocol::ProtocolError {
+fn unsupported_field(field: &'static str, version: i16) -> kacrab_protocol::ProtocolError {
     UnsupportedFieldVersion::new(ApiKey::Fetch as i16, field, version).into()
 }

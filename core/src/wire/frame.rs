@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::apis::{API_VERSIONS, api_range, is_flexible};
-use super::{Limits, WireError};
+use super::{DecodeLimits, WireError};
 
 /// The length of a frame's size prefix.
 pub const SIZE_BYTES: usize = 4;
@@ -18,18 +18,21 @@ pub const SIZE_BYTES: usize = 4;
 /// # Errors
 ///
 /// On [`WireError::FrameSize`] the connection must be closed.
-pub fn split_frame(arrived: &mut BytesMut, limits: &Limits) -> Result<Option<Bytes>, WireError> {
-    let Some(head) = arrived.first_chunk::<SIZE_BYTES>() else { return Ok(None) };
+pub fn split_frame(
+    received: &mut BytesMut,
+    limits: &DecodeLimits,
+) -> Result<Option<Bytes>, WireError> {
+    let Some(head) = received.first_chunk::<SIZE_BYTES>() else { return Ok(None) };
     let size = i32::from_be_bytes(*head);
     let bytes = match u32::try_from(size) {
         Ok(bytes) if bytes > 0 && bytes <= limits.max_request_bytes => bytes as usize,
         _ => return Err(WireError::FrameSize { size, max: limits.max_request_bytes }),
     };
-    if arrived.len() - SIZE_BYTES < bytes {
+    if received.len() - SIZE_BYTES < bytes {
         return Ok(None);
     }
-    arrived.advance(SIZE_BYTES);
-    Ok(Some(arrived.split_to(bytes).freeze()))
+    received.advance(SIZE_BYTES);
+    Ok(Some(received.split_to(bytes).freeze()))
 }
 
 /// Writes a frame: reserves the size prefix, calls `body`, then fills in the size.
@@ -72,7 +75,7 @@ pub struct RequestHeader {
 /// Whether the body that follows a header can be decoded.
 pub(super) enum HeaderKind {
     /// The version is supported, and the body follows.
-    Served,
+    Supported,
     /// An unsupported version of ApiVersions. The body must not be read (KIP-511).
     ApiVersionsUnsupported,
 }
@@ -80,7 +83,7 @@ pub(super) enum HeaderKind {
 /// Reads a header (v1, or v2 for flexible versions) and validates the API key and version.
 pub(super) fn read_header(
     frame: &mut Bytes,
-    limits: &Limits,
+    limits: &DecodeLimits,
 ) -> Result<(RequestHeader, HeaderKind), WireError> {
     if frame.len() < 8 {
         return Err(WireError::BadHeader("shorter than eight bytes"));
@@ -90,15 +93,16 @@ pub(super) fn read_header(
     let correlation_id = frame.get_i32();
     let Some(api) = api_range(api_key) else { return Err(WireError::UnknownApi { api_key }) };
     let max = limits.last_version(api);
-    let served = api.min <= version && version <= max;
-    if !served && api_key != API_VERSIONS {
+    let is_supported = api.min <= version && version <= max;
+    if !is_supported && api_key != API_VERSIONS {
         return Err(WireError::UnsupportedVersion { api_key, version, min: api.min, max });
     }
     let client_id = read_client_id(frame)?;
     if is_flexible(api_key, version) {
         skip_tagged(frame)?;
     }
-    let kind = if served { HeaderKind::Served } else { HeaderKind::ApiVersionsUnsupported };
+    let kind =
+        if is_supported { HeaderKind::Supported } else { HeaderKind::ApiVersionsUnsupported };
     Ok((RequestHeader { api_key, version, correlation_id, client_id }, kind))
 }
 

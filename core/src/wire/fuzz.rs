@@ -7,16 +7,16 @@
 use bytes::{Bytes, BytesMut};
 
 use super::{
-    APIS, Limits, Request, SIZE_BYTES, client, decode_request, encode_response, split_frame,
+    APIS, DecodeLimits, Request, SIZE_BYTES, client, decode_request, encode_response, split_frame,
 };
-use crate::batch::{ScreenLimits, Screened, screen};
+use crate::batch::{ValidatedRecords, ValidationLimits, validate};
 
 /// Decodes arbitrary bytes as a request frame.
 pub fn decode_any_request(data: &[u8]) {
-    let limits = Limits::default();
-    let mut arrived = BytesMut::from(data);
+    let limits = DecodeLimits::default();
+    let mut received = BytesMut::from(data);
     // Random bytes rarely start with a valid size, so also decode them without a size prefix.
-    let _ = split_frame(&mut arrived, &limits);
+    let _ = split_frame(&mut received, &limits);
     let Ok(decoded) = decode_request(Bytes::copy_from_slice(data), &limits) else { return };
     // A rejected record set and a request without a body cannot make a round trip.
     let comparable =
@@ -49,7 +49,9 @@ pub fn decode_any_response(data: &[u8]) {
 /// Validates arbitrary bytes as a Produce record set. A valid batch must be returned unchanged.
 pub fn screen_any_records(data: &[u8]) {
     let records = Bytes::copy_from_slice(data);
-    if let Screened::Batch(batch) = screen(Some(records.clone()), 9, &ScreenLimits::default()) {
+    if let ValidatedRecords::Batch(batch) =
+        validate(Some(records.clone()), 9, &ValidationLimits::default())
+    {
         assert_eq!(batch.bytes(), &records, "validation must not modify a batch");
     }
 }

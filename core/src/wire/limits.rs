@@ -1,25 +1,25 @@
 //! Resource limits for decoding one frame.
 
 use super::apis::{ApiRange, INIT_PRODUCER_ID, INIT_PRODUCER_ID_UNSTABLE_MAX};
-use crate::batch::ScreenLimits;
+use crate::batch::ValidationLimits;
 use crate::config::BrokerConfig;
 
 /// The limits for decoding requests. Strings and byte arrays need no separate limit, because they
 /// are slices of a frame that has already been received.
 #[derive(Clone, Debug)]
-pub struct Limits {
+pub struct DecodeLimits {
     /// The maximum frame size in bytes, excluding the size prefix (`socket.request.max.bytes`).
     pub max_request_bytes: u32,
     /// The maximum number of array elements and tagged fields in one message. An element of one
     /// byte on the wire can become a struct of a hundred bytes in memory.
     pub max_elements: usize,
     /// The limits for validating a record set.
-    pub screen: ScreenLimits,
+    pub screen: ValidationLimits,
     /// Whether unstable API versions are enabled (`unstable.api.versions.enable`).
     pub unstable_versions: bool,
 }
 
-impl Limits {
+impl DecodeLimits {
     /// Kafka's default of `socket.request.max.bytes`.
     pub const MAX_REQUEST_BYTES: u32 = 104_857_600;
     /// The default of [`Self::max_elements`].
@@ -36,24 +36,24 @@ impl Limits {
     }
 }
 
-impl Default for Limits {
+impl Default for DecodeLimits {
     fn default() -> Self {
         Self {
             max_request_bytes: Self::MAX_REQUEST_BYTES,
             max_elements: Self::MAX_ELEMENTS,
-            screen: ScreenLimits::default(),
+            screen: ValidationLimits::default(),
             unstable_versions: false,
         }
     }
 }
 
-impl From<&BrokerConfig> for Limits {
+impl From<&BrokerConfig> for DecodeLimits {
     /// Takes the limits from the broker configuration. Those without a Kafka property keep their
     /// defaults.
     fn from(config: &BrokerConfig) -> Self {
         Self {
             max_request_bytes: config.socket_request_max_bytes.unsigned_abs(),
-            screen: ScreenLimits::of_record(
+            screen: ValidationLimits::of_record(
                 usize::try_from(config.max_decompressed_message_bytes).unwrap_or(0),
             ),
             unstable_versions: config.unstable_api_versions_enable,

@@ -34,12 +34,12 @@ mod txn_offset_commit;
 
 pub use self::apis::{API_VERSIONS, APIS, ApiRange, INIT_PRODUCER_ID_UNSTABLE_MAX, api_range};
 pub use self::code::{code_name, code_of};
-pub use self::decode::{Decoded, decode_request};
+pub use self::decode::{DecodedRequest, decode_request};
 pub use self::encode::{FrameParts, encode_response, encode_response_parts};
 pub use self::error::WireError;
 pub use self::error_response::error_response;
 pub use self::frame::{RequestHeader, SIZE_BYTES, split_frame};
-pub use self::limits::Limits;
+pub use self::limits::DecodeLimits;
 pub use self::request::{
     ApiVersionsRequest, ProduceRequest, ProduceTopic, Request, TxnOffsetCommitPartition,
     TxnOffsetCommitRequest, TxnOffsetCommitTopic,
@@ -48,4 +48,4 @@ pub use self::response::{
     DeleteGroupsResponse, DeletedGroup, FetchResponse, Response, TxnOffsetCommitResponse,
     TxnOffsetCommitTopicResult,
 };
-pub use self::shape::ShapeFault;
+pub use self::shape::SchemaError;

@@ -5,7 +5,7 @@ use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::{PartitionProduceData, ProduceRequestData, TopicProduceData};
 
 use super::{ProduceRequest, ProduceTopic, WireError};
-use crate::batch::{ScreenLimits, Screened, screen};
+use crate::batch::{ValidatedRecords, ValidationLimits, validate};
 use crate::types::TopicName;
 
 /// Returns whether a record set should be copied because it is a small part of its frame. The set
@@ -18,10 +18,10 @@ const fn pins_too_much(records: &Bytes, frame_bytes: usize) -> bool {
 impl ProduceRequest {
     /// Validates the CRC and structure of every record set. This runs in the connection task.
     /// `frame_bytes` is the size of the whole request.
-    pub(super) fn screened(
+    pub(super) fn validated(
         data: ProduceRequestData,
         version: i16,
-        limits: &ScreenLimits,
+        limits: &ValidationLimits,
         frame_bytes: usize,
     ) -> Self {
         let own = |records: Bytes| {
@@ -40,7 +40,7 @@ impl ProduceRequest {
                 partitions: topic
                     .partition_data
                     .into_iter()
-                    .map(|p| (p.index, screen(p.records.map(own), version, limits)))
+                    .map(|p| (p.index, validate(p.records.map(own), version, limits)))
                     .collect(),
             })
             .collect();
@@ -64,9 +64,9 @@ impl ProduceRequest {
                 .with_topic_id(topic.topic_id.to_kafka());
             for (index, records) in &topic.partitions {
                 let records = match records {
-                    Screened::Batch(batch) => Some(batch.bytes().clone()),
-                    Screened::Empty => None,
-                    Screened::Fault(_) => {
+                    ValidatedRecords::Batch(batch) => Some(batch.bytes().clone()),
+                    ValidatedRecords::Empty => None,
+                    ValidatedRecords::Fault(_) => {
                         return Err(WireError::NotSendable(
                             "a rejected record set cannot be encoded",
                         ));

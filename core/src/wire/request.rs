@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated as kafka;
 
-use crate::batch::Screened;
+use crate::batch::ValidatedRecords;
 use crate::types::{Offset, ProducerEpoch, ProducerId, TopicId, TopicName};
 
 /// A decoded request. Most variants hold a generated message type. The exceptions are requests with
@@ -160,7 +160,7 @@ pub struct ProduceTopic {
     /// v13+: the topic id. Zero in earlier versions.
     pub topic_id: TopicId,
     /// The index and the record validation result of each partition.
-    pub partitions: Vec<(i32, Screened)>,
+    pub partitions: Vec<(i32, ValidatedRecords)>,
 }
 
 /// TxnOffsetCommit, v0 to v6.

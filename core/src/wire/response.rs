@@ -7,7 +7,7 @@ use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated as kafka;
 
 use crate::error::ErrorCode;
-use crate::file::FileRun;
+use crate::file::FileRegion;
 use crate::types::{TopicId, TopicName};
 
 /// A response, which is encoded in the version of its request.
@@ -136,13 +136,13 @@ pub struct FetchResponse {
     pub records: Vec<Vec<Vec<Bytes>>>,
     /// The file regions in ascending order, each with the position of its partition counted across
     /// all topics.
-    pub files: Vec<(usize, FileRun)>,
+    pub files: Vec<(usize, FileRegion)>,
 }
 
 impl Response {
     /// Returns the file regions of a Fetch response. See [`FetchResponse::files`].
     #[must_use]
-    pub fn files(&self) -> &[(usize, FileRun)] {
+    pub fn files(&self) -> &[(usize, FileRegion)] {
         match self {
             Self::Fetch(fetch) => &fetch.files,
             _ => &[],
@@ -157,14 +157,14 @@ impl Response {
     /// Returns the region that `read` could not read in full. The response must then be discarded.
     pub fn read_files(
         &mut self,
-        mut read: impl FnMut(&FileRun) -> Option<Bytes>,
-    ) -> Result<(), FileRun> {
+        mut read: impl FnMut(&FileRegion) -> Option<Bytes>,
+    ) -> Result<(), FileRegion> {
         let Self::Fetch(fetch) = self else { return Ok(()) };
         let mut partitions = fetch.records.iter_mut().flatten().enumerate();
-        for (number, run) in core::mem::take(&mut fetch.files) {
-            let bytes = read(&run).filter(|bytes| bytes.len() as u64 == run.length);
+        for (number, region) in core::mem::take(&mut fetch.files) {
+            let bytes = read(&region).filter(|bytes| bytes.len() as u64 == region.length);
             let partition = partitions.find(|(at, _)| *at == number);
-            let (Some(bytes), Some((_, parts))) = (bytes, partition) else { return Err(run) };
+            let (Some(bytes), Some((_, parts))) = (bytes, partition) else { return Err(region) };
             parts.insert(0, bytes);
         }
         Ok(())

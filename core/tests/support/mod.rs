@@ -12,9 +12,9 @@ use kacrab_protocol::generated::{
     CreateTopicsRequestData, EndTxnRequestData, FetchRequestData, FindCoordinatorRequestData,
     InitProducerIdRequestData,
 };
-use verdict_core::batch::{BatchBuilder, ScreenLimits, screen};
+use verdict_core::batch::{BatchBuilder, ValidationLimits, validate};
 use verdict_core::config::BrokerConfig;
-use verdict_core::memory::{Files, Machine};
+use verdict_core::memory::{InMemoryDriver, InMemoryFiles};
 use verdict_core::time::{Now, Timestamp};
 use verdict_core::types::{TopicId, TopicName};
 use verdict_core::wire::{ProduceRequest, ProduceTopic, Request, Response};
@@ -27,23 +27,23 @@ pub(crate) const END_TXN: i16 = 5;
 const INIT_PRODUCER_ID: i16 = 5;
 
 /// A node with its files and clock.
-pub(crate) struct Driver(Machine);
+pub(crate) struct TestDriver(InMemoryDriver);
 
-impl Deref for Driver {
-    type Target = Machine;
+impl Deref for TestDriver {
+    type Target = InMemoryDriver;
 
-    fn deref(&self) -> &Machine {
+    fn deref(&self) -> &InMemoryDriver {
         &self.0
     }
 }
 
-impl DerefMut for Driver {
-    fn deref_mut(&mut self) -> &mut Machine {
+impl DerefMut for TestDriver {
+    fn deref_mut(&mut self) -> &mut InMemoryDriver {
         &mut self.0
     }
 }
 
-impl Driver {
+impl TestDriver {
     pub(crate) fn start() -> Self {
         Self::with(|_| {})
     }
@@ -58,7 +58,7 @@ impl Driver {
         };
         change(&mut config);
         let now = Now { at: Timestamp(1), wall_ms: 1_000_000 };
-        Self(Machine::start(config, Files::default(), now))
+        Self(InMemoryDriver::start(config, InMemoryFiles::default(), now))
     }
 
     /// Starts a new node on the same files, as after `kill -9`.
@@ -67,10 +67,10 @@ impl Driver {
     }
 
     /// Sends a request and returns the response, which must arrive within a second.
-    pub(crate) fn ask(&mut self, version: i16, request: Request) -> Response {
+    pub(crate) fn call(&mut self, version: i16, request: Request) -> Response {
         let id = self.send(1, version, request);
-        if let Some(answer) = self.take(id) {
-            return answer;
+        if let Some(reply) = self.take(id) {
+            return reply;
         }
         self.pass_ms(1_000);
         self.take(id).expect("timed out waiting for the response")
@@ -83,11 +83,11 @@ impl Driver {
             .with_num_partitions(partitions)
             .with_replication_factor(1);
         let data = CreateTopicsRequestData::default().with_topics(vec![topic]);
-        let Response::CreateTopics(answer) = self.ask(7, Request::CreateTopics(data)) else {
+        let Response::CreateTopics(reply) = self.call(7, Request::CreateTopics(data)) else {
             panic!("expected a CreateTopics response")
         };
-        assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
-        answer.topics[0].topic_id.to_bytes()
+        assert_eq!(reply.topics[0].error_code, 0, "{reply:?}");
+        reply.topics[0].topic_id.to_bytes()
     }
 
     /// Sends InitProducerId and returns the producer id and epoch.
@@ -96,23 +96,23 @@ impl Driver {
             let find = FindCoordinatorRequestData::default()
                 .with_key_type(1)
                 .with_coordinator_keys(vec![KafkaString::from(id.to_owned())]);
-            self.ask(4, Request::FindCoordinator(find));
+            self.call(4, Request::FindCoordinator(find));
         }
         let data = InitProducerIdRequestData::default()
             .with_transactional_id(transactional_id.map(|id| KafkaString::from(id.to_owned())))
             .with_transaction_timeout_ms(60_000);
-        let asked = self.ask(INIT_PRODUCER_ID, Request::InitProducerId(data));
-        let Response::InitProducerId(answer) = asked else {
+        let response = self.call(INIT_PRODUCER_ID, Request::InitProducerId(data));
+        let Response::InitProducerId(reply) = response else {
             panic!("expected an InitProducerId response")
         };
-        assert_eq!(answer.error_code, 0);
-        (answer.producer_id, answer.producer_epoch)
+        assert_eq!(reply.error_code, 0);
+        (reply.producer_id, reply.producer_epoch)
     }
 }
 
 /// A producer's id, epoch and next sequence number.
 #[derive(Clone, Copy)]
-pub(crate) struct Writer {
+pub(crate) struct TestProducer {
     pub(crate) producer_id: i64,
     pub(crate) producer_epoch: i16,
     pub(crate) base_sequence: i32,
@@ -122,7 +122,7 @@ pub(crate) struct Writer {
 pub(crate) fn produce(
     topic: &str,
     partitions: std::ops::Range<i32>,
-    writer: Writer,
+    writer: TestProducer,
     transactional_id: Option<&str>,
 ) -> Request {
     let mut batch = BatchBuilder::new(1_000_000).producer(
@@ -135,7 +135,7 @@ pub(crate) fn produce(
     }
     batch.push(None, Some(&[7; 100]), &[]);
     let bytes = batch.build().bytes().clone();
-    let set = || screen(Some(bytes.clone()), PRODUCE, &ScreenLimits::default());
+    let set = || validate(Some(bytes.clone()), PRODUCE, &ValidationLimits::default());
     Request::Produce(ProduceRequest {
         transactional_id: transactional_id.map(|id| KafkaString::from(id.to_owned())),
         acks: -1,
@@ -149,7 +149,7 @@ pub(crate) fn produce(
 }
 
 /// Builds an EndTxn that commits.
-pub(crate) fn end_txn(transactional_id: &str, writer: Writer) -> Request {
+pub(crate) fn end_txn(transactional_id: &str, writer: TestProducer) -> Request {
     Request::EndTxn(
         EndTxnRequestData::default()
             .with_transactional_id(KafkaString::from(transactional_id.to_owned()))
@@ -188,10 +188,10 @@ pub(crate) fn fetch(
 
 /// Asserts that a Produce succeeded for every partition.
 pub(crate) fn assert_produced(response: &Response) {
-    let Response::Produce(answer) = response else {
+    let Response::Produce(reply) = response else {
         panic!("expected a Produce response, got {response:?}")
     };
-    for partition in answer.responses.iter().flat_map(|topic| &topic.partition_responses) {
+    for partition in reply.responses.iter().flat_map(|topic| &topic.partition_responses) {
         assert_eq!(partition.error_code, 0, "{partition:?}");
     }
 }

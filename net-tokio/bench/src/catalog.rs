@@ -1,30 +1,30 @@
 //! The list of workloads and their names.
 
-use verdict_core::types::Isolation;
+use verdict_core::types::IsolationLevel;
 
-use super::consume::Consume;
-use super::paced::Paced;
-use super::produce::Produce;
-use super::sample::Sample;
-use super::transactions::Transactions;
-use super::transform::Transform;
-use super::workload::Run;
+use super::consume::ConsumeWorkload;
+use super::paced::PacedWorkload;
+use super::produce::ProduceWorkload;
+use super::sample::RunSample;
+use super::transactions::TransactionWorkload;
+use super::transform::TransformWorkload;
+use super::workload::RunContext;
 use super::{latency_under_load, open_transaction};
-use crate::connection::LinkError;
-use crate::produce_template::Load;
-use crate::scaling::Growth;
+use crate::connection::ConnectionError;
+use crate::produce_template::BatchShape;
+use crate::scaling::ScalingWorkload;
 
 /// The type of a workload and its parameters.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Kind {
-    Produce(Produce),
-    Transactions(Transactions),
-    Consume(Consume),
-    Transform(Transform),
-    Paced(Paced),
-    Crowded(Paced),
-    Mixed,
-    Growth(Growth),
+pub(super) enum WorkloadKind {
+    Produce(ProduceWorkload),
+    Transactions(TransactionWorkload),
+    Consume(ConsumeWorkload),
+    Transform(TransformWorkload),
+    Paced(PacedWorkload),
+    LatencyUnderLoad(PacedWorkload),
+    OpenTransaction,
+    Scaling(ScalingWorkload),
 }
 
 /// A named workload.
@@ -33,29 +33,29 @@ pub(super) struct Workload {
     pub(super) name: String,
     /// The unit that the workload counts as one operation.
     pub(super) operation: &'static str,
-    pub(super) kind: Kind,
+    pub(super) kind: WorkloadKind,
 }
 
 impl Workload {
-    fn new(name: impl Into<String>, operation: &'static str, kind: Kind) -> Self {
+    fn new(name: impl Into<String>, operation: &'static str, kind: WorkloadKind) -> Self {
         Self { name: name.into(), operation, kind }
     }
 
     /// Returns whether the workload runs only when it is selected by name.
-    pub(super) const fn is_extra(&self) -> bool {
-        matches!(self.kind, Kind::Growth(_) | Kind::Crowded(_))
+    pub(super) const fn is_opt_in(&self) -> bool {
+        matches!(self.kind, WorkloadKind::Scaling(_) | WorkloadKind::LatencyUnderLoad(_))
     }
 
-    pub(super) fn run(&self, run: &mut Run<'_>) -> Result<Sample, LinkError> {
+    pub(super) fn run(&self, run: &mut RunContext<'_>) -> Result<RunSample, ConnectionError> {
         match self.kind {
-            Kind::Produce(produce) => produce.run(run),
-            Kind::Transactions(transactions) => transactions.run(run),
-            Kind::Consume(consume) => consume.run(run),
-            Kind::Transform(transform) => transform.run(run),
-            Kind::Paced(paced) => paced.run(run),
-            Kind::Crowded(paced) => latency_under_load::run(paced, run),
-            Kind::Mixed => open_transaction::run(run),
-            Kind::Growth(growth) => growth.run(run),
+            WorkloadKind::Produce(produce) => produce.run(run),
+            WorkloadKind::Transactions(transactions) => transactions.run(run),
+            WorkloadKind::Consume(consume) => consume.run(run),
+            WorkloadKind::Transform(transform) => transform.run(run),
+            WorkloadKind::Paced(paced) => paced.run(run),
+            WorkloadKind::LatencyUnderLoad(paced) => latency_under_load::run(paced, run),
+            WorkloadKind::OpenTransaction => open_transaction::run(run),
+            WorkloadKind::Scaling(scaling) => scaling.run(run),
         }
     }
 }
@@ -74,62 +74,86 @@ const PRODUCES: [(&str, u32, usize, i32, i32); 6] = [
 /// The transaction workloads: producers, and partitions per transaction.
 const TRANSACTIONS: [(i32, i32); 5] = [(1, 1), (1, 20), (16, 1), (16, 4), (64, 1)];
 
-const PACED: [(&str, &str, Paced); 4] = [
-    ("produce", "request", Paced::Produce { per_second: 200 }),
-    ("end-to-end", "record", Paced::EndToEnd { per_second: 200 }),
-    ("transactions", "commit", Paced::Transaction { per_second: 40, partitions: 1 }),
-    ("transactions-10p", "commit", Paced::Transaction { per_second: 40, partitions: 10 }),
+const PACED: [(&str, &str, PacedWorkload); 4] = [
+    ("produce", "request", PacedWorkload::Produce { per_second: 200 }),
+    ("end-to-end", "record", PacedWorkload::EndToEnd { per_second: 200 }),
+    ("transactions", "commit", PacedWorkload::Transaction { per_second: 40, partitions: 1 }),
+    ("transactions-10p", "commit", PacedWorkload::Transaction { per_second: 40, partitions: 10 }),
 ];
 
 /// Returns all workloads in the order in which they run.
 pub(super) fn all() -> Vec<Workload> {
     let mut list = Vec::new();
     for (name, records, record_bytes, connections, partitions) in PRODUCES {
-        let load = Load { records, record_bytes };
-        let produce = Produce { connections, partitions, load };
-        list.push(Workload::new(name, "request", Kind::Produce(produce)));
+        let load = BatchShape { records, record_bytes };
+        let produce = ProduceWorkload { connections, partitions, load };
+        list.push(Workload::new(name, "request", WorkloadKind::Produce(produce)));
     }
     for (producers, partitions) in TRANSACTIONS {
-        let load = Load { records: 1, record_bytes: 1_000 };
-        let transactions = Transactions { producers, partitions, load };
+        let load = BatchShape { records: 1, record_bytes: 1_000 };
+        let transactions = TransactionWorkload { producers, partitions, load };
         let name = format!("transactions-{producers}x{partitions}p");
-        list.push(Workload::new(name, "commit", Kind::Transactions(transactions)));
+        list.push(Workload::new(name, "commit", WorkloadKind::Transactions(transactions)));
     }
     for (name, isolation) in [
-        ("consume-uncommitted", Isolation::ReadUncommitted),
-        ("consume-committed", Isolation::ReadCommitted),
+        ("consume-uncommitted", IsolationLevel::ReadUncommitted),
+        ("consume-committed", IsolationLevel::ReadCommitted),
     ] {
-        let consume = Consume { isolation, consumers: 2 };
-        list.push(Workload::new(name, "fetch", Kind::Consume(consume)));
+        let consume = ConsumeWorkload { isolation, consumers: 2 };
+        list.push(Workload::new(name, "fetch", WorkloadKind::Consume(consume)));
     }
-    let transform = Transform { applications: 4 };
-    list.push(Workload::new("transform", "commit", Kind::Transform(transform)));
-    list.push(Workload::new("mixed-open-transaction", "request", Kind::Mixed));
+    let transform = TransformWorkload { applications: 4 };
+    list.push(Workload::new("transform", "commit", WorkloadKind::Transform(transform)));
+    list.push(Workload::new("mixed-open-transaction", "request", WorkloadKind::OpenTransaction));
     for (name, operation, paced) in PACED {
-        list.push(Workload::new(format!("paced-{name}"), operation, Kind::Paced(paced)));
+        list.push(Workload::new(format!("paced-{name}"), operation, WorkloadKind::Paced(paced)));
     }
     for (name, operation, paced) in PACED {
-        list.push(Workload::new(format!("beside-large-{name}"), operation, Kind::Crowded(paced)));
+        list.push(Workload::new(
+            format!("beside-large-{name}"),
+            operation,
+            WorkloadKind::LatencyUnderLoad(paced),
+        ));
     }
     for count in [10, 1_000, 10_000] {
         let name = format!("growth-partitions-{count}");
-        list.push(Workload::new(name, "request", Kind::Growth(Growth::Partitions(count))));
+        list.push(Workload::new(
+            name,
+            "request",
+            WorkloadKind::Scaling(ScalingWorkload::Partitions(count)),
+        ));
     }
     for count in [10, 10_000, 100_000] {
         let name = format!("growth-producers-{count}");
-        list.push(Workload::new(name, "request", Kind::Growth(Growth::Producers(count))));
+        list.push(Workload::new(
+            name,
+            "request",
+            WorkloadKind::Scaling(ScalingWorkload::Producers(count)),
+        ));
     }
     for count in [1, 10, 100, 1_000, 10_000] {
         let name = format!("growth-connections-{count}");
-        list.push(Workload::new(name, "request", Kind::Growth(Growth::Connections(count))));
+        list.push(Workload::new(
+            name,
+            "request",
+            WorkloadKind::Scaling(ScalingWorkload::Connections(count)),
+        ));
     }
     for count in [10, 500, 10_000] {
         let name = format!("growth-groups-{count}");
-        list.push(Workload::new(name, "commit", Kind::Growth(Growth::Groups(count))));
+        list.push(Workload::new(
+            name,
+            "commit",
+            WorkloadKind::Scaling(ScalingWorkload::Groups(count)),
+        ));
     }
     for count in [1_000, 10_000] {
         let name = format!("growth-paced-behind-{count}");
-        list.push(Workload::new(name, "request", Kind::Growth(Growth::PacedBehind(count))));
+        list.push(Workload::new(
+            name,
+            "request",
+            WorkloadKind::Scaling(ScalingWorkload::PacedAfterWrites(count)),
+        ));
     }
     list
 }

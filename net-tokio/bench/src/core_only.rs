@@ -11,19 +11,19 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use regex::Regex;
 use verdict_core::config::BrokerConfig;
-use verdict_core::memory::{Files, Machine};
+use verdict_core::memory::{InMemoryDriver, InMemoryFiles};
 use verdict_core::time::{Now, Timestamp};
-use verdict_core::wire::{Limits, Request, Response, decode_request};
+use verdict_core::wire::{DecodeLimits, Request, Response, decode_request};
 
 use super::BenchError;
-use super::produce::all_taken;
+use super::produce::check_produce_response;
 use super::report::median;
 use super::setup::{TRANSACTION, coordinator_request, identity_of, init_request, topic_request};
 use super::transactions::{END_TXN_VERSION, commit_request};
-use crate::connection::LinkError;
-use crate::produce_template::{Load, PRODUCE_VERSION, Template};
+use crate::connection::ConnectionError;
+use crate::produce_template::{BatchShape, PRODUCE_VERSION, ProduceTemplate};
 
-const LOAD: Load = Load { records: 1, record_bytes: 100 };
+const LOAD: BatchShape = BatchShape { records: 1, record_bytes: 100 };
 /// The maximum number of records per round, because the files are kept in memory.
 const RECORDS_MAX: u64 = 1_000_000;
 
@@ -38,17 +38,18 @@ const WORKLOADS: [(&str, i32, Option<&str>); 4] = [
 
 /// Writes a table of the medians over `rounds` rounds, each lasting at most `time`.
 pub fn run(
-    chosen: &Regex,
+    pattern: &Regex,
     rounds: u32,
     time: Duration,
     out: &mut impl Write,
 ) -> Result<(), BenchError> {
     let names = WORKLOADS.map(|(name, ..)| name);
-    if !names.iter().any(|name| chosen.is_match(name)) {
+    if !names.iter().any(|name| pattern.is_match(name)) {
         return Err(BenchError::NoWorkload(names.join(", ")));
     }
     writeln!(out, "| workload | per second | µs in the core |\n|---|---:|---:|")?;
-    for (name, partitions, id) in WORKLOADS.into_iter().filter(|(name, ..)| chosen.is_match(name)) {
+    for (name, partitions, id) in WORKLOADS.into_iter().filter(|(name, ..)| pattern.is_match(name))
+    {
         let times =
             (0..rounds.max(1)).map(|_| round(partitions, id, time)).collect::<Result<_, _>>();
         let (workload, address) = (name.to_owned(), "the core".to_owned());
@@ -60,24 +61,28 @@ pub fn run(
 }
 
 /// Runs one round on a new node and returns the microseconds spent in the node per operation.
-fn round(partitions: i32, id: Option<&str>, time: Duration) -> Result<f64, LinkError> {
+fn round(partitions: i32, id: Option<&str>, time: Duration) -> Result<f64, ConnectionError> {
     let now = Now { at: Timestamp(1), wall_ms: verdict_transport::clock::wall_ms() };
-    let node = &mut Machine::start(BrokerConfig::default(), Files::default(), now);
+    let node = &mut InMemoryDriver::start(BrokerConfig::default(), InMemoryFiles::default(), now);
     call(node, 5, topic_request("alone", partitions))?;
     if let Some(id) = id {
         call(node, 4, coordinator_request(id, TRANSACTION))?;
     }
     let mut identity = identity_of(call(node, 5, init_request(id))?)?;
-    let mut template = Template::new("alone", &Vec::from_iter(0..partitions), LOAD, id)?;
+    let mut template = ProduceTemplate::new("alone", &Vec::from_iter(0..partitions), LOAD, id)?;
     node.meter = Some(|work| {
-        let began = Instant::now();
+        let start = Instant::now();
         work();
-        u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX)
+        u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX)
     });
-    let (began, limits, mut done, mut sequence) = (Instant::now(), Limits::default(), 0, 0);
-    while done == 0 || (began.elapsed() < time && done * template.records() < RECORDS_MAX) {
+    let (start, limits, mut done, mut sequence) = (Instant::now(), DecodeLimits::default(), 0, 0);
+    while done == 0 || (start.elapsed() < time && done * template.records() < RECORDS_MAX) {
         let frame = Bytes::copy_from_slice(&template.frame(0, identity, sequence)[4..]);
-        all_taken(call(node, PRODUCE_VERSION, decode_request(frame, &limits)?.request)?)?;
+        check_produce_response(call(
+            node,
+            PRODUCE_VERSION,
+            decode_request(frame, &limits)?.request,
+        )?)?;
         match id {
             Some(id) => {
                 identity = identity_of(call(node, END_TXN_VERSION, commit_request(id, identity))?)?;
@@ -89,7 +94,11 @@ fn round(partitions: i32, id: Option<&str>, time: Duration) -> Result<f64, LinkE
     Ok(node.counted as f64 / 1e3 / done as f64)
 }
 
-fn call(node: &mut Machine, version: i16, request: Request) -> Result<Response, LinkError> {
+fn call(
+    node: &mut InMemoryDriver,
+    version: i16,
+    request: Request,
+) -> Result<Response, ConnectionError> {
     let id = node.send(1, version, request);
-    node.take(id).ok_or(LinkError::Unexpected)
+    node.take(id).ok_or(ConnectionError::Unexpected)
 }

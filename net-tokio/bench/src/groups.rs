@@ -15,10 +15,10 @@ use kacrab_protocol::generated::{
 };
 use verdict_core::wire::{Request, Response};
 
-use super::sample::Sample;
+use super::sample::RunSample;
 use super::setup::{create_topic, find_group_coordinator};
-use super::workload::Run;
-use crate::connection::{Link, LinkError, check, persistently};
+use super::workload::RunContext;
+use crate::connection::{BlockingConnection, ConnectionError, check, retry};
 
 /// The last versions in which a member can join without first obtaining a member id.
 const JOIN_GROUP: i16 = 3;
@@ -30,52 +30,59 @@ const SESSION_TIMEOUT_MS: i32 = 300_000;
 /// The number of commits between heartbeats.
 const COMMITS_PER_HEARTBEAT: usize = 10;
 
-struct Member {
+struct GroupMember {
     group: KafkaString,
     id: KafkaString,
     generation: i32,
 }
 
 /// Runs `count` single-member groups that commit round-robin over one connection.
-pub(super) fn groups(run: &mut Run<'_>, count: i32) -> Result<Sample, LinkError> {
+pub(super) fn groups(run: &mut RunContext<'_>, count: i32) -> Result<RunSample, ConnectionError> {
     let topic = run.name("groups");
     create_topic(&run.address, &topic, 1)?;
-    let mut link = Link::connect(&run.address)?;
-    find_group_coordinator(&mut link, &topic)?;
+    let mut connection = BlockingConnection::connect(&run.address)?;
+    find_group_coordinator(&mut connection, &topic)?;
     let members = join_all(run, &topic, count)?;
-    run.measured(|end| {
-        let began = Instant::now();
-        let mut sample = Sample::default();
+    run.measure(|end| {
+        let start = Instant::now();
+        let mut sample = RunSample::default();
         while Instant::now() < end {
             let at = sample.operations as usize;
             let member = &members[at % members.len()];
             let since = Instant::now();
-            commit(&mut link, &topic, member, at as i64)?;
-            sample.took(since);
+            commit(&mut connection, &topic, member, at as i64)?;
+            sample.record_latency(since);
             sample.operations += 1;
             if at.is_multiple_of(COMMITS_PER_HEARTBEAT) {
-                heartbeat(&mut link, member)?;
+                heartbeat(&mut connection, member)?;
             }
         }
-        sample.elapsed = began.elapsed();
+        sample.elapsed = start.elapsed();
         Ok(sample)
     })
 }
 
 /// Joins one member to each group. The coordinator delays the first JoinGroup response
 /// (`group.initial.rebalance.delay.ms`), so all members join concurrently.
-fn join_all(run: &Run<'_>, topic: &str, count: i32) -> Result<Vec<Member>, LinkError> {
-    let mut links = Vec::new();
+fn join_all(
+    run: &RunContext<'_>,
+    topic: &str,
+    count: i32,
+) -> Result<Vec<GroupMember>, ConnectionError> {
+    let mut connections = Vec::new();
     for index in 0..count {
         let group = KafkaString::from(format!("{topic}-{index}"));
-        let mut link = Link::connect(&run.address)?;
+        let mut connection = BlockingConnection::connect(&run.address)?;
         // Wait for a response on each connection, or the connections would overflow the listen
         // backlog.
-        find_group_coordinator(&mut link, topic)?;
-        send_join(&mut link, &group)?;
-        links.push((group, link));
+        find_group_coordinator(&mut connection, topic)?;
+        send_join(&mut connection, &group)?;
+        connections.push((group, connection));
     }
-    links.into_iter().map(|(group, mut link)| joined(&mut link, group)).collect()
+    connections
+        .into_iter()
+        .map(|(group, mut connection)| finish_join(&mut connection, group))
+        .collect()
 }
 
 fn join(group: &KafkaString) -> Request {
@@ -91,27 +98,33 @@ fn join(group: &KafkaString) -> Request {
     Request::JoinGroup(data)
 }
 
-fn send_join(link: &mut Link, group: &KafkaString) -> Result<(), LinkError> {
-    link.post(JOIN_GROUP, &join(group))
+fn send_join(
+    connection: &mut BlockingConnection,
+    group: &KafkaString,
+) -> Result<(), ConnectionError> {
+    connection.send_request(JOIN_GROUP, &join(group))
 }
 
-fn joined(link: &mut Link, group: KafkaString) -> Result<Member, LinkError> {
-    let Response::JoinGroup(first) = link.answer(JOIN_GROUP, &join(&group))? else {
-        return Err(LinkError::Unexpected);
+fn finish_join(
+    connection: &mut BlockingConnection,
+    group: KafkaString,
+) -> Result<GroupMember, ConnectionError> {
+    let Response::JoinGroup(first) = connection.receive_response(JOIN_GROUP, &join(&group))? else {
+        return Err(ConnectionError::Unexpected);
     };
-    let mut answer = Some(first);
+    let mut response = Some(first);
     // A coordinator that is still loading returns a retriable error.
-    let answer = persistently(|| {
-        let answer = match answer.take() {
-            Some(answer) => answer,
-            None => match link.call(JOIN_GROUP, &join(&group))? {
-                Response::JoinGroup(answer) => answer,
-                _ => return Err(LinkError::Unexpected),
+    let response = retry(|| {
+        let response = match response.take() {
+            Some(response) => response,
+            None => match connection.call(JOIN_GROUP, &join(&group))? {
+                Response::JoinGroup(response) => response,
+                _ => return Err(ConnectionError::Unexpected),
             },
         };
-        check("JoinGroup", answer.error_code).map(|()| answer)
+        check("JoinGroup", response.error_code).map(|()| response)
     })?;
-    let member = Member { group, id: answer.member_id, generation: answer.generation_id };
+    let member = GroupMember { group, id: response.member_id, generation: response.generation_id };
     let assignment = SyncGroupRequestAssignment::default()
         .with_member_id(member.id.clone())
         .with_assignment(Bytes::from_static(&[0, 1, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff]));
@@ -120,13 +133,18 @@ fn joined(link: &mut Link, group: KafkaString) -> Result<Member, LinkError> {
         .with_generation_id(member.generation)
         .with_member_id(member.id.clone())
         .with_assignments(vec![assignment]);
-    match link.call(SYNC_GROUP, &Request::SyncGroup(data))? {
-        Response::SyncGroup(answer) => check("SyncGroup", answer.error_code).map(|()| member),
-        _ => Err(LinkError::Unexpected),
+    match connection.call(SYNC_GROUP, &Request::SyncGroup(data))? {
+        Response::SyncGroup(response) => check("SyncGroup", response.error_code).map(|()| member),
+        _ => Err(ConnectionError::Unexpected),
     }
 }
 
-fn commit(link: &mut Link, topic: &str, member: &Member, offset: i64) -> Result<(), LinkError> {
+fn commit(
+    connection: &mut BlockingConnection,
+    topic: &str,
+    member: &GroupMember,
+    offset: i64,
+) -> Result<(), ConnectionError> {
     let partition = OffsetCommitRequestPartition::default()
         .with_partition_index(0)
         .with_committed_offset(offset);
@@ -138,21 +156,25 @@ fn commit(link: &mut Link, topic: &str, member: &Member, offset: i64) -> Result<
         .with_generation_id_or_member_epoch(member.generation)
         .with_member_id(member.id.clone())
         .with_topics(vec![topic]);
-    let Response::OffsetCommit(answer) = link.call(OFFSET_COMMIT, &Request::OffsetCommit(data))?
+    let Response::OffsetCommit(response) =
+        connection.call(OFFSET_COMMIT, &Request::OffsetCommit(data))?
     else {
-        return Err(LinkError::Unexpected);
+        return Err(ConnectionError::Unexpected);
     };
-    let mut codes = answer.topics.iter().flat_map(|topic| &topic.partitions);
+    let mut codes = response.topics.iter().flat_map(|topic| &topic.partitions);
     codes.try_for_each(|partition| check("OffsetCommit", partition.error_code))
 }
 
-fn heartbeat(link: &mut Link, member: &Member) -> Result<(), LinkError> {
+fn heartbeat(
+    connection: &mut BlockingConnection,
+    member: &GroupMember,
+) -> Result<(), ConnectionError> {
     let data = HeartbeatRequestData::default()
         .with_group_id(member.group.clone())
         .with_generation_id(member.generation)
         .with_member_id(member.id.clone());
-    match link.call(HEARTBEAT, &Request::Heartbeat(data))? {
-        Response::Heartbeat(answer) => check("Heartbeat", answer.error_code),
-        _ => Err(LinkError::Unexpected),
+    match connection.call(HEARTBEAT, &Request::Heartbeat(data))? {
+        Response::Heartbeat(response) => check("Heartbeat", response.error_code),
+        _ => Err(ConnectionError::Unexpected),
     }
 }

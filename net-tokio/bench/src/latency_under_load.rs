@@ -7,35 +7,40 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use super::paced::Paced;
-use super::produce::{IN_FLIGHT, Source, in_turn};
-use super::sample::Sample;
+use super::paced::PacedWorkload;
+use super::produce::{IN_FLIGHT, ProduceSource, produce_round_robin};
+use super::sample::RunSample;
 use super::setup::{create_topic, init_producer};
-use super::workload::Run;
-use crate::connection::{Link, LinkError};
-use crate::produce_template::{Load, Template};
+use super::workload::RunContext;
+use crate::connection::{BlockingConnection, ConnectionError};
+use crate::produce_template::{BatchShape, ProduceTemplate};
 
 /// The bulk producer has the parameters of `produce-1kb-x256`.
-const LOAD: Load = Load { records: 256, record_bytes: 1_000 };
+const LOAD: BatchShape = BatchShape { records: 256, record_bytes: 1_000 };
 const CONNECTIONS: i32 = 2;
 
-pub(super) fn run(paced: Paced, run: &Run<'_>) -> Result<Sample, LinkError> {
+pub(super) fn run(
+    paced: PacedWorkload,
+    run: &RunContext<'_>,
+) -> Result<RunSample, ConnectionError> {
     let topic = run.name("large");
     create_topic(&run.address, &topic, CONNECTIONS)?;
-    let over = AtomicBool::new(false);
-    let (address, topic, over) = (&run.address, &topic, &over);
+    let is_done = AtomicBool::new(false);
+    let (address, topic, is_done) = (&run.address, &topic, &is_done);
     let write = move |partition| {
-        let mut link = Link::connect(address)?;
-        let identity = init_producer(&mut link, None)?;
-        let mut template = [Template::new(topic, &[partition], LOAD, None)?];
-        let mut source = [Source { template: 0, identity, sequence: 0 }];
-        in_turn(&mut link, &mut template, &mut source, IN_FLIGHT, |_| over.load(Ordering::Relaxed))
+        let mut connection = BlockingConnection::connect(address)?;
+        let identity = init_producer(&mut connection, None)?;
+        let mut template = [ProduceTemplate::new(topic, &[partition], LOAD, None)?];
+        let mut source = [ProduceSource { template: 0, identity, sequence: 0 }];
+        produce_round_robin(&mut connection, &mut template, &mut source, IN_FLIGHT, |_| {
+            is_done.load(Ordering::Relaxed)
+        })
     };
     thread::scope(|scope| {
         let writers: Vec<_> =
             (0..CONNECTIONS).map(|partition| scope.spawn(move || write(partition))).collect();
         let sample = paced.run(run);
-        over.store(true, Ordering::Relaxed);
+        is_done.store(true, Ordering::Relaxed);
         let mut sample = sample?;
         for writer in writers {
             let written = writer.join().expect("a benchmark thread panicked")?;

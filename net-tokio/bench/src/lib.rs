@@ -43,17 +43,17 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use regex::Regex;
-use verdict_client::Entry;
+use verdict_client::ClientSecurity;
 
 use self::catalog::Workload;
-use self::connection::Address;
-pub use self::connection::LinkError;
-use self::report::{Figures, Round};
-use self::workload::Run;
+use self::connection::BrokerEndpoint;
+pub use self::connection::ConnectionError;
+use self::report::{RoundResult, WorkloadResults};
+use self::workload::RunContext;
 
 /// A broker to measure.
 #[derive(Clone, Debug)]
-pub struct Target {
+pub struct BenchTarget {
     /// Its address, `HOST:PORT`.
     pub address: String,
     /// The broker's process id on this machine, used to measure CPU time and memory.
@@ -64,7 +64,7 @@ pub struct Target {
 #[derive(Clone, Debug)]
 pub struct Bench {
     /// The one or two brokers to measure.
-    pub targets: Vec<Target>,
+    pub targets: Vec<BenchTarget>,
     /// The number of measured rounds.
     pub rounds: u32,
     /// The duration of one round of one workload on one broker, in milliseconds.
@@ -89,7 +89,7 @@ pub enum BenchError {
         /// The address of the broker.
         address: String,
         /// The cause.
-        error: LinkError,
+        error: ConnectionError,
     },
     /// Writing the results failed.
     #[error("cannot write the results: {0}")]
@@ -105,28 +105,32 @@ impl Bench {
     /// # Errors
     /// Fails if a workload fails or `out` cannot be written.
     pub fn run(&self, out: &mut impl Write) -> Result<(), BenchError> {
-        self.run_by(&Entry::default(), out)
+        self.run_with_security(&ClientSecurity::default(), out)
     }
 
     /// Like [`Self::run`], for brokers that require TLS or SASL.
     ///
     /// # Errors
     /// See [`Self::run`].
-    pub fn run_by(&self, entry: &Entry, out: &mut impl Write) -> Result<(), BenchError> {
-        let workloads = self.chosen()?;
+    pub fn run_with_security(
+        &self,
+        security: &ClientSecurity,
+        out: &mut impl Write,
+    ) -> Result<(), BenchError> {
+        let workloads = self.selected_workloads()?;
         let mut prepared = vec![BTreeSet::new(); self.targets.len()];
         for (name, target) in NAMES.iter().zip(&self.targets) {
             writeln!(out, "{name}: {}", target.address)?;
         }
         let (rounds, ms) = (self.rounds, self.round_ms);
-        writeln!(out, "medians of {rounds} rounds of {ms} ms each\n\n{}", report::head())?;
+        writeln!(out, "medians of {rounds} rounds of {ms} ms each\n\n{}", report::header())?;
         for workload in &workloads {
-            let figures = self.measure(workload, entry, &mut prepared)?;
-            for (name, figures) in NAMES.iter().zip(&figures) {
+            let results = self.measure(workload, security, &mut prepared)?;
+            for (name, results) in NAMES.iter().zip(&results) {
                 let label = format!("{} ({})", workload.name, workload.operation);
-                writeln!(out, "{}", report::row(&label, name, figures))?;
+                writeln!(out, "{}", report::row(&label, name, results))?;
             }
-            if let [first, second] = &figures[..] {
+            if let [first, second] = &results[..] {
                 writeln!(out, "{}", report::ratio_row(&workload.name, first, second))?;
             }
             out.flush()?;
@@ -134,26 +138,26 @@ impl Bench {
         Ok(())
     }
 
-    fn chosen(&self) -> Result<Vec<Workload>, BenchError> {
+    fn selected_workloads(&self) -> Result<Vec<Workload>, BenchError> {
         let all = catalog::all();
         let by_name = !self.workloads.as_str().is_empty();
-        let is_chosen = |workload: &&Workload| {
-            if by_name { self.workloads.is_match(&workload.name) } else { !workload.is_extra() }
+        let is_selected = |workload: &&Workload| {
+            if by_name { self.workloads.is_match(&workload.name) } else { !workload.is_opt_in() }
         };
-        let chosen: Vec<_> = all.iter().filter(is_chosen).cloned().collect();
-        if chosen.is_empty() {
+        let selected: Vec<_> = all.iter().filter(is_selected).cloned().collect();
+        if selected.is_empty() {
             let names: Vec<_> = all.into_iter().map(|workload| workload.name).collect();
             return Err(BenchError::NoWorkload(names.join(", ")));
         }
-        Ok(chosen)
+        Ok(selected)
     }
 
     fn measure(
         &self,
         workload: &Workload,
-        entry: &Entry,
+        security: &ClientSecurity,
         prepared: &mut [BTreeSet<String>],
-    ) -> Result<Vec<Figures>, BenchError> {
+    ) -> Result<Vec<WorkloadResults>, BenchError> {
         let mut rounds = vec![Vec::new(); self.targets.len()];
         for round in 0..=self.rounds {
             for place in 0..self.targets.len() {
@@ -161,7 +165,8 @@ impl Bench {
                 let last = self.targets.len() - 1;
                 let index = if round % 2 == 0 { place } else { last - place };
                 let target = &self.targets[index];
-                let measured = self.round(workload, (target, entry), round, &mut prepared[index]);
+                let measured =
+                    self.round(workload, (target, security), round, &mut prepared[index]);
                 let measured = measured.map_err(|error| BenchError::Workload {
                     workload: workload.name.clone(),
                     address: target.address.clone(),
@@ -172,27 +177,34 @@ impl Bench {
                 }
             }
         }
-        Ok(rounds.iter().map(|rounds| Figures::median(rounds)).collect())
+        Ok(rounds.iter().map(|rounds| WorkloadResults::median(rounds)).collect())
     }
 
     fn round(
         &self,
         workload: &Workload,
-        (target, entry): (&Target, &Entry),
+        (target, security): (&BenchTarget, &ClientSecurity),
         round: u32,
         prepared: &mut BTreeSet<String>,
-    ) -> Result<Round, LinkError> {
-        let mut run = Run {
-            address: Address { place: target.address.clone(), entry: entry.clone() },
+    ) -> Result<RoundResult, ConnectionError> {
+        let mut run = RunContext {
+            address: BrokerEndpoint {
+                host_port: target.address.clone(),
+                security: security.clone(),
+            },
             pid: target.pid,
             time: Duration::from_millis(self.round_ms),
             tag: format!("{:x}-{}-{round}", self.tag, workload.name),
             bench_tag: format!("{:x}", self.tag),
             prepared,
-            used: Cell::new(None),
-            used_here: Cell::new(None),
+            broker_usage: Cell::new(None),
+            client_usage: Cell::new(None),
         };
         let sample = workload.run(&mut run)?;
-        Ok(Round { sample, used: run.used.get(), used_here: run.used_here.get() })
+        Ok(RoundResult {
+            sample,
+            broker_usage: run.broker_usage.get(),
+            client_usage: run.client_usage.get(),
+        })
     }
 }

@@ -4,19 +4,19 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use verdict_core::types::Isolation;
+use verdict_core::types::IsolationLevel;
 
-use super::produce::flat_out;
-use super::reader::{Reader, Wish};
-use super::sample::Sample;
+use super::produce::produce_unthrottled;
+use super::reader::{BenchConsumer, FetchOptions};
+use super::sample::RunSample;
 use super::setup::{create_topic, init_producer};
-use super::transactions::Writer;
-use super::workload::Run;
-use crate::connection::{Link, LinkError};
-use crate::produce_template::{Load, Template};
+use super::transactions::TxnProducer;
+use super::workload::RunContext;
+use crate::connection::{BlockingConnection, ConnectionError};
+use crate::produce_template::{BatchShape, ProduceTemplate};
 
 /// Batches of 16 records of 1 kB.
-const LOAD: Load = Load { records: 16, record_bytes: 1_000 };
+const LOAD: BatchShape = BatchShape { records: 16, record_bytes: 1_000 };
 /// The number of partitions, all of which are in the open transaction.
 const PARTITIONS: i32 = 8;
 /// The number of consumers that the open transaction blocks.
@@ -24,39 +24,44 @@ const WAITING: u32 = 4;
 
 /// Runs one unthrottled producer, one consumer that keeps up, several blocked consumers and one
 /// open transaction.
-pub(super) fn run(run: &Run<'_>) -> Result<Sample, LinkError> {
+pub(super) fn run(run: &RunContext<'_>) -> Result<RunSample, ConnectionError> {
     let topic = run.name("mixed");
-    let mut link = Link::connect(&run.address)?;
+    let mut connection = BlockingConnection::connect(&run.address)?;
     create_topic(&run.address, &topic, PARTITIONS)?;
     let partitions: Vec<i32> = (0..PARTITIONS).collect();
-    let mut open = Writer::new(run, &topic, &partitions, LOAD, run.name("open"))?;
+    let mut open = TxnProducer::new(run, &topic, &partitions, LOAD, run.name("open"))?;
     open.produce()?;
-    let identity = init_producer(&mut link, None)?;
-    let template = Template::new(&topic, &partitions, LOAD, None)?;
+    let identity = init_producer(&mut connection, None)?;
+    let template = ProduceTemplate::new(&topic, &partitions, LOAD, None)?;
     let reader = |isolation| {
-        let link = Link::connect(&run.address)?;
-        Ok::<_, LinkError>(Reader::new(link, &topic, 0..PARTITIONS, Wish::usual(isolation)))
+        let connection = BlockingConnection::connect(&run.address)?;
+        Ok::<_, ConnectionError>(BenchConsumer::new(
+            connection,
+            &topic,
+            0..PARTITIONS,
+            FetchOptions::kafka_defaults(isolation),
+        ))
     };
-    let mut readers = vec![reader(Isolation::ReadUncommitted)?];
+    let mut readers = vec![reader(IsolationLevel::ReadUncommitted)?];
     for _ in 0..WAITING {
-        readers.push(reader(Isolation::ReadCommitted)?);
+        readers.push(reader(IsolationLevel::ReadCommitted)?);
     }
-    let over = AtomicBool::new(false);
-    let sample = run.measured(|end| {
+    let is_done = AtomicBool::new(false);
+    let sample = run.measure(|end| {
         thread::scope(|scope| {
             let reading: Vec<_> = readers
                 .iter_mut()
                 .map(|reader| {
                     scope.spawn(|| {
-                        while !over.load(Ordering::Relaxed) {
+                        while !is_done.load(Ordering::Relaxed) {
                             reader.fetch()?;
                         }
-                        Ok::<_, LinkError>(())
+                        Ok::<_, ConnectionError>(())
                     })
                 })
                 .collect();
-            let sample = flat_out(&mut link, template, identity, end);
-            over.store(true, Ordering::Relaxed);
+            let sample = produce_unthrottled(&mut connection, template, identity, end);
+            is_done.store(true, Ordering::Relaxed);
             for thread in reading {
                 thread.join().expect("a benchmark thread panicked")?;
             }

@@ -7,23 +7,23 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use verdict_core::types::Isolation;
+use verdict_core::types::IsolationLevel;
 
-use super::produce::produced;
-use super::reader::{Reader, Wish};
-use super::sample::Sample;
+use super::produce::receive_produce_response;
+use super::reader::{BenchConsumer, FetchOptions};
+use super::sample::RunSample;
 use super::setup::{create_topic, init_producer};
-use super::transactions::Writer;
-use super::workload::Run;
-use crate::connection::{Link, LinkError};
-use crate::produce_template::{Identity, Load, Template};
+use super::transactions::TxnProducer;
+use super::workload::RunContext;
+use crate::connection::{BlockingConnection, ConnectionError};
+use crate::produce_template::{BatchShape, ProduceTemplate, ProducerIdentity};
 
 /// One record of 1 kB.
-const LOAD: Load = Load { records: 1, record_bytes: 1_000 };
+const LOAD: BatchShape = BatchShape { records: 1, record_bytes: 1_000 };
 
 /// The operation to run at a fixed rate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Paced {
+pub(super) enum PacedWorkload {
     /// A Produce request, measured until its response.
     Produce { per_second: u32 },
     /// A Produce request, measured until a consumer receives the record.
@@ -33,12 +33,12 @@ pub(super) enum Paced {
 }
 
 /// A schedule of evenly spaced start times.
-struct Pace {
+struct Pacer {
     next: Instant,
     step: Duration,
 }
 
-impl Pace {
+impl Pacer {
     fn new(per_second: u32) -> Self {
         Self { next: Instant::now(), step: Duration::from_secs(1) / per_second.max(1) }
     }
@@ -52,117 +52,131 @@ impl Pace {
     }
 }
 
-impl Paced {
-    pub(super) fn run(self, run: &Run<'_>) -> Result<Sample, LinkError> {
+impl PacedWorkload {
+    pub(super) fn run(self, run: &RunContext<'_>) -> Result<RunSample, ConnectionError> {
         let topic = run.name("paced");
-        let mut link = Link::connect(&run.address)?;
+        let mut connection = BlockingConnection::connect(&run.address)?;
         match self {
             Self::Transaction { per_second, partitions } => {
                 create_topic(&run.address, &topic, partitions)?;
                 let all: Vec<i32> = (0..partitions).collect();
-                let mut writer = Writer::new(run, &topic, &all, LOAD, run.name("writer"))?;
-                run.measured(|end| transactions(&mut writer, per_second, end))
+                let mut writer = TxnProducer::new(run, &topic, &all, LOAD, run.name("writer"))?;
+                run.measure(|end| transactions(&mut writer, per_second, end))
             }
             Self::Produce { per_second } | Self::EndToEnd { per_second } => {
                 create_topic(&run.address, &topic, 1)?;
-                let identity = init_producer(&mut link, None)?;
-                let template = Template::new(&topic, &[0], LOAD, None)?;
-                let answers = link.reader()?;
-                let sender = Sender { link, template, identity, per_second };
+                let identity = init_producer(&mut connection, None)?;
+                let template = ProduceTemplate::new(&topic, &[0], LOAD, None)?;
+                let responses = connection.reader()?;
+                let sender = PacedSender { connection, template, identity, per_second };
                 if self == (Self::Produce { per_second }) {
-                    return run.measured(|end| until_answered(sender, answers, end));
+                    return run.measure(|end| until_acknowledged(sender, responses, end));
                 }
-                let wish = Wish::usual(Isolation::ReadUncommitted);
-                let consumer = Link::connect(&run.address)?;
-                let reader = Reader::new(consumer, &topic, std::iter::once(0), wish);
-                run.measured(|end| until_consumed(sender, answers, reader, end))
+                let options = FetchOptions::kafka_defaults(IsolationLevel::ReadUncommitted);
+                let consumer = BlockingConnection::connect(&run.address)?;
+                let reader = BenchConsumer::new(consumer, &topic, std::iter::once(0), options);
+                run.measure(|end| until_consumed(sender, responses, reader, end))
             }
         }
     }
 }
 
-fn transactions(writer: &mut Writer, per_second: u32, end: Instant) -> Result<Sample, LinkError> {
-    let (begin, mut sample, mut pace) = (Instant::now(), Sample::default(), Pace::new(per_second));
+fn transactions(
+    writer: &mut TxnProducer,
+    per_second: u32,
+    end: Instant,
+) -> Result<RunSample, ConnectionError> {
+    let (start, mut sample, mut pacer) =
+        (Instant::now(), RunSample::default(), Pacer::new(per_second));
     while Instant::now() < end {
-        let intended = pace.wait();
+        let intended = pacer.wait();
         writer.transaction()?;
-        sample.took(intended);
+        sample.record_latency(intended);
         sample.operations += 1;
     }
-    sample.elapsed = begin.elapsed();
+    sample.elapsed = start.elapsed();
     Ok(sample)
 }
 
-struct Sender {
-    link: Link,
-    template: Template,
-    identity: Identity,
+struct PacedSender {
+    connection: BlockingConnection,
+    template: ProduceTemplate,
+    identity: ProducerIdentity,
     per_second: u32,
 }
 
-impl Sender {
+impl PacedSender {
     /// Sends requests at the fixed rate. Sends each request's scheduled time to `listeners` first.
-    fn run(mut self, end: Instant, told: &[mpsc::Sender<Instant>]) -> Result<(), LinkError> {
-        let (mut pace, mut sequence) = (Pace::new(self.per_second), 0);
+    fn run(
+        mut self,
+        end: Instant,
+        listeners: &[mpsc::Sender<Instant>],
+    ) -> Result<(), ConnectionError> {
+        let (mut pacer, mut sequence) = (Pacer::new(self.per_second), 0);
         while Instant::now() < end {
-            let intended = pace.wait();
+            let intended = pacer.wait();
             // A receiver is gone only if its thread failed, and that error is reported instead.
-            if told.iter().any(|told| told.send(intended).is_err()) {
+            if listeners.iter().any(|listeners| listeners.send(intended).is_err()) {
                 break;
             }
-            self.link.send(self.template.frame(sequence, self.identity, sequence))?;
+            self.connection.send(self.template.frame(sequence, self.identity, sequence))?;
             sequence = self.template.next_sequence(sequence);
         }
         Ok(())
     }
 }
 
-fn until_answered(sender: Sender, mut answers: Link, end: Instant) -> Result<Sample, LinkError> {
-    let begin = Instant::now();
+fn until_acknowledged(
+    sender: PacedSender,
+    mut responses: BlockingConnection,
+    end: Instant,
+) -> Result<RunSample, ConnectionError> {
+    let start = Instant::now();
     let (sent, intended) = mpsc::channel();
     thread::scope(|scope| {
         let sending = scope.spawn(move || sender.run(end, &[sent]));
-        let mut sample = Sample::default();
+        let mut sample = RunSample::default();
         for intended in intended {
-            produced(&mut answers)?;
-            sample.took(intended);
+            receive_produce_response(&mut responses)?;
+            sample.record_latency(intended);
             sample.operations += 1;
         }
-        sample.elapsed = begin.elapsed();
+        sample.elapsed = start.elapsed();
         sending.join().expect("a benchmark thread panicked")?;
         Ok(sample)
     })
 }
 
 fn until_consumed(
-    sender: Sender,
-    mut answers: Link,
-    mut reader: Reader,
+    sender: PacedSender,
+    mut responses: BlockingConnection,
+    mut reader: BenchConsumer,
     end: Instant,
-) -> Result<Sample, LinkError> {
-    let begin = Instant::now();
-    let (to_answering, answered) = mpsc::channel();
+) -> Result<RunSample, ConnectionError> {
+    let start = Instant::now();
+    let (to_responses, expected_responses) = mpsc::channel();
     let (to_consuming, intended) = mpsc::channel();
     thread::scope(|scope| {
-        let sending = scope.spawn(move || sender.run(end, &[to_answering, to_consuming]));
-        let answering =
-            scope.spawn(move || answered.iter().try_for_each(|_| produced(&mut answers)));
-        let mut sample = Sample::default();
+        let sending = scope.spawn(move || sender.run(end, &[to_responses, to_consuming]));
+        let receiving = scope.spawn(move || {
+            expected_responses.iter().try_for_each(|_| receive_produce_response(&mut responses))
+        });
+        let mut sample = RunSample::default();
         loop {
-            let got = reader.fetch()?;
-            for _ in 0..got.batches {
-                let intended = intended.recv().map_err(|_| LinkError::Unexpected)?;
-                sample.took(intended);
+            let fetched = reader.fetch()?;
+            for _ in 0..fetched.batches {
+                let intended = intended.recv().map_err(|_| ConnectionError::Unexpected)?;
+                sample.record_latency(intended);
                 sample.operations += 1;
             }
             // The last record arrives long before a fetch times out empty.
-            if Instant::now() >= end && got.batches == 0 {
+            if Instant::now() >= end && fetched.batches == 0 {
                 break;
             }
         }
-        sample.elapsed = begin.elapsed();
+        sample.elapsed = start.elapsed();
         sending.join().expect("a benchmark thread panicked")?;
-        answering.join().expect("a benchmark thread panicked")?;
+        receiving.join().expect("a benchmark thread panicked")?;
         Ok(sample)
     })
 }

@@ -7,73 +7,77 @@ use std::time::Instant;
 use kacrab_protocol::generated::produce_response::ProduceResponseData;
 use verdict_core::wire::{Response, client};
 
-use super::sample::Sample;
+use super::sample::RunSample;
 use super::setup::{create_topic, init_producer};
-use super::workload::{Run, beside};
-use crate::connection::{Link, LinkError, check};
-use crate::produce_template::{Identity, Load, PRODUCE, PRODUCE_VERSION, Template};
+use super::workload::{RunContext, run_concurrently};
+use crate::connection::{BlockingConnection, ConnectionError, check};
+use crate::produce_template::{
+    BatchShape, PRODUCE, PRODUCE_VERSION, ProduceTemplate, ProducerIdentity,
+};
 
 /// The number of requests in flight per connection.
 pub(super) const IN_FLIGHT: usize = 5;
 
 /// The parameters of the produce workload.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Produce {
+pub(super) struct ProduceWorkload {
     /// The number of connections. Each has its own producer and its own partitions.
     pub(super) connections: i32,
     /// The number of partitions per request.
     pub(super) partitions: i32,
     /// The size of the batches.
-    pub(super) load: Load,
+    pub(super) load: BatchShape,
 }
 
-impl Produce {
-    pub(super) fn run(self, run: &Run<'_>) -> Result<Sample, LinkError> {
+impl ProduceWorkload {
+    pub(super) fn run(self, run: &RunContext<'_>) -> Result<RunSample, ConnectionError> {
         let topic = run.name("produce");
         create_topic(&run.address, &topic, self.connections * self.partitions)?;
-        beside(run, self.connections, |index| {
+        run_concurrently(run, self.connections, |index| {
             let first = index * self.partitions;
             let partitions: Vec<i32> = (first..first + self.partitions).collect();
-            let template = Template::new(&topic, &partitions, self.load, None)?;
-            let mut link = Link::connect(&run.address)?;
-            let identity = init_producer(&mut link, None)?;
-            Ok(move |end| flat_out(&mut link, template, identity, end))
+            let template = ProduceTemplate::new(&topic, &partitions, self.load, None)?;
+            let mut connection = BlockingConnection::connect(&run.address)?;
+            let identity = init_producer(&mut connection, None)?;
+            Ok(move |end| produce_unthrottled(&mut connection, template, identity, end))
         })
     }
 }
 
 /// The state of one of the producers that send round-robin.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Source {
+pub(super) struct ProduceSource {
     /// The index of the request template.
     pub(super) template: usize,
-    pub(super) identity: Identity,
+    pub(super) identity: ProducerIdentity,
     /// The base sequence of the next batches.
     pub(super) sequence: i32,
 }
 
 /// Sends one template as one producer, as fast as possible, until `end`.
-pub(super) fn flat_out(
-    link: &mut Link,
-    template: Template,
-    identity: Identity,
+pub(super) fn produce_unthrottled(
+    connection: &mut BlockingConnection,
+    template: ProduceTemplate,
+    identity: ProducerIdentity,
     end: Instant,
-) -> Result<Sample, LinkError> {
-    let mut source = [Source { template: 0, identity, sequence: 0 }];
-    in_turn(link, &mut [template], &mut source, IN_FLIGHT, |_| Instant::now() >= end)
+) -> Result<RunSample, ConnectionError> {
+    let mut source = [ProduceSource { template: 0, identity, sequence: 0 }];
+    produce_round_robin(connection, &mut [template], &mut source, IN_FLIGHT, |_| {
+        Instant::now() >= end
+    })
 }
 
 /// Sends requests round-robin from `sources` until `is_over` returns true for the number sent so
 /// far. Then waits for the requests in flight.
-pub(super) fn in_turn(
-    link: &mut Link,
-    templates: &mut [Template],
-    sources: &mut [Source],
+pub(super) fn produce_round_robin(
+    connection: &mut BlockingConnection,
+    templates: &mut [ProduceTemplate],
+    sources: &mut [ProduceSource],
     in_flight_max: usize,
     is_over: impl Fn(usize) -> bool,
-) -> Result<Sample, LinkError> {
-    let begin = Instant::now();
-    let mut sample = Sample::default();
+) -> Result<RunSample, ConnectionError> {
+    let start = Instant::now();
+    let mut sample = RunSample::default();
     let mut in_flight = VecDeque::with_capacity(in_flight_max);
     let (mut sent, mut correlation_id) = (0, 0_i32);
     let (records, bytes) = (templates[0].records(), templates[0].bytes());
@@ -84,30 +88,32 @@ pub(super) fn in_turn(
             sent += 1;
             correlation_id = correlation_id.wrapping_add(1);
             in_flight.push_back(Instant::now());
-            link.send(template.frame(correlation_id, source.identity, source.sequence))?;
+            connection.send(template.frame(correlation_id, source.identity, source.sequence))?;
             source.sequence = template.next_sequence(source.sequence);
         }
         let Some(since) = in_flight.pop_front() else { break };
-        produced(link)?;
-        sample.took(since);
+        receive_produce_response(connection)?;
+        sample.record_latency(since);
         sample.operations += 1;
         sample.records += records;
         sample.bytes += bytes;
     }
-    sample.elapsed = begin.elapsed();
+    sample.elapsed = start.elapsed();
     Ok(sample)
 }
 
 /// Receives a Produce response and checks it for errors.
-pub(super) fn produced(link: &mut Link) -> Result<(), LinkError> {
-    let (_, response) = client::decode_response(PRODUCE, PRODUCE_VERSION, link.receive()?)?;
-    all_taken(response)
+pub(super) fn receive_produce_response(
+    connection: &mut BlockingConnection,
+) -> Result<(), ConnectionError> {
+    let (_, response) = client::decode_response(PRODUCE, PRODUCE_VERSION, connection.receive()?)?;
+    check_produce_response(response)
 }
 
 /// Checks that no partition of a Produce response has an error.
-pub(super) fn all_taken(response: Response) -> Result<(), LinkError> {
+pub(super) fn check_produce_response(response: Response) -> Result<(), ConnectionError> {
     let Response::Produce(ProduceResponseData { responses, .. }) = response else {
-        return Err(LinkError::Unexpected);
+        return Err(ConnectionError::Unexpected);
     };
     let mut codes = responses.iter().flat_map(|topic| &topic.partition_responses);
     codes.try_for_each(|partition| check("Produce", partition.error_code))

@@ -10,7 +10,7 @@ use kacrab_protocol::generated::{PartitionProduceData, ProduceRequestData, Topic
 use verdict_core::batch::{BatchBuilder, BatchHeader};
 use verdict_core::wire::client;
 
-use crate::connection::{CLIENT_ID, LinkError};
+use crate::connection::{CLIENT_ID, ConnectionError};
 
 /// The Produce version that identifies topics by name and adds partitions to the transaction
 /// implicitly (KIP-890).
@@ -28,7 +28,7 @@ const BASE_SEQUENCE_AT: usize = 53;
 
 /// The size of the batches in a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Load {
+pub(super) struct BatchShape {
     /// The number of records per batch.
     pub(super) records: u32,
     /// The size of each record's value in bytes.
@@ -37,28 +37,28 @@ pub(super) struct Load {
 
 /// A producer id and epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Identity {
+pub(super) struct ProducerIdentity {
     pub(super) producer_id: i64,
     pub(super) producer_epoch: i16,
 }
 
 /// A Produce request that is patched in place.
-pub(super) struct Template {
+pub(super) struct ProduceTemplate {
     frame: Vec<u8>,
     /// The position of each batch in the frame.
     batches: Vec<usize>,
     batch_bytes: usize,
-    load: Load,
+    load: BatchShape,
 }
 
-impl Template {
+impl ProduceTemplate {
     /// Builds a request with one batch for each partition.
     pub(super) fn new(
         topic: &str,
         partitions: &[i32],
-        load: Load,
+        load: BatchShape,
         transactional_id: Option<&str>,
-    ) -> Result<Self, LinkError> {
+    ) -> Result<Self, ConnectionError> {
         let batch = batch(load, transactional_id.is_some());
         let partition_data = partitions.iter().map(|index| {
             PartitionProduceData::default().with_index(*index).with_records(Some(batch.clone()))
@@ -87,7 +87,7 @@ impl Template {
     pub(super) fn frame(
         &mut self,
         correlation_id: i32,
-        identity: Identity,
+        identity: ProducerIdentity,
         base_sequence: i32,
     ) -> &[u8] {
         self.put(CORRELATION_ID_AT, &correlation_id.to_be_bytes());
@@ -125,7 +125,7 @@ impl Template {
 }
 
 /// Builds a batch as a producer would send it.
-pub(super) fn batch(load: Load, transactional: bool) -> Bytes {
+pub(super) fn batch(load: BatchShape, transactional: bool) -> Bytes {
     let mut builder = BatchBuilder::new(now_ms()).producer(0, 0, 0);
     if transactional {
         builder = builder.transactional();
@@ -147,20 +147,22 @@ fn now_ms() -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use verdict_core::batch::Screened;
-    use verdict_core::wire::{Limits, Request, decode_request};
+    use verdict_core::batch::ValidatedRecords;
+    use verdict_core::wire::{DecodeLimits, Request, decode_request};
 
     use super::*;
 
     #[test]
     fn patched_request_passes_broker_validation() {
-        let load = Load { records: 3, record_bytes: 10 };
-        let mut template = Template::new("t", &[0, 1, 5], load, Some("tx")).expect("encodable");
+        let load = BatchShape { records: 3, record_bytes: 10 };
+        let mut template =
+            ProduceTemplate::new("t", &[0, 1, 5], load, Some("tx")).expect("encodable");
         assert_eq!(template.records(), 9);
         for (sequence, next) in [(0, 3), (i32::MAX - 1, 1)] {
-            let identity = Identity { producer_id: 77, producer_epoch: 4 };
+            let identity = ProducerIdentity { producer_id: 77, producer_epoch: 4 };
             let frame = Bytes::copy_from_slice(template.frame(9, identity, sequence));
-            let decoded = decode_request(frame.slice(4..), &Limits::default()).expect("readable");
+            let decoded =
+                decode_request(frame.slice(4..), &DecodeLimits::default()).expect("readable");
             assert_eq!(decoded.header.correlation_id, 9);
             let Request::Produce(produce) = decoded.request else {
                 panic!("expected a Produce request")
@@ -168,7 +170,7 @@ mod tests {
             let sets: Vec<_> = produce.topics.iter().flat_map(|topic| &topic.partitions).collect();
             assert_eq!(sets.iter().map(|(index, _)| *index).collect::<Vec<_>>(), [0, 1, 5]);
             for (_, set) in sets {
-                let Screened::Batch(batch) = set else { panic!("{set:?}") };
+                let ValidatedRecords::Batch(batch) = set else { panic!("{set:?}") };
                 let header = batch.header();
                 assert_eq!((header.producer_id, header.producer_epoch), (77, 4));
                 assert_eq!((header.base_sequence, header.record_count), (sequence, 3));

@@ -2,21 +2,21 @@
 
 use std::fmt::Write;
 
-use verdict_server::metrics::process::Usage;
+use verdict_server::metrics::process::ProcessUsage;
 
-use super::sample::Sample;
+use super::sample::RunSample;
 
 /// The result of one round of a workload on one broker.
 #[derive(Clone, Debug)]
-pub(super) struct Round {
-    pub(super) sample: Sample,
-    pub(super) used: Option<Usage>,
-    pub(super) used_here: Option<Usage>,
+pub(super) struct RoundResult {
+    pub(super) sample: RunSample,
+    pub(super) broker_usage: Option<ProcessUsage>,
+    pub(super) client_usage: Option<ProcessUsage>,
 }
 
 /// The results of a workload on one broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct Figures {
+pub(super) struct WorkloadResults {
     /// Operations per second.
     pub(super) rate: f64,
     /// Throughput of record batches in MB (10^6 bytes) per second.
@@ -28,19 +28,20 @@ pub(super) struct Figures {
     /// The broker's CPU time per operation, in microseconds.
     pub(super) cpu_us: Option<f64>,
     /// The benchmark client's CPU time per operation, in microseconds.
-    pub(super) own_cpu_us: Option<f64>,
+    pub(super) client_cpu_us: Option<f64>,
     /// The broker's resident memory at the end, in MiB.
     pub(super) resident_mib: Option<f64>,
 }
 
-impl Figures {
+impl WorkloadResults {
     /// Computes the median of each metric over the rounds.
-    pub(super) fn median(rounds: &[Round]) -> Self {
-        let each = |figure: &dyn Fn(&Round) -> Option<f64>| {
-            median(rounds.iter().filter_map(figure).collect())
+    pub(super) fn median(rounds: &[RoundResult]) -> Self {
+        let each = |metric: &dyn Fn(&RoundResult) -> Option<f64>| {
+            median(rounds.iter().filter_map(metric).collect())
         };
-        let of =
-            |figure: &dyn Fn(&Round) -> f64| each(&|round| Some(figure(round))).unwrap_or_default();
+        let of = |metric: &dyn Fn(&RoundResult) -> f64| {
+            each(&|round| Some(metric(round))).unwrap_or_default()
+        };
         let quantile_ms =
             |q: f64| of(&|round| round.sample.latency_us.value_at_quantile(q) as f64 / 1e3);
         Self {
@@ -49,19 +50,19 @@ impl Figures {
             p50_ms: quantile_ms(0.5),
             p99_ms: quantile_ms(0.99),
             p999_ms: quantile_ms(0.999),
-            cpu_us: each(&|round| cpu_us(&round.sample, round.used)),
-            own_cpu_us: each(&|round| cpu_us(&round.sample, round.used_here)),
-            resident_mib: each(&|round| Some(round.used?.resident_kib as f64 / 1024.0)),
+            cpu_us: each(&|round| cpu_us(&round.sample, round.broker_usage)),
+            client_cpu_us: each(&|round| cpu_us(&round.sample, round.client_usage)),
+            resident_mib: each(&|round| Some(round.broker_usage?.resident_kib as f64 / 1024.0)),
         }
     }
 }
 
-fn per_second(sample: &Sample, count: u64) -> f64 {
+fn per_second(sample: &RunSample, count: u64) -> f64 {
     count as f64 / sample.elapsed.as_secs_f64().max(1e-9)
 }
 
-fn cpu_us(sample: &Sample, used: Option<Usage>) -> Option<f64> {
-    Some(used?.cpu.as_secs_f64() * 1e6 / sample.operations.max(1) as f64)
+fn cpu_us(sample: &RunSample, usage: Option<ProcessUsage>) -> Option<f64> {
+    Some(usage?.cpu.as_secs_f64() * 1e6 / sample.operations.max(1) as f64)
 }
 
 pub(super) fn median(mut values: Vec<f64>) -> Option<f64> {
@@ -72,24 +73,24 @@ pub(super) fn median(mut values: Vec<f64>) -> Option<f64> {
 }
 
 /// Returns the table header.
-pub(super) fn head() -> String {
+pub(super) fn header() -> String {
     "| workload | broker | per second | MB/s | p50 ms | p99 ms | p99.9 ms | broker µs/op | \
      bench µs/op | MiB |\n|---|---|---:|---:|---:|---:|---:|---:|---:|---:|"
         .to_owned()
 }
 
 /// Formats one row of the table.
-pub(super) fn row(workload: &str, broker: &str, figures: &Figures) -> String {
+pub(super) fn row(workload: &str, broker: &str, results: &WorkloadResults) -> String {
     let mut row = format!("| {workload} | {broker} |");
     for (value, digits) in [
-        (Some(figures.rate), 0),
-        (Some(figures.mb_per_second), 1),
-        (Some(figures.p50_ms), 3),
-        (Some(figures.p99_ms), 3),
-        (Some(figures.p999_ms), 3),
-        (figures.cpu_us, 1),
-        (figures.own_cpu_us, 1),
-        (figures.resident_mib, 0),
+        (Some(results.rate), 0),
+        (Some(results.mb_per_second), 1),
+        (Some(results.p50_ms), 3),
+        (Some(results.p99_ms), 3),
+        (Some(results.p999_ms), 3),
+        (results.cpu_us, 1),
+        (results.client_cpu_us, 1),
+        (results.resident_mib, 0),
     ] {
         cell(&mut row, value, digits);
     }
@@ -98,22 +99,26 @@ pub(super) fn row(workload: &str, broker: &str, figures: &Figures) -> String {
 
 /// Formats the ratios of the first broker's results to the second's. Higher is better for
 /// throughput, and lower is better for everything else.
-pub(super) fn ratio_row(workload: &str, first: &Figures, second: &Figures) -> String {
-    let ratio = |of: &dyn Fn(&Figures) -> Option<f64>| {
+pub(super) fn ratio_row(
+    workload: &str,
+    first: &WorkloadResults,
+    second: &WorkloadResults,
+) -> String {
+    let ratio = |of: &dyn Fn(&WorkloadResults) -> Option<f64>| {
         let (first, second) = (of(first)?, of(second)?);
         (second > 0.0).then_some(first / second)
     };
     let mut row = format!("| {workload} | A / B |");
-    let some = |of: fn(&Figures) -> f64| ratio(&|figures| Some(of(figures)));
+    let some = |of: fn(&WorkloadResults) -> f64| ratio(&|results| Some(of(results)));
     for value in [
-        some(|figures| figures.rate),
-        some(|figures| figures.mb_per_second),
-        some(|figures| figures.p50_ms),
-        some(|figures| figures.p99_ms),
-        some(|figures| figures.p999_ms),
-        ratio(&|figures| figures.cpu_us),
-        ratio(&|figures| figures.own_cpu_us),
-        ratio(&|figures| figures.resident_mib),
+        some(|results| results.rate),
+        some(|results| results.mb_per_second),
+        some(|results| results.p50_ms),
+        some(|results| results.p99_ms),
+        some(|results| results.p999_ms),
+        ratio(&|results| results.cpu_us),
+        ratio(&|results| results.client_cpu_us),
+        ratio(&|results| results.resident_mib),
     ] {
         cell(&mut row, value, 2);
     }
@@ -151,10 +156,15 @@ mod tests {
     #[test]
     fn cells_are_empty_without_process_usage() {
         let elapsed = Duration::from_secs(2);
-        let mut sample = Sample { operations: 10, bytes: 4_000_000, elapsed, ..Sample::default() };
+        let mut sample =
+            RunSample { operations: 10, bytes: 4_000_000, elapsed, ..RunSample::default() };
         sample.latency_us.saturating_record(1_500);
-        let figures = Figures::median(&[Round { sample, used: None, used_here: None }]);
-        let row = row("w", "A", &figures);
+        let results = WorkloadResults::median(&[RoundResult {
+            sample,
+            broker_usage: None,
+            client_usage: None,
+        }]);
+        let row = row("w", "A", &results);
         assert_eq!(row, "| w | A | 5 | 2.0 | 1.500 | 1.500 | 1.500 | | | |");
     }
 }

@@ -11,7 +11,7 @@ const LATENCY_DIGITS: u8 = 3;
 
 /// The counts and latencies of a run.
 #[derive(Clone, Debug)]
-pub(super) struct Sample {
+pub(super) struct RunSample {
     /// The number of operations, such as requests or commits.
     pub(super) operations: u64,
     /// The number of records.
@@ -24,7 +24,7 @@ pub(super) struct Sample {
     pub(super) latency_us: Histogram<u64>,
 }
 
-impl Default for Sample {
+impl Default for RunSample {
     fn default() -> Self {
         let latency_us = Histogram::new_with_max(LATENCY_MAX_US, LATENCY_DIGITS);
         Self {
@@ -37,15 +37,15 @@ impl Default for Sample {
     }
 }
 
-impl Sample {
+impl RunSample {
     /// Records the latency of an operation that started at `since`.
-    pub(super) fn took(&mut self, since: Instant) {
+    pub(super) fn record_latency(&mut self, since: Instant) {
         let us = u64::try_from(since.elapsed().as_micros()).unwrap_or(LATENCY_MAX_US);
         self.latency_us.saturating_record(us.min(LATENCY_MAX_US));
     }
 
     /// Merges the sample of a concurrent thread. The duration is the longer of the two.
-    pub(super) fn beside(mut self, other: &Self) -> Self {
+    pub(super) fn merge(mut self, other: &Self) -> Self {
         self.operations += other.operations;
         self.records += other.records;
         self.bytes += other.bytes;

@@ -5,16 +5,16 @@ use std::collections::VecDeque;
 use std::time::Instant;
 
 use super::groups::groups;
-use super::paced::Paced;
-use super::produce::{Source, in_turn, produced};
-use super::sample::Sample;
+use super::paced::PacedWorkload;
+use super::produce::{ProduceSource, produce_round_robin, receive_produce_response};
+use super::sample::RunSample;
 use super::setup::{create_topic, init_producer};
-use super::workload::Run;
-use crate::connection::{Link, LinkError};
-use crate::produce_template::{Identity, Load, Template};
+use super::workload::RunContext;
+use crate::connection::{BlockingConnection, ConnectionError};
+use crate::produce_template::{BatchShape, ProduceTemplate, ProducerIdentity};
 
 /// One record of 100 bytes, so that the per-request overhead dominates.
-const LOAD: Load = Load { records: 1, record_bytes: 100 };
+const LOAD: BatchShape = BatchShape { records: 1, record_bytes: 100 };
 /// The number of requests in flight.
 const IN_FLIGHT: usize = 5;
 /// The request rate of the paced producer.
@@ -24,7 +24,7 @@ const FIRST_PRODUCER_ID: i64 = 1_000_000_000;
 
 /// The dimension that grows, and its size.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Growth {
+pub(super) enum ScalingWorkload {
     /// Partitions that are written round-robin.
     Partitions(i32),
     /// Producers that write to one partition round-robin.
@@ -35,108 +35,121 @@ pub(super) enum Growth {
     Groups(i32),
     /// Partitions that are written once. A paced producer then measures the latency impact of their
     /// checkpoint or other background work.
-    PacedBehind(i32),
+    PacedAfterWrites(i32),
 }
 
-impl Growth {
-    pub(super) fn run(self, run: &mut Run<'_>) -> Result<Sample, LinkError> {
+impl ScalingWorkload {
+    pub(super) fn run(self, run: &mut RunContext<'_>) -> Result<RunSample, ConnectionError> {
         match self {
             Self::Partitions(count) => partitions(run, count),
             Self::Producers(count) => producers(run, count),
             Self::Connections(count) => connections(run, count),
             Self::Groups(count) => groups(run, count),
-            Self::PacedBehind(count) => paced_behind(run, count),
+            Self::PacedAfterWrites(count) => paced_after_writes(run, count),
         }
     }
 }
 
-fn partitions(run: &mut Run<'_>, count: i32) -> Result<Sample, LinkError> {
-    let (mut link, mut templates, mut sources) = prepare(run, count)?;
-    measure(run, &mut link, &mut templates, &mut sources)
+fn partitions(run: &mut RunContext<'_>, count: i32) -> Result<RunSample, ConnectionError> {
+    let (mut connection, mut templates, mut sources) = prepare(run, count)?;
+    measure(run, &mut connection, &mut templates, &mut sources)
 }
 
-fn paced_behind(run: &mut Run<'_>, count: i32) -> Result<Sample, LinkError> {
-    let (mut link, mut templates, mut sources) = prepare(run, count)?;
+fn paced_after_writes(run: &mut RunContext<'_>, count: i32) -> Result<RunSample, ConnectionError> {
+    let (mut connection, mut templates, mut sources) = prepare(run, count)?;
     let all = sources.len();
-    in_turn(&mut link, &mut templates, &mut sources, IN_FLIGHT, |sent| sent >= all)?;
-    Paced::Produce { per_second: PACE_PER_SECOND }.run(run)
+    produce_round_robin(&mut connection, &mut templates, &mut sources, IN_FLIGHT, |sent| {
+        sent >= all
+    })?;
+    PacedWorkload::Produce { per_second: PACE_PER_SECOND }.run(run)
 }
 
 /// Creates `count` partitions and a request for each.
-fn prepare(run: &mut Run<'_>, count: i32) -> Result<(Link, Vec<Template>, Vec<Source>), LinkError> {
+fn prepare(
+    run: &mut RunContext<'_>,
+    count: i32,
+) -> Result<(BlockingConnection, Vec<ProduceTemplate>, Vec<ProduceSource>), ConnectionError> {
     let (topic, is_new) = run.shared_name(&format!("partitions-{count}"));
-    let mut link = Link::connect(&run.address)?;
+    let mut connection = BlockingConnection::connect(&run.address)?;
     if is_new {
         create_topic(&run.address, &topic, count)?;
     }
-    let identity = init_producer(&mut link, None)?;
+    let identity = init_producer(&mut connection, None)?;
     let templates = (0..count)
-        .map(|partition| Template::new(&topic, &[partition], LOAD, None))
+        .map(|partition| ProduceTemplate::new(&topic, &[partition], LOAD, None))
         .collect::<Result<Vec<_>, _>>()?;
-    let sources =
-        (0..templates.len()).map(|template| Source { template, identity, sequence: 0 }).collect();
-    Ok((link, templates, sources))
+    let sources = (0..templates.len())
+        .map(|template| ProduceSource { template, identity, sequence: 0 })
+        .collect();
+    Ok((connection, templates, sources))
 }
 
-fn producers(run: &Run<'_>, count: i32) -> Result<Sample, LinkError> {
+fn producers(run: &RunContext<'_>, count: i32) -> Result<RunSample, ConnectionError> {
     let topic = run.name("producers");
-    let mut link = Link::connect(&run.address)?;
+    let mut connection = BlockingConnection::connect(&run.address)?;
     create_topic(&run.address, &topic, 1)?;
-    let mut template = [Template::new(&topic, &[0], LOAD, None)?];
+    let mut template = [ProduceTemplate::new(&topic, &[0], LOAD, None)?];
     let source = |index| {
         let producer_id = FIRST_PRODUCER_ID + i64::from(index);
-        let identity = Identity { producer_id, producer_epoch: 0 };
-        Source { template: 0, identity, sequence: 0 }
+        let identity = ProducerIdentity { producer_id, producer_epoch: 0 };
+        ProduceSource { template: 0, identity, sequence: 0 }
     };
     let mut sources: Vec<_> = (0..count).map(source).collect();
-    measure(run, &mut link, &mut template, &mut sources)
+    measure(run, &mut connection, &mut template, &mut sources)
 }
 
 /// Sends once from every source to warm up the broker's state, and then measures.
 fn measure(
-    run: &Run<'_>,
-    link: &mut Link,
-    templates: &mut [Template],
-    sources: &mut [Source],
-) -> Result<Sample, LinkError> {
+    run: &RunContext<'_>,
+    connection: &mut BlockingConnection,
+    templates: &mut [ProduceTemplate],
+    sources: &mut [ProduceSource],
+) -> Result<RunSample, ConnectionError> {
     let all = sources.len();
-    in_turn(link, templates, sources, IN_FLIGHT, |sent| sent >= all)?;
-    run.measured(|end| in_turn(link, templates, sources, IN_FLIGHT, |_| Instant::now() >= end))
+    produce_round_robin(connection, templates, sources, IN_FLIGHT, |sent| sent >= all)?;
+    run.measure(|end| {
+        produce_round_robin(connection, templates, sources, IN_FLIGHT, |_| Instant::now() >= end)
+    })
 }
 
 /// One thread serves all connections round-robin, because thousands of threads would not all start
 /// before the round ends.
-fn connections(run: &Run<'_>, count: i32) -> Result<Sample, LinkError> {
+fn connections(run: &RunContext<'_>, count: i32) -> Result<RunSample, ConnectionError> {
     let topic = run.name("connections");
     create_topic(&run.address, &topic, 1)?;
-    let mut template = Template::new(&topic, &[0], LOAD, None)?;
-    let mut turns = VecDeque::new();
+    let mut template = ProduceTemplate::new(&topic, &[0], LOAD, None)?;
+    let mut queue = VecDeque::new();
     for _ in 0..count {
-        let mut link = Link::connect(&run.address)?;
-        let identity = init_producer(&mut link, None)?;
-        turns.push_back((link, identity, 0, None));
+        let mut connection = BlockingConnection::connect(&run.address)?;
+        let identity = init_producer(&mut connection, None)?;
+        queue.push_back((connection, identity, 0, None));
     }
     // Keep finished connections open, so that closing them is not measured.
     let mut done = Vec::new();
-    run.measured(|end| {
-        let (began, mut sample) = (Instant::now(), Sample::default());
-        while let Some((mut link, identity, sequence, sent)) = turns.pop_front() {
+    run.measure(|end| {
+        let (start, mut sample) = (Instant::now(), RunSample::default());
+        while let Some((mut connection, identity, sequence, sent)) = queue.pop_front() {
             if let Some(since) = sent {
-                produced(&mut link)?;
-                sample.took(since);
+                receive_produce_response(&mut connection)?;
+                sample.record_latency(since);
                 sample.operations += 1;
                 sample.records += template.records();
                 sample.bytes += template.bytes();
             }
             let now = Instant::now();
             if sent.is_some() && now >= end {
-                done.push(link);
+                done.push(connection);
             } else {
-                link.send(template.frame(sequence, identity, sequence))?;
-                turns.push_back((link, identity, template.next_sequence(sequence), Some(now)));
+                connection.send(template.frame(sequence, identity, sequence))?;
+                queue.push_back((
+                    connection,
+                    identity,
+                    template.next_sequence(sequence),
+                    Some(now),
+                ));
             }
         }
-        sample.elapsed = began.elapsed();
+        sample.elapsed = start.elapsed();
         Ok(sample)
     })
 }

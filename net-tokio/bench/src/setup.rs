@@ -6,12 +6,12 @@ use kacrab_protocol::generated::{
     ErrorCode, FindCoordinatorRequestData, InitProducerIdRequestData, MetadataRequestData,
     MetadataRequestTopic,
 };
-use verdict_core::types::Isolation;
+use verdict_core::types::IsolationLevel;
 use verdict_core::wire::{Request, Response};
 
-use super::reader::{Reader, Wish};
-use crate::connection::{Address, Link, LinkError, check, persistently};
-use crate::produce_template::Identity;
+use super::reader::{BenchConsumer, FetchOptions};
+use crate::connection::{BlockingConnection, BrokerEndpoint, ConnectionError, check, retry};
+use crate::produce_template::ProducerIdentity;
 
 /// The key types of FindCoordinator.
 const GROUP: i8 = 0;
@@ -20,95 +20,120 @@ pub(super) const TRANSACTION: i8 = 1;
 const TRANSACTION_TIMEOUT_MS: i32 = 60_000;
 /// The number of partitions to create per request. Apache Kafka writes at most 10,000 metadata
 /// records for one request.
-const PARTITIONS_AT_ONCE: i32 = 5_000;
+const PARTITIONS_PER_REQUEST: i32 = 5_000;
 
 /// Creates a topic and waits until all its partitions can be fetched. In Apache Kafka, the metadata
 /// names a leader some time before that broker has become the leader.
 pub(super) fn create_topic(
-    address: &Address,
+    address: &BrokerEndpoint,
     topic: &str,
     partitions: i32,
-) -> Result<(), LinkError> {
-    let link = &mut Link::connect(address)?;
-    let Response::CreateTopics(answer) = link.call(5, &topic_request(topic, partitions))? else {
-        return Err(LinkError::Unexpected);
+) -> Result<(), ConnectionError> {
+    let connection = &mut BlockingConnection::connect(address)?;
+    let Response::CreateTopics(response) = connection.call(5, &topic_request(topic, partitions))?
+    else {
+        return Err(ConnectionError::Unexpected);
     };
-    let code = answer.topics.first().map_or(0, |topic| topic.error_code);
+    let code = response.topics.first().map_or(0, |topic| topic.error_code);
     if code != ErrorCode::TopicAlreadyExists.code() {
         check("CreateTopics", code)?;
     }
-    let mut count = PARTITIONS_AT_ONCE;
+    let mut count = PARTITIONS_PER_REQUEST;
     while count < partitions {
-        persistently(|| led(link, topic, count))?;
-        count = partitions.min(count + PARTITIONS_AT_ONCE);
-        grow(link, topic, count)?;
+        retry(|| check_leaders(connection, topic, count))?;
+        count = partitions.min(count + PARTITIONS_PER_REQUEST);
+        add_partitions(connection, topic, count)?;
     }
-    persistently(|| led(link, topic, partitions))?;
-    let wish = Wish { max_wait_ms: 0, ..Wish::usual(Isolation::ReadUncommitted) };
-    let mut reader = Reader::new(Link::connect(address)?, topic, 0..partitions, wish);
-    persistently(|| reader.fetch())?;
+    retry(|| check_leaders(connection, topic, partitions))?;
+    let options = FetchOptions {
+        max_wait_ms: 0,
+        ..FetchOptions::kafka_defaults(IsolationLevel::ReadUncommitted)
+    };
+    let mut reader =
+        BenchConsumer::new(BlockingConnection::connect(address)?, topic, 0..partitions, options);
+    retry(|| reader.fetch())?;
     Ok(())
 }
 
 pub(super) fn topic_request(topic: &str, partitions: i32) -> Request {
     let creatable = CreatableTopic::default()
         .with_name(KafkaString::from(topic.to_owned()))
-        .with_num_partitions(partitions.min(PARTITIONS_AT_ONCE))
+        .with_num_partitions(partitions.min(PARTITIONS_PER_REQUEST))
         .with_replication_factor(1);
     let data =
         CreateTopicsRequestData::default().with_topics(vec![creatable]).with_timeout_ms(30_000);
     Request::CreateTopics(data)
 }
 
-fn grow(link: &mut Link, topic: &str, count: i32) -> Result<(), LinkError> {
+fn add_partitions(
+    connection: &mut BlockingConnection,
+    topic: &str,
+    count: i32,
+) -> Result<(), ConnectionError> {
     let topic = CreatePartitionsTopic::default()
         .with_name(KafkaString::from(topic.to_owned()))
         .with_count(count)
         .with_assignments(None);
     let data =
         CreatePartitionsRequestData::default().with_topics(vec![topic]).with_timeout_ms(30_000);
-    let Response::CreatePartitions(answer) = link.call(2, &Request::CreatePartitions(data))? else {
-        return Err(LinkError::Unexpected);
+    let Response::CreatePartitions(response) =
+        connection.call(2, &Request::CreatePartitions(data))?
+    else {
+        return Err(ConnectionError::Unexpected);
     };
-    check("CreatePartitions", answer.results.first().map_or(0, |result| result.error_code))
+    check("CreatePartitions", response.results.first().map_or(0, |result| result.error_code))
 }
 
-fn led(link: &mut Link, topic: &str, partitions: i32) -> Result<(), LinkError> {
-    let asked =
+fn check_leaders(
+    connection: &mut BlockingConnection,
+    topic: &str,
+    partitions: i32,
+) -> Result<(), ConnectionError> {
+    let requested =
         MetadataRequestTopic::default().with_name(Some(KafkaString::from(topic.to_owned())));
     let data = MetadataRequestData::default()
-        .with_topics(Some(vec![asked]))
+        .with_topics(Some(vec![requested]))
         .with_allow_auto_topic_creation(false);
-    let Response::Metadata(answer) = link.call(9, &Request::Metadata(data))? else {
-        return Err(LinkError::Unexpected);
+    let Response::Metadata(response) = connection.call(9, &Request::Metadata(data))? else {
+        return Err(ConnectionError::Unexpected);
     };
-    let topic = answer.topics.first().ok_or(LinkError::Unexpected)?;
+    let topic = response.topics.first().ok_or(ConnectionError::Unexpected)?;
     check("Metadata", topic.error_code)?;
-    let led = topic.partitions.iter().filter(|partition| partition.error_code == 0).count();
-    if led < usize::try_from(partitions).unwrap_or(0) {
+    let with_leader = topic.partitions.iter().filter(|partition| partition.error_code == 0).count();
+    if with_leader < usize::try_from(partitions).unwrap_or(0) {
         return check("Metadata", ErrorCode::LeaderNotAvailable.code());
     }
     Ok(())
 }
 
 /// Waits until a transactional id has a coordinator.
-pub(super) fn find_transaction_coordinator(link: &mut Link, id: &str) -> Result<(), LinkError> {
-    find_coordinator(link, id, TRANSACTION)
+pub(super) fn find_transaction_coordinator(
+    connection: &mut BlockingConnection,
+    id: &str,
+) -> Result<(), ConnectionError> {
+    find_coordinator(connection, id, TRANSACTION)
 }
 
 /// Waits until a group has a coordinator.
-pub(super) fn find_group_coordinator(link: &mut Link, group: &str) -> Result<(), LinkError> {
-    find_coordinator(link, group, GROUP)
+pub(super) fn find_group_coordinator(
+    connection: &mut BlockingConnection,
+    group: &str,
+) -> Result<(), ConnectionError> {
+    find_coordinator(connection, group, GROUP)
 }
 
-fn find_coordinator(link: &mut Link, key: &str, kind: i8) -> Result<(), LinkError> {
+fn find_coordinator(
+    connection: &mut BlockingConnection,
+    key: &str,
+    kind: i8,
+) -> Result<(), ConnectionError> {
     let request = coordinator_request(key, kind);
-    persistently(|| match link.call(4, &request)? {
-        Response::FindCoordinator(answer) => {
-            let code = answer.coordinators.first().map_or(0, |found| found.error_code);
+    retry(|| match connection.call(4, &request)? {
+        Response::FindCoordinator(response) => {
+            let code = response.coordinators.first().map_or(0, |found| found.error_code);
             check("FindCoordinator", code)
         }
-        _ => Err(LinkError::Unexpected),
+        _ => Err(ConnectionError::Unexpected),
     })
 }
 
@@ -121,14 +146,14 @@ pub(super) fn coordinator_request(key: &str, kind: i8) -> Request {
 
 /// Initializes a producer, which is transactional if `transactional_id` is set.
 pub(super) fn init_producer(
-    link: &mut Link,
+    connection: &mut BlockingConnection,
     transactional_id: Option<&str>,
-) -> Result<Identity, LinkError> {
+) -> Result<ProducerIdentity, ConnectionError> {
     if let Some(id) = transactional_id {
-        find_transaction_coordinator(link, id)?;
+        find_transaction_coordinator(connection, id)?;
     }
     let request = init_request(transactional_id);
-    persistently(|| identity_of(link.call(5, &request)?))
+    retry(|| identity_of(connection.call(5, &request)?))
 }
 
 pub(super) fn init_request(transactional_id: Option<&str>) -> Request {
@@ -141,13 +166,13 @@ pub(super) fn init_request(transactional_id: Option<&str>) -> Request {
 }
 
 /// Extracts the producer id and epoch from an InitProducerId or EndTxn response.
-pub(super) fn identity_of(response: Response) -> Result<Identity, LinkError> {
+pub(super) fn identity_of(response: Response) -> Result<ProducerIdentity, ConnectionError> {
     let (api, code, producer_id, producer_epoch) = match response {
         Response::InitProducerId(it) => {
             ("InitProducerId", it.error_code, it.producer_id, it.producer_epoch)
         }
         Response::EndTxn(it) => ("EndTxn", it.error_code, it.producer_id, it.producer_epoch),
-        _ => return Err(LinkError::Unexpected),
+        _ => return Err(ConnectionError::Unexpected),
     };
-    check(api, code).map(|()| Identity { producer_id, producer_epoch })
+    check(api, code).map(|()| ProducerIdentity { producer_id, producer_epoch })
 }

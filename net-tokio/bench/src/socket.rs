@@ -12,9 +12,9 @@ use rustls::{ClientConfig, ClientConnection};
 const RAW_BYTES: usize = 64 * 1024;
 
 /// A plaintext or TLS socket.
-pub(super) enum Wire {
+pub(super) enum BlockingSocket {
     Plain(TcpStream),
-    Encrypted(Encrypted),
+    Tls(Encrypted),
 }
 
 /// A TLS socket. The session lock is never held while blocking on the socket.
@@ -29,7 +29,7 @@ pub(super) struct Encrypted {
     out: Vec<u8>,
 }
 
-impl Wire {
+impl BlockingSocket {
     /// Performs the TLS handshake on a connection.
     pub(super) fn encrypt(
         mut stream: TcpStream,
@@ -42,33 +42,33 @@ impl Wire {
         while session.is_handshaking() {
             session.complete_io(&mut stream)?;
         }
-        Ok(Self::Encrypted(Encrypted::over(stream, Arc::new(Mutex::new(session)))))
+        Ok(Self::Tls(Encrypted::new(stream, Arc::new(Mutex::new(session)))))
     }
 
     pub(super) fn try_clone(&self) -> io::Result<Self> {
         Ok(match self {
             Self::Plain(stream) => Self::Plain(stream.try_clone()?),
-            Self::Encrypted(Encrypted { stream, session, .. }) => {
-                Self::Encrypted(Encrypted::over(stream.try_clone()?, Arc::clone(session)))
+            Self::Tls(Encrypted { stream, session, .. }) => {
+                Self::Tls(Encrypted::new(stream.try_clone()?, Arc::clone(session)))
             }
         })
     }
 }
 
-impl Read for Wire {
+impl Read for BlockingSocket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
             Self::Plain(stream) => stream.read(buffer),
-            Self::Encrypted(wire) => wire.read(buffer),
+            Self::Tls(socket) => socket.read(buffer),
         }
     }
 }
 
-impl Write for Wire {
+impl Write for BlockingSocket {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Self::Plain(stream) => stream.write(bytes),
-            Self::Encrypted(wire) => wire.write(bytes),
+            Self::Tls(socket) => socket.write(bytes),
         }
     }
 
@@ -78,7 +78,7 @@ impl Write for Wire {
 }
 
 impl Encrypted {
-    fn over(stream: TcpStream, session: Arc<Mutex<ClientConnection>>) -> Self {
+    fn new(stream: TcpStream, session: Arc<Mutex<ClientConnection>>) -> Self {
         Self { stream, session, raw: vec![0; RAW_BYTES], start: 0, end: 0, out: Vec::new() }
     }
 

@@ -7,74 +7,74 @@ use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::EndTxnRequestData;
 use verdict_core::wire::Request;
 
-use super::produce::produced;
-use super::sample::Sample;
+use super::produce::receive_produce_response;
+use super::sample::RunSample;
 use super::setup::{create_topic, identity_of, init_producer};
-use super::workload::{Run, beside};
-use crate::connection::{Link, LinkError, persistently};
-use crate::produce_template::{Identity, Load, Template};
+use super::workload::{RunContext, run_concurrently};
+use crate::connection::{BlockingConnection, ConnectionError, retry};
+use crate::produce_template::{BatchShape, ProduceTemplate, ProducerIdentity};
 
 /// The EndTxn version whose response contains the new epoch (KIP-890).
 pub(super) const END_TXN_VERSION: i16 = 5;
 
 /// The parameters of the transaction workload.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Transactions {
+pub(super) struct TransactionWorkload {
     /// The number of producers, each with its own connection.
     pub(super) producers: i32,
     /// The number of partitions per transaction. All producers write to the same partitions.
     pub(super) partitions: i32,
     /// The size of the batch for each partition.
-    pub(super) load: Load,
+    pub(super) load: BatchShape,
 }
 
-impl Transactions {
-    pub(super) fn run(self, run: &Run<'_>) -> Result<Sample, LinkError> {
+impl TransactionWorkload {
+    pub(super) fn run(self, run: &RunContext<'_>) -> Result<RunSample, ConnectionError> {
         let topic = run.name("transactions");
         create_topic(&run.address, &topic, self.partitions)?;
         let partitions: Vec<i32> = (0..self.partitions).collect();
-        beside(run, self.producers, |index| {
+        run_concurrently(run, self.producers, |index| {
             let id = run.name(&format!("producer-{index}"));
-            let mut producer = Writer::new(run, &topic, &partitions, self.load, id)?;
-            Ok(move |end| producer.flat_out(end))
+            let mut producer = TxnProducer::new(run, &topic, &partitions, self.load, id)?;
+            Ok(move |end| producer.run_unthrottled(end))
         })
     }
 }
 
 /// A transactional producer.
-pub(super) struct Writer {
-    link: Link,
+pub(super) struct TxnProducer {
+    connection: BlockingConnection,
     id: String,
-    identity: Identity,
-    template: Template,
+    identity: ProducerIdentity,
+    template: ProduceTemplate,
     correlation_id: i32,
     /// The base sequence of the transaction's next batches.
     sequence: i32,
 }
 
-impl Writer {
+impl TxnProducer {
     pub(super) fn new(
-        run: &Run<'_>,
+        run: &RunContext<'_>,
         topic: &str,
         partitions: &[i32],
-        load: Load,
+        load: BatchShape,
         id: String,
-    ) -> Result<Self, LinkError> {
-        let mut link = Link::connect(&run.address)?;
-        let identity = init_producer(&mut link, Some(&id))?;
-        let template = Template::new(topic, partitions, load, Some(&id))?;
-        Ok(Self { link, id, identity, template, correlation_id: 0, sequence: 0 })
+    ) -> Result<Self, ConnectionError> {
+        let mut connection = BlockingConnection::connect(&run.address)?;
+        let identity = init_producer(&mut connection, Some(&id))?;
+        let template = ProduceTemplate::new(topic, partitions, load, Some(&id))?;
+        Ok(Self { connection, id, identity, template, correlation_id: 0, sequence: 0 })
     }
 
     /// Creates a topic and fills it with `transactions` committed transactions of `requests`
     /// requests each. Every request has one batch per partition.
     pub(super) fn fill(
-        run: &Run<'_>,
+        run: &RunContext<'_>,
         topic: &str,
         partitions: i32,
-        load: Load,
+        load: BatchShape,
         (transactions, requests): (u32, u32),
-    ) -> Result<(), LinkError> {
+    ) -> Result<(), ConnectionError> {
         create_topic(&run.address, topic, partitions)?;
         let partitions: Vec<i32> = (0..partitions).collect();
         let mut writer = Self::new(run, topic, &partitions, load, run.name("filler"))?;
@@ -87,53 +87,53 @@ impl Writer {
         Ok(())
     }
 
-    fn flat_out(&mut self, end: Instant) -> Result<Sample, LinkError> {
-        let begin = Instant::now();
-        let mut sample = Sample::default();
+    fn run_unthrottled(&mut self, end: Instant) -> Result<RunSample, ConnectionError> {
+        let start = Instant::now();
+        let mut sample = RunSample::default();
         while Instant::now() < end {
             let since = Instant::now();
             self.transaction()?;
-            sample.took(since);
+            sample.record_latency(since);
             sample.operations += 1;
             sample.records += self.template.records();
             sample.bytes += self.template.bytes();
         }
-        sample.elapsed = begin.elapsed();
+        sample.elapsed = start.elapsed();
         Ok(sample)
     }
 
     /// Runs one transaction, from its first record to the response to its commit.
-    pub(super) fn transaction(&mut self) -> Result<(), LinkError> {
+    pub(super) fn transaction(&mut self) -> Result<(), ConnectionError> {
         self.produce()?;
         self.commit()
     }
 
     /// Writes the transaction's records. Retries while the broker is still completing the previous
     /// transaction.
-    pub(super) fn produce(&mut self) -> Result<(), LinkError> {
-        persistently(|| {
+    pub(super) fn produce(&mut self) -> Result<(), ConnectionError> {
+        retry(|| {
             self.correlation_id += 1;
             let (identity, sequence) = (self.identity, self.sequence);
-            self.link.send(self.template.frame(self.correlation_id, identity, sequence))?;
-            produced(&mut self.link)
+            self.connection.send(self.template.frame(self.correlation_id, identity, sequence))?;
+            receive_produce_response(&mut self.connection)
         })?;
         self.sequence = self.template.next_sequence(self.sequence);
         Ok(())
     }
 
     /// Commits the transaction. The next one uses the epoch from the response.
-    pub(super) fn commit(&mut self) -> Result<(), LinkError> {
+    pub(super) fn commit(&mut self) -> Result<(), ConnectionError> {
         let request = commit_request(&self.id, self.identity);
-        self.identity = persistently(|| identity_of(self.link.call(END_TXN_VERSION, &request)?))?;
+        self.identity = retry(|| identity_of(self.connection.call(END_TXN_VERSION, &request)?))?;
         self.sequence = 0;
         Ok(())
     }
 
-    pub(super) const fn link(&mut self) -> &mut Link {
-        &mut self.link
+    pub(super) const fn connection(&mut self) -> &mut BlockingConnection {
+        &mut self.connection
     }
 
-    pub(super) const fn identity(&self) -> Identity {
+    pub(super) const fn identity(&self) -> ProducerIdentity {
         self.identity
     }
 
@@ -142,7 +142,7 @@ impl Writer {
     }
 }
 
-pub(super) fn commit_request(id: &str, identity: Identity) -> Request {
+pub(super) fn commit_request(id: &str, identity: ProducerIdentity) -> Request {
     let data = EndTxnRequestData::default()
         .with_transactional_id(KafkaString::from(id.to_owned()))
         .with_producer_id(identity.producer_id)

@@ -10,7 +10,7 @@ const TRANSACTIONAL: i16 = 0x10;
 
 /// The producer id, epoch and base sequence of a batch.
 #[derive(Clone, Copy, Debug)]
-pub struct Writer {
+pub struct BatchProducer {
     /// The producer id.
     pub producer_id: i64,
     /// The producer epoch.
@@ -22,7 +22,7 @@ pub struct Writer {
 /// Encodes a transactional batch with one record per application id, all with timestamp
 /// `timestamp_ms`.
 #[must_use]
-pub fn transactional(writer: Writer, timestamp_ms: i64, apps: &[u64]) -> Bytes {
+pub fn transactional(writer: BatchProducer, timestamp_ms: i64, apps: &[u64]) -> Bytes {
     let mut records = BytesMut::new();
     for (delta, app) in (0_i64..).zip(apps) {
         let mut record = BytesMut::new();
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn encoded_batch_round_trips() {
-        let writer = Writer { producer_id: 7, producer_epoch: 1, base_sequence: 5 };
+        let writer = BatchProducer { producer_id: 7, producer_epoch: 1, base_sequence: 5 };
         let bytes = transactional(writer, 1_700_000_000_000, &[3, 1 << 40, 0]);
         let batches = parse_batches(bytes).expect("undamaged");
         let [batch] = &batches[..] else { panic!("{batches:?}") };

@@ -10,10 +10,10 @@ use std::time::Duration;
 use kacrab_protocol::generated::{ErrorCode, ProduceRequestData};
 use tokio::time::{sleep, timeout};
 use verdict_core::wire::{Request, Response};
-use verdict_judge::history::Fetch;
+use verdict_judge::history::ObservedFetch;
 
-use super::{Client, ClientError, Place, discovery};
-use crate::discovery::{Node, To};
+use super::{Client, ClientError, FetchPosition, discovery};
+use crate::discovery::{BrokerAddress, Destination};
 
 /// The timeouts for the two passes of a lookup. The first is short, so that a stalled broker does
 /// not delay the lookup.
@@ -21,21 +21,21 @@ const LOOKUP_TIMEOUTS: [Duration; 2] = [Duration::from_millis(100), Duration::fr
 /// The interval at which other brokers are queried for a leader change while a response is
 /// outstanding. A client that waited for its own timeout would measure that timeout instead of the
 /// cluster's recovery.
-const DOUBT_PAUSE: Duration = Duration::from_millis(250);
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The retriable error for a request that could not be sent to any broker.
-const NOBODY: ClientError = ClientError::Refused(ErrorCode::LeaderNotAvailable);
+const NO_BROKER: ClientError = ClientError::Refused(ErrorCode::LeaderNotAvailable);
 
 /// The connections and routing state of one client.
-pub(crate) struct Links {
+pub(crate) struct ClusterClient {
     /// The brokers to use for lookups. The first is tried next.
     bootstrap: Vec<String>,
     client_id: String,
-    known: BTreeMap<To, Node>,
+    routes: BTreeMap<Destination, BrokerAddress>,
     /// The connections without a request in flight, by address.
     idle: BTreeMap<String, Client>,
 }
 
-impl Links {
+impl ClusterClient {
     /// Creates a client without connecting.
     pub(crate) fn new(addresses: &str, client_id: &str) -> Self {
         let mut bootstrap: Vec<_> = addresses.split(',').map(|one| one.trim().to_owned()).collect();
@@ -43,12 +43,12 @@ impl Links {
         // broker.
         fastrand::shuffle(&mut bootstrap);
         let client_id = client_id.to_owned();
-        Self { bootstrap, client_id, known: BTreeMap::new(), idle: BTreeMap::new() }
+        Self { bootstrap, client_id, routes: BTreeMap::new(), idle: BTreeMap::new() }
     }
 
     /// Connects to the first broker that accepts a connection.
-    pub(crate) async fn any(self) -> Result<Client, ClientError> {
-        let mut connected = Err(NOBODY);
+    pub(crate) async fn connect_any(self) -> Result<Client, ClientError> {
+        let mut connected = Err(NO_BROKER);
         for address in &self.bootstrap {
             connected = Client::connect(address, &self.client_id).await;
             if connected.is_ok() {
@@ -59,87 +59,90 @@ impl Links {
     }
 
     /// Clears the cached routes, so that the next request looks up its destination again.
-    pub(crate) fn forget(&mut self) {
-        self.known.clear();
+    pub(crate) fn clear_routes(&mut self) {
+        self.routes.clear();
     }
 
     /// Like [`Client::call`], on the broker for `to`.
     pub(crate) async fn call(
         &mut self,
-        to: &To,
+        to: &Destination,
         version: i16,
         request: &Request,
     ) -> Result<Response, ClientError> {
-        let (node, mut client) = self.take(to).await?;
-        let answer = self.unless_moved(to, &node, client.call(version, request)).await.flatten();
-        self.give_back(node, client, answer.is_ok());
-        answer
+        let (node, mut client) = self.check_out(to).await?;
+        let response = self.unless_moved(to, &node, client.call(version, request)).await.flatten();
+        self.check_in(node, client, response.is_ok());
+        response
     }
 
     /// Like [`Client::produce`], on the broker for `to`.
     pub(crate) async fn produce(
         &mut self,
-        to: &To,
+        to: &Destination,
         version: i16,
         data: &ProduceRequestData,
     ) -> Result<Response, ClientError> {
-        let (node, mut client) = self.take(to).await?;
-        let answer = self.unless_moved(to, &node, client.produce(version, data)).await.flatten();
-        self.give_back(node, client, answer.is_ok());
-        answer
+        let (node, mut client) = self.check_out(to).await?;
+        let response = self.unless_moved(to, &node, client.produce(version, data)).await.flatten();
+        self.check_in(node, client, response.is_ok());
+        response
     }
 
-    /// Like [`Client::produce_in_row`], on the broker for `to`.
-    pub(crate) async fn produce_in_row(
+    /// Like [`Client::produce_pipelined`], on the broker for `to`.
+    pub(crate) async fn produce_pipelined(
         &mut self,
-        to: &To,
+        to: &Destination,
         version: i16,
         all: &[ProduceRequestData],
     ) -> Vec<Result<Response, ClientError>> {
-        let (node, mut client) = match self.take(to).await {
+        let (node, mut client) = match self.check_out(to).await {
             Ok(taken) => taken,
             Err(error) => return vec![Err(error)],
         };
-        let answers = self.unless_moved(to, &node, client.produce_in_row(version, all)).await;
-        let answers = answers.unwrap_or_else(|error| vec![Err(error)]);
-        self.give_back(node, client, answers.iter().all(Result::is_ok));
-        answers
+        let responses = self.unless_moved(to, &node, client.produce_pipelined(version, all)).await;
+        let responses = responses.unwrap_or_else(|error| vec![Err(error)]);
+        self.check_in(node, client, responses.iter().all(Result::is_ok));
+        responses
     }
 
     /// Like [`Client::fetch`], on the partition's leader. The result records that broker's id.
     pub(crate) async fn fetch(
         &mut self,
         topic: &str,
-        place: Place,
+        position: FetchPosition,
         asked_us: u64,
-    ) -> Result<Fetch, ClientError> {
-        let to = To::leader(topic, place.part.into());
-        let (node, mut client) = self.take(&to).await?;
-        let fetch = client.fetch(topic, place, asked_us);
+    ) -> Result<ObservedFetch, ClientError> {
+        let to = Destination::leader(topic, position.part.into());
+        let (node, mut client) = self.check_out(&to).await?;
+        let fetch = client.fetch(topic, position, asked_us);
         let fetch = self.unless_moved(&to, &node, fetch).await.flatten();
         let broker = usize::try_from(node.id).unwrap_or(0);
-        self.give_back(node, client, fetch.is_ok());
-        Ok(Fetch { broker, ..fetch? })
+        self.check_in(node, client, fetch.is_ok());
+        Ok(ObservedFetch { broker, ..fetch? })
     }
 
-    async fn take(&mut self, to: &To) -> Result<(Node, Client), ClientError> {
+    async fn check_out(
+        &mut self,
+        to: &Destination,
+    ) -> Result<(BrokerAddress, Client), ClientError> {
         if let [only] = &self.bootstrap[..] {
-            let node = Node { id: 0, address: only.clone() };
+            let node = BrokerAddress { id: 0, address: only.clone() };
             return self.connection(&node.address).await.map(|client| (node, client));
         }
-        if !self.known.contains_key(to) {
+        if !self.routes.contains_key(to) {
             self.look_up(to, None).await;
         }
-        let node = self.known.get(to).cloned().ok_or(NOBODY)?;
-        let client = self.connection(&node.address).await.map_err(|_| NOBODY);
-        Ok((node, client.inspect_err(|_| self.forget())?))
+        let node = self.routes.get(to).cloned().ok_or(NO_BROKER)?;
+        let client = self.connection(&node.address).await.map_err(|_| NO_BROKER);
+        Ok((node, client.inspect_err(|_| self.clear_routes())?))
     }
 
-    fn give_back(&mut self, node: Node, client: Client, is_sound: bool) {
-        if is_sound {
+    fn check_in(&mut self, node: BrokerAddress, client: Client, is_healthy: bool) {
+        if is_healthy {
             self.idle.insert(node.address, client);
         } else {
-            self.forget();
+            self.clear_routes();
         }
     }
 
@@ -154,35 +157,35 @@ impl Links {
     /// destination has moved.
     async fn unless_moved<T>(
         &mut self,
-        to: &To,
-        asked: &Node,
-        answer: impl Future<Output = T>,
+        to: &Destination,
+        target: &BrokerAddress,
+        response: impl Future<Output = T>,
     ) -> Result<T, ClientError> {
         if self.bootstrap.len() == 1 {
-            return Ok(answer.await);
+            return Ok(response.await);
         }
         let moved = async {
-            while self.known.get(to).is_none_or(|node| node == asked) {
-                sleep(DOUBT_PAUSE).await;
-                self.look_up(to, Some(&asked.address)).await;
+            while self.routes.get(to).is_none_or(|node| node == target) {
+                sleep(LEADER_CHECK_INTERVAL).await;
+                self.look_up(to, Some(&target.address)).await;
             }
         };
         tokio::select! {
             biased;
-            answer = answer => Ok(answer),
+            response = response => Ok(response),
             () = moved => Err(ClientError::Timeout),
         }
     }
 
     /// Updates the routes from the next broker that responds. The brokers are used round-robin,
     /// because one may have stale metadata for a long time.
-    async fn look_up(&mut self, to: &To, except: Option<&str>) {
-        for patience in LOOKUP_TIMEOUTS {
+    async fn look_up(&mut self, to: &Destination, except: Option<&str>) {
+        for lookup_timeout in LOOKUP_TIMEOUTS {
             for _ in 0..self.bootstrap.len() {
                 let address = self.bootstrap[0].clone();
                 self.bootstrap.rotate_left(1);
                 if except != Some(&address)
-                    && let Ok(Ok(())) = timeout(patience, self.ask(address, to)).await
+                    && let Ok(Ok(())) = timeout(lookup_timeout, self.discover(address, to)).await
                 {
                     return;
                 }
@@ -190,9 +193,9 @@ impl Links {
         }
     }
 
-    async fn ask(&mut self, address: String, to: &To) -> Result<(), ClientError> {
+    async fn discover(&mut self, address: String, to: &Destination) -> Result<(), ClientError> {
         let mut client = self.connection(&address).await?;
-        self.known.extend(discovery::ask(&mut client, to).await?);
+        self.routes.extend(discovery::look_up(&mut client, to).await?);
         self.idle.insert(address, client);
         Ok(())
     }

@@ -16,12 +16,12 @@ use kacrab_protocol::generated::{InitProducerIdRequestData, MetadataRequestData}
 use verdict_core::types::{Offset, TopicId, TopicPartition};
 use verdict_core::wire::{ApiVersionsRequest, Request, Response};
 
-use crate::{Client, ClientError, Entry};
+use crate::{Client, ClientError, ClientSecurity};
 
 /// The `ConfigResource.Type` of a topic.
 const TOPIC: i8 = 2;
 /// The `ConfigSource` of a topic-level override.
-const OF_TOPIC: i8 = 1;
+const TOPIC_CONFIG_SOURCE: i8 = 1;
 /// The ListOffsets timestamp that selects the log start offset.
 const EARLIEST: i64 = -2;
 /// The Fetch size limits for one partition and for the whole response.
@@ -30,7 +30,7 @@ const FETCH_BYTES: i32 = 48 << 20;
 
 /// The topic id and leader of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Led {
+pub struct PartitionLeader {
     /// The id of the partition's topic.
     pub topic_id: TopicId,
     /// The id of the leader, or -1 if there is none.
@@ -39,16 +39,16 @@ pub struct Led {
 
 /// The metadata of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Overview {
+pub struct ClusterMetadata {
     /// The cluster id from Metadata.
     pub cluster_id: String,
     /// Every partition, with its leader.
-    pub partitions: BTreeMap<TopicPartition, Led>,
+    pub partitions: BTreeMap<TopicPartition, PartitionLeader>,
 }
 
 /// The isolation level of a Fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Isolation {
+pub enum IsolationLevel {
     /// Returns all records up to the high watermark.
     Uncommitted,
     /// Returns the records below the last stable offset, with the list of aborted transactions.
@@ -57,7 +57,7 @@ pub enum Isolation {
 
 /// The result of a Fetch request for one partition.
 #[derive(Debug)]
-pub struct Fetched {
+pub struct FetchedPartition {
     /// The partition that was fetched.
     pub topic: TopicPartition,
     /// The partition's error code, or 0.
@@ -73,20 +73,23 @@ pub struct Fetched {
     pub batches: Bytes,
 }
 
-impl Overview {
+impl ClusterMetadata {
     /// Returns a partition that has no leader and therefore cannot be read now, if there is one.
     pub fn without_leader(&self) -> Option<&TopicPartition> {
-        self.partitions.iter().find(|(_, led)| led.leader < 0).map(|(topic, _)| topic)
+        self.partitions
+            .iter()
+            .find(|(_, partition_leader)| partition_leader.leader < 0)
+            .map(|(topic, _)| topic)
     }
 }
 
 /// A client that reads from a cluster.
-pub struct Source {
+pub struct ClusterReader {
     bootstrap: String,
     client_id: &'static str,
-    entry: Entry,
+    security: ClientSecurity,
     brokers: BTreeMap<i32, String>,
-    open: BTreeMap<String, Client>,
+    connections: BTreeMap<String, Client>,
     /// The highest version of each API on the bootstrap broker. All brokers are assumed to support
     /// it.
     versions: BTreeMap<i16, i16>,
@@ -94,19 +97,19 @@ pub struct Source {
     pub features: BTreeMap<String, i16>,
 }
 
-impl Source {
+impl ClusterReader {
     /// Connects to the bootstrap broker and reads its API versions and feature levels.
     pub async fn connect(
         bootstrap: &str,
-        entry: &Entry,
+        security: &ClientSecurity,
         client_id: &'static str,
     ) -> Result<Self, ClientError> {
         let mut source = Self {
             bootstrap: bootstrap.to_owned(),
             client_id,
-            entry: entry.clone(),
+            security: security.clone(),
             brokers: BTreeMap::new(),
-            open: BTreeMap::new(),
+            connections: BTreeMap::new(),
             versions: BTreeMap::new(),
             features: BTreeMap::new(),
         };
@@ -115,14 +118,16 @@ impl Source {
             client_software_version: KafkaString::from(env!("CARGO_PKG_VERSION").to_owned()),
             ..ApiVersionsRequest::default()
         });
-        let answer = match source.call(None, 3, &request).await? {
+        let response = match source.call(None, 3, &request).await? {
             // A broker that does not support version 3 lists its versions in a version 0 response.
-            Response::ApiVersions(answer) | Response::ApiVersionsUnsupported(answer) => answer,
+            Response::ApiVersions(response) | Response::ApiVersionsUnsupported(response) => {
+                response
+            }
             other => return Err(unexpected(&other)),
         };
         source.versions =
-            answer.api_keys.iter().map(|api| (api.api_key, api.max_version)).collect();
-        source.features = answer
+            response.api_keys.iter().map(|api| (api.api_key, api.max_version)).collect();
+        source.features = response
             .finalized_features
             .iter()
             .map(|feature| (feature.name.to_string(), feature.max_version_level))
@@ -144,40 +149,40 @@ impl Source {
     ) -> Result<Response, ClientError> {
         let address =
             broker.and_then(|id| self.brokers.get(&id)).unwrap_or(&self.bootstrap).clone();
-        let mut client = match self.open.remove(&address) {
+        let mut client = match self.connections.remove(&address) {
             Some(client) => client,
-            None => Client::connect_by(&self.entry, &address, self.client_id).await?,
+            None => Client::connect_with_security(&self.security, &address, self.client_id).await?,
         };
         // After an error the connection is unusable, so it is not put back.
-        let answer = client.call(version, request).await?;
-        self.open.insert(address, client);
-        Ok(answer)
+        let response = client.call(version, request).await?;
+        self.connections.insert(address, client);
+        Ok(response)
     }
 
     /// Fetches the metadata of all topics.
-    pub async fn overview(&mut self) -> Result<Overview, ClientError> {
+    pub async fn metadata(&mut self) -> Result<ClusterMetadata, ClientError> {
         let data = MetadataRequestData::default().with_topics(None);
         let request = Request::Metadata(data);
         let version = self.version(&request, 12);
-        let Response::Metadata(answer) = self.call(None, version, &request).await? else {
+        let Response::Metadata(response) = self.call(None, version, &request).await? else {
             return Err(ClientError::Protocol(
                 "unexpected response type for a Metadata request".to_owned(),
             ));
         };
-        if answer.brokers.is_empty() {
+        if response.brokers.is_empty() {
             // The broker has just started, and its topics would appear to be deleted.
             return Err(ClientError::Protocol(
                 "the broker has not loaded the cluster metadata yet".to_owned(),
             ));
         }
-        let cluster_id = answer.cluster_id.map(|id| id.to_string()).unwrap_or_default();
-        self.brokers = answer
+        let cluster_id = response.cluster_id.map(|id| id.to_string()).unwrap_or_default();
+        self.brokers = response
             .brokers
             .iter()
             .map(|broker| (broker.node_id, format!("{}:{}", broker.host, broker.port)))
             .collect();
         let mut partitions = BTreeMap::new();
-        for topic in &answer.topics {
+        for topic in &response.topics {
             let Some(name) = topic.name.as_ref().filter(|_| topic.error_code == 0) else {
                 continue;
             };
@@ -187,11 +192,14 @@ impl Source {
                 id => id,
             };
             for partition in &topic.partitions {
-                let led = Led { topic_id, leader: partition.leader_id };
-                partitions.insert(TopicPartition::new(&*name, partition.partition_index), led);
+                let partition_leader = PartitionLeader { topic_id, leader: partition.leader_id };
+                partitions.insert(
+                    TopicPartition::new(&*name, partition.partition_index),
+                    partition_leader,
+                );
             }
         }
-        Ok(Overview { cluster_id, partitions })
+        Ok(ClusterMetadata { cluster_id, partitions })
     }
 
     /// Fetches with `read_uncommitted` from partitions that one broker leads.
@@ -200,8 +208,8 @@ impl Source {
         broker: i32,
         wanted: &[(TopicPartition, Offset)],
         wait_ms: i32,
-    ) -> Result<Vec<Fetched>, ClientError> {
-        self.fetch_as(broker, wanted, wait_ms, Isolation::Uncommitted).await
+    ) -> Result<Vec<FetchedPartition>, ClientError> {
+        self.fetch_as(broker, wanted, wait_ms, IsolationLevel::Uncommitted).await
     }
 
     /// Like [`Self::fetch`], with the given isolation level.
@@ -210,8 +218,8 @@ impl Source {
         broker: i32,
         wanted: &[(TopicPartition, Offset)],
         wait_ms: i32,
-        isolation: Isolation,
-    ) -> Result<Vec<Fetched>, ClientError> {
+        isolation: IsolationLevel,
+    ) -> Result<Vec<FetchedPartition>, ClientError> {
         let mut topics: BTreeMap<&str, Vec<FetchPartition>> = BTreeMap::new();
         for (topic, offset) in wanted {
             let partition = FetchPartition::default()
@@ -232,24 +240,24 @@ impl Source {
             .with_max_wait_ms(wait_ms)
             .with_min_bytes(1)
             .with_max_bytes(FETCH_BYTES)
-            .with_isolation_level(i8::from(isolation == Isolation::Committed))
+            .with_isolation_level(i8::from(isolation == IsolationLevel::Committed))
             .with_session_epoch(-1)
             .with_topics(topics.collect());
         let request = Request::Fetch(data);
         // The last version that identifies topics by name.
         let version = self.version(&request, 12);
-        let Response::Fetch(answer) = self.call(Some(broker), version, &request).await? else {
+        let Response::Fetch(response) = self.call(Some(broker), version, &request).await? else {
             return Err(ClientError::Protocol(
                 "unexpected response type for a Fetch request".to_owned(),
             ));
         };
         let mut fetched = Vec::new();
-        for (topic, records) in answer.data.responses.into_iter().zip(answer.records) {
+        for (topic, records) in response.data.responses.into_iter().zip(response.records) {
             let name = topic.topic.to_string();
             for (partition, parts) in topic.partitions.into_iter().zip(records) {
                 let mut batches = BytesMut::with_capacity(parts.iter().map(Bytes::len).sum());
                 parts.iter().for_each(|part| batches.extend_from_slice(part));
-                fetched.push(Fetched {
+                fetched.push(FetchedPartition {
                     topic: TopicPartition::new(&*name, partition.partition_index),
                     error_code: partition.error_code,
                     high_watermark: partition.high_watermark,
@@ -277,19 +285,20 @@ impl Source {
             .with_partition_index(topic.partition)
             .with_current_leader_epoch(-1)
             .with_timestamp(EARLIEST);
-        let asked = ListOffsetsTopic::default()
+        let requested = ListOffsetsTopic::default()
             .with_name(topic.topic.to_kafka())
             .with_partitions(vec![partition]);
-        let data = ListOffsetsRequestData::default().with_replica_id(-1).with_topics(vec![asked]);
+        let data =
+            ListOffsetsRequestData::default().with_replica_id(-1).with_topics(vec![requested]);
         let request = Request::ListOffsets(data);
         let version = self.version(&request, 5);
-        let Response::ListOffsets(answer) = self.call(Some(broker), version, &request).await?
+        let Response::ListOffsets(response) = self.call(Some(broker), version, &request).await?
         else {
             return Err(ClientError::Protocol(
                 "unexpected response type for a ListOffsets request".to_owned(),
             ));
         };
-        let found = answer.topics.first().and_then(|topic| topic.partitions.first());
+        let found = response.topics.first().and_then(|topic| topic.partitions.first());
         match found {
             Some(found) if found.error_code == 0 => Ok(found.offset),
             Some(found) => Err(ClientError::Refused(found.error_code.into())),
@@ -308,17 +317,17 @@ impl Source {
         let data = DescribeConfigsRequestData::default().with_resources(vec![resource]);
         let request = Request::DescribeConfigs(data);
         let version = self.version(&request, 4);
-        let Response::DescribeConfigs(answer) = self.call(None, version, &request).await? else {
+        let Response::DescribeConfigs(response) = self.call(None, version, &request).await? else {
             return Err(ClientError::Protocol(
                 "unexpected response type for a DescribeConfigs request".to_owned(),
             ));
         };
-        if let Some(refused) = answer.results.iter().find(|result| result.error_code != 0) {
-            return Err(ClientError::Refused(refused.error_code.into()));
+        if let Some(failed) = response.results.iter().find(|result| result.error_code != 0) {
+            return Err(ClientError::Refused(failed.error_code.into()));
         }
-        let results = answer.results.iter().flat_map(|result| &result.configs);
-        let given = results.filter(|config| config.config_source == OF_TOPIC);
-        Ok(given
+        let results = response.results.iter().flat_map(|result| &result.configs);
+        let overrides = results.filter(|config| config.config_source == TOPIC_CONFIG_SOURCE);
+        Ok(overrides
             .filter_map(|config| {
                 Some((config.name.to_string(), config.value.as_ref()?.to_string()))
             })
@@ -335,8 +344,12 @@ impl Source {
         let request = Request::InitProducerId(data);
         let version = self.version(&request, 4);
         match self.call(None, version, &request).await? {
-            Response::InitProducerId(answer) if answer.error_code == 0 => Ok(answer.producer_id),
-            Response::InitProducerId(answer) => Err(ClientError::Refused(answer.error_code.into())),
+            Response::InitProducerId(response) if response.error_code == 0 => {
+                Ok(response.producer_id)
+            }
+            Response::InitProducerId(response) => {
+                Err(ClientError::Refused(response.error_code.into()))
+            }
             other => Err(unexpected(&other)),
         }
     }
@@ -371,12 +384,14 @@ mod tests {
 
     #[test]
     fn partition_without_leader_is_found() {
-        let led = |leader| Led { topic_id: TopicId(5), leader };
-        let topics =
-            [(TopicPartition::new("t", 0), led(1)), (TopicPartition::new("t", 1), led(-1))];
-        let mut overview = Overview { cluster_id: String::new(), partitions: topics.into() };
-        assert_eq!(overview.without_leader(), Some(&TopicPartition::new("t", 1)));
-        overview.partitions.remove(&TopicPartition::new("t", 1));
-        assert_eq!(overview.without_leader(), None);
+        let partition_leader = |leader| PartitionLeader { topic_id: TopicId(5), leader };
+        let topics = [
+            (TopicPartition::new("t", 0), partition_leader(1)),
+            (TopicPartition::new("t", 1), partition_leader(-1)),
+        ];
+        let mut metadata = ClusterMetadata { cluster_id: String::new(), partitions: topics.into() };
+        assert_eq!(metadata.without_leader(), Some(&TopicPartition::new("t", 1)));
+        metadata.partitions.remove(&TopicPartition::new("t", 1));
+        assert_eq!(metadata.without_leader(), None);
     }
 }

@@ -14,14 +14,14 @@ const METADATA_VERSION: i16 = 9;
 
 /// The destination of a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum To {
+pub(crate) enum Destination {
     /// The leader of this partition of this topic.
     Leader(String, i32),
     /// The coordinator of this transactional id.
     Coordinator(String),
 }
 
-impl To {
+impl Destination {
     pub(crate) fn leader(topic: &str, partition: i32) -> Self {
         Self::Leader(topic.to_owned(), partition)
     }
@@ -29,12 +29,12 @@ impl To {
 
 /// The id and address of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Node {
+pub(super) struct BrokerAddress {
     pub(super) id: i32,
     pub(super) address: String,
 }
 
-impl Node {
+impl BrokerAddress {
     fn new(id: i32, host: &KafkaString, port: i32) -> Option<Self> {
         let address = listeners::address(&(host.as_str().to_owned(), port.try_into().ok()?));
         Some(Self { id, address })
@@ -52,14 +52,17 @@ pub(super) fn find_coordinator(transactional_id: &str) -> Request {
 
 /// Queries a broker for a destination. For a leader, returns all partitions of the topic that have
 /// one.
-pub(super) async fn ask(client: &mut Client, to: &To) -> Result<Vec<(To, Node)>, ClientError> {
+pub(super) async fn look_up(
+    client: &mut Client,
+    to: &Destination,
+) -> Result<Vec<(Destination, BrokerAddress)>, ClientError> {
     let id = match to {
-        To::Leader(topic, _) => return leaders(client, topic).await,
-        To::Coordinator(id) => id,
+        Destination::Leader(topic, _) => return leaders(client, topic).await,
+        Destination::Coordinator(id) => id,
     };
     match client.call(FIND_COORDINATOR_VERSION, &find_coordinator(id)).await? {
         Response::FindCoordinator(found) => {
-            let node = Node::new(found.node_id, &found.host, found.port);
+            let node = BrokerAddress::new(found.node_id, &found.host, found.port);
             let node = node.filter(|_| found.error_code == 0);
             Ok(node.map(|node| (to.clone(), node)).into_iter().collect())
         }
@@ -67,20 +70,24 @@ pub(super) async fn ask(client: &mut Client, to: &To) -> Result<Vec<(To, Node)>,
     }
 }
 
-async fn leaders(client: &mut Client, topic: &str) -> Result<Vec<(To, Node)>, ClientError> {
+async fn leaders(
+    client: &mut Client,
+    topic: &str,
+) -> Result<Vec<(Destination, BrokerAddress)>, ClientError> {
     let name = KafkaString::from(topic.to_owned());
     let request = MetadataRequestData::default()
         .with_topics(Some(vec![MetadataRequestTopic::default().with_name(Some(name))]))
         .with_allow_auto_topic_creation(false);
-    let answer = match client.call(METADATA_VERSION, &Request::Metadata(request)).await? {
-        Response::Metadata(answer) => answer,
+    let response = match client.call(METADATA_VERSION, &Request::Metadata(request)).await? {
+        Response::Metadata(response) => response,
         other => return Err(unexpected(&other)),
     };
-    let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-    let led = partitions.filter_map(|partition| {
-        let broker = answer.brokers.iter().find(|broker| broker.node_id == partition.leader_id)?;
-        let node = Node::new(broker.node_id, &broker.host, broker.port)?;
-        Some((To::leader(topic, partition.partition_index), node))
+    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    let leaders = partitions.filter_map(|partition| {
+        let broker =
+            response.brokers.iter().find(|broker| broker.node_id == partition.leader_id)?;
+        let node = BrokerAddress::new(broker.node_id, &broker.host, broker.port)?;
+        Some((Destination::leader(topic, partition.partition_index), node))
     });
-    Ok(led.collect())
+    Ok(leaders.collect())
 }

@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::fetch_request::{FetchPartition, FetchRequestData, FetchTopic};
 use verdict_core::wire::{Request, Response};
-use verdict_judge::history::{Fetch, Part, parse_batches};
+use verdict_judge::history::{ObservedFetch, PartitionNumber, parse_batches};
 
 use super::{Client, ClientError, check, unexpected};
 
@@ -13,9 +13,9 @@ const FETCH_VERSION: i16 = 12;
 
 /// The partition, offset and isolation level of a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct FetchPosition {
     /// The partition.
-    pub part: Part,
+    pub part: PartitionNumber,
     /// The fetch offset.
     pub from: i64,
     /// Whether the isolation level is `read_committed`.
@@ -31,30 +31,30 @@ impl Client {
     pub async fn fetch(
         &mut self,
         topic: &str,
-        place: Place,
+        position: FetchPosition,
         asked_us: u64,
-    ) -> Result<Fetch, ClientError> {
-        let request = Request::Fetch(request(topic, place));
-        let mut answer = match self.call(FETCH_VERSION, &request).await? {
-            Response::Fetch(answer) => answer,
+    ) -> Result<ObservedFetch, ClientError> {
+        let request = Request::Fetch(request(topic, position));
+        let mut response = match self.call(FETCH_VERSION, &request).await? {
+            Response::Fetch(response) => response,
             other => return Err(unexpected(&other)),
         };
-        check(answer.data.error_code)?;
-        let data = answer.data.responses.pop().and_then(|mut topic| topic.partitions.pop());
+        check(response.data.error_code)?;
+        let data = response.data.responses.pop().and_then(|mut topic| topic.partitions.pop());
         let data = data.ok_or_else(|| {
             ClientError::Protocol("the Fetch response does not contain the partition".to_owned())
         })?;
         check(data.error_code)?;
-        let parts = answer.records.pop().and_then(|mut topic| topic.pop()).unwrap_or_default();
+        let parts = response.records.pop().and_then(|mut topic| topic.pop()).unwrap_or_default();
         let batches = parse_batches(joined(&parts)).ok_or_else(|| {
             ClientError::Protocol("the Fetch response contains a corrupt batch".to_owned())
         })?;
         let aborted = data.aborted_transactions.iter().flatten();
-        Ok(Fetch {
+        Ok(ObservedFetch {
             broker: 0,
-            part: place.part,
-            committed: place.committed,
-            from: place.from,
+            part: position.part,
+            committed: position.committed,
+            from: position.from,
             asked_us,
             high_watermark: data.high_watermark,
             last_stable: data.last_stable_offset,
@@ -66,11 +66,11 @@ impl Client {
     }
 }
 
-fn request(topic: &str, place: Place) -> FetchRequestData {
+fn request(topic: &str, position: FetchPosition) -> FetchRequestData {
     let partition = FetchPartition::default()
-        .with_partition(i32::from(place.part))
+        .with_partition(i32::from(position.part))
         .with_current_leader_epoch(-1)
-        .with_fetch_offset(place.from)
+        .with_fetch_offset(position.from)
         .with_last_fetched_epoch(-1)
         .with_log_start_offset(-1)
         .with_partition_max_bytes(1_048_576);
@@ -82,7 +82,7 @@ fn request(topic: &str, place: Place) -> FetchRequestData {
         .with_max_wait_ms(0)
         .with_min_bytes(0)
         .with_max_bytes(8_388_608)
-        .with_isolation_level(i8::from(place.committed))
+        .with_isolation_level(i8::from(position.committed))
         .with_session_epoch(-1)
         .with_topics(vec![topic])
 }
@@ -95,6 +95,6 @@ fn joined(parts: &[Bytes]) -> Bytes {
 
 /// Returns the offset after the last fetched batch, or the fetch offset if there is none.
 #[must_use]
-pub fn end(fetch: &Fetch) -> i64 {
+pub fn next_offset(fetch: &ObservedFetch) -> i64 {
     fetch.batches.last().map_or(fetch.from, |batch| batch.last + 1)
 }

@@ -4,30 +4,32 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{fmt, io};
 
 use tokio::time::Instant;
-use verdict_judge::history::{ClientId, Entry, Event, Fetch, History, Outcome, Txn, deliver};
+use verdict_judge::history::{
+    ClientId, Event, History, HistoryEntry, ObservedFetch, OpOutcome, TxnNumber, deliver,
+};
 use verdict_judge::oracles::{self, Violation};
 
 /// A history that several clients write concurrently.
 #[derive(Clone)]
-pub struct Recorder {
+pub struct HistoryRecorder {
     start: Instant,
-    shared: Arc<Mutex<Shared>>,
+    shared: Arc<Mutex<RecorderState>>,
 }
 
 #[derive(Default)]
-struct Shared {
+struct RecorderState {
     history: History,
     last_app: u64,
-    last_txn: Txn,
+    last_txn: TxnNumber,
 }
 
-impl Default for Recorder {
+impl Default for HistoryRecorder {
     fn default() -> Self {
         Self { start: Instant::now(), shared: Arc::default() }
     }
 }
 
-impl Recorder {
+impl HistoryRecorder {
     /// Returns the microseconds since the start of the history.
     #[must_use]
     pub fn now_us(&self) -> u64 {
@@ -54,7 +56,7 @@ impl Recorder {
 
     /// Allocates a transaction number.
     #[must_use]
-    pub fn next_txn(&self) -> Txn {
+    pub fn next_txn(&self) -> TxnNumber {
         let mut shared = self.shared();
         shared.last_txn += 1;
         shared.last_txn
@@ -64,9 +66,9 @@ impl Recorder {
     ///
     /// # Errors
     /// The violations that were found.
-    pub fn judge(&self) -> Result<Summary, Vec<Violation>> {
+    pub fn judge(&self) -> Result<HistorySummary, Vec<Violation>> {
         let shared = self.shared();
-        let violations = oracles::judge(&shared.history);
+        let violations = oracles::check_history(&shared.history);
         if violations.is_empty() { Ok(summary(&shared.history)) } else { Err(violations) }
     }
 
@@ -81,20 +83,20 @@ impl Recorder {
 
     /// Calls `visit` for each entry from index `start` on, and returns the index after the last
     /// entry.
-    pub fn each_from(&self, place: usize, show: impl FnMut(&Entry)) -> usize {
+    pub fn each_from(&self, start: usize, visit: impl FnMut(&HistoryEntry)) -> usize {
         let entries = &self.shared().history.entries;
-        entries.iter().skip(place).for_each(show);
+        entries.iter().skip(start).for_each(visit);
         entries.len()
     }
 
-    fn shared(&self) -> MutexGuard<'_, Shared> {
+    fn shared(&self) -> MutexGuard<'_, RecorderState> {
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// The operation counts of a history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Summary {
+pub struct HistorySummary {
     /// Transactions whose commit was acknowledged.
     pub committed: usize,
     /// Transactions whose abort was acknowledged.
@@ -108,7 +110,7 @@ pub struct Summary {
     pub fetches: usize,
 }
 
-impl fmt::Display for Summary {
+impl fmt::Display for HistorySummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { committed, aborted, unknown, records, fetches } = self;
         write!(
@@ -120,17 +122,17 @@ impl fmt::Display for Summary {
 }
 
 /// Counts the operations of a history.
-pub fn summary(history: &History) -> Summary {
-    let mut summary = Summary::default();
+pub fn summary(history: &History) -> HistorySummary {
+    let mut summary = HistorySummary::default();
     let mut begun = 0_usize;
     for entry in &history.entries {
         match &entry.event {
             Event::Begun { .. } => begun += 1,
-            Event::Ended { commit: true, outcome: Outcome::Ok, .. } => summary.committed += 1,
-            Event::Ended { commit: false, outcome: Outcome::Ok, .. } => summary.aborted += 1,
+            Event::Ended { commit: true, outcome: OpOutcome::Ok, .. } => summary.committed += 1,
+            Event::Ended { commit: false, outcome: OpOutcome::Ok, .. } => summary.aborted += 1,
             Event::Fetched(fetch) => {
                 summary.fetches += 1;
-                summary.records += shown_at_the_end(fetch);
+                summary.records += final_visible_records(fetch);
             }
             _ => {}
         }
@@ -139,7 +141,7 @@ pub fn summary(history: &History) -> Summary {
     summary
 }
 
-fn shown_at_the_end(fetch: &Fetch) -> usize {
+fn final_visible_records(fetch: &ObservedFetch) -> usize {
     if fetch.is_final && fetch.committed { deliver(fetch).len() } else { 0 }
 }
 
@@ -147,21 +149,21 @@ fn shown_at_the_end(fetch: &Fetch) -> usize {
 mod tests {
     use super::*;
 
-    fn transaction(recorder: &Recorder, outcome: Outcome) -> u64 {
+    fn transaction(recorder: &HistoryRecorder, outcome: OpOutcome) -> u64 {
         let txn = recorder.next_txn();
         let app = recorder.next_apps(1)[0];
         recorder.note(1, Event::Begun { txn, id: 1 });
         let (part, pid, epoch, sequence) = (0, 7, 0, 0);
         recorder.note(1, Event::Sent { app, part, txn: Some(txn), pid, epoch, sequence });
-        recorder.note(1, Event::SendEnded { app, outcome: Outcome::Ok, offset: Some(0) });
+        recorder.note(1, Event::SendEnded { app, outcome: OpOutcome::Ok, offset: Some(0) });
         recorder.note(1, Event::EndAsked { txn, commit: true });
         recorder.note(1, Event::Ended { txn, commit: true, outcome });
         app
     }
 
-    fn empty_log(recorder: &Recorder) {
+    fn empty_log(recorder: &HistoryRecorder) {
         for committed in [false, true] {
-            let fetch = Fetch {
+            let fetch = ObservedFetch {
                 broker: 0,
                 part: 0,
                 committed,
@@ -180,8 +182,8 @@ mod tests {
 
     #[test]
     fn lost_acknowledged_record_is_a_violation() {
-        let recorder = Recorder::default();
-        transaction(&recorder, Outcome::Ok);
+        let recorder = HistoryRecorder::default();
+        transaction(&recorder, OpOutcome::Ok);
         empty_log(&recorder);
         let violations = recorder.judge().expect_err("lost");
         assert!(violations.iter().all(|violation| violation.oracle == 1), "{violations:?}");
@@ -189,17 +191,17 @@ mod tests {
 
     #[test]
     fn history_without_violations_is_summarized() {
-        let recorder = Recorder::default();
+        let recorder = HistoryRecorder::default();
         let txn = recorder.next_txn();
         recorder.note(1, Event::Begun { txn, id: 1 });
         empty_log(&recorder);
-        let expected = Summary { unknown: 1, fetches: 2, ..Summary::default() };
+        let expected = HistorySummary { unknown: 1, fetches: 2, ..HistorySummary::default() };
         assert_eq!(recorder.judge(), Ok(expected));
     }
 
     #[test]
     fn application_ids_ascend() {
-        let recorder = Recorder::default();
+        let recorder = HistoryRecorder::default();
         assert_eq!(recorder.next_apps(2), [1, 2]);
         assert_eq!(recorder.next_apps(1), [3]);
     }

@@ -31,24 +31,24 @@ use tokio::net::TcpStream;
 use verdict_core::wire::{Request, Response, WireError, client};
 use verdict_transport::framing::{FrameError, FrameReader};
 
-pub(crate) use self::cluster_client::Links;
-pub use self::fetch::{Place, end};
-pub use self::producer::{Kind, Producer, Protocol};
+pub(crate) use self::cluster_client::ClusterClient;
+pub use self::fetch::{FetchPosition, next_offset};
+pub use self::producer::{Producer, ProducerOptions, TxnProtocol};
 #[cfg(not(madsim))]
-pub use self::sasl::Login;
+pub use self::sasl::SaslCredentials;
 #[cfg(not(madsim))]
-pub use self::security::Entry;
+pub use self::security::ClientSecurity;
 #[cfg(not(madsim))]
-pub use self::security::Greeting;
+pub use self::security::SaslClientAuthenticator;
 
 /// The timeout for connecting, and the default timeout for a request.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of a response.
-const ANSWER_MAX_BYTES: usize = 100 * 1024 * 1024;
+const RESPONSE_MAX_BYTES: usize = 100 * 1024 * 1024;
 /// The maximum number of attempts for a request that fails with a retriable error.
 const ATTEMPTS_MAX: usize = 500;
 /// The backoff between attempts.
-const ATTEMPT_PAUSE: Duration = Duration::from_millis(20);
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 const PRODUCE: i16 = 0;
 
@@ -94,7 +94,7 @@ pub fn check(code: i16) -> Result<(), ClientError> {
 }
 
 /// Returns whether the request had no effect and may succeed if it is retried.
-fn is_for_now(error: &ClientError) -> bool {
+fn is_retriable(error: &ClientError) -> bool {
     use ErrorCode::{
         ConcurrentTransactions, CoordinatorLoadInProgress, CoordinatorNotAvailable,
         LeaderNotAvailable, NotCoordinator, NotEnoughReplicas, NotLeaderOrFollower,
@@ -117,17 +117,17 @@ fn is_for_now(error: &ClientError) -> bool {
 }
 
 /// The byte stream of a connection.
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+trait ClientStream: AsyncRead + AsyncWrite + Unpin + Send {}
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> ClientStream for S {}
 
 /// A connection to a broker.
 pub struct Client {
-    stream: Box<dyn Stream>,
+    stream: Box<dyn ClientStream>,
     frames: FrameReader,
     client_id: String,
     correlation_id: i32,
     /// The request timeout, after which the outcome is unknown.
-    patience: Duration,
+    request_timeout: Duration,
 }
 
 impl Client {
@@ -140,7 +140,7 @@ impl Client {
             .await
             .map_err(|_| ClientError::Timeout)??;
         stream.set_nodelay(true)?;
-        Ok(Self::over(Box::new(stream), client_id))
+        Ok(Self::from_stream(Box::new(stream), client_id))
     }
 
     /// Connects with the given TLS and SASL configuration.
@@ -148,42 +148,42 @@ impl Client {
     /// # Errors
     /// As for [`Self::connect`], and if the TLS handshake or authentication fails.
     #[cfg(not(madsim))]
-    pub async fn connect_by(
-        entry: &Entry,
+    pub async fn connect_with_security(
+        security: &ClientSecurity,
         address: &str,
         client_id: &str,
     ) -> Result<Self, ClientError> {
         let connect = async {
             let stream = TcpStream::connect(address).await?;
             stream.set_nodelay(true)?;
-            entry.encrypt(stream, address).await
+            security.encrypt(stream, address).await
         };
         let stream = tokio::time::timeout(CALL_TIMEOUT, connect).await;
-        let mut client = Self::over(stream.map_err(|_| ClientError::Timeout)??, client_id);
-        if let Some(login) = &entry.login {
-            let mut greeting = Greeting::begin(login)?;
-            while let Some((version, request)) = greeting.next() {
-                let answer = client.call(version, &request).await?;
-                greeting.take(&answer).map_err(ClientError::Protocol)?;
+        let mut client = Self::from_stream(stream.map_err(|_| ClientError::Timeout)??, client_id);
+        if let Some(credentials) = &security.login {
+            let mut authenticator = SaslClientAuthenticator::begin(credentials)?;
+            while let Some((version, request)) = authenticator.next_request() {
+                let response = client.call(version, &request).await?;
+                authenticator.on_response(&response).map_err(ClientError::Protocol)?;
             }
         }
         Ok(client)
     }
 
-    fn over(stream: Box<dyn Stream>, client_id: &str) -> Self {
+    fn from_stream(stream: Box<dyn ClientStream>, client_id: &str) -> Self {
         Self {
             stream,
-            frames: FrameReader::new(ANSWER_MAX_BYTES),
+            frames: FrameReader::new(RESPONSE_MAX_BYTES),
             client_id: client_id.to_owned(),
             correlation_id: 0,
-            patience: CALL_TIMEOUT,
+            request_timeout: CALL_TIMEOUT,
         }
     }
 
     /// Sets the timeout for subsequent requests.
     #[cfg(not(madsim))]
-    pub const fn be_patient(&mut self, patience: Duration) {
-        self.patience = patience;
+    pub const fn set_request_timeout(&mut self, request_timeout: Duration) {
+        self.request_timeout = request_timeout;
     }
 
     /// Returns whether the connection is still open and has received nothing since the last
@@ -225,7 +225,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Self::call`] for each element.
-    pub async fn produce_in_row(
+    pub async fn produce_pipelined(
         &mut self,
         version: i16,
         all: &[ProduceRequestData],
@@ -240,22 +240,22 @@ impl Client {
                 Err(error) => return vec![Err(error.into())],
             }
         }
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         if let Err(error) = self.stream.write_all(&frames).await {
             return vec![Err(error.into())];
         }
         for correlation_id in (first + 1..).take(all.len()) {
-            let answer = tokio::time::timeout(self.patience, self.answer()).await;
-            let answer = answer.unwrap_or(Err(ClientError::Timeout));
-            let answer =
-                answer.and_then(|answer| decoded(PRODUCE, version, answer, correlation_id));
-            let is_last = answer.is_err();
-            answers.push(answer);
+            let response = tokio::time::timeout(self.request_timeout, self.read_frame()).await;
+            let response = response.unwrap_or(Err(ClientError::Timeout));
+            let response = response
+                .and_then(|response| decode_response(PRODUCE, version, response, correlation_id));
+            let is_last = response.is_err();
+            responses.push(response);
             if is_last {
                 break;
             }
         }
-        answers
+        responses
     }
 
     /// Sends one frame, including its length prefix, and reads the response.
@@ -265,32 +265,32 @@ impl Client {
         version: i16,
         frame: Bytes,
     ) -> Result<Response, ClientError> {
-        let answer = tokio::time::timeout(self.patience, self.round_trip(&frame)).await;
-        let answer = answer.map_err(|_| ClientError::Timeout)??;
-        decoded(api_key, version, answer, self.correlation_id)
+        let response = tokio::time::timeout(self.request_timeout, self.round_trip(&frame)).await;
+        let response = response.map_err(|_| ClientError::Timeout)??;
+        decode_response(api_key, version, response, self.correlation_id)
     }
 
     async fn round_trip(&mut self, frame: &[u8]) -> Result<Bytes, ClientError> {
         self.stream.write_all(frame).await?;
         self.stream.flush().await?;
-        self.answer().await
+        self.read_frame().await
     }
 
-    async fn answer(&mut self) -> Result<Bytes, ClientError> {
+    async fn read_frame(&mut self) -> Result<Bytes, ClientError> {
         let length = self.frames.length(&mut self.stream).await?.ok_or(ClientError::Closed)?;
         Ok(self.frames.body(&mut self.stream, length).await?)
     }
 }
 
 /// Decodes a response and checks its correlation id.
-fn decoded(
+fn decode_response(
     api_key: i16,
     version: i16,
     answer: Bytes,
     correlation_id: i32,
 ) -> Result<Response, ClientError> {
-    let (answered, response) = client::decode_response(api_key, version, answer)?;
-    if answered != correlation_id {
+    let (received_id, response) = client::decode_response(api_key, version, answer)?;
+    if received_id != correlation_id {
         return Err(ClientError::Protocol("the response has the wrong correlation id".to_owned()));
     }
     Ok(response)

@@ -11,16 +11,16 @@ use kacrab_protocol::generated::{
 use verdict_core::wire::{Request, Response};
 use verdict_transport::clock;
 
-use super::batch::{self, Writer};
+use super::batch::{self, BatchProducer};
 use super::{
-    ATTEMPT_PAUSE, ATTEMPTS_MAX, Client, ClientError, Links, check, discovery, is_for_now,
-    unexpected,
+    ATTEMPTS_MAX, Client, ClientError, ClusterClient, RETRY_BACKOFF, check, discovery,
+    is_retriable, unexpected,
 };
-use crate::discovery::{FIND_COORDINATOR_VERSION, To};
+use crate::discovery::{Destination, FIND_COORDINATOR_VERSION};
 
 /// The version of the transaction protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Protocol {
+pub enum TxnProtocol {
     /// The client adds partitions explicitly, and the epoch changes only with InitProducerId.
     V1,
     /// KIP-890: Produce adds partitions implicitly, and each transaction has its own epoch.
@@ -28,7 +28,7 @@ pub enum Protocol {
 }
 
 /// The versions of InitProducerId, Produce and EndTxn for each protocol.
-impl Protocol {
+impl TxnProtocol {
     const fn versions(self) -> (i16, i16, i16) {
         match self {
             Self::V1 => (4, 11, 3),
@@ -39,9 +39,9 @@ impl Protocol {
 
 /// The options of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Kind {
+pub struct ProducerOptions {
     /// The transaction protocol.
-    pub protocol: Protocol,
+    pub protocol: TxnProtocol,
     /// Whether a request whose response was lost is resent over a new connection. Real clients do
     /// this and rely on the broker to deduplicate.
     pub resends: bool,
@@ -51,10 +51,10 @@ pub struct Kind {
 
 /// A producer with a transactional id.
 pub struct Producer {
-    links: Links,
-    coordinator: To,
+    cluster: ClusterClient,
+    coordinator: Destination,
     transactional_id: String,
-    kind: Kind,
+    options: ProducerOptions,
     producer_id: i64,
     producer_epoch: i16,
     /// The next sequence for each topic and partition.
@@ -70,9 +70,9 @@ macro_rules! retry {
         loop {
             attempts += 1;
             match $attempt {
-                Err(error) if is_for_now(&error) && attempts < ATTEMPTS_MAX => {
-                    $links.forget();
-                    tokio::time::sleep(ATTEMPT_PAUSE).await;
+                Err(error) if is_retriable(&error) && attempts < ATTEMPTS_MAX => {
+                    $links.clear_routes();
+                    tokio::time::sleep(RETRY_BACKOFF).await;
                 }
                 other => break other,
             }
@@ -86,10 +86,10 @@ macro_rules! retry_and_resend {
     ($producer:ident, $attempt:expr) => {{
         let mut reconnects = 0;
         loop {
-            match retry!($producer.links, $attempt) {
+            match retry!($producer.cluster, $attempt) {
                 Err(error) if $producer.may_resend(&error) && reconnects < ATTEMPTS_MAX => {
                     reconnects += 1;
-                    tokio::time::sleep(ATTEMPT_PAUSE).await;
+                    tokio::time::sleep(RETRY_BACKOFF).await;
                 }
                 other => break other,
             }
@@ -107,26 +107,26 @@ impl Producer {
     pub async fn begin(
         address: &str,
         transactional_id: &str,
-        kind: Kind,
+        options: ProducerOptions,
     ) -> Result<Self, ClientError> {
-        let mut links = Links::new(address, transactional_id);
-        let coordinator = To::Coordinator(transactional_id.to_owned());
+        let mut links = ClusterClient::new(address, transactional_id);
+        let coordinator = Destination::Coordinator(transactional_id.to_owned());
         retry!(links, find_coordinator(&mut links, &coordinator, transactional_id).await)?;
         let request = Request::InitProducerId(
             InitProducerIdRequestData::default()
                 .with_transactional_id(Some(KafkaString::from(transactional_id.to_owned())))
-                .with_transaction_timeout_ms(kind.timeout_ms)
+                .with_transaction_timeout_ms(options.timeout_ms)
                 .with_producer_id(-1)
                 .with_producer_epoch(-1),
         );
-        let (version, _, _) = kind.protocol.versions();
+        let (version, _, _) = options.protocol.versions();
         let (producer_id, producer_epoch) =
             retry!(links, init(&mut links, &coordinator, version, &request).await)?;
         Ok(Self {
-            links,
+            cluster: links,
             coordinator,
             transactional_id: transactional_id.to_owned(),
-            kind,
+            options,
             producer_id,
             producer_epoch,
             sequences: BTreeMap::new(),
@@ -150,9 +150,9 @@ impl Producer {
         let data =
             CreateTopicsRequestData::default().with_topics(vec![creatable]).with_timeout_ms(30_000);
         match client.call(5, &Request::CreateTopics(data)).await? {
-            Response::CreateTopics(answer) => {
+            Response::CreateTopics(response) => {
                 let exists = ErrorCode::TopicAlreadyExists.code();
-                let code = answer.topics.first().map_or(0, |topic| topic.error_code);
+                let code = response.topics.first().map_or(0, |topic| topic.error_code);
                 if code == exists { Ok(()) } else { check(code) }
             }
             other => Err(unexpected(&other)),
@@ -168,7 +168,7 @@ impl Producer {
     /// Returns whether requests are resent after a lost response.
     #[must_use]
     pub const fn resends(&self) -> bool {
-        self.kind.resends
+        self.options.resends
     }
 
     /// Returns the sequence of the next record for a partition.
@@ -188,25 +188,27 @@ impl Producer {
         partition: i32,
         apps: &[u64],
     ) -> Result<i64, ClientError> {
-        self.join(topic, partition).await?;
+        self.ensure_added(topic, partition).await?;
         let base_sequence = self.next_sequence(topic, partition);
         let data = self.batch(topic, partition, base_sequence, apps);
-        let base_offset =
-            retry_and_resend!(self, self.produce(&To::leader(topic, partition), &data).await)?;
-        self.count(topic, partition, apps.len());
+        let base_offset = retry_and_resend!(
+            self,
+            self.produce(&Destination::leader(topic, partition), &data).await
+        )?;
+        self.advance_sequence(topic, partition, apps.len());
         Ok(base_offset)
     }
 
     /// Writes several batches to a partition with pipelined requests, as real clients do. After a
     /// disconnect or a retriable error, the unacknowledged batches are resent in order. Returns the
     /// offsets of the acknowledged batches, and the error of the first batch that failed.
-    pub async fn send_in_row(
+    pub async fn send_pipelined(
         &mut self,
         topic: &str,
         partition: i32,
         batches: &[Vec<u64>],
     ) -> (Vec<i64>, Option<ClientError>) {
-        if let Err(error) = self.join(topic, partition).await {
+        if let Err(error) = self.ensure_added(topic, partition).await {
             return (Vec::new(), Some(error));
         }
         let mut sequence = self.next_sequence(topic, partition);
@@ -215,44 +217,45 @@ impl Producer {
             all.push(self.batch(topic, partition, sequence, apps));
             sequence = sequence.wrapping_add(apps.len() as i32);
         }
-        let (_, version, _) = self.kind.protocol.versions();
-        let leader = To::leader(topic, partition);
+        let (_, version, _) = self.options.protocol.versions();
+        let leader = Destination::leader(topic, partition);
         let mut offsets = Vec::new();
         let mut attempts = 0;
         while offsets.len() < all.len() {
             attempts += 1;
-            let answers = self.links.produce_in_row(&leader, version, &all[offsets.len()..]).await;
-            let mut refused = None;
-            for answer in answers {
-                match answer.and_then(|answer| base_offset(&answer)) {
+            let responses =
+                self.cluster.produce_pipelined(&leader, version, &all[offsets.len()..]).await;
+            let mut failure = None;
+            for response in responses {
+                match response.and_then(|response| base_offset(&response)) {
                     Ok(offset) => offsets.push(offset),
                     Err(error) => {
                         // The later batches were rejected as out of order, or are still in flight.
-                        refused = Some(error);
+                        failure = Some(error);
                         break;
                     }
                 }
             }
-            match refused {
+            match failure {
                 Some(error)
                     if attempts < ATTEMPTS_MAX
-                        && (self.may_resend(&error) || is_for_now(&error)) =>
+                        && (self.may_resend(&error) || is_retriable(&error)) =>
                 {
-                    self.links.forget();
-                    tokio::time::sleep(ATTEMPT_PAUSE).await;
+                    self.cluster.clear_routes();
+                    tokio::time::sleep(RETRY_BACKOFF).await;
                 }
                 Some(error) => return (offsets, Some(error)),
                 None => {}
             }
         }
-        self.count(topic, partition, batches.iter().map(Vec::len).sum());
+        self.advance_sequence(topic, partition, batches.iter().map(Vec::len).sum());
         (offsets, None)
     }
 
     /// Adds the partition to the transaction if the protocol requires the client to do so.
-    async fn join(&mut self, topic: &str, partition: i32) -> Result<(), ClientError> {
+    async fn ensure_added(&mut self, topic: &str, partition: i32) -> Result<(), ClientError> {
         let key = (topic.to_owned(), partition);
-        if self.kind.protocol == Protocol::V1 && !self.added.contains(&key) {
+        if self.options.protocol == TxnProtocol::V1 && !self.added.contains(&key) {
             retry_and_resend!(self, self.add_partition(topic, partition).await)?;
             self.added.push(key);
         }
@@ -266,7 +269,7 @@ impl Producer {
         base_sequence: i32,
         apps: &[u64],
     ) -> ProduceRequestData {
-        let writer = Writer {
+        let writer = BatchProducer {
             producer_id: self.producer_id,
             producer_epoch: self.producer_epoch,
             base_sequence,
@@ -285,7 +288,7 @@ impl Producer {
     }
 
     /// Advances the sequence of a partition.
-    fn count(&mut self, topic: &str, partition: i32, records: usize) {
+    fn advance_sequence(&mut self, topic: &str, partition: i32, records: usize) {
         let next = self.sequences.entry((topic.to_owned(), partition)).or_insert(0);
         *next = next.wrapping_add(i32::try_from(records).unwrap_or(i32::MAX));
     }
@@ -310,19 +313,19 @@ impl Producer {
 
     fn may_resend(&self, error: &ClientError) -> bool {
         use ClientError::{Closed, Io, Timeout};
-        self.kind.resends && matches!(error, Io(_) | Closed | Timeout)
+        self.options.resends && matches!(error, Io(_) | Closed | Timeout)
     }
 
     async fn end_once(&mut self, request: &Request) -> Result<(), ClientError> {
-        let (_, _, version) = self.kind.protocol.versions();
-        let answer = match self.links.call(&self.coordinator, version, request).await? {
-            Response::EndTxn(answer) => answer,
+        let (_, _, version) = self.options.protocol.versions();
+        let response = match self.cluster.call(&self.coordinator, version, request).await? {
+            Response::EndTxn(response) => response,
             other => return Err(unexpected(&other)),
         };
-        check(answer.error_code)?;
-        if self.kind.protocol == Protocol::V2 {
-            self.producer_id = answer.producer_id;
-            self.producer_epoch = answer.producer_epoch;
+        check(response.error_code)?;
+        if self.options.protocol == TxnProtocol::V2 {
+            self.producer_id = response.producer_id;
+            self.producer_epoch = response.producer_epoch;
             self.sequences.clear();
         }
         Ok(())
@@ -337,9 +340,9 @@ impl Producer {
             .with_v3_and_below_producer_id(self.producer_id)
             .with_v3_and_below_producer_epoch(self.producer_epoch)
             .with_v3_and_below_topics(vec![topic]);
-        match self.links.call(&self.coordinator, 3, &Request::AddPartitionsToTxn(data)).await? {
-            Response::AddPartitionsToTxn(answer) => {
-                let mut results = answer
+        match self.cluster.call(&self.coordinator, 3, &Request::AddPartitionsToTxn(data)).await? {
+            Response::AddPartitionsToTxn(response) => {
+                let mut results = response
                     .results_by_topic_v3_and_below
                     .iter()
                     .flat_map(|topic| &topic.results_by_partition);
@@ -351,18 +354,18 @@ impl Producer {
 
     async fn produce(
         &mut self,
-        leader: &To,
+        leader: &Destination,
         data: &ProduceRequestData,
     ) -> Result<i64, ClientError> {
-        let (_, version, _) = self.kind.protocol.versions();
-        base_offset(&self.links.produce(leader, version, data).await?)
+        let (_, version, _) = self.options.protocol.versions();
+        base_offset(&self.cluster.produce(leader, version, data).await?)
     }
 }
 
 /// Returns the base offset from a Produce response.
-fn base_offset(answer: &Response) -> Result<i64, ClientError> {
-    let Response::Produce(answer) = answer else { return Err(unexpected(answer)) };
-    let topic = answer.responses.first();
+fn base_offset(response: &Response) -> Result<i64, ClientError> {
+    let Response::Produce(response) = response else { return Err(unexpected(response)) };
+    let topic = response.responses.first();
     let result = topic.and_then(|topic| topic.partition_responses.first());
     let result = result.ok_or_else(|| {
         ClientError::Protocol("the Produce response does not contain the partition".to_owned())
@@ -374,27 +377,27 @@ fn base_offset(answer: &Response) -> Result<i64, ClientError> {
 /// Sends FindCoordinator, as every producer does first. On a new broker this creates the
 /// transaction log.
 async fn find_coordinator(
-    links: &mut Links,
-    to: &To,
+    links: &mut ClusterClient,
+    to: &Destination,
     transactional_id: &str,
 ) -> Result<(), ClientError> {
     let request = discovery::find_coordinator(transactional_id);
     match links.call(to, FIND_COORDINATOR_VERSION, &request).await? {
-        Response::FindCoordinator(answer) => check(answer.error_code),
+        Response::FindCoordinator(response) => check(response.error_code),
         other => Err(unexpected(&other)),
     }
 }
 
 async fn init(
-    links: &mut Links,
-    to: &To,
+    links: &mut ClusterClient,
+    to: &Destination,
     version: i16,
     request: &Request,
 ) -> Result<(i64, i16), ClientError> {
     match links.call(to, version, request).await? {
-        Response::InitProducerId(answer) => {
-            check(answer.error_code)?;
-            Ok((answer.producer_id, answer.producer_epoch))
+        Response::InitProducerId(response) => {
+            check(response.error_code)?;
+            Ok((response.producer_id, response.producer_epoch))
         }
         other => Err(unexpected(&other)),
     }

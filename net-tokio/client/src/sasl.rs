@@ -3,9 +3,9 @@
 use base64::Engine;
 use verdict_core::access::{ScramCredential, ScramMechanism};
 use verdict_transport::base64_engines::LENIENT;
-use verdict_transport::config_error::Refusal;
+use verdict_transport::config_error::InvalidConfig;
 use verdict_transport::entropy::entropy;
-use verdict_transport::properties::Scope;
+use verdict_transport::properties::PropertyScope;
 use verdict_transport::sasl::jaas;
 
 const MECHANISM: &str = "sasl.mechanism";
@@ -13,100 +13,109 @@ const JAAS: &str = "sasl.jaas.config";
 
 /// The SASL mechanism and credentials of a client.
 #[derive(Clone)]
-pub struct Login {
-    kind: Kind,
+pub struct SaslCredentials {
+    client_mechanism: ClientMechanism,
     user: String,
     password: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum ClientMechanism {
     Plain,
     Scram(ScramMechanism),
 }
 
 /// The state of a SASL exchange, which determines how the broker's next token is handled.
-pub(crate) enum Exchange {
+pub(crate) enum ClientExchange {
     /// The next token completes the exchange.
     End,
     /// The next token is the SCRAM challenge.
     Challenge { mechanism: ScramMechanism, password: String, bare: String, nonce: String },
     /// The next token must contain this server signature.
-    Proof(Vec<u8>),
+    ServerSignature(Vec<u8>),
 }
 
-impl Login {
+impl SaslCredentials {
     /// Reads the mechanism and credentials from a client's properties.
-    pub(super) fn read(scope: &Scope<'_>) -> Result<Self, Refusal> {
-        Self::by((MECHANISM, scope.get(MECHANISM).unwrap_or("GSSAPI")), scope)
+    pub(super) fn read(scope: &PropertyScope<'_>) -> Result<Self, InvalidConfig> {
+        Self::for_mechanism((MECHANISM, scope.get(MECHANISM).unwrap_or("GSSAPI")), scope)
     }
 
     /// Reads the credentials for a mechanism. `property` is the property that selected the
     /// mechanism, for use in errors.
-    pub fn by((property, mechanism): (&str, &str), scope: &Scope<'_>) -> Result<Self, Refusal> {
+    pub fn for_mechanism(
+        (property, mechanism): (&str, &str),
+        scope: &PropertyScope<'_>,
+    ) -> Result<Self, InvalidConfig> {
         let scram = ScramMechanism::ALL.into_iter().find(|one| one.name() == mechanism);
         let kind = match (mechanism, scram) {
-            ("PLAIN", _) => Kind::Plain,
-            (_, Some(scram)) => Kind::Scram(scram),
+            ("PLAIN", _) => ClientMechanism::Plain,
+            (_, Some(scram)) => ClientMechanism::Scram(scram),
             _ => {
                 let reason = format!(
                     "unsupported SASL mechanism `{mechanism}`; use PLAIN, SCRAM-SHA-256 or \
                          SCRAM-SHA-512"
                 );
-                return Err(scope.refuse(property, reason));
+                return Err(scope.invalid(property, reason));
             }
         };
-        let text = scope.get(JAAS).ok_or_else(|| scope.refuse(JAAS, "is not set"))?;
-        let mut module = jaas::read(text).map_err(|reason| scope.refuse(JAAS, reason))?;
+        let text = scope.get(JAAS).ok_or_else(|| scope.invalid(JAAS, "is not set"))?;
+        let mut module = jaas::read(text).map_err(|reason| scope.invalid(JAAS, reason))?;
         let mut option = |name: &str| {
             let value = module.options.remove(name);
-            value.ok_or_else(|| scope.refuse(JAAS, format!("is missing the `{name}` option")))
+            value.ok_or_else(|| scope.invalid(JAAS, format!("is missing the `{name}` option")))
         };
-        Ok(Self { kind, user: option("username")?, password: option("password")? })
+        Ok(Self {
+            client_mechanism: kind,
+            user: option("username")?,
+            password: option("password")?,
+        })
     }
 
     pub(crate) const fn mechanism(&self) -> &'static str {
-        match self.kind {
-            Kind::Plain => "PLAIN",
-            Kind::Scram(mechanism) => mechanism.name(),
+        match self.client_mechanism {
+            ClientMechanism::Plain => "PLAIN",
+            ClientMechanism::Scram(mechanism) => mechanism.name(),
         }
     }
 
     /// Returns the first token and the state of the exchange.
-    pub(crate) fn begin(&self) -> std::io::Result<(Vec<u8>, Exchange)> {
-        let Self { kind, user, password } = self;
+    pub(crate) fn begin(&self) -> std::io::Result<(Vec<u8>, ClientExchange)> {
+        let Self { client_mechanism: kind, user, password } = self;
         Ok(match kind {
-            Kind::Plain => (format!("\0{user}\0{password}").into_bytes(), Exchange::End),
-            Kind::Scram(mechanism) => {
+            ClientMechanism::Plain => {
+                (format!("\0{user}\0{password}").into_bytes(), ClientExchange::End)
+            }
+            ClientMechanism::Scram(mechanism) => {
                 let nonce = format!("{:032x}", entropy()?);
                 let user = user.replace('=', "=3D").replace(',', "=2C");
                 let bare = format!("n={user},r={nonce}");
                 let (mechanism, password) = (*mechanism, password.clone());
                 let first = format!("n,,{bare}").into_bytes();
-                (first, Exchange::Challenge { mechanism, password, bare, nonce })
+                (first, ClientExchange::Challenge { mechanism, password, bare, nonce })
             }
         })
     }
 }
 
-impl Exchange {
+impl ClientExchange {
     /// Returns the response to the broker's token, or `None` if the exchange is complete.
-    pub(crate) fn answer(self, token: &[u8]) -> Result<Option<(Vec<u8>, Self)>, String> {
+    pub(crate) fn respond(self, token: &[u8]) -> Result<Option<(Vec<u8>, Self)>, String> {
         let text = String::from_utf8_lossy(token);
         let part = |key: &str| text.split(',').find_map(|part| part.strip_prefix(key));
         match self {
             Self::End => Ok(None),
             Self::Challenge { mechanism, password, bare, nonce } => {
-                let unreadable = || format!("invalid SCRAM challenge from the broker: {text}");
+                let invalid = || format!("invalid SCRAM challenge from the broker: {text}");
                 let theirs = part("r=").filter(|theirs| theirs.starts_with(&nonce));
                 let salt = part("s=").and_then(|salt| LENIENT.decode(salt).ok());
                 let iterations = part("i=").and_then(|count| count.parse::<i32>().ok());
                 let (Some(theirs), Some(salt), Some(iterations)) = (theirs, salt, iterations)
                 else {
-                    return Err(unreadable());
+                    return Err(invalid());
                 };
                 if !(ScramMechanism::ITERATIONS_MIN..=ITERATIONS_MAX).contains(&iterations) {
-                    return Err(unreadable());
+                    return Err(invalid());
                 }
                 let salted = salted(mechanism, &password, &salt, iterations);
                 let credential = ScramCredential::of_salted(mechanism, &salt, &salted, iterations);
@@ -117,9 +126,9 @@ impl Exchange {
                     key.iter().zip(&mask).map(|(one, other)| one ^ other).collect();
                 let last = format!("c=biws,r={theirs},p={}", LENIENT.encode(proof));
                 let theirs = mechanism.hmac(&credential.server_key, signed.as_bytes());
-                Ok(Some((last.into_bytes(), Self::Proof(theirs))))
+                Ok(Some((last.into_bytes(), Self::ServerSignature(theirs))))
             }
-            Self::Proof(expected) => {
+            Self::ServerSignature(expected) => {
                 let proof = part("v=").and_then(|proof| LENIENT.decode(proof).ok());
                 if proof.as_ref() == Some(&expected) {
                     Ok(None)
@@ -155,7 +164,7 @@ mod tests {
     /// Uses the example from RFC 7677.
     #[test]
     fn scram_exchange_matches_rfc_7677_example() {
-        let exchange = Exchange::Challenge {
+        let exchange = ClientExchange::Challenge {
             mechanism: ScramMechanism::Sha256,
             password: "pencil".to_owned(),
             bare: "n=user,r=rOprNGfwEbeRWgbNEkqO".to_owned(),
@@ -164,18 +173,18 @@ mod tests {
         let challenge = b"r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
             s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
         let (last, exchange) =
-            exchange.answer(challenge).expect("readable").expect("the exchange continues");
+            exchange.respond(challenge).expect("readable").expect("the exchange continues");
         let expected = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
             p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
         assert_eq!(String::from_utf8_lossy(&last), expected);
         let proof = b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=";
-        assert!(matches!(exchange.answer(proof), Ok(None)));
+        assert!(matches!(exchange.respond(proof), Ok(None)));
     }
 
     #[test]
     fn invalid_challenge_or_server_signature_is_rejected() {
-        assert!(Exchange::Proof(vec![1]).answer(b"v=AAAA").is_err());
-        let exchange = || Exchange::Challenge {
+        assert!(ClientExchange::ServerSignature(vec![1]).respond(b"v=AAAA").is_err());
+        let exchange = || ClientExchange::Challenge {
             mechanism: ScramMechanism::Sha512,
             password: String::new(),
             bare: String::new(),
@@ -183,7 +192,7 @@ mod tests {
         };
         for challenge in ["", "r=b,s=AAAA,i=4096", "r=a,s=AAAA,i=1", "r=a,s=AAAA,i=2000000", "e=no"]
         {
-            assert!(exchange().answer(challenge.as_bytes()).is_err(), "{challenge}");
+            assert!(exchange().respond(challenge.as_bytes()).is_err(), "{challenge}");
         }
     }
 }

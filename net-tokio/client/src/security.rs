@@ -12,27 +12,27 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use verdict_core::config::{decode, load};
 use verdict_core::wire::{Request, Response};
-use verdict_transport::config_error::Refusal;
-use verdict_transport::listeners::{Protocol, host_and_port};
+use verdict_transport::config_error::InvalidConfig;
+use verdict_transport::listeners::{SecurityProtocol, host_and_port};
 use verdict_transport::properties::Properties;
 use verdict_transport::tls;
 
-use crate::sasl::{Exchange, Login};
+use crate::sasl::{ClientExchange, SaslCredentials};
 
 const PROTOCOL: &str = "security.protocol";
 
 /// The TLS and SASL configuration of a client. Both are optional.
 #[derive(Clone, Default)]
-pub struct Entry {
+pub struct ClientSecurity {
     /// The TLS configuration, if the connection is encrypted.
     pub tls: Option<Arc<ClientConfig>>,
     /// The SASL credentials, if the client authenticates.
-    pub login: Option<Login>,
+    pub login: Option<SaslCredentials>,
 }
 
-impl std::fmt::Debug for Entry {
+impl std::fmt::Debug for ClientSecurity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let login = self.login.as_ref().map(Login::mechanism);
+        let login = self.login.as_ref().map(SaslCredentials::mechanism);
         f.debug_struct("ClientSecurity")
             .field("tls", &self.tls.is_some())
             .field("login", &login)
@@ -41,59 +41,60 @@ impl std::fmt::Debug for Entry {
 }
 
 /// Produces the sequence of requests for SASL authentication, without performing I/O.
-pub struct Greeting {
-    next: Option<(i16, Request)>,
+pub struct SaslClientAuthenticator {
+    next_request: Option<(i16, Request)>,
     first: Vec<u8>,
-    exchange: Option<Exchange>,
+    exchange: Option<ClientExchange>,
 }
 
-impl Greeting {
+impl SaslClientAuthenticator {
     /// Starts a SASL handshake with these credentials.
-    pub fn begin(login: &Login) -> std::io::Result<Self> {
+    pub fn begin(login: &SaslCredentials) -> std::io::Result<Self> {
         let (first, exchange) = login.begin()?;
         let mechanism = KafkaString::from_static(login.mechanism());
-        let hello = SaslHandshakeRequestData { mechanism, ..Default::default() };
-        let next = Some((1, Request::SaslHandshake(hello)));
-        Ok(Self { next, first, exchange: Some(exchange) })
+        let handshake = SaslHandshakeRequestData { mechanism, ..Default::default() };
+        let next = Some((1, Request::SaslHandshake(handshake)));
+        Ok(Self { next_request: next, first, exchange: Some(exchange) })
     }
 
     /// Returns the next request and its version, or `None` once the client is authenticated.
-    pub const fn next(&mut self) -> Option<(i16, Request)> {
-        self.next.take()
+    pub const fn next_request(&mut self) -> Option<(i16, Request)> {
+        self.next_request.take()
     }
 
     /// Handles the response to the last request.
-    pub fn take(&mut self, answer: &Response) -> Result<(), String> {
-        let token = match answer {
-            Response::SaslHandshake(answer) if answer.error_code == 0 => {
+    pub fn on_response(&mut self, response: &Response) -> Result<(), String> {
+        let token = match response {
+            Response::SaslHandshake(response) if response.error_code == 0 => {
                 Some(std::mem::take(&mut self.first))
             }
-            Response::SaslHandshake(answer) => {
-                let served: Vec<&str> = answer.mechanisms.iter().map(KafkaString::as_str).collect();
+            Response::SaslHandshake(response) => {
+                let supported: Vec<&str> =
+                    response.mechanisms.iter().map(KafkaString::as_str).collect();
                 return Err(format!(
                     "the broker does not support the configured SASL mechanism; it supports: {}",
-                    served.join(", ")
+                    supported.join(", ")
                 ));
             }
-            Response::SaslAuthenticate(answer) if answer.error_code == 0 => {
+            Response::SaslAuthenticate(response) if response.error_code == 0 => {
                 let exchange = self
                     .exchange
                     .take()
                     .ok_or("unexpected SaslAuthenticate response after the exchange completed")?;
-                exchange.answer(&answer.auth_bytes)?.map(|(token, exchange)| {
+                exchange.respond(&response.auth_bytes)?.map(|(token, exchange)| {
                     self.exchange = Some(exchange);
                     token
                 })
             }
-            Response::SaslAuthenticate(answer) => {
-                let message = answer.error_message.as_ref();
+            Response::SaslAuthenticate(response) => {
+                let message = response.error_message.as_ref();
                 return Err(message
                     .map_or("authentication failed", |message| message.as_str())
                     .to_owned());
             }
             _ => return Err("unexpected response type during SASL authentication".to_owned()),
         };
-        self.next = token.map(|token| {
+        self.next_request = token.map(|token| {
             let token =
                 SaslAuthenticateRequestData { auth_bytes: token.into(), ..Default::default() };
             (2, Request::SaslAuthenticate(token))
@@ -102,13 +103,13 @@ impl Greeting {
     }
 }
 
-impl Entry {
+impl ClientSecurity {
     /// Performs the TLS handshake with the broker at `address`, if TLS is configured.
     pub(super) async fn encrypt(
         &self,
         stream: TcpStream,
         address: &str,
-    ) -> std::io::Result<Box<dyn super::Stream>> {
+    ) -> std::io::Result<Box<dyn super::ClientStream>> {
         let Some(config) = &self.tls else { return Ok(Box::new(stream)) };
         let (host, _) = host_and_port(address).map_err(std::io::Error::other)?;
         let name = ServerName::try_from(host);
@@ -127,17 +128,17 @@ impl Entry {
         for entry in load(&decode(&text)) {
             let entry =
                 entry.map_err(|error| format!("cannot parse {}: {error}", file.display()))?;
-            properties.note(&entry.name, &entry.value);
+            properties.set(&entry.name, &entry.value);
         }
-        Self::of(&properties)
+        Self::from_properties(&properties)
             .map_err(|refusal| format!("invalid configuration in {}: {refusal}", file.display()))
     }
 
-    fn of(properties: &Properties) -> Result<Self, Refusal> {
-        let scope = properties.of_listener("client");
+    fn from_properties(properties: &Properties) -> Result<Self, InvalidConfig> {
+        let scope = properties.for_listener("client");
         let name = scope.get(PROTOCOL).unwrap_or("PLAINTEXT").to_uppercase();
-        let protocol = Protocol::read(&name).ok_or_else(|| {
-            scope.refuse(
+        let protocol = SecurityProtocol::read(&name).ok_or_else(|| {
+            scope.invalid(
                 PROTOCOL,
                 format!(
                     "unknown security protocol `{name}`; use PLAINTEXT, SSL, SASL_PLAINTEXT or \
@@ -147,7 +148,7 @@ impl Entry {
         })?;
         Ok(Self {
             tls: protocol.is_encrypted().then(|| tls::client(&scope)).transpose()?,
-            login: protocol.has_sasl().then(|| Login::read(&scope)).transpose()?,
+            login: protocol.has_sasl().then(|| SaslCredentials::read(&scope)).transpose()?,
         })
     }
 }

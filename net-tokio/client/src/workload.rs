@@ -5,14 +5,16 @@ use std::fmt;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use verdict_judge::history::{ClientId, Event, Outcome, Part, Txn};
+use verdict_judge::history::{ClientId, Event, OpOutcome, PartitionNumber, TxnNumber};
 use verdict_judge::oracles::Violation;
 
-use crate::history_recorder::{Recorder, Summary};
-use crate::{ClientError, Kind, Links, Place, Producer, Protocol, end};
+use crate::history_recorder::{HistoryRecorder, HistorySummary};
+use crate::{
+    ClientError, ClusterClient, FetchPosition, Producer, ProducerOptions, TxnProtocol, next_offset,
+};
 
 /// The backoff after a failure, before a client reconnects.
-const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
+const RECONNECT_BACKOFF: Duration = Duration::from_millis(50);
 /// The maximum number of attempts for a setup or verification step, during which the broker may
 /// still be recovering.
 const STEP_ATTEMPTS_MAX: usize = 200;
@@ -21,19 +23,19 @@ const TRANSACTION_TIMEOUT_MS: i32 = 60_000;
 /// The reader's pause between two passes over all partitions.
 const READER_PAUSE: Duration = Duration::from_millis(100);
 /// The number of pipelined batches. A broker deduplicates the last five.
-const IN_A_ROW: usize = 3;
+const PIPELINED_BATCHES: usize = 3;
 /// The client id for events that do not belong to a producer.
 const OBSERVER: ClientId = 0;
 
 /// The brokers and the topic that the workload uses.
 #[derive(Clone, Debug)]
-pub struct Target {
+pub struct WorkloadTarget {
     /// The `HOST:PORT` of the broker, or a comma-separated list for a cluster.
     pub address: String,
     /// The topic.
     pub topic: String,
     /// The number of partitions. Every transaction writes to all of them.
-    pub partitions: Part,
+    pub partitions: PartitionNumber,
 }
 
 /// The reason why a run failed.
@@ -65,23 +67,23 @@ impl fmt::Display for Violations<'_> {
 ///
 /// # Errors
 /// Fails if none does within the attempt limit.
-pub async fn until_it_serves(target: &Target) -> Result<(), RunError> {
-    let connect = || async { Links::new(&target.address, "workload").any().await };
-    patiently("waiting for the broker", connect).await.map(drop)
+pub async fn wait_for_broker(target: &WorkloadTarget) -> Result<(), RunError> {
+    let connect = || async { ClusterClient::new(&target.address, "workload").connect_any().await };
+    retry_step("waiting for the broker", connect).await.map(drop)
 }
 
 /// Creates the topic, and initializes a producer so that the broker creates the transaction log.
 ///
 /// # Errors
 /// Fails if a step does not succeed within the attempt limit.
-pub async fn prepare(target: &Target) -> Result<(), RunError> {
+pub async fn prepare(target: &WorkloadTarget) -> Result<(), RunError> {
     let create = || async {
-        let mut client = Links::new(&target.address, "workload").any().await?;
+        let mut client = ClusterClient::new(&target.address, "workload").connect_any().await?;
         Producer::create_topic(&mut client, &target.topic, i32::from(target.partitions)).await
     };
-    patiently("creating the topic", create).await?;
-    let first = || Producer::begin(&target.address, "first", kind(OBSERVER));
-    patiently("creating the transaction log", first).await.map(drop)
+    retry_step("creating the topic", create).await?;
+    let first = || Producer::begin(&target.address, "first", producer_options(OBSERVER));
+    retry_step("creating the transaction log", first).await.map(drop)
 }
 
 /// Returns the options for a producer. Producers alternate between the two protocols, and every
@@ -90,10 +92,10 @@ pub async fn prepare(target: &Target) -> Result<(), RunError> {
 /// V1 producers never resend. Their epoch is the same in every transaction, so a delayed EndTxn on
 /// the old connection could end the next transaction. The protocol allows this (see Jepsen's
 /// analysis of Bufstream 0.1.0), and V2 fixes it (KIP-890).
-fn kind(client: ClientId) -> Kind {
-    let protocol = if client.is_multiple_of(2) { Protocol::V2 } else { Protocol::V1 };
-    let resends = protocol == Protocol::V2 && (client / 2).is_multiple_of(2);
-    Kind { protocol, resends, timeout_ms: TRANSACTION_TIMEOUT_MS }
+fn producer_options(client: ClientId) -> ProducerOptions {
+    let protocol = if client.is_multiple_of(2) { TxnProtocol::V2 } else { TxnProtocol::V1 };
+    let resends = protocol == TxnProtocol::V2 && (client / 2).is_multiple_of(2);
+    ProducerOptions { protocol, resends, timeout_ms: TRANSACTION_TIMEOUT_MS }
 }
 
 /// Returns the transactional id of a producer.
@@ -102,12 +104,12 @@ fn transactional_id(client: ClientId) -> String {
 }
 
 async fn begin(
-    target: &Target,
-    recorder: &Recorder,
+    target: &WorkloadTarget,
+    recorder: &HistoryRecorder,
     client: ClientId,
 ) -> Result<Producer, ClientError> {
     let id = transactional_id(client);
-    let producer = Producer::begin(&target.address, &id, kind(client)).await?;
+    let producer = Producer::begin(&target.address, &id, producer_options(client)).await?;
     let (pid, epoch) = producer.identity();
     recorder.note(client, Event::Initialized { id: client.into(), pid, epoch });
     Ok(producer)
@@ -116,8 +118,8 @@ async fn begin(
 /// Runs one producer until `stop` is set. Producers are numbered from 1. Three of every four
 /// transactions commit.
 pub async fn produce(
-    target: Target,
-    recorder: Recorder,
+    target: WorkloadTarget,
+    recorder: HistoryRecorder,
     client: ClientId,
     stop: watch::Receiver<bool>,
 ) {
@@ -131,21 +133,21 @@ pub async fn produce(
         };
         if let Err(error) = ended.await {
             tracing::debug!(client, %error, "producer failed; restarting it");
-            tokio::time::sleep(RECONNECT_PAUSE).await;
+            tokio::time::sleep(RECONNECT_BACKOFF).await;
         }
     }
 }
 
 async fn transaction(
-    target: &Target,
-    recorder: &Recorder,
+    target: &WorkloadTarget,
+    recorder: &HistoryRecorder,
     client: ClientId,
     producer: &mut Producer,
 ) -> Result<(), ClientError> {
     let txn = recorder.next_txn();
     recorder.note(client, Event::Begun { txn, id: client.into() });
     // Real clients pipeline their requests.
-    let batches = if producer.resends() && txn % 2 == 1 { IN_A_ROW } else { 1 };
+    let batches = if producer.resends() && txn % 2 == 1 { PIPELINED_BATCHES } else { 1 };
     for part in 0..target.partitions {
         let apps: Vec<_> = (0..batches).map(|_| recorder.next_apps(1 + txn % 3)).collect();
         write(target, recorder, producer, (client, txn, part), &apps).await?;
@@ -153,17 +155,17 @@ async fn transaction(
     let commit = !txn.is_multiple_of(4);
     recorder.note(client, Event::EndAsked { txn, commit });
     let ended = producer.end(commit).await;
-    let outcome = if ended.is_ok() { Outcome::Ok } else { Outcome::Maybe };
+    let outcome = if ended.is_ok() { OpOutcome::Ok } else { OpOutcome::Maybe };
     recorder.note(client, Event::Ended { txn, commit, outcome });
     ended
 }
 
 /// Writes batches to a partition, pipelined if there are several, and records the outcome of each.
 async fn write(
-    target: &Target,
-    recorder: &Recorder,
+    target: &WorkloadTarget,
+    recorder: &HistoryRecorder,
     producer: &mut Producer,
-    (client, txn, part): (ClientId, Txn, Part),
+    (client, txn, part): (ClientId, TxnNumber, PartitionNumber),
     batches: &[Vec<u64>],
 ) -> Result<(), ClientError> {
     let (pid, epoch) = producer.identity();
@@ -172,16 +174,16 @@ async fn write(
         let sequence = first.wrapping_add(index) & i32::MAX;
         recorder.note(client, Event::Sent { app, part, txn: Some(txn), pid, epoch, sequence });
     }
-    let (taken, error) = match batches {
+    let (acknowledged, error) = match batches {
         [only] => match producer.send(&target.topic, part.into(), only).await {
             Ok(offset) => (vec![offset], None),
             Err(error) => (Vec::new(), Some(error)),
         },
-        all => producer.send_in_row(&target.topic, part.into(), all).await,
+        all => producer.send_pipelined(&target.topic, part.into(), all).await,
     };
     for (at, apps) in batches.iter().enumerate() {
-        let base = taken.get(at).copied();
-        let outcome = if base.is_some() { Outcome::Ok } else { Outcome::Maybe };
+        let base = acknowledged.get(at).copied();
+        let outcome = if base.is_some() { OpOutcome::Ok } else { OpOutcome::Maybe };
         for (&app, index) in apps.iter().zip(0..) {
             let offset = base.filter(|&base| base >= 0).map(|base| base + index);
             recorder.note(client, Event::SendEnded { app, outcome, offset });
@@ -190,7 +192,8 @@ async fn write(
     let Some(error) = error else { return Ok(()) };
     if let ClientError::Refused(code) = error {
         // All earlier batches were acknowledged and are no longer in flight.
-        let batch = batches.get(taken.len()).and_then(|apps| apps.first()).map(|&app| (app, part));
+        let batch =
+            batches.get(acknowledged.len()).and_then(|apps| apps.first()).map(|&app| (app, part));
         let id = Some(client.into());
         recorder.note(client, Event::Refused { code: code.code(), id, pid, epoch, batch });
     }
@@ -198,22 +201,22 @@ async fn write(
 }
 
 /// Returns a position at offset 0 for every partition and both isolation levels.
-fn places(target: &Target) -> Vec<Place> {
-    let both = |part| [false, true].map(|committed| Place { part, from: 0, committed });
+fn start_positions(target: &WorkloadTarget) -> Vec<FetchPosition> {
+    let both = |part| [false, true].map(|committed| FetchPosition { part, from: 0, committed });
     (0..target.partitions).flat_map(both).collect()
 }
 
 /// Reads all partitions at both isolation levels until `stop` is set.
-pub async fn read(target: Target, recorder: Recorder, stop: watch::Receiver<bool>) {
-    let mut places = places(&target);
-    let mut links = Links::new(&target.address, "reader");
+pub async fn read(target: WorkloadTarget, recorder: HistoryRecorder, stop: watch::Receiver<bool>) {
+    let mut positions = start_positions(&target);
+    let mut cluster = ClusterClient::new(&target.address, "reader");
     while !*stop.borrow() {
         let read = async {
             while !*stop.borrow() {
-                for place in &mut places {
+                for position in &mut positions {
                     let asked_us = recorder.now_us();
-                    let fetch = links.fetch(&target.topic, *place, asked_us).await?;
-                    place.from = end(&fetch);
+                    let fetch = cluster.fetch(&target.topic, *position, asked_us).await?;
+                    position.from = next_offset(&fetch);
                     recorder.note(OBSERVER, Event::Fetched(Box::new(fetch)));
                 }
                 tokio::time::sleep(READER_PAUSE).await;
@@ -222,7 +225,7 @@ pub async fn read(target: Target, recorder: Recorder, stop: watch::Receiver<bool
         };
         if let Err(error) = read.await {
             tracing::debug!(%error, "reader failed; restarting it");
-            tokio::time::sleep(RECONNECT_PAUSE).await;
+            tokio::time::sleep(RECONNECT_BACKOFF).await;
         }
     }
 }
@@ -233,45 +236,45 @@ pub async fn read(target: Target, recorder: Recorder, stop: watch::Receiver<bool
 /// # Errors
 /// The violations that were found, or the error that prevented the check.
 pub async fn judge(
-    target: &Target,
-    recorder: &Recorder,
+    target: &WorkloadTarget,
+    recorder: &HistoryRecorder,
     producers: ClientId,
-) -> Result<Summary, RunError> {
+) -> Result<HistorySummary, RunError> {
     recorder.note(OBSERVER, Event::Healed);
     for client in 1..=producers {
-        patiently("aborting open transactions", || begin(target, recorder, client)).await?;
+        retry_step("aborting open transactions", || begin(target, recorder, client)).await?;
     }
-    for mut place in places(target) {
+    for mut position in start_positions(target) {
         let mut waits = 0;
         loop {
             let fetch = || async {
-                let mut links = Links::new(&target.address, "judge");
-                links.fetch(&target.topic, place, recorder.now_us()).await
+                let mut cluster = ClusterClient::new(&target.address, "judge");
+                cluster.fetch(&target.topic, position, recorder.now_us()).await
             };
-            let mut fetch = patiently("reading the partitions for the final check", fetch).await?;
-            let (next, open) = (end(&fetch), fetch.last_stable < fetch.high_watermark);
-            let bound = if place.committed { fetch.last_stable } else { fetch.high_watermark };
-            let is_late = open || (next == place.from && next < bound);
+            let mut fetch = retry_step("reading the partitions for the final check", fetch).await?;
+            let (next, open) = (next_offset(&fetch), fetch.last_stable < fetch.high_watermark);
+            let bound = if position.committed { fetch.last_stable } else { fetch.high_watermark };
+            let is_late = open || (next == position.from && next < bound);
             if is_late && waits < STEP_ATTEMPTS_MAX {
                 // The last marker may still be in flight. A transaction that stays open for long is
                 // a violation.
                 waits += 1;
-                tokio::time::sleep(RECONNECT_PAUSE).await;
+                tokio::time::sleep(RECONNECT_BACKOFF).await;
                 continue;
             }
             fetch.is_final = true;
             recorder.note(OBSERVER, Event::Fetched(Box::new(fetch)));
-            if next >= bound || next == place.from {
+            if next >= bound || next == position.from {
                 break;
             }
-            place.from = next;
+            position.from = next;
         }
     }
     recorder.judge().map_err(RunError::Violated)
 }
 
 /// Retries a step until it succeeds or reaches the attempt limit.
-async fn patiently<T, F>(step: &'static str, attempt: impl Fn() -> F) -> Result<T, RunError>
+async fn retry_step<T, F>(step: &'static str, attempt: impl Fn() -> F) -> Result<T, RunError>
 where
     F: Future<Output = Result<T, ClientError>>,
 {
@@ -283,7 +286,7 @@ where
             Err(error) if attempts == STEP_ATTEMPTS_MAX => {
                 return Err(RunError::Client { step, error });
             }
-            Err(_) => tokio::time::sleep(RECONNECT_PAUSE).await,
+            Err(_) => tokio::time::sleep(RECONNECT_BACKOFF).await,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 /// A human-readable description of an invalid step.
-pub type Fault = String;
+pub type StepError = String;
 
 /// The arguments of a step. They are consumed one by one, and an unconsumed argument is an error.
 #[derive(Clone, Debug, Default)]
@@ -16,11 +16,11 @@ pub struct Args<'a> {
 }
 
 /// A topic name and partition index, written as `t-0`.
-pub type Place<'a> = (&'a str, i32);
+pub type TopicPartitionRef<'a> = (&'a str, i32);
 
 /// Parses a topic partition such as `t-0`.
 #[must_use]
-pub fn place(word: &str) -> Option<Place<'_>> {
+pub fn place(word: &str) -> Option<TopicPartitionRef<'_>> {
     let (topic, index) = word.rsplit_once('-')?;
     Some((topic, index.parse().ok()?))
 }
@@ -56,7 +56,7 @@ impl<'a> Args<'a> {
     ///
     /// # Errors
     /// Fails if no positional argument is left.
-    pub fn word(&mut self, what: &str) -> Result<&'a str, Fault> {
+    pub fn word(&mut self, what: &str) -> Result<&'a str, StepError> {
         self.words.pop_front().ok_or_else(|| format!("{what} is missing"))
     }
 
@@ -76,7 +76,7 @@ impl<'a> Args<'a> {
         &mut self,
         what: &str,
         is: impl Fn(&'a str) -> Option<T>,
-    ) -> Result<Vec<T>, Fault> {
+    ) -> Result<Vec<T>, StepError> {
         let found: Vec<T> = std::iter::from_fn(|| self.find(&is)).collect();
         if found.is_empty() { Err(format!("{what} is missing")) } else { Ok(found) }
     }
@@ -90,7 +90,7 @@ impl<'a> Args<'a> {
     ///
     /// # Errors
     /// Fails if the value cannot be parsed.
-    pub fn named<T: FromStr>(&mut self, name: &str) -> Result<Option<T>, Fault>
+    pub fn named<T: FromStr>(&mut self, name: &str) -> Result<Option<T>, StepError>
     where
         T::Err: Display,
     {
@@ -107,7 +107,7 @@ impl<'a> Args<'a> {
     ///
     /// # Errors
     /// Returns an error that names the first unconsumed argument.
-    pub fn finish(self) -> Result<(), Fault> {
+    pub fn finish(self) -> Result<(), StepError> {
         let named = self.named.iter().map(|(name, value)| format!("{name}={value}"));
         match self.words.iter().map(ToString::to_string).chain(named).next() {
             Some(word) => Err(format!("unexpected argument {word:?}")),
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn parse_error_names_the_invalid_argument() {
-        let fault = Args::new(["seq=x"]).named::<i32>("seq").expect_err("x is not a number");
-        assert!(fault.starts_with("seq=x: "), "{fault}");
+        let error = Args::new(["seq=x"]).named::<i32>("seq").expect_err("x is not a number");
+        assert!(error.starts_with("seq=x: "), "{error}");
     }
 }

@@ -5,26 +5,26 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use clap::{Args, Parser, Subcommand};
-use verdict_recordings::format::Line;
-use verdict_recordings::peer::{NodePeer, Peer, Restart, Restarter, SocketPeer};
+use verdict_recordings::format::RecordingLine;
+use verdict_recordings::peer::{NodePeer, Peer, RestartKind, Restarter, SocketPeer};
 use verdict_recordings::{Recording, run, settings};
 
 /// The directory that contains the recordings.
-const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scenarios/recordings");
+const RECORDINGS_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scenarios/recordings");
 
 #[derive(Parser)]
 #[command(about = "Records responses from Apache Kafka and compares brokers against them")]
 struct Cli {
     #[command(subcommand)]
-    command: What,
+    command: CliCommand,
 }
 
 #[derive(Subcommand)]
-enum What {
+enum CliCommand {
     /// Record the responses of a running Apache Kafka broker into the files and print what changed.
-    Record(Broker),
+    Record(BrokerArgs),
     /// Print the responses of a running Apache Kafka broker that differ from the recordings.
-    Check(Broker),
+    Check(BrokerArgs),
     /// Print the responses of an in-process Verdict node that differ from the recordings.
     Replay {
         /// Write the differences into the files as intentional deviations from Kafka.
@@ -41,7 +41,7 @@ enum What {
 }
 
 #[derive(Args)]
-struct Broker {
+struct BrokerArgs {
     /// Address of the broker, as HOST:PORT.
     #[arg(long)]
     bootstrap: String,
@@ -55,14 +55,14 @@ struct Broker {
     files: Vec<PathBuf>,
 }
 
-type Fault = Box<dyn std::error::Error>;
+type BoxError = Box<dyn std::error::Error>;
 
 fn main() -> ExitCode {
     let outcome = match Cli::parse().command {
-        What::Record(broker) => with_broker(&broker, true),
-        What::Check(broker) => with_broker(&broker, false),
-        What::Replay { better, files } => replay(files, better),
-        What::Settings { files } => print_settings(files),
+        CliCommand::Record(broker) => with_broker(&broker, true),
+        CliCommand::Check(broker) => with_broker(&broker, false),
+        CliCommand::Replay { better, files } => replay(files, better),
+        CliCommand::Settings { files } => print_settings(files),
     };
     match outcome {
         Ok(0) => ExitCode::SUCCESS,
@@ -70,18 +70,18 @@ fn main() -> ExitCode {
             println!("{differences} differences");
             ExitCode::FAILURE
         }
-        Err(fault) => {
-            eprintln!("{fault}");
+        Err(error) => {
+            eprintln!("{error}");
             ExitCode::from(2)
         }
     }
 }
 
-fn files_or_all(files: Vec<PathBuf>) -> Result<Vec<PathBuf>, Fault> {
+fn files_or_all(files: Vec<PathBuf>) -> Result<Vec<PathBuf>, BoxError> {
     if !files.is_empty() {
         return Ok(files);
     }
-    let entries = std::fs::read_dir(FOLDER)?.collect::<Result<Vec<_>, _>>()?;
+    let entries = std::fs::read_dir(RECORDINGS_DIR)?.collect::<Result<Vec<_>, _>>()?;
     let paths = entries.into_iter().map(|entry| entry.path());
     let mut paths: Vec<PathBuf> =
         paths.filter(|p| p.extension().is_some_and(|e| e == "txt")).collect();
@@ -89,7 +89,7 @@ fn files_or_all(files: Vec<PathBuf>) -> Result<Vec<PathBuf>, Fault> {
     Ok(paths)
 }
 
-fn read(path: &Path) -> Result<Recording, Fault> {
+fn read(path: &Path) -> Result<Recording, BoxError> {
     let text = std::fs::read_to_string(path).map_err(|e| format!("{}: {e}", path.display()))?;
     let name = path.file_stem().unwrap_or_default().to_string_lossy();
     Ok(Recording::parse(&name, &text)?)
@@ -97,11 +97,11 @@ fn read(path: &Path) -> Result<Recording, Fault> {
 
 /// Returns a callback that runs the shell command to restart the broker. `$SNAPSHOTS` is set to
 /// the change that the command must make to the producer snapshots.
-fn restarter(broker: &Broker) -> Restarter<'_> {
+fn restarter(broker: &BrokerArgs) -> Restarter<'_> {
     Box::new(|how, snapshots| {
         let command = match how {
-            Restart::Clean => &broker.restart_cmd,
-            Restart::Crash => &broker.crash_cmd,
+            RestartKind::Clean => &broker.restart_cmd,
+            RestartKind::Crash => &broker.crash_cmd,
         };
         let command = command.as_ref().ok_or("--restart-cmd or --crash-cmd is not set")?;
         let status =
@@ -111,7 +111,7 @@ fn restarter(broker: &Broker) -> Restarter<'_> {
     })
 }
 
-fn with_broker(broker: &Broker, write: bool) -> Result<usize, Fault> {
+fn with_broker(broker: &BrokerArgs, write: bool) -> Result<usize, BoxError> {
     let mut differences = 0;
     for path in files_or_all(broker.files.clone())? {
         let recording = read(&path)?;
@@ -128,13 +128,15 @@ fn with_broker(broker: &Broker, write: bool) -> Result<usize, Fault> {
         }
         let suffix = format!(".{:x}", peer.wall_ms());
         let mut recorded = recording.clone();
-        let heard = run(&recording, &mut peer, &suffix)?;
-        for heard in heard {
-            let Some(Line::Ask(ask)) = recorded.lines.get_mut(heard.line - 1) else { continue };
-            if ask.kafka != heard.answer {
+        let step_result = run(&recording, &mut peer, &suffix)?;
+        for step_result in step_result {
+            let Some(RecordingLine::Ask(ask)) = recorded.lines.get_mut(step_result.line - 1) else {
+                continue;
+            };
+            if ask.kafka != step_result.answer {
                 differences += 1;
-                show(heard.line, &recording, &ask.kafka, &heard.answer);
-                ask.kafka = heard.answer;
+                show(step_result.line, &recording, &ask.kafka, &step_result.answer);
+                ask.kafka = step_result.answer;
             }
             if ask.ours.as_ref() == Some(&ask.kafka) {
                 ask.ours = None;
@@ -148,22 +150,24 @@ fn with_broker(broker: &Broker, write: bool) -> Result<usize, Fault> {
 }
 
 fn show(line: usize, recording: &Recording, expected: &str, got: &str) {
-    let question = recording.lines.get(line - 1).map(Line::question).unwrap_or_default();
-    println!("{}.txt:{line}: {question}\n  - {expected}\n  + {got}", recording.name);
+    let request = recording.lines.get(line - 1).map(RecordingLine::question).unwrap_or_default();
+    println!("{}.txt:{line}: {request}\n  - {expected}\n  + {got}", recording.name);
 }
 
-fn replay(files: Vec<PathBuf>, better: bool) -> Result<usize, Fault> {
+fn replay(files: Vec<PathBuf>, better: bool) -> Result<usize, BoxError> {
     let mut differences = 0;
     for path in files_or_all(files)? {
         let recording = read(&path)?;
         let mut written = recording.clone();
         let mut peer = NodePeer::start(recording.settings())?;
-        for heard in run(&recording, &mut peer, "")? {
-            let Some(Line::Ask(ask)) = written.lines.get_mut(heard.line - 1) else { continue };
-            if ask.expected() != heard.answer {
+        for step_result in run(&recording, &mut peer, "")? {
+            let Some(RecordingLine::Ask(ask)) = written.lines.get_mut(step_result.line - 1) else {
+                continue;
+            };
+            if ask.expected() != step_result.answer {
                 differences += 1;
-                show(heard.line, &recording, ask.expected(), &heard.answer);
-                ask.ours = (ask.kafka != heard.answer).then_some(heard.answer);
+                show(step_result.line, &recording, ask.expected(), &step_result.answer);
+                ask.ours = (ask.kafka != step_result.answer).then_some(step_result.answer);
             }
         }
         if better {
@@ -173,7 +177,7 @@ fn replay(files: Vec<PathBuf>, better: bool) -> Result<usize, Fault> {
     Ok(differences)
 }
 
-fn print_settings(files: Vec<PathBuf>) -> Result<usize, Fault> {
+fn print_settings(files: Vec<PathBuf>) -> Result<usize, BoxError> {
     let mut all = std::collections::BTreeSet::new();
     for path in files_or_all(files)? {
         all.extend(read(&path)?.settings().map(|(name, value)| format!("{name}={value}")));

@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 use kacrab_protocol::KafkaString;
 use verdict_core::types::TopicId;
 
-use crate::args::Fault;
+use crate::args::StepError;
 
 /// The smallest literal producer id that a recording may use. Brokers never allocate ids this high.
-const MADE_UP: i64 = 900_000_000;
+const MIN_LITERAL_PRODUCER_ID: i64 = 900_000_000;
 
 /// The level of detail at which fetched batches are printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Looks {
+pub enum BatchDetail {
     /// Each batch and its producer.
     #[default]
     Batches,
@@ -28,7 +28,7 @@ pub enum Looks {
 
 /// The symbolic names of one run and their values.
 #[derive(Clone, Debug, Default)]
-pub struct Names {
+pub struct SymbolTable {
     suffix: String,
     start_ms: i64,
     producers: Vec<i64>,
@@ -37,7 +37,7 @@ pub struct Names {
     /// Whether requests default to the versions that clients used before KIP-890 part 2.
     pub classic: bool,
     /// The level of detail at which fetched batches are printed.
-    pub looks: Looks,
+    pub looks: BatchDetail,
     /// The highest transaction coordinator epoch seen in a response.
     pub coordinator_epoch: i32,
 }
@@ -48,7 +48,7 @@ pub fn wire(text: &str) -> KafkaString {
     KafkaString::from(text.to_owned())
 }
 
-impl Names {
+impl SymbolTable {
     /// Creates an empty mapping. `suffix` is appended to the names sent to the broker.
     #[must_use]
     pub fn new(suffix: &str, start_ms: i64) -> Self {
@@ -89,7 +89,7 @@ impl Names {
 
     /// Returns the symbolic name of a producer id, assigning one if necessary.
     pub fn producer(&mut self, id: i64) -> String {
-        if !(0..MADE_UP).contains(&id) {
+        if !(0..MIN_LITERAL_PRODUCER_ID).contains(&id) {
             return if id == -1 { "none".to_owned() } else { id.to_string() };
         }
         let at = self.producers.iter().position(|known| *known == id).unwrap_or_else(|| {
@@ -103,7 +103,7 @@ impl Names {
     ///
     /// # Errors
     /// Fails if no response has contained that producer, or if `word` is not a valid producer id.
-    pub fn producer_id(&self, word: &str) -> Result<i64, Fault> {
+    pub fn producer_id(&self, word: &str) -> Result<i64, StepError> {
         if word == "none" {
             return Ok(-1);
         }
@@ -114,8 +114,10 @@ impl Names {
                 .ok_or_else(|| format!("{word} has not appeared in a response yet"));
         }
         match word.parse() {
-            Ok(id) if !(0..MADE_UP).contains(&id) => Ok(id),
-            Ok(_) => Err(format!("{word}: literal producer ids must be at least {MADE_UP}")),
+            Ok(id) if !(0..MIN_LITERAL_PRODUCER_ID).contains(&id) => Ok(id),
+            Ok(_) => Err(format!(
+                "{word}: literal producer ids must be at least {MIN_LITERAL_PRODUCER_ID}"
+            )),
             Err(_) => Err(format!("invalid producer id {word}")),
         }
     }
@@ -124,7 +126,7 @@ impl Names {
     ///
     /// # Errors
     /// Fails if `word` is malformed or the producer is unknown.
-    pub fn writer(&self, word: &str) -> Result<(i64, i16), Fault> {
+    pub fn writer(&self, word: &str) -> Result<(i64, i16), StepError> {
         let pair = word
             .split_once('/')
             .ok_or_else(|| format!("expected a producer and epoch such as P1/0, got {word}"))?;
@@ -148,7 +150,7 @@ impl Names {
     ///
     /// # Errors
     /// Fails if no response has contained that member.
-    pub fn member_id(&self, word: &str) -> Result<KafkaString, Fault> {
+    pub fn member_id(&self, word: &str) -> Result<KafkaString, StepError> {
         let Some(number) = word.strip_prefix('M').and_then(|n| n.parse::<usize>().ok()) else {
             return Ok(wire(word));
         };
@@ -184,7 +186,7 @@ mod tests {
 
     #[test]
     fn ids_are_named_in_the_order_in_which_they_appear() {
-        let mut names = Names::new("", 0);
+        let mut names = SymbolTable::new("", 0);
         assert_eq!(names.producer(4_000), "P1");
         assert_eq!(names.producer(3_000), "P2");
         assert_eq!(names.producer(4_000), "P1");
@@ -198,7 +200,7 @@ mod tests {
 
     #[test]
     fn names_from_other_runs_are_not_resolved() {
-        let names = Names::new(".7", 0);
+        let names = SymbolTable::new(".7", 0);
         assert_eq!(names.outside("t").as_str(), "t.7");
         assert_eq!(names.outside("__transaction_state").as_str(), "__transaction_state");
         assert_eq!(names.inside("t.7"), Some("t"));

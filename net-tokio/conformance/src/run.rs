@@ -19,10 +19,10 @@ use kacrab_protocol::KafkaString;
 use thiserror::Error;
 use verdict_core::wire::{Request, Response};
 
-use crate::format::{Act, Ask, Line, Recording};
-use crate::names::Names;
-use crate::peer::{Answer, Peer, Restart, Snapshots};
-use crate::verbs::{self, Call};
+use crate::format::{ActionStep, Recording, RecordingLine, RequestStep};
+use crate::names::SymbolTable;
+use crate::peer::{Peer, PeerOutcome, RestartKind, SnapshotDamage};
+use crate::verbs::{self, VersionedRequest};
 
 /// Step flag that disables retries.
 const ONCE: &str = "once";
@@ -31,15 +31,15 @@ const LATER: &str = "later";
 /// Prefix of the argument that repeats a step. The first and last responses are printed.
 const TIMES: &str = "times=";
 /// Name of the connection used for the runner's own requests.
-const HIDDEN: &str = "";
+const INTERNAL_CONN: &str = "";
 /// How long to retry while the broker is busy.
-const PATIENCE_MS: u64 = 10_000;
+const RETRY_TIMEOUT_MS: u64 = 10_000;
 /// The retry timeout after a restart, while the broker loads its state.
-const PATIENCE_AFTER_START_MS: u64 = 60_000;
+const RETRY_TIMEOUT_AFTER_RESTART_MS: u64 = 60_000;
 /// Backoff between retries.
-const PAUSE_MS: u64 = 20;
+const RETRY_BACKOFF_MS: u64 = 20;
 /// Errors that make the runner retry.
-const BUSY: [&str; 6] = [
+const RETRIABLE_ERRORS: [&str; 6] = [
     "CONCURRENT_TRANSACTIONS",
     "COORDINATOR_LOAD_IN_PROGRESS",
     "COORDINATOR_NOT_AVAILABLE",
@@ -50,7 +50,7 @@ const BUSY: [&str; 6] = [
 
 /// The response to one step.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Heard {
+pub struct StepResult {
     /// The line number of the step, starting at 1.
     pub line: usize,
     /// The response, formatted as in a recording.
@@ -78,27 +78,32 @@ pub fn run(
     recording: &Recording,
     peer: &mut dyn Peer,
     suffix: &str,
-) -> Result<Vec<Heard>, RunError> {
-    let names = Names::new(suffix, peer.wall_ms());
-    let mut talk = Talk { peer, names, found: BTreeSet::new(), patience_ms: PATIENCE_MS };
-    let mut heard = Vec::new();
+) -> Result<Vec<StepResult>, RunError> {
+    let names = SymbolTable::new(suffix, peer.wall_ms());
+    let mut runner = Runner {
+        peer,
+        names,
+        known_coordinators: BTreeSet::new(),
+        retry_timeout_ms: RETRY_TIMEOUT_MS,
+    };
+    let mut results = Vec::new();
     for (number, line) in (1..).zip(&recording.lines) {
-        let answer = talk.line(line).map_err(|fault| RunError {
+        let answer = runner.line(line).map_err(|fault| RunError {
             file: format!("{}.txt", recording.name),
             line: number,
             fault,
         })?;
-        heard.extend(answer.map(|answer| Heard { line: number, answer }));
+        results.extend(answer.map(|answer| StepResult { line: number, answer }));
     }
-    Ok(heard)
+    Ok(results)
 }
 
-struct Talk<'a> {
+struct Runner<'a> {
     peer: &'a mut dyn Peer,
-    names: Names,
+    names: SymbolTable,
     /// Transactional ids and groups whose coordinator was looked up since the broker last started.
-    found: BTreeSet<(i8, String)>,
-    patience_ms: u64,
+    known_coordinators: BTreeSet<(i8, String)>,
+    retry_timeout_ms: u64,
 }
 
 fn text(error: impl fmt::Display) -> String {
@@ -106,41 +111,41 @@ fn text(error: impl fmt::Display) -> String {
 }
 
 fn is_busy(answer: &str) -> bool {
-    answer.split([' ', ',']).any(|word| BUSY.contains(&word))
+    answer.split([' ', ',']).any(|word| RETRIABLE_ERRORS.contains(&word))
 }
 
-impl Talk<'_> {
-    fn line(&mut self, line: &Line) -> Result<Option<String>, String> {
+impl Runner<'_> {
+    fn line(&mut self, line: &RecordingLine) -> Result<Option<String>, String> {
         match line {
-            Line::Text(_) | Line::Set(..) => Ok(None),
-            Line::Act(act) => self.act(act).map(|()| None),
-            Line::Ask(ask) => self.ask(ask),
+            RecordingLine::Text(_) | RecordingLine::Set(..) => Ok(None),
+            RecordingLine::Act(act) => self.run_action(act).map(|()| None),
+            RecordingLine::Ask(ask) => self.run_request(ask),
         }
     }
 
-    fn act(&mut self, act: &Act) -> Result<(), String> {
+    fn run_action(&mut self, act: &ActionStep) -> Result<(), String> {
         match act {
-            Act::Classic => self.names.classic = true,
-            Act::Topic(words) => return self.create_topic(words),
-            Act::Wait(ms) => self.peer.wait_ms(*ms),
-            Act::Restart(snapshots) => return self.restart(Restart::Clean, *snapshots),
-            Act::Crash(snapshots) => return self.restart(Restart::Crash, *snapshots),
+            ActionStep::Classic => self.names.classic = true,
+            ActionStep::Topic(words) => return self.create_topic(words),
+            ActionStep::Wait(ms) => self.peer.wait_ms(*ms),
+            ActionStep::Restart(snapshots) => return self.restart(RestartKind::Clean, *snapshots),
+            ActionStep::Crash(snapshots) => return self.restart(RestartKind::Crash, *snapshots),
         }
         Ok(())
     }
 
-    fn restart(&mut self, how: Restart, snapshots: Snapshots) -> Result<(), String> {
+    fn restart(&mut self, how: RestartKind, snapshots: SnapshotDamage) -> Result<(), String> {
         self.peer.restart(how, snapshots).map_err(text)?;
-        self.found.clear();
-        self.patience_ms = PATIENCE_AFTER_START_MS;
+        self.known_coordinators.clear();
+        self.retry_timeout_ms = RETRY_TIMEOUT_AFTER_RESTART_MS;
         Ok(())
     }
 
-    fn ask(&mut self, ask: &Ask) -> Result<Option<String>, String> {
+    fn run_request(&mut self, ask: &RequestStep) -> Result<Option<String>, String> {
         let flag = |flag: &str| ask.words.iter().any(|word| word == flag);
         if ask.verb == verbs::ANSWER {
             let version = ask.words.iter().find_map(|word| word.strip_prefix('v')?.parse().ok());
-            return self.hear(&ask.conn, version.unwrap_or(i16::MAX)).map(Some);
+            return self.receive(&ask.conn, version.unwrap_or(i16::MAX)).map(Some);
         }
         let words = ask.words.iter().map(String::as_str);
         let (times, words): (Vec<&str>, Vec<&str>) = words
@@ -158,12 +163,12 @@ impl Talk<'_> {
             return Ok(None);
         }
         if flag(ONCE) {
-            return self.once(&ask.conn, &call).map(Some);
+            return self.send_once(&ask.conn, &call).map(Some);
         }
         if let Some(times) = times {
-            return self.repeatedly(&ask.conn, &call, times).map(Some);
+            return self.send_repeatedly(&ask.conn, &call, times).map(Some);
         }
-        let answer = self.persistently(&ask.conn, &call)?;
+        let answer = self.send_with_retries(&ask.conn, &call)?;
         match &call.request {
             Request::EndTxn(end) => self.await_end(&end.transactional_id)?,
             Request::UpdateFeatures(update) if answer.starts_with("NONE") => {
@@ -176,57 +181,64 @@ impl Talk<'_> {
     }
 
     /// Sends one request and returns its response.
-    fn once(&mut self, conn: &str, call: &Call) -> Result<String, String> {
+    fn send_once(&mut self, conn: &str, call: &VersionedRequest) -> Result<String, String> {
         self.peer.send(conn, call.version, &call.request).map_err(text)?;
-        self.hear(conn, call.version)
+        self.receive(conn, call.version)
     }
 
-    fn hear(&mut self, conn: &str, version: i16) -> Result<String, String> {
+    fn receive(&mut self, conn: &str, version: i16) -> Result<String, String> {
         match self.peer.receive(conn).map_err(text)? {
-            Answer::Response(response) => verbs::show(version, &response, &mut self.names),
-            Answer::Silent => Ok("silent".to_owned()),
-            Answer::Closed => Ok("closed".to_owned()),
+            PeerOutcome::Response(response) => verbs::show(version, &response, &mut self.names),
+            PeerOutcome::Silent => Ok("silent".to_owned()),
+            PeerOutcome::Closed => Ok("closed".to_owned()),
         }
     }
 
     /// Sends the request `times` times, each with retries, and returns the first and last
     /// responses.
-    fn repeatedly(&mut self, conn: &str, call: &Call, times: u32) -> Result<String, String> {
-        let first = self.persistently(conn, call)?;
+    fn send_repeatedly(
+        &mut self,
+        conn: &str,
+        call: &VersionedRequest,
+        times: u32,
+    ) -> Result<String, String> {
+        let first = self.send_with_retries(conn, call)?;
         let mut last = first.clone();
         for _ in 1..times {
-            last = self.persistently(conn, call)?;
+            last = self.send_with_retries(conn, call)?;
         }
         Ok(format!("{first} … {last}"))
     }
 
     /// Sends the request, retrying while the broker is busy.
-    fn persistently(&mut self, conn: &str, call: &Call) -> Result<String, String> {
+    fn send_with_retries(&mut self, conn: &str, call: &VersionedRequest) -> Result<String, String> {
         let mut waited_ms = 0;
         loop {
-            let answer = self.once(conn, call)?;
-            if !is_busy(&answer) || waited_ms >= self.patience_ms {
+            let answer = self.send_once(conn, call)?;
+            if !is_busy(&answer) || waited_ms >= self.retry_timeout_ms {
                 return Ok(answer);
             }
-            self.peer.wait_ms(PAUSE_MS);
-            waited_ms += PAUSE_MS;
+            self.peer.wait_ms(RETRY_BACKOFF_MS);
+            waited_ms += RETRY_BACKOFF_MS;
         }
     }
 
     /// Sends a request that is not a step of the recording.
-    fn hidden(&mut self, call: &Call) -> Result<Response, String> {
-        self.peer.send(HIDDEN, call.version, &call.request).map_err(text)?;
-        match self.peer.receive(HIDDEN).map_err(text)? {
-            Answer::Response(response) => Ok(*response),
-            Answer::Silent | Answer::Closed => Err("the connection was closed".to_owned()),
+    fn send_internal(&mut self, call: &VersionedRequest) -> Result<Response, String> {
+        self.peer.send(INTERNAL_CONN, call.version, &call.request).map_err(text)?;
+        match self.peer.receive(INTERNAL_CONN).map_err(text)? {
+            PeerOutcome::Response(response) => Ok(*response),
+            PeerOutcome::Silent | PeerOutcome::Closed => {
+                Err("the connection was closed".to_owned())
+            }
         }
     }
 
-    fn find_coordinators(&mut self, call: &Call) -> Result<(), String> {
+    fn find_coordinators(&mut self, call: &VersionedRequest) -> Result<(), String> {
         for (key_type, key) in verbs::coordinator_of(&call.request) {
-            if self.found.insert((key_type, key.to_string())) {
+            if self.known_coordinators.insert((key_type, key.to_string())) {
                 let request = verbs::find_request(key_type, vec![key]);
-                self.persistently(HIDDEN, &Call { version: 4, request })?;
+                self.send_with_retries(INTERNAL_CONN, &VersionedRequest { version: 4, request })?;
             }
         }
         Ok(())
@@ -234,13 +246,13 @@ impl Talk<'_> {
 
     /// Waits until a transaction is neither committing nor aborting.
     fn await_end(&mut self, id: &KafkaString) -> Result<(), String> {
-        let call = Call { version: 0, request: verbs::describe_request(id.clone()) };
-        for _ in 0..self.patience_ms / PAUSE_MS {
-            let answer = self.persistently(HIDDEN, &call)?;
+        let call = VersionedRequest { version: 0, request: verbs::describe_request(id.clone()) };
+        for _ in 0..self.retry_timeout_ms / RETRY_BACKOFF_MS {
+            let answer = self.send_with_retries(INTERNAL_CONN, &call)?;
             if !answer.contains(" Prepare") {
                 break;
             }
-            self.peer.wait_ms(PAUSE_MS);
+            self.peer.wait_ms(RETRY_BACKOFF_MS);
         }
         Ok(())
     }
@@ -250,27 +262,27 @@ impl Talk<'_> {
     fn await_level(&mut self, level: i16) -> Result<(), String> {
         let call = verbs::build("finalized", [], &mut self.names)?;
         let end = if level == 0 { "=absent".to_owned() } else { format!("={level}") };
-        for _ in 0..self.patience_ms / PAUSE_MS {
-            if self.once(HIDDEN, &call)?.ends_with(&end) {
+        for _ in 0..self.retry_timeout_ms / RETRY_BACKOFF_MS {
+            if self.send_once(INTERNAL_CONN, &call)?.ends_with(&end) {
                 break;
             }
-            self.peer.wait_ms(PAUSE_MS);
+            self.peer.wait_ms(RETRY_BACKOFF_MS);
         }
         Ok(())
     }
 
     /// Reads the coordinator epoch from the partitions of a marker, using DescribeProducers.
     fn learn_coordinator_epoch(&mut self, words: &[&str]) {
-        let places = words.iter().filter(|word| crate::args::place(word).is_some()).copied();
-        if let Ok(call) = verbs::build("producers", places, &mut self.names) {
+        let partitions = words.iter().filter(|word| crate::args::place(word).is_some()).copied();
+        if let Ok(call) = verbs::build("producers", partitions, &mut self.names) {
             // If this fails, the WriteTxnMarkers response shows the cause.
-            let _ = self.persistently(HIDDEN, &call);
+            let _ = self.send_with_retries(INTERNAL_CONN, &call);
         }
     }
 
     fn create_topic(&mut self, words: &[String]) -> Result<(), String> {
         let (name, call) = verbs::create_topic(words, &self.names)?;
-        let Response::CreateTopics(created) = self.hidden(&call)? else {
+        let Response::CreateTopics(created) = self.send_internal(&call)? else {
             return Err("expected a CreateTopics response".to_owned());
         };
         let code = created.topics.first().map_or(-1, |topic| topic.error_code);
@@ -278,8 +290,10 @@ impl Talk<'_> {
             return Err(format!("failed to create topic {name}: {}", verbs::code(code)));
         }
         let outside = self.names.outside(&name);
-        for _ in 0..self.patience_ms / PAUSE_MS {
-            let Response::Metadata(found) = self.hidden(&verbs::metadata(outside.clone()))? else {
+        for _ in 0..self.retry_timeout_ms / RETRY_BACKOFF_MS {
+            let Response::Metadata(found) =
+                self.send_internal(&verbs::metadata(outside.clone()))?
+            else {
                 break;
             };
             let topic = found.topics.first().filter(|topic| topic.error_code == 0);
@@ -291,7 +305,7 @@ impl Talk<'_> {
                 self.names.learn_topic(&name, topic.topic_id.into());
                 return self.await_leader(&name);
             }
-            self.peer.wait_ms(PAUSE_MS);
+            self.peer.wait_ms(RETRY_BACKOFF_MS);
         }
         Err(format!("timed out waiting for topic {name} to have a leader"))
     }
@@ -302,11 +316,11 @@ impl Talk<'_> {
         let place = format!("{name}-0");
         let words = [place.as_str(), "latest", "uncommitted"];
         let call = verbs::build("list", words, &mut self.names)?;
-        for _ in 0..self.patience_ms / PAUSE_MS {
-            if self.persistently(HIDDEN, &call)?.starts_with("NONE") {
+        for _ in 0..self.retry_timeout_ms / RETRY_BACKOFF_MS {
+            if self.send_with_retries(INTERNAL_CONN, &call)?.starts_with("NONE") {
                 return Ok(());
             }
-            self.peer.wait_ms(PAUSE_MS);
+            self.peer.wait_ms(RETRY_BACKOFF_MS);
         }
         Err(format!("timed out waiting for the leader of topic {name} to become ready"))
     }

@@ -3,24 +3,26 @@
 use verdict_core::wire::Response;
 
 use crate::format::Recording;
-use crate::peer::{Answer, Peer, PeerError};
-use crate::verbs::{self, Call};
+use crate::peer::{Peer, PeerError, PeerOutcome};
+use crate::verbs::{self, VersionedRequest};
 
 /// Returns the required configs that have a different value on the broker, as `name=value`.
 ///
 /// # Errors
 /// Fails if a request to the broker fails.
 pub fn missing(recording: &Recording, peer: &mut dyn Peer) -> Result<Vec<String>, PeerError> {
-    let wanted: Vec<(&str, &str)> = recording.settings().collect();
-    if wanted.is_empty() {
+    let required: Vec<(&str, &str)> = recording.settings().collect();
+    if required.is_empty() {
         return Ok(Vec::new());
     }
-    let nobody = verbs::metadata(crate::names::wire("recordings-ask-who-is-there"));
-    let Response::Metadata(cluster) = ask(peer, &nobody)? else { return Err(PeerError::NoAnswer) };
+    let metadata_call = verbs::metadata(crate::names::wire("recordings-ask-who-is-there"));
+    let Response::Metadata(cluster) = send_request(peer, &metadata_call)? else {
+        return Err(PeerError::NoAnswer);
+    };
     let broker = cluster.brokers.first().ok_or(PeerError::NoAnswer)?.node_id;
-    let keys = wanted.iter().map(|(name, _)| *name);
+    let keys = required.iter().map(|(name, _)| *name);
     let call = verbs::describe_broker(&broker.to_string(), keys);
-    let Response::DescribeConfigs(found) = ask(peer, &call)? else {
+    let Response::DescribeConfigs(found) = send_request(peer, &call)? else {
         return Err(PeerError::NoAnswer);
     };
     // Apache Kafka does not describe its internal configs, so those are assumed to match.
@@ -30,14 +32,14 @@ pub fn missing(recording: &Recording, peer: &mut dyn Peer) -> Result<Vec<String>
                 && config.value.as_ref().is_some_and(|found| found.as_str() != value)
         })
     };
-    let differing = wanted.into_iter().filter(|(name, value)| differs(name, value));
+    let differing = required.into_iter().filter(|(name, value)| differs(name, value));
     Ok(differing.map(|(name, value)| format!("{name}={value}")).collect())
 }
 
-fn ask(peer: &mut dyn Peer, call: &Call) -> Result<Response, PeerError> {
+fn send_request(peer: &mut dyn Peer, call: &VersionedRequest) -> Result<Response, PeerError> {
     peer.send("", call.version, &call.request)?;
     match peer.receive("")? {
-        Answer::Response(response) => Ok(*response),
-        Answer::Silent | Answer::Closed => Err(PeerError::NoAnswer),
+        PeerOutcome::Response(response) => Ok(*response),
+        PeerOutcome::Silent | PeerOutcome::Closed => Err(PeerError::NoAnswer),
     }
 }

@@ -16,9 +16,9 @@ mod telling;
 
 use std::path::PathBuf;
 
-use telling::{Answers, Telling};
+use telling::{HistoryBuilder, ResponseSource};
 use verdict_recordings::Recording;
-use verdict_sim::oracles::judge;
+use verdict_sim::oracles::check_history;
 
 /// Recordings that the model does not cover, with the reason.
 const NOT_MODELLED: [(&str, &str); 3] = [
@@ -28,8 +28,8 @@ const NOT_MODELLED: [(&str, &str); 3] = [
 ];
 
 fn recordings() -> Vec<Recording> {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../scenarios/recordings");
-    let entries = std::fs::read_dir(folder).expect("the recordings directory exists");
+    let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../scenarios/recordings");
+    let entries = std::fs::read_dir(dir).expect("the recordings directory exists");
     let mut all: Vec<Recording> = entries
         .map(|entry| {
             let path = entry.expect("the directory is readable").path();
@@ -44,25 +44,25 @@ fn recordings() -> Vec<Recording> {
 }
 
 /// Returns the first line of a recording that violates the model, with the violation.
-fn unexplained(recording: &Recording, answers: Answers) -> Option<(usize, String)> {
-    let mut telling = Telling::new(answers);
+fn first_violation(recording: &Recording, source: ResponseSource) -> Option<(usize, String)> {
+    let mut builder = HistoryBuilder::new(source);
     for (number, line) in (1..).zip(&recording.lines) {
-        let before = telling.clone();
-        telling.line(line, false);
-        let Some(what) = fault(&telling) else { continue };
+        let before = builder.clone();
+        builder.line(line, false);
+        let Some(what) = o13_violation(&builder) else { continue };
         let mut busy_before = before;
         busy_before.line(line, true);
-        if fault(&busy_before).is_some() {
+        if o13_violation(&busy_before).is_some() {
             return Some((number, format!("{}: {what}", line.question())));
         }
-        telling = busy_before;
+        builder = busy_before;
     }
     None
 }
 
-fn fault(telling: &Telling) -> Option<String> {
-    let findings = judge(&telling.history);
-    findings.into_iter().find(|found| found.oracle == 13).map(|found| found.what)
+fn o13_violation(builder: &HistoryBuilder) -> Option<String> {
+    let violations = check_history(&builder.history);
+    violations.into_iter().find(|found| found.oracle == 13).map(|found| found.what)
 }
 
 fn modelled() -> impl Iterator<Item = Recording> {
@@ -75,12 +75,12 @@ fn model_of_o13_allows_all_recorded_responses() {
     let mut found = Vec::new();
     for recording in modelled() {
         // From the first intentional deviation on, the model does not apply to Kafka's responses.
-        let better = telling::first_better_line(&recording).unwrap_or(usize::MAX);
-        for answers in [Answers::Kafkas, Answers::Verdicts] {
-            let fault = unexplained(&recording, answers);
-            let is_ours = |line: usize| answers == Answers::Kafkas && line >= better;
-            if let Some((line, what)) = fault.filter(|(line, _)| !is_ours(*line)) {
-                found.push(format!("{}.txt:{line} ({answers:?}): {what}", recording.name));
+        let first_deviation = telling::first_deviation_line(&recording).unwrap_or(usize::MAX);
+        for source in [ResponseSource::Kafka, ResponseSource::Verdict] {
+            let violation = first_violation(&recording, source);
+            let is_ours = |line: usize| source == ResponseSource::Kafka && line >= first_deviation;
+            if let Some((line, what)) = violation.filter(|(line, _)| !is_ours(*line)) {
+                found.push(format!("{}.txt:{line} ({source:?}): {what}", recording.name));
             }
         }
     }
@@ -89,7 +89,7 @@ fn model_of_o13_allows_all_recorded_responses() {
 
 #[test]
 fn model_rejects_an_impossible_response_for_each_request_type() {
-    let lies = [
+    let invalid_recordings = [
         "a init tx -> NONE P1/0\na init tx -> NONE P1/2",
         "a init tx -> NONE P1/0\na end tx P1/0 commit v4 -> NONE",
         "a init tx -> NONE P1/0\na end tx P1/0 commit -> NONE P1/1",
@@ -103,20 +103,20 @@ fn model_rejects_an_impossible_response_for_each_request_type() {
         "a init tx -> NONE P1/0\na add tx P1/0 t-0 -> NONE\na end tx P1/0 abort v4 -> NONE\na end tx P1/0 commit v4 -> NONE",
         "a init tx times=32767 -> NONE P1/0 … NONE P1/32766\na init tx -> NONE P1/32767",
     ];
-    for lie in lies {
-        let recording = Recording::parse("lie", lie).expect("the text is valid");
-        let found = unexplained(&recording, Answers::Kafkas);
-        assert_eq!(found.map(|(line, _)| line), Some(recording.lines.len()), "{lie}");
+    for text in invalid_recordings {
+        let recording = Recording::parse("lie", text).expect("the text is valid");
+        let found = first_violation(&recording, ResponseSource::Kafka);
+        assert_eq!(found.map(|(line, _)| line), Some(recording.lines.len()), "{text}");
     }
 }
 
 #[test]
 fn most_recorded_requests_are_checked() {
-    let mut asked = 0;
+    let mut checked = 0;
     for recording in modelled() {
-        let mut telling = Telling::new(Answers::Kafkas);
-        recording.lines.iter().for_each(|line| telling.line(line, false));
-        asked += telling.asked();
+        let mut builder = HistoryBuilder::new(ResponseSource::Kafka);
+        recording.lines.iter().for_each(|line| builder.line(line, false));
+        checked += builder.request_count();
     }
-    assert!(asked > 400, "only {asked} requests were checked");
+    assert!(checked > 400, "only {checked} requests were checked");
 }

@@ -4,8 +4,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use verdict_recordings::format::Line;
-use verdict_recordings::peer::{NodePeer, Peer, Restart, Snapshots, SocketPeer};
+use verdict_recordings::format::RecordingLine;
+use verdict_recordings::peer::{NodePeer, Peer, RestartKind, SnapshotDamage, SocketPeer};
 use verdict_recordings::{Recording, run};
 use verdict_testkit::test_broker::TestBroker;
 
@@ -16,8 +16,8 @@ const BROKERS: usize = 6;
 const TIMES_MAX: u32 = 10_000;
 
 fn files() -> Vec<(String, String)> {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../scenarios/recordings");
-    let entries = std::fs::read_dir(folder).expect("the recordings directory exists");
+    let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../scenarios/recordings");
+    let entries = std::fs::read_dir(dir).expect("the recordings directory exists");
     let paths = entries.map(|entry| entry.expect("the directory is readable").path());
     let mut files: Vec<(String, String)> = paths
         .map(|path| {
@@ -38,16 +38,16 @@ fn recordings() -> Vec<Recording> {
 
 /// Returns the responses of `peer` that differ from the recording.
 fn differences(recording: &Recording, peer: &mut dyn Peer) -> Vec<String> {
-    let heard = match run(recording, peer, "") {
-        Ok(heard) => heard,
+    let result = match run(recording, peer, "") {
+        Ok(result) => result,
         Err(error) => return vec![error.to_string()],
     };
-    let differing = heard.into_iter().filter_map(|heard| {
-        let Line::Ask(ask) = &recording.lines[heard.line - 1] else { return None };
-        let (question, expected) = (recording.lines[heard.line - 1].question(), ask.expected());
-        let place = format!("{}.txt:{}", recording.name, heard.line);
-        (expected != heard.answer)
-            .then(|| format!("{place}: {question}\n  - {expected}\n  + {}", heard.answer))
+    let differing = result.into_iter().filter_map(|result| {
+        let RecordingLine::Ask(ask) = &recording.lines[result.line - 1] else { return None };
+        let (request, expected) = (recording.lines[result.line - 1].question(), ask.expected());
+        let location = format!("{}.txt:{}", recording.name, result.line);
+        (expected != result.answer)
+            .then(|| format!("{location}: {request}\n  - {expected}\n  + {}", result.answer))
     });
     differing.collect()
 }
@@ -66,7 +66,7 @@ fn recordings_are_formatted_and_start_with_a_comment() {
             "{name}.txt: the first line must be a comment that describes the recording"
         );
         for line in &recording.lines {
-            let Line::Ask(ask) = line else { continue };
+            let RecordingLine::Ask(ask) = line else { continue };
             let is_later = ask.words.iter().any(|word| word == "later");
             assert_eq!(ask.kafka.is_empty(), is_later, "{name}.txt: {}", line.question());
         }
@@ -85,20 +85,20 @@ fn in_process_node_matches_the_recordings() {
 #[test]
 fn in_process_node_replay_is_deterministic() {
     for recording in recordings().iter().filter(|recording| !takes_too_long(recording)) {
-        let hear = || {
+        let replay = || {
             let mut peer = NodePeer::start(recording.settings()).expect("the config is valid");
             run(recording, &mut peer, "")
         };
-        assert_eq!(hear(), hear(), "{}", recording.name);
+        assert_eq!(replay(), replay(), "{}", recording.name);
     }
 }
 
 /// Applies `snapshots` to every producer snapshot under a directory.
-fn change(folder: &Path, snapshots: Snapshots) {
-    for entry in std::fs::read_dir(folder).expect("the directory is readable") {
+fn damage_snapshots(dir: &Path, snapshots: SnapshotDamage) {
+    for entry in std::fs::read_dir(dir).expect("the directory is readable") {
         let path = entry.expect("the directory is readable").path();
         if path.is_dir() {
-            change(&path, snapshots);
+            damage_snapshots(&path, snapshots);
         } else if path.extension().is_some_and(|extension| extension == "snapshot") {
             let file = std::fs::OpenOptions::new()
                 .write(true)
@@ -120,10 +120,10 @@ fn over_a_socket(recording: &Recording) -> Vec<String> {
     let mut broker = TestBroker::start_with(&settings);
     let address = broker.bootstrap();
     let restart = |how, snapshots| {
-        let down = |data: &Path| change(data, snapshots);
+        let down = |data: &Path| damage_snapshots(data, snapshots);
         match how {
-            Restart::Clean => broker.restart_after(down),
-            Restart::Crash => broker.crash_after(down),
+            RestartKind::Clean => broker.restart_after(down),
+            RestartKind::Crash => broker.crash_after(down),
         }
         Ok(())
     };
@@ -136,7 +136,9 @@ fn over_a_socket(recording: &Recording) -> Vec<String> {
 fn takes_too_long(recording: &Recording) -> bool {
     let times = |word: &String| word.strip_prefix("times=").and_then(|times| times.parse().ok());
     recording.lines.iter().any(|line| match line {
-        Line::Ask(ask) => ask.words.iter().filter_map(times).any(|times: u32| times > TIMES_MAX),
+        RecordingLine::Ask(ask) => {
+            ask.words.iter().filter_map(times).any(|times: u32| times > TIMES_MAX)
+        }
         _ => false,
     })
 }

@@ -10,10 +10,10 @@ use tokio::sync::watch;
 use tracing::Dispatch;
 use verdict_core::error::ErrorCode;
 use verdict_core::io::ConnId;
-use verdict_core::node::View;
+use verdict_core::node::NodeView;
 use verdict_core::wire::{Request, RequestHeader, Response};
 
-pub use crate::dispatch::node_clock::Moved;
+pub use crate::dispatch::node_clock::ClockOffset;
 
 /// The result of a hook that may delay its message. It is boxed, so that connections without hooks
 /// do not carry its state.
@@ -57,7 +57,7 @@ pub trait Hooks: Send + Sync {
     ) -> HookFuture<'a, Option<InterceptedRequest>>;
 
     /// Returns the offset that is added to the node's clocks.
-    fn clock_offset(&self) -> watch::Receiver<Moved>;
+    fn clock_offset(&self) -> watch::Receiver<ClockOffset>;
 
     /// Called when no timer is due with the clocks this far ahead.
     fn timers_idle(&self, ahead: Duration);
@@ -76,7 +76,7 @@ pub trait Hooks: Send + Sync {
     fn holds_markers(&self) -> bool;
 
     /// Called after the node has handled an input.
-    fn after_step(&self, view: &View<'_>);
+    fn after_step(&self, view: &NodeView<'_>);
 }
 
 /// The callback for the response to one intercepted request.

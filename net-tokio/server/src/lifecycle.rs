@@ -4,7 +4,7 @@ use tokio::sync::watch;
 
 /// The lifecycle state of a server. It only moves forward.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Phase {
+pub enum LifecycleState {
     /// The server is running.
     Run,
     /// The server must shut down cleanly.
@@ -14,8 +14,8 @@ pub enum Phase {
 }
 
 /// Waits until the state is `least` or later. Never returns if the sender is dropped before then.
-pub async fn reached(phase: &mut watch::Receiver<Phase>, least: Phase) {
-    if phase.wait_for(|phase| *phase >= least).await.is_err() {
+pub async fn reached(phase: &mut watch::Receiver<LifecycleState>, target: LifecycleState) {
+    if phase.wait_for(|phase| *phase >= target).await.is_err() {
         std::future::pending::<()>().await;
     }
 }

@@ -20,78 +20,88 @@ use verdict_core::node::Node;
 use verdict_core::time::{Now, Timestamp};
 use verdict_core::types::Offset;
 
-use crate::cluster::Ways;
-use crate::config::dynamic::LiveSettings;
-use crate::dispatch::combiner::queue::Next;
-use crate::dispatch::combiner::{Driven, Machine};
-use crate::dispatch::events::{Ask, Event, Looked, Lookup, Notice, Urgent};
-use crate::dispatch::io_workers::{Lanes, turn_bytes};
+use crate::cluster::ClusterIo;
+use crate::config::dynamic::DynamicConfig;
+use crate::dispatch::combiner::queue::QueuedInput;
+use crate::dispatch::combiner::{Combiner, StateMachine};
+use crate::dispatch::events::{
+    CredentialLookup, NodeEvent, NodeNotice, RequestEnvelope, ScanProgress, UrgentInput,
+};
+use crate::dispatch::io_workers::{IoWorkers, journal_write_bytes};
 use crate::dispatch::node_clock::NodeClock;
-use crate::dispatch::pending_requests::{Answer, Routes};
-use crate::dispatch::scheduler::{Moment, Traffic};
+use crate::dispatch::pending_requests::{PendingRequests, RequestOutcome};
+use crate::dispatch::scheduler::{LoadSnapshot, RequestScheduler};
 use crate::hooks::Hooks;
-use crate::lifecycle::{Phase, reached};
+use crate::lifecycle::{LifecycleState, reached};
 use crate::logging;
-use crate::metrics::Meters;
+use crate::metrics::ServerMetrics;
 use crate::storage::{disk_usage, file_regions};
 
 /// The node and the state needed to drive it.
-pub(crate) struct NodeMachine {
+pub(crate) struct NodeDriver {
     node: Node,
     clock: NodeClock,
     /// The test hooks, if any.
     hooks: Option<Arc<dyn Hooks>>,
     /// Whether the node is deferring transaction markers.
     holds_markers: bool,
-    meters: Arc<Meters>,
-    lanes: Lanes,
+    metrics: Arc<ServerMetrics>,
+    io_workers: IoWorkers,
     /// Access to the bucket and the other brokers. `None` for a standalone broker.
-    ways: Option<Ways>,
-    notices: mpsc::UnboundedSender<Notice>,
+    cluster_io: Option<ClusterIo>,
+    notices: mpsc::UnboundedSender<NodeNotice>,
     /// Publishes the dynamic listener and connection configuration from the metadata.
-    live: watch::Sender<Option<LiveSettings>>,
+    dynamic_config: watch::Sender<Option<DynamicConfig>>,
     /// The metadata offset at which the dynamic configuration was last read.
-    live_at: Offset,
+    dynamic_config_offset: Offset,
     log_levels: LogLevels,
-    phase: watch::Receiver<Phase>,
-    routes: Routes,
-    traffic: Traffic<Event>,
+    phase: watch::Receiver<LifecycleState>,
+    pending_requests: PendingRequests,
+    scheduler: RequestScheduler<NodeEvent>,
     /// Results of inline file operations that have not been passed to the node yet.
-    done: VecDeque<(Ticket, FileResult)>,
+    inline_results: VecDeque<(Ticket, FileResult)>,
     node_id: NodeId,
     /// Whether ACLs are enforced.
     has_authorizer: bool,
     /// True until the node is ready to serve requests.
     starting: bool,
     /// SCRAM credential lookups that wait for the node to load its metadata.
-    lookups: Vec<Lookup>,
+    lookups: Vec<CredentialLookup>,
     stopped: bool,
 }
 
-impl NodeMachine {
+impl NodeDriver {
     /// Creates the driver for a node that has not started yet.
     pub(crate) fn new(
         (node, node_id, has_authorizer): (Node, NodeId, bool),
-        (lanes, traffic, ways, meters): (Lanes, Traffic<Event>, Option<Ways>, Arc<Meters>),
-        (notices, live): (mpsc::UnboundedSender<Notice>, watch::Sender<Option<LiveSettings>>),
-        (phase, hooks): (watch::Receiver<Phase>, Option<Arc<dyn Hooks>>),
+        (io_workers, scheduler, cluster_io, metrics): (
+            IoWorkers,
+            RequestScheduler<NodeEvent>,
+            Option<ClusterIo>,
+            Arc<ServerMetrics>,
+        ),
+        (notices, dynamic_config): (
+            mpsc::UnboundedSender<NodeNotice>,
+            watch::Sender<Option<DynamicConfig>>,
+        ),
+        (phase, hooks): (watch::Receiver<LifecycleState>, Option<Arc<dyn Hooks>>),
     ) -> Self {
         Self {
             node,
             clock: NodeClock::start(hooks.as_ref().map(|hooks| hooks.clock_offset())),
             hooks,
             holds_markers: false,
-            meters,
-            lanes,
-            ways,
+            metrics,
+            io_workers,
+            cluster_io,
             notices,
-            live,
-            live_at: 0,
+            dynamic_config,
+            dynamic_config_offset: 0,
             log_levels: logging::levels(),
             phase,
-            routes: Routes::default(),
-            traffic,
-            done: VecDeque::new(),
+            pending_requests: PendingRequests::default(),
+            scheduler,
+            inline_results: VecDeque::new(),
             node_id,
             has_authorizer,
             starting: true,
@@ -100,40 +110,42 @@ impl NodeMachine {
         }
     }
 
-    fn arrive(&mut self, event: Event) {
+    fn schedule(&mut self, event: NodeEvent) {
         // A clustered broker bypasses the scheduler. Its responses wait for the bucket, where
         // larger writes give higher throughput.
-        let event = match event.origin().filter(|_| self.ways.is_none()) {
-            Some((conn, weight)) => self.traffic.arrive(self.clock.at(), conn, weight, event),
+        let event = match event.origin().filter(|_| self.cluster_io.is_none()) {
+            Some((conn, size_class)) => {
+                self.scheduler.submit(self.clock.at(), conn, size_class, event)
+            }
             None => Some(event),
         };
         if let Some(event) = event {
-            self.take(event);
+            self.handle_event(event);
         }
     }
 
-    fn take(&mut self, event: Event) {
+    fn handle_event(&mut self, event: NodeEvent) {
         let input = match event {
-            Event::Ask(ask) => self.admit(*ask),
-            Event::Opened(conn, host) => Input::ConnectionOpened { conn, host },
-            Event::LoggedIn(conn, principal) => Input::LoggedIn { conn, principal },
-            Event::Credential(lookup) => return self.look_up(lookup),
-            Event::Ping(answer) => {
+            NodeEvent::RequestEnvelope(envelope) => self.register_request(*envelope),
+            NodeEvent::Opened(conn, host) => Input::ConnectionOpened { conn, host },
+            NodeEvent::Authenticated(conn, principal) => Input::LoggedIn { conn, principal },
+            NodeEvent::Credential(lookup) => return self.look_up_credential(lookup),
+            NodeEvent::Ping(reply) => {
                 // The requester may have given up.
-                let _ = answer.send(());
+                let _ = reply.send(());
                 return;
             }
-            Event::Look(mut survey, answer) => {
+            NodeEvent::MetricsScan(mut scan, reply) => {
                 let now = self.clock.now();
-                let is_all = self.node.view().look(&mut survey);
-                self.meters.was_busy(self.clock.instant(now.at).elapsed());
-                let looked = Looked { survey, is_all, wall_ms: now.wall_ms };
+                let is_complete = self.node.view().scan_step(&mut scan);
+                self.metrics.add_busy_time(self.clock.instant(now.at).elapsed());
+                let progress = ScanProgress { scan, is_complete, wall_ms: now.wall_ms };
                 // The requester may have given up.
-                let _ = answer.send(looked);
+                let _ = reply.send(progress);
                 return;
             }
-            Event::Closed(conn) => {
-                self.routes.closed(conn);
+            NodeEvent::Closed(conn) => {
+                self.pending_requests.remove_connection(conn);
                 Input::ConnectionClosed { conn }
             }
         };
@@ -143,8 +155,8 @@ impl NodeMachine {
     /// Passes the queued events of `conn`, or of all connections, to the node. Then calls `then`,
     /// unless the node has stopped.
     fn after_release(&mut self, conn: Option<ConnId>, then: impl FnOnce(&mut Self)) {
-        for event in self.traffic.release(conn) {
-            self.take(event);
+        for event in self.scheduler.release(conn) {
+            self.handle_event(event);
             if self.is_over() {
                 return;
             }
@@ -154,16 +166,16 @@ impl NodeMachine {
 
     /// Passes to the node every queued event that the scheduler admits now. Returns whether there
     /// was one.
-    fn let_in(&mut self, now: Timestamp) -> bool {
+    fn admit_queued(&mut self, now: Timestamp) -> bool {
         let mut any = false;
         loop {
-            let (load, small_waits) = (self.node.view().load(), self.routes.small_waits());
-            let moment = Moment { now, load, small_waits };
-            let Some(event) = self.traffic.next(moment).filter(|_| !self.is_over()) else {
-                self.traffic.show(moment);
+            let (load, small_waits) = (self.node.view().load(), self.pending_requests.has_small());
+            let snapshot = LoadSnapshot { now, load, small_pending: small_waits };
+            let Some(event) = self.scheduler.next(snapshot).filter(|_| !self.is_over()) else {
+                self.scheduler.publish_hints(snapshot);
                 return any;
             };
-            self.take(event);
+            self.handle_event(event);
             any = true;
         }
     }
@@ -173,36 +185,36 @@ impl NodeMachine {
     fn file_done(&mut self, ticket: Ticket, result: FileResult) {
         if self.node.view().persists_turns(ticket) {
             let now = self.clock.at();
-            self.traffic.written(now, self.routes.small_waits());
-            let has_taken = self.let_in(now);
-            self.traffic.departed();
-            if has_taken && self.is_over() {
+            self.scheduler.on_write_completed(now, self.pending_requests.has_small());
+            let admitted = self.admit_queued(now);
+            self.scheduler.close_admission();
+            if admitted && self.is_over() {
                 return;
             }
         }
         self.feed(Input::FileDone { ticket, result });
     }
 
-    fn admit(&mut self, ask: Ask) -> Input {
-        let Ask { conn, version, client_id, request, weight, answer } = ask;
-        let id = self.routes.enter(conn, weight.is_small(), answer);
+    fn register_request(&mut self, envelope: RequestEnvelope) -> Input {
+        let RequestEnvelope { conn, version, client_id, request, size_class, reply } = envelope;
+        let id = self.pending_requests.register(conn, size_class.is_small(), reply);
         Input::Request { id, conn, version, client_id, request }
     }
 
     /// Responds to a SCRAM credential lookup, or defers it until the node is ready.
-    fn look_up(&mut self, lookup: Lookup) {
+    fn look_up_credential(&mut self, lookup: CredentialLookup) {
         if self.starting {
             return self.lookups.push(lookup);
         }
-        let Lookup { mechanism, user, answer } = lookup;
-        let known = self.node.view().access().scram(&user, mechanism);
+        let CredentialLookup { mechanism, user, reply } = lookup;
+        let credential = self.node.view().access().scram(&user, mechanism);
         // The connection may have closed.
-        let _ = answer.send(known.cloned());
+        let _ = reply.send(credential.cloned());
     }
 
-    fn answer(&mut self, id: RequestId, answer: Answer) {
+    fn complete_request(&mut self, id: RequestId, reply: RequestOutcome) {
         let (node, clock) = (&self.node, &self.clock);
-        self.routes.answer(id, answer, |conn| {
+        self.pending_requests.complete(id, reply, |conn| {
             let until = node.view().muted_until(conn)?;
             (until > clock.now().at).then(|| clock.instant(until))
         });
@@ -210,7 +222,7 @@ impl NodeMachine {
 
     /// Warns about ACLs and other metadata that are not enforced, because the operator may assume
     /// that they are.
-    fn warn_of_rules(&self) {
+    fn warn_about_unenforced_metadata(&self) {
         let (entries, unenforced) =
             (self.node.view().access().acls.len(), self.node.view().unenforced());
         if entries > 0 && !self.has_authorizer {
@@ -254,13 +266,13 @@ impl NodeMachine {
     /// while its lease is valid. That must still hold after the response was built, so the clock is
     /// read again.
     fn now_for_outputs(&self, input: Now) -> Now {
-        if self.ways.is_some() { self.clock.now() } else { input }
+        if self.cluster_io.is_some() { self.clock.now() } else { input }
     }
 
     fn step(&mut self, input: Input) {
-        let asked = if let Input::Request { id, .. } = &input { Some(*id) } else { None };
+        let request_id = if let Input::Request { id, .. } = &input { Some(*id) } else { None };
         let now = self.clock.now();
-        let is_news = matches!(input, Input::Cluster(_) | Input::Tick);
+        let may_change_membership = matches!(input, Input::Cluster(_) | Input::Tick);
         let subscriber = self.hooks.as_ref().map(|hooks| hooks.mark_subscriber());
         let _subscribed = subscriber.map(tracing::dispatcher::set_default);
         self.node.handle(now, input);
@@ -271,73 +283,77 @@ impl NodeMachine {
             }
             match output {
                 Output::Respond { id, mut response } => {
-                    disk_usage::put_into(self.lanes.files(), &mut response);
-                    let answer = match file_regions::open(self.lanes.files(), &mut response) {
-                        Ok(opened) => Answer::Respond(response, opened),
-                        Err(reason) => Answer::Disconnect(reason),
+                    disk_usage::fill_in(self.io_workers.files(), &mut response);
+                    let reply = match file_regions::open(self.io_workers.files(), &mut response) {
+                        Ok(opened) => RequestOutcome::Respond(response, opened),
+                        Err(reason) => RequestOutcome::Disconnect(reason),
                     };
-                    self.answer(id, answer);
+                    self.complete_request(id, reply);
                 }
-                Output::Silent { id } => self.answer(id, Answer::Silent),
+                Output::Silent { id } => self.complete_request(id, RequestOutcome::NoResponse),
                 Output::Disconnect { id, reason } => {
-                    self.answer(id, Answer::Disconnect(reason));
+                    self.complete_request(id, RequestOutcome::Disconnect(reason));
                 }
                 Output::File { ticket, op } => {
-                    if let Some(bytes) = turn_bytes(&op) {
-                        self.traffic.writes(now.at, bytes);
+                    if let Some(bytes) = journal_write_bytes(&op) {
+                        self.scheduler.on_write_started(now.at, bytes);
                     }
-                    self.done.extend(self.lanes.submit(ticket, op, self.starting));
+                    self.inline_results.extend(self.io_workers.submit(ticket, op, self.starting));
                 }
                 Output::Ready => {
                     self.starting = false;
-                    std::mem::take(&mut self.lookups).into_iter().for_each(|one| self.look_up(one));
-                    self.warn_of_rules();
+                    std::mem::take(&mut self.lookups)
+                        .into_iter()
+                        .for_each(|one| self.look_up_credential(one));
+                    self.warn_about_unenforced_metadata();
                     // The server may already have stopped.
-                    let _ = self.notices.send(Notice::Ready);
+                    let _ = self.notices.send(NodeNotice::Ready);
                 }
-                Output::Job { ticket, job } => self.lanes.submit_job(ticket, job),
+                Output::Job { ticket, job } => self.io_workers.submit_job(ticket, job),
                 Output::Cluster(output) => {
-                    let ways =
-                        self.ways.as_ref().expect("only a clustered node emits cluster outputs");
-                    ways.know(self.node.view().members());
-                    ways.submit(output);
+                    let cluster_io = self
+                        .cluster_io
+                        .as_ref()
+                        .expect("only a clustered node emits cluster outputs");
+                    cluster_io.set_brokers(self.node.view().members());
+                    cluster_io.submit(output);
                 }
                 Output::Fault { reason } => {
                     tracing::error!(reason, "the broker encountered a fatal error");
                     // Shut down, so that other brokers take over. A new incarnation may succeed.
-                    if self.ways.is_some() {
+                    if self.cluster_io.is_some() {
                         // The server may already have stopped.
-                        let _ = self.notices.send(Notice::Unusable(reason));
+                        let _ = self.notices.send(NodeNotice::Fatal(reason));
                     }
                 }
                 Output::Stopped => self.stopped = true,
             }
         }
         let done = Instant::now();
-        self.meters.was_busy(done.saturating_duration_since(self.clock.instant(now.at)));
-        if let Some(id) = asked {
-            self.routes.handled(id, done);
+        self.metrics.add_busy_time(done.saturating_duration_since(self.clock.instant(now.at)));
+        if let Some(id) = request_id {
+            self.pending_requests.handled(id, done);
         }
         if self.stopped {
             // The server may already have stopped.
-            let _ = self.notices.send(Notice::Stopped);
+            let _ = self.notices.send(NodeNotice::Stopped);
         }
-        self.tell_of_changes(is_news);
+        self.publish_changes(may_change_membership);
     }
 
     /// Publishes changes in the node's state to the rest of the server. Cluster membership can only
     /// have changed if `may_change_membership` is set.
-    fn tell_of_changes(&mut self, is_news: bool) {
+    fn publish_changes(&mut self, may_change_membership: bool) {
         let view = self.node.view();
-        if let Some(ways) = self.ways.as_ref().filter(|_| is_news) {
-            ways.know(view.members());
-            let (is_member, meter) = (view.is_in_bucket(), &self.meters.bucket);
-            if is_member != meter.was_member() {
+        if let Some(cluster_io) = self.cluster_io.as_ref().filter(|_| may_change_membership) {
+            cluster_io.set_brokers(view.members());
+            let (is_member, meter) = (view.is_in_bucket(), &self.metrics.bucket);
+            if is_member != meter.has_joined() {
                 // The server may already have stopped.
-                let _ = self.notices.send(Notice::Member(is_member));
+                let _ = self.notices.send(NodeNotice::InCluster(is_member));
             }
             meter.set_lag(view.lag());
-            meter.is_member(is_member, view.members(), self.node_id);
+            meter.set_membership(is_member, view.members(), self.node_id);
         }
         if let Some(hooks) = &self.hooks {
             hooks.after_step(&view);
@@ -346,36 +362,38 @@ impl NodeMachine {
             self.log_levels = view.log_levels().clone();
             logging::set(&self.log_levels);
         }
-        if !self.starting && self.live_at != view.metadata_end() {
-            self.live_at = view.metadata_end();
-            let now = Some(LiveSettings::read(&view));
-            self.live.send_if_modified(|live| {
-                let is_other = *live != now;
-                *live = now;
-                is_other
+        if !self.starting && self.dynamic_config_offset != view.metadata_end() {
+            self.dynamic_config_offset = view.metadata_end();
+            let now = Some(DynamicConfig::read(&view));
+            self.dynamic_config.send_if_modified(|dynamic_config| {
+                let changed = *dynamic_config != now;
+                *dynamic_config = now;
+                changed
             });
         }
     }
 }
 
-impl Machine for NodeMachine {
-    type Urgent = Urgent;
-    type Event = Event;
+impl StateMachine for NodeDriver {
+    type Urgent = UrgentInput;
+    type Event = NodeEvent;
 
-    fn handle(&mut self, input: Next<Urgent, Event>) {
+    fn handle(&mut self, input: QueuedInput<UrgentInput, NodeEvent>) {
         match input {
-            Next::Urgent(Urgent::FileDone { ticket, result }) => self.file_done(ticket, result),
-            Next::Urgent(Urgent::JobDone { ticket, done }) => {
+            QueuedInput::Urgent(UrgentInput::FileDone { ticket, result }) => {
+                self.file_done(ticket, result)
+            }
+            QueuedInput::Urgent(UrgentInput::JobDone { ticket, done }) => {
                 self.feed(Input::JobDone { ticket, done: *done });
             }
-            Next::Urgent(Urgent::Cluster(news)) => self.feed(Input::Cluster(news)),
-            Next::Urgent(Urgent::Stop) => {
-                self.after_release(None, |machine| machine.feed(Input::Stop));
+            QueuedInput::Urgent(UrgentInput::Cluster(news)) => self.feed(Input::Cluster(news)),
+            QueuedInput::Urgent(UrgentInput::Stop) => {
+                self.after_release(None, |driver| driver.feed(Input::Stop));
             }
-            Next::Event(closed @ Event::Closed(conn)) => {
-                self.after_release(Some(conn), |machine| machine.take(closed));
+            QueuedInput::Event(closed @ NodeEvent::Closed(conn)) => {
+                self.after_release(Some(conn), |driver| driver.handle_event(closed));
             }
-            Next::Event(event) => self.arrive(event),
+            QueuedInput::Event(event) => self.schedule(event),
         }
         // Check timers after every input, so that requests cannot starve them.
         if !self.stopped {
@@ -383,12 +401,14 @@ impl Machine for NodeMachine {
         }
     }
 
-    fn own(&mut self) -> Option<Urgent> {
-        self.done.pop_front().map(|(ticket, result)| Urgent::FileDone { ticket, result })
+    fn own(&mut self) -> Option<UrgentInput> {
+        self.inline_results
+            .pop_front()
+            .map(|(ticket, result)| UrgentInput::FileDone { ticket, result })
     }
 
     fn has_own(&self) -> bool {
-        !self.done.is_empty()
+        !self.inline_results.is_empty()
     }
 
     fn tick_when_due(&mut self) -> bool {
@@ -397,8 +417,8 @@ impl Machine for NodeMachine {
         }
         let ahead = self.clock.ahead();
         let now = self.clock.at();
-        let has_taken = self.let_in(now);
-        if has_taken && self.is_over() {
+        let admitted = self.admit_queued(now);
+        if admitted && self.is_over() {
             return true;
         }
         let due = self.node.next_timeout().is_some_and(|at| at <= now);
@@ -407,23 +427,23 @@ impl Machine for NodeMachine {
         } else if let Some(hooks) = &self.hooks {
             hooks.timers_idle(ahead);
         }
-        due || has_taken
+        due || admitted
     }
 
     fn next_timeout(&self) -> Option<Timestamp> {
-        self.node.next_timeout().into_iter().chain(self.traffic.next_timeout()).min()
+        self.node.next_timeout().into_iter().chain(self.scheduler.next_timeout()).min()
     }
 
     fn is_over(&self) -> bool {
-        self.stopped || *self.phase.borrow() == Phase::Kill
+        self.stopped || *self.phase.borrow() == LifecycleState::Kill
     }
 }
 
 /// Runs the owner thread: starts the node and drives it until it stops or is killed.
-pub(crate) async fn own(mut machine: NodeMachine, node: Arc<Driven<NodeMachine>>) {
-    let (mut clock, mut phase) = (machine.clock.clone(), machine.phase.clone());
-    machine.feed(Input::Start);
-    node.begin(machine);
+pub(crate) async fn own(mut driver: NodeDriver, node: Arc<Combiner<NodeDriver>>) {
+    let (mut clock, mut phase) = (driver.clock.clone(), driver.phase.clone());
+    driver.feed(Input::Start);
+    node.install(driver);
     while !node.drive_as_owner() {
         let deadline = node.alarm().map(|at| clock.instant(at));
         let timer = async {
@@ -434,10 +454,10 @@ pub(crate) async fn own(mut machine: NodeMachine, node: Arc<Driven<NodeMachine>>
         };
         tokio::select! {
             biased;
-            () = reached(&mut phase, Phase::Kill) => break,
+            () = reached(&mut phase, LifecycleState::Kill) => break,
             () = node.woken() => {}
-            () = timer => node.rang(),
-            () = clock.was_moved() => node.rang(),
+            () = timer => node.clear_alarm(),
+            () = clock.offset_changed() => node.clear_alarm(),
         }
     }
     node.close();

@@ -14,37 +14,37 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
-use verdict_core::cluster::Contact;
+use verdict_core::cluster::BrokerRegistration;
 use verdict_core::io::ConnId;
 use verdict_core::node::Node;
-use verdict_transport::listeners::Protocol;
-use verdict_transport::runtime::Worker;
+use verdict_transport::listeners::SecurityProtocol;
+use verdict_transport::runtime::WorkerHandle;
 use verdict_transport::{listeners, runtime};
 
-use crate::cluster::{Plan, Ways};
-use crate::config::connection_limits::{AddressRates, Limits};
-use crate::config::listener_security::Guard;
-use crate::config::{Served, Settings};
-use crate::dispatch::combiner::Driven;
-use crate::dispatch::events::{Notice, Urgent};
-use crate::dispatch::io_workers::Lanes;
-use crate::dispatch::scheduler::Traffic;
+use crate::cluster::{ClusterIo, ClusterIoConfig};
+use crate::config::connection_limits::{ConnectionLimits, IpConnectionRates};
+use crate::config::listener_security::ListenerSecurity;
+use crate::config::{BoundListener, ServerConfig};
+use crate::dispatch::combiner::Combiner;
+use crate::dispatch::events::{NodeNotice, UrgentInput};
+use crate::dispatch::io_workers::IoWorkers;
+use crate::dispatch::scheduler::RequestScheduler;
 pub use crate::error::ServeError;
 use crate::hooks::Hooks;
-use crate::http::{self, About};
-pub use crate::lifecycle::Phase;
+use crate::http::{self, BootstrapInfo};
+pub use crate::lifecycle::LifecycleState;
 use crate::lifecycle::reached;
-use crate::metrics::Meters;
-use crate::network::acceptor::{Doors, Incoming};
-use crate::network::advertised_listener::Advertised;
-use crate::network::connection::{Gate, Shared};
-use crate::network::connection_quotas::{Admission, Permit, Refused};
-use crate::network::reconfiguration::Gates;
+use crate::metrics::ServerMetrics;
+use crate::network::acceptor::{AcceptedConnection, Acceptor};
+use crate::network::advertised_listener::AdvertisedListener;
+use crate::network::connection::{ConnectionContext, ListenerState};
+use crate::network::connection_quotas::{ConnectionQuotas, QuotaRejection, SlotPermit};
+use crate::network::reconfiguration::ListenerStates;
 use crate::network::{connection, credential_reload, reconfiguration};
 use crate::node_driver;
-use crate::node_driver::NodeMachine;
-use crate::shutdown::{Next, Serving, late};
-use crate::storage::Files;
+use crate::node_driver::NodeDriver;
+use crate::shutdown::{AcceptLoopAction, AcceptLoopState, handover_timeout};
+use crate::storage::FileSystem;
 
 /// The time that requests in flight have to complete after shutdown begins.
 pub const STOP_GRACE: Duration = Duration::from_secs(2);
@@ -52,11 +52,11 @@ pub const STOP_GRACE: Duration = Duration::from_secs(2);
 /// The environment in which a server runs.
 pub struct Env {
     /// The data directory.
-    pub files: Arc<dyn Files>,
+    pub files: Arc<dyn FileSystem>,
     /// Random bits that must differ for each run of the server.
     pub entropy: u128,
     /// The signal to shut down or kill the server.
-    pub phase: watch::Receiver<Phase>,
+    pub phase: watch::Receiver<LifecycleState>,
     /// Called with the address of the first listener when the server is ready.
     pub on_ready: Box<dyn FnOnce(SocketAddr) + Send>,
 }
@@ -66,7 +66,7 @@ pub struct Env {
 /// # Errors
 /// Fails if a listener cannot be bound, a thread cannot be started, or a clustered broker cannot
 /// stay in the cluster.
-pub async fn serve(settings: Settings, env: Env) -> Result<(), ServeError> {
+pub async fn serve(settings: ServerConfig, env: Env) -> Result<(), ServeError> {
     serve_with_hooks(settings, env, None).await
 }
 
@@ -75,216 +75,233 @@ pub async fn serve(settings: Settings, env: Env) -> Result<(), ServeError> {
 /// # Errors
 /// See [`serve`].
 pub async fn serve_with_hooks(
-    settings: Settings,
+    settings: ServerConfig,
     env: Env,
     hooks: Option<Arc<dyn Hooks>>,
 ) -> Result<(), ServeError> {
-    let guards = guards(&settings);
-    let of_doors =
-        guards.iter().map(|guard| (guard.connections_max, guard.connection_rate_max)).collect();
-    let (rates, most) = (AddressRates::default(), settings.connections_max);
-    let limits = Limits::read(&settings.broker, of_doors, rates, most);
-    let admission = Arc::new(Admission::new(limits));
-    let mut doors = Doors::open(&settings, &admission).await?;
-    let mut life = Life::start(&settings, (guards, admission), &doors.locals, (&env, hooks))?;
+    let securities = listener_security(&settings);
+    let listener_limits = securities
+        .iter()
+        .map(|security| (security.connections_max, security.connection_rate_max))
+        .collect();
+    let (rates, max_connections) = (IpConnectionRates::default(), settings.connections_max);
+    let limits = ConnectionLimits::read(&settings.broker, listener_limits, rates, max_connections);
+    let quotas = Arc::new(ConnectionQuotas::new(limits));
+    let mut doors = Acceptor::open(&settings, &quotas).await?;
+    let mut server = RunningServer::start(
+        &settings,
+        (securities, quotas),
+        &doors.local_addresses,
+        (&env, hooks),
+    )?;
     let (ready, is_ready) = watch::channel(false);
     let http = match &settings.broker.verdict_http_listen {
         Some(address) => {
-            let shared = Arc::clone(&life.shared);
-            let told = settings.served(&doors.locals).swap_remove(0).told;
-            let is_open =
-                settings.guards.first().is_none_or(|guard| guard.protocol == Protocol::Plaintext);
-            let about = About { bootstrap: listeners::address(&told), is_open };
-            Some(http::start(&address.0, shared, is_ready, about).await?)
+            let context = Arc::clone(&server.context);
+            let advertised_address =
+                settings.bound_listeners(&doors.local_addresses).swap_remove(0).advertised_address;
+            let is_open = settings
+                .guards
+                .first()
+                .is_none_or(|security| security.protocol == SecurityProtocol::Plaintext);
+            let about = BootstrapInfo {
+                bootstrap: listeners::address(&advertised_address),
+                is_plaintext: is_open,
+            };
+            Some(http::start(&address.0, context, is_ready, about).await?)
         }
         None => None,
     };
     let mut phase = env.phase.clone();
-    let mut serving = Serving {
-        local: doors.locals[0],
+    let mut state = AcceptLoopState {
+        local: doors.local_addresses[0],
         on_ready: Some(env.on_ready),
         ready,
-        is_member: life.is_member,
-        leaves_until: None,
-        unusable: None,
+        is_clustered: server.is_clustered,
+        handover_deadline: None,
+        fatal_error: None,
     };
     loop {
         let next = tokio::select! {
             biased;
-            () = reached(&mut phase, serving.next_phase()) => serving.phase_came(),
-            next = late(serving.leaves_until) => next,
-            notice = life.notices.recv() => serving.heard(notice),
-            (free, incoming) = next(&life.admission, &mut doors) => {
-                life.welcome(free, incoming);
-                Next::GoOn
+            () = reached(&mut phase, state.next_phase()) => state.on_phase_reached(),
+            next = handover_timeout(state.handover_deadline) => next,
+            notice = server.notices.recv() => state.on_notice(notice),
+            (free, incoming) = next_connection(&server.quotas, &mut doors) => {
+                server.spawn_connection(free, incoming);
+                AcceptLoopAction::Continue
             }
         };
         match next {
-            Next::GoOn => {}
-            Next::Leave => {
+            AcceptLoopAction::Continue => {}
+            AcceptLoopAction::Leave => {
                 // This fails only if the node has already stopped.
-                let _ = life.node.urge_owner(Urgent::Stop);
+                let _ = server.node.submit_to_owner(UrgentInput::Stop);
             }
-            Next::End => break,
+            AcceptLoopAction::End => break,
         }
     }
     // Dropping the sender stops the HTTP server.
-    drop(serving.ready);
-    doors.shut().await;
+    drop(state.ready);
+    doors.close().await;
     if let Some(http) = http {
         http.ended().await;
     }
-    match serving.unusable {
+    match state.fatal_error {
         // Work that is still in flight ends when the process exits.
         Some(reason) => Err(ServeError::Unusable(reason)),
         None => {
-            life.end(phase).await;
+            server.shut_down(phase).await;
             Ok(())
         }
     }
 }
 
 /// Waits for a free connection slot and then for the next connection. Cancel safe.
-async fn next(admission: &Admission, doors: &mut Doors) -> (Permit, Incoming) {
-    (admission.free().await, doors.next().await)
+async fn next_connection(
+    quotas: &ConnectionQuotas,
+    doors: &mut Acceptor,
+) -> (SlotPermit, AcceptedConnection) {
+    (quotas.acquire_broker_permit().await, doors.next().await)
 }
 
 /// A running server: the node, its worker threads and its connections.
-struct Life {
-    shared: Arc<Shared>,
-    node: Arc<Driven<NodeMachine>>,
-    notices: mpsc::UnboundedReceiver<Notice>,
-    workers: Vec<Worker>,
+struct RunningServer {
+    context: Arc<ConnectionContext>,
+    node: Arc<Combiner<NodeDriver>>,
+    notices: mpsc::UnboundedReceiver<NodeNotice>,
+    workers: Vec<WorkerHandle>,
     /// The lifecycle state that connections watch. It becomes `Kill` once the node has stopped.
-    connections: watch::Sender<Phase>,
+    connections: watch::Sender<LifecycleState>,
     /// Each connection holds a sender, so the receiver closes when the last connection ends.
     alive: (mpsc::Sender<()>, mpsc::Receiver<()>),
     last_conn: u64,
     /// The current state of each listener.
-    gates: watch::Receiver<Gates>,
-    admission: Arc<Admission>,
+    listeners: watch::Receiver<ListenerStates>,
+    quotas: Arc<ConnectionQuotas>,
     /// Whether the broker is clustered and must hand over its partitions before it stops.
-    is_member: bool,
+    is_clustered: bool,
 }
 
-impl Life {
+impl RunningServer {
     fn start(
-        settings: &Settings,
-        (guards, admission): (Vec<Arc<Guard>>, Arc<Admission>),
+        settings: &ServerConfig,
+        (securities, quotas): (Vec<Arc<ListenerSecurity>>, Arc<ConnectionQuotas>),
         locals: &[SocketAddr],
         (env, hooks): (&Env, Option<Arc<dyn Hooks>>),
     ) -> Result<Self, ServeError> {
-        let served = settings.served(locals);
+        let served = settings.bound_listeners(locals);
         let (members, known) = watch::channel(Vec::new());
-        let doors = gates(settings, guards, &served, &known);
-        let (gates, seen_gates) = watch::channel(Gates::new(doors));
-        credential_reload::start(&seen_gates, &env.phase).map_err(ServeError::Thread)?;
-        let (say, said) = watch::channel(None);
+        let doors = gates(settings, securities, &served, &known);
+        let (gates, gates_rx) = watch::channel(ListenerStates::new(doors));
+        credential_reload::start(&gates_rx, &env.phase).map_err(ServeError::Thread)?;
+        let (config_tx, config_rx) = watch::channel(None);
         reconfiguration::start(
             settings.clone(),
-            said,
+            config_rx,
             gates,
-            Arc::clone(&admission),
+            Arc::clone(&quotas),
             env.phase.clone(),
         )
         .map_err(ServeError::Thread)?;
         let mut broker = settings.broker_config(locals[0], env.entropy);
-        (broker.listeners, broker.advertised_listeners) = written(&served);
+        (broker.listeners, broker.advertised_listeners) = effective_listeners(&served);
         // When the queue is full, connections stop reading, which applies backpressure to clients.
         let queued_max = usize::try_from(broker.queued_max_requests).unwrap_or(1);
-        let plan = Plan::read(settings)?;
-        let node = Arc::new(Driven::new(queued_max));
+        let cluster_config = ClusterIoConfig::read(settings)?;
+        let node = Arc::new(Combiner::new(queued_max));
         let (notice, notices) = mpsc::unbounded_channel();
-        let meters = Arc::new(Meters::new(served.into_iter().map(|served| served.name)));
-        let (lanes, mut workers) =
-            Lanes::start(&env.files, &node, &env.phase, &meters).map_err(ServeError::Thread)?;
-        let lights = env.files.lights().unwrap_or_default();
-        let known = (Arc::clone(&lights), Arc::clone(&meters), hooks.clone());
-        let shared = Arc::new(Shared::new(settings, &broker, Arc::clone(&node), known));
+        let metrics = Arc::new(ServerMetrics::new(served.into_iter().map(|served| served.name)));
+        let (io_workers, mut workers) = IoWorkers::start(&env.files, &node, &env.phase, &metrics)
+            .map_err(ServeError::Thread)?;
+        let io_hints = env.files.lights().unwrap_or_default();
+        let known = (Arc::clone(&io_hints), Arc::clone(&metrics), hooks.clone());
+        let context = Arc::new(ConnectionContext::new(settings, &broker, Arc::clone(&node), known));
         let has_authorizer = broker.authorizer_class_name.is_some();
-        let is_member = plan.is_some();
-        let ways = plan.map(|plan| {
-            let reporting = (Arc::clone(&meters), notice.clone());
-            let (ways, worker) = Ways::start(plan, &node, &env.phase, reporting, members)?;
+        let is_clustered = cluster_config.is_some();
+        let cluster_io = cluster_config.map(|cluster_config| {
+            let reporting = (Arc::clone(&metrics), notice.clone());
+            let (cluster_io, worker) =
+                ClusterIo::start(cluster_config, &node, &env.phase, reporting, members)?;
             workers.push(worker);
-            Ok(ways)
+            Ok(cluster_io)
         });
-        let ways = ways.transpose().map_err(ServeError::Thread)?;
+        let cluster_io = cluster_io.transpose().map_err(ServeError::Thread)?;
         let processors = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
-        let traffic = Traffic::new(&broker, lights, processors);
-        let core = if is_member { Node::in_bucket(broker) } else { Node::new(broker) };
-        let machine = NodeMachine::new(
+        let scheduler = RequestScheduler::new(&broker, io_hints, processors);
+        let core = if is_clustered { Node::in_bucket(broker) } else { Node::new(broker) };
+        let driver = NodeDriver::new(
             (core, settings.broker.node_id, has_authorizer),
-            (lanes, traffic, ways, meters),
-            (notice, say),
+            (io_workers, scheduler, cluster_io, metrics),
+            (notice, config_tx),
             (env.phase.clone(), hooks),
         );
-        let owner = node_driver::own(machine, Arc::clone(&node));
+        let owner = node_driver::own(driver, Arc::clone(&node));
         workers.push(runtime::dedicated("node", owner).map_err(ServeError::Thread)?);
-        let (connections, _) = watch::channel(Phase::Run);
+        let (connections, _) = watch::channel(LifecycleState::Run);
         let alive = mpsc::channel(1);
         Ok(Self {
-            shared,
+            context,
             node,
             notices,
             workers,
             connections,
             alive,
             last_conn: 0,
-            gates: seen_gates,
-            admission,
-            is_member,
+            listeners: gates_rx,
+            quotas,
+            is_clustered,
         })
     }
 
-    fn welcome(&mut self, free: Permit, incoming: Incoming) {
-        let Incoming { stream, peer, door, permit } = incoming;
-        let place = match self.admission.take(free, peer.ip()) {
-            Ok(place) => place,
-            Err(Refused::TooMany) => {
+    fn spawn_connection(&mut self, global_permit: SlotPermit, incoming: AcceptedConnection) {
+        let AcceptedConnection { stream, peer, listener_index, permit } = incoming;
+        let slot = match self.quotas.admit(global_permit, peer.ip()) {
+            Ok(slot) => slot,
+            Err(QuotaRejection::TooMany) => {
                 let reason = "the client address has reached max.connections.per.ip";
                 tracing::warn!(%peer, reason, "rejected connection");
                 return;
             }
-            Err(Refused::TooFast(wait, place)) => {
+            Err(QuotaRejection::TooFast(wait, slot)) => {
                 let reason = "the client address exceeded its connection_creation_rate quota";
                 tracing::warn!(%peer, reason, "rejected connection");
                 let mut phase = self.connections.subscribe();
                 tokio::spawn(async move {
                     tokio::select! {
                         biased;
-                        () = reached(&mut phase, Phase::Stop) => {}
+                        () = reached(&mut phase, LifecycleState::Stop) => {}
                         () = tokio::time::sleep(wait) => {}
                     }
-                    drop((stream, place, permit));
+                    drop((stream, slot, permit));
                 });
                 return;
             }
         };
         self.last_conn += 1;
         let id = ConnId(self.last_conn);
-        let shared = Arc::clone(&self.shared);
+        let context = Arc::clone(&self.context);
         let phase = self.connections.subscribe();
         let alive = self.alive.0.clone();
-        let gates = self.gates.clone();
-        let meters = Arc::clone(&shared.meters);
-        meters.opened(door);
+        let gates = self.listeners.clone();
+        let metrics = Arc::clone(&context.metrics);
+        metrics.record_opened(listener_index);
         tokio::spawn(async move {
-            connection::serve(shared, id, (stream, peer), (gates, door), phase).await;
-            meters.closed(door);
-            drop((place, permit));
+            connection::serve(context, id, (stream, peer), (gates, listener_index), phase).await;
+            metrics.record_closed(listener_index);
+            drop((slot, permit));
             drop(alive);
         });
     }
 
     /// Stops the server: cleanly if the state is `Stop`, immediately if it is `Kill`.
-    async fn end(self, mut phase: watch::Receiver<Phase>) {
-        let Self { shared, node, mut notices, workers, connections, alive, .. } = self;
-        drop(shared);
+    async fn shut_down(self, mut phase: watch::Receiver<LifecycleState>) {
+        let Self { context, node, mut notices, workers, connections, alive, .. } = self;
+        drop(context);
         let (own, mut others) = alive;
         drop(own);
         let clean = async {
-            connections.send_replace(Phase::Stop);
+            connections.send_replace(LifecycleState::Stop);
             tokio::time::timeout(STOP_GRACE, others.recv()).await.unwrap_or_else(|_| {
                 tracing::info!(
                     "shutdown grace period expired; closing connections with requests in flight"
@@ -292,19 +309,19 @@ impl Life {
                 None
             });
             // This fails only if the node has already stopped.
-            let _ = node.urge_owner(Urgent::Stop);
+            let _ = node.submit_to_owner(UrgentInput::Stop);
             while let Some(notice) = notices.recv().await {
-                if notice == Notice::Stopped {
+                if notice == NodeNotice::Stopped {
                     break;
                 }
             }
         };
         tokio::select! {
             biased;
-            () = reached(&mut phase, Phase::Kill) => {}
+            () = reached(&mut phase, LifecycleState::Kill) => {}
             () = clean => {}
         }
-        connections.send_replace(Phase::Kill);
+        connections.send_replace(LifecycleState::Kill);
         // The owner thread exits after `Stopped` or a kill. The I/O workers exit when the node is
         // dropped.
         for worker in workers {
@@ -316,38 +333,48 @@ impl Life {
 
 /// Returns the security configuration of each listener. The default is plaintext without
 /// authentication.
-fn guards(settings: &Settings) -> Vec<Arc<Guard>> {
-    let given = settings.guards.iter().cloned();
-    let all = given.chain(std::iter::repeat_with(|| Arc::new(Guard::open())));
+fn listener_security(settings: &ServerConfig) -> Vec<Arc<ListenerSecurity>> {
+    let configured = settings.guards.iter().cloned();
+    let all = configured.chain(std::iter::repeat_with(|| Arc::new(ListenerSecurity::plaintext())));
     all.take(settings.further.len() + 1).collect()
 }
 
 /// Returns the initial state of each listener. The node already advertises the first listener's
 /// address, so only responses on the other listeners need to be rewritten.
 fn gates(
-    settings: &Settings,
-    guards: Vec<Arc<Guard>>,
-    served: &[Served],
-    members: &watch::Receiver<Vec<Contact>>,
-) -> Vec<Arc<Gate>> {
-    let gate = |(index, (Served { name, local, told }, guard)): (usize, (&Served, Arc<Guard>))| {
+    settings: &ServerConfig,
+    securities: Vec<Arc<ListenerSecurity>>,
+    served: &[BoundListener],
+    members: &watch::Receiver<Vec<BrokerRegistration>>,
+) -> Vec<Arc<ListenerState>> {
+    let gate = |(index, (BoundListener { name, local, advertised_address }, security)): (
+        usize,
+        (&BoundListener, Arc<ListenerSecurity>),
+    )| {
         let advertised = (index > 0).then(|| {
-            let address = listeners::address(told);
+            let address = listeners::address(advertised_address);
             // Scripts read the port of a further listener from this prefix.
             tracing::info!("{name} listens on {local}; advertised as {address}");
-            Advertised::new((settings.broker.node_id, name), told.clone(), members.clone())
+            AdvertisedListener::new(
+                (settings.broker.node_id, name),
+                advertised_address.clone(),
+                members.clone(),
+            )
         });
-        Arc::new(Gate { name: name.clone(), guard, advertised })
+        Arc::new(ListenerState { name: name.clone(), security, advertised })
     };
-    served.iter().zip(guards).enumerate().map(gate).collect()
+    served.iter().zip(securities).enumerate().map(gate).collect()
 }
 
 /// Returns the effective values of `listeners` and `advertised.listeners`.
-fn written(served: &[Served]) -> (String, String) {
-    let all =
-        |one: &dyn Fn(&Served) -> String| served.iter().map(one).collect::<Vec<_>>().join(",");
+fn effective_listeners(served: &[BoundListener]) -> (String, String) {
+    let all = |one: &dyn Fn(&BoundListener) -> String| {
+        served.iter().map(one).collect::<Vec<_>>().join(",")
+    };
     (
-        all(&|Served { name, local, .. }| format!("{name}://{local}")),
-        all(&|Served { name, told, .. }| format!("{name}://{}", listeners::address(told))),
+        all(&|BoundListener { name, local, .. }| format!("{name}://{local}")),
+        all(&|BoundListener { name, advertised_address, .. }| {
+            format!("{name}://{}", listeners::address(advertised_address))
+        }),
     )
 }

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, value_parser};
-use verdict_bench::cluster::Members;
-use verdict_bench::{Bench, Target, core_only};
-use verdict_torture::local_cluster::{MEMBERS, Plan, unless_interrupted};
+use verdict_bench::cluster::ClusterBench;
+use verdict_bench::{Bench, BenchTarget, core_only};
+use verdict_torture::local_cluster::{BROKER_COUNT_RANGE, LocalClusterConfig, unless_interrupted};
 
-use super::{EXIT_CONFIG, EXIT_FAILURE, Failure, entropy, entry};
+use super::{CliError, EXIT_CONFIG, EXIT_FAILURE, client_security, entropy};
 
 /// The maximum number of brokers to compare.
 const BENCH_TARGETS_MAX: usize = 2;
@@ -60,24 +60,27 @@ pub(super) struct Options {
     set: Vec<String>,
 }
 
-pub(super) fn run(args: Options) -> Result<(), Failure> {
+pub(super) fn run(args: Options) -> Result<(), CliError> {
     let round_ms = (args.seconds.clamp(0.01, BENCH_SECONDS_MAX) * 1_000.0) as u64;
-    if let Some(members) = args.brokers {
-        return of_members(args, members, Duration::from_millis(round_ms));
+    if let Some(brokers) = args.brokers {
+        return run_cluster(args, brokers, Duration::from_millis(round_ms));
     }
     if args.core {
         let (round, out) = (Duration::from_millis(round_ms), &mut std::io::stdout());
-        let done = core_only::run(&args.workloads, args.rounds, round, out);
-        return done.map_err(|error| Failure::new(EXIT_FAILURE, error));
+        let result = core_only::run(&args.workloads, args.rounds, round, out);
+        return result.map_err(|error| CliError::new(EXIT_FAILURE, error));
     }
     if args.bootstrap.len() > BENCH_TARGETS_MAX {
-        return Err(Failure::new(EXIT_CONFIG, "--bootstrap can be specified at most twice"));
+        return Err(CliError::new(EXIT_CONFIG, "--bootstrap can be specified at most twice"));
     }
-    let entry = entry(args.command_config.as_deref())?;
+    let security = client_security(args.command_config.as_deref())?;
     let mut pids = args.pid.into_iter();
-    let targets =
-        args.bootstrap.into_iter().map(|address| Target { address, pid: pids.next() }).collect();
-    let entropy = entropy().map_err(|error| Failure::new(EXIT_FAILURE, error))?;
+    let targets = args
+        .bootstrap
+        .into_iter()
+        .map(|address| BenchTarget { address, pid: pids.next() })
+        .collect();
+    let entropy = entropy().map_err(|error| CliError::new(EXIT_FAILURE, error))?;
     let bench = Bench {
         targets,
         rounds: args.rounds,
@@ -85,14 +88,16 @@ pub(super) fn run(args: Options) -> Result<(), Failure> {
         workloads: args.workloads,
         tag: (entropy >> 96) as u64,
     };
-    bench.run_by(&entry, &mut std::io::stdout()).map_err(|error| Failure::new(EXIT_FAILURE, error))
+    bench
+        .run_with_security(&security, &mut std::io::stdout())
+        .map_err(|error| CliError::new(EXIT_FAILURE, error))
 }
 
-fn of_members(args: Options, members: u16, round: Duration) -> Result<(), Failure> {
-    let failed = |error: std::io::Error| Failure::new(EXIT_FAILURE, error);
+fn run_cluster(args: Options, brokers: u16, round: Duration) -> Result<(), CliError> {
+    let failed = |error: std::io::Error| CliError::new(EXIT_FAILURE, error);
     let program = std::env::current_exe().map_err(failed)?;
-    let bench = Members {
-        plan: Plan { program, members, bucket: args.bucket, settings: args.set },
+    let bench = ClusterBench {
+        plan: LocalClusterConfig { program, brokers, bucket: args.bucket, settings: args.set },
         delays: args.delays_ms.into_iter().map(|ms| Duration::from_millis(ms.into())).collect(),
         round,
         workloads: args.workloads,
@@ -100,9 +105,9 @@ fn of_members(args: Options, members: u16, round: Duration) -> Result<(), Failur
     if !bench.has_work() {
         let reason = "--workloads matches no cluster workload; the workloads are commits, idle, records \
              and handover";
-        return Err(Failure::new(EXIT_CONFIG, reason));
+        return Err(CliError::new(EXIT_CONFIG, reason));
     }
     let runtime = tokio::runtime::Runtime::new().map_err(failed)?;
-    let done = runtime.block_on(unless_interrupted(bench.run(&mut std::io::stdout())));
-    done.map_err(failed)?.map_err(|error| Failure::new(EXIT_FAILURE, error))
+    let result = runtime.block_on(unless_interrupted(bench.run(&mut std::io::stdout())));
+    result.map_err(failed)?.map_err(|error| CliError::new(EXIT_FAILURE, error))
 }

@@ -4,9 +4,9 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use clap::Args;
-use verdict_migrate::export::{Export, ExportFailure};
+use verdict_migrate::export::{ExportFailure, Exporter};
 
-use super::{EXIT_DATA_DIR, Failure};
+use super::{CliError, EXIT_DATA_DIR};
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
@@ -22,9 +22,9 @@ pub(super) struct Options {
     node_id: Option<i32>,
 }
 
-pub(super) fn run(args: Options) -> Result<(), Failure> {
+pub(super) fn run(args: Options) -> Result<(), CliError> {
     let Options { target, data, node_id } = args;
-    let exported = Export { data, target, node_id }.run()?;
+    let exported = Exporter { data, target, node_id }.run()?;
     let (partitions, node_id) = (exported.partitions, exported.node_id);
     // A closed stdout must not change the exit code.
     let _ = writeln!(
@@ -34,7 +34,7 @@ pub(super) fn run(args: Options) -> Result<(), Failure> {
     Ok(())
 }
 
-impl From<ExportFailure> for Failure {
+impl From<ExportFailure> for CliError {
     fn from(error: ExportFailure) -> Self {
         Self::new(EXIT_DATA_DIR, error)
     }

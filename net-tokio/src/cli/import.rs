@@ -4,10 +4,10 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use clap::Args;
-use verdict_migrate::bucket::{MoveFailure, move_out};
-use verdict_migrate::import::{Import, ImportFailure};
+use verdict_migrate::bucket::{MigrationError, download};
+use verdict_migrate::import::{ImportFailure, Importer};
 
-use super::{EXIT_DATA_DIR, EXIT_FAILURE, Failure};
+use super::{CliError, EXIT_DATA_DIR, EXIT_FAILURE};
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
@@ -28,16 +28,16 @@ pub(super) struct Options {
     allow_missing: bool,
 }
 
-pub(super) fn run(args: Options) -> Result<(), Failure> {
+pub(super) fn run(args: Options) -> Result<(), CliError> {
     let Options { sources, bucket, data, check, allow_missing } = args;
     let report = match bucket {
-        Some(bucket) => move_out(&bucket, &data)?,
-        None => Import { sources, target: data, allows_missing: allow_missing, check }.run()?,
+        Some(bucket) => download(&bucket, &data)?,
+        None => Importer { sources, target: data, allows_missing: allow_missing, check }.run()?,
     };
     // A closed stdout must not change the exit code.
     let _ = write!(std::io::stdout(), "{report}");
     if report.differs() {
-        return Err(Failure::new(
+        return Err(CliError::new(
             EXIT_FAILURE,
             "check failed: the data directory does not match the source",
         ));
@@ -45,14 +45,14 @@ pub(super) fn run(args: Options) -> Result<(), Failure> {
     Ok(())
 }
 
-impl From<ImportFailure> for Failure {
+impl From<ImportFailure> for CliError {
     fn from(error: ImportFailure) -> Self {
         Self::new(EXIT_DATA_DIR, error)
     }
 }
 
-impl From<MoveFailure> for Failure {
-    fn from(error: MoveFailure) -> Self {
+impl From<MigrationError> for CliError {
+    fn from(error: MigrationError) -> Self {
         Self::new(EXIT_DATA_DIR, error)
     }
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, CommandFactory};
 use clap_complete::Shell;
 
-use super::{Cli, EXIT_FAILURE, Failure};
+use super::{Cli, CliError, EXIT_FAILURE};
 
 /// The completion file of each shell, relative to a prefix such as `/usr` or `~/.local`.
 const COMPLETIONS: [(Shell, &str); 3] = [
@@ -25,9 +25,9 @@ pub(super) struct Options {
     prefix: PathBuf,
 }
 
-pub(super) fn run(Options { prefix }: Options) -> Result<(), Failure> {
+pub(super) fn run(Options { prefix }: Options) -> Result<(), CliError> {
     write(&prefix).map_err(|error| {
-        Failure::new(
+        CliError::new(
             EXIT_FAILURE,
             format_args!(
                 "failed to write man pages and completions to {}: {error}",
@@ -39,8 +39,8 @@ pub(super) fn run(Options { prefix }: Options) -> Result<(), Failure> {
 
 fn write(prefix: &Path) -> io::Result<()> {
     let mut command = Cli::command();
-    for (shell, place) in COMPLETIONS {
-        let file = prefix.join(place);
+    for (shell, relative_path) in COMPLETIONS {
+        let file = prefix.join(relative_path);
         file.parent().map_or(Ok(()), fs::create_dir_all)?;
         clap_complete::generate(shell, &mut command, "verdict", &mut File::create(file)?);
     }

@@ -5,15 +5,15 @@ use std::path::PathBuf;
 
 use clap::Args;
 use tokio::sync::watch;
-use verdict_migrate::mirror::{Mirror, MirrorFailure};
-use verdict_server::server::Phase;
+use verdict_migrate::mirror::{ClusterMirror, MirrorFailure};
+use verdict_server::server::LifecycleState;
 use verdict_transport::clock::wall_ms;
 
-use super::serve::obey_signals;
-use super::{EXIT_DATA_DIR, EXIT_FAILURE, Failure, entry};
+use super::serve::handle_signals;
+use super::{CliError, EXIT_DATA_DIR, EXIT_FAILURE, client_security};
 
 /// The interval between progress lines.
-const PROGRESS_EVERY_MS: i64 = 1_000;
+const PROGRESS_INTERVAL_MS: i64 = 1_000;
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
@@ -31,35 +31,35 @@ pub(super) struct Options {
     once: bool,
 }
 
-pub(super) fn run(args: Options) -> Result<(), Failure> {
-    let failed = |error| Failure::new(EXIT_FAILURE, error);
+pub(super) fn run(args: Options) -> Result<(), CliError> {
+    let failed = |error| CliError::new(EXIT_FAILURE, error);
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
-    let (phase, phases) = watch::channel(Phase::Run);
-    let entry = entry(args.command_config.as_deref())?;
-    let mirror = Mirror { from: args.from, target: args.data, entry };
-    let (once, mut told_ms) = (args.once, 0);
+    let (phase, phases) = watch::channel(LifecycleState::Run);
+    let security = client_security(args.command_config.as_deref())?;
+    let mirror = ClusterMirror { from: args.from, target: args.data, entry: security };
+    let (once, mut printed_ms) = (args.once, 0);
     let report = runtime.block_on(async {
-        tokio::spawn(obey_signals(phase).map_err(failed)?);
-        let is_over = || once || *phases.borrow() != Phase::Run;
-        let tell = |partitions: usize, behind: i64| {
-            if wall_ms() - told_ms < PROGRESS_EVERY_MS {
+        tokio::spawn(handle_signals(phase).map_err(failed)?);
+        let should_stop = || once || *phases.borrow() != LifecycleState::Run;
+        let on_progress = |partitions: usize, lag: i64| {
+            if wall_ms() - printed_ms < PROGRESS_INTERVAL_MS {
                 return;
             }
-            told_ms = wall_ms();
+            printed_ms = wall_ms();
             let mut stderr = std::io::stderr();
             let end = if stderr.is_terminal() { "   \r" } else { "\n" };
             // Progress output is best effort.
-            let _ = write!(stderr, "mirroring {partitions} partitions, total lag {behind}{end}");
+            let _ = write!(stderr, "mirroring {partitions} partitions, total lag {lag}{end}");
         };
-        mirror.run(is_over, tell).await.map_err(Failure::from)
+        mirror.run(should_stop, on_progress).await.map_err(CliError::from)
     })?;
     // A closed stdout must not change the exit code.
     let _ = write!(std::io::stdout(), "{report}");
     Ok(())
 }
 
-impl From<MirrorFailure> for Failure {
+impl From<MirrorFailure> for CliError {
     fn from(error: MirrorFailure) -> Self {
         let code = match error {
             MirrorFailure::Target(_) => EXIT_DATA_DIR,

@@ -17,9 +17,9 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use tracing_subscriber::filter::Targets;
-use verdict_client::Entry;
+use verdict_client::ClientSecurity;
 use verdict_server::logging;
-use verdict_server::logging::Format;
+use verdict_server::logging::LogFormat;
 use verdict_server::server::ServeError;
 use verdict_server::storage::DataDirError;
 pub(crate) use verdict_transport::entropy::entropy;
@@ -49,14 +49,14 @@ struct Cli {
     #[command(subcommand)]
     command: Option<Command>,
     #[command(flatten)]
-    serve: serve::Flags,
+    serve: serve::ServeFlags,
     /// Log level (error, warn, info, debug, trace), or a list of target=level pairs. Logs go to
     /// stderr
     #[arg(long, global = true, value_name = "LEVEL", default_value = "info")]
     log: Targets,
     /// Log output format
     #[arg(long, global = true, value_name = "FORMAT", value_enum, default_value_t)]
-    log_format: Format,
+    log_format: LogFormat,
 }
 
 /// Defines the subcommands. Each entry has the module below `cli/` that provides its `Options` and
@@ -69,7 +69,7 @@ macro_rules! subcommands {
         }
 
         impl Command {
-            fn run(self) -> Result<(), Failure> {
+            fn run(self) -> Result<(), CliError> {
                 match self {
                     $(Self::$variant(options) => $file::run(options),)*
                 }
@@ -91,24 +91,24 @@ subcommands! {
 
 /// A fatal error, with the exit code and the message to print.
 #[derive(Debug)]
-struct Failure {
+struct CliError {
     code: u8,
     message: String,
 }
 
-impl Failure {
+impl CliError {
     fn new(code: u8, message: impl fmt::Display) -> Self {
         Self { code, message: message.to_string() }
     }
 }
 
-impl From<DataDirError> for Failure {
+impl From<DataDirError> for CliError {
     fn from(error: DataDirError) -> Self {
         Self::new(EXIT_DATA_DIR, error)
     }
 }
 
-impl From<ServeError> for Failure {
+impl From<ServeError> for CliError {
     fn from(error: ServeError) -> Self {
         let code = match error {
             ServeError::AddressInUse(_) | ServeError::Listen { .. } => EXIT_ADDRESS,
@@ -119,9 +119,9 @@ impl From<ServeError> for Failure {
 }
 
 /// Loads the client TLS and SASL configuration from the `--command-config` file, if there is one.
-fn entry(command_config: Option<&Path>) -> Result<Entry, Failure> {
-    let read = command_config.map(Entry::read).transpose();
-    Ok(read.map_err(|reason| Failure::new(EXIT_CONFIG, reason))?.unwrap_or_default())
+fn client_security(command_config: Option<&Path>) -> Result<ClientSecurity, CliError> {
+    let read = command_config.map(ClientSecurity::read).transpose();
+    Ok(read.map_err(|reason| CliError::new(EXIT_CONFIG, reason))?.unwrap_or_default())
 }
 
 /// Parses the command line, runs the subcommand and returns the exit code.
@@ -129,17 +129,17 @@ fn entry(command_config: Option<&Path>) -> Result<Entry, Failure> {
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
     logging::start(cli.log, cli.log_format);
-    let done = match cli.command {
-        Some(_) if cli.serve != serve::Flags::default() => Err(Failure::new(
+    let result = match cli.command {
+        Some(_) if cli.serve != serve::ServeFlags::default() => Err(CliError::new(
             EXIT_CONFIG,
             "options must follow the subcommand; only --log and --log-format can precede it",
         )),
         Some(command) => command.run(),
         None => serve::run(cli.serve.into()),
     };
-    match done {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
-        Err(Failure { code, message }) => {
+        Err(CliError { code, message }) => {
             let mut stderr = std::io::stderr();
             // If stderr is closed, there is nowhere to report the error.
             let _ = writeln!(stderr, "verdict: {message}");

@@ -7,20 +7,20 @@ use std::time::Duration;
 
 use clap::Args;
 use tokio::sync::watch;
-use verdict_server::config::{Given, Settings};
-use verdict_server::lifecycle::Phase;
-use verdict_testkit::exactly_once_check::{By, Pairing};
+use verdict_server::config::{RawProperties, ServerConfig};
+use verdict_server::lifecycle::LifecycleState;
+use verdict_testkit::exactly_once_check::{ExactlyOnceCheck, MatchKey};
 use verdict_testkit::fault_injection::SETTINGS;
-use verdict_testkit::rehearse::{Outcome, Plan, Rehearsal, Report, Schedule};
+use verdict_testkit::rehearse::{Rehearsal, RehearsalPlan, RehearsalReport, RunOutcome, Schedule};
 
-use super::serve::obey_signals;
-use super::{EXIT_CONFIG, EXIT_FAILURE, Failure};
+use super::serve::handle_signals;
+use super::{CliError, EXIT_CONFIG, EXIT_FAILURE};
 
 /// The exit codes for a command that failed, hung, or violated exactly-once processing. They match
 /// the simulator's.
-const FAILED: u8 = 127;
-const HUNG: u8 = 128;
-const BROKEN: u8 = 129;
+const EXIT_FAILED: u8 = 127;
+const EXIT_HUNG: u8 = 128;
+const EXIT_NOT_EXACTLY_ONCE: u8 = 129;
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
@@ -32,7 +32,7 @@ pub(super) struct Options {
     to: Vec<String>,
     /// How to match input and output records: key, header:NAME, json:FIELD, or count
     #[arg(long = "match", value_name = "BY", default_value = "key")]
-    by: By,
+    by: MatchKey,
     /// Time limit, such as 90s, 10m or 2h. A violation found near the end is still reproduced
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = time)]
     time: Duration,
@@ -91,27 +91,27 @@ fn time(text: &str) -> Result<Duration, String> {
         .ok_or_else(|| "the duration is too large".to_owned())
 }
 
-pub(super) fn run(options: Options) -> Result<(), Failure> {
-    let failed = |error: std::io::Error| Failure::new(EXIT_FAILURE, error);
+pub(super) fn run(options: Options) -> Result<(), CliError> {
+    let failed = |error: std::io::Error| CliError::new(EXIT_FAILURE, error);
     std::fs::create_dir_all(&options.save).map_err(failed)?;
     let replayed = options.replay.as_ref().map(|file| {
-        let refused = |error| {
-            Failure::new(
+        let config_error = |error| {
+            CliError::new(
                 EXIT_CONFIG,
                 format_args!("failed to read replay file {}: {error}", file.display()),
             )
         };
-        Schedule::read(file).map_err(refused)
+        Schedule::read(file).map_err(config_error)
     });
     let replayed = replayed.transpose()?;
-    let plan = Plan {
+    let plan = RehearsalPlan {
         command: options.command,
-        pairing: Pairing { from: options.from, to: options.to, by: options.by },
-        settings: settings(&options.set)?,
-        hang: options.hang,
+        check: ExactlyOnceCheck { from: options.from, to: options.to, by: options.by },
+        settings: load_config(&options.set)?,
+        hang_timeout: options.hang,
         restarts: options.restarts,
     };
-    let (stop, stopped) = watch::channel(Phase::Run);
+    let (stop, stopped) = watch::channel(LifecycleState::Run);
     let rehearsal = Rehearsal {
         plan: Arc::new(plan),
         stop: stopped,
@@ -120,8 +120,8 @@ pub(super) fn run(options: Options) -> Result<(), Failure> {
         jobs: options.jobs.max(1),
         save: options.save,
         seed: options.seed,
-        findings_max: options.violations.max(1),
-        tell: |line| {
+        violations_max: options.violations.max(1),
+        on_progress: |line| {
             // Progress output is best effort.
             let _ = writeln!(std::io::stderr(), "{line}");
         },
@@ -129,7 +129,7 @@ pub(super) fn run(options: Options) -> Result<(), Failure> {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(failed)?;
     let report = runtime.block_on(async {
-        match obey_signals(stop) {
+        match handle_signals(stop) {
             Ok(signals) => drop(tokio::spawn(signals)),
             Err(error) => tracing::warn!(
                 %error,
@@ -141,37 +141,38 @@ pub(super) fn run(options: Options) -> Result<(), Failure> {
             None => rehearsal.rehearse().await,
         }
     });
-    tell(&report.map_err(|error| Failure::new(EXIT_FAILURE, error))?)
+    print_report(&report.map_err(|error| CliError::new(EXIT_FAILURE, error))?)
 }
 
-fn settings(set: &[String]) -> Result<Settings, Failure> {
-    let mut given = Given::default();
-    SETTINGS.iter().for_each(|(name, value)| given.add_option(&format!("{name}={value}")));
-    set.iter().for_each(|setting| given.add_option(setting));
-    let mut settings = Settings::default();
-    let refused = |refused: Vec<String>| Failure::new(EXIT_CONFIG, refused.join("\n"));
-    for warning in given.apply(&mut settings, true).map_err(refused)? {
+fn load_config(set: &[String]) -> Result<ServerConfig, CliError> {
+    let mut raw = RawProperties::default();
+    SETTINGS.iter().for_each(|(name, value)| raw.add_option(&format!("{name}={value}")));
+    set.iter().for_each(|setting| raw.add_option(setting));
+    let mut settings = ServerConfig::default();
+    let config_error =
+        |config_error: Vec<String>| CliError::new(EXIT_CONFIG, config_error.join("\n"));
+    for warning in raw.apply(&mut settings, true).map_err(config_error)? {
         tracing::warn!("{warning}");
     }
     "127.0.0.1:0".clone_into(&mut settings.listen);
     Ok(settings)
 }
 
-fn tell(report: &Report) -> Result<(), Failure> {
+fn print_report(report: &RehearsalReport) -> Result<(), CliError> {
     let mut stdout = std::io::stdout().lock();
-    let Report { runs, unstruck, findings, is_stopped, error } = report;
+    let RehearsalReport { runs, unstruck, findings, is_stopped, error } = report;
     let unstruck = match unstruck {
         0 => String::new(),
-        some => format!("; in {some} of them, not all faults fired"),
+        count => format!("; in {count} of them, not all faults fired"),
     };
     let stopped = if *is_stopped { ", stopped" } else { "" };
     let mut text = format!("{runs} runs{stopped}{unstruck}\n");
-    for finding in findings {
-        text += &format!("\n{}\n", finding.what);
-        if finding.file.components().next().is_some() {
+    for violation in findings {
+        text += &format!("\n{}\n", violation.description);
+        if violation.file.components().next().is_some() {
             text += &format!(
                 "  to reproduce: verdict rehearse --replay {} …\n",
-                finding.file.display()
+                violation.file.display()
             );
         }
     }
@@ -180,18 +181,20 @@ fn tell(report: &Report) -> Result<(), Failure> {
     }
     // A closed stdout must not change the exit code.
     let _ = stdout.write_all(text.as_bytes());
-    let code = findings.iter().map(|finding| match finding.outcome {
-        Outcome::Fine => 0,
-        Outcome::Failed(_) => FAILED,
-        Outcome::Hung(_) => HUNG,
-        Outcome::Broken(_) => BROKEN,
+    let code = findings.iter().map(|violation| match violation.outcome {
+        RunOutcome::Passed => 0,
+        RunOutcome::Failed(_) => EXIT_FAILED,
+        RunOutcome::Hung(_) => EXIT_HUNG,
+        RunOutcome::Violated(_) => EXIT_NOT_EXACTLY_ONCE,
     });
     match code.max() {
         None | Some(0) => match error {
-            Some(error) => Err(Failure::new(EXIT_FAILURE, error)),
+            Some(error) => Err(CliError::new(EXIT_FAILURE, error)),
             None => Ok(()),
         },
-        Some(code) => Err(Failure::new(code, format_args!("violations found: {}", findings.len()))),
+        Some(code) => {
+            Err(CliError::new(code, format_args!("violations found: {}", findings.len())))
+        }
     }
 }
 

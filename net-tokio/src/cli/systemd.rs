@@ -7,24 +7,24 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr as Address, UnixDatagram};
 
 /// Reports that the broker is serving clients at `address`.
-pub(crate) fn serving(address: SocketAddr) {
-    tell(&format!("READY=1\nSTATUS=Serving clients on {address}"));
+pub(crate) fn notify_ready(address: SocketAddr) {
+    notify(&format!("READY=1\nSTATUS=Serving clients on {address}"));
 }
 
 /// Reports that the broker is shutting down.
-pub(crate) fn stopping() {
-    tell("STOPPING=1\nSTATUS=Stopping");
+pub(crate) fn notify_stopping() {
+    notify("STOPPING=1\nSTATUS=Stopping");
 }
 
 /// Sends a notification. Does nothing if `NOTIFY_SOCKET` is not set.
-fn tell(news: &str) {
+fn notify(message: &str) {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else { return };
-    if let Err(error) = send(&socket, news) {
+    if let Err(error) = send(&socket, message) {
         tracing::warn!(%error, ?socket, "failed to notify systemd");
     }
 }
 
-fn send(socket: &OsStr, news: &str) -> io::Result<()> {
+fn send(socket: &OsStr, message: &str) -> io::Result<()> {
     let address = match socket.as_bytes() {
         // A socket in the abstract namespace.
         #[cfg(target_os = "linux")]
@@ -34,5 +34,5 @@ fn send(socket: &OsStr, news: &str) -> io::Result<()> {
         }
         _ => Address::from_pathname(socket),
     }?;
-    UnixDatagram::unbound()?.send_to_addr(news.as_bytes(), &address).map(drop)
+    UnixDatagram::unbound()?.send_to_addr(message.as_bytes(), &address).map(drop)
 }

@@ -5,12 +5,12 @@ use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, value_parser};
-use verdict_client::history_recorder::Recorder;
-use verdict_torture::cluster::{Death, Members};
-use verdict_torture::local_cluster::{MEMBERS, unless_interrupted};
-use verdict_torture::{self, Deaths, There, Torture, TortureError, cluster};
+use verdict_client::history_recorder::HistoryRecorder;
+use verdict_torture::cluster::{ClusterOptions, Nemesis};
+use verdict_torture::local_cluster::{BROKER_COUNT_RANGE, unless_interrupted};
+use verdict_torture::{self, ExternalBroker, KillCommands, Torture, TortureError, cluster};
 
-use super::{EXIT_CONFIG, EXIT_FAILURE, EXIT_VIOLATION, Failure};
+use super::{CliError, EXIT_CONFIG, EXIT_FAILURE, EXIT_VIOLATION};
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
@@ -48,7 +48,7 @@ pub(super) struct Options {
         requires = "brokers",
         value_delimiter = ','
     )]
-    faults: Vec<Death>,
+    faults: Vec<Nemesis>,
     /// Command that kills the broker at --bootstrap or the object store at --bucket. Without it,
     /// that service is not killed
     #[arg(long, value_name = "COMMAND", requires = "external", requires = "start")]
@@ -61,15 +61,15 @@ pub(super) struct Options {
     history: Option<PathBuf>,
 }
 
-pub(super) fn run(args: Options) -> Result<(), Failure> {
+pub(super) fn run(args: Options) -> Result<(), CliError> {
     if args.brokers.is_some() && args.producers == 0 {
-        return Err(Failure::new(EXIT_CONFIG, "--brokers requires --producers to be at least 1"));
+        return Err(CliError::new(EXIT_CONFIG, "--brokers requires --producers to be at least 1"));
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
-        .map_err(|error| Failure::new(EXIT_FAILURE, error))?;
-    let program = std::env::current_exe().map_err(|error| Failure::new(EXIT_FAILURE, error))?;
+        .map_err(|error| CliError::new(EXIT_FAILURE, error))?;
+    let program = std::env::current_exe().map_err(|error| CliError::new(EXIT_FAILURE, error))?;
     let torture = Torture {
         program,
         rounds: args.rounds,
@@ -77,37 +77,45 @@ pub(super) fn run(args: Options) -> Result<(), Failure> {
         life_ms: args.uptime_ms,
         settings: args.set,
     };
-    let deaths = args.kill.zip(args.start).map(|(kill, start)| Deaths { kill, start });
-    let kills = if args.bootstrap.is_some() && deaths.is_none() { 0 } else { args.rounds };
-    let unwritable = |error: std::io::Error| {
+    let kill_commands = args.kill.zip(args.start).map(|(kill, start)| KillCommands { kill, start });
+    let kills = if args.bootstrap.is_some() && kill_commands.is_none() { 0 } else { args.rounds };
+    let write_error = |error: std::io::Error| {
         let path = args.history.as_deref().unwrap_or(Path::new(""));
-        Failure::new(
+        CliError::new(
             EXIT_FAILURE,
             format_args!("failed to write history file {}: {error}", path.display()),
         )
     };
     // Create the file before the run, so that a bad path cannot lose the history of a violation.
-    let history = args.history.as_ref().map(File::create).transpose().map_err(unwritable)?;
-    let recorder = Recorder::default();
-    let done = if let Some(count) = args.brokers {
-        let members =
-            Members { count, bucket: args.bucket, bucket_deaths: deaths, deaths: args.faults };
-        let done =
-            runtime.block_on(unless_interrupted(cluster::run(&torture, &members, &recorder)));
-        done.unwrap_or_else(|error| Err(error.into())).map(|report| report.to_string())
+    let history = args.history.as_ref().map(File::create).transpose().map_err(write_error)?;
+    let recorder = HistoryRecorder::default();
+    let result = if let Some(count) = args.brokers {
+        let cluster_options = ClusterOptions {
+            count,
+            bucket: args.bucket,
+            bucket_commands: kill_commands,
+            faults: args.faults,
+        };
+        let result = runtime.block_on(unless_interrupted(cluster::run(
+            &torture,
+            &cluster_options,
+            &recorder,
+        )));
+        result.unwrap_or_else(|error| Err(error.into())).map(|report| report.to_string())
     } else {
-        let there = args.bootstrap.map(|address| There { address, deaths });
-        let done =
-            runtime.block_on(verdict_torture::run_recorded(&torture, there.as_ref(), &recorder));
-        done.map(|summary| format!("survived {kills} kills: {summary}"))
+        let external =
+            args.bootstrap.map(|address| ExternalBroker { address, deaths: kill_commands });
+        let result =
+            runtime.block_on(verdict_torture::run_recorded(&torture, external.as_ref(), &recorder));
+        result.map(|summary| format!("survived {kills} kills: {summary}"))
     };
     let written = history.map_or(Ok(()), |file| recorder.write(BufWriter::new(file)));
-    match done {
+    match result {
         Ok(report) => {
             let mut stdout = std::io::stdout();
             // A closed stdout must not change the exit code.
             let _ = writeln!(stdout, "{report}");
-            written.map_err(unwritable)
+            written.map_err(write_error)
         }
         Err(error) => {
             let code = if error.is_violation() { EXIT_VIOLATION } else { EXIT_FAILURE };
@@ -115,9 +123,9 @@ pub(super) fn run(args: Options) -> Result<(), Failure> {
                 // In a cluster this error already names the broker or client, and is rarely about
                 // starting a process, so omit the wrapper's message.
                 TortureError::Process(error) if args.brokers.is_some() => {
-                    Err(Failure::new(code, error))
+                    Err(CliError::new(code, error))
                 }
-                error => Err(Failure::new(code, error)),
+                error => Err(CliError::new(code, error)),
             }
         }
     }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 use tokio::sync::watch;
-use verdict_server::config::Settings;
-use verdict_server::server::{Env, Phase, serve};
+use verdict_server::config::ServerConfig;
+use verdict_server::server::{Env, LifecycleState, serve};
 use verdict_server::storage::{DataDir, DiskFiles};
 use verdict_transport::entropy::entropy;
 
@@ -17,7 +17,7 @@ use verdict_transport::entropy::entropy;
 pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs a broker on a dedicated thread and runtime, so that both sync and async tests can use it.
-pub(crate) fn on_thread<E: Debug>(
+pub(crate) fn spawn_broker_thread<E: Debug>(
     broker: impl Future<Output = Result<(), E>> + Send + 'static,
 ) -> JoinHandle<()> {
     std::thread::spawn(move || {
@@ -39,14 +39,14 @@ pub(crate) fn on_thread<E: Debug>(
 /// broker.crash(); // The broker restarts with the same data and address.
 /// ```
 pub struct TestBroker {
-    settings: Settings,
+    settings: ServerConfig,
     data: TempDir,
     address: SocketAddr,
-    life: Option<Life>,
+    running: Option<BrokerThread>,
 }
 
-struct Life {
-    phase: watch::Sender<Phase>,
+struct BrokerThread {
+    phase: watch::Sender<LifecycleState>,
     thread: JoinHandle<()>,
 }
 
@@ -68,10 +68,10 @@ impl TestBroker {
     pub fn start_with(properties: &[(&str, &str)]) -> Self {
         let mut settings = settings(properties);
         let data = tempfile::tempdir().expect("failed to create a temporary data directory");
-        let (life, address) = Life::start(settings.clone(), &data);
+        let (running, address) = BrokerThread::start(settings.clone(), &data);
         // Keep the port across restarts, so that clients can reconnect.
         settings.listen = address.to_string();
-        Self { settings, data, address, life: Some(life) }
+        Self { settings, data, address, running: Some(running) }
     }
 
     /// Returns the address to use as `bootstrap.servers`.
@@ -91,7 +91,7 @@ impl TestBroker {
     /// # Panics
     /// Panics if the broker fails to restart.
     pub fn restart(&mut self) {
-        self.next_life(Phase::Stop, |_| {});
+        self.stop_and_restart(LifecycleState::Stop, |_| {});
     }
 
     /// Like [`restart`](Self::restart), but calls `down` with the data directory while the broker
@@ -100,7 +100,7 @@ impl TestBroker {
     /// # Panics
     /// Panics if the broker fails to restart.
     pub fn restart_after(&mut self, down: impl FnOnce(&std::path::Path)) {
-        self.next_life(Phase::Stop, down);
+        self.stop_and_restart(LifecycleState::Stop, down);
     }
 
     /// Crashes the broker and restarts it from its files. In-memory state, pending writes and
@@ -109,7 +109,7 @@ impl TestBroker {
     /// # Panics
     /// Panics if the broker fails to restart.
     pub fn crash(&mut self) {
-        self.next_life(Phase::Kill, |_| {});
+        self.stop_and_restart(LifecycleState::Kill, |_| {});
     }
 
     /// Like [`crash`](Self::crash), but calls `down` with the data directory while the broker is
@@ -118,34 +118,34 @@ impl TestBroker {
     /// # Panics
     /// Panics if the broker fails to restart.
     pub fn crash_after(&mut self, down: impl FnOnce(&std::path::Path)) {
-        self.next_life(Phase::Kill, down);
+        self.stop_and_restart(LifecycleState::Kill, down);
     }
 
-    fn next_life(&mut self, end: Phase, down: impl FnOnce(&std::path::Path)) {
-        self.end(end);
+    fn stop_and_restart(&mut self, end: LifecycleState, down: impl FnOnce(&std::path::Path)) {
+        self.shut_down(end);
         down(self.data.path());
-        let (life, address) = Life::start(self.settings.clone(), &self.data);
+        let (running, address) = BrokerThread::start(self.settings.clone(), &self.data);
         assert_eq!(address, self.address, "the broker restarted on a different address");
-        self.life = Some(life);
+        self.running = Some(running);
     }
 
-    fn end(&mut self, phase: Phase) {
-        if let Some(life) = self.life.take() {
-            life.phase.send_replace(phase);
-            life.thread.join().expect("the broker thread panicked");
+    fn shut_down(&mut self, phase: LifecycleState) {
+        if let Some(running) = self.running.take() {
+            running.phase.send_replace(phase);
+            running.thread.join().expect("the broker thread panicked");
         }
     }
 }
 
 impl Drop for TestBroker {
     fn drop(&mut self) {
-        self.end(Phase::Kill);
+        self.shut_down(LifecycleState::Kill);
     }
 }
 
 /// Builds the configuration of a broker that listens on a free loopback port.
-pub(crate) fn settings(properties: &[(&str, &str)]) -> Settings {
-    let mut settings = Settings { listen: "127.0.0.1:0".to_owned(), ..Settings::default() };
+pub(crate) fn settings(properties: &[(&str, &str)]) -> ServerConfig {
+    let mut settings = ServerConfig { listen: "127.0.0.1:0".to_owned(), ..ServerConfig::default() };
     for (key, value) in properties {
         settings.set(key, value).expect("invalid broker property");
     }
@@ -153,11 +153,11 @@ pub(crate) fn settings(properties: &[(&str, &str)]) -> Settings {
     settings
 }
 
-impl Life {
-    fn start(settings: Settings, data: &TempDir) -> (Self, SocketAddr) {
+impl BrokerThread {
+    fn start(settings: ServerConfig, data: &TempDir) -> (Self, SocketAddr) {
         let files =
             DiskFiles::new(DataDir::open(data.path()).expect("failed to open the data directory"));
-        let (phase, phases) = watch::channel(Phase::Run);
+        let (phase, phases) = watch::channel(LifecycleState::Run);
         let (ready, is_ready) = mpsc::channel();
         let env = Env {
             files: Arc::new(files),
@@ -168,7 +168,7 @@ impl Life {
                 let _ = ready.send(address);
             }),
         };
-        let thread = on_thread(serve(settings, env));
+        let thread = spawn_broker_thread(serve(settings, env));
         let address =
             is_ready.recv_timeout(READY_TIMEOUT).expect("the broker did not become ready");
         (Self { phase, thread }, address)

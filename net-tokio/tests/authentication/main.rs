@@ -22,7 +22,7 @@ use kacrab_protocol::generated::{
 use verdict_core::wire::{Request, Response, client};
 use verdict_testkit::test_broker::TestBroker;
 
-use self::connection::{Encrypted, ask, encrypted, frame, free_port, plain, store};
+use self::connection::{TlsStream, encrypted, frame, free_port, plain, round_trip, store};
 
 const SASL_HANDSHAKE: i16 = 17;
 const SASL_AUTHENTICATE: i16 = 36;
@@ -40,31 +40,31 @@ fn call(
     request: Request,
 ) -> io::Result<Response> {
     let frame = client::encode_request(&request, version, 7, Some("logins")).expect("encodable");
-    let answer = ask(stream, &frame)?;
-    Ok(client::decode_response(key, version, answer.into()).expect("a response").1)
+    let response = round_trip(stream, &frame)?;
+    Ok(client::decode_response(key, version, response.into()).expect("a response").1)
 }
 
 fn handshake(stream: &mut (impl Read + Write), mechanism: &str) -> io::Result<i16> {
     let mechanism = KafkaString::from(mechanism.to_owned());
     let request = SaslHandshakeRequestData { mechanism, ..Default::default() };
     match call(stream, SASL_HANDSHAKE, 1, Request::SaslHandshake(request))? {
-        Response::SaslHandshake(answer) => Ok(answer.error_code),
+        Response::SaslHandshake(response) => Ok(response.error_code),
         other => panic!("{other:?}"),
     }
 }
 
 /// Authenticates with SASL/PLAIN. Returns the session lifetime in milliseconds, or the error
 /// message.
-fn log_in(stream: &mut (impl Read + Write), token: &'static str) -> Result<i64, String> {
+fn authenticate(stream: &mut (impl Read + Write), token: &'static str) -> Result<i64, String> {
     assert_eq!(handshake(stream, "PLAIN").expect("a response"), 0);
     let request = SaslAuthenticateRequestData { auth_bytes: token.into(), ..Default::default() };
-    let answer = call(stream, SASL_AUTHENTICATE, 2, Request::SaslAuthenticate(request));
-    match answer.expect("a response") {
-        Response::SaslAuthenticate(answer) if answer.error_code == 0 => {
-            Ok(answer.session_lifetime_ms)
+    let response = call(stream, SASL_AUTHENTICATE, 2, Request::SaslAuthenticate(request));
+    match response.expect("a response") {
+        Response::SaslAuthenticate(response) if response.error_code == 0 => {
+            Ok(response.session_lifetime_ms)
         }
-        Response::SaslAuthenticate(answer) => {
-            Err(answer.error_message.expect("a reason").as_str().to_owned())
+        Response::SaslAuthenticate(response) => {
+            Err(response.error_message.expect("a reason").as_str().to_owned())
         }
         other => panic!("{other:?}"),
     }
@@ -76,7 +76,7 @@ fn is_served(stream: &mut (impl Read + Write)) -> bool {
 }
 
 /// Starts a broker that requires SASL/PLAIN, with additional properties.
-fn with_passwords(protocol: &str, more: &[(&str, &str)]) -> TestBroker {
+fn sasl_plain_broker(protocol: &str, more: &[(&str, &str)]) -> TestBroker {
     let listener = format!("{protocol}://127.0.0.1:0");
     let jaas = format!("listener.name.{}.plain.sasl.jaas.config", protocol.to_lowercase());
     let mut settings = vec![
@@ -97,35 +97,35 @@ fn client_is_served_only_after_authentication() {
         ("ssl.keystore.location", key.to_str().expect("UTF-8")),
         ("ssl.truststore.location", none),
     ];
-    let broker = with_passwords("SASL_SSL", &tls);
+    let broker = sasl_plain_broker("SASL_SSL", &tls);
     let connect = || encrypted(&broker.bootstrap(), None).expect("encrypted");
     assert!(!is_served(&mut connect()));
     let mut alice = connect();
-    assert_eq!(log_in(&mut alice, "\0alice\0a secret"), Ok(0));
+    assert_eq!(authenticate(&mut alice, "\0alice\0a secret"), Ok(0));
     assert!(is_served(&mut alice));
-    let refused = log_in(&mut connect(), "\0alice\0b").expect_err("another password");
-    assert_eq!(refused, "Authentication failed: Invalid username or password");
-    assert!(encrypted_is_refused(plain(&broker.bootstrap())), "no TLS at all");
+    let rejected = authenticate(&mut connect(), "\0alice\0b").expect_err("another password");
+    assert_eq!(rejected, "Authentication failed: Invalid username or password");
+    assert!(plaintext_is_rejected(plain(&broker.bootstrap())), "no TLS at all");
 }
 
 /// Returns whether a plaintext request to a TLS listener fails.
-fn encrypted_is_refused(mut stream: impl Read + Write) -> bool {
+fn plaintext_is_rejected(mut stream: impl Read + Write) -> bool {
     handshake(&mut stream, "PLAIN").is_err()
 }
 
 #[test]
 fn expired_session_closes_the_connection_unless_reauthenticated() {
     let lifetime = ("connections.max.reauth.ms", "1500");
-    let broker = with_passwords("SASL_PLAINTEXT", &[lifetime]);
+    let broker = sasl_plain_broker("SASL_PLAINTEXT", &[lifetime]);
     let connect = || plain(&broker.bootstrap());
     let (mut renewed, mut idle, mut other) = (connect(), connect(), connect());
     for stream in [&mut renewed, &mut idle, &mut other] {
-        assert_eq!(log_in(stream, "\0alice\0a secret"), Ok(1500));
+        assert_eq!(authenticate(stream, "\0alice\0a secret"), Ok(1500));
     }
     sleep(Duration::from_millis(1000));
-    assert_eq!(log_in(&mut renewed, "\0alice\0a secret"), Ok(1500));
-    let refused = log_in(&mut other, "\0bob\0b").expect_err("another user");
-    assert!(refused.ends_with("from User.alice: User.bob"), "{refused}");
+    assert_eq!(authenticate(&mut renewed, "\0alice\0a secret"), Ok(1500));
+    let rejected = authenticate(&mut other, "\0bob\0b").expect_err("another user");
+    assert!(rejected.ends_with("from User.alice: User.bob"), "{rejected}");
     sleep(Duration::from_millis(1000));
     assert!(is_served(&mut renewed));
     assert!(!is_served(&mut idle));
@@ -139,7 +139,7 @@ fn incomplete_handshake_is_closed_after_the_idle_timeout() {
         ("ssl.keystore.type", "PEM"),
         ("ssl.keystore.location", key.to_str().expect("UTF-8")),
     ];
-    let broker = with_passwords("SASL_SSL", &tls);
+    let broker = sasl_plain_broker("SASL_SSL", &tls);
     let (mut silent, mut half) = (plain(&broker.bootstrap()), plain(&broker.bootstrap()));
     half.write_all(&[22, 3, 1, 2, 0, 1]).expect("a partial ClientHello");
     let mut secure = encrypted(&broker.bootstrap(), None).expect("encrypted");
@@ -153,9 +153,9 @@ fn incomplete_handshake_is_closed_after_the_idle_timeout() {
 #[test]
 fn listener_enforces_its_own_max_connections() {
     let most = ("listener.name.sasl_plaintext.max.connections", "1");
-    let broker = with_passwords("SASL_PLAINTEXT", &[most]);
+    let broker = sasl_plain_broker("SASL_PLAINTEXT", &[most]);
     let mut first = plain(&broker.bootstrap());
-    assert_eq!(log_in(&mut first, "\0alice\0a secret"), Ok(0));
+    assert_eq!(authenticate(&mut first, "\0alice\0a secret"), Ok(0));
     let mut second = plain(&broker.bootstrap());
     second.set_read_timeout(Some(Duration::from_millis(300))).expect("a timeout");
     assert!(handshake(&mut second, "PLAIN").is_err(), "it waits");
@@ -164,7 +164,7 @@ fn listener_enforces_its_own_max_connections() {
     assert_eq!(frame(&mut second).expect("the response").len(), 4 + 2 + 4 + 2 + "PLAIN".len());
 }
 
-fn common_name(stream: &Encrypted) -> String {
+fn common_name(stream: &TlsStream) -> String {
     let certificates = stream.conn.peer_certificates().expect("certificates");
     let (_, own) = x509_parser::parse_x509_certificate(&certificates[0]).expect("readable");
     own.subject().iter_common_name().next().expect("a name").as_str().expect("text").to_owned()
@@ -187,9 +187,9 @@ fn valid_keystore_is_reloaded_and_invalid_keystore_is_ignored() {
     sleep(Duration::from_millis(2500));
     assert_eq!(shown(), "broker", "the old certificate stays in use");
     copy("renewed.pem");
-    let began = Instant::now();
+    let started = Instant::now();
     while shown() != "renewed" {
-        assert!(began.elapsed() < Duration::from_secs(20), "the new certificate was not loaded");
+        assert!(started.elapsed() < Duration::from_secs(20), "the new certificate was not loaded");
         sleep(Duration::from_millis(100));
     }
 }
@@ -231,17 +231,17 @@ fn required_client_auth_rejects_missing_and_untrusted_certificates() {
 
 #[test]
 fn throttled_connection_is_muted_for_the_throttle_time() {
-    let broker = with_passwords("SASL_PLAINTEXT", &[]);
+    let broker = sasl_plain_broker("SASL_PLAINTEXT", &[]);
     let mut alice = plain(&broker.bootstrap());
-    log_in(&mut alice, "\0alice\0a secret").expect("the password");
+    authenticate(&mut alice, "\0alice\0a secret").expect("the password");
     let (user, name) = (KafkaString::from_static("user"), KafkaString::from_static("alice"));
     let part = quotas::EntityData::default().with_entity_type(user).with_entity_name(Some(name));
     let key = KafkaString::from_static("controller_mutation_rate");
     let op = quotas::OpData::default().with_key(key).with_value(1.0);
     let entry = quotas::EntryData::default().with_entity(vec![part]).with_ops(vec![op]);
     let request = AlterClientQuotasRequestData::default().with_entries(vec![entry]);
-    let answer = call(&mut alice, ALTER_QUOTAS, 1, Request::AlterClientQuotas(request));
-    assert!(matches!(answer, Ok(Response::AlterClientQuotas(_))));
+    let response = call(&mut alice, ALTER_QUOTAS, 1, Request::AlterClientQuotas(request));
+    assert!(matches!(response, Ok(Response::AlterClientQuotas(_))));
     // The burst covers 11 partitions. The 12th overdraws the quota, so the next request is
     // throttled.
     let create = |name, partitions| {
@@ -262,19 +262,20 @@ fn throttled_connection_is_muted_for_the_throttle_time() {
     let mut frames = encode(7, &create("more", 1));
     (0..4).for_each(|_| frames.extend(&metadata));
     alice.write_all(&frames).expect("the write succeeds");
-    let answer = frame(&mut alice).expect("a response");
-    let asked = Instant::now();
-    let answer = client::decode_response(CREATE_TOPICS, 7, answer.into()).expect("a response").1;
-    let Response::CreateTopics(answer) = answer else { panic!("{answer:?}") };
-    let wait_ms = u64::try_from(answer.throttle_time_ms).expect("a non-negative throttle time");
+    let response = frame(&mut alice).expect("a response");
+    let requested = Instant::now();
+    let response =
+        client::decode_response(CREATE_TOPICS, 7, response.into()).expect("a response").1;
+    let Response::CreateTopics(response) = response else { panic!("{response:?}") };
+    let wait_ms = u64::try_from(response.throttle_time_ms).expect("a non-negative throttle time");
     assert!(wait_ms > 0);
-    assert!(is_served(&mut plain_again(&broker)), "another connection");
+    assert!(is_served(&mut connect_as_bob(&broker)), "another connection");
     (0..4).for_each(|_| drop(frame(&mut alice).expect("a response")));
-    assert!(asked.elapsed() >= Duration::from_millis(wait_ms.saturating_sub(50)));
+    assert!(requested.elapsed() >= Duration::from_millis(wait_ms.saturating_sub(50)));
 }
 
-fn plain_again(broker: &TestBroker) -> impl Read + Write + use<> {
+fn connect_as_bob(broker: &TestBroker) -> impl Read + Write + use<> {
     let mut stream = plain(&broker.bootstrap());
-    log_in(&mut stream, "\0bob\0b").expect("the password");
+    authenticate(&mut stream, "\0bob\0b").expect("the password");
     stream
 }

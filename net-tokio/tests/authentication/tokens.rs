@@ -16,22 +16,22 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use verdict_testkit::test_broker::TestBroker;
 
-use crate::connection::{ask, plain, store};
+use crate::connection::{plain, round_trip, store};
 
 /// A signing key of the issuer.
-struct Key {
+struct SigningKey {
     id: &'static str,
     pair: EcdsaKeyPair,
 }
 
-impl Key {
+impl SigningKey {
     fn new(id: &'static str) -> Self {
         let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).expect("a key");
         Self { id, pair }
     }
 
     /// Returns a JWKS that contains only this key.
-    fn published(&self) -> String {
+    fn jwks(&self) -> String {
         let (x, y) = self.pair.public_key().as_ref()[1..].split_at(32);
         let [x, y] = [x, y].map(|half| URL_SAFE_NO_PAD.encode(half));
         let (id, kind) = (self.id, r#""kty":"EC","crv":"P-256","use":"sig""#);
@@ -51,10 +51,10 @@ impl Key {
 }
 
 /// The JWKS that the issuer serves, or `None` while it is unavailable.
-type Answer = Arc<Mutex<Option<String>>>;
+type ServedJwks = Arc<Mutex<Option<String>>>;
 
 /// Starts an issuer on loopback and returns its port.
-fn issuer(answer: Answer) -> u16 {
+fn issuer(response: ServedJwks) -> u16 {
     let text = std::fs::read(store("server.pem")).expect("a file");
     let chain = CertificateDer::pem_slice_iter(&text).map(|one| one.expect("a certificate"));
     let key = PrivateKeyDer::from_pem_slice(&text).expect("a key");
@@ -70,7 +70,7 @@ fn issuer(answer: Answer) -> u16 {
     let port = listener.local_addr().expect("its address").port();
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            let body = answer.lock().expect("no panic").clone();
+            let body = response.lock().expect("no panic").clone();
             // Errors are ignored, because the broker retries a failed fetch.
             if let Some(body) = body {
                 serve(stream, Arc::clone(&config), &body).unwrap_or(());
@@ -95,25 +95,25 @@ fn serve(stream: TcpStream, config: Arc<ServerConfig>, body: &str) -> io::Result
 }
 
 /// Returns whether a client can authenticate with this token.
-fn is_let_in(broker: &TestBroker, token: &str) -> bool {
+fn authenticates(broker: &TestBroker, token: &str) -> bool {
     let mut stream = plain(&broker.bootstrap());
     // After SaslHandshake v0, SASL messages are sent without a Kafka header.
     let mut handshake = vec![0, 17, 0, 0, 0, 0, 0, 7, 0xff, 0xff, 0, 11];
     handshake.extend(b"OAUTHBEARER");
     let message = format!("n,,\x01auth=Bearer {token}\x01\x01").into_bytes();
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     for frame in [handshake, message] {
         let length = u32::try_from(frame.len()).expect("small").to_be_bytes();
-        answer = ask(&mut stream, &[&length, &*frame].concat()).expect("a response");
+        response = round_trip(&mut stream, &[&length, &*frame].concat()).expect("a response");
     }
-    answer.is_empty()
+    response.is_empty()
 }
 
 #[test]
 fn jwks_is_refreshed_and_cached_while_the_issuer_is_unavailable() {
-    let (first, second) = (Key::new("first"), Key::new("second"));
-    let answer = Answer::default();
-    let port = issuer(Arc::clone(&answer));
+    let (first, second) = (SigningKey::new("first"), SigningKey::new("second"));
+    let response = ServedJwks::default();
+    let port = issuer(Arc::clone(&response));
     let module = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
     let (ca, prefix) = (store("ca.pem"), "listener.name.sasl_plaintext.oauthbearer.sasl");
     let trust = format!(
@@ -133,25 +133,25 @@ fn jwks_is_refreshed_and_cached_while_the_issuer_is_unavailable() {
         ("sasl.oauthbearer.expected.audience", "kafka"),
         ("sasl.oauthbearer.expected.issuer", "i"),
     ]);
-    let publish = |keys: Option<String>| *answer.lock().expect("no panic") = keys;
+    let publish = |keys: Option<String>| *response.lock().expect("no panic") = keys;
     let is_let_in_soon = |token: &str| {
-        let began = Instant::now();
-        while !is_let_in(&broker, token) {
+        let started = Instant::now();
+        while !authenticates(&broker, token) {
             assert!(
-                began.elapsed() < Duration::from_secs(20),
+                started.elapsed() < Duration::from_secs(20),
                 "authentication did not succeed in time"
             );
             sleep(Duration::from_millis(50));
         }
     };
-    assert!(!is_let_in(&broker, &first.token()), "the issuer is unavailable at startup");
+    assert!(!authenticates(&broker, &first.token()), "the issuer is unavailable at startup");
     publish(Some(first.published()));
     is_let_in_soon(&first.token());
-    assert!(!is_let_in(&broker, &second.token()));
+    assert!(!authenticates(&broker, &second.token()));
     publish(None);
     sleep(Duration::from_millis(600));
-    assert!(is_let_in(&broker, &first.token()), "the cached keys stay valid");
+    assert!(authenticates(&broker, &first.token()), "the cached keys stay valid");
     publish(Some(second.published()));
     is_let_in_soon(&second.token());
-    assert!(!is_let_in(&broker, &first.token()), "a revoked key is rejected");
+    assert!(!authenticates(&broker, &first.token()), "a revoked key is rejected");
 }

@@ -17,20 +17,20 @@ use rdkafka::error::KafkaError;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use tokio::time::Instant;
 
-use self::cluster::{Crowd, PARTITIONS, TOPIC};
+use self::cluster::{PARTITIONS, TOPIC, TestCluster};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The outcome of a transaction as its producer knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
+enum TxnOutcome {
     Committed,
     Aborted,
     Unknown,
 }
 
 /// The outcome of each transaction, keyed by the value that it wrote to every partition.
-type Ends = BTreeMap<String, End>;
+type TxnOutcomes = BTreeMap<String, TxnOutcome>;
 
 fn producer(bootstrap: &str, id: &str) -> Result<BaseProducer, KafkaError> {
     let producer: BaseProducer = ClientConfig::new()
@@ -43,7 +43,7 @@ fn producer(bootstrap: &str, id: &str) -> Result<BaseProducer, KafkaError> {
 }
 
 /// Retries an operation as long as its error is retriable.
-fn persist(act: impl Fn() -> Result<(), KafkaError>) -> Result<(), KafkaError> {
+fn retry(act: impl Fn() -> Result<(), KafkaError>) -> Result<(), KafkaError> {
     loop {
         match act() {
             Err(KafkaError::Transaction(error)) if error.is_retriable() => {}
@@ -58,12 +58,12 @@ fn transaction(producer: &BaseProducer, value: &str) -> Result<(), KafkaError> {
         let record = BaseRecord::<(), str>::to(TOPIC).payload(value).partition(partition);
         producer.send(record).map_err(|(error, _)| error)?;
     }
-    persist(|| producer.commit_transaction(TIMEOUT))
+    retry(|| producer.commit_transaction(TIMEOUT))
 }
 
 /// Writes transactions until `stop` is set, and collects the client's errors.
-fn write(bootstrap: &str, id: &str, stop: &AtomicBool, shown: &mut Vec<String>) -> Ends {
-    let mut ends = Ends::new();
+fn write(bootstrap: &str, id: &str, stop: &AtomicBool, shown: &mut Vec<String>) -> TxnOutcomes {
+    let mut ends = TxnOutcomes::new();
     while !stop.load(Ordering::Relaxed) {
         let producer = match producer(bootstrap, id) {
             Ok(producer) => producer,
@@ -75,17 +75,17 @@ fn write(bootstrap: &str, id: &str, stop: &AtomicBool, shown: &mut Vec<String>) 
         while !stop.load(Ordering::Relaxed) {
             let value = format!("{id}:{}", ends.len());
             let end = match transaction(&producer, &value) {
-                Ok(()) => End::Committed,
+                Ok(()) => TxnOutcome::Committed,
                 Err(error) => {
                     shown.push(error.to_string());
-                    match persist(|| producer.abort_transaction(TIMEOUT)) {
-                        Ok(()) => End::Aborted,
-                        Err(_) => End::Unknown,
+                    match retry(|| producer.abort_transaction(TIMEOUT)) {
+                        Ok(()) => TxnOutcome::Aborted,
+                        Err(_) => TxnOutcome::Unknown,
                     }
                 }
             };
             ends.insert(value, end);
-            if end == End::Unknown {
+            if end == TxnOutcome::Unknown {
                 break;
             }
         }
@@ -96,21 +96,21 @@ fn write(bootstrap: &str, id: &str, stop: &AtomicBool, shown: &mut Vec<String>) 
 /// Runs two producers while the given function disrupts the cluster. Returns the transaction
 /// outcomes and the client errors.
 async fn write_while(
-    crowd: &mut Crowd,
-    happens: impl AsyncFnOnce(&mut Crowd),
-) -> (Ends, Vec<String>) {
+    cluster: &mut TestCluster,
+    happens: impl AsyncFnOnce(&mut TestCluster),
+) -> (TxnOutcomes, Vec<String>) {
     let stop = Arc::new(AtomicBool::new(false));
     let writers = ["a", "b"].map(|id| {
-        let (bootstrap, stop) = (crowd.bootstrap(), Arc::clone(&stop));
+        let (bootstrap, stop) = (cluster.bootstrap(), Arc::clone(&stop));
         tokio::task::spawn_blocking(move || {
             let mut shown = Vec::new();
             let ends = write(&bootstrap, id, &stop, &mut shown);
             (ends, shown)
         })
     });
-    happens(crowd).await;
+    happens(cluster).await;
     stop.store(true, Ordering::Relaxed);
-    let (mut ends, mut shown) = (Ends::new(), Vec::new());
+    let (mut ends, mut shown) = (TxnOutcomes::new(), Vec::new());
     for writer in writers {
         let (of_one, errors) = writer.await.expect("it ends");
         ends.extend(of_one);
@@ -121,60 +121,60 @@ async fn write_while(
 
 /// Describes the first transaction whose records contradict its outcome. A transaction must appear
 /// once in every partition or not at all.
-fn wrong(crowd: &Crowd, ends: &Ends) -> Option<String> {
-    let logs = crowd.read();
+fn find_violation(cluster: &TestCluster, ends: &TxnOutcomes) -> Option<String> {
+    let logs = cluster.read();
     ends.iter().find_map(|(value, end)| {
         let counts = logs.iter().map(|log| log.iter().filter(|one| *one == value).count());
         let counts: Vec<usize> = counts.collect();
         let all = |times: usize| counts.iter().all(|count| *count == times);
         let is_right = match end {
-            End::Committed => all(1),
-            End::Aborted => all(0),
-            End::Unknown => all(0) || all(1),
+            TxnOutcome::Committed => all(1),
+            TxnOutcome::Aborted => all(0),
+            TxnOutcome::Unknown => all(0) || all(1),
         };
         (!is_right).then(|| format!("{value} is {end:?}, and in the partitions {counts:?} times"))
     })
 }
 
-async fn judge(crowd: &Crowd, ends: &Ends) {
-    let committed = ends.values().filter(|end| **end == End::Committed).count();
+async fn check(cluster: &TestCluster, ends: &TxnOutcomes) {
+    let committed = ends.values().filter(|end| **end == TxnOutcome::Committed).count();
     assert!(committed > 10, "too few commits: {committed} of {}", ends.len());
-    let began = Instant::now();
+    let started = Instant::now();
     // The last transactions may be committed but not yet visible.
-    while let Some(wrong) = wrong(crowd, ends) {
-        assert!(began.elapsed() < TIMEOUT, "{wrong}");
+    while let Some(wrong) = find_violation(cluster, ends) {
+        assert!(started.elapsed() < TIMEOUT, "{wrong}");
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn transactions_stay_atomic_whichever_broker_is_killed() {
-    let mut crowd = Crowd::start().await;
-    let (ends, _) = write_while(&mut crowd, async |crowd: &mut Crowd| {
+    let mut cluster = TestCluster::start().await;
+    let (ends, _) = write_while(&mut cluster, async |cluster: &mut TestCluster| {
         for id in 1..=3 {
-            crowd.kill(id);
+            cluster.kill(id);
             // Wait longer than the lease, so that other brokers take over before the restart.
             tokio::time::sleep(Duration::from_secs(3)).await;
-            crowd.begin(id).await;
+            cluster.start_broker(id).await;
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
     })
     .await;
-    judge(&crowd, &ends).await;
+    check(&cluster, &ends).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_restart_causes_no_client_errors() {
-    let mut crowd = Crowd::start().await;
-    let (ends, shown) = write_while(&mut crowd, async |crowd: &mut Crowd| {
+    let mut cluster = TestCluster::start().await;
+    let (ends, shown) = write_while(&mut cluster, async |cluster: &mut TestCluster| {
         for id in 1..=3 {
             tokio::time::sleep(Duration::from_secs(1)).await;
-            crowd.stop(id).await;
-            crowd.begin(id).await;
+            cluster.stop(id).await;
+            cluster.start_broker(id).await;
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
     })
     .await;
     assert_eq!(shown, [""; 0]);
-    judge(&crowd, &ends).await;
+    check(&cluster, &ends).await;
 }

@@ -9,10 +9,10 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use super::{SETTINGS, Served, all_is_there, contents, open, unpack};
+use super::{FixtureBroker, SETTINGS, assert_fixture_data, contents, open, unpack};
 
 /// A clustered broker that uses the subdirectories `bucket` and `data` of its root directory.
-struct Member {
+struct ClusteredBroker {
     root: PathBuf,
     address: String,
     process: Child,
@@ -26,7 +26,7 @@ fn verdict(root: &Path, words: &str) -> Command {
 }
 
 /// Runs a command that must fail with exit code 4, and returns its stderr.
-fn refusal(root: &Path, words: &str) -> String {
+fn error_output(root: &Path, words: &str) -> String {
     let output = verdict(root, words).output().expect("it runs");
     assert_eq!(output.status.code(), Some(4), "{output:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
@@ -34,7 +34,7 @@ fn refusal(root: &Path, words: &str) -> String {
 
 const SERVE: &str = "serve --bucket bucket --data data --node-id 1";
 
-impl Member {
+impl ClusteredBroker {
     fn start(root: &Path) -> Self {
         let free = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
         let address = free.expect("a free port").to_string();
@@ -66,7 +66,7 @@ impl Member {
     }
 }
 
-impl Served for Member {
+impl FixtureBroker for ClusteredBroker {
     fn bootstrap(&self) -> String {
         self.address.clone()
     }
@@ -77,74 +77,78 @@ impl Served for Member {
     }
 }
 
-impl Drop for Member {
+impl Drop for ClusteredBroker {
     fn drop(&mut self) {
         self.kill();
     }
 }
 
 /// Creates a temporary directory and unpacks a fixture into one subdirectory of it.
-fn with(folder: &str, stored: &str) -> TempDir {
+fn with_fixture(dir: &str, stored: &str) -> TempDir {
     let root = tempfile::tempdir().expect("a temporary directory");
-    std::fs::create_dir(root.path().join(folder)).expect("created");
-    unpack(&format!("format-1/{stored}"), &root.path().join(folder));
+    std::fs::create_dir(root.path().join(dir)).expect("created");
+    unpack(&format!("format-1/{stored}"), &root.path().join(dir));
     root
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn format_1_bucket_is_read_completely() {
-    let root = with("bucket", "bucket");
-    let member = Member::start(root.path());
-    all_is_there(member, "bucket", 12).await;
+    let root = with_fixture("bucket", "bucket");
+    let broker = ClusteredBroker::start(root.path());
+    assert_fixture_data(broker, "bucket", 12).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn directory_migrates_into_a_bucket_and_cannot_be_served_standalone() {
-    let root = with("data", "stopped");
+    let root = with_fixture("data", "stopped");
     let before = contents(root.path());
-    all_is_there(Member::start(root.path()), "moved in", 12).await;
+    assert_fixture_data(ClusteredBroker::start(root.path()), "moved in", 12).await;
     let after = contents(root.path());
     assert!(before.iter().all(|(path, bytes)| after.get(path) == Some(bytes)), "its files stay");
-    assert!(refusal(root.path(), "serve --data data").contains("were moved to a bucket"));
+    assert!(error_output(root.path(), "serve --data data").contains("were moved to a bucket"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bucket_is_imported_into_a_directory_after_all_brokers_left() {
-    let root = with("data", "stopped");
-    let member = Member::start(root.path());
+    let root = with_fixture("data", "stopped");
+    let member = ClusteredBroker::start(root.path());
     assert!(
-        refusal(root.path(), "import --bucket bucket --data out").contains("[1] have not left")
+        error_output(root.path(), "import --bucket bucket --data out")
+            .contains("[1] have not left")
     );
     member.stop();
     let broker = open(|data| {
         let status = verdict(root.path(), "import --bucket bucket --data").arg(data).status();
         assert!(status.expect("it runs").success());
     });
-    all_is_there(broker, "moved out", 12).await;
+    assert_fixture_data(broker, "moved out", 12).await;
     std::fs::remove_dir_all(root.path().join("bucket/segments")).expect("removed");
     assert!(
-        refusal(root.path(), "import --bucket bucket --data out").contains("are missing: object")
+        error_output(root.path(), "import --bucket bucket --data out")
+            .contains("are missing: object")
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupted_migration_is_completed_at_the_next_start() {
     for lost in [&["data/cache"][..], &["data/cache", "bucket/metadata", "bucket/lives"]] {
-        let root = with("data", "stopped");
-        Member::start(root.path()).stop();
-        for folder in lost {
-            std::fs::remove_dir_all(root.path().join(folder)).expect("removed");
+        let root = with_fixture("data", "stopped");
+        ClusteredBroker::start(root.path()).stop();
+        for dir in lost {
+            std::fs::remove_dir_all(root.path().join(dir)).expect("removed");
         }
-        all_is_there(Member::start(root.path()), "moved again", 12).await;
+        assert_fixture_data(ClusteredBroker::start(root.path()), "moved again", 12).await;
     }
 }
 
 #[test]
 fn migration_is_rejected_for_a_foreign_cluster_or_unclean_shutdown() {
-    let root = with("bucket", "bucket");
-    std::fs::rename(with("data", "stopped").path().join("data"), root.path().join("data"))
+    let root = with_fixture("bucket", "bucket");
+    std::fs::rename(with_fixture("data", "stopped").path().join("data"), root.path().join("data"))
         .expect("moved");
-    assert!(refusal(root.path(), SERVE).contains("already contains a cluster"));
+    assert!(error_output(root.path(), SERVE).contains("already contains a cluster"));
     assert!(!root.path().join("data/verdict-moved").exists());
-    assert!(refusal(with("data", "killed").path(), SERVE).contains("not stopped cleanly"));
+    assert!(
+        error_output(with_fixture("data", "killed").path(), SERVE).contains("not stopped cleanly")
+    );
 }

@@ -18,9 +18,9 @@ use rdkafka::error::KafkaError;
 use rdkafka::message::Message;
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList, TopicPartitionListElem};
-use verdict_client::Entry;
-use verdict_migrate::import::Import;
-use verdict_migrate::mirror::{Mirror, MirrorFailure};
+use verdict_client::ClientSecurity;
+use verdict_migrate::import::Importer;
+use verdict_migrate::mirror::{ClusterMirror, MirrorFailure};
 use verdict_testkit::test_broker::TestBroker;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -35,13 +35,13 @@ const SETTINGS: [(&str, &str); 4] = [
 ];
 
 /// A broker that serves a fixture.
-trait Served {
+trait FixtureBroker {
     fn bootstrap(&self) -> String;
     /// Crashes and restarts the broker.
     fn crash(&mut self);
 }
 
-impl Served for TestBroker {
+impl FixtureBroker for TestBroker {
     fn bootstrap(&self) -> String {
         Self::bootstrap(self)
     }
@@ -81,9 +81,9 @@ fn clear(data: &Path) {
 }
 
 /// Returns the contents of all files in a directory, recursively.
-fn contents(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
-    for entry in std::fs::read_dir(folder).expect("a directory") {
+    for entry in std::fs::read_dir(dir).expect("a directory") {
         let path = entry.expect("an entry").path();
         if path.is_dir() {
             found.extend(contents(&path));
@@ -94,7 +94,7 @@ fn contents(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-fn consumer(broker: &impl Served, group: &str, isolation: &str) -> BaseConsumer {
+fn consumer(broker: &impl FixtureBroker, group: &str, isolation: &str) -> BaseConsumer {
     ClientConfig::new()
         .set("bootstrap.servers", broker.bootstrap())
         .set("group.id", group)
@@ -106,7 +106,7 @@ fn consumer(broker: &impl Served, group: &str, isolation: &str) -> BaseConsumer 
 }
 
 /// Consumes a partition and returns the offset, key and value of each record.
-fn read(broker: &impl Served, topic: &str, partition: i32, isolation: &str) -> Vec<String> {
+fn read(broker: &impl FixtureBroker, topic: &str, partition: i32, isolation: &str) -> Vec<String> {
     let consumer = consumer(broker, "nobody", isolation);
     let mut assignment = TopicPartitionList::new();
     assignment.add_partition_offset(topic, partition, Offset::Beginning).expect("an offset");
@@ -142,49 +142,49 @@ fn orders(partition: i32) -> Vec<String> {
 async fn first_release_directory_is_read_completely() {
     for name in ["stopped", "killed"] {
         let broker = open(|data| unpack(&format!("format-1/{name}"), data));
-        all_is_there(broker, name, 12).await;
+        assert_fixture_data(broker, name, 12).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kafka_directories_are_imported_completely_and_left_unchanged() {
     for name in ["stopped", "killed"] {
-        let kafkas = tempfile::tempdir().expect("a temporary directory");
-        unpack(&format!("kafka-dirs/{name}"), kafkas.path());
-        let before = contents(kafkas.path());
+        let kafka_dirs = tempfile::tempdir().expect("a temporary directory");
+        unpack(&format!("kafka-dirs/{name}"), kafka_dirs.path());
+        let before = contents(kafka_dirs.path());
         let broker = open(|data| {
-            let sources = ["disk-1", "disk-2"].map(|disk| kafkas.path().join(disk)).to_vec();
+            let sources = ["disk-1", "disk-2"].map(|disk| kafka_dirs.path().join(disk)).to_vec();
             let import =
-                Import { sources, target: data.to_owned(), allows_missing: false, check: true };
+                Importer { sources, target: data.to_owned(), allows_missing: false, check: true };
             let report = import.run().expect("imported");
             assert!(!report.differs(), "{report}");
         });
         // Apache Kafka checkpoints log start offsets once a minute, so the deleted records reappear
         // after a crash.
         let deleted = if name == "killed" { 0 } else { 12 };
-        all_is_there(broker, name, deleted).await;
-        assert!(contents(kafkas.path()) == before, "{name}: a file of the source changed");
+        assert_fixture_data(broker, name, deleted).await;
+        assert!(contents(kafka_dirs.path()) == before, "{name}: a file of the source changed");
     }
 }
 
 #[test]
 fn partition_missing_from_import_is_reported_and_not_served_empty() {
-    let kafkas = tempfile::tempdir().expect("a temporary directory");
-    unpack("kafka-dirs/stopped", kafkas.path());
-    let mut told = String::new();
+    let kafka_dirs = tempfile::tempdir().expect("a temporary directory");
+    unpack("kafka-dirs/stopped", kafka_dirs.path());
+    let mut reported = String::new();
     let mut broker = open(|data| {
-        let sources = vec![kafkas.path().join("disk-1")];
+        let sources = vec![kafka_dirs.path().join("disk-1")];
         let import =
-            Import { sources, target: data.to_owned(), allows_missing: false, check: false };
-        told = import.run().expect("imported").to_string();
+            Importer { sources, target: data.to_owned(), allows_missing: false, check: false };
+        reported = import.run().expect("imported").to_string();
     });
     for _ in 0..2 {
         let consumer = consumer(&broker, "nobody", "read_committed");
         for (topic, partition) in [("orders", 0), ("orders", 1), ("old", 0), ("balances", 0)] {
-            let is_here = kafkas.path().join(format!("disk-1/{topic}-{partition}")).exists();
-            let asked = consumer.fetch_watermarks(topic, partition, Duration::from_secs(3));
-            assert_eq!(asked.is_ok_and(|(_, end)| end > 0), is_here, "{topic}-{partition}");
-            assert!(is_here || told.contains(&format!("{topic}: partitions ")), "{told}");
+            let is_here = kafka_dirs.path().join(format!("disk-1/{topic}-{partition}")).exists();
+            let requested = consumer.fetch_watermarks(topic, partition, Duration::from_secs(3));
+            assert_eq!(requested.is_ok_and(|(_, end)| end > 0), is_here, "{topic}-{partition}");
+            assert!(is_here || reported.contains(&format!("{topic}: partitions ")), "{reported}");
         }
         broker.restart();
     }
@@ -195,12 +195,15 @@ fn running_cluster_is_mirrored_completely() {
     let source = open(|data| unpack("format-1/stopped", data));
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let broker = open(|data| {
-        let mirror =
-            Mirror { from: source.bootstrap(), target: data.to_owned(), entry: Entry::default() };
+        let mirror = ClusterMirror {
+            from: source.bootstrap(),
+            target: data.to_owned(),
+            entry: ClientSecurity::default(),
+        };
         runtime.block_on(mirror.run(|| true, |_, _| {})).expect("copied");
     });
     drop(source);
-    runtime.block_on(all_is_there(broker, "mirrored", 12));
+    runtime.block_on(assert_fixture_data(broker, "mirrored", 12));
 }
 
 #[test]
@@ -217,10 +220,10 @@ fn mirror_keeps_its_copy_when_the_source_has_lost_records() {
     runtime.block_on(producer.send(later, TIMEOUT)).expect("sent");
 
     let copy = tempfile::tempdir().expect("a temporary directory");
-    let mirror = Mirror {
+    let mirror = ClusterMirror {
         from: source.bootstrap(),
         target: copy.path().to_owned(),
-        entry: Entry::default(),
+        entry: ClientSecurity::default(),
     };
     runtime.block_on(async {
         let caught_up = tokio::sync::Notify::new();
@@ -244,18 +247,20 @@ fn mirror_keeps_its_copy_when_the_source_has_lost_records() {
 
     let before = contents(&copy.path().join("old-0"));
     let end = || runtime.block_on(mirror.run(|| true, |_, _| {}));
-    let Err(MirrorFailure::Shorter { folder, .. }) = end() else { panic!("a record is missing") };
-    let after = contents(&folder);
+    let Err(MirrorFailure::Shorter { folder: dir, .. }) = end() else {
+        panic!("a record is missing")
+    };
+    let after = contents(&dir);
     let is_log = |path: &PathBuf| path.extension().is_some_and(|kind| kind == "log");
     for (path, bytes) in before.iter().filter(|(path, _)| is_log(path)) {
         assert_eq!(after.get(path), Some(bytes), "{}", path.display());
     }
-    std::fs::remove_dir_all(folder).expect("removed, as the failure says");
+    std::fs::remove_dir_all(dir).expect("removed, as the failure says");
     end().expect("copied anew");
 }
 
 /// Asserts that all data of the fixture is present, both before and after a crash.
-async fn all_is_there(mut broker: impl Served, name: &str, deleted: u32) {
+async fn assert_fixture_data(mut broker: impl FixtureBroker, name: &str, deleted: u32) {
     for _ in 0..2 {
         for partition in [0, 1] {
             let found = read(&broker, "orders", partition, "read_committed");
@@ -281,23 +286,23 @@ async fn all_is_there(mut broker: impl Served, name: &str, deleted: u32) {
         }
         assert_eq!(found, balances, "{name}");
         for group in ["classic-group", "consumer-group"] {
-            let mut asked = TopicPartitionList::new();
-            asked.add_partition("orders", 0);
-            asked.add_partition("orders", 1);
+            let mut requested = TopicPartitionList::new();
+            requested.add_partition("orders", 0);
+            requested.add_partition("orders", 1);
             let consumer = consumer(&broker, group, "read_committed");
-            let found = consumer.committed_offsets(asked, TIMEOUT).expect("a response");
+            let found = consumer.committed_offsets(requested, TIMEOUT).expect("a response");
             let offsets: Vec<Offset> =
                 found.elements().iter().map(TopicPartitionListElem::offset).collect();
             assert_eq!(offsets, [Offset::Offset(7), Offset::Offset(5)], "{name}, {group}");
         }
         broker.crash();
     }
-    the_open_transaction_ends(&broker, name).await;
+    assert_open_transaction_ends(&broker, name).await;
 }
 
 /// Fences the producer of the open transaction, and asserts that the records after that transaction
 /// become visible.
-async fn the_open_transaction_ends(broker: &impl Served, name: &str) {
+async fn assert_open_transaction_ends(broker: &impl FixtureBroker, name: &str) {
     let owner: FutureProducer = ClientConfig::new()
         .set("bootstrap.servers", broker.bootstrap())
         .set("transactional.id", "open")

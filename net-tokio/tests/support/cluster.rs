@@ -22,37 +22,37 @@ pub(crate) const TOPIC: &str = "orders";
 pub(crate) const PARTITIONS: i32 = 3;
 
 /// A timeout that is far longer than any operation here takes.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(crate) struct Crowd {
-    folder: TempDir,
+pub(crate) struct TestCluster {
+    dir: TempDir,
     ports: Vec<u16>,
     /// The broker processes, indexed by node id minus 1.
-    pub members: Vec<Option<Child>>,
+    pub brokers: Vec<Option<Child>>,
 }
 
-impl Crowd {
+impl TestCluster {
     /// Starts three brokers and creates the topic.
     pub(crate) async fn start() -> Self {
         let free = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
         let ports = free.iter().map(|one| one.local_addr().expect("it is bound").port());
-        let mut crowd = Self {
-            folder: tempfile::tempdir().expect("the temporary directory is writable"),
+        let mut cluster = Self {
+            dir: tempfile::tempdir().expect("the temporary directory is writable"),
             ports: ports.collect(),
-            members: (0..3).map(|_| None).collect(),
+            brokers: (0..3).map(|_| None).collect(),
         };
         drop(free);
         for id in 1..=3 {
-            crowd.begin(id).await;
+            cluster.start_broker(id).await;
         }
         let admin: AdminClient<DefaultClientContext> = ClientConfig::new()
-            .set("bootstrap.servers", crowd.bootstrap())
+            .set("bootstrap.servers", cluster.bootstrap())
             .create()
             .expect("a client");
         let topic = NewTopic::new(TOPIC, PARTITIONS, TopicReplication::Fixed(1));
         let created = admin.create_topics([&topic], &AdminOptions::new()).await.expect("answered");
         created[0].as_ref().expect("created");
-        crowd
+        cluster
     }
 
     pub(crate) fn bootstrap(&self) -> String {
@@ -61,30 +61,30 @@ impl Crowd {
     }
 
     /// Starts a broker and waits until it is ready.
-    pub(crate) async fn begin(&mut self, id: usize) {
-        let folder = self.folder.path().display();
-        let mut member = Command::new(env!("CARGO_BIN_EXE_verdict"))
-            .args(["serve", "--log", "warn", "--bucket", &format!("{folder}/bucket")])
-            .args(["--node-id", &id.to_string(), "--data", &format!("{folder}/cache-{id}")])
+    pub(crate) async fn start_broker(&mut self, id: usize) {
+        let dir = self.dir.path().display();
+        let mut broker = Command::new(env!("CARGO_BIN_EXE_verdict"))
+            .args(["serve", "--log", "warn", "--bucket", &format!("{dir}/bucket")])
+            .args(["--node-id", &id.to_string(), "--data", &format!("{dir}/cache-{id}")])
             .args(["--listen", &format!("127.0.0.1:{}", self.ports[id - 1])])
             .args(["-o", "verdict.lease.ms=1500"])
             .stdout(Stdio::piped())
             .kill_on_drop(true)
             .spawn()
             .expect("it starts");
-        let stdout = member.stdout.take().expect("it is piped");
+        let stdout = broker.stdout.take().expect("it is piped");
         let mut lines = BufReader::new(stdout).lines();
-        let line = timeout(PATIENCE, lines.next_line()).await.expect("the broker is ready in time");
+        let line = timeout(TIMEOUT, lines.next_line()).await.expect("the broker is ready in time");
         let line = line.expect("text").expect("the broker is ready");
         assert!(line.ends_with(&format!("(broker {id})")), "{line}");
-        self.members[id - 1] = Some(member);
+        self.brokers[id - 1] = Some(broker);
     }
 
     fn signal(&mut self, id: usize, signal: Signal) -> Child {
-        let member = self.members[id - 1].take().expect("it runs");
-        let pid = member.id().and_then(|pid| Pid::from_raw(pid.cast_signed()));
+        let broker = self.brokers[id - 1].take().expect("it runs");
+        let pid = broker.id().and_then(|pid| Pid::from_raw(pid.cast_signed()));
         kill_process(pid.expect("it runs"), signal).expect("the child process can be signalled");
-        member
+        broker
     }
 
     /// Kills a broker with SIGKILL.
@@ -94,8 +94,8 @@ impl Crowd {
 
     /// Sends SIGTERM to a broker and waits for a clean exit.
     pub(crate) async fn stop(&mut self, id: usize) {
-        let mut member = self.signal(id, Signal::TERM);
-        let status = timeout(PATIENCE, member.wait()).await.expect("it ends in time");
+        let mut broker = self.signal(id, Signal::TERM);
+        let status = timeout(TIMEOUT, broker.wait()).await.expect("it ends in time");
         assert!(status.expect("known").success());
     }
 
@@ -116,9 +116,9 @@ impl Crowd {
             let beginning = assignment.add_partition_offset(TOPIC, partition, Offset::Beginning);
             beginning.expect("the beginning is an offset");
             consumer.assign(&assignment).expect("an assignment");
-            let (mut log, began) = (Vec::new(), Instant::now());
+            let (mut log, started) = (Vec::new(), Instant::now());
             loop {
-                assert!(began.elapsed() < PATIENCE, "{TOPIC}-{partition} has no end: {log:?}");
+                assert!(started.elapsed() < TIMEOUT, "{TOPIC}-{partition} has no end: {log:?}");
                 match consumer.poll(Duration::from_millis(200)) {
                     Some(Ok(message)) => {
                         let value = message.payload_view::<str>().expect("a value").expect("text");

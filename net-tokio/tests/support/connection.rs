@@ -28,11 +28,11 @@ pub(crate) fn plain(address: &str) -> TcpStream {
     stream
 }
 
-pub(crate) type Encrypted = StreamOwned<ClientConnection, TcpStream>;
+pub(crate) type TlsStream = StreamOwned<ClientConnection, TcpStream>;
 
 /// Opens a TLS connection that trusts the test CA, with the client certificate `own` if given. If
 /// the broker rejects that certificate, the error appears only when the first response is read.
-pub(crate) fn encrypted(address: &str, own: Option<&str>) -> io::Result<Encrypted> {
+pub(crate) fn encrypted(address: &str, own: Option<&str>) -> io::Result<TlsStream> {
     let mut roots = RootCertStore::empty();
     let ca = CertificateDer::from_pem_file(store("ca.pem")).expect("a certificate");
     roots.add(ca).expect("an authority");
@@ -72,7 +72,7 @@ pub(crate) fn frame(stream: &mut impl Read) -> io::Result<Vec<u8>> {
 }
 
 /// Sends a request frame and returns the response frame.
-pub(crate) fn ask(stream: &mut (impl Read + Write), request: &[u8]) -> io::Result<Vec<u8>> {
+pub(crate) fn round_trip(stream: &mut (impl Read + Write), request: &[u8]) -> io::Result<Vec<u8>> {
     stream.write_all(request)?;
     frame(stream)
 }

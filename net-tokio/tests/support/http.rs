@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use verdict_testkit::test_broker::TestBroker;
 
 /// An HTTP response.
-pub(crate) struct Answer {
+pub(crate) struct HttpResponse {
     pub(crate) status: u16,
     pub(crate) head: String,
     pub(crate) body: String,
@@ -21,13 +21,13 @@ pub(crate) fn broker() -> (TestBroker, String) {
 }
 
 /// Sends a GET request.
-pub(crate) fn get(address: &str, path: &str) -> Answer {
+pub(crate) fn get(address: &str, path: &str) -> HttpResponse {
     let mut stream = TcpStream::connect(address).expect("the broker is listening");
     let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).expect("the write succeeds");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("a UTF-8 response");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("a UTF-8 response");
+    let (head, body) = response.split_once("\r\n\r\n").expect("a head");
     let status = head[9..12].parse().expect("a status");
-    Answer { status, head: head.to_ascii_lowercase(), body: body.to_owned() }
+    HttpResponse { status, head: head.to_ascii_lowercase(), body: body.to_owned() }
 }

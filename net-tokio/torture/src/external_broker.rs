@@ -4,7 +4,7 @@ use std::io;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use verdict_client::workload::Target;
+use verdict_client::workload::WorkloadTarget;
 use verdict_transport::entropy::entropy;
 
 use super::PARTITIONS;
@@ -12,48 +12,48 @@ use super::PARTITIONS;
 /// The timeout of a shell command.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
 /// The interval at which a running command is polled for its exit.
-const COMMAND_PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A broker that the torture test does not start itself.
 #[derive(Clone, Debug)]
-pub struct There {
+pub struct ExternalBroker {
     /// The `HOST:PORT` of the broker, or a comma-separated list. Clients discover leaders only if
     /// there are several addresses.
     pub address: String,
     /// The commands that kill and start the broker, or `None` to leave it running.
-    pub deaths: Option<Deaths>,
+    pub deaths: Option<KillCommands>,
 }
 
 /// Shell commands that kill and start a server. Each must exit when it has done so.
 #[derive(Clone, Debug)]
-pub struct Deaths {
+pub struct KillCommands {
     /// Kills the broker.
     pub kill: String,
     /// Starts the broker again with the same data and address.
     pub start: String,
 }
 
-impl There {
+impl ExternalBroker {
     /// Returns a target with a random topic name, so that records of other clients or earlier runs
     /// are not checked.
-    pub(super) fn target(&self) -> io::Result<Target> {
+    pub(super) fn target(&self) -> io::Result<WorkloadTarget> {
         let topic = format!("torture-{:08x}", entropy()? as u32);
-        Ok(Target { address: self.address.clone(), topic, partitions: PARTITIONS })
+        Ok(WorkloadTarget { address: self.address.clone(), topic, partitions: PARTITIONS })
     }
 
-    pub(super) async fn die_and_return(&self) -> io::Result<()> {
-        let Some(deaths) = &self.deaths else { return Ok(()) };
-        command(&deaths.kill).await?;
-        command(&deaths.start).await
+    pub(super) async fn kill_and_restart(&self) -> io::Result<()> {
+        let Some(commands) = &self.deaths else { return Ok(()) };
+        run_shell(&commands.kill).await?;
+        run_shell(&commands.start).await
     }
 }
 
 /// Runs a shell command and waits for it to exit. Its stdout is redirected to stderr, because
 /// stdout is reserved for the test result.
-pub(super) async fn command(text: &str) -> io::Result<()> {
+pub(super) async fn run_shell(text: &str) -> io::Result<()> {
     let mut child =
         Command::new("sh").args(["-c", text]).stdin(Stdio::null()).stdout(io::stderr()).spawn()?;
-    match tokio::time::timeout(COMMAND_TIMEOUT, ended(&mut child)).await {
+    match tokio::time::timeout(COMMAND_TIMEOUT, wait_for_exit(&mut child)).await {
         Ok(status) => {
             let status = status?;
             if status.success() {
@@ -72,12 +72,12 @@ pub(super) async fn command(text: &str) -> io::Result<()> {
     }
 }
 
-async fn ended(child: &mut Child) -> io::Result<ExitStatus> {
+async fn wait_for_exit(child: &mut Child) -> io::Result<ExitStatus> {
     loop {
         if let Some(status) = child.try_wait()? {
             return Ok(status);
         }
-        tokio::time::sleep(COMMAND_PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -87,8 +87,8 @@ mod tests {
 
     #[tokio::test]
     async fn failed_command_is_named_in_the_error() {
-        assert!(command("true").await.is_ok());
-        let error = command("exit 3").await.expect_err("the command fails").to_string();
+        assert!(run_shell("true").await.is_ok());
+        let error = run_shell("exit 3").await.expect_err("the command fails").to_string();
         assert!(error.contains("`exit 3` failed"), "{error}");
     }
 }

@@ -18,18 +18,18 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use verdict_client::history_recorder::{Recorder, Summary};
+use verdict_client::history_recorder::{HistoryRecorder, HistorySummary};
 use verdict_client::workload;
-use verdict_client::workload::{RunError, Target};
+use verdict_client::workload::{RunError, WorkloadTarget};
 use verdict_judge::history::Event;
 
-pub use self::external_broker::{Deaths, There};
-use self::managed_broker::Own;
+pub use self::external_broker::{ExternalBroker, KillCommands};
+use self::managed_broker::ManagedBroker;
 
 /// The number of partitions of the workload's topic.
 const PARTITIONS: u16 = 3;
 /// The minimum uptime of the broker between two kills, in milliseconds.
-const SHORTEST_LIFE_MS: u64 = 20;
+const UPTIME_MIN_MS: u64 = 20;
 
 /// The configuration of a torture run.
 #[derive(Clone, Debug)]
@@ -70,29 +70,33 @@ impl TortureError {
 }
 
 /// The broker under test.
-enum Broker<'a> {
-    Own(Own<'a>),
-    There(&'a There),
+enum BrokerUnderTest<'a> {
+    Managed(ManagedBroker<'a>),
+    External(&'a ExternalBroker),
 }
 
-impl Broker<'_> {
+impl BrokerUnderTest<'_> {
     /// Kills and restarts the broker. Does nothing for an external broker without kill commands.
-    async fn die_and_return(&mut self) -> io::Result<()> {
+    async fn kill_and_restart(&mut self) -> io::Result<()> {
         match self {
-            Self::Own(own) => own.die_and_return(),
-            Self::There(there) => there.die_and_return().await,
+            Self::Managed(managed) => managed.kill_and_restart(),
+            Self::External(external) => external.kill_and_restart().await,
         }
     }
 }
 
 /// The running producers and consumer.
-struct Load {
+struct RunningWorkload {
     stop: watch::Sender<bool>,
     clients: JoinSet<()>,
 }
 
-impl Load {
-    async fn start(target: &Target, recorder: &Recorder, producers: u16) -> Result<Self, RunError> {
+impl RunningWorkload {
+    async fn start(
+        target: &WorkloadTarget,
+        recorder: &HistoryRecorder,
+        producers: u16,
+    ) -> Result<Self, RunError> {
         workload::prepare(target).await?;
         let (stop, stopped) = watch::channel(false);
         let mut clients = JoinSet::new();
@@ -118,8 +122,8 @@ impl Load {
 /// # Errors
 /// Returns the violations that the oracles found, or the error that prevented the test from
 /// running.
-pub async fn run(torture: &Torture) -> Result<Summary, TortureError> {
-    run_recorded(torture, None, &Recorder::default()).await
+pub async fn run(torture: &Torture) -> Result<HistorySummary, TortureError> {
+    run_recorded(torture, None, &HistoryRecorder::default()).await
 }
 
 /// Runs the torture test and records the history in `recorder`. If an external broker is given, it
@@ -129,46 +133,46 @@ pub async fn run(torture: &Torture) -> Result<Summary, TortureError> {
 /// See [`run`].
 pub async fn run_recorded(
     torture: &Torture,
-    there: Option<&There>,
-    recorder: &Recorder,
-) -> Result<Summary, TortureError> {
-    let (mut broker, target) = match there {
-        Some(there) => {
+    external: Option<&ExternalBroker>,
+    recorder: &HistoryRecorder,
+) -> Result<HistorySummary, TortureError> {
+    let (mut broker, target) = match external {
+        Some(external) => {
             // An external broker may determine the offsets of a Fetch response before it reads the
             // records.
             recorder.note(0, Event::BoundsFirst);
-            (Broker::There(there), there.target()?)
+            (BrokerUnderTest::External(external), external.target()?)
         }
         None => {
-            let own = Own::start(torture)?;
-            let target = own.target();
-            (Broker::Own(own), target)
+            let managed = ManagedBroker::start(torture)?;
+            let target = managed.target();
+            (BrokerUnderTest::Managed(managed), target)
         }
     };
-    let load = Load::start(&target, recorder, torture.producers).await?;
+    let load = RunningWorkload::start(&target, recorder, torture.producers).await?;
     for round in 0..torture.rounds {
         // Uptime normally counts from readiness. In every fourth round it counts from the start, so
         // that the kill may interrupt recovery.
         if round % 4 != 3 {
-            workload::until_it_serves(&target).await?;
+            workload::wait_for_broker(&target).await?;
         }
-        tokio::time::sleep(life(round, torture.life_ms)).await;
-        broker.die_and_return().await?;
+        tokio::time::sleep(uptime(round, torture.life_ms)).await;
+        broker.kill_and_restart().await?;
     }
-    workload::until_it_serves(&target).await?;
+    workload::wait_for_broker(&target).await?;
     tokio::time::sleep(Duration::from_millis(torture.life_ms)).await;
     load.stop().await?;
     let summary = workload::judge(&target, recorder, torture.producers).await?;
-    if let Broker::Own(own) = broker {
-        own.kill()?;
+    if let BrokerUnderTest::Managed(managed) = broker {
+        managed.kill()?;
     }
     Ok(summary)
 }
 
 /// Returns the uptime for a round. Multiples of the golden ratio cover the range evenly and have no
 /// period that could align with the workload.
-fn life(round: u32, longest_ms: u64) -> Duration {
+fn uptime(round: u32, longest_ms: u64) -> Duration {
     let spread = round.wrapping_mul(2_654_435_769) >> 16;
-    let range_ms = longest_ms.saturating_sub(SHORTEST_LIFE_MS);
-    Duration::from_millis(SHORTEST_LIFE_MS + range_ms * u64::from(spread) / 65_536)
+    let range_ms = longest_ms.saturating_sub(UPTIME_MIN_MS);
+    Duration::from_millis(UPTIME_MIN_MS + range_ms * u64::from(spread) / 65_536)
 }

@@ -6,37 +6,37 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
-use verdict_client::workload::Target;
+use verdict_client::workload::WorkloadTarget;
 
 use super::{PARTITIONS, Torture};
 
 /// A broker process with its address and data directory.
-pub(super) struct Own<'a> {
+pub(super) struct ManagedBroker<'a> {
     torture: &'a Torture,
     address: String,
-    process: Process,
+    process: ChildProcess,
     data: TempDir,
 }
 
 /// A child process that is killed on drop.
-struct Process(Child);
+struct ChildProcess(Child);
 
-impl<'a> Own<'a> {
+impl<'a> ManagedBroker<'a> {
     pub(super) fn start(torture: &'a Torture) -> io::Result<Self> {
         let data = tempfile::Builder::new().prefix("verdict-torture-").tempdir()?;
         let address = free_address()?;
-        let process = Process::start(torture, &address, data.path())?;
+        let process = ChildProcess::start(torture, &address, data.path())?;
         Ok(Self { torture, address, process, data })
     }
 
-    pub(super) fn target(&self) -> Target {
+    pub(super) fn target(&self) -> WorkloadTarget {
         let address = self.address.clone();
-        Target { address, topic: "torture".to_owned(), partitions: PARTITIONS }
+        WorkloadTarget { address, topic: "torture".to_owned(), partitions: PARTITIONS }
     }
 
-    pub(super) fn die_and_return(&mut self) -> io::Result<()> {
+    pub(super) fn kill_and_restart(&mut self) -> io::Result<()> {
         self.process.kill()?;
-        self.process = Process::start(self.torture, &self.address, self.data.path())?;
+        self.process = ChildProcess::start(self.torture, &self.address, self.data.path())?;
         Ok(())
     }
 
@@ -45,7 +45,7 @@ impl<'a> Own<'a> {
     }
 }
 
-impl Process {
+impl ChildProcess {
     fn start(torture: &Torture, address: &str, data: &Path) -> io::Result<Self> {
         let mut command = Command::new(&torture.program);
         command.args(["serve", "--log", "warn", "--listen", address, "--data"]).arg(data);
@@ -66,7 +66,7 @@ impl Process {
     }
 }
 
-impl Drop for Process {
+impl Drop for ChildProcess {
     fn drop(&mut self) {
         // These calls fail if the process has already been killed and reaped, which is the usual
         // case.

@@ -3,14 +3,14 @@
 use base64::alphabet::{STANDARD, URL_SAFE};
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 
-const LENIENTLY: GeneralPurposeConfig =
+const LENIENT_CONFIG: GeneralPurposeConfig =
     GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true);
 
 /// The standard alphabet, with padding.
-pub const LENIENT: GeneralPurpose = GeneralPurpose::new(&STANDARD, LENIENTLY);
+pub const LENIENT: GeneralPurpose = GeneralPurpose::new(&STANDARD, LENIENT_CONFIG);
 
 /// The URL-safe alphabet that JWTs use, with optional padding.
-pub(crate) const OF_TOKENS: GeneralPurpose = GeneralPurpose::new(
+pub(crate) const LENIENT_URL_SAFE: GeneralPurpose = GeneralPurpose::new(
     &URL_SAFE,
-    LENIENTLY.with_decode_padding_mode(DecodePaddingMode::Indifferent),
+    LENIENT_CONFIG.with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );

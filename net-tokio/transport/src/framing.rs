@@ -12,12 +12,12 @@ const PREFIX: usize = 4;
 /// The capacity to reserve before a read when the frame size is unknown.
 const READ_STEP: usize = 8 * 1024;
 /// The minimum spare capacity for a read.
-const READ_ROOM_MIN: usize = 1024;
+const READ_CAPACITY_MIN: usize = 1024;
 /// The maximum capacity to reserve before a read within a large frame. Up to this limit, it doubles
 /// as bytes arrive.
 const LARGE_READ_STEP: usize = 256 * 1024;
 /// The largest frame whose buffer is allocated before its bytes arrive.
-const BELIEVED_BYTES_MAX: usize = 2 << 20;
+const PREALLOCATE_BYTES_MAX: usize = 2 << 20;
 /// The maximum number of bytes to read ahead while a request is in flight.
 pub const READ_AHEAD_BYTES: usize = 64 * 1024;
 
@@ -55,7 +55,7 @@ impl FrameReader {
     }
 
     /// Sets the maximum size of subsequent frames.
-    pub fn limit(&mut self, max_bytes: usize) {
+    pub fn set_max_bytes(&mut self, max_bytes: usize) {
         self.max_bytes = max_bytes;
     }
 
@@ -66,7 +66,7 @@ impl FrameReader {
         R: AsyncRead + Unpin,
     {
         while self.buffer.len() < PREFIX {
-            self.make_room();
+            self.reserve();
             if stream.read_buf(&mut self.buffer).await? == 0 {
                 let clean = self.buffer.is_empty();
                 return if clean { Ok(None) } else { Err(FrameError::Truncated) };
@@ -80,8 +80,8 @@ impl FrameReader {
     }
 
     /// Reserves capacity for a read, reusing the current allocation while it has enough left.
-    fn make_room(&mut self) {
-        if self.buffer.capacity() - self.buffer.len() < READ_ROOM_MIN {
+    fn reserve(&mut self) {
+        if self.buffer.capacity() - self.buffer.len() < READ_CAPACITY_MIN {
             self.buffer.reserve(READ_STEP);
         }
     }
@@ -106,8 +106,8 @@ impl FrameReader {
     /// Returns whether the buffer for a large frame is allocated at its full size immediately. A
     /// buffer that grows by doubling is copied repeatedly, and its batches keep up to twice their
     /// size allocated.
-    fn is_believed(&self, length: usize) -> bool {
-        length > READ_AHEAD_BYTES && length <= BELIEVED_BYTES_MAX.min(2 * self.last_bytes)
+    fn should_preallocate(&self, length: usize) -> bool {
+        length > READ_AHEAD_BYTES && length <= PREALLOCATE_BYTES_MAX.min(2 * self.last_bytes)
     }
 
     /// Reads more bytes of the current frame.
@@ -115,7 +115,7 @@ impl FrameReader {
     where
         R: AsyncRead + Unpin,
     {
-        if self.is_believed(length) && self.buffer.capacity() < PREFIX + length {
+        if self.should_preallocate(length) && self.buffer.capacity() < PREFIX + length {
             // Leave space for the next length prefix, which saves a read.
             let mut whole = BytesMut::with_capacity(PREFIX + length + PREFIX);
             whole.extend_from_slice(&self.buffer);
@@ -149,12 +149,12 @@ impl FrameReader {
 
     /// Reads ahead up to [`READ_AHEAD_BYTES`] and returns when the peer disconnects. Never returns
     /// once the read-ahead buffer is full.
-    pub async fn watch<R>(&mut self, stream: &mut R)
+    pub async fn wait_for_disconnect<R>(&mut self, stream: &mut R)
     where
         R: AsyncRead + Unpin,
     {
         while self.buffer.len() < READ_AHEAD_BYTES {
-            self.make_room();
+            self.reserve();
             if matches!(stream.read_buf(&mut self.buffer).await, Ok(0) | Err(_)) {
                 return;
             }
@@ -192,8 +192,8 @@ mod tests {
         let table: [&[u8; 4]; 4] =
             [&[0, 0, 0, 0], &[0xff, 0xff, 0xff, 0xff], &[0, 0, 0, 101], &[0x7f, 0xff, 0xff, 0xff]];
         for prefix in table {
-            let refused = next(&mut FrameReader::new(100), prefix).await;
-            assert!(matches!(refused, Err(FrameError::Length { .. })), "{prefix:?}");
+            let result = next(&mut FrameReader::new(100), prefix).await;
+            assert!(matches!(result, Err(FrameError::Length { .. })), "{prefix:?}");
         }
     }
 
@@ -213,20 +213,20 @@ mod tests {
     #[tokio::test]
     async fn large_length_prefix_alone_allocates_little_memory() {
         let mut reader = FrameReader::new(100_000_000);
-        let refused = next(&mut reader, b"\x05\xf5\xe1\x00abc").await;
-        assert!(matches!(refused, Err(FrameError::Truncated)));
+        let result = next(&mut reader, b"\x05\xf5\xe1\x00abc").await;
+        assert!(matches!(result, Err(FrameError::Truncated)));
         assert!(reader.buffer.capacity() < 64 * 1024);
     }
 
     #[tokio::test]
     async fn preallocation_is_limited_to_twice_the_previous_frame() {
         let first = [&100_000_u32.to_be_bytes()[..], &[7; 100_000]].concat();
-        for (claim, room) in [(200_000_u32, 200_004..200_100), (200_001, 0..100_000)] {
+        for (claim, capacity) in [(200_000_u32, 200_004..200_100), (200_001, 0..100_000)] {
             let mut reader = FrameReader::new(100_000_000);
             next(&mut reader, &first).await.expect("valid frame");
             reader.buffer = BytesMut::new();
             assert!(next(&mut reader, &claim.to_be_bytes()).await.is_err());
-            assert!(room.contains(&reader.buffer.capacity()), "{claim}");
+            assert!(capacity.contains(&reader.buffer.capacity()), "{claim}");
         }
     }
 
@@ -235,6 +235,6 @@ mod tests {
         let (far, mut near) = tokio::io::duplex(64);
         let mut reader = FrameReader::new(100);
         drop(far);
-        reader.watch(&mut near).await;
+        reader.wait_for_disconnect(&mut near).await;
     }
 }

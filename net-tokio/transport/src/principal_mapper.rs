@@ -10,23 +10,23 @@ use regex::{Captures, Regex};
 
 /// The principal mapping rules of a listener.
 #[derive(Debug)]
-pub struct Rules(Vec<Rule>);
+pub struct SslPrincipalMapper(Vec<MappingRule>);
 
 #[derive(Debug)]
-enum Rule {
+enum MappingRule {
     /// Uses the subject unchanged.
     Default,
     Replace {
         pattern: Regex,
         whole: Regex,
         replacement: String,
-        case: Case,
+        case: CaseConversion,
     },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Case {
-    AsItIs,
+enum CaseConversion {
+    Unchanged,
     Lower,
     Upper,
 }
@@ -38,13 +38,13 @@ static SPLITTER: LazyLock<Regex> = LazyLock::new(|| {
 static PARSER: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(&format!(r"\A(?:{RULE})")).expect("the pattern is valid"));
 
-impl Default for Rules {
+impl Default for SslPrincipalMapper {
     fn default() -> Self {
-        Self(vec![Rule::Default])
+        Self(vec![MappingRule::Default])
     }
 }
 
-impl Rules {
+impl SslPrincipalMapper {
     /// Parses the rules. `None` means `DEFAULT`.
     pub fn read(text: Option<&str>) -> Result<Self, String> {
         let mut rules = Vec::new();
@@ -55,7 +55,7 @@ impl Rules {
                 format!("invalid rule `{rule}`; expected DEFAULT or RULE:pattern/replacement/[L|U]")
             })?;
             if parts.get(1).is_some() {
-                rules.push(Rule::Default);
+                rules.push(MappingRule::Default);
             } else if let (Some(pattern), Some(replacement)) = (parts.get(2), parts.get(3)) {
                 let compiled = |pattern: &str| {
                     Regex::new(pattern).map_err(|error| {
@@ -65,12 +65,12 @@ impl Rules {
                 let whole = compiled(&format!(r"\A(?:{})\z", pattern.as_str()))?;
                 let pattern = compiled(pattern.as_str())?;
                 let case = match parts.get(4).map_or("", |case| case.as_str()) {
-                    "L" => Case::Lower,
-                    "U" => Case::Upper,
-                    _ => Case::AsItIs,
+                    "L" => CaseConversion::Lower,
+                    "U" => CaseConversion::Upper,
+                    _ => CaseConversion::Unchanged,
                 };
                 let replacement = replacement.as_str().to_owned();
-                rules.push(Rule::Replace { pattern, whole, replacement, case });
+                rules.push(MappingRule::Replace { pattern, whole, replacement, case });
             }
         }
         Ok(Self(rules))
@@ -79,16 +79,16 @@ impl Rules {
     /// Returns the user name for a subject, or `None` if no rule matches.
     pub fn name(&self, subject: &str) -> Option<String> {
         self.0.iter().find_map(|rule| match rule {
-            Rule::Default => Some(subject.to_owned()),
+            MappingRule::Default => Some(subject.to_owned()),
             // The pattern must match the whole subject, but the replacement applies to every match
             // within it.
-            Rule::Replace { whole, .. } if !whole.is_match(subject) => None,
-            Rule::Replace { pattern, replacement, case, .. } => {
-                let name = replaced(subject, pattern, replacement)?;
+            MappingRule::Replace { whole, .. } if !whole.is_match(subject) => None,
+            MappingRule::Replace { pattern, replacement, case, .. } => {
+                let name = replace_all(subject, pattern, replacement)?;
                 Some(match case {
-                    Case::AsItIs => name,
-                    Case::Lower => name.to_lowercase(),
-                    Case::Upper => name.to_uppercase(),
+                    CaseConversion::Unchanged => name,
+                    CaseConversion::Lower => name.to_lowercase(),
+                    CaseConversion::Upper => name.to_uppercase(),
                 })
             }
         })
@@ -97,7 +97,7 @@ impl Rules {
 
 /// Replaces all matches of a pattern. As in Java, an empty match directly after another match
 /// counts. Returns `None` if the replacement refers to a group that does not exist.
-fn replaced(text: &str, pattern: &Regex, replacement: &str) -> Option<String> {
+fn replace_all(text: &str, pattern: &Regex, replacement: &str) -> Option<String> {
     let (mut result, mut copied, mut from) = (String::new(), 0, 0);
     while let Some(found) = pattern.captures_at(text, from) {
         let range = found.get(0)?.range();
@@ -119,12 +119,12 @@ fn replaced(text: &str, pattern: &Regex, replacement: &str) -> Option<String> {
 /// has any groups.
 fn expand(result: &mut String, found: &Captures<'_>, replacement: &str) -> Option<()> {
     let groups = found.len() - 1;
-    let mut left = replacement.chars().peekable();
-    while let Some(c) = left.next() {
+    let mut chars = replacement.chars().peekable();
+    while let Some(c) = chars.next() {
         match c {
-            '\\' => result.push(left.next()?),
+            '\\' => result.push(chars.next()?),
             '$' => {
-                let first = left.next_if(char::is_ascii_digit)?.to_digit(10)?;
+                let first = chars.next_if(char::is_ascii_digit)?.to_digit(10)?;
                 let mut group = usize::try_from(first).ok()?;
                 if group > groups {
                     if groups == 0 {
@@ -134,13 +134,13 @@ fn expand(result: &mut String, found: &Captures<'_>, replacement: &str) -> Optio
                     result.extend(char::from_digit(first, 10));
                     continue;
                 }
-                while let Some(digit) = left.peek().and_then(|next| next.to_digit(10)) {
+                while let Some(digit) = chars.peek().and_then(|next| next.to_digit(10)) {
                     let longer = group * 10 + usize::try_from(digit).ok()?;
                     if longer > groups {
                         break;
                     }
                     group = longer;
-                    left.next();
+                    chars.next();
                 }
                 result.push_str(found.get(group).map_or("", |part| part.as_str()));
             }
@@ -154,7 +154,7 @@ fn expand(result: &mut String, found: &Captures<'_>, replacement: &str) -> Optio
 pub(crate) fn fuzz(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let (rules, subject) = text.split_once('\n').unwrap_or((&text, "CN=a,O=b"));
-    if let Ok(rules) = Rules::read(Some(rules)) {
+    if let Ok(rules) = SslPrincipalMapper::read(Some(rules)) {
         rules.name(subject);
     }
 }
@@ -184,7 +184,7 @@ mod tests {
             (Some("RULE:.*/x/"), ALICE, Some("xx")),
             (Some(""), ALICE, None),
         ] {
-            let name = Rules::read(rules).expect("readable").name(subject);
+            let name = SslPrincipalMapper::read(rules).expect("readable").name(subject);
             assert_eq!(name.as_deref(), expected, "{rules:?}");
         }
     }
@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn invalid_rule_is_rejected() {
         for text in ["DEFAULTS", "RULE:a", "RULE:a/b", "RULE:(/b/", "x,DEFAULT", "RULE:a/b/LU"] {
-            assert!(Rules::read(Some(text)).is_err(), "{text}");
+            assert!(SslPrincipalMapper::read(Some(text)).is_err(), "{text}");
         }
     }
 

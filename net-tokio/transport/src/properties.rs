@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use crate::config_error::Refusal;
+use crate::config_error::InvalidConfig;
 
 /// Properties by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -11,7 +11,7 @@ pub struct Properties(BTreeMap<String, String>);
 
 impl Properties {
     /// Records a property, replacing any earlier value.
-    pub fn note(&mut self, name: &str, value: &str) {
+    pub fn set(&mut self, name: &str, value: &str) {
         self.0.insert(name.to_owned(), value.trim().to_owned());
     }
 
@@ -21,35 +21,38 @@ impl Properties {
     }
 
     /// Returns whether the property is set, even to an empty value.
-    pub fn is_named(&self, name: &str) -> bool {
+    pub fn contains(&self, name: &str) -> bool {
         self.0.contains_key(name)
     }
 
     /// Returns the names that start with `prefix`, with the prefix removed.
-    pub(crate) fn below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a str> {
+    pub(crate) fn names_with_prefix<'a>(
+        &'a self,
+        prefix: &'a str,
+    ) -> impl Iterator<Item = &'a str> {
         self.0.keys().filter_map(move |name| name.strip_prefix(prefix))
     }
 
     /// Returns the view of the properties for one listener.
-    pub fn of_listener(&self, name: &str) -> Scope<'_> {
+    pub fn for_listener(&self, name: &str) -> PropertyScope<'_> {
         let own = format!("listener.name.{}.", name.to_lowercase());
-        Scope { properties: self, own: vec![own] }
+        PropertyScope { properties: self, own: vec![own] }
     }
 }
 
 /// A view of the properties in which prefixed properties override the general ones.
 #[derive(Clone, Debug)]
-pub struct Scope<'a> {
+pub struct PropertyScope<'a> {
     properties: &'a Properties,
     /// The prefixes that override the general properties, most specific first.
     own: Vec<String>,
 }
 
-impl<'a> Scope<'a> {
+impl<'a> PropertyScope<'a> {
     /// Returns the view for one SASL mechanism of the listener.
-    pub fn of_mechanism(&self, mechanism: &str) -> Self {
-        let narrowest = self.own.first().map_or("", String::as_str);
-        let mut own = vec![format!("{narrowest}{}.", mechanism.to_lowercase())];
+    pub fn for_mechanism(&self, mechanism: &str) -> Self {
+        let most_specific = self.own.first().map_or("", String::as_str);
+        let mut own = vec![format!("{most_specific}{}.", mechanism.to_lowercase())];
         own.extend_from_slice(&self.own);
         Self { properties: self.properties, own }
     }
@@ -58,7 +61,7 @@ impl<'a> Scope<'a> {
     /// override.
     pub(crate) fn name_of(&self, name: &str) -> String {
         let own = self.own.iter().map(|prefix| format!("{prefix}{name}"));
-        let mut set = own.filter(|full| self.properties.is_named(full));
+        let mut set = own.filter(|full| self.properties.contains(full));
         set.next().unwrap_or_else(|| name.to_owned())
     }
 
@@ -73,9 +76,9 @@ impl<'a> Scope<'a> {
     }
 
     /// Returns whether a property is set to an empty value.
-    pub(crate) fn is_set_to_nothing(&self, name: &str) -> bool {
+    pub(crate) fn is_set_to_empty(&self, name: &str) -> bool {
         let full = self.name_of(name);
-        self.properties.is_named(&full) && self.properties.get(&full).is_none()
+        self.properties.contains(&full) && self.properties.get(&full).is_none()
     }
 
     /// Returns the value that is set with this scope's most specific prefix, ignoring the general
@@ -85,20 +88,20 @@ impl<'a> Scope<'a> {
     }
 
     /// Parses the value of a property, or returns `default` if it is unset.
-    pub fn parsed<T: FromStr>(&self, name: &str, default: T) -> Result<T, Refusal> {
+    pub fn parsed<T: FromStr>(&self, name: &str, default: T) -> Result<T, InvalidConfig> {
         match self.get(name) {
             None => Ok(default),
             Some(value) => {
-                value.parse().map_err(|_| self.refuse(name, format!("invalid value `{value}`")))
+                value.parse().map_err(|_| self.invalid(name, format!("invalid value `{value}`")))
             }
         }
     }
 
     /// Parses a boolean property, which defaults to false.
-    pub(crate) fn is_true(&self, name: &str) -> Result<bool, Refusal> {
+    pub(crate) fn is_true(&self, name: &str) -> Result<bool, InvalidConfig> {
         let value = self.get(name).unwrap_or("false").to_lowercase();
         value.parse().map_err(|_| {
-            self.refuse(name, format!("invalid value `{value}`; expected true or false"))
+            self.invalid(name, format!("invalid value `{value}`; expected true or false"))
         })
     }
 
@@ -109,13 +112,13 @@ impl<'a> Scope<'a> {
     }
 
     /// Creates an error for a property, using the full name under which it is set.
-    pub fn refuse(&self, name: &str, reason: impl Into<String>) -> Refusal {
-        Refusal::new(&self.name_of(name), reason)
+    pub fn invalid(&self, name: &str, reason: impl Into<String>) -> InvalidConfig {
+        InvalidConfig::new(&self.name_of(name), reason)
     }
 
-    /// Like [`Self::refuse`], but always uses this scope's most specific prefix.
-    pub fn refuse_own(&self, name: &str, reason: impl Into<String>) -> Refusal {
-        Refusal::new(&self.own_name(name), reason)
+    /// Like [`Self::invalid`], but always uses this scope's most specific prefix.
+    pub fn invalid_own(&self, name: &str, reason: impl Into<String>) -> InvalidConfig {
+        InvalidConfig::new(&self.own_name(name), reason)
     }
 }
 
@@ -134,9 +137,9 @@ mod tests {
             ("ssl.key.password", "general"),
             ("listener.name.inside.ssl.key.password", ""),
         ] {
-            properties.note(name, value);
+            properties.set(name, value);
         }
-        let (inside, other) = (properties.of_listener("INSIDE"), properties.of_listener("OTHER"));
+        let (inside, other) = (properties.for_listener("INSIDE"), properties.for_listener("OTHER"));
         assert_eq!(inside.get("ssl.client.auth"), Some("required"));
         assert_eq!(other.get("ssl.client.auth"), Some("none"));
         assert_eq!(other.own("ssl.client.auth"), None);
@@ -145,10 +148,10 @@ mod tests {
             None,
             "an empty override hides the general value"
         );
-        let plain = inside.of_mechanism("PLAIN");
-        let refused = plain.parsed("connections.max.reauth.ms", 0_u64).expect_err("not a number");
-        assert_eq!(refused.name, "listener.name.inside.plain.connections.max.reauth.ms");
-        let scram = inside.of_mechanism("SCRAM-SHA-256");
+        let plain = inside.for_mechanism("PLAIN");
+        let error = plain.parsed("connections.max.reauth.ms", 0_u64).expect_err("not a number");
+        assert_eq!(error.name, "listener.name.inside.plain.connections.max.reauth.ms");
+        let scram = inside.for_mechanism("SCRAM-SHA-256");
         assert_eq!(scram.parsed("connections.max.reauth.ms", 0_u64), Ok(1));
         assert_eq!(scram.get("ssl.client.auth"), Some("required"), "the listener's value applies");
     }

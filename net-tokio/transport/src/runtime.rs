@@ -16,11 +16,11 @@ use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
 /// A handle for waiting until a worker has finished.
-pub struct Worker {
+pub struct WorkerHandle {
     ended: oneshot::Receiver<()>,
 }
 
-impl Worker {
+impl WorkerHandle {
     /// Waits until the worker has finished.
     pub async fn ended(self) {
         // An error means that the worker dropped the sender, so it has finished in either case.
@@ -37,7 +37,7 @@ impl Worker {
 pub fn dedicated(
     name: &str,
     work: impl Future<Output = ()> + Send + 'static,
-) -> std::io::Result<Worker> {
+) -> std::io::Result<WorkerHandle> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     on_thread(name, runtime, work)
 }
@@ -48,10 +48,10 @@ pub fn dedicated(
 /// # Errors
 /// Fails if the runtime or the thread cannot be created.
 #[cfg(not(madsim))]
-pub fn serving(
+pub fn dedicated_with_io(
     name: &str,
     work: impl Future<Output = ()> + Send + 'static,
-) -> std::io::Result<Worker> {
+) -> std::io::Result<WorkerHandle> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     on_thread(name, runtime, work)
 }
@@ -61,7 +61,7 @@ fn on_thread(
     name: &str,
     runtime: tokio::runtime::Runtime,
     work: impl Future<Output = ()> + Send + 'static,
-) -> std::io::Result<Worker> {
+) -> std::io::Result<WorkerHandle> {
     let (done, ended) = oneshot::channel();
     std::thread::Builder::new().name(name.to_owned()).spawn(move || {
         let guard = AbortOnPanic;
@@ -73,7 +73,7 @@ fn on_thread(
         // The handle may have been dropped.
         let _ = done.send(());
     })?;
-    Ok(Worker { ended })
+    Ok(WorkerHandle { ended })
 }
 
 /// Runs a future as a task of the simulated node.
@@ -84,20 +84,20 @@ fn on_thread(
 pub fn dedicated(
     _name: &str,
     work: impl Future<Output = ()> + Send + 'static,
-) -> std::io::Result<Worker> {
+) -> std::io::Result<WorkerHandle> {
     let (done, ended) = oneshot::channel();
     tokio::spawn(async move {
         work.await;
         // The handle may have been dropped.
         let _ = done.send(());
     });
-    Ok(Worker { ended })
+    Ok(WorkerHandle { ended })
 }
 
 /// Runs `work` and aborts the process if it panics, on any thread or task. The panic message is
 /// printed first.
 #[cfg(not(madsim))]
-pub fn unforgiving<R>(work: impl FnOnce() -> R) -> R {
+pub fn abort_on_panic<R>(work: impl FnOnce() -> R) -> R {
     let guard = AbortOnPanic;
     let result = work();
     drop(guard);
@@ -106,7 +106,7 @@ pub fn unforgiving<R>(work: impl FnOnce() -> R) -> R {
 
 /// Runs `work`. A panic in a simulated node already fails the simulation.
 #[cfg(madsim)]
-pub(crate) fn unforgiving<R>(work: impl FnOnce() -> R) -> R {
+pub(crate) fn abort_on_panic<R>(work: impl FnOnce() -> R) -> R {
     work()
 }
 
@@ -142,7 +142,7 @@ mod tests {
 
     use super::*;
 
-    const ABORTED: i32 = 6;
+    const SIGABRT: i32 = 6;
 
     #[test]
     #[ignore = "aborts its process; the next test runs it in a subprocess"]
@@ -161,6 +161,6 @@ mod tests {
             .stderr(Stdio::null())
             .status()
             .expect("run the test binary");
-        assert_eq!(status.signal(), Some(ABORTED), "{status}");
+        assert_eq!(status.signal(), Some(SIGABRT), "{status}");
     }
 }

@@ -1,6 +1,6 @@
 //! Renders the timeline of a run as a single HTML file.
 //!
-//! * [`Story`]: clients, brokers, coordinators and partitions, and the messages between them.
+//! * [`Timeline`]: clients, brokers, coordinators and partitions, and the messages between them.
 //! * [`render()`]: produces the file. It needs no network, fonts or other files.
 //!
 //! # Rules
@@ -31,5 +31,6 @@ mod story;
 
 pub use self::render::render;
 pub use self::story::{
-    Fate, Finding, Kind, Lane, LaneId, LaneKind, Offsets, Step, StepId, Story, Trip,
+    DeliveryStatus, Lane, LaneId, LaneKind, MessageDelivery, PartitionOffsets, StepId, StepKind,
+    Timeline, TimelineStep, TimelineViolation,
 };

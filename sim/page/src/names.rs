@@ -1,14 +1,14 @@
 //! Finds the step at which a violation began, by matching the records, transactions and times that
 //! it mentions.
 
-use crate::story::{Kind, Step, StepId};
+use crate::story::{StepId, StepKind, TimelineStep};
 
 /// The kinds of object whose numbers are unique within a run, most specific first.
 const NUMBERED: [&str; 2] = ["record", "transaction"];
 
 /// Returns the first step that mentions a record in `text` or, failing that, a transaction. Falls
 /// back to the step at a time in `text` (`at 120 us`), and then to the first fault.
-pub(crate) fn first_named(steps: &[Step], text: &str) -> Option<StepId> {
+pub(crate) fn first_related_step(steps: &[TimelineStep], text: &str) -> Option<StepId> {
     let named = NUMBERED.iter().flat_map(|word| numbers_after(text, word).map(move |n| (word, n)));
     let by_name = |(word, number): (&&str, u64)| {
         steps.iter().position(|step| numbers_after(&step.text, word).any(|found| found == number))
@@ -18,7 +18,8 @@ pub(crate) fn first_named(steps: &[Step], text: &str) -> Option<StepId> {
         let until = steps.iter().rposition(|step| step.at_us <= at_us && !step.is_minor);
         until.or_else(|| steps.iter().rposition(|step| step.at_us <= at_us))
     };
-    let fault = || steps.iter().position(|step| matches!(step.kind, Kind::Crash | Kind::Fault));
+    let fault =
+        || steps.iter().position(|step| matches!(step.kind, StepKind::Crash | StepKind::Fault));
     named.into_iter().find_map(by_name).or_else(at).or_else(fault)
 }
 
@@ -42,7 +43,7 @@ fn numbers_after<'a>(text: &'a str, word: &'a str) -> impl Iterator<Item = u64> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::story::{LaneKind, Story};
+    use crate::story::{LaneKind, Timeline};
 
     #[test]
     fn numbers_are_parsed_after_their_keyword() {
@@ -55,20 +56,20 @@ mod tests {
 
     #[test]
     fn violation_links_to_first_step_with_same_object() {
-        let mut story = Story::new("");
-        let lane = story.lane(LaneKind::Client, "c", "");
-        story.note(10, lane, Kind::Note, "begins transaction 3");
-        story.note(20, lane, Kind::Request, "Produce: record 71");
-        story.note(30, lane, Kind::Request, "Produce: record 7 of transaction 3");
-        story.note(40, lane, Kind::Crash, "crashes");
+        let mut timeline = Timeline::new("");
+        let lane = timeline.lane(LaneKind::Client, "c", "");
+        timeline.note(10, lane, StepKind::Note, "begins transaction 3");
+        timeline.note(20, lane, StepKind::Request, "Produce: record 71");
+        timeline.note(30, lane, StepKind::Request, "Produce: record 7 of transaction 3");
+        timeline.note(40, lane, StepKind::Crash, "crashes");
         for (what, began) in [
             ("transaction 3 was committed, but its record 7 is not visible", 2),
             ("transaction 3 is not atomic", 0),
             ("the LSO decreased from 9 to 0 at 25 us", 1),
             ("a log rejected an internal record as too large", 3),
         ] {
-            assert_eq!(first_named(&story.steps, what), Some(began), "{what}");
+            assert_eq!(first_related_step(&timeline.steps, what), Some(began), "{what}");
         }
-        assert_eq!(first_named(&[], "record 1"), None);
+        assert_eq!(first_related_step(&[], "record 1"), None);
     }
 }

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::story::{Fate, Kind, Lane, LaneKind, StepId, Story};
+use crate::story::{DeliveryStatus, Lane, LaneKind, StepId, StepKind, Timeline};
 
 const PAGE: &str = include_str!("page/page.html");
 const STYLE: &str = include_str!("page/page.css");
@@ -18,21 +18,21 @@ const SCRIPTS: [&str; 6] = [
 
 /// The JSON that the page reads. Steps are sorted by time, and step indexes refer to that order.
 #[derive(Serialize)]
-struct Data<'a> {
+struct PageData<'a> {
     title: &'a str,
     facts: &'a [(String, String)],
     lanes: Vec<&'a Lane>,
     steps: Vec<StepData<'a>>,
     /// Time, lane, last stable offset, end.
     offsets: Vec<(u64, usize, i64, i64)>,
-    findings: Vec<FindingData<'a>>,
+    findings: Vec<ViolationData<'a>>,
 }
 
 #[derive(Serialize)]
 struct StepData<'a> {
     at: u64,
     lane: usize,
-    kind: Kind,
+    kind: StepKind,
     text: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
     detail: &'a str,
@@ -50,7 +50,7 @@ struct StepData<'a> {
 }
 
 #[derive(Serialize)]
-struct FindingData<'a> {
+struct ViolationData<'a> {
     by: &'a str,
     what: &'a str,
     began: Option<usize>,
@@ -62,76 +62,79 @@ const fn is_false(value: &bool) -> bool {
 }
 
 /// Returns the visible lanes sorted by kind, and the new index of each original lane.
-fn arrange(story: &Story) -> (Vec<&Lane>, Vec<Option<usize>>) {
-    let mut is_used = vec![false; story.lanes.len()];
-    let of_steps = story.steps.iter().filter(|step| step.kind != Kind::Part);
+fn arrange(timeline: &Timeline) -> (Vec<&Lane>, Vec<Option<usize>>) {
+    let mut is_used = vec![false; timeline.lanes.len()];
+    let of_steps = timeline.steps.iter().filter(|step| step.kind != StepKind::Part);
     let of_steps = of_steps.flat_map(|step| [Some(step.lane), step.trip.map(|trip| trip.to)]);
-    let of_offsets = story.offsets.iter().map(|offsets| Some(offsets.lane));
+    let of_offsets = timeline.offsets.iter().map(|offsets| Some(offsets.lane));
     for lane in of_steps.chain(of_offsets).flatten() {
         if let Some(used) = is_used.get_mut(lane) {
             *used = true;
         }
     }
-    let mut shown: Vec<usize> = (0..story.lanes.len()).filter(|&lane| is_used[lane]).collect();
-    shown.sort_by_key(|&lane| story.lanes[lane].kind);
-    let mut places = vec![None; story.lanes.len()];
-    for (place, &lane) in shown.iter().enumerate() {
-        places[lane] = Some(place);
+    let mut shown: Vec<usize> = (0..timeline.lanes.len()).filter(|&lane| is_used[lane]).collect();
+    shown.sort_by_key(|&lane| timeline.lanes[lane].kind);
+    let mut positions = vec![None; timeline.lanes.len()];
+    for (position, &lane) in shown.iter().enumerate() {
+        positions[lane] = Some(position);
     }
-    (shown.into_iter().map(|lane| &story.lanes[lane]).collect(), places)
+    (shown.into_iter().map(|lane| &timeline.lanes[lane]).collect(), positions)
 }
 
-fn data(story: &Story) -> Data<'_> {
-    let (lanes, places) = arrange(story);
-    let place = |lane: usize| places.get(lane).copied().flatten();
-    let mut order: Vec<StepId> = (0..story.steps.len()).collect();
-    order.sort_by_key(|&step| story.steps[step].at_us);
+fn data(timeline: &Timeline) -> PageData<'_> {
+    let (lanes, positions) = arrange(timeline);
+    let position = |lane: usize| positions.get(lane).copied().flatten();
+    let mut order: Vec<StepId> = (0..timeline.steps.len()).collect();
+    order.sort_by_key(|&step| timeline.steps[step].at_us);
     let is_shown = |&step: &StepId| {
-        let step = &story.steps[step];
-        step.kind == Kind::Part || place(step.lane).is_some()
+        let step = &timeline.steps[step];
+        step.kind == StepKind::Part || position(step.lane).is_some()
     };
     order.retain(is_shown);
-    let mut now = vec![None; story.steps.len()];
-    order.iter().enumerate().for_each(|(at, &step)| now[step] = Some(at));
-    let now = |step: Option<StepId>| step.and_then(|step| now.get(step).copied().flatten());
+    let mut new_index = vec![None; timeline.steps.len()];
+    order.iter().enumerate().for_each(|(at, &step)| new_index[step] = Some(at));
+    let new_index =
+        |step: Option<StepId>| step.and_then(|step| new_index.get(step).copied().flatten());
     let steps = order.iter().map(|&step| {
-        let step = &story.steps[step];
+        let step = &timeline.steps[step];
         let fate = step.trip.map(|trip| trip.fate);
         StepData {
             at: step.at_us,
-            lane: place(step.lane).unwrap_or(0),
+            lane: position(step.lane).unwrap_or(0),
             kind: step.kind,
             text: &step.text,
             detail: &step.detail,
-            to: step.trip.and_then(|trip| place(trip.to)),
+            to: step.trip.and_then(|trip| position(trip.to)),
             arrived: match fate {
-                Some(Fate::Arrived(at_us) | Fate::Late(at_us)) => Some(at_us.max(step.at_us)),
-                Some(Fate::Lost) | None => None,
+                Some(DeliveryStatus::Arrived(at_us) | DeliveryStatus::Late(at_us)) => {
+                    Some(at_us.max(step.at_us))
+                }
+                Some(DeliveryStatus::Lost) | None => None,
             },
-            late: matches!(fate, Some(Fate::Late(_))),
-            request: now(step.answer_to),
+            late: matches!(fate, Some(DeliveryStatus::Late(_))),
+            request: new_index(step.answer_to),
             minor: step.is_minor,
         }
     });
-    let mut offsets: Vec<_> = story
+    let mut offsets: Vec<_> = timeline
         .offsets
         .iter()
         .filter(|offsets| {
-            story.lanes.get(offsets.lane).is_some_and(|lane| lane.kind == LaneKind::Partition)
+            timeline.lanes.get(offsets.lane).is_some_and(|lane| lane.kind == LaneKind::Partition)
         })
         .filter_map(|offsets| {
-            Some((offsets.at_us, place(offsets.lane)?, offsets.last_stable, offsets.end))
+            Some((offsets.at_us, position(offsets.lane)?, offsets.last_stable, offsets.end))
         })
         .collect();
     offsets.sort_by_key(|&(at_us, ..)| at_us);
-    let findings = story.findings.iter().map(|finding| FindingData {
+    let findings = timeline.findings.iter().map(|finding| ViolationData {
         by: &finding.by,
         what: &finding.what,
-        began: now(finding.began),
+        began: new_index(finding.began),
     });
-    Data {
-        title: &story.title,
-        facts: &story.facts,
+    PageData {
+        title: &timeline.title,
+        facts: &timeline.facts,
         lanes,
         steps: steps.collect(),
         offsets,
@@ -141,11 +144,12 @@ fn data(story: &Story) -> Data<'_> {
 
 /// Renders a timeline as an HTML file.
 #[must_use]
-pub fn render(story: &Story) -> String {
-    let data = serde_json::to_string(&data(story)).expect("numbers and strings serialize to JSON");
+pub fn render(timeline: &Timeline) -> String {
+    let data =
+        serde_json::to_string(&data(timeline)).expect("numbers and strings serialize to JSON");
     // Escape the data so that it cannot close its element or open another one.
     let data = data.replace('<', "\\u003c").replace('&', "\\u0026");
-    let title = story.title.replace('&', "&amp;").replace('<', "&lt;");
+    let title = timeline.title.replace('&', "&amp;").replace('<', "&lt;");
     let parts = [
         ("{{title}}", title.as_str()),
         ("{{style}}", STYLE),
@@ -172,13 +176,13 @@ mod tests {
     #[test]
     fn text_cannot_escape_the_json_or_become_markup() {
         let nasty = "</script><script>alert(1)</script><!-- {{script}} &lt;";
-        let mut story = Story::new(nasty);
-        story.facts.push((nasty.to_owned(), nasty.to_owned()));
-        let client = story.lane(LaneKind::Client, nasty, nasty);
-        let step = story.note(1, client, Kind::Note, nasty);
-        nasty.clone_into(&mut story.steps[step].detail);
-        story.find(nasty, nasty);
-        let (page, plain) = (render(&story), render(&Story::new("")));
+        let mut timeline = Timeline::new(nasty);
+        timeline.facts.push((nasty.to_owned(), nasty.to_owned()));
+        let client = timeline.lane(LaneKind::Client, nasty, nasty);
+        let step = timeline.note(1, client, StepKind::Note, nasty);
+        nasty.clone_into(&mut timeline.steps[step].detail);
+        timeline.add_violation(nasty, nasty);
+        let (page, plain) = (render(&timeline), render(&Timeline::new("")));
         for sign in ["<script", "</script", "<!--", "</title"] {
             assert_eq!(page.matches(sign).count(), plain.matches(sign).count(), "{sign}");
         }
@@ -192,20 +196,20 @@ mod tests {
 
     #[test]
     fn steps_are_sorted_by_time_and_references_are_updated() {
-        let mut story = Story::new("");
-        let unused = story.lane(LaneKind::Client, "unused", "");
-        let broker = story.lane(LaneKind::Broker, "b0", "");
-        let client = story.lane(LaneKind::Client, "c1", "");
-        let answer = story.send(20, broker, client, Kind::Answer, "record 1: offset 0");
-        let request = story.send(10, client, broker, Kind::Request, "record 1");
-        story.steps[answer].answer_to = Some(request);
-        story.arrive(request, 5);
-        story.findings.push(crate::Finding {
+        let mut timeline = Timeline::new("");
+        let unused = timeline.lane(LaneKind::Client, "unused", "");
+        let broker = timeline.lane(LaneKind::Broker, "b0", "");
+        let client = timeline.lane(LaneKind::Client, "c1", "");
+        let response = timeline.send(20, broker, client, StepKind::Answer, "record 1: offset 0");
+        let request = timeline.send(10, client, broker, StepKind::Request, "record 1");
+        timeline.steps[response].answer_to = Some(request);
+        timeline.arrive(request, 5);
+        timeline.findings.push(crate::TimelineViolation {
             by: String::new(),
             what: String::new(),
-            began: Some(answer),
+            began: Some(response),
         });
-        let data = data(&story);
+        let data = data(&timeline);
         assert_eq!(
             data.lanes[0].name, "c1",
             "clients come first and the unused lane {unused} is omitted"
@@ -218,12 +222,17 @@ mod tests {
 
     #[test]
     fn references_to_unknown_lanes_are_dropped() {
-        let mut story = Story::new("");
-        let client = story.lane(LaneKind::Client, "c1", "");
-        story.send(1, client, 7, Kind::Request, "to an unknown lane");
-        story.note(2, 9, Kind::Note, "on an unknown lane");
-        story.offsets.push(crate::Offsets { at_us: 3, lane: client, last_stable: 1, end: 1 });
-        let data = data(&story);
+        let mut timeline = Timeline::new("");
+        let client = timeline.lane(LaneKind::Client, "c1", "");
+        timeline.send(1, client, 7, StepKind::Request, "to an unknown lane");
+        timeline.note(2, 9, StepKind::Note, "on an unknown lane");
+        timeline.offsets.push(crate::PartitionOffsets {
+            at_us: 3,
+            lane: client,
+            last_stable: 1,
+            end: 1,
+        });
+        let data = data(&timeline);
         assert_eq!((data.steps.len(), data.steps[0].to, data.offsets.len()), (1, None, 0));
     }
 }

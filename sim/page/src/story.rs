@@ -2,16 +2,16 @@
 
 use serde::Serialize;
 
-use crate::names::first_named;
+use crate::names::first_related_step;
 
-/// An index into [`Story::lanes`].
+/// An index into [`Timeline::lanes`].
 pub type LaneId = usize;
-/// An index into [`Story::steps`].
+/// An index into [`Timeline::steps`].
 pub type StepId = usize;
 
 /// The timeline of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Story {
+pub struct Timeline {
     /// A one-sentence description of the run.
     pub title: String,
     /// Additional information as name and value pairs, such as the command that reproduces the run.
@@ -20,11 +20,11 @@ pub struct Story {
     /// steps or offsets is omitted.
     pub lanes: Vec<Lane>,
     /// The events. The page sorts them by time, and steps with the same time keep this order.
-    pub steps: Vec<Step>,
+    pub steps: Vec<TimelineStep>,
     /// The offsets of the partitions, with one entry per change.
-    pub offsets: Vec<Offsets>,
+    pub offsets: Vec<PartitionOffsets>,
     /// The violations. The page opens at the first one.
-    pub findings: Vec<Finding>,
+    pub findings: Vec<TimelineViolation>,
 }
 
 /// A participant in the run, shown as one column.
@@ -54,16 +54,16 @@ pub enum LaneKind {
 
 /// An event in the timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Step {
+pub struct TimelineStep {
     /// The time of the event, or the send time of a message, in microseconds since the start of the
     /// run.
     pub at_us: u64,
     /// The lane of the event, or the sender of a message.
     pub lane: LaneId,
     /// The kind of step.
-    pub kind: Kind,
+    pub kind: StepKind,
     /// For a message, its destination and delivery status.
-    pub trip: Option<Trip>,
+    pub trip: Option<MessageDelivery>,
     /// A one-line description. Always refer to numbered objects in the form `record 7` or
     /// `transaction 3`, because a violation links to the first step that mentions the same object.
     pub text: String,
@@ -78,7 +78,7 @@ pub struct Step {
 /// The kind of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Kind {
+pub enum StepKind {
     /// A request.
     Request,
     /// A successful response.
@@ -101,16 +101,16 @@ pub enum Kind {
 
 /// The destination and delivery status of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Trip {
+pub struct MessageDelivery {
     /// The receiving lane.
     pub to: LaneId,
     /// The delivery status.
-    pub fate: Fate,
+    pub fate: DeliveryStatus,
 }
 
 /// The delivery status of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum DeliveryStatus {
     /// The message never arrived.
     Lost,
     /// The message arrived at this time, in microseconds.
@@ -121,7 +121,7 @@ pub enum Fate {
 
 /// The offsets of a partition from a given time on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Offsets {
+pub struct PartitionOffsets {
     /// The time of the change, in microseconds.
     pub at_us: u64,
     /// The partition.
@@ -134,7 +134,7 @@ pub struct Offsets {
 
 /// A violation to show on the page.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
+pub struct TimelineViolation {
     /// The check that reported it, for example the oracle `O1`.
     pub by: String,
     /// A description of the violation.
@@ -143,7 +143,7 @@ pub struct Finding {
     pub began: Option<StepId>,
 }
 
-impl Story {
+impl Timeline {
     /// Creates an empty timeline.
     #[must_use]
     pub fn new(title: impl Into<String>) -> Self {
@@ -161,10 +161,10 @@ impl Story {
         &mut self,
         at_us: u64,
         lane: LaneId,
-        kind: Kind,
+        kind: StepKind,
         text: impl Into<String>,
     ) -> StepId {
-        self.steps.push(Step {
+        self.steps.push(TimelineStep {
             at_us,
             lane,
             kind,
@@ -183,25 +183,25 @@ impl Story {
         at_us: u64,
         from: LaneId,
         to: LaneId,
-        kind: Kind,
+        kind: StepKind,
         text: impl Into<String>,
     ) -> StepId {
         let step = self.note(at_us, from, kind, text);
-        self.steps[step].trip = Some(Trip { to, fate: Fate::Lost });
+        self.steps[step].trip = Some(MessageDelivery { to, fate: DeliveryStatus::Lost });
         step
     }
 
     /// Records the arrival of a message.
     pub fn arrive(&mut self, step: StepId, at_us: u64) {
-        self.end_trip(step, Fate::Arrived(at_us));
+        self.set_delivery_status(step, DeliveryStatus::Arrived(at_us));
     }
 
     /// Records the arrival of a significantly delayed message.
     pub fn arrive_late(&mut self, step: StepId, at_us: u64) {
-        self.end_trip(step, Fate::Late(at_us));
+        self.set_delivery_status(step, DeliveryStatus::Late(at_us));
     }
 
-    fn end_trip(&mut self, step: StepId, fate: Fate) {
+    fn set_delivery_status(&mut self, step: StepId, fate: DeliveryStatus) {
         if let Some(trip) = self.steps.get_mut(step).and_then(|step| step.trip.as_mut()) {
             trip.fate = fate;
         }
@@ -209,9 +209,9 @@ impl Story {
 
     /// Adds a violation and links it to the first step that mentions the same record or
     /// transaction. Call this after adding all steps.
-    pub fn find(&mut self, by: impl Into<String>, what: impl Into<String>) {
+    pub fn add_violation(&mut self, by: impl Into<String>, what: impl Into<String>) {
         let what = what.into();
-        let began = first_named(&self.steps, &what);
-        self.findings.push(Finding { by: by.into(), what, began });
+        let began = first_related_step(&self.steps, &what);
+        self.findings.push(TimelineViolation { by: by.into(), what, began });
     }
 }

@@ -4,13 +4,13 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use verdict_page::{Kind, LaneKind, Offsets, Story, render};
+use verdict_page::{LaneKind, PartitionOffsets, StepKind, Timeline, render};
 
 /// Returns the path of an installed Chromium.
 fn browser() -> Option<PathBuf> {
     let names = ["chromium", "chromium-browser", "google-chrome"];
-    let folders = ["/usr/bin", "/usr/local/bin", "/snap/bin"];
-    let mut all = folders.iter().flat_map(|folder| names.map(|name| Path::new(folder).join(name)));
+    let dirs = ["/usr/bin", "/usr/local/bin", "/snap/bin"];
+    let mut all = dirs.iter().flat_map(|dir| names.map(|name| Path::new(dir).join(name)));
     let found = all.find(|path| path.exists());
     assert!(found.is_some() || option_env!("CI").is_none(), "CI needs Chromium or Chrome");
     found
@@ -18,10 +18,10 @@ fn browser() -> Option<PathBuf> {
 
 /// Runs a script in the rendered page and returns the value that it passes to `done`, as JSON.
 /// Returns `None` if no browser is installed.
-fn read(name: &str, story: &Story, script: &str) -> Option<String> {
+fn run_script(name: &str, timeline: &Timeline, script: &str) -> Option<String> {
     let browser = browser()?;
-    let folder = std::env::temp_dir().join(format!("verdict-page-{name}-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).expect("the temporary directory is writable");
+    let dir = std::env::temp_dir().join(format!("verdict-page-{name}-{}", std::process::id()));
+    std::fs::create_dir_all(&dir).expect("the temporary directory is writable");
     let reader = format!(
         "<script>(async () => {{
           const byId = (id) => document.getElementById(id);
@@ -35,20 +35,20 @@ fn read(name: &str, story: &Story, script: &str) -> Option<String> {
           {script}
         }})();</script>"
     );
-    let page = render(story).replace("</body>", &format!("<p id=\"seen\"></p>{reader}</body>"));
-    let file = folder.join("page.html");
+    let page = render(timeline).replace("</body>", &format!("<p id=\"seen\"></p>{reader}</body>"));
+    let file = dir.join("page.html");
     std::fs::write(&file, page).expect("the temporary directory is writable");
     let output = Command::new(browser)
         .args(["--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run"])
         .args(["--disable-background-networking", "--disable-component-update", "--disable-sync"])
         .args(["--window-size=1200,800", "--virtual-time-budget=5000", "--dump-dom"])
-        .arg(format!("--user-data-dir={}", folder.join("browser").display()))
+        .arg(format!("--user-data-dir={}", dir.join("browser").display()))
         .arg(format!("file://{}", file.display()))
         .output()
         .expect("the browser starts");
     let shown = String::from_utf8_lossy(&output.stdout).into_owned();
     // Ignore errors, since leftovers are in the system's temporary directory.
-    let _ = std::fs::remove_dir_all(&folder);
+    let _ = std::fs::remove_dir_all(&dir);
     let (_, seen) = shown.split_once("<p id=\"seen\">").unwrap_or_else(|| {
         panic!("the browser did not render the page: {}", String::from_utf8_lossy(&output.stderr))
     });
@@ -57,25 +57,30 @@ fn read(name: &str, story: &Story, script: &str) -> Option<String> {
 
 /// Returns a timeline in which a client sends records 1 to `count` in sequence. Every 50th response
 /// is lost.
-fn story_of(count: u64) -> Story {
-    let mut story = Story::new("records");
-    let client = story.lane(LaneKind::Client, "client </script><b>1", "");
-    let broker = story.lane(LaneKind::Broker, "b0", "");
-    let part = story.lane(LaneKind::Partition, "p0", "");
+fn produce_timeline(count: u64) -> Timeline {
+    let mut timeline = Timeline::new("records");
+    let client = timeline.lane(LaneKind::Client, "client </script><b>1", "");
+    let broker = timeline.lane(LaneKind::Broker, "b0", "");
+    let part = timeline.lane(LaneKind::Partition, "p0", "");
     for record in 1..=count {
         let at_us = record * 1_000;
         let text = format!("Produce: record {record}");
-        let asked = story.send(at_us, client, broker, Kind::Request, text);
-        story.arrive(asked, at_us + 100);
-        let answer = story.send(at_us + 200, broker, client, Kind::Answer, "accepted");
-        story.steps[answer].answer_to = Some(asked);
+        let request = timeline.send(at_us, client, broker, StepKind::Request, text);
+        timeline.arrive(request, at_us + 100);
+        let response = timeline.send(at_us + 200, broker, client, StepKind::Answer, "accepted");
+        timeline.steps[response].answer_to = Some(request);
         if record % 50 != 0 {
-            story.arrive(answer, at_us + 300);
+            timeline.arrive(response, at_us + 300);
         }
         let end = record as i64;
-        story.offsets.push(Offsets { at_us: at_us + 100, lane: part, last_stable: end - 1, end });
+        timeline.offsets.push(PartitionOffsets {
+            at_us: at_us + 100,
+            lane: part,
+            last_stable: end - 1,
+            end,
+        });
     }
-    story
+    timeline
 }
 
 #[test]
@@ -90,7 +95,7 @@ fn search_finds_records_and_steps_through_matches() {
         const second = byId('count').textContent;
         type('no such thing');
         done([first, said, second, byId('count').textContent, document.querySelectorAll('b').length]);";
-    let Some(seen) = read("search", &story_of(120), script) else { return };
+    let Some(seen) = run_script("search", &produce_timeline(120), script) else { return };
     let expected = r#"["1 found","Produce: record 1","2 of 2","no matches",0]"#;
     assert_eq!(
         seen, expected,
@@ -100,14 +105,14 @@ fn search_finds_records_and_steps_through_matches() {
 
 #[test]
 fn violation_link_scrolls_to_its_first_step() {
-    let mut story = story_of(3_000);
-    story.find("O1", "record 2500 was acknowledged, but is missing from the log");
+    let mut timeline = produce_timeline(3_000);
+    timeline.add_violation("O1", "record 2500 was acknowledged, but is missing from the log");
     let script = "
         const scrolled = byId('scroll').scrollTop;
         byId('began').click();
         await rest();
         done([scrolled, byId('step').querySelector('.said').textContent, byId('scroll').scrollTop > 1000]);";
-    let Some(seen) = read("finding", &story, script) else { return };
+    let Some(seen) = run_script("finding", &timeline, script) else { return };
     assert_eq!(seen, r#"[0,"Produce: record 2500",true]"#);
 }
 
@@ -123,6 +128,6 @@ fn drawing_is_limited_to_the_visible_rows() {
         const { width, height } = byId('picture');
         const dots = new Uint32Array(byId('picture').getContext('2d').getImageData(0, 0, width, height).data.buffer);
         done([Math.max(...work) < 120, Math.min(...work) > 10, new Set(dots).size > 10]);";
-    let Some(seen) = read("long", &story_of(10_000), script) else { return };
+    let Some(seen) = run_script("long", &produce_timeline(10_000), script) else { return };
     assert_eq!(seen, "[true,true,true]", "expected few but some rows drawn, in several colours");
 }

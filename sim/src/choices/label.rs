@@ -1,7 +1,7 @@
 //! The labels of the decisions that a world makes. Every fault has its own label.
 
 /// The category of a label.
-enum Kind {
+enum LabelCategory {
     /// The configuration of the seed's world.
     Config,
     /// The actions of clients.
@@ -34,7 +34,7 @@ macro_rules! labels {
             /// Returns whether this label decides if a fault fires.
             #[must_use]
             pub const fn is_fault(self) -> bool {
-                matches!(match self { $(Self::$name => Kind::$kind,)* }, Kind::Fault)
+                matches!(match self { $(Self::$name => LabelCategory::$kind,)* }, LabelCategory::Fault)
             }
         }
     };

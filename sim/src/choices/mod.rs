@@ -11,9 +11,9 @@ mod recording;
 mod source;
 
 pub use self::label::Label;
-pub use self::profile::{Fault, Profile};
-pub use self::recording::{Recording, RecordingError};
-pub use self::source::{Choice, Lane, Owned, Source};
+pub use self::profile::{Fault, FaultProfile};
+pub use self::recording::{ChoiceLog, ChoiceLogError};
+pub use self::source::{Choice, ChoiceSource, ChoiceStream, OwnerChoices};
 
 /// A source of decisions.
 pub trait Choices {

@@ -120,7 +120,7 @@ impl Fault {
 
     /// Returns the upper limit for a rate that is scaled up. The limit for crashes is lower,
     /// because a node that crashes constantly makes no progress.
-    const fn most_intense(self) -> u32 {
+    const fn max_scaled_rate(self) -> u32 {
         match self {
             Self::Crash => 200,
             _ => 4 * self.most(),
@@ -129,7 +129,7 @@ impl Fault {
 
     /// Returns whether the rate is per input, request, client operation or disk operation. A
     /// smaller world has fewer of these.
-    const fn is_by_the_way(self) -> bool {
+    const fn is_per_operation(self) -> bool {
         !matches!(
             self,
             Self::CrashAgain
@@ -156,20 +156,20 @@ impl Fault {
 
 /// The fault rates of one seed, per 10,000. A rate of 0 disables the fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Profile {
+pub struct FaultProfile {
     rates: [u32; Fault::ALL.len()],
 }
 
-impl Profile {
+impl FaultProfile {
     /// Returns a profile without faults.
     #[must_use]
-    pub const fn dull() -> Self {
+    pub const fn no_faults() -> Self {
         Self { rates: [0; Fault::ALL.len()] }
     }
 
     /// Draws a subset of faults and a rate for each.
     pub fn draw(choices: &mut impl Choices) -> Self {
-        let mut profile = Self::dull();
+        let mut profile = Self::no_faults();
         for &fault in Fault::ALL.iter().filter(|fault| !fault.is_between_brokers()) {
             if choices.below(Label::FaultOn, fault.rarity()) == 1 {
                 let rate = 1 + choices.below(Label::FaultRate, fault.most());
@@ -183,8 +183,8 @@ impl Profile {
     pub fn draw_between_brokers(&mut self, choices: &mut impl Choices) {
         for &fault in Fault::ALL.iter().filter(|fault| fault.is_between_brokers()) {
             // Enable leader changes more often, because a cluster without them tests little.
-            let seldom = if fault == Fault::LeaderMoves { 4 } else { 2 };
-            if choices.below(Label::ClusterFault, seldom) > 0 {
+            let odds = if fault == Fault::LeaderMoves { 4 } else { 2 };
+            if choices.below(Label::ClusterFault, odds) > 0 {
                 self.set(fault, 1 + choices.below(Label::ClusterFault, fault.most()));
             }
         }
@@ -204,9 +204,9 @@ impl Profile {
     /// Multiplies the per-operation rates by `times`, to compensate for a world with fewer
     /// operations.
     pub fn intensify(&mut self, times: u32) {
-        for &fault in Fault::ALL.iter().filter(|fault| fault.is_by_the_way()) {
+        for &fault in Fault::ALL.iter().filter(|fault| fault.is_per_operation()) {
             let rate = self.rate(fault);
-            self.set(fault, rate.max((rate * times).min(fault.most_intense())));
+            self.set(fault, rate.max((rate * times).min(fault.max_scaled_rate())));
         }
     }
 

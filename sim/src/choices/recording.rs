@@ -7,56 +7,56 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use super::source::Lane;
+use super::source::ChoiceStream;
 use super::{Choice, Label};
 
 /// The choices made in a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Recording {
-    lanes: BTreeMap<Lane, Vec<Choice>>,
+pub struct ChoiceLog {
+    lanes: BTreeMap<ChoiceStream, Vec<Choice>>,
 }
 
 /// An error from parsing a choice log. It contains the invalid stream name or word.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RecordingError(pub String);
+pub struct ChoiceLogError(pub String);
 
-impl core::fmt::Display for RecordingError {
+impl core::fmt::Display for ChoiceLogError {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         write!(f, "invalid stream name or choice \"{}\" in the recorded choices", self.0)
     }
 }
 
-impl core::error::Error for RecordingError {}
+impl core::error::Error for ChoiceLogError {}
 
 /// The maximum number of choices in one stream. No run makes this many, so a file with more is
 /// rejected.
-const MOST_CHOICES: usize = 10_000_000;
+const MAX_CHOICES: usize = 10_000_000;
 
-impl Recording {
+impl ChoiceLog {
     /// Appends a choice to its stream.
-    pub fn push(&mut self, lane: Lane, choice: Choice) {
-        self.lanes.entry(lane).or_default().push(choice);
+    pub fn push(&mut self, stream: ChoiceStream, choice: Choice) {
+        self.lanes.entry(stream).or_default().push(choice);
     }
 
     /// Returns the streams with their choices.
-    pub fn lanes(&self) -> impl Iterator<Item = (Lane, &Vec<Choice>)> {
-        self.lanes.iter().map(|(&lane, choices)| (lane, choices))
+    pub fn lanes(&self) -> impl Iterator<Item = (ChoiceStream, &Vec<Choice>)> {
+        self.lanes.iter().map(|(&stream, choices)| (stream, choices))
     }
 
     /// Returns the choices of one stream.
     #[must_use]
-    pub fn lane(&self, lane: Lane) -> &[Choice] {
-        self.lanes.get(&lane).map_or(&[], Vec::as_slice)
+    pub fn lane(&self, stream: ChoiceStream) -> &[Choice] {
+        self.lanes.get(&stream).map_or(&[], Vec::as_slice)
     }
 
     /// Sets the choices of one stream.
-    pub fn set_lane(&mut self, lane: Lane, choices: Vec<Choice>) {
-        self.lanes.insert(lane, choices);
+    pub fn set_lane(&mut self, stream: ChoiceStream, choices: Vec<Choice>) {
+        self.lanes.insert(stream, choices);
     }
 
     /// Returns the number of non-default choices.
     #[must_use]
-    pub fn lively(&self) -> usize {
+    pub fn non_default_count(&self) -> usize {
         self.lanes.values().flatten().filter(|choice| choice.picked > 0).count()
     }
 
@@ -75,19 +75,19 @@ impl Recording {
             let end = choices.iter().rposition(|choice| choice.picked > 0).map_or(0, |at| at + 1);
             choices[..end].to_vec()
         };
-        let lanes = self.lanes.iter().map(|(&lane, choices)| (lane, trim(choices)));
-        Self { lanes: lanes.filter(|(_, choices)| !choices.is_empty()).collect() }
+        let streams = self.lanes.iter().map(|(&stream, choices)| (stream, trim(choices)));
+        Self { lanes: streams.filter(|(_, choices)| !choices.is_empty()).collect() }
     }
 
     /// Returns the text of each stream, without trailing default choices.
     #[must_use]
     pub fn to_texts(&self) -> BTreeMap<String, String> {
-        let name = |(label, owner): Lane| match owner {
+        let name = |(label, owner): ChoiceStream| match owner {
             0 => label.name().to_owned(),
             owner => format!("{}@{owner}", label.name()),
         };
         let trimmed = self.trimmed();
-        trimmed.lanes.iter().map(|(&lane, choices)| (name(lane), text(choices))).collect()
+        trimmed.lanes.iter().map(|(&stream, choices)| (name(stream), text(choices))).collect()
     }
 
     /// Parses the text of each stream.
@@ -95,30 +95,30 @@ impl Recording {
     /// # Errors
     ///
     /// Returns an error if a stream name or a word is invalid.
-    pub fn from_texts(texts: &BTreeMap<String, String>) -> Result<Self, RecordingError> {
-        let mut recording = Self::default();
+    pub fn from_texts(texts: &BTreeMap<String, String>) -> Result<Self, ChoiceLogError> {
+        let mut log = Self::default();
         for (name, text) in texts {
-            let error = || RecordingError(name.clone());
+            let error = || ChoiceLogError(name.clone());
             let (label, owner) = name.split_once('@').unwrap_or((name, "0"));
             let label = Label::from_name(label).ok_or_else(error)?;
             let owner = owner.parse().map_err(|_| error())?;
-            recording.set_lane((label, owner), parse(text)?);
+            log.set_lane((label, owner), parse(text)?);
         }
-        Ok(recording)
+        Ok(log)
     }
 }
 
 fn text(choices: &[Choice]) -> String {
     let mut text = String::new();
-    let (mut dull, mut n) = (0_usize, 0);
+    let (mut defaults, mut n) = (0_usize, 0);
     for choice in choices {
         if choice.picked == 0 {
-            dull += 1;
+            defaults += 1;
             continue;
         }
-        if dull > 0 {
-            let _ = write!(text, "x{dull} ");
-            dull = 0;
+        if defaults > 0 {
+            let _ = write!(text, "x{defaults} ");
+            defaults = 0;
         }
         let _ = write!(text, "{}", choice.picked);
         if choice.n != n {
@@ -131,14 +131,14 @@ fn text(choices: &[Choice]) -> String {
     text
 }
 
-fn parse(text: &str) -> Result<Vec<Choice>, RecordingError> {
+fn parse(text: &str) -> Result<Vec<Choice>, ChoiceLogError> {
     let mut choices = Vec::new();
     let mut known_n = 2;
     for word in text.split_whitespace() {
-        let error = || RecordingError(word.to_owned());
+        let error = || ChoiceLogError(word.to_owned());
         if let Some(count) = word.strip_prefix('x') {
             let count: usize = count.parse().map_err(|_| error())?;
-            if choices.len().saturating_add(count) > MOST_CHOICES {
+            if choices.len().saturating_add(count) > MAX_CHOICES {
                 return Err(error());
             }
             choices.resize(choices.len() + count, Choice { n: known_n, picked: 0 });
@@ -159,12 +159,12 @@ fn parse(text: &str) -> Result<Vec<Choice>, RecordingError> {
 mod tests {
     use super::*;
 
-    fn recorded(picks: &[u32]) -> Recording {
-        let mut recording = Recording::default();
+    fn recorded(picks: &[u32]) -> ChoiceLog {
+        let mut log = ChoiceLog::default();
         for &picked in picks {
-            recording.push((Label::Latency, 3), Choice { n: 951, picked });
+            log.push((Label::Latency, 3), Choice { n: 951, picked });
         }
-        recording
+        log
     }
 
     #[test]
@@ -177,9 +177,9 @@ mod tests {
     #[test]
     fn text_format_round_trips() {
         let first = recorded(&[0, 0, 7, 0, 8, 950, 0]);
-        let read = Recording::from_texts(&first.to_texts()).expect("the text was just serialized");
-        let picks = |recording: &Recording| -> Vec<u32> {
-            recording.lane((Label::Latency, 3)).iter().map(|choice| choice.picked).collect()
+        let read = ChoiceLog::from_texts(&first.to_texts()).expect("the text was just serialized");
+        let picks = |log: &ChoiceLog| -> Vec<u32> {
+            log.lane((Label::Latency, 3)).iter().map(|choice| choice.picked).collect()
         };
         assert_eq!(picks(&read), picks(&first.trimmed()));
         assert_eq!(read.to_texts(), first.to_texts());
@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn invalid_stream_names_and_words_are_rejected() {
-        let lane = |name: &str, text: &str| BTreeMap::from([(name.to_owned(), text.to_owned())]);
+        let stream = |name: &str, text: &str| BTreeMap::from([(name.to_owned(), text.to_owned())]);
         for (name, text) in [
             ("net.latency@x", "1/2"),
             ("no.such.label", "1/2"),
@@ -195,7 +195,7 @@ mod tests {
             ("net.latency", "5/5"),
             ("net.latency", "a/b"),
         ] {
-            assert!(Recording::from_texts(&lane(name, text)).is_err(), "{name} {text}");
+            assert!(ChoiceLog::from_texts(&stream(name, text)).is_err(), "{name} {text}");
         }
     }
 }

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use rand::rngs::{ChaCha8Rng, Xoshiro256PlusPlus};
 use rand::{RngExt, SeedableRng};
 
-use super::{Choices, Label, Recording};
+use super::{ChoiceLog, Choices, Label};
 
 /// The number of owners that have their own generators. Further owners share them.
 const OWNERS: usize = 16;
@@ -29,22 +29,22 @@ pub struct Choice {
 }
 
 /// The key of a choice stream: a label and its owner.
-pub type Lane = (Label, u16);
+pub type ChoiceStream = (Label, u16);
 
 #[derive(Clone, Debug)]
-enum Engine {
+enum ChoiceEngine {
     /// One generator per stream.
     Seeded(Box<[Xoshiro256PlusPlus]>),
     /// The recorded picks of each stream, and the index of the next one.
-    Recorded(BTreeMap<Lane, (Vec<u32>, usize)>),
-    Dull,
+    Recorded(BTreeMap<ChoiceStream, (Vec<u32>, usize)>),
+    AllDefault,
 }
 
 /// The source of a world's decisions. It can optionally record them.
 #[derive(Clone, Debug)]
-pub struct Source {
-    engine: Engine,
-    recording: Option<Recording>,
+pub struct ChoiceSource {
+    engine: ChoiceEngine,
+    recording: Option<ChoiceLog>,
     clamped: u64,
 }
 
@@ -52,48 +52,49 @@ fn index(label: Label, owner: u16) -> usize {
     label as usize * OWNERS + usize::from(owner) % OWNERS
 }
 
-impl Source {
+impl ChoiceSource {
     /// Creates a source that draws from a seed.
     #[must_use]
     pub fn seeded(seed: u64) -> Self {
         let mut seeds = ChaCha8Rng::seed_from_u64(seed);
-        let lanes = 0..Label::ALL.len() * OWNERS;
-        let lanes = lanes.map(|_| Xoshiro256PlusPlus::from_rng(&mut seeds)).collect();
-        Self::of_engine(Engine::Seeded(lanes))
+        let streams = 0..Label::ALL.len() * OWNERS;
+        let streams = streams.map(|_| Xoshiro256PlusPlus::from_rng(&mut seeds)).collect();
+        Self::of_engine(ChoiceEngine::Seeded(streams))
     }
 
     /// Creates a source that replays a choice log, and returns the default past the end of a
     /// stream.
     #[must_use]
-    pub fn recorded(recording: &Recording) -> Self {
+    pub fn recorded(recording: &ChoiceLog) -> Self {
         let picks = |choices: &Vec<Choice>| choices.iter().map(|choice| choice.picked).collect();
-        let lanes = recording.lanes().map(|(lane, choices)| (lane, (picks(choices), 0))).collect();
-        Self::of_engine(Engine::Recorded(lanes))
+        let streams =
+            recording.lanes().map(|(stream, choices)| (stream, (picks(choices), 0))).collect();
+        Self::of_engine(ChoiceEngine::Recorded(streams))
     }
 
     /// Creates a source that always returns 0, which gives a world without faults.
     #[must_use]
-    pub fn dull() -> Self {
-        Self::of_engine(Engine::Dull)
+    pub fn all_default() -> Self {
+        Self::of_engine(ChoiceEngine::AllDefault)
     }
 
-    fn of_engine(engine: Engine) -> Self {
+    fn of_engine(engine: ChoiceEngine) -> Self {
         Self { engine, recording: None, clamped: 0 }
     }
 
     /// Starts recording every choice.
     pub fn record(&mut self) {
-        self.recording = Some(Recording::default());
+        self.recording = Some(ChoiceLog::default());
     }
 
     /// Returns the choices recorded so far.
     #[must_use]
-    pub fn recording(&self) -> Option<&Recording> {
+    pub fn recording(&self) -> Option<&ChoiceLog> {
         self.recording.as_ref()
     }
 
     /// Stops recording and returns the choices recorded so far.
-    pub fn take_recording(&mut self) -> Option<Recording> {
+    pub fn take_recording(&mut self) -> Option<ChoiceLog> {
         self.recording.take()
     }
 
@@ -105,83 +106,83 @@ impl Source {
     }
 
     /// Returns a view of this source that draws from one owner's streams.
-    pub fn of(&mut self, owner: u16) -> Owned<'_> {
-        Owned { source: self, owner }
+    pub fn of(&mut self, owner: u16) -> OwnerChoices<'_> {
+        OwnerChoices { source: self, owner }
     }
 
-    fn draw(&mut self, lane: Lane, n: u32) -> u32 {
+    fn draw(&mut self, stream: ChoiceStream, n: u32) -> u32 {
         match &mut self.engine {
-            Engine::Seeded(lanes) => lanes[index(lane.0, lane.1)].random_range(0..n),
-            Engine::Recorded(lanes) => {
-                let Some((picks, next)) = lanes.get_mut(&lane) else { return 0 };
+            ChoiceEngine::Seeded(streams) => streams[index(stream.0, stream.1)].random_range(0..n),
+            ChoiceEngine::Recorded(streams) => {
+                let Some((picks, next)) = streams.get_mut(&stream) else { return 0 };
                 let Some(&picked) = picks.get(*next) else { return 0 };
                 *next += 1;
                 self.clamped += u64::from(picked >= n);
                 picked.min(n - 1)
             }
-            Engine::Dull => 0,
+            ChoiceEngine::AllDefault => 0,
         }
     }
 
     /// Uses `picked` instead of drawing, and records it in the world's stream.
     pub fn decide(&mut self, label: Label, n: u32, picked: u32) -> u32 {
-        self.keep((label, 0), n, picked)
+        self.record_pick((label, 0), n, picked)
     }
 
-    fn keep(&mut self, lane: Lane, n: u32, picked: u32) -> u32 {
+    fn record_pick(&mut self, stream: ChoiceStream, n: u32, picked: u32) -> u32 {
         if let Some(recording) = &mut self.recording {
-            recording.push(lane, Choice { n, picked });
+            recording.push(stream, Choice { n, picked });
         }
         picked
     }
 
-    fn pick(&mut self, lane: Lane, n: u32) -> u32 {
+    fn pick(&mut self, stream: ChoiceStream, n: u32) -> u32 {
         if n <= 1 {
             return 0;
         }
-        let picked = self.draw(lane, n);
-        self.keep(lane, n, picked)
+        let picked = self.draw(stream, n);
+        self.record_pick(stream, n, picked)
     }
 
     /// Decides whether a fault fires. The result is recorded as a binary choice, so that the choice
     /// log shows where faults fired.
-    fn strikes(&mut self, lane: Lane, rate: u32) -> bool {
+    fn fires(&mut self, stream: ChoiceStream, rate: u32) -> bool {
         if rate == 0 {
             return false;
         }
-        let struck = if matches!(self.engine, Engine::Seeded(_)) {
-            self.draw(lane, 10_000) >= 10_000 - rate.min(10_000)
+        let fired = if matches!(self.engine, ChoiceEngine::Seeded(_)) {
+            self.draw(stream, 10_000) >= 10_000 - rate.min(10_000)
         } else {
-            self.draw(lane, 2) == 1
+            self.draw(stream, 2) == 1
         };
-        self.keep(lane, 2, struck.into()) == 1
+        self.record_pick(stream, 2, fired.into()) == 1
     }
 }
 
-impl Choices for Source {
+impl Choices for ChoiceSource {
     fn below(&mut self, label: Label, n: u32) -> u32 {
         self.pick((label, 0), n)
     }
 
     fn chance(&mut self, label: Label, rate: u32) -> bool {
-        self.strikes((label, 0), rate)
+        self.fires((label, 0), rate)
     }
 }
 
 /// A source restricted to the streams of one owner.
 #[derive(Debug)]
-pub struct Owned<'s> {
-    source: &'s mut Source,
+pub struct OwnerChoices<'s> {
+    source: &'s mut ChoiceSource,
     owner: u16,
 }
 
-impl Choices for Owned<'_> {
+impl Choices for OwnerChoices<'_> {
     fn below(&mut self, label: Label, n: u32) -> u32 {
         self.source.pick((label, self.owner), n)
     }
 
     fn chance(&mut self, label: Label, rate: u32) -> bool {
-        self.source.strikes((label, self.owner), rate)
+        self.source.fires((label, self.owner), rate)
     }
 }
 
@@ -191,7 +192,7 @@ mod tests {
 
     #[test]
     fn same_seed_gives_same_choices() {
-        let (mut a, mut b) = (Source::seeded(7), Source::seeded(7));
+        let (mut a, mut b) = (ChoiceSource::seeded(7), ChoiceSource::seeded(7));
         for _ in 0..1_000 {
             assert_eq!(a.below(Label::Latency, 1_000), b.below(Label::Latency, 1_000));
         }
@@ -199,7 +200,7 @@ mod tests {
 
     #[test]
     fn draw_in_one_stream_does_not_affect_others() {
-        let (mut a, mut b) = (Source::seeded(7), Source::seeded(7));
+        let (mut a, mut b) = (ChoiceSource::seeded(7), ChoiceSource::seeded(7));
         b.below(Label::WriteFails, 10);
         b.of(1).below(Label::Think, 10);
         assert_eq!(a.below(Label::Think, u32::MAX), b.below(Label::Think, u32::MAX));
@@ -208,7 +209,7 @@ mod tests {
 
     #[test]
     fn seeded_picks_are_uniformly_distributed() {
-        let mut source = Source::seeded(3);
+        let mut source = ChoiceSource::seeded(3);
         let mut hits = [0_u32; 10];
         for _ in 0..10_000 {
             hits[source.below(Label::Count, 10) as usize] += 1;
@@ -218,10 +219,10 @@ mod tests {
 
     #[test]
     fn replay_returns_recorded_choices_then_defaults() {
-        let mut seeded = Source::seeded(9);
+        let mut seeded = ChoiceSource::seeded(9);
         seeded.record();
         let drawn: Vec<u32> = (0..10).map(|_| seeded.below(Label::Count, 100)).collect();
-        let mut replay = Source::recorded(seeded.recording().expect("recording is on"));
+        let mut replay = ChoiceSource::recorded(seeded.recording().expect("recording is on"));
         let replayed: Vec<u32> = (0..10).map(|_| replay.below(Label::Count, 100)).collect();
         assert_eq!(drawn, replayed);
         assert_eq!(replay.below(Label::Count, 100), 0);
@@ -230,20 +231,20 @@ mod tests {
 
     #[test]
     fn choice_log_records_whether_a_fault_fired() {
-        let mut seeded = Source::seeded(1);
+        let mut seeded = ChoiceSource::seeded(1);
         seeded.record();
-        let struck: Vec<bool> = (0..200).map(|_| seeded.chance(Label::WriteFails, 3_000)).collect();
-        assert!(struck.contains(&true) && struck.contains(&false));
-        let mut replay = Source::recorded(seeded.recording().expect("recording is on"));
+        let fired: Vec<bool> = (0..200).map(|_| seeded.chance(Label::WriteFails, 3_000)).collect();
+        assert!(fired.contains(&true) && fired.contains(&false));
+        let mut replay = ChoiceSource::recorded(seeded.recording().expect("recording is on"));
         let again: Vec<bool> = (0..200).map(|_| replay.chance(Label::WriteFails, 1)).collect();
-        assert_eq!(struck, again);
+        assert_eq!(fired, again);
     }
 
     #[test]
     fn out_of_range_pick_is_clamped_and_counted() {
-        let mut recording = Recording::default();
+        let mut recording = ChoiceLog::default();
         recording.push((Label::Count, 0), Choice { n: 9, picked: 5 });
-        let mut replay = Source::recorded(&recording);
+        let mut replay = ChoiceSource::recorded(&recording);
         assert_eq!(replay.below(Label::Count, 3), 2);
         assert_eq!(replay.clamped(), 1);
     }

@@ -12,44 +12,44 @@ use verdict_core::io::ConnId;
 use verdict_core::types::TopicId;
 use verdict_core::wire::{ProduceRequest, ProduceTopic, Request, Response};
 
-use super::records::{Writer, batch, padded, screened};
+use super::records::{BatchProducer, batch, padded, validated};
 use super::requests::{self as ask, text};
-use super::session::Session;
+use super::session::ClientSession;
 use super::{SIDE_TOPIC, TOPIC};
 use crate::choices::{Choices, Label};
-use crate::history::{ClientId, Event, Outcome, Part};
+use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
 use crate::world::Env;
 
 /// The purpose of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum AdminCall {
     /// Produces a record that must be rejected.
-    Refused(u64),
+    InvalidRecord(u64),
     /// Restores the original level of `transaction.version`.
-    LevelBack,
+    RestoreLevel,
     Other,
 }
 
 /// A simulated admin client.
 #[derive(Clone, Debug)]
-pub struct Admin {
+pub struct AdminClient {
     client: ClientId,
-    parts: Part,
+    parts: PartitionNumber,
     /// Whether it deletes records from the main topic.
     trims: bool,
     /// Whether it frequently deletes records up to the high watermark.
     trims_often: bool,
     /// The initial level of `transaction.version`, if this client changes it.
-    home_level: Option<i16>,
+    initial_level: Option<i16>,
     /// Whether it commits offsets for many groups with long names.
-    pub(crate) speaks_for_many: bool,
+    pub(crate) uses_many_groups: bool,
     /// The next sequence number, if it produces idempotently. Not reset when the topic is
     /// recreated.
     sequence: i32,
     /// The upgrade type of the request that restores the level. Apache Kafka distinguishes upgrades
     /// from downgrades.
     upgrade_type: i8,
-    session: Session<Kind>,
+    session: ClientSession<AdminCall>,
     next_us: u64,
     done: bool,
 }
@@ -66,18 +66,18 @@ const DOWNGRADE: i8 = 3;
 /// One day in milliseconds, used to build timestamps that are too far in the future.
 const DAY_MS: i64 = 86_400_000;
 
-impl Admin {
+impl AdminClient {
     /// Creates an admin client for a main topic with `parts` partitions.
     #[must_use]
-    pub fn new(client: ClientId, parts: Part, trims: bool) -> Self {
-        let session = Session::new(client, 1);
+    pub fn new(client: ClientId, parts: PartitionNumber, trims: bool) -> Self {
+        let session = ClientSession::new(client, 1);
         Self {
             client,
             parts,
             trims,
             trims_often: false,
-            home_level: None,
-            speaks_for_many: false,
+            initial_level: None,
+            uses_many_groups: false,
             sequence: 0,
             upgrade_type: UPGRADE,
             session,
@@ -96,15 +96,15 @@ impl Admin {
     /// Makes the client change `transaction.version` during the run and restore the given level at
     /// the end.
     #[must_use]
-    pub const fn moving_levels(mut self, home: i16) -> Self {
-        self.home_level = Some(home);
+    pub const fn with_txn_version_changes(mut self, home: i16) -> Self {
+        self.initial_level = Some(home);
         self
     }
 
     /// Returns whether the client changes `transaction.version`. If so, the other clients cannot
     /// finish until it has restored the level.
-    pub(crate) const fn moves_levels(&self) -> bool {
-        self.home_level.is_some()
+    pub(crate) const fn changes_txn_version(&self) -> bool {
+        self.initial_level.is_some()
     }
 
     pub(super) const fn is_done(&self) -> bool {
@@ -112,111 +112,124 @@ impl Admin {
     }
 
     pub(super) fn waits_for(&self) -> String {
-        format!("its last request, or the return to transaction.version {:?}", self.home_level)
+        format!("its last request, or the return to transaction.version {:?}", self.initial_level)
     }
 
     pub(super) fn heal(&mut self, env: &mut Env) {
         self.done = true;
-        if self.home_level.is_some() {
+        if self.initial_level.is_some() {
             self.done = false;
             self.session.abandon(env);
-            self.move_back(env);
+            self.restore_level(env);
         }
     }
 
-    fn move_back(&mut self, env: &mut Env) {
-        let Some(level) = self.home_level else { return };
+    fn restore_level(&mut self, env: &mut Env) {
+        let Some(level) = self.initial_level else { return };
         env.note_level(level);
         let request = update_level(level, self.upgrade_type);
-        self.session.call(env, Kind::LevelBack, 2, request);
+        self.session.call(env, AdminCall::RestoreLevel, 2, request);
     }
 
     /// Simulates a crash of the client. The next instance continues the workload.
     pub(super) fn lose_power(&mut self, env: &mut Env) {
         for call in self.session.abandon(env) {
             match call.kind {
-                Kind::Refused(app) => self.was_refused(env, app),
-                Kind::LevelBack => self.move_back(env),
-                Kind::Other => {}
+                AdminCall::InvalidRecord(app) => self.record_rejected(env, app),
+                AdminCall::RestoreLevel => self.restore_level(env),
+                AdminCall::Other => {}
             }
         }
-        self.rest(env);
+        self.schedule_next(env);
     }
 
     pub(super) fn wake(&mut self, env: &mut Env) {
         match self.session.wake(env).map(|call| call.kind) {
-            Some(Kind::Refused(app)) => self.was_refused(env, app),
-            Some(Kind::LevelBack) => self.move_back(env),
-            Some(Kind::Other) | None => {}
+            Some(AdminCall::InvalidRecord(app)) => self.record_rejected(env, app),
+            Some(AdminCall::RestoreLevel) => self.restore_level(env),
+            Some(AdminCall::Other) | None => {}
         }
         if self.done || !self.session.is_idle() || env.now_us < self.next_us {
             return;
         }
-        self.act(env);
+        self.send_random_request(env);
     }
 
-    pub(super) fn cut(&mut self, env: &mut Env, conn: ConnId) {
-        self.session.cut(env, conn);
+    pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.session.on_disconnect(env, conn);
     }
 
-    pub(super) fn answer(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
+    pub(super) fn on_response(
+        &mut self,
+        env: &mut Env,
+        conn: ConnId,
+        corr: u32,
+        response: Response,
+    ) {
         let Some((_, call)) = self.session.take(conn, corr) else { return };
-        if call.kind == Kind::LevelBack {
+        if call.kind == AdminCall::RestoreLevel {
             self.done = super::code_of(&response) == super::codes::NONE;
             self.upgrade_type = if self.upgrade_type == UPGRADE { DOWNGRADE } else { UPGRADE };
             if !self.done {
-                self.move_back(env);
+                self.restore_level(env);
             }
             return;
         }
-        if let Kind::Refused(app) = call.kind {
+        if let AdminCall::InvalidRecord(app) = call.kind {
             if super::code_of(&response) == super::codes::NONE {
                 // The record is reported as failed anyway, so the oracles will flag it in the log.
-                env.say(self.client, || {
+                env.trace_line(self.client, || {
                     "the broker accepted a record that it should have rejected".to_owned()
                 });
             }
-            self.was_refused(env, app);
+            self.record_rejected(env, app);
         }
-        self.rest(env);
+        self.schedule_next(env);
     }
 
-    fn was_refused(&self, env: &mut Env, app: u64) {
-        let outcome = Outcome::Failed;
+    fn record_rejected(&self, env: &mut Env, app: u64) {
+        let outcome = OpOutcome::Failed;
         env.note(self.client, Event::SendEnded { app, outcome, offset: None });
     }
 
-    fn rest(&mut self, env: &mut Env) {
+    fn schedule_next(&mut self, env: &mut Env) {
         self.next_us =
             env.now_us + env.choices.of(self.client).between(Label::Think, 5, 400) * 1_000;
         env.wake(self.client, self.next_us);
     }
 
-    fn act(&mut self, env: &mut Env) {
-        if self.moves_levels() && env.choices.of(self.client).below(Label::Operation, 8) == 7 {
+    fn send_random_request(&mut self, env: &mut Env) {
+        if self.changes_txn_version() && env.choices.of(self.client).below(Label::Operation, 8) == 7
+        {
             let level = env.choices.of(self.client).below(Label::Target, 3) as i16;
             env.note_level(level);
             let kind = [UPGRADE, DOWNGRADE];
             let kind = kind[env.choices.of(self.client).below(Label::Decision, 2) as usize];
-            return self.session.call(env, Kind::Other, 2, update_level(level, kind));
+            return self.session.call(env, AdminCall::Other, 2, update_level(level, kind));
         }
-        let part = env.choices.of(self.client).below(Label::Target, u32::from(self.parts)) as Part;
+        let part = env.choices.of(self.client).below(Label::Target, u32::from(self.parts))
+            as PartitionNumber;
         if self.trims_often && env.choices.of(self.client).below(Label::Decision, 3) == 2 {
-            return self.session.call(env, Kind::Other, 2, delete_records(TOPIC, part, -1));
+            return self.session.call(env, AdminCall::Other, 2, delete_records(TOPIC, part, -1));
         }
-        if self.speaks_for_many && env.choices.of(self.client).below(Label::Decision, 2) == 1 {
+        if self.uses_many_groups && env.choices.of(self.client).below(Label::Decision, 2) == 1 {
             let group = env.choices.of(self.client).below(Label::Target, 8);
             // Offsets of even groups expire soon. The others are deleted with the topic.
             let retention_ms = if group.is_multiple_of(2) { 1_500 } else { -1 };
             let group = format!("gm{group}{}", "x".repeat(LONG_NAME_BYTES));
-            return self.session.call(env, Kind::Other, 4, offset_commit(&group, 0, retention_ms));
+            return self.session.call(
+                env,
+                AdminCall::Other,
+                4,
+                offset_commit(&group, 0, retention_ms),
+            );
         }
         let (version, request) = match env.choices.of(self.client).below(Label::Operation, 14) {
             0..=2 => (7, create_side_topic()),
             3 => (5, delete_side_topic()),
-            4 | 5 => (9, self.fill(env, -1)),
-            6 => return self.fill_and_forget(env),
-            7 => return self.break_the_clock(env, part),
+            4 | 5 => (9, self.side_produce_request(env, -1)),
+            6 => return self.produce_without_acks(env),
+            7 => return self.produce_future_timestamp(env, part),
             8 => {
                 let back_ms = i64::from(env.choices.of(self.client).below(Label::Count, 30_000));
                 (7, list_offsets(TOPIC, part, env.wall_ms() - back_ms))
@@ -231,15 +244,16 @@ impl Admin {
             12 => (4, offset_commit("gx", 0, 500)),
             _ => (8, offset_commit("gu", 1, -2)),
         };
-        self.session.call(env, Kind::Other, version, request);
+        self.session.call(env, AdminCall::Other, version, request);
     }
 
     /// Builds a Produce request with a record for every partition of the side topic.
-    fn fill(&mut self, env: &mut Env, acks: i16) -> Request {
-        let mut writer = Writer { pid: -1, epoch: -1, sequence: -1, transactional: false };
+    fn side_produce_request(&mut self, env: &mut Env, acks: i16) -> Request {
+        let mut writer = BatchProducer { pid: -1, epoch: -1, sequence: -1, transactional: false };
         let mut at_ms = env.wall_ms();
-        if self.speaks_for_many {
-            writer = Writer { pid: PID, epoch: 0, sequence: self.sequence, transactional: false };
+        if self.uses_many_groups {
+            writer =
+                BatchProducer { pid: PID, epoch: 0, sequence: self.sequence, transactional: false };
             self.sequence += 1;
             // Occasionally use a timestamp that is rejected, possibly in the very first batch.
             at_ms +=
@@ -248,7 +262,7 @@ impl Admin {
         let size = [20, 1_500, 6_000][env.choices.of(self.client).below(Label::Count, 3) as usize];
         let partitions = (0..SIDE_PARTS).map(|part| {
             let records = padded(writer, at_ms, &[0], size);
-            (part, screened(records, 9))
+            (part, validated(records, 9))
         });
         Request::Produce(ProduceRequest {
             transactional_id: None,
@@ -263,20 +277,25 @@ impl Admin {
     }
 
     /// Produces to the side topic with `acks=0`, so there is no response.
-    fn fill_and_forget(&mut self, env: &mut Env) {
-        let request = self.fill(env, 0);
-        env.send_aside(self.client, 9, request, 0);
-        self.rest(env);
+    fn produce_without_acks(&mut self, env: &mut Env) {
+        let request = self.side_produce_request(env, 0);
+        env.send_detached(self.client, 9, request, 0);
+        self.schedule_next(env);
     }
 
     /// Produces a record with a timestamp two days in the future to the main topic.
-    fn break_the_clock(&mut self, env: &mut Env, part: Part) {
+    fn produce_future_timestamp(&mut self, env: &mut Env, part: PartitionNumber) {
         let app = env.next_app();
-        let writer = Writer { pid: -1, epoch: -1, sequence: -1, transactional: false };
-        let records = screened(batch(writer, env.wall_ms() + 2 * DAY_MS, &[app]), 9);
+        let writer = BatchProducer { pid: -1, epoch: -1, sequence: -1, transactional: false };
+        let records = validated(batch(writer, env.wall_ms() + 2 * DAY_MS, &[app]), 9);
         let (pid, epoch, sequence) = (-1, -1, -1);
         env.note(self.client, Event::Sent { app, part, txn: None, pid, epoch, sequence });
-        self.session.call(env, Kind::Refused(app), 9, ask::produce(None, part, records, 5_000));
+        self.session.call(
+            env,
+            AdminCall::InvalidRecord(app),
+            9,
+            ask::produce(None, part, records, 5_000),
+        );
     }
 }
 
@@ -327,16 +346,21 @@ fn delete_side_topic() -> Request {
 
 /// Builds a `read_uncommitted` ListOffsets request. A `timestamp_ms` of -2 requests the earliest
 /// offset.
-pub(crate) fn list_offsets(topic: &str, part: Part, timestamp_ms: i64) -> Request {
+pub(crate) fn list_offsets(topic: &str, part: PartitionNumber, timestamp_ms: i64) -> Request {
     list(topic, part, timestamp_ms, false)
 }
 
 /// Builds a ListOffsets request for the latest offset at the given isolation level.
-pub(super) fn list_end(topic: &str, part: Part, committed: bool) -> Request {
+pub(super) fn list_end(topic: &str, part: PartitionNumber, committed: bool) -> Request {
     list(topic, part, -1, committed)
 }
 
-pub(crate) fn list(topic: &str, part: Part, timestamp_ms: i64, committed: bool) -> Request {
+pub(crate) fn list(
+    topic: &str,
+    part: PartitionNumber,
+    timestamp_ms: i64,
+    committed: bool,
+) -> Request {
     let partition = k::list_offsets_request::ListOffsetsPartition {
         partition_index: i32::from(part),
         current_leader_epoch: -1,
@@ -357,7 +381,7 @@ pub(crate) fn list(topic: &str, part: Part, timestamp_ms: i64, committed: bool) 
 }
 
 /// Builds a DeleteRecords request. An `offset` of -1 deletes up to the high watermark.
-pub(crate) fn delete_records(topic: &str, part: Part, offset: i64) -> Request {
+pub(crate) fn delete_records(topic: &str, part: PartitionNumber, offset: i64) -> Request {
     let partition = k::delete_records_request::DeleteRecordsPartition {
         partition_index: i32::from(part),
         offset,

@@ -13,48 +13,48 @@ use super::admin::list_offsets;
 use super::code_of;
 use super::codes::{NONE, NOT_CONTROLLER, OFFSET_OUT_OF_RANGE, TOPIC_ALREADY_EXISTS};
 use super::fetching::{fetch, read_fetch};
-use super::leader_epochs::{epoch_ends, told};
+use super::leader_epochs::{epoch_end_events, epoch_ends};
 use super::requests::{
     create_topic, fetched_offset, find_coordinator, listed_offset, offset_commit, offset_fetch,
 };
-use super::session::Session;
-use crate::history::{ClientId, Event, Outcome, Part};
+use super::session::ClientSession;
+use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
 use crate::world::Env;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum AuditStage {
     Create,
     /// Finds the group's coordinator, which also creates the offsets topic.
     Find {
         group: u16,
     },
     /// Commits a first offset for the group that has members, so that the group is never deleted.
-    Anchor {
+    CommitFirstOffset {
         group: u16,
     },
     Idle,
     /// Looks up the log start offset.
     Earliest {
-        part: Part,
+        part: PartitionNumber,
         committed: bool,
     },
     /// Reads the whole partition once the LSO equals the high watermark.
     Read {
-        part: Part,
+        part: PartitionNumber,
         committed: bool,
         from: i64,
     },
     Offsets {
         group: u16,
-        part: Part,
+        part: PartitionNumber,
     },
     /// Looks up the end offset of each leader epoch that was read.
     Epochs {
-        part: Part,
+        part: PartitionNumber,
     },
     /// Looks up the log start offset again, because it may have advanced since the read.
     Start {
-        part: Part,
+        part: PartitionNumber,
     },
     Done,
 }
@@ -63,17 +63,17 @@ enum Stage {
 #[derive(Clone, Debug)]
 pub struct Auditor {
     client: ClientId,
-    parts: Part,
+    parts: PartitionNumber,
     groups: u16,
     /// Whether the last group has members.
     pipeline: bool,
     /// Whether group coordinators are looked up only at the end. The first client that needs the
     /// offsets topic then creates it.
-    finds_late: bool,
-    session: Session<Stage>,
-    stage: Stage,
+    late_groups: bool,
+    session: ClientSession<AuditStage>,
+    stage: AuditStage,
     next_us: u64,
-    seen: String,
+    status: String,
     /// The end offset of each partition, as read so far.
     ends: Vec<i64>,
     /// The leader epochs of each partition's batches, as read so far.
@@ -87,17 +87,17 @@ const MAX_BYTES: i32 = 1 << 20;
 impl Auditor {
     /// Creates an auditor for the given numbers of partitions and groups.
     #[must_use]
-    pub fn new(client: ClientId, parts: Part, groups: u16) -> Self {
+    pub fn new(client: ClientId, parts: PartitionNumber, groups: u16) -> Self {
         Self {
             client,
             parts,
             groups,
             pipeline: false,
-            finds_late: false,
-            session: Session::new(client, 1),
-            stage: Stage::Create,
+            late_groups: false,
+            session: ClientSession::new(client, 1),
+            stage: AuditStage::Create,
             next_us: 0,
-            seen: String::new(),
+            status: String::new(),
             ends: vec![0; usize::from(parts)],
             epochs: vec![Vec::new(); usize::from(parts)],
             epoch_ends: None,
@@ -114,13 +114,13 @@ impl Auditor {
     /// Sets whether the offsets topic is left to be created by the first client that needs it.
     #[must_use]
     pub const fn with_late_groups(mut self, late: bool) -> Self {
-        self.finds_late = late;
+        self.late_groups = late;
         self
     }
 
     /// Starts the final read.
     pub fn audit(&mut self, env: &mut Env) {
-        self.stage = Stage::Earliest { part: 0, committed: true };
+        self.stage = AuditStage::Earliest { part: 0, committed: true };
         env.wake(self.client, env.now_us);
     }
 
@@ -131,19 +131,19 @@ impl Auditor {
     }
 
     pub(super) fn is_done(&self) -> bool {
-        self.stage == Stage::Done
+        self.stage == AuditStage::Done
     }
 
     pub(super) fn waits_for(&self) -> String {
-        format!("{:?}: {}", self.stage, self.seen)
+        format!("{:?}: {}", self.stage, self.status)
     }
 
     /// Resends the current request after a power loss. Setup starts over, because the topic may
     /// have been lost.
     pub(super) fn lose_power(&mut self, env: &mut Env) {
         self.session.abandon(env);
-        if let Stage::Find { .. } | Stage::Anchor { .. } = self.stage {
-            self.stage = Stage::Create;
+        if let AuditStage::Find { .. } | AuditStage::CommitFirstOffset { .. } = self.stage {
+            self.stage = AuditStage::Create;
         }
         env.wake(self.client, env.now_us.max(self.next_us));
     }
@@ -155,129 +155,141 @@ impl Auditor {
         }
         let stage = self.stage;
         match stage {
-            Stage::Create => {
+            AuditStage::Create => {
                 let request = create_topic(i32::from(self.parts), env.has_bucket());
                 self.session.call(env, stage, 7, request);
             }
-            Stage::Find { group } => {
+            AuditStage::Find { group } => {
                 self.session.call(env, stage, 4, find_coordinator(&format!("g{group}"), 0));
             }
-            Stage::Anchor { group } => {
+            AuditStage::CommitFirstOffset { group } => {
                 let event =
                     Event::OffsetAsked { group, part: 0, offset: 0, txn: None, owner: None };
                 env.note(self.client, event);
                 self.session.call(env, stage, 8, offset_commit(&format!("g{group}"), 0, 0));
             }
-            Stage::Earliest { part, .. } | Stage::Start { part } => {
+            AuditStage::Earliest { part, .. } | AuditStage::Start { part } => {
                 self.session.call(env, stage, 7, list_offsets(TOPIC, part, -2));
             }
-            Stage::Read { part, committed, from } => {
+            AuditStage::Read { part, committed, from } => {
                 self.session.call(env, stage, 12, fetch(part, from, committed, 0, MAX_BYTES));
             }
-            Stage::Offsets { group, part } => {
+            AuditStage::Offsets { group, part } => {
                 let request = offset_fetch(&format!("g{group}"), part, true);
                 self.session.call(env, stage, 8, request);
             }
-            Stage::Epochs { part } => {
+            AuditStage::Epochs { part } => {
                 let request = epoch_ends(part, &self.epochs[usize::from(part)]);
                 self.session.call(env, stage, 4, request);
             }
-            Stage::Idle | Stage::Done => {}
+            AuditStage::Idle | AuditStage::Done => {}
         }
     }
 
-    pub(super) fn cut(&mut self, env: &mut Env, conn: ConnId) {
-        self.session.cut(env, conn);
+    pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.session.on_disconnect(env, conn);
     }
 
-    pub(super) fn answer(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
-        let Some((place, call)) = self.session.take(conn, corr) else { return };
+    pub(super) fn on_response(
+        &mut self,
+        env: &mut Env,
+        conn: ConnId,
+        corr: u32,
+        response: Response,
+    ) {
+        let Some((index, call)) = self.session.take(conn, corr) else { return };
         let code = code_of(&response);
-        if let (Stage::Read { part, committed, .. }, OFFSET_OUT_OF_RANGE) = (call.kind, code) {
-            self.stage = Stage::Earliest { part, committed };
+        if let (AuditStage::Read { part, committed, .. }, OFFSET_OUT_OF_RANGE) = (call.kind, code) {
+            self.stage = AuditStage::Earliest { part, committed };
             return self.wake(env);
         }
         let exists = matches!(code, TOPIC_ALREADY_EXISTS | NOT_CONTROLLER);
-        if code != NONE && !(call.kind == Stage::Create && exists) {
-            self.seen = format!("error code {code}");
-            return self.session.retry(env, place, call);
+        if code != NONE && !(call.kind == AuditStage::Create && exists) {
+            self.status = format!("error code {code}");
+            return self.session.retry(env, index, call);
         }
         match call.kind {
-            Stage::Create | Stage::Find { .. } => {
-                let created = call.kind == Stage::Create;
-                let next = if let Stage::Find { group } = call.kind { group + 1 } else { 0 };
-                if next < self.groups && !(created && self.finds_late) {
-                    self.stage = Stage::Find { group: next };
-                } else if self.finds_late && !created {
-                    self.stage = Stage::Offsets { group: 0, part: 0 };
+            AuditStage::Create | AuditStage::Find { .. } => {
+                let created = call.kind == AuditStage::Create;
+                let next = if let AuditStage::Find { group } = call.kind { group + 1 } else { 0 };
+                if next < self.groups && !(created && self.late_groups) {
+                    self.stage = AuditStage::Find { group: next };
+                } else if self.late_groups && !created {
+                    self.stage = AuditStage::Offsets { group: 0, part: 0 };
                 } else if self.pipeline {
-                    self.stage = Stage::Anchor { group: next - 1 };
+                    self.stage = AuditStage::CommitFirstOffset { group: next - 1 };
                 } else {
-                    self.stage = Stage::Idle;
-                    env.topic_is_there();
+                    self.stage = AuditStage::Idle;
+                    env.topic_created();
                 }
             }
-            Stage::Anchor { group } => {
-                let (part, offset, outcome) = (0, 0, Outcome::Ok);
+            AuditStage::CommitFirstOffset { group } => {
+                let (part, offset, outcome) = (0, 0, OpOutcome::Ok);
                 env.note(self.client, Event::OffsetEnded { group, part, offset, outcome });
-                self.stage = Stage::Idle;
-                env.topic_is_there();
+                self.stage = AuditStage::Idle;
+                env.topic_created();
             }
-            Stage::Earliest { part, committed } => {
+            AuditStage::Earliest { part, committed } => {
                 let from = listed_offset(&response).unwrap_or(0).max(0);
                 self.epochs[usize::from(part)].clear();
-                self.stage = Stage::Read { part, committed, from };
+                self.stage = AuditStage::Read { part, committed, from };
             }
-            Stage::Read { part, committed, from } => {
+            AuditStage::Read { part, committed, from } => {
                 self.read(env, &response, (part, from, committed), call.asked_us);
             }
-            Stage::Offsets { group, part } => {
+            AuditStage::Offsets { group, part } => {
                 let offset = fetched_offset(&response).unwrap_or(-1);
                 let asked_us = call.asked_us;
                 let seen = Event::OffsetSeen { group, part, offset, asked_us, is_final: true };
                 env.note(self.client, seen);
                 self.stage = if part + 1 < self.parts {
-                    Stage::Offsets { group, part: part + 1 }
+                    AuditStage::Offsets { group, part: part + 1 }
                 } else if group + 1 < self.groups {
-                    Stage::Offsets { group: group + 1, part: 0 }
+                    AuditStage::Offsets { group: group + 1, part: 0 }
                 } else {
                     self.epochs_from(0)
                 };
             }
-            Stage::Epochs { part } => {
+            AuditStage::Epochs { part } => {
                 self.epoch_ends = Some(Box::new(response));
-                self.stage = Stage::Start { part };
+                self.stage = AuditStage::Start { part };
             }
-            Stage::Start { part } => {
+            AuditStage::Start { part } => {
                 let start = listed_offset(&response).unwrap_or(0);
                 let epochs = std::mem::take(&mut self.epochs[usize::from(part)]);
                 if let Some(ends) = self.epoch_ends.take() {
-                    let all = told(&ends, part, &epochs, start);
+                    let all = epoch_end_events(&ends, part, &epochs, start);
                     all.for_each(|event| env.note(self.client, event));
                 }
                 self.stage = self.epochs_from(part + 1);
             }
-            Stage::Idle | Stage::Done => {}
+            AuditStage::Idle | AuditStage::Done => {}
         }
         self.wake(env);
     }
 
-    fn read(&mut self, env: &mut Env, response: &Response, key: (Part, i64, bool), asked_us: u64) {
+    fn read(
+        &mut self,
+        env: &mut Env,
+        response: &Response,
+        key: (PartitionNumber, i64, bool),
+        asked_us: u64,
+    ) {
         let (part, from, committed) = key;
         let Ok(Some(mut fetched)) = read_fetch(response, key, asked_us) else {
-            self.seen = "malformed Fetch response".to_owned();
+            self.status = "malformed Fetch response".to_owned();
             self.next_us = env.now_us + 500_000;
             return env.wake(self.client, self.next_us);
         };
         let (stable, watermark) = (fetched.last_stable, fetched.high_watermark);
         if stable < watermark {
-            self.seen =
+            self.status =
                 format!("partition {part} has LSO {stable} below high watermark {watermark}");
             self.next_us = env.now_us + 250_000;
             return env.wake(self.client, self.next_us);
         }
         let end = fetched.batches.last().map_or(from, |batch| batch.last + 1);
-        self.seen = format!("partition {part} read up to offset {end} of {watermark}");
+        self.status = format!("partition {part} read up to offset {end} of {watermark}");
         fetched.is_final = true;
         let epochs = &mut self.epochs[usize::from(part)];
         epochs.extend(fetched.batches.iter().map(|batch| batch.leader_epoch));
@@ -287,24 +299,24 @@ impl Auditor {
         }
         env.note(self.client, Event::Fetched(Box::new(fetched)));
         self.stage = if end < watermark {
-            Stage::Read { part, committed, from: end }
+            AuditStage::Read { part, committed, from: end }
         } else if committed {
-            Stage::Earliest { part, committed: false }
+            AuditStage::Earliest { part, committed: false }
         } else if part + 1 < self.parts {
-            Stage::Earliest { part: part + 1, committed: true }
-        } else if self.groups > 0 && self.finds_late {
-            Stage::Find { group: 0 }
+            AuditStage::Earliest { part: part + 1, committed: true }
+        } else if self.groups > 0 && self.late_groups {
+            AuditStage::Find { group: 0 }
         } else if self.groups > 0 {
-            Stage::Offsets { group: 0, part: 0 }
+            AuditStage::Offsets { group: 0, part: 0 }
         } else {
             self.epochs_from(0)
         };
     }
 
     /// Returns the stage that queries the next partition with leader epochs, starting at `part`.
-    fn epochs_from(&self, part: Part) -> Stage {
+    fn epochs_from(&self, part: PartitionNumber) -> AuditStage {
         let mut parts = (part..).zip(self.epochs.iter().skip(usize::from(part)));
         let next = parts.find(|(_, epochs)| !epochs.is_empty());
-        next.map_or(Stage::Done, |(part, _)| Stage::Epochs { part })
+        next.map_or(AuditStage::Done, |(part, _)| AuditStage::Epochs { part })
     }
 }

@@ -32,13 +32,13 @@ pub(super) const STALE_MEMBER_EPOCH: i16 = 113;
 /// NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS_AFTER_APPEND and KAFKA_STORAGE_ERROR (data written
 /// before a failed sync may reappear after a restart). In a cluster NOT_LEADER_OR_FOLLOWER is
 /// included, because the store may have applied a write whose result the old leader never received.
-pub(super) const fn leaves_open(env: &Env, code: i16) -> bool {
+pub(super) const fn is_outcome_unknown(env: &Env, code: i16) -> bool {
     (env.is_cluster() && code == 6) || matches!(code, 7 | 13 | 15 | 16 | 19 | 20 | 56)
 }
 
 /// The type of request that returned the error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Asked {
+pub(super) enum ProducerApi {
     Produce,
     InitProducerId,
     AddToTxn,
@@ -49,7 +49,7 @@ pub(super) enum Asked {
 
 /// The client's reaction to an error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reaction {
+pub(super) enum ErrorReaction {
     Done,
     Retry,
     /// The transaction must be aborted, but the producer can continue.
@@ -59,9 +59,9 @@ pub(super) enum Reaction {
 }
 
 /// Returns the reaction to an error code.
-pub(super) fn react(asked: Asked, code: i16) -> Reaction {
+pub(super) fn react(api: ProducerApi, code: i16) -> ErrorReaction {
     match code {
-        NONE => Reaction::Done,
+        NONE => ErrorReaction::Done,
         // CORRUPT_MESSAGE, UNKNOWN_TOPIC_OR_PARTITION, LEADER_NOT_AVAILABLE,
         // NOT_LEADER_OR_FOLLOWER, REQUEST_TIMED_OUT, NETWORK_EXCEPTION,
         // COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR,
@@ -81,16 +81,16 @@ pub(super) fn react(asked: Asked, code: i16) -> Reaction {
         | 51
         | 56
         | UNSTABLE_OFFSET_COMMIT
-        | 100 => Reaction::Retry,
+        | 100 => ErrorReaction::Retry,
         // TRANSACTION_ABORTABLE.
-        120 => Reaction::Abort,
+        120 => ErrorReaction::Abort,
         // INVALID_PRODUCER_ID_MAPPING and PRODUCER_FENCED are fatal for every request type.
-        49 | 90 => Reaction::Fatal,
-        _ if asked == Asked::Produce => Reaction::Abort,
+        49 | 90 => ErrorReaction::Fatal,
+        _ if api == ProducerApi::Produce => ErrorReaction::Abort,
         // OPERATION_NOT_ATTEMPTED and UNKNOWN_PRODUCER_ID.
-        55 | 59 if asked == Asked::AddToTxn => Reaction::Abort,
+        55 | 59 if api == ProducerApi::AddToTxn => ErrorReaction::Abort,
         // ILLEGAL_GENERATION, UNKNOWN_MEMBER_ID, GROUP_ID_NOT_FOUND, STALE_MEMBER_EPOCH.
-        22 | 25 | 69 | 113 if asked == Asked::TxnOffsetCommit => Reaction::Abort,
-        _ => Reaction::Fatal,
+        22 | 25 | 69 | 113 if api == ProducerApi::TxnOffsetCommit => ErrorReaction::Abort,
+        _ => ErrorReaction::Fatal,
     }
 }

@@ -5,29 +5,35 @@ use kacrab_protocol::generated as k;
 use verdict_core::wire::{Request, Response};
 
 use super::requests::topic_name;
-use crate::history::{Fetch, Part, parse_batches};
+use crate::history::{ObservedFetch, PartitionNumber, parse_batches};
 
 /// A fetch session ID and epoch (KIP-227). (0, -1) means no session, and (0, 0) requests a new one.
-pub(super) type InSession = (i32, i32);
+pub(super) type FetchSessionMetadata = (i32, i32);
 
 /// Builds a Fetch request for one partition, without a session.
-pub(crate) fn fetch(part: Part, from: i64, committed: bool, wait_ms: i32, max: i32) -> Request {
-    fetch_in((0, -1), &[(part, from, -1)], &[], committed, wait_ms, max)
+pub(crate) fn fetch(
+    part: PartitionNumber,
+    from: i64,
+    committed: bool,
+    wait_ms: i32,
+    max: i32,
+) -> Request {
+    fetch_in_session((0, -1), &[(part, from, -1)], &[], committed, wait_ms, max)
 }
 
 /// Builds a Fetch request in a session. Each entry of `wanted` is a partition, a fetch offset and
 /// the last fetched leader epoch (-1 if unknown). `forgotten` lists the partitions to remove from
 /// the session.
-pub(super) fn fetch_in(
-    (session_id, session_epoch): InSession,
-    wanted: &[(Part, i64, i32)],
-    forgotten: &[Part],
+pub(super) fn fetch_in_session(
+    (session_id, session_epoch): FetchSessionMetadata,
+    wanted: &[(PartitionNumber, i64, i32)],
+    forgotten: &[PartitionNumber],
     committed: bool,
     wait_ms: i32,
     max: i32,
 ) -> Request {
-    let partition =
-        |&(part, from, last_fetched_epoch): &(Part, i64, i32)| k::fetch_request::FetchPartition {
+    let partition = |&(part, from, last_fetched_epoch): &(PartitionNumber, i64, i32)| {
+        k::fetch_request::FetchPartition {
             partition: i32::from(part),
             current_leader_epoch: -1,
             fetch_offset: from,
@@ -35,7 +41,8 @@ pub(super) fn fetch_in(
             log_start_offset: -1,
             partition_max_bytes: max,
             ..Default::default()
-        };
+        }
+    };
     let topic = k::fetch_request::FetchTopic {
         topic: topic_name(),
         partitions: wanted.iter().map(partition).collect(),
@@ -62,19 +69,20 @@ pub(super) fn fetch_in(
 
 /// One partition of a response: its index, its error code and its data. The data is `None` if the
 /// batches are malformed.
-pub(super) type Fetched = (Part, i16, Option<Fetch>);
+pub(super) type FetchedPartition = (PartitionNumber, i16, Option<ObservedFetch>);
 
 /// Converts all partitions of a Fetch response to their form in the history. `from` returns the
 /// fetch offset of a partition.
 pub(super) fn read_fetches(
     response: &Response,
-    from: impl Fn(Part) -> i64,
+    from: impl Fn(PartitionNumber) -> i64,
     committed: bool,
     asked_us: u64,
-) -> Vec<Fetched> {
-    let Response::Fetch(answer) = response else { return Vec::new() };
+) -> Vec<FetchedPartition> {
+    let Response::Fetch(fetch_response) = response else { return Vec::new() };
     let mut all = Vec::new();
-    for (topic, topic_records) in answer.data.responses.iter().zip(&answer.records) {
+    for (topic, topic_records) in fetch_response.data.responses.iter().zip(&fetch_response.records)
+    {
         for (data, parts) in topic.partitions.iter().zip(topic_records) {
             let bytes = match parts.as_slice() {
                 [one] => one.clone(),
@@ -84,9 +92,9 @@ pub(super) fn read_fetches(
                     all.freeze()
                 }
             };
-            let part = data.partition_index as Part;
+            let part = data.partition_index as PartitionNumber;
             let aborted = data.aborted_transactions.as_deref().unwrap_or(&[]);
-            let fetched = parse_batches(bytes).map(|batches| Fetch {
+            let fetched = parse_batches(bytes).map(|batches| ObservedFetch {
                 part,
                 committed,
                 from: from(part),
@@ -109,9 +117,9 @@ pub(super) fn read_fetches(
 /// batches are malformed.
 pub(crate) fn read_fetch(
     response: &Response,
-    (_, from, committed): (Part, i64, bool),
+    (_, from, committed): (PartitionNumber, i64, bool),
     asked_us: u64,
-) -> Result<Option<Fetch>, ()> {
+) -> Result<Option<ObservedFetch>, ()> {
     match read_fetches(response, |_| from, committed, asked_us).pop() {
         None => Ok(None),
         Some((_, _, fetched)) => fetched.map(Some).ok_or(()),

@@ -1,45 +1,45 @@
-//! Grants and revokes the read and write permissions of a [`Guest`].
+//! Grants and revokes the read and write permissions of a [`RestrictedClient`].
 
 use kacrab_protocol::generated as k;
 use verdict_core::access::{Operation, PatternType, Permission, ResourceType};
 use verdict_core::io::ConnId;
 use verdict_core::wire::{Request, Response};
 
-use super::guest::{GUARDED, Guest};
+use super::guest::{ACL_TOPIC, RestrictedClient};
 use super::requests::text;
-use super::session::Session;
+use super::session::ClientSession;
 use crate::choices::{Choices, Label};
-use crate::history::{ClientId, Event, Outcome};
+use crate::history::{ClientId, Event, OpOutcome};
 use crate::world::Env;
 
 /// One step of an ACL change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Change {
+struct AclChange {
     write: bool,
     granted: bool,
     /// The next step, if any.
-    then: Option<Then>,
+    then: Option<AclFollowUp>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Then {
+enum AclFollowUp {
     Allow,
 }
 
 /// The client that changes the ACLs.
 #[derive(Clone, Debug)]
-pub struct Guard {
+pub struct AclAdmin {
     client: ClientId,
-    session: Session<Change>,
+    session: ClientSession<AclChange>,
     next_us: u64,
     done: bool,
 }
 
-impl Guard {
+impl AclAdmin {
     /// Creates an ACL admin client.
     #[must_use]
     pub fn new(client: ClientId) -> Self {
-        Self { client, session: Session::new(client, 1), next_us: 0, done: false }
+        Self { client, session: ClientSession::new(client, 1), next_us: 0, done: false }
     }
 
     pub(super) const fn is_done(&self) -> bool {
@@ -49,13 +49,13 @@ impl Guard {
     pub(super) fn heal(&mut self, env: &mut Env) {
         self.done = true;
         for call in self.session.abandon(env) {
-            self.ended(env, call.kind, Outcome::Maybe);
+            self.record_outcome(env, call.kind, OpOutcome::Maybe);
         }
     }
 
     pub(super) fn wake(&mut self, env: &mut Env) {
         if let Some(call) = self.session.wake(env) {
-            self.ended(env, call.kind, Outcome::Maybe);
+            self.record_outcome(env, call.kind, OpOutcome::Maybe);
         }
         if self.done || !self.session.is_idle() || env.now_us < self.next_us {
             return;
@@ -63,10 +63,10 @@ impl Guard {
         let write = env.choices.of(self.client).below(Label::Target, 2) == 1;
         let granted = env.choices.of(self.client).below(Label::Decision, 2) == 0;
         env.note(self.client, Event::RightAsked { write, granted });
-        let change = Change { write, granted, then: None };
+        let change = AclChange { write, granted, then: None };
         if granted {
             // Delete any DENY ACLs first.
-            let change = Change { then: Some(Then::Allow), ..change };
+            let change = AclChange { then: Some(AclFollowUp::Allow), ..change };
             return self.session.call(env, change, 3, remove(write, Some(Permission::Deny)));
         }
         let denies = env.choices.of(self.client).below(Label::Operation, 2) == 1;
@@ -78,15 +78,15 @@ impl Guard {
     /// Builds a CreateAcls request with a literal, prefixed or wildcard pattern for the topic.
     fn add(&self, env: &mut Env, write: bool, permission: Permission) -> Request {
         let (pattern, name) = [
-            (PatternType::Literal, GUARDED),
-            (PatternType::Prefixed, GUARDED),
+            (PatternType::Literal, ACL_TOPIC),
+            (PatternType::Prefixed, ACL_TOPIC),
             (PatternType::Literal, "*"),
         ][env.choices.of(self.client).below(Label::Count, 3) as usize];
         let creation = k::create_acls_request::AclCreation {
             resource_type: ResourceType::Topic.code(),
             resource_name: text(name),
             resource_pattern_type: pattern.code(),
-            principal: text(&format!("User:{}", Guest::NAME)),
+            principal: text(&format!("User:{}", RestrictedClient::NAME)),
             host: text("*"),
             operation: operation(write).code(),
             permission_type: permission.code(),
@@ -96,28 +96,34 @@ impl Guard {
         Request::CreateAcls(k::CreateAclsRequestData { creations, ..Default::default() })
     }
 
-    pub(super) fn cut(&mut self, env: &mut Env, conn: ConnId) {
-        self.session.cut(env, conn);
+    pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.session.on_disconnect(env, conn);
     }
 
-    pub(super) fn answer(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
-        let Some((place, call)) = self.session.take(conn, corr) else { return };
+    pub(super) fn on_response(
+        &mut self,
+        env: &mut Env,
+        conn: ConnId,
+        corr: u32,
+        response: Response,
+    ) {
+        let Some((index, call)) = self.session.take(conn, corr) else { return };
         if !is_done(&response) {
-            return self.session.retry(env, place, call);
+            return self.session.retry(env, index, call);
         }
         let change = call.kind;
-        if let Some(Then::Allow) = change.then {
+        if let Some(AclFollowUp::Allow) = change.then {
             let request = self.add(env, change.write, Permission::Allow);
-            return self.session.call(env, Change { then: None, ..change }, 3, request);
+            return self.session.call(env, AclChange { then: None, ..change }, 3, request);
         }
-        self.ended(env, change, Outcome::Ok);
+        self.record_outcome(env, change, OpOutcome::Ok);
         let think = env.choices.of(self.client).between(Label::Think, 20, 900);
         self.next_us = env.now_us + think * 1_000;
         env.wake(self.client, self.next_us);
     }
 
-    fn ended(&self, env: &mut Env, change: Change, outcome: Outcome) {
-        let Change { write, granted, .. } = change;
+    fn record_outcome(&self, env: &mut Env, change: AclChange, outcome: OpOutcome) {
+        let AclChange { write, granted, .. } = change;
         env.note(self.client, Event::RightEnded { write, granted, outcome });
     }
 }

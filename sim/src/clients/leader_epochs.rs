@@ -5,10 +5,10 @@ use kacrab_protocol::generated::offset_for_leader_epoch_request as asked;
 use verdict_core::wire::{Request, Response};
 
 use super::requests::topic_name;
-use crate::history::{Event, Part};
+use crate::history::{Event, PartitionNumber};
 
 /// Builds a request for the end offsets of the given leader epochs.
-pub(super) fn epoch_ends(part: Part, epochs: &[i32]) -> Request {
+pub(super) fn epoch_ends(part: PartitionNumber, epochs: &[i32]) -> Request {
     let partition = |&leader_epoch: &i32| asked::OffsetForLeaderPartition {
         partition: i32::from(part),
         current_leader_epoch: -1,
@@ -29,9 +29,9 @@ pub(super) fn epoch_ends(part: Part, epochs: &[i32]) -> Request {
 
 /// Converts a response to history events, in request order. `log_start` is the log start offset
 /// that was looked up after the response.
-pub(super) fn told<'a>(
+pub(super) fn epoch_end_events<'a>(
     response: &'a Response,
-    part: Part,
+    part: PartitionNumber,
     epochs: &'a [i32],
     log_start: i64,
 ) -> impl Iterator<Item = Event> + 'a {
@@ -39,12 +39,12 @@ pub(super) fn told<'a>(
         Response::OffsetForLeaderEpoch(data) => data.topics.as_slice(),
         _ => &[],
     };
-    let answers = topics.iter().flat_map(|topic| &topic.partitions);
-    epochs.iter().zip(answers).map(move |(&asked, answer)| Event::LeaderEpochEnded {
+    let results = topics.iter().flat_map(|topic| &topic.partitions);
+    epochs.iter().zip(results).map(move |(&asked, result)| Event::LeaderEpochEnded {
         part,
         asked,
-        epoch: answer.leader_epoch,
-        end: answer.end_offset,
+        epoch: result.leader_epoch,
+        end: result.end_offset,
         log_start,
     })
 }

@@ -25,23 +25,23 @@ mod two_phase;
 use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
 
-pub use self::admin::Admin;
+pub use self::admin::AdminClient;
 pub(crate) use self::admin::{SIDE_PARTS, delete_records, list, list_offsets};
 pub use self::auditor::Auditor;
-pub use self::examiner::Examiner;
+pub use self::examiner::ConformanceClient;
 pub(crate) use self::fetching::{fetch, read_fetch};
-pub use self::follower::Follower;
-pub use self::guard::Guard;
-pub use self::guest::Guest;
-pub use self::member::{Member, MemberPlan, Script, Timeouts};
-pub use self::offsets::OffsetKeeper;
-pub use self::ops::{Op, OpError, parse_op};
-pub(crate) use self::ops::{Workload, draw_sends, draw_transactions, put_sleep};
-pub use self::outside::Outside;
+pub use self::follower::FetchSessionConsumer;
+pub use self::guard::AclAdmin;
+pub use self::guest::RestrictedClient;
+pub use self::member::{Member, MemberPlan, MemberScript, MemberTimeouts};
+pub use self::offsets::OffsetClient;
+pub use self::ops::{ClientOp, OpError, parse_op};
+pub(crate) use self::ops::{TxnWorkload, draw_sends, draw_transactions, insert_sleep};
+pub use self::outside::ExternalDatabases;
 pub use self::producer::{Producer, ProducerKind};
-pub use self::reader::Reader;
+pub use self::reader::SimpleConsumer;
 pub(crate) use self::requests::{find_coordinator, listed_offset, metadata, text};
-pub use self::two_phase::TwoPhase;
+pub use self::two_phase::TwoPhaseClient;
 use crate::world::Env;
 pub(crate) use verdict_core::wire::code_of;
 
@@ -56,25 +56,25 @@ pub enum Client {
     /// An idempotent or transactional producer.
     Producer(Box<Producer>),
     /// A consumer with either isolation level and no fetch session.
-    Reader(Reader),
+    Reader(SimpleConsumer),
     /// A consumer with either isolation level that uses a fetch session.
-    Follower(Box<Follower>),
+    Follower(Box<FetchSessionConsumer>),
     /// Commits and fetches group offsets.
-    Offsets(OffsetKeeper),
+    Offsets(OffsetClient),
     /// A group member that consumes, transforms and produces.
     Member(Box<Member>),
     /// A producer that runs two-phase commit with an external database.
-    TwoPhase(Box<TwoPhase>),
+    TwoPhase(Box<TwoPhaseClient>),
     /// Sends admin and invalid requests alongside the checked workload.
-    Admin(Admin),
+    Admin(AdminClient),
     /// A client whose ACLs change during the run.
-    Guest(Guest),
+    Guest(RestrictedClient),
     /// Grants and revokes that client's ACLs.
-    Guard(Guard),
+    Guard(AclAdmin),
     /// Creates the topic at the start and reads everything at the end.
     Auditor(Auditor),
     /// Runs the conformance checks after the workload has finished.
-    Examiner(Examiner),
+    Examiner(ConformanceClient),
     /// A placeholder for a client that shrinking removed. It keeps the client IDs stable.
     Gone,
 }
@@ -103,37 +103,37 @@ impl Client {
     }
 
     /// Handles a response.
-    pub fn answer(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
+    pub fn on_response(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
         match self {
-            Self::Producer(client) => client.answer(env, conn, corr, response),
-            Self::Reader(client) => client.answer(env, conn, corr, response),
-            Self::Follower(client) => client.answer(env, conn, corr, response),
-            Self::Offsets(client) => client.answer(env, conn, corr, response),
-            Self::Auditor(client) => client.answer(env, conn, corr, response),
-            Self::Admin(client) => client.answer(env, conn, corr, response),
-            Self::Guest(client) => client.answer(env, conn, corr, response),
-            Self::Guard(client) => client.answer(env, conn, corr, response),
-            Self::Member(client) => client.answer(env, conn, corr, response),
-            Self::TwoPhase(client) => client.answer(env, conn, corr, response),
-            Self::Examiner(client) => client.answer(conn, corr, response),
+            Self::Producer(client) => client.on_response(env, conn, corr, response),
+            Self::Reader(client) => client.on_response(env, conn, corr, response),
+            Self::Follower(client) => client.on_response(env, conn, corr, response),
+            Self::Offsets(client) => client.on_response(env, conn, corr, response),
+            Self::Auditor(client) => client.on_response(env, conn, corr, response),
+            Self::Admin(client) => client.on_response(env, conn, corr, response),
+            Self::Guest(client) => client.on_response(env, conn, corr, response),
+            Self::Guard(client) => client.on_response(env, conn, corr, response),
+            Self::Member(client) => client.on_response(env, conn, corr, response),
+            Self::TwoPhase(client) => client.on_response(env, conn, corr, response),
+            Self::Examiner(client) => client.on_response(conn, corr, response),
             Self::Gone => {}
         }
     }
 
     /// Handles a closed connection.
-    pub fn cut(&mut self, env: &mut Env, conn: ConnId) {
+    pub fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
         match self {
-            Self::Producer(client) => client.cut(env, conn),
-            Self::Reader(client) => client.cut(env, conn),
-            Self::Follower(client) => client.cut(env, conn),
-            Self::Offsets(client) => client.cut(env, conn),
-            Self::Auditor(client) => client.cut(env, conn),
-            Self::Admin(client) => client.cut(env, conn),
-            Self::Guest(client) => client.cut(env, conn),
-            Self::Guard(client) => client.cut(env, conn),
-            Self::Member(client) => client.cut(env, conn),
-            Self::TwoPhase(client) => client.cut(env, conn),
-            Self::Examiner(client) => client.cut(conn),
+            Self::Producer(client) => client.on_disconnect(env, conn),
+            Self::Reader(client) => client.on_disconnect(env, conn),
+            Self::Follower(client) => client.on_disconnect(env, conn),
+            Self::Offsets(client) => client.on_disconnect(env, conn),
+            Self::Auditor(client) => client.on_disconnect(env, conn),
+            Self::Admin(client) => client.on_disconnect(env, conn),
+            Self::Guest(client) => client.on_disconnect(env, conn),
+            Self::Guard(client) => client.on_disconnect(env, conn),
+            Self::Member(client) => client.on_disconnect(env, conn),
+            Self::TwoPhase(client) => client.on_disconnect(env, conn),
+            Self::Examiner(client) => client.on_disconnect(conn),
             Self::Gone => {}
         }
     }
@@ -166,7 +166,7 @@ impl Client {
             Self::Offsets(client) => client.lose_power(env),
             Self::Admin(client) => client.lose_power(env),
             Self::Auditor(client) => client.lose_power(env),
-            Self::Member(client) => client.die(env),
+            Self::Member(client) => client.crash(env),
             // Worlds with power loss do not have these clients. An external database would keep
             // what the broker may lose, and ACLs cannot be checked if they may be lost.
             Self::TwoPhase(_) | Self::Guest(_) | Self::Guard(_) => {}

@@ -1,11 +1,11 @@
 //! Producer operations, either generated from a seed or parsed from a scenario.
 
 use crate::choices::{Choices, Label};
-use crate::history::Part;
+use crate::history::PartitionNumber;
 
 /// One operation of a producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Op {
+pub enum ClientOp {
     /// Sends InitProducerId as a new process would, which fences other producers with the same
     /// transactional ID.
     Init,
@@ -14,7 +14,7 @@ pub enum Op {
     /// Sends a batch of records to a partition without waiting for the response.
     Send {
         /// The partition.
-        part: Part,
+        part: PartitionNumber,
         /// The number of records.
         count: u32,
     },
@@ -25,7 +25,7 @@ pub enum Op {
         /// The group's number.
         group: u16,
         /// The partition.
-        part: Part,
+        part: PartitionNumber,
     },
     /// Commits the transaction.
     Commit,
@@ -54,24 +54,24 @@ pub enum Op {
     /// Sends a non-transactional batch while a transaction is open. The broker must reject it.
     Plain {
         /// A partition that has accepted a batch of the open transaction.
-        part: Part,
+        part: PartitionNumber,
     },
     /// Sends a batch to the side topic. The outcome is not checked.
     Side {
         /// The partition.
-        part: Part,
+        part: PartitionNumber,
     },
     /// Adds a partition to the transaction together with a nonexistent one, so that neither is
     /// added.
     AddBad {
         /// The partition that exists.
-        part: Part,
+        part: PartitionNumber,
     },
     /// Sends a batch over another connection and abandons it immediately, so that it races with the
     /// end of the transaction. Only for classic producers.
     Straggler {
         /// The partition.
-        part: Part,
+        part: PartitionNumber,
         /// The delay before it is sent, in microseconds.
         us: u64,
     },
@@ -79,7 +79,7 @@ pub enum Op {
     /// it twice.
     LateMarker {
         /// The partition.
-        part: Part,
+        part: PartitionNumber,
         /// The delay, in milliseconds.
         ms: u64,
         /// Added to the epoch that the transaction's markers carry.
@@ -90,7 +90,7 @@ pub enum Op {
     /// Sends a marker for the producer's own ID, as a faulty coordinator would.
     Marker {
         /// The partition.
-        part: Part,
+        part: PartitionNumber,
         /// Whether it is a commit marker or an abort marker.
         commit: bool,
         /// Added to the producer's current epoch.
@@ -118,7 +118,7 @@ impl core::error::Error for OpError {}
 /// # Errors
 ///
 /// Fails if the text is not a valid operation.
-pub fn parse_op(text: &str) -> Result<Op, OpError> {
+pub fn parse_op(text: &str) -> Result<ClientOp, OpError> {
     let error = || OpError(text.to_owned());
     let words: Vec<&str> = text.split_whitespace().collect();
     let number = |word: &str, prefix: &str| -> Result<u16, OpError> {
@@ -130,37 +130,37 @@ pub fn parse_op(text: &str) -> Result<Op, OpError> {
         _ => Err(error()),
     };
     Ok(match words.as_slice() {
-        ["init"] => Op::Init,
-        ["begin"] => Op::Begin,
-        ["send", part] => Op::Send { part: number(part, "p")?, count: 1 },
+        ["init"] => ClientOp::Init,
+        ["begin"] => ClientOp::Begin,
+        ["send", part] => ClientOp::Send { part: number(part, "p")?, count: 1 },
         ["send", part, count] => {
-            Op::Send { part: number(part, "p")?, count: count.parse().map_err(|_| error())? }
+            ClientOp::Send { part: number(part, "p")?, count: count.parse().map_err(|_| error())? }
         }
-        ["flush"] => Op::Flush,
+        ["flush"] => ClientOp::Flush,
         ["offsets", group, part] => {
-            Op::Offsets { group: number(group, "g")?, part: number(part, "p")? }
+            ClientOp::Offsets { group: number(group, "g")?, part: number(part, "p")? }
         }
-        ["commit"] => Op::Commit,
-        ["abort"] => Op::Abort,
-        ["sleep", ms] => Op::Sleep { ms: ms.parse().map_err(|_| error())? },
-        ["until", ms] => Op::Until { ms: ms.parse().map_err(|_| error())? },
-        ["crash" | "die"] => Op::Die,
-        ["describe"] => Op::Describe,
-        ["bump"] => Op::Bump,
-        ["plain", part] => Op::Plain { part: number(part, "p")? },
-        ["contradict"] => Op::Contradict,
-        ["add-bad", part] => Op::AddBad { part: number(part, "p")? },
+        ["commit"] => ClientOp::Commit,
+        ["abort"] => ClientOp::Abort,
+        ["sleep", ms] => ClientOp::Sleep { ms: ms.parse().map_err(|_| error())? },
+        ["until", ms] => ClientOp::Until { ms: ms.parse().map_err(|_| error())? },
+        ["crash" | "die"] => ClientOp::Die,
+        ["describe"] => ClientOp::Describe,
+        ["bump"] => ClientOp::Bump,
+        ["plain", part] => ClientOp::Plain { part: number(part, "p")? },
+        ["contradict"] => ClientOp::Contradict,
+        ["add-bad", part] => ClientOp::AddBad { part: number(part, "p")? },
         ["straggler", part, us] => {
-            Op::Straggler { part: number(part, "p")?, us: us.parse().map_err(|_| error())? }
+            ClientOp::Straggler { part: number(part, "p")?, us: us.parse().map_err(|_| error())? }
         }
-        ["side", part] => Op::Side { part: number(part, "p")? },
-        ["late-marker", part, ms] => Op::LateMarker {
+        ["side", part] => ClientOp::Side { part: number(part, "p")? },
+        ["late-marker", part, ms] => ClientOp::LateMarker {
             part: number(part, "p")?,
             ms: ms.parse().map_err(|_| error())?,
             epoch_delta: 0,
             older: 0,
         },
-        ["marker", part, end, delta, version] => Op::Marker {
+        ["marker", part, end, delta, version] => ClientOp::Marker {
             part: number(part, "p")?,
             commit: decision(end)?,
             epoch_delta: delta.parse().map_err(|_| error())?,
@@ -174,41 +174,41 @@ pub fn parse_op(text: &str) -> Result<Op, OpError> {
 /// one.
 pub(crate) fn draw_sends(
     choices: &mut impl Choices,
-    parts: Part,
-    own: Option<Part>,
+    parts: PartitionNumber,
+    own: Option<PartitionNumber>,
     count: u64,
     high: bool,
-) -> Vec<Op> {
+) -> Vec<ClientOp> {
     let mut ops = Vec::new();
     if high {
         // The second producer ID starts near the maximum sequence number in partitions that the
         // first one wrote to.
-        ops.extend((0..parts).map(|part| Op::Send { part, count: 1 }));
-        ops.extend([Op::Flush, Op::Init]);
+        ops.extend((0..parts).map(|part| ClientOp::Send { part, count: 1 }));
+        ops.extend([ClientOp::Flush, ClientOp::Init]);
     }
     if let Some(part) = own {
-        ops.extend((0..4).map(|_| Op::Send { part, count: 1 }));
+        ops.extend((0..4).map(|_| ClientOp::Send { part, count: 1 }));
     }
     for _ in 0..count {
         ops.push(match own {
-            Some(part) if choices.below(Label::Target, 4) == 3 => Op::Send { part, count: 1 },
+            Some(part) if choices.below(Label::Target, 4) == 3 => ClientOp::Send { part, count: 1 },
             _ => draw_send(choices, parts),
         });
         match choices.below(Label::Operation, 8) {
-            5 => ops.push(Op::Flush),
-            6 | 7 => ops.push(think(choices)),
+            5 => ops.push(ClientOp::Flush),
+            6 | 7 => ops.push(draw_sleep(choices)),
             _ => {}
         }
     }
-    ops.push(Op::Flush);
+    ops.push(ClientOp::Flush);
     ops
 }
 
 /// The parameters for generating transactions.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Workload {
+pub(crate) struct TxnWorkload {
     /// The number of partitions that all producers write to.
-    pub(crate) parts: Part,
+    pub(crate) parts: PartitionNumber,
     /// The number of groups whose offsets are committed.
     pub(crate) groups: u16,
     /// The number of transactions.
@@ -224,99 +224,112 @@ pub(crate) struct Workload {
     /// Whether the producer uses transaction version 2.
     pub(crate) v2: bool,
     /// The producer's exclusive partition, if any.
-    pub(crate) own: Option<Part>,
+    pub(crate) own: Option<PartitionNumber>,
 }
 
 /// Generates the operations of a transactional producer.
-pub(crate) fn draw_transactions(choices: &mut impl Choices, of: Workload) -> Vec<Op> {
-    let Workload { parts, groups, count, late_markers, races, long, v2, own } = of;
+pub(crate) fn draw_transactions(choices: &mut impl Choices, of: TxnWorkload) -> Vec<ClientOp> {
+    let TxnWorkload { parts, groups, count, late_markers, races, long, v2, own } = of;
     let mut ops = Vec::new();
     if let Some(part) = own {
-        ops.push(Op::Begin);
-        ops.extend((0..5).map(|_| Op::Send { part, count: 1 }));
-        ops.push(Op::Commit);
+        ops.push(ClientOp::Begin);
+        ops.extend((0..5).map(|_| ClientOp::Send { part, count: 1 }));
+        ops.push(ClientOp::Commit);
     }
     if choices.below(Label::Size, 40) == 39 {
         ops.extend(long_transaction(choices, parts, long));
     }
     for _ in 0..count {
-        ops.push(Op::Begin);
+        ops.push(ClientOp::Begin);
         for _ in 0..choices.below(Label::Count, 5) + 1 {
             match choices.below(Label::Operation, 14) {
                 12 if v2 => {
                     let send = draw_send(choices, parts);
-                    if let Op::Send { part, .. } = send {
-                        ops.extend([send, Op::Flush, Op::Plain { part }]);
+                    if let ClientOp::Send { part, .. } = send {
+                        ops.extend([send, ClientOp::Flush, ClientOp::Plain { part }]);
                     }
                 }
-                13 if !v2 => ops.push(Op::AddBad {
-                    part: choices.below(Label::Target, u32::from(parts)) as Part,
+                13 if !v2 => ops.push(ClientOp::AddBad {
+                    part: choices.below(Label::Target, u32::from(parts)) as PartitionNumber,
                 }),
-                13 if v2 => ops.push(Op::Side { part: choices.below(Label::Target, 3) as Part }),
-                9 if groups > 0 => ops.push(Op::Offsets {
+                13 if v2 => ops.push(ClientOp::Side {
+                    part: choices.below(Label::Target, 3) as PartitionNumber,
+                }),
+                9 if groups > 0 => ops.push(ClientOp::Offsets {
                     group: choices.below(Label::Target, u32::from(groups)) as u16,
-                    part: choices.below(Label::Target, u32::from(parts)) as Part,
+                    part: choices.below(Label::Target, u32::from(parts)) as PartitionNumber,
                 }),
-                10 => ops.push(think(choices)),
-                11 => ops.push(Op::Flush),
+                10 => ops.push(draw_sleep(choices)),
+                11 => ops.push(ClientOp::Flush),
                 _ => ops.push(draw_send(choices, parts)),
             }
         }
         if !v2 && choices.below(Label::Operation, 6) == 5 {
             ops.extend(draw_straggler(choices, parts));
         }
-        ops.push(if choices.below(Label::Decision, 4) == 3 { Op::Abort } else { Op::Commit });
-        if !v2 && matches!(ops.last(), Some(Op::Abort)) && choices.below(Label::Operation, 4) == 3 {
-            ops.push(Op::Contradict);
+        ops.push(if choices.below(Label::Decision, 4) == 3 {
+            ClientOp::Abort
+        } else {
+            ClientOp::Commit
+        });
+        if !v2
+            && matches!(ops.last(), Some(ClientOp::Abort))
+            && choices.below(Label::Operation, 4) == 3
+        {
+            ops.push(ClientOp::Contradict);
         }
         if !v2 && races && choices.below(Label::Operation, 2) == 1 {
-            ops.push(Op::Begin);
+            ops.push(ClientOp::Begin);
             ops.extend(draw_straggler(choices, parts));
-            ops.push(Op::Abort);
+            ops.push(ClientOp::Abort);
         }
         if v2 && choices.below(Label::Operation, late_markers) + 1 == late_markers {
             ops.push(draw_late_marker(choices, parts));
         }
         match choices.below(Label::Operation, 20) {
             0..=9 => {}
-            17 if !v2 => ops.push(Op::Bump),
-            18 => ops.push(Op::Describe),
-            19 => ops.push(Op::Init),
-            _ => ops.push(think(choices)),
+            17 if !v2 => ops.push(ClientOp::Bump),
+            18 => ops.push(ClientOp::Describe),
+            19 => ops.push(ClientOp::Init),
+            _ => ops.push(draw_sleep(choices)),
         }
     }
     ops
 }
 
 /// Generates a batch that is in flight while its transaction ends.
-fn draw_straggler(choices: &mut impl Choices, parts: Part) -> [Op; 2] {
-    let part = choices.below(Label::Target, u32::from(parts)) as Part;
+fn draw_straggler(choices: &mut impl Choices, parts: PartitionNumber) -> [ClientOp; 2] {
+    let part = choices.below(Label::Target, u32::from(parts)) as PartitionNumber;
     let us = choices.between(Label::Think, 0, 1_000);
-    [Op::Straggler { part, us }, Op::Sleep { ms: choices.between(Label::Think, 0, 3) }]
+    [ClientOp::Straggler { part, us }, ClientOp::Sleep { ms: choices.between(Label::Think, 0, 3) }]
 }
 
-fn draw_send(choices: &mut impl Choices, parts: Part) -> Op {
-    Op::Send {
-        part: choices.below(Label::Target, u32::from(parts)) as Part,
+fn draw_send(choices: &mut impl Choices, parts: PartitionNumber) -> ClientOp {
+    ClientOp::Send {
+        part: choices.below(Label::Target, u32::from(parts)) as PartitionNumber,
         count: 1 + choices.below(Label::Count, 3),
     }
 }
 
 /// Generates a transaction with many batches.
-fn long_transaction(choices: &mut impl Choices, parts: Part, (least, span): (u32, u32)) -> Vec<Op> {
+fn long_transaction(
+    choices: &mut impl Choices,
+    parts: PartitionNumber,
+    (least, span): (u32, u32),
+) -> Vec<ClientOp> {
     let batches = least + choices.below(Label::Count, span);
-    let mut ops = vec![Op::Begin];
-    ops.extend((0..batches).map(|_| Op::Send {
-        part: choices.below(Label::Target, u32::from(parts)) as Part,
+    let mut ops = vec![ClientOp::Begin];
+    ops.extend((0..batches).map(|_| ClientOp::Send {
+        part: choices.below(Label::Target, u32::from(parts)) as PartitionNumber,
         count: 1,
     }));
-    ops.push(Op::Commit);
+    ops.push(ClientOp::Commit);
     ops
 }
 
-fn draw_late_marker(choices: &mut impl Choices, parts: Part) -> Op {
-    Op::LateMarker {
-        part: choices.below(Label::Target, u32::from(parts)) as Part,
+fn draw_late_marker(choices: &mut impl Choices, parts: PartitionNumber) -> ClientOp {
+    ClientOp::LateMarker {
+        part: choices.below(Label::Target, u32::from(parts)) as PartitionNumber,
         ms: choices.between(Label::Think, 0, 60),
         epoch_delta: -i16::from(choices.below(Label::Decision, 5) == 4),
         older: i32::from(choices.below(Label::Decision, 5) == 4),
@@ -326,16 +339,17 @@ fn draw_late_marker(choices: &mut impl Choices, parts: Part) -> Op {
 /// Inserts a sleep at a random position, unless a non-transactional batch follows in the same
 /// transaction. That batch must be rejected only while the transaction is open and the producer has
 /// not expired.
-pub(crate) fn put_sleep(choices: &mut impl Choices, ops: &mut Vec<Op>, ms: u64) {
+pub(crate) fn insert_sleep(choices: &mut impl Choices, ops: &mut Vec<ClientOp>, ms: u64) {
     let at = choices.below(Label::Target, ops.len() as u32 + 1) as usize;
-    let mut rest = ops[at..].iter().take_while(|op| !matches!(op, Op::Commit | Op::Abort));
-    if !rest.any(|op| matches!(op, Op::Plain { .. })) {
-        ops.insert(at, Op::Sleep { ms });
+    let mut rest =
+        ops[at..].iter().take_while(|op| !matches!(op, ClientOp::Commit | ClientOp::Abort));
+    if !rest.any(|op| matches!(op, ClientOp::Plain { .. })) {
+        ops.insert(at, ClientOp::Sleep { ms });
     }
 }
 
-fn think(choices: &mut impl Choices) -> Op {
-    Op::Sleep { ms: choices.between(Label::Think, 1, 300) }
+fn draw_sleep(choices: &mut impl Choices) -> ClientOp {
+    ClientOp::Sleep { ms: choices.between(Label::Think, 1, 300) }
 }
 
 #[cfg(test)]
@@ -345,13 +359,13 @@ mod tests {
     #[test]
     fn valid_operations_are_parsed() {
         let cases = [
-            ("init", Op::Init),
-            ("send p2 3", Op::Send { part: 2, count: 3 }),
-            ("offsets g1 p0", Op::Offsets { group: 1, part: 0 }),
-            ("sleep 500", Op::Sleep { ms: 500 }),
+            ("init", ClientOp::Init),
+            ("send p2 3", ClientOp::Send { part: 2, count: 3 }),
+            ("offsets g1 p0", ClientOp::Offsets { group: 1, part: 0 }),
+            ("sleep 500", ClientOp::Sleep { ms: 500 }),
             (
                 "marker p0 abort -1 v2",
-                Op::Marker { part: 0, commit: false, epoch_delta: -1, version: 2 },
+                ClientOp::Marker { part: 0, commit: false, epoch_delta: -1, version: 2 },
             ),
         ];
         for (text, op) in cases {

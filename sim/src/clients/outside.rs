@@ -8,26 +8,26 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::Txn;
+use crate::history::TxnNumber;
 
 /// A producer ID and epoch, as stored in a database.
-pub(super) type Identity = (i64, i16);
+pub(super) type ProducerIdAndEpoch = (i64, i16);
 
 /// The external databases, keyed by the number of their transactional ID.
 #[derive(Clone, Debug, Default)]
-pub struct Outside {
+pub struct ExternalDatabases {
     databases: BTreeMap<u32, Database>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Database {
     instance: u32,
-    decided: BTreeMap<Identity, bool>,
+    decided: BTreeMap<ProducerIdAndEpoch, bool>,
     /// The transaction of each producer ID and epoch. Used only for the history.
-    begun: BTreeMap<Identity, Txn>,
+    begun: BTreeMap<ProducerIdAndEpoch, TxnNumber>,
 }
 
-impl Outside {
+impl ExternalDatabases {
     /// Registers a new client instance, which fences all earlier ones, and returns its number.
     pub(super) fn take_over(&mut self, id: u32) -> u32 {
         let database = self.databases.entry(id).or_default();
@@ -36,12 +36,12 @@ impl Outside {
     }
 
     /// Records, for the history, which transaction was begun with a producer ID and epoch.
-    pub(super) fn begin(&mut self, id: u32, identity: Identity, txn: Txn) {
+    pub(super) fn begin(&mut self, id: u32, identity: ProducerIdAndEpoch, txn: TxnNumber) {
         self.databases.entry(id).or_default().begun.insert(identity, txn);
     }
 
     /// Returns the transaction that was begun with a producer ID and epoch, for the history.
-    pub(super) fn txn_of(&self, id: u32, identity: Identity) -> Option<Txn> {
+    pub(super) fn txn_of(&self, id: u32, identity: ProducerIdAndEpoch) -> Option<TxnNumber> {
         self.databases.get(&id)?.begun.get(&identity).copied()
     }
 
@@ -51,7 +51,7 @@ impl Outside {
         &mut self,
         id: u32,
         instance: u32,
-        identity: Identity,
+        identity: ProducerIdAndEpoch,
         commit: bool,
     ) -> Option<bool> {
         let database = self.databases.get_mut(&id).filter(|of| of.instance == instance)?;
@@ -65,12 +65,12 @@ mod tests {
 
     #[test]
     fn decision_is_final_and_only_newest_instance_decides() {
-        let mut outside = Outside::default();
-        let first = outside.take_over(1);
-        assert_eq!(outside.decide(1, first, (7, 0), true), Some(true));
-        let second = outside.take_over(1);
-        assert_eq!(outside.decide(1, first, (7, 1), true), None);
-        assert_eq!(outside.decide(1, second, (7, 0), false), Some(true));
-        assert_eq!(outside.decide(1, second, (7, 1), false), Some(false));
+        let mut databases = ExternalDatabases::default();
+        let first = databases.take_over(1);
+        assert_eq!(databases.decide(1, first, (7, 0), true), Some(true));
+        let second = databases.take_over(1);
+        assert_eq!(databases.decide(1, first, (7, 1), true), None);
+        assert_eq!(databases.decide(1, second, (7, 0), false), Some(true));
+        assert_eq!(databases.decide(1, second, (7, 1), false), Some(false));
     }
 }

@@ -10,48 +10,48 @@ use super::code_of;
 use super::codes::{NONE, OFFSET_OUT_OF_RANGE};
 use super::fetching::{fetch, read_fetch};
 use super::requests::listed_offset;
-use super::session::Session;
+use super::session::ClientSession;
 use crate::choices::{Choices, Label};
-use crate::history::{ClientId, Event, Part};
+use crate::history::{ClientId, Event, PartitionNumber};
 use crate::world::Env;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
-    Fetch(Part),
+enum ReaderCall {
+    Fetch(PartitionNumber),
     /// Looks up the log start offset after records were deleted past the reader's position.
-    Earliest(Part),
+    Earliest(PartitionNumber),
     /// Looks up the latest offset.
-    Latest(Part),
+    Latest(PartitionNumber),
 }
 
 /// A consumer that fetches one partition per request.
 #[derive(Clone, Debug)]
-pub struct Reader {
+pub struct SimpleConsumer {
     client: ClientId,
     committed: bool,
-    session: Session<Kind>,
+    session: ClientSession<ReaderCall>,
     positions: Vec<i64>,
     part: usize,
     next_us: u64,
     pace_ms: u64,
     /// The number of consecutive empty fetches.
-    in_vain: u32,
+    empty_fetches: u32,
     done: bool,
 }
 
-impl Reader {
+impl SimpleConsumer {
     /// Creates a reader of `parts` partitions.
     #[must_use]
-    pub fn new(client: ClientId, committed: bool, parts: Part, pace_ms: u64) -> Self {
+    pub fn new(client: ClientId, committed: bool, parts: PartitionNumber, pace_ms: u64) -> Self {
         Self {
             client,
             committed,
-            session: Session::new(client, 1),
+            session: ClientSession::new(client, 1),
             positions: vec![0; usize::from(parts)],
             part: 0,
             next_us: 0,
             pace_ms,
-            in_vain: 0,
+            empty_fetches: 0,
             done: false,
         }
     }
@@ -72,7 +72,7 @@ impl Reader {
     pub(super) fn lose_power(&mut self, env: &mut Env) {
         self.session.abandon(env);
         self.positions.fill(0);
-        self.rest(env);
+        self.schedule_next(env);
     }
 
     pub(super) fn wake(&mut self, env: &mut Env) {
@@ -82,53 +82,60 @@ impl Reader {
             return;
         }
         self.part = (self.part + 1) % self.positions.len();
-        let part = self.part as Part;
+        let part = self.part as PartitionNumber;
         if env.choices.of(self.client).below(Label::Operation, 6) == 5 {
             let request = list_end(TOPIC, part, self.committed);
-            return self.session.call(env, Kind::Latest(part), 7, request);
+            return self.session.call(env, ReaderCall::Latest(part), 7, request);
         }
         let max = 200 + env.choices.of(self.client).below(Label::Count, 4_000) as i32;
         let request = fetch(part, self.positions[self.part], self.committed, 200, max);
-        self.session.call(env, Kind::Fetch(part), 12, request);
+        self.session.call(env, ReaderCall::Fetch(part), 12, request);
     }
 
-    pub(super) fn cut(&mut self, env: &mut Env, conn: ConnId) {
-        self.session.cut(env, conn);
+    pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.session.on_disconnect(env, conn);
     }
 
-    pub(super) fn answer(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
-        let Some((place, call)) = self.session.take(conn, corr) else { return };
-        let (Kind::Fetch(part) | Kind::Earliest(part) | Kind::Latest(part)) = call.kind;
+    pub(super) fn on_response(
+        &mut self,
+        env: &mut Env,
+        conn: ConnId,
+        corr: u32,
+        response: Response,
+    ) {
+        let Some((index, call)) = self.session.take(conn, corr) else { return };
+        let (ReaderCall::Fetch(part) | ReaderCall::Earliest(part) | ReaderCall::Latest(part)) =
+            call.kind;
         let at = usize::from(part);
         match code_of(&response) {
             NONE => {}
             OFFSET_OUT_OF_RANGE => {
                 let request = list_offsets(TOPIC, part, -2);
-                return self.session.call(env, Kind::Earliest(part), 7, request);
+                return self.session.call(env, ReaderCall::Earliest(part), 7, request);
             }
-            _ => return self.session.retry(env, place, call),
+            _ => return self.session.retry(env, index, call),
         }
-        if let Kind::Earliest(_) = call.kind {
+        if let ReaderCall::Earliest(_) = call.kind {
             self.positions[at] = listed_offset(&response).unwrap_or(0).max(self.positions[at]);
             return self.wake(env);
         }
-        if let Kind::Latest(_) = call.kind {
+        if let ReaderCall::Latest(_) = call.kind {
             // In a cluster, a deposed leader may return a stale offset.
             if let Some(offset) = listed_offset(&response)
-                && !env.is_answered_by_old()
+                && !env.is_response_stale()
             {
                 let (committed, asked_us) = (self.committed, call.asked_us);
                 env.note(self.client, Event::Listed { part, committed, offset, asked_us });
             }
-            return self.rest(env);
+            return self.schedule_next(env);
         }
         let key = (part, self.positions[at], self.committed);
         match read_fetch(&response, key, call.asked_us) {
             Ok(Some(fetched)) => {
-                self.in_vain += 1;
+                self.empty_fetches += 1;
                 if let Some(last) = fetched.batches.last() {
                     self.positions[at] = last.last + 1;
-                    self.in_vain = 0;
+                    self.empty_fetches = 0;
                 }
                 env.note(self.client, Event::Fetched(Box::new(fetched)));
             }
@@ -140,12 +147,12 @@ impl Reader {
                 },
             ),
         }
-        self.rest(env);
+        self.schedule_next(env);
     }
 
-    fn rest(&mut self, env: &mut Env) {
+    fn schedule_next(&mut self, env: &mut Env) {
         let pace = env.choices.of(self.client).between(Label::Think, 1, self.pace_ms.max(1));
-        self.next_us = env.now_us + env.more_and_more(pace * 1_000, self.in_vain);
+        self.next_us = env.now_us + env.retry_backoff(pace * 1_000, self.empty_fetches);
         env.wake(self.client, self.next_us);
     }
 }

@@ -2,13 +2,13 @@
 //! task does.
 
 use bytes::{BufMut, Bytes};
-use verdict_core::batch::Screened;
+use verdict_core::batch::ValidatedRecords;
 
 use crate::history::{is_tombstone, key_of};
 
 /// The producer fields of a batch header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Writer {
+pub(crate) struct BatchProducer {
     pub(crate) pid: i64,
     pub(crate) epoch: i16,
     pub(crate) sequence: i32,
@@ -16,12 +16,12 @@ pub(crate) struct Writer {
 }
 
 /// Encodes a batch with one record for each application-level record ID in `apps`.
-pub(crate) fn batch(writer: Writer, timestamp_ms: i64, apps: &[u64]) -> Bytes {
+pub(crate) fn batch(writer: BatchProducer, timestamp_ms: i64, apps: &[u64]) -> Bytes {
     padded(writer, timestamp_ms, apps, 0)
 }
 
 /// Like [`batch`], but pads every value with `pad` bytes.
-pub(crate) fn padded(writer: Writer, timestamp_ms: i64, apps: &[u64], pad: usize) -> Bytes {
+pub(crate) fn padded(writer: BatchProducer, timestamp_ms: i64, apps: &[u64], pad: usize) -> Bytes {
     let mut records = Vec::with_capacity(apps.len() * (24 + pad));
     let mut record = Vec::with_capacity(24 + pad);
     for (delta, &app) in (0_i64..).zip(apps) {
@@ -77,8 +77,12 @@ fn varint(out: &mut Vec<u8>, value: i64) {
 }
 
 /// Validates an encoded batch as the server's connection task does.
-pub(crate) fn screened(bytes: Bytes, version: i16) -> Screened {
-    verdict_core::batch::screen(Some(bytes), version, &verdict_core::batch::ScreenLimits::default())
+pub(crate) fn validated(bytes: Bytes, version: i16) -> ValidatedRecords {
+    verdict_core::batch::validate(
+        Some(bytes),
+        version,
+        &verdict_core::batch::ValidationLimits::default(),
+    )
 }
 
 #[cfg(test)]
@@ -88,7 +92,7 @@ mod tests {
 
     #[test]
     fn encoded_batch_round_trips() {
-        let writer = Writer { pid: 7, epoch: 2, sequence: 40, transactional: true };
+        let writer = BatchProducer { pid: 7, epoch: 2, sequence: 40, transactional: true };
         let batches =
             parse_batches(batch(writer, 1_000, &[11, 13, 14])).expect("the batch should parse");
         assert_eq!(batches.len(), 1);
@@ -100,8 +104,8 @@ mod tests {
 
     #[test]
     fn encoded_batch_passes_validation() {
-        let writer = Writer { pid: 7, epoch: 2, sequence: 40, transactional: false };
-        let found = screened(batch(writer, 1_000, &[1, 2]), 12);
-        assert!(matches!(found, Screened::Batch(_)), "{found:?}");
+        let writer = BatchProducer { pid: 7, epoch: 2, sequence: 40, transactional: false };
+        let found = validated(batch(writer, 1_000, &[1, 2]), 12);
+        assert!(matches!(found, ValidatedRecords::Batch(_)), "{found:?}");
     }
 }

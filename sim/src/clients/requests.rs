@@ -1,7 +1,7 @@
 //! Builds the requests of simulated clients and extracts values from the responses.
 
 use kacrab_protocol::generated as k;
-use verdict_core::batch::Screened;
+use verdict_core::batch::ValidatedRecords;
 use verdict_core::types::TopicId;
 use verdict_core::wire::{
     ProduceRequest, ProduceTopic, Request, Response, TxnOffsetCommitPartition,
@@ -9,7 +9,7 @@ use verdict_core::wire::{
 };
 
 use super::{SIDE_PARTS, SIDE_TOPIC, TOPIC};
-use crate::history::Part;
+use crate::history::PartitionNumber;
 
 type Text = kacrab_protocol::KafkaString;
 
@@ -69,15 +69,20 @@ pub(super) fn init_producer_id(
     })
 }
 
-pub(super) fn produce(id: Option<&str>, part: Part, records: Screened, timeout_ms: i32) -> Request {
+pub(super) fn produce(
+    id: Option<&str>,
+    part: PartitionNumber,
+    records: ValidatedRecords,
+    timeout_ms: i32,
+) -> Request {
     produce_to(TOPIC, id, part, records, timeout_ms)
 }
 
 pub(super) fn produce_to(
     topic: &str,
     id: Option<&str>,
-    part: Part,
-    records: Screened,
+    part: PartitionNumber,
+    records: ValidatedRecords,
     timeout_ms: i32,
 ) -> Request {
     Request::Produce(ProduceRequest {
@@ -92,11 +97,15 @@ pub(super) fn produce_to(
     })
 }
 
-pub(super) fn add_partition(id: &str, identity: (i64, i16), part: Part) -> Request {
+pub(super) fn add_partition(id: &str, identity: (i64, i16), part: PartitionNumber) -> Request {
     add_partitions(id, identity, &[part])
 }
 
-pub(super) fn add_partitions(id: &str, (pid, epoch): (i64, i16), parts: &[Part]) -> Request {
+pub(super) fn add_partitions(
+    id: &str,
+    (pid, epoch): (i64, i16),
+    parts: &[PartitionNumber],
+) -> Request {
     let topic = k::add_partitions_to_txn_request::AddPartitionsToTxnTopic {
         name: topic_name(),
         partitions: parts.iter().map(|&part| i32::from(part)).collect(),
@@ -125,7 +134,7 @@ pub(super) fn txn_offset_commit(
     id: &str,
     (pid, epoch): (i64, i16),
     group: &str,
-    part: Part,
+    part: PartitionNumber,
     offset: i64,
 ) -> Request {
     Request::TxnOffsetCommit(TxnOffsetCommitRequest {
@@ -165,7 +174,7 @@ pub(super) fn write_marker(
     commit: bool,
     coordinator_epoch: i32,
     version: i8,
-    part: Part,
+    part: PartitionNumber,
 ) -> Request {
     let topic = k::write_txn_markers_request::WritableTxnMarkerTopic {
         name: topic_name(),
@@ -187,7 +196,7 @@ pub(super) fn write_marker(
     })
 }
 
-pub(super) fn offset_commit(group: &str, part: Part, offset: i64) -> Request {
+pub(super) fn offset_commit(group: &str, part: PartitionNumber, offset: i64) -> Request {
     let partition = k::offset_commit_request::OffsetCommitRequestPartition {
         partition_index: i32::from(part),
         committed_offset: offset,
@@ -207,14 +216,14 @@ pub(super) fn offset_commit(group: &str, part: Part, offset: i64) -> Request {
     })
 }
 
-pub(super) fn offset_fetch(group: &str, part: Part, require_stable: bool) -> Request {
+pub(super) fn offset_fetch(group: &str, part: PartitionNumber, require_stable: bool) -> Request {
     offset_fetch_of(TOPIC, group, part, require_stable)
 }
 
 pub(super) fn offset_fetch_of(
     topic: &str,
     group: &str,
-    part: Part,
+    part: PartitionNumber,
     require_stable: bool,
 ) -> Request {
     let topic = k::offset_fetch_request::OffsetFetchRequestTopics {
@@ -235,7 +244,7 @@ pub(super) fn offset_fetch_of(
     })
 }
 
-pub(super) fn describe_producers(part: Part) -> Request {
+pub(super) fn describe_producers(part: PartitionNumber) -> Request {
     let topic = k::describe_producers_request::TopicRequest {
         name: topic_name(),
         partition_indexes: vec![i32::from(part)],

@@ -4,18 +4,18 @@ use super::{Client, ProducerKind};
 
 /// The name and description of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Role {
+pub(crate) struct ClientRole {
     /// A short name, not necessarily unique.
     pub(crate) name: String,
     /// A one-line description.
-    pub(crate) about: &'static str,
+    pub(crate) description: &'static str,
     /// The transactional ID and its number in the history.
     pub(crate) id: Option<(String, u32)>,
 }
 
 impl Client {
     /// Returns the client's name and description.
-    pub(crate) fn role(&self) -> Role {
+    pub(crate) fn role(&self) -> ClientRole {
         let reads = |committed| {
             if committed {
                 "a consumer with isolation.level=read_committed"
@@ -23,7 +23,7 @@ impl Client {
                 "a consumer with isolation.level=read_uncommitted"
             }
         };
-        let (name, about) = match self {
+        let (name, description) = match self {
             Self::Producer(client) => match client.kind() {
                 ProducerKind::Idempotent => ("producer", "an idempotent producer"),
                 ProducerKind::Classic => {
@@ -56,6 +56,6 @@ impl Client {
             _ => self.transactional_id(),
         };
         let name = id.as_ref().map_or_else(|| name.to_owned(), |(id, _)| id.clone());
-        Role { name, about, id }
+        ClientRole { name, description, id }
     }
 }

@@ -10,7 +10,7 @@ use crate::history::ClientId;
 use crate::world::Env;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum CallState {
     Ready,
     InFlight { conn: ConnId, corr: u32, since_us: u64 },
     Failed,
@@ -18,29 +18,29 @@ enum State {
 
 /// A request and its retry state.
 #[derive(Clone, Debug)]
-pub(super) struct Call<K> {
+pub(super) struct ClientCall<K> {
     pub(super) kind: K,
     version: i16,
     request: Request,
-    state: State,
+    state: CallState,
     pub(super) asked_us: u64,
     deadline_us: u64,
     /// Whether an earlier attempt failed.
-    again: bool,
+    is_retry: bool,
     /// Whether the request may have been applied, or may still be, because an attempt got no
     /// response or was duplicated.
-    pub(super) unsure: bool,
+    pub(super) maybe_applied: bool,
 }
 
 /// A client's timeouts and retry backoff, in microseconds.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Patience {
+pub(super) struct ClientTimeouts {
     pub(super) request_us: u64,
     pub(super) delivery_us: u64,
     pub(super) backoff_us: u64,
 }
 
-impl Default for Patience {
+impl Default for ClientTimeouts {
     fn default() -> Self {
         Self { request_us: 1_000_000, delivery_us: 12_000_000, backoff_us: 30_000 }
     }
@@ -48,59 +48,59 @@ impl Default for Patience {
 
 /// A client's queue of calls and its connections.
 #[derive(Clone, Debug)]
-pub(super) struct Session<K> {
+pub(super) struct ClientSession<K> {
     client: ClientId,
     /// The open connections, by broker.
     conns: BTreeMap<usize, ConnId>,
-    calls: VecDeque<Call<K>>,
-    most_in_flight: usize,
+    calls: VecDeque<ClientCall<K>>,
+    max_in_flight: usize,
     next_corr: u32,
     backoff_until_us: u64,
     /// The number of consecutive failures.
     failures: u32,
-    patience: Patience,
+    timeouts: ClientTimeouts,
     /// Whether all requests may still arrive after their connection has closed, as TCP allows.
     /// Otherwise only those that the protocol protects against late delivery may.
-    late: bool,
+    late_arrivals: bool,
 }
 
-impl<K> Session<K> {
-    pub(super) fn new(client: ClientId, most_in_flight: usize) -> Self {
+impl<K> ClientSession<K> {
+    pub(super) fn new(client: ClientId, max_in_flight: usize) -> Self {
         Self {
             client,
             conns: BTreeMap::new(),
             calls: VecDeque::new(),
-            most_in_flight,
+            max_in_flight,
             next_corr: 0,
             backoff_until_us: 0,
             failures: 0,
-            patience: Patience::default(),
-            late: false,
+            timeouts: ClientTimeouts::default(),
+            late_arrivals: false,
         }
     }
 
     /// Lets all requests arrive after their connection has closed, including those that Kafka's
     /// protocol does not protect against late delivery.
     pub(super) fn with_late_arrivals(mut self) -> Self {
-        self.late = true;
+        self.late_arrivals = true;
         self
     }
 
     /// Sets the request timeout, in microseconds.
     pub(super) fn with_request_timeout(mut self, us: u64) -> Self {
-        self.wait_for(us);
+        self.set_request_timeout(us);
         self
     }
 
     /// Sets the retry backoff, in microseconds.
     pub(super) fn with_back_off(mut self, us: u64) -> Self {
-        self.patience.backoff_us = us;
+        self.timeouts.backoff_us = us;
         self
     }
 
     /// Changes the request timeout, in microseconds.
-    pub(super) fn wait_for(&mut self, us: u64) {
-        self.patience.request_us = us;
+    pub(super) fn set_request_timeout(&mut self, us: u64) {
+        self.timeouts.request_us = us;
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -108,17 +108,17 @@ impl<K> Session<K> {
     }
 
     /// Returns the earliest time at which the next request can be sent.
-    pub(super) const fn sends_from_us(&self) -> u64 {
+    pub(super) const fn next_send_us(&self) -> u64 {
         self.backoff_until_us
     }
 
-    pub(super) fn calls(&self) -> impl Iterator<Item = &Call<K>> {
+    pub(super) fn calls(&self) -> impl Iterator<Item = &ClientCall<K>> {
         self.calls.iter()
     }
 
     /// Queues a request and sends it as soon as possible.
     pub(super) fn call(&mut self, env: &mut Env, kind: K, version: i16, request: Request) {
-        self.call_within(env, kind, (version, request), self.patience.delivery_us);
+        self.call_within(env, kind, (version, request), self.timeouts.delivery_us);
     }
 
     /// Like [`Self::call`], but with the given delivery timeout in microseconds.
@@ -129,110 +129,110 @@ impl<K> Session<K> {
         (version, request): (i16, Request),
         delivery_us: u64,
     ) {
-        self.calls.push_back(Call {
+        self.calls.push_back(ClientCall {
             kind,
             version,
             request,
-            state: State::Ready,
+            state: CallState::Ready,
             asked_us: env.now_us,
             deadline_us: env.now_us + delivery_us,
-            again: false,
-            unsure: false,
+            is_retry: false,
+            maybe_applied: false,
         });
-        self.pump(env);
+        self.send_ready(env);
     }
 
     /// Removes the call that a response belongs to, and returns it with its index in the queue.
-    pub(super) fn take(&mut self, conn: ConnId, corr: u32) -> Option<(usize, Call<K>)> {
-        let place = self.calls.iter().position(|call| {
-            matches!(call.state, State::InFlight { conn: over, corr: known, .. }
+    pub(super) fn take(&mut self, conn: ConnId, corr: u32) -> Option<(usize, ClientCall<K>)> {
+        let index = self.calls.iter().position(|call| {
+            matches!(call.state, CallState::InFlight { conn: over, corr: known, .. }
                 if over == conn && known == corr)
         })?;
-        self.calls.remove(place).map(|call| (place, call))
+        self.calls.remove(index).map(|call| (index, call))
     }
 
     /// Reinserts a call at its index, to be retried after the backoff.
-    pub(super) fn retry(&mut self, env: &mut Env, place: usize, mut call: Call<K>) {
+    pub(super) fn retry(&mut self, env: &mut Env, index: usize, mut call: ClientCall<K>) {
         // The leader may have changed.
-        self.doubt(env, &call);
-        call.state = State::Failed;
-        call.again = true;
-        self.calls.insert(place.min(self.calls.len()), call);
+        self.invalidate_route(env, &call);
+        call.state = CallState::Failed;
+        call.is_retry = true;
+        self.calls.insert(index.min(self.calls.len()), call);
         self.back_off(env);
     }
 
     /// Invalidates the cached leader or coordinator of a call, so that the next attempt looks it up
     /// again.
-    pub(super) fn doubt(&self, env: &mut Env, call: &Call<K>) {
-        env.doubt_route(self.client, &call.request);
+    pub(super) fn invalidate_route(&self, env: &mut Env, call: &ClientCall<K>) {
+        env.invalidate_route_for(self.client, &call.request);
     }
 
     /// Handles a closed connection by marking its in-flight calls for retry.
-    pub(super) fn cut(&mut self, env: &mut Env, conn: ConnId) {
+    pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
         let Some(broker) = self.conns.iter().find(|(_, of)| **of == conn).map(|(at, _)| *at) else {
             return;
         };
         self.conns.remove(&broker);
-        env.forget_routes(self.client, broker);
-        if !self.late {
+        env.invalidate_routes(self.client, broker);
+        if !self.late_arrivals {
             env.reset(conn);
         }
         for call in &mut self.calls {
-            if matches!(call.state, State::InFlight { conn: over, .. } if over == conn) {
-                call.state = State::Failed;
-                call.again = true;
-                call.unsure = true;
+            if matches!(call.state, CallState::InFlight { conn: over, .. } if over == conn) {
+                call.state = CallState::Failed;
+                call.is_retry = true;
+                call.maybe_applied = true;
             }
         }
         self.back_off(env);
     }
 
     /// Closes all connections, and removes and returns all calls.
-    pub(super) fn abandon(&mut self, env: &mut Env) -> Vec<Call<K>> {
+    pub(super) fn abandon(&mut self, env: &mut Env) -> Vec<ClientCall<K>> {
         for conn in core::mem::take(&mut self.conns).into_values() {
             env.close(conn);
-            if !self.late {
+            if !self.late_arrivals {
                 env.reset(conn);
             }
         }
         let mut calls = core::mem::take(&mut self.calls);
         for call in &mut calls {
-            call.unsure |= matches!(call.state, State::InFlight { .. });
+            call.maybe_applied |= matches!(call.state, CallState::InFlight { .. });
         }
         calls.into()
     }
 
     /// Handles request timeouts and the end of a backoff. Returns a call whose deadline has passed,
     /// if there is one.
-    pub(super) fn wake(&mut self, env: &mut Env) -> Option<Call<K>> {
-        let late = env.now_us.saturating_sub(self.patience.request_us);
-        let timed_out = |call: &Call<K>| match call.state {
-            State::InFlight { conn, since_us, .. } if since_us <= late => Some(conn),
+    pub(super) fn wake(&mut self, env: &mut Env) -> Option<ClientCall<K>> {
+        let late = env.now_us.saturating_sub(self.timeouts.request_us);
+        let timed_out = |call: &ClientCall<K>| match call.state {
+            CallState::InFlight { conn, since_us, .. } if since_us <= late => Some(conn),
             _ => None,
         };
         while let Some(conn) = self.calls.iter().find_map(timed_out) {
             env.close(conn);
-            self.cut(env, conn);
+            self.on_disconnect(env, conn);
         }
         let due = self.calls.iter().position(|call| {
             // A single-attempt call must not expire while it is still waiting for the leader
             // lookup.
-            let tried = call.again || call.deadline_us > call.asked_us;
+            let tried = call.is_retry || call.deadline_us > call.asked_us;
             let over = call.deadline_us <= env.now_us && tried;
-            over && !matches!(call.state, State::InFlight { .. })
+            over && !matches!(call.state, CallState::InFlight { .. })
         });
-        if let Some(place) = due {
+        if let Some(index) = due {
             // Wake up again to process the remaining calls.
             env.wake(self.client, env.now_us + 1);
-            return self.calls.remove(place);
+            return self.calls.remove(index);
         }
-        self.pump(env);
+        self.send_ready(env);
         None
     }
 
     fn back_off(&mut self, env: &mut Env) {
         self.backoff_until_us =
-            env.now_us + env.more_and_more(self.patience.backoff_us, self.failures);
+            env.now_us + env.retry_backoff(self.timeouts.backoff_us, self.failures);
         self.failures += 1;
         env.wake(self.client, self.backoff_until_us);
     }
@@ -243,41 +243,44 @@ impl<K> Session<K> {
     /// resent in their original order, and new calls wait until they complete. A broker remembers
     /// only the last five batches of a producer, so it might not recognize a retry that more
     /// batches have followed.
-    fn pump(&mut self, env: &mut Env) {
+    fn send_ready(&mut self, env: &mut Env) {
         if env.now_us < self.backoff_until_us {
             return;
         }
-        let mut in_flight =
-            self.calls.iter().filter(|call| matches!(call.state, State::InFlight { .. })).count();
-        if self.calls.iter().any(|call| call.state == State::Failed) {
+        let mut in_flight = self
+            .calls
+            .iter()
+            .filter(|call| matches!(call.state, CallState::InFlight { .. }))
+            .count();
+        if self.calls.iter().any(|call| call.state == CallState::Failed) {
             if in_flight > 0 {
                 return;
             }
-            for call in self.calls.iter_mut().filter(|call| call.state == State::Failed) {
-                call.state = State::Ready;
+            for call in self.calls.iter_mut().filter(|call| call.state == CallState::Failed) {
+                call.state = CallState::Ready;
             }
         }
-        let repeats = self.calls.iter().any(|call| call.again);
-        for call in self.calls.iter_mut().filter(|call| call.state == State::Ready) {
-            if repeats && !call.again {
+        let has_retries = self.calls.iter().any(|call| call.is_retry);
+        for call in self.calls.iter_mut().filter(|call| call.state == CallState::Ready) {
+            if has_retries && !call.is_retry {
                 break;
             }
-            if in_flight >= self.most_in_flight {
+            if in_flight >= self.max_in_flight {
                 break;
             }
             // Later calls wait too, to preserve the order.
             let Some(broker) = env.route(self.client, &call.request) else { break };
-            if !call.again {
+            if !call.is_retry {
                 self.failures = 0;
             }
             let conn =
                 *self.conns.entry(broker).or_insert_with(|| env.connect(self.client, broker));
             let corr = self.next_corr;
             self.next_corr += 1;
-            call.state = State::InFlight { conn, corr, since_us: env.now_us };
+            call.state = CallState::InFlight { conn, corr, since_us: env.now_us };
             // A duplicate may be applied even if the original was rejected.
-            call.unsure |= env.send(conn, corr, call.version, call.request.clone());
-            env.wake(self.client, env.now_us + self.patience.request_us);
+            call.maybe_applied |= env.send(conn, corr, call.version, call.request.clone());
+            env.wake(self.client, env.now_us + self.timeouts.request_us);
             in_flight += 1;
         }
     }

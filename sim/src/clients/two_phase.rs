@@ -16,18 +16,18 @@ use verdict_core::io::ConnId;
 use verdict_core::wire::{Request, Response};
 
 use super::code_of;
-use super::codes::{Asked, Reaction, leaves_open, react};
-use super::outside::Identity;
-use super::records::{Writer, batch, screened};
+use super::codes::{ErrorReaction, ProducerApi, is_outcome_unknown, react};
+use super::outside::ProducerIdAndEpoch;
+use super::records::{BatchProducer, batch, validated};
 use super::requests::{self as ask, base_offset, text};
-use super::session::{Call, Session};
+use super::session::{ClientCall, ClientSession};
 use crate::choices::{Choices, Label};
-use crate::history::{ClientId, Event, Outcome, Part, Txn};
+use crate::history::{ClientId, Event, OpOutcome, PartitionNumber, TxnNumber};
 use crate::world::Env;
 
 /// The purpose of a request.
 #[derive(Clone, Debug)]
-enum Kind {
+enum TwoPhaseCall {
     Find,
     Init,
     Produce(u64),
@@ -36,73 +36,78 @@ enum Kind {
 
 /// The client's next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum TwoPhaseStage {
     /// The client has just started. It must take over the database and find the coordinator.
-    Anew,
+    Starting,
     /// The client must send InitProducerId.
-    Identify,
+    InitProducerId,
     /// No transaction is open.
     Idle,
     /// A transaction is open, with `left` records still to send.
-    Open { txn: Txn, left: u32 },
+    Open { txn: TxnNumber, left: u32 },
     /// The transaction is waiting for the database's decision.
-    Prepared { txn: Txn },
+    Prepared { txn: TxnNumber },
     /// The database has decided.
-    Decided { txn: Txn, commit: bool },
+    Decided { txn: TxnNumber, commit: bool },
     /// EndTxn is in flight.
-    Ending { txn: Txn, commit: bool },
+    Ending { txn: TxnNumber, commit: bool },
 }
 
 /// The maximum number of restarts during fault injection.
-const MOST_LIVES: u32 = 8;
+const MAX_RESTARTS: u32 = 8;
 
 /// A two-phase commit client.
 #[derive(Clone, Debug)]
-pub struct TwoPhase {
+pub struct TwoPhaseClient {
     client: ClientId,
     /// The transactional ID and its number in the history.
     id: (String, u32),
-    parts: Part,
-    session: Session<Kind>,
-    stage: Stage,
+    parts: PartitionNumber,
+    session: ClientSession<TwoPhaseCall>,
+    stage: TwoPhaseStage,
     instance: u32,
-    identity: Identity,
-    sequences: BTreeMap<Part, i32>,
+    identity: ProducerIdAndEpoch,
+    sequences: BTreeMap<PartitionNumber, i32>,
     /// Whether a record of the current transaction is, or may be, missing from the log.
     failed: bool,
     /// The planned decision for each future transaction; `true` commits unless a write fails.
-    wishes: VecDeque<bool>,
+    planned_commits: VecDeque<bool>,
     /// The planned decision for the current transaction.
-    wish: bool,
+    plans_commit: bool,
     asleep_until_us: u64,
-    lives: u32,
+    restarts: u32,
     healed: bool,
-    proving: bool,
+    checking_liveness: bool,
     done: bool,
     last_code: i16,
 }
 
-impl TwoPhase {
+impl TwoPhaseClient {
     /// Creates a client that runs one transaction for each planned decision, on the first `parts`
     /// partitions.
     #[must_use]
-    pub fn new(client: ClientId, id: (String, u32), parts: Part, wishes: Vec<bool>) -> Self {
+    pub fn new(
+        client: ClientId,
+        id: (String, u32),
+        parts: PartitionNumber,
+        planned_commits: Vec<bool>,
+    ) -> Self {
         Self {
             client,
             id,
             parts,
-            session: Session::new(client, 5),
-            stage: Stage::Anew,
+            session: ClientSession::new(client, 5),
+            stage: TwoPhaseStage::Starting,
             instance: 0,
             identity: (-1, -1),
             sequences: BTreeMap::new(),
             failed: false,
-            wishes: wishes.into(),
-            wish: false,
+            planned_commits: planned_commits.into(),
+            plans_commit: false,
             asleep_until_us: 0,
-            lives: 0,
+            restarts: 0,
             healed: false,
-            proving: false,
+            checking_liveness: false,
             done: false,
             last_code: 0,
         }
@@ -136,21 +141,21 @@ impl TwoPhase {
     /// one.
     pub(super) fn heal(&mut self, env: &mut Env) {
         (self.healed, self.done) = (true, false);
-        self.lives = 0;
-        self.wishes.clear();
+        self.restarts = 0;
+        self.planned_commits.clear();
         self.asleep_until_us = self.asleep_until_us.min(env.now_us);
         env.wake(self.client, env.now_us);
     }
 
     /// Starts the liveness check, in which one more transaction must commit.
-    pub fn prove_now(&mut self, env: &mut Env) {
-        (self.proving, self.done) = (true, false);
+    pub fn start_liveness_check(&mut self, env: &mut Env) {
+        (self.checking_liveness, self.done) = (true, false);
         env.wake(self.client, env.now_us);
     }
 
     pub(super) fn wake(&mut self, env: &mut Env) {
         if let Some(call) = self.session.wake(env) {
-            self.refused(env, &call);
+            self.on_failure(env, &call);
         }
         if env.now_us < self.asleep_until_us {
             env.wake(self.client, self.asleep_until_us);
@@ -158,197 +163,210 @@ impl TwoPhase {
         self.step(env);
     }
 
-    pub(super) fn cut(&mut self, env: &mut Env, conn: ConnId) {
-        self.session.cut(env, conn);
+    pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.session.on_disconnect(env, conn);
     }
 
-    pub(super) fn answer(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
-        let Some((place, mut call)) = self.session.take(conn, corr) else { return };
+    pub(super) fn on_response(
+        &mut self,
+        env: &mut Env,
+        conn: ConnId,
+        corr: u32,
+        response: Response,
+    ) {
+        let Some((index, mut call)) = self.session.take(conn, corr) else { return };
         let code = code_of(&response);
-        call.unsure |= leaves_open(env, code);
+        call.maybe_applied |= is_outcome_unknown(env, code);
         self.last_code = code;
-        let asked = match call.kind {
-            Kind::Find => Asked::Other,
-            Kind::Init => Asked::InitProducerId,
-            Kind::Produce(_) => Asked::Produce,
-            Kind::End => Asked::EndTxn,
+        let api = match call.kind {
+            TwoPhaseCall::Find => ProducerApi::Other,
+            TwoPhaseCall::Init => ProducerApi::InitProducerId,
+            TwoPhaseCall::Produce(_) => ProducerApi::Produce,
+            TwoPhaseCall::End => ProducerApi::EndTxn,
         };
-        match react(asked, code) {
-            Reaction::Retry => self.session.retry(env, place, call),
-            Reaction::Done => self.answered(env, &call, &response),
-            Reaction::Abort | Reaction::Fatal => self.refused(env, &call),
+        match react(api, code) {
+            ErrorReaction::Retry => self.session.retry(env, index, call),
+            ErrorReaction::Done => self.on_success(env, &call, &response),
+            ErrorReaction::Abort | ErrorReaction::Fatal => self.on_failure(env, &call),
         }
         self.step(env);
     }
 
-    fn answered(&mut self, env: &mut Env, call: &Call<Kind>, response: &Response) {
+    fn on_success(&mut self, env: &mut Env, call: &ClientCall<TwoPhaseCall>, response: &Response) {
         match call.kind {
-            Kind::Find => self.stage = Stage::Identify,
-            Kind::Init => self.initialized(env, call.asked_us, response),
-            Kind::Produce(app) => {
+            TwoPhaseCall::Find => self.stage = TwoPhaseStage::InitProducerId,
+            TwoPhaseCall::Init => self.initialized(env, call.asked_us, response),
+            TwoPhaseCall::Produce(app) => {
                 let offset = base_offset(response).filter(|&base| base >= 0);
-                env.note(self.client, Event::SendEnded { app, outcome: Outcome::Ok, offset });
+                env.note(self.client, Event::SendEnded { app, outcome: OpOutcome::Ok, offset });
             }
-            Kind::End => self.ended(env, response),
+            TwoPhaseCall::End => self.on_txn_ended(env, response),
         }
     }
 
     fn initialized(&mut self, env: &mut Env, asked_us: u64, response: &Response) {
         let Response::InitProducerId(data) = response else { return };
         let (pid, epoch) = (data.producer_id, data.producer_epoch);
-        self.become_producer((pid, epoch));
-        env.say(self.client, || format!("is initialized as producer {pid} epoch {epoch}"));
+        self.set_producer((pid, epoch));
+        env.trace_line(self.client, || format!("is initialized as producer {pid} epoch {epoch}"));
         let found = (data.ongoing_txn_producer_id, data.ongoing_txn_producer_epoch);
         let id = self.id.1;
         if found.0 < 0 {
             // All markers have been written, so the partition leaders know about the fencing too.
             env.note(self.client, Event::Initialized { id, pid, epoch });
-            self.stage = Stage::Idle;
+            self.stage = TwoPhaseStage::Idle;
             return;
         }
         let txn = env.outside.txn_of(id, found);
         let (pid, epoch) = found;
         env.note(self.client, Event::Kept { id, pid, epoch, txn, asked_us });
-        let Some(txn) = txn else { return self.begin_anew(env) };
+        let Some(txn) = txn else { return self.restart(env) };
         self.decide(env, txn, found, false);
     }
 
     /// Records a decision in the database, unless it already has one.
-    fn decide(&mut self, env: &mut Env, txn: Txn, of: Identity, commit: bool) {
+    fn decide(&mut self, env: &mut Env, txn: TxnNumber, of: ProducerIdAndEpoch, commit: bool) {
         match env.outside.decide(self.id.1, self.instance, of, commit) {
             Some(commit) => {
                 env.note(self.client, Event::Decided { txn, commit });
-                self.stage = Stage::Decided { txn, commit };
+                self.stage = TwoPhaseStage::Decided { txn, commit };
             }
-            None => self.begin_anew(env),
+            None => self.restart(env),
         }
     }
 
-    fn ended(&mut self, env: &mut Env, response: &Response) {
-        let (Response::EndTxn(data), Stage::Ending { txn, commit }) = (response, self.stage) else {
+    fn on_txn_ended(&mut self, env: &mut Env, response: &Response) {
+        let (Response::EndTxn(data), TwoPhaseStage::Ending { txn, commit }) =
+            (response, self.stage)
+        else {
             return;
         };
-        env.note(self.client, Event::Ended { txn, commit, outcome: Outcome::Ok });
-        self.become_producer((data.producer_id, data.producer_epoch));
-        self.stage = Stage::Idle;
-        self.proving &= !commit;
+        env.note(self.client, Event::Ended { txn, commit, outcome: OpOutcome::Ok });
+        self.set_producer((data.producer_id, data.producer_epoch));
+        self.stage = TwoPhaseStage::Idle;
+        self.checking_liveness &= !commit;
     }
 
-    fn become_producer(&mut self, identity: Identity) {
+    fn set_producer(&mut self, identity: ProducerIdAndEpoch) {
         self.identity = identity;
         self.sequences.clear();
         self.failed = false;
     }
 
     /// Handles a call that failed permanently.
-    fn refused(&mut self, env: &mut Env, call: &Call<Kind>) {
-        env.say(self.client, || format!("gives up on {:?}", call.kind));
-        if let Kind::Produce(app) = call.kind {
-            self.lost(env, app, call.unsure);
+    fn on_failure(&mut self, env: &mut Env, call: &ClientCall<TwoPhaseCall>) {
+        env.trace_line(self.client, || format!("gives up on {:?}", call.kind));
+        if let TwoPhaseCall::Produce(app) = call.kind {
+            self.record_send_failure(env, app, call.maybe_applied);
             self.failed = true;
         } else {
-            self.begin_anew(env);
+            self.restart(env);
         }
     }
 
-    fn lost(&self, env: &mut Env, app: u64, unsure: bool) {
-        let outcome = if unsure { Outcome::Maybe } else { Outcome::Failed };
+    fn record_send_failure(&self, env: &mut Env, app: u64, maybe_applied: bool) {
+        let outcome = if maybe_applied { OpOutcome::Maybe } else { OpOutcome::Failed };
         env.note(self.client, Event::SendEnded { app, outcome, offset: None });
     }
 
     /// Discards all client state. Only the database survives.
-    fn begin_anew(&mut self, env: &mut Env) {
+    fn restart(&mut self, env: &mut Env) {
         for call in self.session.abandon(env) {
-            if let Kind::Produce(app) = call.kind {
-                self.lost(env, app, call.unsure);
+            if let TwoPhaseCall::Produce(app) = call.kind {
+                self.record_send_failure(env, app, call.maybe_applied);
             }
         }
-        self.lives += 1;
-        self.done = self.lives >= MOST_LIVES && !self.healed;
-        self.stage = Stage::Anew;
+        self.restarts += 1;
+        self.done = self.restarts >= MAX_RESTARTS && !self.healed;
+        self.stage = TwoPhaseStage::Starting;
         // Without a delay, two clients would fence each other and never finish a transaction. Even
         // the client that the database has fenced may have opened the last transaction.
-        let rest_ms = if self.healed {
+        let delay_ms = if self.healed {
             20 * u64::from(self.client)
         } else {
             env.choices.of(self.client).between(Label::Think, 5, 500)
         };
-        self.asleep_until_us = env.now_us + rest_ms * 1_000;
+        self.asleep_until_us = env.now_us + delay_ms * 1_000;
         env.wake(self.client, self.asleep_until_us);
     }
 
-    fn die(&mut self, env: &mut Env) {
-        env.note_dead(self.client);
-        let away_ms = env.choices.of(self.client).between(Label::Away, 20, 3_000);
-        self.begin_anew(env);
-        self.asleep_until_us = env.now_us + away_ms * 1_000;
+    fn crash(&mut self, env: &mut Env) {
+        env.note_client_crash(self.client);
+        let downtime_ms = env.choices.of(self.client).between(Label::Away, 20, 3_000);
+        self.restart(env);
+        self.asleep_until_us = env.now_us + downtime_ms * 1_000;
         env.wake(self.client, self.asleep_until_us);
     }
 
     fn step(&mut self, env: &mut Env) {
         while !self.done && env.now_us >= self.asleep_until_us {
-            let sending = matches!(self.stage, Stage::Open { left: 1.., .. });
+            let sending = matches!(self.stage, TwoPhaseStage::Open { left: 1.., .. });
             if !sending && !self.session.is_idle() {
                 return;
             }
             if !self.healed && env.client_faults(self.client) {
-                return self.die(env);
+                return self.crash(env);
             }
             match self.stage {
-                Stage::Anew => {
+                TwoPhaseStage::Starting => {
                     self.instance = env.outside.take_over(self.id.1);
                     let find = ask::find_coordinator(&self.id.0, 1);
-                    return self.session.call(env, Kind::Find, 4, find);
+                    return self.session.call(env, TwoPhaseCall::Find, 4, find);
                 }
-                Stage::Identify => {
+                TwoPhaseStage::InitProducerId => {
                     let request = keep_prepared(&self.id.0);
-                    return self.session.call(env, Kind::Init, 6, request);
+                    return self.session.call(env, TwoPhaseCall::Init, 6, request);
                 }
-                Stage::Idle => self.begin(env),
-                Stage::Open { txn, left: 0 } => self.stage = Stage::Prepared { txn },
-                Stage::Open { txn, left } => {
-                    self.stage = Stage::Open { txn, left: left - 1 };
+                TwoPhaseStage::Idle => self.begin(env),
+                TwoPhaseStage::Open { txn, left: 0 } => {
+                    self.stage = TwoPhaseStage::Prepared { txn }
+                }
+                TwoPhaseStage::Open { txn, left } => {
+                    self.stage = TwoPhaseStage::Open { txn, left: left - 1 };
                     self.send(env, txn);
                 }
-                Stage::Prepared { txn } => {
-                    self.decide(env, txn, self.identity, self.wish && !self.failed);
+                TwoPhaseStage::Prepared { txn } => {
+                    self.decide(env, txn, self.identity, self.plans_commit && !self.failed);
                 }
-                Stage::Decided { txn, commit } => {
-                    self.stage = Stage::Ending { txn, commit };
+                TwoPhaseStage::Decided { txn, commit } => {
+                    self.stage = TwoPhaseStage::Ending { txn, commit };
                     env.note(self.client, Event::EndAsked { txn, commit });
                     let request = ask::end_txn(&self.id.0, self.identity, commit);
-                    return self.session.call(env, Kind::End, 5, request);
+                    return self.session.call(env, TwoPhaseCall::End, 5, request);
                 }
-                Stage::Ending { .. } => return,
+                TwoPhaseStage::Ending { .. } => return,
             }
         }
     }
 
     fn begin(&mut self, env: &mut Env) {
-        let Some(wish) = self.wishes.pop_front().or(self.proving.then_some(true)) else {
+        let Some(plans_commit) =
+            self.planned_commits.pop_front().or(self.checking_liveness.then_some(true))
+        else {
             self.done = true;
             return;
         };
-        self.wish = wish;
+        self.plans_commit = plans_commit;
         let (txn, id) = (env.next_txn(), self.id.1);
         env.note(self.client, Event::Begun { txn, id });
         env.outside.begin(id, self.identity, txn);
         let left = 1 + env.choices.of(self.client).below(Label::Count, 5);
-        self.stage = Stage::Open { txn, left };
+        self.stage = TwoPhaseStage::Open { txn, left };
     }
 
-    fn send(&mut self, env: &mut Env, txn: Txn) {
-        let part = env.choices.of(self.client).below(Label::Target, u32::from(self.parts)) as Part;
+    fn send(&mut self, env: &mut Env, txn: TxnNumber) {
+        let part = env.choices.of(self.client).below(Label::Target, u32::from(self.parts))
+            as PartitionNumber;
         let (pid, epoch) = self.identity;
         let next = self.sequences.entry(part).or_insert(0);
         let sequence = *next;
         *next += 1;
         let app = env.next_app();
         env.note(self.client, Event::Sent { app, part, txn: Some(txn), pid, epoch, sequence });
-        let writer = Writer { pid, epoch, sequence, transactional: true };
-        let records = screened(batch(writer, env.wall_ms(), &[app]), 12);
+        let writer = BatchProducer { pid, epoch, sequence, transactional: true };
+        let records = validated(batch(writer, env.wall_ms(), &[app]), 12);
         let request = ask::produce(Some(&self.id.0), part, records, 5_000);
-        self.session.call(env, Kind::Produce(app), 12, request);
+        self.session.call(env, TwoPhaseCall::Produce(app), 12, request);
     }
 }
 

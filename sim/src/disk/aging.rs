@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::{SimDisk, doctor};
-use crate::choices::{Choices, Label, Source};
+use crate::choices::{ChoiceSource, Choices, Label};
 
 /// For each transactional id, the producer id and epoch of its latest record, if that record was
 /// changed.
@@ -12,7 +12,7 @@ pub(crate) type AgedEpochs = BTreeMap<String, Option<(i64, i16)>>;
 
 /// Moves the epoch in a transaction log record close to exhaustion if its transaction has ended.
 /// Returns whether the record was changed.
-fn age(record: doctor::Record<'_>, aged: &mut AgedEpochs, choices: &mut Source) -> bool {
+fn age(record: doctor::RecordMut<'_>, aged: &mut AgedEpochs, choices: &mut ChoiceSource) -> bool {
     // The id follows the key version and the id's length.
     let id = String::from_utf8_lossy(record.key.get(4..).unwrap_or_default()).into_owned();
     let value = record.value;
@@ -31,7 +31,11 @@ fn age(record: doctor::Record<'_>, aged: &mut AgedEpochs, choices: &mut Source) 
 }
 
 /// Ages every record in a batch and returns whether any was changed.
-pub(crate) fn age_epochs_of(batch: &mut [u8], aged: &mut AgedEpochs, choices: &mut Source) -> bool {
+pub(crate) fn age_epochs_of(
+    batch: &mut [u8],
+    aged: &mut AgedEpochs,
+    choices: &mut ChoiceSource,
+) -> bool {
     let mut moved = false;
     doctor::edit_records(batch, |record| {
         let now = age(record, aged, choices);
@@ -45,7 +49,7 @@ impl SimDisk {
     /// Moves the epochs of all ended transactions close to exhaustion while the node is down. Call
     /// this only after a clean shutdown of a run in which every journal write succeeded. Otherwise
     /// journal replay could restore the old epochs.
-    pub(crate) fn age_epochs(&mut self, choices: &mut Source) -> AgedEpochs {
+    pub(crate) fn age_epochs(&mut self, choices: &mut ChoiceSource) -> AgedEpochs {
         let mut aged = AgedEpochs::new();
         self.edit("__transaction_state-", |record| age(record, &mut aged, choices));
         aged

@@ -6,28 +6,28 @@ use verdict_core::io::FilePath;
 
 use super::SimDisk;
 
-const FOLDER: &str = "bystander-0";
+const DIR: &str = "bystander-0";
 /// The topic whose log directory would have the same name.
 pub(crate) const TOPIC: &str = "bystander";
 /// The suffix that the directory gets when it is renamed to make way for a topic.
-const ASIDE: &str = "-stray";
+const STRAY_SUFFIX: &str = "-stray";
 const FILES: [(&str, &[u8]); 2] = [
     ("00000000000000000000.log", b"no batches, and not the broker's"),
     ("partition.metadata", b"version: 0\ntopic_id: 1zkCElxJSNyeOL5vltgjQg\n"),
 ];
 
 /// Returns whether a file is in the unknown directory.
-pub(super) fn is_in_it(path: &FilePath) -> bool {
-    path.as_str().starts_with(FOLDER)
+pub(super) fn contains(path: &FilePath) -> bool {
+    path.as_str().starts_with(DIR)
 }
 
 impl SimDisk {
     /// Creates a disk that contains only the unknown directory, durably.
-    pub(crate) fn with_bystander() -> Self {
-        let mut disk = Self { has_bystander: true, ..Self::default() };
-        disk.cached.folders.insert(FOLDER.into());
+    pub(crate) fn with_unknown_dir() -> Self {
+        let mut disk = Self { has_unknown_dir: true, ..Self::default() };
+        disk.cached.dirs.insert(DIR.into());
         for (name, bytes) in FILES {
-            let path = FilePath::from(format!("{FOLDER}/{name}"));
+            let path = FilePath::from(format!("{DIR}/{name}"));
             if disk.create(&path).is_ok() {
                 disk.write(&path, 0, &[Bytes::from_static(bytes)], usize::MAX);
             }
@@ -37,27 +37,26 @@ impl SimDisk {
     }
 
     /// Returns a description of any forbidden change to the unknown directory.
-    pub(crate) fn harm_to_bystander(&self) -> Option<String> {
-        if !self.has_bystander {
+    pub(crate) fn unknown_dir_damage(&self) -> Option<String> {
+        if !self.has_unknown_dir {
             return None;
         }
-        let is_aside = |folder: &&FilePath| {
-            folder.as_str().starts_with(FOLDER) && folder.as_str().ends_with(ASIDE)
-        };
-        let folders = &self.cached.folders;
-        let aside = folders.iter().find(is_aside).map(FilePath::as_str);
-        let Some(folder) = aside.or_else(|| folders.contains(FOLDER).then_some(FOLDER)) else {
+        let is_stray =
+            |dir: &&FilePath| dir.as_str().starts_with(DIR) && dir.as_str().ends_with(STRAY_SUFFIX);
+        let dirs = &self.cached.dirs;
+        let stray = dirs.iter().find(is_stray).map(FilePath::as_str);
+        let Some(dir) = stray.or_else(|| dirs.contains(DIR).then_some(DIR)) else {
             return Some(format!(
-                "the directory {FOLDER}, which does not belong to the broker, was deleted"
+                "the directory {DIR}, which does not belong to the broker, was deleted"
             ));
         };
-        let is_there = |&(name, bytes): &(&str, &[u8])| {
-            let path = FilePath::from(format!("{folder}/{name}"));
+        let is_intact = |&(name, bytes): &(&str, &[u8])| {
+            let path = FilePath::from(format!("{dir}/{name}"));
             self.as_read(&path, 0, u64::MAX) == Some(bytes)
         };
-        let harmed = FILES.iter().find(|file| !is_there(file));
-        harmed.map(|(name, _)| {
-            format!("{folder}/{name}, which does not belong to the broker, was modified or deleted")
+        let damaged = FILES.iter().find(|file| !is_intact(file));
+        damaged.map(|(name, _)| {
+            format!("{dir}/{name}, which does not belong to the broker, was modified or deleted")
         })
     }
 }
@@ -65,33 +64,33 @@ impl SimDisk {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk::names::NameChange;
+    use crate::disk::names::DirEntryChange;
 
-    fn after(change: NameChange) -> Option<String> {
-        let mut disk = SimDisk::with_bystander();
-        assert_eq!(disk.harm_to_bystander(), None);
+    fn after(change: DirEntryChange) -> Option<String> {
+        let mut disk = SimDisk::with_unknown_dir();
+        assert_eq!(disk.unknown_dir_damage(), None);
         disk.change(change);
-        disk.harm_to_bystander()
+        disk.unknown_dir_damage()
     }
 
     #[test]
     fn unknown_dir_may_be_renamed_but_not_deleted() {
         let target = FilePath::from("bystander-0.00ff-stray");
-        let source = FilePath::from(FOLDER);
-        assert_eq!(after(NameChange::Rename { source, target }), None);
-        assert!(after(NameChange::RemoveFolder { folder: FOLDER.into() }).is_some());
+        let source = FilePath::from(DIR);
+        assert_eq!(after(DirEntryChange::Rename { source, target }), None);
+        assert!(after(DirEntryChange::RemoveDir { folder: DIR.into() }).is_some());
         let path = FilePath::from("bystander-0/partition.metadata");
-        assert!(after(NameChange::Remove { path }).is_some());
+        assert!(after(DirEntryChange::Remove { path }).is_some());
     }
 
     #[test]
     fn modified_file_is_detected() {
-        let mut disk = SimDisk::with_bystander();
+        let mut disk = SimDisk::with_unknown_dir();
         let path = FilePath::from("bystander-0/partition.metadata");
         disk.write(&path, 9, &[Bytes::from_static(b"x")], usize::MAX);
-        let harm = disk.harm_to_bystander();
+        let damage = disk.unknown_dir_damage();
         assert_eq!(
-            harm.as_deref(),
+            damage.as_deref(),
             Some(
                 "bystander-0/partition.metadata, which does not belong to the broker, was modified \
              or deleted"

@@ -4,9 +4,9 @@
 use verdict_core::io::FilePath;
 
 use super::{SimDisk, bystander, doctor};
-use crate::choices::{Choices, Label, Source};
+use crate::choices::{ChoiceSource, Choices, Label};
 use crate::clients::TOPIC;
-use crate::history::Part;
+use crate::history::PartitionNumber;
 
 /// The checkpoint file and its copy.
 const CHECKPOINTS: [&str; 2] = ["verdict-checkpoint", "verdict-checkpoint.copy"];
@@ -14,7 +14,11 @@ const CHECKPOINTS: [&str; 2] = ["verdict-checkpoint", "verdict-checkpoint.copy"]
 impl SimDisk {
     /// Deletes, truncates or flips a bit in one derived file (a snapshot or an index, which can be
     /// rebuilt from the log), or deletes all snapshots. The node must be down.
-    pub fn damage_derived(&mut self, deleted: bool, choices: &mut Source) -> Option<FilePath> {
+    pub fn damage_derived(
+        &mut self,
+        deleted: bool,
+        choices: &mut ChoiceSource,
+    ) -> Option<FilePath> {
         self.write_back();
         if choices.below(Label::Damage, 2) == 1 {
             self.lose_snapshots(deleted);
@@ -32,7 +36,7 @@ impl SimDisk {
         if choices.below(Label::Damage, 4) == 3 {
             self.durable.files.remove(&path);
             self.cached = self.durable.clone();
-            self.forget_unnamed();
+            self.drop_unlinked_inodes();
         } else {
             let inode = self.durable.files.get(&path)?;
             self.inodes.get_mut(&inode.0)?.damage(choices);
@@ -45,23 +49,23 @@ impl SimDisk {
         self.write_back();
         self.durable.files.retain(|path, _| !is_derived_snapshot(path, deleted));
         self.cached = self.durable.clone();
-        self.forget_unnamed();
+        self.drop_unlinked_inodes();
     }
 
     /// Rewrites a superseded transaction log record to a future record type, and a superseded
     /// consumer group record to an obsolete one (the group's topics, as Kafka wrote them before
     /// 4.1). The node must be down.
     pub fn put_records_of_other_versions(&mut self) {
-        self.change_kind("__transaction_state-", 0, 99);
-        self.change_kind("__consumer_offsets-", 3, 4);
+        self.change_key_type("__transaction_state-", 0, 99);
+        self.change_key_type("__consumer_offsets-", 3, 4);
     }
 
     /// Changes the key type of the first superseded record of type `from` to `to`.
-    fn change_kind(&mut self, folders: &str, from: i16, to: i16) {
+    fn change_key_type(&mut self, dir_prefix: &str, from: i16, to: i16) {
         let mut done = false;
-        self.edit(folders, |record| {
-            let is_it = record.key.starts_with(&from.to_be_bytes());
-            let now = record.superseded && !done && is_it;
+        self.edit(dir_prefix, |record| {
+            let is_match = record.key.starts_with(&from.to_be_bytes());
+            let now = record.superseded && !done && is_match;
             if now {
                 record.key[..2].copy_from_slice(&to.to_be_bytes());
                 done = true;
@@ -72,7 +76,7 @@ impl SimDisk {
 
     /// Flips a bit in a partition's records, or makes the records of the offsets log unreadable.
     /// The node must be down.
-    pub fn rot(&mut self, choices: &mut Source) -> Option<FilePath> {
+    pub fn rot(&mut self, choices: &mut ChoiceSource) -> Option<FilePath> {
         self.write_back();
         if choices.below(Label::Damage, 3) == 2 {
             self.edit("__consumer_offsets-", |record| {
@@ -85,19 +89,19 @@ impl SimDisk {
             .durable
             .files
             .keys()
-            .filter(|path| path.as_str().ends_with(".log") && !bystander::is_in_it(path))
+            .filter(|path| path.as_str().ends_with(".log") && !bystander::contains(path))
             .cloned()
             .collect();
         let path = paths.get(choices.below(Label::Damage, paths.len() as u32) as usize)?.clone();
         let contents = self.inodes.get_mut(&self.durable.files.get(&path)?.0)?;
-        contents.turn_a_bit(choices);
+        contents.flip_bit(choices);
         Some(path)
     }
 
     /// Deletes the checkpoint file, its copy or both (always both if a log has a gap). The node
     /// must be down. Returns whether the last remaining one was deleted: they may also be deleted
     /// one at a time, without a start in between that would recreate them.
-    pub fn lose_checkpoints(&mut self, choices: &mut Source) -> bool {
+    pub fn lose_checkpoints(&mut self, choices: &mut ChoiceSource) -> bool {
         self.write_back();
         let names = CHECKPOINTS.map(FilePath::from);
         let picked = choices.below(Label::Damage, 4);
@@ -117,25 +121,25 @@ impl SimDisk {
     }
 
     /// Deletes the nth oldest segment of a partition. The node must be down.
-    pub(crate) fn lose_segment(&mut self, part: Part, nth: usize) {
+    pub(crate) fn lose_segment(&mut self, part: PartitionNumber, nth: usize) {
         self.write_back();
         self.lose(self.segments_of(part).get(nth..=nth).unwrap_or_default());
     }
 
     /// Flips a bit in the oldest segment of a partition. The node must be down.
-    pub(crate) fn rot_segment(&mut self, part: Part, choices: &mut Source) {
+    pub(crate) fn rot_segment(&mut self, part: PartitionNumber, choices: &mut ChoiceSource) {
         self.write_back();
         let inode = self.segments_of(part).first().and_then(|path| self.durable.files.get(path));
         if let Some(contents) = inode.and_then(|inode| self.inodes.get_mut(&inode.0)) {
-            contents.turn_a_bit(choices);
+            contents.flip_bit(choices);
         }
     }
 
     /// Returns the segments of a partition of the workload topic, oldest first.
-    fn segments_of(&self, part: Part) -> Vec<FilePath> {
-        let folder = format!("{TOPIC}-{part}");
-        let is_one = |path: &&FilePath| path.is_in(&folder) && path.as_str().ends_with(".log");
-        self.durable.files.keys().filter(is_one).cloned().collect()
+    fn segments_of(&self, part: PartitionNumber) -> Vec<FilePath> {
+        let dir = format!("{TOPIC}-{part}");
+        let is_segment = |path: &&FilePath| path.is_in(&dir) && path.as_str().ends_with(".log");
+        self.durable.files.keys().filter(is_segment).cloned().collect()
     }
 
     /// Deletes durable files and returns whether any of them existed.
@@ -145,16 +149,20 @@ impl SimDisk {
             lost |= self.durable.files.remove(path).is_some();
         }
         self.cached = self.durable.clone();
-        self.forget_unnamed();
+        self.drop_unlinked_inodes();
         lost
     }
 
     /// Edits the records of the logs whose directory names start with the given prefix. `edit`
     /// returns whether it changed the record. The node must be down.
-    pub(super) fn edit(&mut self, folders: &str, mut edit: impl FnMut(doctor::Record<'_>) -> bool) {
+    pub(super) fn edit(
+        &mut self,
+        dir_prefix: &str,
+        mut edit: impl FnMut(doctor::RecordMut<'_>) -> bool,
+    ) {
         self.write_back();
         for (path, inode) in &self.durable.files {
-            if path.as_str().starts_with(folders)
+            if path.as_str().starts_with(dir_prefix)
                 && path.as_str().ends_with(".log")
                 && let Some(contents) = self.inodes.get_mut(&inode.0)
             {

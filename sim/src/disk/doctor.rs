@@ -4,18 +4,18 @@
 //! records that a newer version would write.
 
 /// The key and value of one record.
-pub(super) struct Record<'a> {
+pub(super) struct RecordMut<'a> {
     pub(super) key: &'a mut [u8],
     pub(super) value: &'a mut [u8],
     /// Whether the same key appears later in the file.
     pub(super) superseded: bool,
 }
 
-const HEADER: usize = 61;
+const BATCH_HEADER_LEN: usize = 61;
 
 /// Calls `edit` on every record that has a key and a value, and recomputes the checksum of each
 /// changed batch. `edit` returns whether it changed the record. Stops at the first invalid batch.
-pub(super) fn edit_records(file: &mut [u8], mut edit: impl FnMut(Record<'_>) -> bool) {
+pub(super) fn edit_records(file: &mut [u8], mut edit: impl FnMut(RecordMut<'_>) -> bool) {
     let mut later: Vec<Vec<u8>> = Vec::new();
     each_batch(file, |batch| {
         each_record(batch, |key, _| {
@@ -28,7 +28,7 @@ pub(super) fn edit_records(file: &mut [u8], mut edit: impl FnMut(Record<'_>) -> 
         let changed = each_record(batch, |key, value| {
             at += 1;
             let superseded = later.get(at..).is_some_and(|rest| rest.iter().any(|k| *k == *key));
-            edit(Record { key, value, superseded })
+            edit(RecordMut { key, value, superseded })
         });
         if changed {
             let crc = crc32c::crc32c(&batch[21..]);
@@ -38,10 +38,10 @@ pub(super) fn edit_records(file: &mut [u8], mut edit: impl FnMut(Record<'_>) -> 
 }
 
 fn each_batch(mut file: &mut [u8], mut act: impl FnMut(&mut [u8])) {
-    while file.len() >= HEADER {
+    while file.len() >= BATCH_HEADER_LEN {
         let length = i32::from_be_bytes([file[8], file[9], file[10], file[11]]);
         let size = usize::try_from(length).map_or(0, |length| length + 12);
-        if size < HEADER || size > file.len() || file[16] != 2 {
+        if size < BATCH_HEADER_LEN || size > file.len() || file[16] != 2 {
             return;
         }
         let (batch, rest) = file.split_at_mut(size);
@@ -52,7 +52,7 @@ fn each_batch(mut file: &mut [u8], mut act: impl FnMut(&mut [u8])) {
 
 fn each_record(batch: &mut [u8], mut act: impl FnMut(&mut [u8], &mut [u8]) -> bool) -> bool {
     let control = batch[22] & 0x20 != 0;
-    let mut at = HEADER;
+    let mut at = BATCH_HEADER_LEN;
     let mut changed = false;
     while !control && at < batch.len() {
         let Some(length) = varint(batch, &mut at) else { break };

@@ -10,14 +10,14 @@ pub(super) const SECTOR: usize = 512;
 
 /// A file's contents.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Contents {
+pub(super) struct FileContents {
     /// The contents in the page cache, which reads return.
     cached: Vec<u8>,
     /// The contents on disk, which survive a crash.
     durable: Vec<u8>,
     /// The sectors written since the last sync. All others are the same on disk and in the cache,
     /// unless [`Self::may_differ`] is set.
-    dirty: Sectors,
+    dirty: SectorSet,
     /// Whether clean sectors may differ from the disk. This happens after a failed sync, or when
     /// the file's length changed during a sync.
     may_differ: bool,
@@ -27,9 +27,9 @@ pub(super) struct Contents {
 
 /// A set of sectors, stored as a bitmap.
 #[derive(Clone, Debug, Default)]
-struct Sectors(Vec<u64>);
+struct SectorSet(Vec<u64>);
 
-impl Sectors {
+impl SectorSet {
     fn insert(&mut self, from: usize, to: usize) {
         if self.0.len() <= to / 64 {
             self.0.resize(to / 64 + 1, 0);
@@ -72,17 +72,17 @@ impl Sectors {
 
 /// A snapshot of the dirty sectors at the time a sync was submitted.
 #[derive(Clone, Debug)]
-pub(super) struct Unsynced {
+pub(super) struct UnsyncedData {
     /// The file's length, if it is not durable yet.
     length: Option<usize>,
     sectors: Vec<usize>,
     /// The concatenated contents of the sectors. Only the last sector of the file may be short.
     bytes: Vec<u8>,
-    /// The value of [`Contents::synced`] at that time.
+    /// The value of [`FileContents::synced`] at that time.
     synced: u64,
 }
 
-impl Contents {
+impl FileContents {
     pub(super) fn len(&self) -> usize {
         self.cached.len()
     }
@@ -92,7 +92,7 @@ impl Contents {
     }
 
     /// Returns a hash of the cached and durable contents.
-    pub(super) fn state(&self) -> u64 {
+    pub(super) fn state_hash(&self) -> u64 {
         let cached = hash_bytes(&self.cached);
         let durable = if self.durable == self.cached { cached } else { hash_bytes(&self.durable) };
         mix(mix(cached, durable), self.may_differ.into())
@@ -117,12 +117,12 @@ impl Contents {
     }
 
     /// Writes the buffers consecutively, up to a maximum number of bytes.
-    pub(super) fn write_all(&mut self, mut position: usize, data: &[Bytes], mut most: usize) {
+    pub(super) fn write_all(&mut self, mut position: usize, data: &[Bytes], mut max_bytes: usize) {
         for part in data {
-            let taken = part.len().min(most);
+            let taken = part.len().min(max_bytes);
             self.write(position, &part[..taken]);
             position += taken;
-            most -= taken;
+            max_bytes -= taken;
         }
     }
 
@@ -162,13 +162,13 @@ impl Contents {
     }
 
     /// Returns a snapshot of the data that a sync would write now.
-    pub(super) fn unsynced(&self) -> Unsynced {
+    pub(super) fn unsynced(&self) -> UnsyncedData {
         let sectors: Vec<usize> = self.dirty.iter().collect();
         let mut bytes = Vec::with_capacity(sectors.len() * SECTOR);
         sectors.iter().for_each(|&sector| bytes.extend_from_slice(self.sector(sector)));
         let length = self.cached.len();
         let length = (length != self.durable.len()).then_some(length);
-        Unsynced { length, sectors, bytes, synced: self.synced }
+        UnsyncedData { length, sectors, bytes, synced: self.synced }
     }
 
     fn sector(&self, sector: usize) -> &[u8] {
@@ -177,17 +177,17 @@ impl Contents {
     }
 
     /// Makes an earlier snapshot durable. Sectors that changed since then stay dirty.
-    pub(super) fn sync_as_of(&mut self, then: &Unsynced) {
-        if then.synced != self.synced {
+    pub(super) fn sync_as_of(&mut self, snapshot: &UnsyncedData) {
+        if snapshot.synced != self.synced {
             // A later sync has already completed and covers this one. Do not overwrite its data.
             return;
         }
-        if let Some(length) = then.length {
+        if let Some(length) = snapshot.length {
             self.durable.resize(length, 0);
             self.may_differ |= length != self.cached.len();
         }
-        for (at, &sector) in then.sectors.iter().enumerate() {
-            let bytes = &then.bytes[(at * SECTOR).min(then.bytes.len())..];
+        for (at, &sector) in snapshot.sectors.iter().enumerate() {
+            let bytes = &snapshot.bytes[(at * SECTOR).min(snapshot.bytes.len())..];
             let bytes = &bytes[..bytes.len().min(SECTOR)];
             if !self.dirty.contains(sector) {
                 continue;
@@ -217,7 +217,7 @@ impl Contents {
         self.cached.clone_from(&self.durable);
     }
 
-    pub(super) fn turn_a_bit(&mut self, choices: &mut impl Choices) {
+    pub(super) fn flip_bit(&mut self, choices: &mut impl Choices) {
         let at = choices.below(Label::Damage, self.durable.len() as u32) as usize;
         let bit = choices.below(Label::Damage, 8);
         self.change(|bytes| {
@@ -235,7 +235,7 @@ impl Contents {
             self.durable.truncate(at);
             self.cached.clone_from(&self.durable);
         } else {
-            self.turn_a_bit(choices);
+            self.flip_bit(choices);
         }
     }
 
@@ -287,7 +287,7 @@ mod tests {
 
     #[test]
     fn sectors_iterate_in_ascending_order() {
-        let mut sectors = Sectors::default();
+        let mut sectors = SectorSet::default();
         assert!(sectors.is_empty());
         for (from, to) in [(130, 130), (0, 1), (63, 64), (1, 2)] {
             sectors.insert(from, to);

@@ -9,13 +9,13 @@ use verdict_core::io::FilePath;
 use verdict_core::store::import::{FileChange, LogFolder};
 
 use super::SimDisk;
-use super::names::NameChange;
+use super::names::DirEntryChange;
 
 /// An in-memory copy of a partition's directory: its files by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Folder(pub(crate) BTreeMap<String, Bytes>);
+pub(crate) struct LogDirCopy(pub(crate) BTreeMap<String, Bytes>);
 
-impl LogFolder for Folder {
+impl LogFolder for LogDirCopy {
     type Error = String;
 
     fn names(&self) -> Result<Vec<String>, String> {
@@ -33,7 +33,7 @@ impl LogFolder for Folder {
     }
 }
 
-impl Folder {
+impl LogDirCopy {
     pub(super) fn file(&self, name: &str) -> Result<&Bytes, String> {
         self.0.get(name).ok_or_else(|| format!("file {name} not found"))
     }
@@ -69,19 +69,19 @@ impl Folder {
 
 impl SimDisk {
     /// Returns a copy of a directory's current contents.
-    pub(crate) fn folder(&self, name: &str) -> Folder {
+    pub(crate) fn copy_dir(&self, name: &str) -> LogDirCopy {
         let prefix = format!("{name}/");
         let from = (Bound::Included(prefix.as_str()), Bound::Unbounded);
         let files = self.cached.files.range::<str, _>(from).map_while(|(path, inode)| {
             let name = path.as_str().strip_prefix(&prefix)?.to_owned();
             Some((name, Bytes::copy_from_slice(self.inodes.get(&inode.0)?.read(0, usize::MAX))))
         });
-        Folder(files.collect())
+        LogDirCopy(files.collect())
     }
 
     /// Returns the names of all directories.
-    pub(crate) fn folders(&self) -> impl Iterator<Item = &str> {
-        self.cached.folders.iter().map(FilePath::as_str)
+    pub(crate) fn dir_names(&self) -> impl Iterator<Item = &str> {
+        self.cached.dirs.iter().map(FilePath::as_str)
     }
 
     /// Returns the current contents of a file, or an empty slice if it does not exist.
@@ -93,10 +93,10 @@ impl SimDisk {
     /// Replaces a file, or deletes it if `bytes` is `None`, and makes the whole disk durable.
     pub(crate) fn replace(&mut self, path: &str, bytes: Option<Bytes>) {
         let path = FilePath::from(path);
-        if !self.cached.has_folder(path.parent()) {
-            self.change(NameChange::CreateFolder { folder: path.parent().into() });
+        if !self.cached.has_dir(path.parent()) {
+            self.change(DirEntryChange::CreateDir { folder: path.parent().into() });
         }
-        self.change(NameChange::Remove { path: path.clone() });
+        self.change(DirEntryChange::Remove { path: path.clone() });
         if let Some(bytes) = bytes.filter(|_| self.create(&path).is_ok()) {
             self.write(&path, 0, &[bytes], usize::MAX);
         }

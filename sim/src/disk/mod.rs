@@ -23,16 +23,16 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
 use bytes::Bytes;
-use verdict_core::io::{FileError, FileOp, FileOutcome, FilePath, FileResult, Lane, Ticket};
+use verdict_core::io::{FileError, FileOp, FileOutcome, FilePath, FileResult, IoQueue, Ticket};
 
 pub(crate) use self::aging::{AgedEpochs, age_epochs_of};
 pub(crate) use self::bystander::TOPIC as BYSTANDER;
-use self::file::Contents;
-pub(crate) use self::folder::Folder;
-pub(crate) use self::moving::Way;
-use self::names::{Inode, NameChange, Names};
-use self::sync::{AsOf, is_sync};
-use crate::choices::{Choices, Fault, Label, Profile, Source};
+use self::file::FileContents;
+pub(crate) use self::folder::LogDirCopy;
+pub(crate) use self::moving::MigrationMethod;
+use self::names::{DirEntries, DirEntryChange, Inode};
+use self::sync::{SyncSnapshot, is_sync};
+use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};
 use crate::trace::{hash_bytes, mix};
 
 /// A fault that a scenario injects into a specific operation.
@@ -46,34 +46,34 @@ pub enum DiskFault {
 
 /// An operation in an I/O queue.
 #[derive(Clone, Debug)]
-struct Waiting {
+struct QueuedFileOp {
     ticket: Ticket,
     op: FileOp,
     /// The state that a sync covers.
-    as_of: AsOf,
+    as_of: SyncSnapshot,
 }
 
 /// A simulated disk with a page cache.
 #[derive(Clone, Debug, Default)]
 pub struct SimDisk {
-    inodes: BTreeMap<u32, Contents>,
+    inodes: BTreeMap<u32, FileContents>,
     next_inode: u32,
-    cached: Names,
-    durable: Names,
+    cached: DirEntries,
+    durable: DirEntries,
     /// Directory changes that are not durable yet, each with its sequence number.
-    changes: Vec<(u64, NameChange)>,
+    changes: Vec<(u64, DirEntryChange)>,
     next_change: u64,
-    lanes: [VecDeque<Waiting>; 3],
+    queues: [VecDeque<QueuedFileOp>; 3],
     busy_until: [u64; 3],
     full_until_us: u64,
     pinned: Option<(Ticket, DiskFault)>,
     /// Whether the disk acknowledges synced writes without syncing them. No broker can be correct
     /// on such a disk.
-    lies: bool,
+    ignores_sync: bool,
     /// Whether a sync has failed since the last power loss.
     sync_failed: bool,
     /// Whether the disk has a directory that does not belong to the node.
-    has_bystander: bool,
+    has_unknown_dir: bool,
     /// Whether the last crash lost bytes of a segment of the workload topic but kept a later
     /// segment.
     has_hole: bool,
@@ -91,11 +91,11 @@ pub fn op_path(op: &FileOp) -> &str {
     op.path()
 }
 
-const fn lane_index(lane: Lane) -> usize {
+const fn queue_index(lane: IoQueue) -> usize {
     match lane {
-        Lane::Journal => 0,
-        Lane::Data => 1,
-        Lane::Sync => 2,
+        IoQueue::Journal => 0,
+        IoQueue::Data => 1,
+        IoQueue::Sync => 2,
     }
 }
 
@@ -106,24 +106,24 @@ impl SimDisk {
         now_us: u64,
         ticket: Ticket,
         op: FileOp,
-        profile: &Profile,
-        choices: &mut Source,
-    ) -> (Lane, u64) {
+        profile: &FaultProfile,
+        choices: &mut ChoiceSource,
+    ) -> (IoQueue, u64) {
         let lane = op.lane();
         let syncs = is_sync(&op) || matches!(op, FileOp::Write { sync: true, .. });
-        let mut took = if syncs {
+        let mut latency = if syncs {
             choices.between(Label::DiskLatency, 200, 3_000)
         } else {
             choices.between(Label::DiskLatency, 5, 200)
         };
         if choices.chance(Label::DiskStalls, profile.rate(Fault::DiskStalls)) {
-            took += choices.between(Label::DiskStall, 50_000, 3_000_000);
+            latency += choices.between(Label::DiskStall, 50_000, 3_000_000);
         }
-        let index = lane_index(lane);
-        let end = self.busy_until[index].max(now_us) + took;
+        let index = queue_index(lane);
+        let end = self.busy_until[index].max(now_us) + latency;
         self.busy_until[index] = end;
-        let as_of = self.as_of(&op);
-        self.lanes[index].push_back(Waiting { ticket, op, as_of });
+        let as_of = self.sync_snapshot(&op);
+        self.queues[index].push_back(QueuedFileOp { ticket, op, as_of });
         (lane, end)
     }
 
@@ -131,33 +131,33 @@ impl SimDisk {
     pub fn complete(
         &mut self,
         now_us: u64,
-        lane: Lane,
-        profile: &Profile,
-        choices: &mut Source,
+        lane: IoQueue,
+        profile: &FaultProfile,
+        choices: &mut ChoiceSource,
     ) -> Option<(Ticket, FileOp, FileResult)> {
-        let Waiting { ticket, op, as_of } = self.lanes[lane_index(lane)].pop_front()?;
+        let QueuedFileOp { ticket, op, as_of } = self.queues[queue_index(lane)].pop_front()?;
         let pinned = self.pinned.take_if(|(pinned, _)| *pinned == ticket).map(|(_, fault)| fault);
         let result = self.perform(now_us, &op, as_of, pinned, profile, choices);
         Some((ticket, op, result))
     }
 
     /// Returns a hash of the disk's contents and queued operations.
-    pub(crate) fn state(&self) -> u64 {
-        let rest = (&self.cached, &self.durable, &self.changes, &self.lanes, self.sync_failed);
+    pub(crate) fn state_hash(&self) -> u64 {
+        let rest = (&self.cached, &self.durable, &self.changes, &self.queues, self.sync_failed);
         let files =
-            self.inodes.iter().map(|(&inode, contents)| mix(inode.into(), contents.state()));
+            self.inodes.iter().map(|(&inode, contents)| mix(inode.into(), contents.state_hash()));
         files.fold(hash_bytes(format!("{rest:?}").as_bytes()), mix)
     }
 
     /// Marks all queues as idle, so that later operations do not wait for the latency of earlier
     /// ones.
-    pub(crate) const fn take_no_time(&mut self) {
+    pub(crate) const fn reset_queue_times(&mut self) {
         self.busy_until = [0; 3];
     }
 
     /// Makes the disk acknowledge synced writes without syncing them, from now on.
     pub fn lie(&mut self) {
-        self.lies = true;
+        self.ignores_sync = true;
     }
 
     /// Makes one operation fail.
@@ -172,7 +172,7 @@ impl SimDisk {
 
     /// Simulates a power loss. Queued operations are dropped, and `choices` decides what happens to
     /// unsynced data. The first operation in each queue may have been in progress.
-    pub fn crash(&mut self, choices: &mut Source) {
+    pub fn crash(&mut self, choices: &mut ChoiceSource) {
         for op in self.interrupt() {
             if let FileOp::Write { path, position, data, .. } = op {
                 if self.cached.files.contains_key(&path)
@@ -183,25 +183,28 @@ impl SimDisk {
             } else if choices.below(Label::PartialWrite, 2) == 1 {
                 // The effect is only in the cache, so it may be lost like any other unsynced
                 // change.
-                let _ = self.perform(0, &op, AsOf::default(), None, &Profile::dull(), choices);
+                let _ = self.perform(
+                    0,
+                    &op,
+                    SyncSnapshot::default(),
+                    None,
+                    &FaultProfile::no_faults(),
+                    choices,
+                );
             }
         }
         let segments = self.segments();
-        let changes: Vec<NameChange> =
+        let changes: Vec<DirEntryChange> =
             core::mem::take(&mut self.changes).into_iter().map(|(_, change)| change).collect();
         self.durable.crash(&changes, choices);
         let durable = &self.durable;
-        let orphans: Vec<FilePath> = durable
-            .files
-            .keys()
-            .filter(|path| !durable.has_folder(path.parent()))
-            .cloned()
-            .collect();
+        let orphans: Vec<FilePath> =
+            durable.files.keys().filter(|path| !durable.has_dir(path.parent())).cloned().collect();
         for path in orphans {
             self.durable.files.remove(&path);
         }
         self.cached = self.durable.clone();
-        self.forget_unnamed();
+        self.drop_unlinked_inodes();
         for contents in self.inodes.values_mut() {
             contents.crash(choices);
         }
@@ -212,16 +215,23 @@ impl SimDisk {
     /// Simulates a process kill without a power loss. All written data remains, but is no more
     /// durable than before. The first operation in each queue was in progress and may be partially
     /// applied.
-    pub fn kill(&mut self, choices: &mut Source) {
+    pub fn kill(&mut self, choices: &mut ChoiceSource) {
         for op in self.interrupt() {
             if let FileOp::Write { path, position, data, .. } = op {
                 let quarters = choices.below(Label::PartialWrite, 5) as usize;
-                let whole: usize = data.iter().map(Bytes::len).sum();
+                let total: usize = data.iter().map(Bytes::len).sum();
                 if quarters > 0 && self.create(&path).is_ok() {
-                    self.write(&path, position, &data, whole * quarters / 4);
+                    self.write(&path, position, &data, total * quarters / 4);
                 }
             } else if choices.below(Label::PartialWrite, 2) == 1 {
-                let _ = self.perform(0, &op, AsOf::default(), None, &Profile::dull(), choices);
+                let _ = self.perform(
+                    0,
+                    &op,
+                    SyncSnapshot::default(),
+                    None,
+                    &FaultProfile::no_faults(),
+                    choices,
+                );
             }
         }
         self.has_hole = false;
@@ -232,7 +242,7 @@ impl SimDisk {
     fn interrupt(&mut self) -> Vec<FileOp> {
         self.pinned = None;
         self.busy_until = [0; 3];
-        let lanes = self.lanes.iter_mut().map(core::mem::take);
+        let lanes = self.queues.iter_mut().map(core::mem::take);
         let first = lanes.filter_map(|mut lane| Some(lane.pop_front()?.op));
         first.filter(|op| !is_sync(op)).collect()
     }
@@ -242,9 +252,9 @@ impl SimDisk {
         if !self.changes.is_empty() {
             self.changes.clear();
             self.durable = self.cached.clone();
-            self.forget_unnamed();
+            self.drop_unlinked_inodes();
         }
-        self.inodes.values_mut().for_each(Contents::write_back);
+        self.inodes.values_mut().for_each(FileContents::write_back);
     }
 
     /// Returns whether a sync has failed. Its data is still in the cache, but no later sync writes
@@ -261,10 +271,10 @@ impl SimDisk {
 
     /// Returns the non-empty segments of the workload topic, with their sizes.
     fn segments(&self) -> BTreeMap<FilePath, usize> {
-        let length = |inode: &Inode| self.inodes.get(&inode.0).map_or(0, Contents::len);
-        let is_one =
+        let length = |inode: &Inode| self.inodes.get(&inode.0).map_or(0, FileContents::len);
+        let is_segment =
             |path: &FilePath| path.as_str().ends_with(".log") && !path.as_str().starts_with("__");
-        let files = self.cached.files.iter().filter(|(path, _)| is_one(path));
+        let files = self.cached.files.iter().filter(|(path, _)| is_segment(path));
         files
             .map(|(path, inode)| (path.clone(), length(inode)))
             .filter(|&(_, length)| length > 0)
@@ -274,7 +284,7 @@ impl SimDisk {
     /// Returns the durable contents of every durable file, for oracles that inspect the disk image.
     pub fn durable_files(&self) -> impl Iterator<Item = (&FilePath, &[u8])> {
         self.durable.files.iter().filter_map(|(path, inode)| {
-            Some((path, self.inodes.get(&inode.0).map(Contents::durable)?))
+            Some((path, self.inodes.get(&inode.0).map(FileContents::durable)?))
         })
     }
 
@@ -285,10 +295,10 @@ impl SimDisk {
         Some(contents.read(number(position), number(length)))
     }
 
-    fn forget_unnamed(&mut self) {
+    fn drop_unlinked_inodes(&mut self) {
         // An unsynced create may survive a crash without the remove that followed it.
         let created = self.changes.iter().filter_map(|(_, change)| match change {
-            NameChange::Create { inode, .. } => Some(inode),
+            DirEntryChange::Create { inode, .. } => Some(inode),
             _ => None,
         });
         let mut named = vec![false; self.next_inode as usize];
@@ -298,7 +308,7 @@ impl SimDisk {
         self.inodes.retain(|inode, _| named[*inode as usize]);
     }
 
-    fn change(&mut self, change: NameChange) {
+    fn change(&mut self, change: DirEntryChange) {
         self.cached.apply(&change);
         self.changes.push((self.next_change, change));
         self.next_change += 1;
@@ -308,24 +318,24 @@ impl SimDisk {
         if let Some(&inode) = self.cached.files.get(path) {
             return Ok(inode);
         }
-        if !self.cached.has_folder(path.parent()) {
+        if !self.cached.has_dir(path.parent()) {
             return Err(FileError::NotFound);
         }
         let inode = Inode(self.next_inode);
         self.next_inode += 1;
-        self.inodes.insert(inode.0, Contents::default());
-        self.change(NameChange::Create { path: path.clone(), inode });
+        self.inodes.insert(inode.0, FileContents::default());
+        self.change(DirEntryChange::Create { path: path.clone(), inode });
         Ok(inode)
     }
 
-    fn contents(&mut self, path: &FilePath) -> Result<&mut Contents, FileError> {
+    fn contents(&mut self, path: &FilePath) -> Result<&mut FileContents, FileError> {
         let inode = self.cached.files.get(path).ok_or(FileError::NotFound)?;
         self.inodes.get_mut(&inode.0).ok_or(FileError::NotFound)
     }
 
-    fn write(&mut self, path: &FilePath, position: u64, data: &[Bytes], most: usize) {
+    fn write(&mut self, path: &FilePath, position: u64, data: &[Bytes], max_bytes: usize) {
         if let Ok(contents) = self.contents(path) {
-            contents.write_all(position as usize, data, most);
+            contents.write_all(position as usize, data, max_bytes);
         }
     }
 
@@ -334,8 +344,8 @@ impl SimDisk {
         now_us: u64,
         op: &FileOp,
         pinned: Option<DiskFault>,
-        profile: &Profile,
-        choices: &mut Source,
+        profile: &FaultProfile,
+        choices: &mut ChoiceSource,
     ) -> Option<FileError> {
         match pinned {
             Some(DiskFault::Io) => return Some(FileError::Io),
@@ -376,10 +386,10 @@ impl SimDisk {
         &mut self,
         now_us: u64,
         op: &FileOp,
-        as_of: AsOf,
+        as_of: SyncSnapshot,
         pinned: Option<DiskFault>,
-        profile: &Profile,
-        choices: &mut Source,
+        profile: &FaultProfile,
+        choices: &mut ChoiceSource,
     ) -> FileResult {
         if let Some(error) = self.fault(now_us, op, pinned, profile, choices) {
             self.fail(op, &as_of, choices);
@@ -390,7 +400,7 @@ impl SimDisk {
                 let bytes = self.contents(path)?.read(*position as usize, *length as usize);
                 return Ok(FileOutcome::Bytes(Bytes::copy_from_slice(bytes)));
             }
-            FileOp::List { folder } => return Ok(FileOutcome::Names(self.list(folder))),
+            FileOp::List { folder: dir } => return Ok(FileOutcome::Names(self.list(dir))),
             FileOp::Length { path } => {
                 let length = self.contents(path).ok().map(|contents| contents.len() as u64);
                 return Ok(FileOutcome::Length(length));
@@ -405,7 +415,7 @@ impl SimDisk {
                         self.sync_failed = true;
                         return Err(FileError::Io);
                     }
-                    if !self.lies {
+                    if !self.ignores_sync {
                         contents.sync();
                     }
                 }
@@ -425,30 +435,30 @@ impl SimDisk {
             }
             FileOp::Rename { source, target } => {
                 let (source, target) = (source.clone(), target.clone());
-                if self.cached.folders.contains(&source) {
+                if self.cached.dirs.contains(&source) {
                     // Pending changes inside the directory would have to be renamed too, so make
                     // all entries durable first.
                     self.changes.clear();
                     self.durable = self.cached.clone();
-                    self.forget_unnamed();
+                    self.drop_unlinked_inodes();
                 } else {
                     self.contents(&source)?;
                 }
-                self.change(NameChange::Rename { source, target });
+                self.change(DirEntryChange::Rename { source, target });
             }
             FileOp::Remove { path } => {
                 if self.cached.files.contains_key(path) {
-                    self.change(NameChange::Remove { path: path.clone() });
+                    self.change(DirEntryChange::Remove { path: path.clone() });
                 }
             }
-            FileOp::CreateFolder { folder } => {
-                if !self.cached.has_folder(folder.as_str()) {
-                    self.change(NameChange::CreateFolder { folder: folder.clone() });
+            FileOp::CreateFolder { folder: dir } => {
+                if !self.cached.has_dir(dir.as_str()) {
+                    self.change(DirEntryChange::CreateDir { folder: dir.clone() });
                 }
             }
-            FileOp::RemoveFolder { folder } => {
-                if self.cached.folders.contains(folder) {
-                    self.change(NameChange::RemoveFolder { folder: folder.clone() });
+            FileOp::RemoveFolder { folder: dir } => {
+                if self.cached.dirs.contains(dir) {
+                    self.change(DirEntryChange::RemoveDir { folder: dir.clone() });
                 }
             }
         }
@@ -457,15 +467,15 @@ impl SimDisk {
 
     /// Applies the side effects of a failed operation: a partial write, or the data loss of a
     /// failed sync.
-    fn fail(&mut self, op: &FileOp, as_of: &AsOf, choices: &mut Source) {
+    fn fail(&mut self, op: &FileOp, as_of: &SyncSnapshot, choices: &mut ChoiceSource) {
         match op {
             FileOp::Write { path, position, data, .. } => {
-                let whole: usize = data.iter().map(Bytes::len).sum();
+                let total: usize = data.iter().map(Bytes::len).sum();
                 let quarters = choices.below(Label::PartialWrite, 5) as usize;
                 if quarters > 0 {
                     let fits = self.contents(path).map_or(0, |contents| contents.len());
                     let room = fits.saturating_sub(*position as usize);
-                    self.write(path, *position, data, (whole * quarters / 4).min(room));
+                    self.write(path, *position, data, (total * quarters / 4).min(room));
                 }
             }
             FileOp::Sync { .. } | FileOp::SyncAll { .. } => self.fail_sync(as_of, choices),
@@ -473,18 +483,18 @@ impl SimDisk {
         }
     }
 
-    fn list(&self, folder: &FilePath) -> Vec<String> {
-        let folder = folder.as_str();
-        let below = |path: &&FilePath| path.as_str().starts_with(folder);
+    fn list(&self, dir: &FilePath) -> Vec<String> {
+        let dir = dir.as_str();
+        let below = |path: &&FilePath| path.as_str().starts_with(dir);
         let within = |path: &FilePath| {
-            let is_in = path.is_in(folder) && !path.as_str().is_empty();
+            let is_in = path.is_in(dir) && !path.as_str().is_empty();
             is_in.then(|| path.name().to_owned())
         };
-        let from = (Bound::Included(folder), Bound::Unbounded);
+        let from = (Bound::Included(dir), Bound::Unbounded);
         let files = self.cached.files.range::<str, _>(from).map(|(path, _)| path);
-        let folders = self.cached.folders.range::<str, _>(from);
+        let dirs = self.cached.dirs.range::<str, _>(from);
         let mut names: Vec<String> =
-            files.take_while(below).chain(folders.take_while(below)).filter_map(within).collect();
+            files.take_while(below).chain(dirs.take_while(below)).filter_map(within).collect();
         names.sort();
         names
     }

@@ -14,11 +14,11 @@ use verdict_core::store::import::{
 use verdict_core::txn::summary::TxnSummary;
 use verdict_core::types::TRANSACTION_STATE_TOPIC;
 
-use super::{Folder, SimDisk};
+use super::{LogDirCopy, SimDisk};
 
 /// The way in which the logs are transferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum MigrationMethod {
     /// Imported from an Apache Kafka broker that was shut down cleanly.
     Clean,
     /// Imported from a broker that crashed: its indexes are not trusted, and its last batch is
@@ -29,11 +29,11 @@ pub(crate) enum Way {
 }
 
 /// Replays the records of a transaction log into the summary.
-fn tell(told: &mut TxnSummary, folder: &Folder) {
-    let checked = batch::batches(folder.batches()).flatten();
+fn replay_txn_log(summary: &mut TxnSummary, dir: &LogDirCopy) {
+    let checked = batch::batches(dir.batches()).flatten();
     for record in checked.flat_map(|batch| batch::records(&batch)).flatten() {
         if let Some(key) = &record.key {
-            told.replay(key, record.value.as_ref());
+            summary.replay(key, record.value.as_ref());
         }
     }
 }
@@ -47,32 +47,32 @@ impl SimDisk {
     }
 
     /// Returns a new disk with the same logs, and the summary of transactional ids from the import.
-    pub(crate) fn moved(&self, way: Way) -> Result<(Self, TxnSummary), String> {
-        let mut moved = Self::default();
-        let (mut all, mut told) = (Vec::new(), TxnSummary::default());
+    pub(crate) fn migrate(&self, method: MigrationMethod) -> Result<(Self, TxnSummary), String> {
+        let mut migrated = Self::default();
+        let (mut all, mut summary) = (Vec::new(), TxnSummary::default());
         for log in self.logs()? {
             let name = folder_name(&log.topic);
-            let mut folder = self.exported(&name, &log)?;
+            let mut dir = self.exported(&name, &log)?;
             if log.topic.topic.as_str() == TRANSACTION_STATE_TOPIC {
-                tell(&mut told, &folder);
+                replay_txn_log(&mut summary, &dir);
             }
-            let imported = take(&log, &mut folder, way)
+            let imported = import_log(&log, &mut dir, method)
                 .map_err(|error| format!("failed to import {name}: {error}"))?;
-            moved.put(&name, &folder, &imported)?;
+            migrated.put(&name, &dir, &imported)?;
             all.push(imported);
         }
         let bytes = checkpoint(&all);
         for name in CHECKPOINT_FILES {
-            moved.put_file(name, bytes.clone())?;
+            migrated.put_file(name, bytes.clone())?;
         }
-        moved.write_back();
-        Ok((moved, told))
+        migrated.write_back();
+        Ok((migrated, summary))
     }
 
     /// Returns the files of a log under the names that Apache Kafka uses.
-    fn exported(&self, folder: &str, log: &ExportedLog) -> Result<Folder, String> {
+    fn exported(&self, dir: &str, log: &ExportedLog) -> Result<LogDirCopy, String> {
         let read = |name: &str, size: u64| {
-            let found = self.as_read(&FilePath::from(format!("{folder}/{name}")), 0, size);
+            let found = self.as_read(&FilePath::from(format!("{dir}/{name}")), 0, size);
             found.map(Bytes::copy_from_slice)
         };
         let mut files = BTreeMap::new();
@@ -81,7 +81,7 @@ impl SimDisk {
             let bytes = bytes.unwrap_or_default();
             if bytes.len() as u64 != file.size {
                 return Err(format!(
-                    "{folder}/{} is shorter than the expected {} bytes",
+                    "{dir}/{} is shorter than the expected {} bytes",
                     file.target, file.size
                 ));
             }
@@ -90,24 +90,24 @@ impl SimDisk {
         for name in ["leader-epoch-checkpoint", "partition.metadata"] {
             files.extend(read(name, u64::MAX).map(|bytes| (name.to_owned(), bytes)));
         }
-        Ok(Folder(files))
+        Ok(LogDirCopy(files))
     }
 
     /// Writes the files of an imported log to the directory `name`.
     pub(crate) fn put(
         &mut self,
         name: &str,
-        folder: &Folder,
+        dir: &LogDirCopy,
         log: &ImportedLog,
     ) -> Result<(), String> {
-        self.change(super::names::NameChange::CreateFolder { folder: name.into() });
+        self.change(super::names::DirEntryChange::CreateDir { folder: name.into() });
         for segment in &log.segments {
             let file = log_name(segment.base);
-            let bytes = folder.read(&file, 0, segment.size as u32)?;
+            let bytes = dir.read(&file, 0, segment.size as u32)?;
             self.put_file(&format!("{name}/{file}"), bytes)?;
         }
         for file in &log.copied {
-            self.put_file(&format!("{name}/{file}"), folder.file(file)?.clone())?;
+            self.put_file(&format!("{name}/{file}"), dir.file(file)?.clone())?;
         }
         for (file, bytes) in &log.written {
             self.put_file(&format!("{name}/{file}"), bytes.clone())?;
@@ -123,24 +123,28 @@ impl SimDisk {
     }
 }
 
-fn take(log: &ExportedLog, folder: &mut Folder, way: Way) -> Result<ImportedLog, String> {
+fn import_log(
+    log: &ExportedLog,
+    dir: &mut LogDirCopy,
+    method: MigrationMethod,
+) -> Result<ImportedLog, String> {
     let ExportedLog { id, topic, log_start, clean_end, .. } = log.clone();
     let clean_end = (clean_end > 0).then_some(clean_end);
     let mut kafka = KafkaLog { id, topic, log_start, clean_end, recovery_point: None };
-    match way {
-        Way::Clean => {}
-        Way::Torn => {
+    match method {
+        MigrationMethod::Clean => {}
+        MigrationMethod::Torn => {
             // Simulate a crash in which the second half of the log had not been flushed yet.
             kafka.recovery_point = Some(log_start.midpoint(log.log_end));
-            if let Some((name, whole)) = folder.0.iter().rfind(|(name, _)| name.ends_with(".log")) {
+            if let Some((name, whole)) = dir.0.iter().rfind(|(name, _)| name.ends_with(".log")) {
                 let torn = whole.slice(..whole.len().min(40));
                 let (name, torn) = (name.clone(), [whole.clone(), torn].concat());
-                folder.0.insert(name, torn.into());
+                dir.0.insert(name, torn.into());
             }
         }
-        Way::Fetched => {
-            let batches = folder.batches();
-            *folder = Folder::default();
+        MigrationMethod::Fetched => {
+            let batches = dir.batches();
+            *dir = LogDirCopy::default();
             let mut copied = CopiedLog::new(&kafka, log_start);
             // A Fetch response starts with a complete batch but may end inside one.
             let mut position = 0;
@@ -154,16 +158,16 @@ fn take(log: &ExportedLog, folder: &mut Folder, way: Way) -> Result<ImportedLog,
                     end += 12 + length;
                 }
                 let fetched = batches.slice(position..(end + 30).min(batches.len()));
-                copied.append(fetched).into_iter().for_each(|change| folder.change(change));
+                copied.append(fetched).into_iter().for_each(|change| dir.change(change));
                 position = end;
             }
             let (changes, mut imported) = copied.finish(log_start);
-            changes.into_iter().for_each(|change| folder.change(change));
+            changes.into_iter().for_each(|change| dir.change(change));
             // Besides the segments, the directory contains the indexes that were written with them.
             let is_index = |name: &&String| name.ends_with("index");
-            imported.copied = folder.0.keys().filter(is_index).cloned().collect();
+            imported.copied = dir.0.keys().filter(is_index).cloned().collect();
             return Ok(imported);
         }
     }
-    describe(&kafka, folder).map_err(|error| error.to_string())
+    describe(&kafka, dir).map_err(|error| error.to_string())
 }

@@ -13,63 +13,62 @@ pub(super) struct Inode(pub(super) u32);
 
 /// All files and directories at one point in time.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Names {
+pub(super) struct DirEntries {
     pub(super) files: BTreeMap<FilePath, Inode>,
-    pub(super) folders: BTreeSet<FilePath>,
+    pub(super) dirs: BTreeSet<FilePath>,
 }
 
 /// A change to a directory entry that is not durable yet.
 #[derive(Clone, Debug)]
-pub(super) enum NameChange {
+pub(super) enum DirEntryChange {
     Create { path: FilePath, inode: Inode },
     Rename { source: FilePath, target: FilePath },
     Remove { path: FilePath },
-    CreateFolder { folder: FilePath },
-    RemoveFolder { folder: FilePath },
+    CreateDir { folder: FilePath },
+    RemoveDir { folder: FilePath },
 }
 
-impl NameChange {
+impl DirEntryChange {
     /// Returns whether the change may unlink an inode.
-    pub(super) const fn unnames(&self) -> bool {
-        matches!(self, Self::Rename { .. } | Self::Remove { .. } | Self::RemoveFolder { .. })
+    pub(super) const fn may_unlink(&self) -> bool {
+        matches!(self, Self::Rename { .. } | Self::Remove { .. } | Self::RemoveDir { .. })
     }
 
     /// Returns whether the change affects an entry in this directory.
-    pub(super) fn is_in(&self, folder: &FilePath) -> bool {
-        self.paths().into_iter().flatten().any(|path| path.is_in(folder.as_str()))
+    pub(super) fn is_in(&self, dir: &FilePath) -> bool {
+        self.paths().into_iter().flatten().any(|path| path.is_in(dir.as_str()))
     }
 
     /// Returns whether the change removes this directory.
-    pub(super) fn removes(&self, folder: &FilePath) -> bool {
-        matches!(self, Self::RemoveFolder { folder: gone } if gone == folder)
+    pub(super) fn removes(&self, dir: &FilePath) -> bool {
+        matches!(self, Self::RemoveDir { folder: gone } if gone == dir)
     }
 
     /// Returns whether the change creates or removes this directory.
-    pub(super) fn is_of(&self, folder: &FilePath) -> bool {
-        self.removes(folder)
-            || matches!(self, Self::CreateFolder { folder: made } if made == folder)
+    pub(super) fn creates_or_removes(&self, dir: &FilePath) -> bool {
+        self.removes(dir) || matches!(self, Self::CreateDir { folder: made } if made == dir)
     }
 
     fn paths(&self) -> [Option<&FilePath>; 2] {
         match self {
             Self::Create { path, .. } | Self::Remove { path } => [Some(path), None],
             Self::Rename { source, target } => [Some(source), Some(target)],
-            Self::CreateFolder { folder } | Self::RemoveFolder { folder } => [Some(folder), None],
+            Self::CreateDir { folder: dir } | Self::RemoveDir { folder: dir } => [Some(dir), None],
         }
     }
 }
 
-impl Names {
-    pub(super) fn apply(&mut self, change: &NameChange) {
+impl DirEntries {
+    pub(super) fn apply(&mut self, change: &DirEntryChange) {
         match change {
-            NameChange::Create { path, inode } => {
+            DirEntryChange::Create { path, inode } => {
                 self.files.insert(path.clone(), *inode);
             }
-            NameChange::Rename { source, target } => {
+            DirEntryChange::Rename { source, target } => {
                 if let Some(inode) = self.files.remove(source) {
                     self.files.insert(target.clone(), inode);
-                } else if self.folders.remove(source) {
-                    self.folders.insert(target.clone());
+                } else if self.dirs.remove(source) {
+                    self.dirs.insert(target.clone());
                     let within = |path: &FilePath| path.is_in(source.as_str());
                     let paths: Vec<_> = self.files.keys().filter(|p| within(p)).cloned().collect();
                     for path in paths {
@@ -80,30 +79,30 @@ impl Names {
                     }
                 }
             }
-            NameChange::Remove { path } => {
+            DirEntryChange::Remove { path } => {
                 self.files.remove(path);
             }
-            NameChange::CreateFolder { folder } => {
-                self.folders.insert(folder.clone());
+            DirEntryChange::CreateDir { folder: dir } => {
+                self.dirs.insert(dir.clone());
             }
-            NameChange::RemoveFolder { folder } => {
-                self.folders.remove(folder);
-                self.files.retain(|path, _| !path.is_in(folder.as_str()));
+            DirEntryChange::RemoveDir { folder: dir } => {
+                self.dirs.remove(dir);
+                self.files.retain(|path, _| !path.is_in(dir.as_str()));
             }
         }
     }
 
-    pub(super) fn has_folder(&self, folder: &str) -> bool {
-        folder.is_empty() || self.folders.contains(folder)
+    pub(super) fn has_dir(&self, dir: &str) -> bool {
+        dir.is_empty() || self.dirs.contains(dir)
     }
 
     /// Applies a crash to the unsynced changes. Each is kept or dropped, and a change that depends
     /// on a dropped one is also dropped.
-    pub(super) fn crash(&mut self, changes: &[NameChange], choices: &mut impl Choices) {
+    pub(super) fn crash(&mut self, changes: &[DirEntryChange], choices: &mut impl Choices) {
         let mut dropped: BTreeSet<&FilePath> = BTreeSet::new();
         for change in changes {
             let builds_on_dropped = change.paths().iter().flatten().any(|path| {
-                dropped.contains(path) || dropped.iter().any(|gone| path.is_in(gone.as_str()))
+                dropped.contains(path) || dropped.iter().any(|removed| path.is_in(removed.as_str()))
             });
             if builds_on_dropped || choices.below(Label::CrashName, 2) == 0 {
                 dropped.extend(change.paths().into_iter().flatten());

@@ -4,9 +4,9 @@
 use verdict_core::io::{FileError, FileOp, FilePath};
 
 use super::SimDisk;
-use super::file::Unsynced;
-use super::names::{Inode, NameChange};
-use crate::choices::{Choices, Label, Source};
+use super::file::UnsyncedData;
+use super::names::{DirEntryChange, Inode};
+use crate::choices::{ChoiceSource, Choices, Label};
 
 /// Returns whether an operation is a pure sync.
 pub(super) const fn is_sync(op: &FileOp) -> bool {
@@ -15,15 +15,15 @@ pub(super) const fn is_sync(op: &FileOp) -> bool {
 
 /// The state that a sync covers, captured when it is submitted.
 #[derive(Clone, Debug, Default)]
-pub(super) struct AsOf {
+pub(super) struct SyncSnapshot {
     /// The sequence number of the first directory change that is not covered.
     pub(super) names: u64,
-    files: Vec<(Inode, Unsynced)>,
+    files: Vec<(Inode, UnsyncedData)>,
 }
 
 impl SimDisk {
     /// Captures the state that an operation would cover if it were submitted now.
-    pub(super) fn as_of(&self, op: &FileOp) -> AsOf {
+    pub(super) fn sync_snapshot(&self, op: &FileOp) -> SyncSnapshot {
         let paths = match op {
             FileOp::Sync { path } => std::slice::from_ref(path),
             FileOp::SyncAll { files, .. } => files,
@@ -33,44 +33,44 @@ impl SimDisk {
             let inode = *self.cached.files.get(path)?;
             Some((inode, self.inodes.get(&inode.0)?.unsynced()))
         });
-        AsOf { names: self.next_change, files: files.collect() }
+        SyncSnapshot { names: self.next_change, files: files.collect() }
     }
 
     /// Performs a sync.
-    pub(super) fn sync(&mut self, op: &FileOp, as_of: AsOf) -> Result<(), FileError> {
-        let folders: &[FilePath] = match op {
+    pub(super) fn sync(&mut self, op: &FileOp, snapshot: SyncSnapshot) -> Result<(), FileError> {
+        let dirs: &[FilePath] = match op {
             FileOp::Sync { path } => {
                 self.contents(path)?;
                 &[]
             }
-            FileOp::SyncFolder { folder } => std::slice::from_ref(folder),
-            FileOp::SyncAll { folders, .. } => folders,
+            FileOp::SyncFolder { folder: dir } => std::slice::from_ref(dir),
+            FileOp::SyncAll { folders: dirs, .. } => dirs,
             _ => &[],
         };
-        for folder in folders {
-            self.sync_folder(folder, as_of.names);
+        for dir in dirs {
+            self.sync_dir(dir, snapshot.names);
         }
-        self.sync_files(as_of);
+        self.sync_files(snapshot);
         Ok(())
     }
 
-    fn sync_files(&mut self, as_of: AsOf) {
-        for (inode, then) in as_of.files {
+    fn sync_files(&mut self, snapshot: SyncSnapshot) {
+        for (inode, unsynced) in snapshot.files {
             if let Some(contents) = self.inodes.get_mut(&inode.0) {
-                contents.sync_as_of(&then);
+                contents.sync_as_of(&unsynced);
             }
         }
     }
 
     /// Simulates a failed sync. Some files may have been synced. The others lose their data,
     /// although their pages are marked clean.
-    pub(super) fn fail_sync(&mut self, as_of: &AsOf, choices: &mut Source) {
+    pub(super) fn fail_sync(&mut self, snapshot: &SyncSnapshot, choices: &mut ChoiceSource) {
         self.sync_failed = true;
-        let alone = as_of.files.len() == 1;
-        for (inode, then) in &as_of.files {
+        let is_single_file = snapshot.files.len() == 1;
+        for (inode, unsynced) in &snapshot.files {
             let Some(contents) = self.inodes.get_mut(&inode.0) else { continue };
-            if !alone && choices.below(Label::PartialSync, 2) == 1 {
-                contents.sync_as_of(then);
+            if !is_single_file && choices.below(Label::PartialSync, 2) == 1 {
+                contents.sync_as_of(unsynced);
             } else {
                 contents.fail_sync();
             }
@@ -78,34 +78,34 @@ impl SimDisk {
     }
 
     /// Makes the changes in a directory durable, up to but excluding sequence number `until`.
-    fn sync_folder(&mut self, folder: &FilePath, until: u64) {
+    fn sync_dir(&mut self, dir: &FilePath, until: u64) {
         let changes = self.changes.iter().filter(|(at, _)| *at < until);
         // If the directory was recreated, the entries belong to the new one. A pending removal of
         // the old one must become durable first, or it would delete them later.
-        let made_anew = changes.clone().any(|(_, change)| change.removes(folder));
+        let recreated = changes.clone().any(|(_, change)| change.removes(dir));
         let durable = &mut self.durable;
-        let mut unnamed = false;
+        let mut unlinked = false;
         let mut gone: Vec<(u64, FilePath)> = Vec::new();
         self.changes.retain(|(at, change)| {
             let synced =
-                *at < until && (change.is_in(folder) || (made_anew && change.is_of(folder)));
+                *at < until && (change.is_in(dir) || (recreated && change.creates_or_removes(dir)));
             if synced {
                 durable.apply(change);
-                unnamed |= change.unnames();
-                if let NameChange::RemoveFolder { folder } = change {
-                    gone.push((*at, folder.clone()));
+                unlinked |= change.may_unlink();
+                if let DirEntryChange::RemoveDir { folder: dir } = change {
+                    gone.push((*at, dir.clone()));
                 }
             }
             !synced
         });
         // The entries of a removed directory are removed with it and do not appear in a recreated
         // one.
-        let is_gone = |at: u64, change: &NameChange| {
-            gone.iter().any(|(removed, folder)| at < *removed && change.is_in(folder))
+        let is_gone = |at: u64, change: &DirEntryChange| {
+            gone.iter().any(|(removed, dir)| at < *removed && change.is_in(dir))
         };
         self.changes.retain(|(at, change)| !is_gone(*at, change));
-        if unnamed {
-            self.forget_unnamed();
+        if unlinked {
+            self.drop_unlinked_inodes();
         }
     }
 }

@@ -4,12 +4,19 @@ use super::*;
 
 fn write(path: &str, position: u64, data: &[u8], sync: bool) -> FileOp {
     let data = vec![Bytes::copy_from_slice(data)];
-    FileOp::Write { path: path.into(), position, data, sync, lane: Lane::Data }
+    FileOp::Write { path: path.into(), position, data, sync, lane: IoQueue::Data }
 }
 
 fn run(disk: &mut SimDisk, op: FileOp) -> FileResult {
-    let as_of = disk.as_of(&op);
-    disk.perform(0, &op, as_of, None, &Profile::dull(), &mut Source::dull())
+    let snapshot = disk.sync_snapshot(&op);
+    disk.perform(
+        0,
+        &op,
+        snapshot,
+        None,
+        &FaultProfile::no_faults(),
+        &mut ChoiceSource::all_default(),
+    )
 }
 
 fn read(disk: &mut SimDisk, path: &str) -> Option<Vec<u8>> {
@@ -19,7 +26,7 @@ fn read(disk: &mut SimDisk, path: &str) -> Option<Vec<u8>> {
     }
 }
 
-fn made(disk: &mut SimDisk, path: &str, data: &[u8]) {
+fn create_durable(disk: &mut SimDisk, path: &str, data: &[u8]) {
     run(disk, write(path, 0, data, true)).expect("write succeeds without faults");
     run(disk, FileOp::SyncFolder { folder: "".into() }).expect("sync succeeds without faults");
 }
@@ -27,17 +34,17 @@ fn made(disk: &mut SimDisk, path: &str, data: &[u8]) {
 #[test]
 fn synced_file_in_synced_dir_survives_crash() {
     let mut disk = SimDisk::default();
-    made(&mut disk, "a", b"hello");
-    disk.crash(&mut Source::dull());
+    create_durable(&mut disk, "a", b"hello");
+    disk.crash(&mut ChoiceSource::all_default());
     assert_eq!(read(&mut disk, "a").as_deref(), Some(&b"hello"[..]));
 }
 
 #[test]
 fn unsynced_bytes_may_be_lost() {
     let mut disk = SimDisk::default();
-    made(&mut disk, "a", b"hello");
+    create_durable(&mut disk, "a", b"hello");
     run(&mut disk, write("a", 0, b"HELLO, world", false)).expect("write succeeds without faults");
-    disk.crash(&mut Source::dull());
+    disk.crash(&mut ChoiceSource::all_default());
     assert_eq!(read(&mut disk, "a").as_deref(), Some(&b"hello"[..]));
 }
 
@@ -46,9 +53,9 @@ fn unsynced_sectors_are_lost_in_any_subset() {
     let (mut only_second, mut torn) = (false, false);
     for seed in 0..200 {
         let mut disk = SimDisk::default();
-        made(&mut disk, "a", &[0; 2 * file::SECTOR]);
+        create_durable(&mut disk, "a", &[0; 2 * file::SECTOR]);
         run(&mut disk, write("a", 0, &[1; 2 * file::SECTOR], false)).expect("writes");
-        disk.crash(&mut Source::seeded(seed));
+        disk.crash(&mut ChoiceSource::seeded(seed));
         let left = read(&mut disk, "a").expect("the directory entry was durable");
         only_second |= left[0] == 0 && left[2 * file::SECTOR - 1] == 1;
         torn |= left[0] == 1 && left[file::SECTOR - 1] == 0;
@@ -60,47 +67,59 @@ fn unsynced_sectors_are_lost_in_any_subset() {
 fn file_may_be_lost_without_dir_sync() {
     let mut disk = SimDisk::default();
     run(&mut disk, write("a", 0, b"x", true)).expect("write succeeds without faults");
-    disk.crash(&mut Source::dull());
+    disk.crash(&mut ChoiceSource::all_default());
     assert_eq!(read(&mut disk, "a"), None);
 }
 
 #[test]
 fn failed_sync_loses_data_although_pages_are_clean() {
     let mut disk = SimDisk::default();
-    made(&mut disk, "a", b"old");
+    create_durable(&mut disk, "a", b"old");
     run(&mut disk, write("a", 0, b"new", false)).expect("write succeeds without faults");
     let sync = FileOp::Sync { path: "a".into() };
     let pinned = Some(DiskFault::Io);
-    let as_of = disk.as_of(&sync);
-    let failed = disk.perform(0, &sync, as_of, pinned, &Profile::dull(), &mut Source::dull());
+    let snapshot = disk.sync_snapshot(&sync);
+    let failed = disk.perform(
+        0,
+        &sync,
+        snapshot,
+        pinned,
+        &FaultProfile::no_faults(),
+        &mut ChoiceSource::all_default(),
+    );
     assert_eq!(failed, Err(FileError::Io));
     assert_eq!(read(&mut disk, "a").as_deref(), Some(&b"new"[..]));
     run(&mut disk, FileOp::Sync { path: "a".into() }).expect("the second sync has nothing to do");
-    disk.crash(&mut Source::dull());
+    disk.crash(&mut ChoiceSource::all_default());
     assert_eq!(read(&mut disk, "a").as_deref(), Some(&b"old"[..]));
 }
 
 /// Returns a disk with two unsynced files in a directory and a `SyncAll` in flight.
-fn sync_under_way() -> SimDisk {
+fn sync_in_flight() -> SimDisk {
     let mut disk = SimDisk::default();
     run(&mut disk, FileOp::CreateFolder { folder: "t-0".into() }).expect("creates");
     run(&mut disk, write("t-0/a", 0, b"then", false)).expect("writes");
     run(&mut disk, write("t-0/b", 0, b"then", false)).expect("writes");
     let files = vec!["t-0/a".into(), "t-0/b".into(), "t-0/absent".into()];
     let sync = FileOp::SyncAll { files, folders: vec!["t-0".into(), "".into()] };
-    disk.submit(0, Ticket(1), sync, &Profile::dull(), &mut Source::dull());
+    disk.submit(0, Ticket(1), sync, &FaultProfile::no_faults(), &mut ChoiceSource::all_default());
     disk
 }
 
 #[test]
 fn sync_all_covers_only_data_written_before_submission() {
-    let mut disk = sync_under_way();
+    let mut disk = sync_in_flight();
     run(&mut disk, write("t-0/a", 2, b"at, and more", false)).expect("writes");
     run(&mut disk, write("t-0/new", 0, b"x", false)).expect("writes");
-    let done = disk.complete(9, Lane::Sync, &Profile::dull(), &mut Source::dull());
+    let done = disk.complete(
+        9,
+        IoQueue::Sync,
+        &FaultProfile::no_faults(),
+        &mut ChoiceSource::all_default(),
+    );
     assert_eq!(done.expect("the sync was in flight").2, Ok(FileOutcome::Done));
     assert_eq!(read(&mut disk, "t-0/a").as_deref(), Some(&b"that, and more"[..]));
-    disk.crash(&mut Source::dull());
+    disk.crash(&mut ChoiceSource::all_default());
     assert_eq!(read(&mut disk, "t-0/a").as_deref(), Some(&b"then"[..]));
     assert_eq!(read(&mut disk, "t-0/b").as_deref(), Some(&b"then"[..]));
     assert_eq!(read(&mut disk, "t-0/new"), None);
@@ -110,11 +129,11 @@ fn sync_all_covers_only_data_written_before_submission() {
 fn failed_sync_all_syncs_some_files_and_loses_the_rest() {
     let (mut only_a, mut only_b) = (false, false);
     for seed in 0..50 {
-        let mut disk = sync_under_way();
+        let mut disk = sync_in_flight();
         disk.pin(Ticket(1), DiskFault::Io);
-        let choices = &mut Source::seeded(seed);
+        let choices = &mut ChoiceSource::seeded(seed);
         let (_, sync, result) = disk
-            .complete(9, Lane::Sync, &Profile::dull(), choices)
+            .complete(9, IoQueue::Sync, &FaultProfile::no_faults(), choices)
             .expect("the sync was in flight");
         assert_eq!(result, Err(FileError::Io));
         run(&mut disk, FileOp::SyncFolder { folder: "".into() }).expect("syncs");
@@ -133,11 +152,11 @@ fn failed_sync_all_syncs_some_files_and_loses_the_rest() {
 fn rename_is_atomic_across_a_crash() {
     for seed in 0..50 {
         let mut disk = SimDisk::default();
-        made(&mut disk, "a", b"old");
+        create_durable(&mut disk, "a", b"old");
         run(&mut disk, write("a.tmp", 0, b"new", true)).expect("write succeeds without faults");
         let rename = FileOp::Rename { source: "a.tmp".into(), target: "a".into() };
         run(&mut disk, rename).expect("rename succeeds without faults");
-        disk.crash(&mut Source::seeded(seed));
+        disk.crash(&mut ChoiceSource::seeded(seed));
         let left = read(&mut disk, "a").expect("either the old or the new file exists");
         assert!(left == b"old" || left == b"new");
     }
@@ -166,19 +185,19 @@ fn directory_listing_is_sorted() {
 #[test]
 fn recreated_dir_does_not_contain_old_files() {
     let mut disk = SimDisk::default();
-    let folder = FilePath::from("f");
+    let dir = FilePath::from("f");
     for op in [
-        FileOp::CreateFolder { folder: folder.clone() },
+        FileOp::CreateFolder { folder: dir.clone() },
         write("f/old", 0, b"x", true),
-        FileOp::RemoveFolder { folder: folder.clone() },
-        FileOp::CreateFolder { folder: folder.clone() },
+        FileOp::RemoveFolder { folder: dir.clone() },
+        FileOp::CreateFolder { folder: dir.clone() },
         write("f/new", 0, b"x", true),
         FileOp::SyncFolder { folder: "".into() },
-        FileOp::SyncFolder { folder: folder.clone() },
+        FileOp::SyncFolder { folder: dir.clone() },
     ] {
         run(&mut disk, op).expect("the operation succeeds without faults");
     }
-    disk.crash(&mut Source::dull());
+    disk.crash(&mut ChoiceSource::all_default());
     assert_eq!((read(&mut disk, "f/old"), read(&mut disk, "f/new")), (None, Some(b"x".to_vec())));
 }
 
@@ -202,12 +221,20 @@ fn hole_is_a_shortened_segment_before_a_non_empty_one() {
 #[test]
 fn slow_sync_does_not_undo_a_later_sync() {
     let mut disk = SimDisk::default();
-    made(&mut disk, "a", b"hello");
+    create_durable(&mut disk, "a", b"hello");
     run(&mut disk, write("a", 5, b", world", false)).expect("write succeeds without faults");
     let all = FileOp::SyncAll { files: vec!["a".into()], folders: Vec::new() };
-    let as_of = disk.as_of(&all);
+    let snapshot = disk.sync_snapshot(&all);
     run(&mut disk, write("a", 12, b", again", true)).expect("write succeeds without faults");
-    disk.perform(0, &all, as_of, None, &Profile::dull(), &mut Source::dull()).expect("syncs");
-    disk.crash(&mut Source::dull());
+    disk.perform(
+        0,
+        &all,
+        snapshot,
+        None,
+        &FaultProfile::no_faults(),
+        &mut ChoiceSource::all_default(),
+    )
+    .expect("syncs");
+    disk.crash(&mut ChoiceSource::all_default());
     assert_eq!(read(&mut disk, "a").as_deref(), Some(&b"hello, world, again"[..]));
 }

@@ -14,23 +14,23 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 pub use self::schedule::Schedule;
-use self::schedule::{Turn, What};
-use crate::choices::{Fault, Profile, Source};
-use crate::clients::{Client, Op, Producer, ProducerKind};
-use crate::explore::{Failure, Run, drive_world, words};
-use crate::oracles::judge;
+use self::schedule::{DeviationKind, ScheduleDeviation};
+use crate::choices::{ChoiceSource, Fault, FaultProfile};
+use crate::clients::{Client, ClientOp, Producer, ProducerKind};
+use crate::explore::{RunFailure, RunResult, drive_world, panic_message};
+use crate::oracles::check_history;
 use crate::trace::Trace;
-use crate::world::pins::Pins;
-use crate::world::{Death, Plan, World, base_properties};
+use crate::world::pins::ScriptedFaults;
+use crate::world::{CrashPoint, Plan, World, base_properties};
 
 /// An upper bound on the number of outputs per input after which the broker can crash.
-const MOST_OUTPUTS: u32 = 8;
+const MAX_OUTPUTS: u32 = 8;
 /// The transaction timeout in milliseconds, longer than any schedule.
 const TIMEOUT_MS: i32 = 10_000;
 
 /// Whether the two producers share a transactional ID.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Ids {
+pub enum TxnIdSharing {
     /// Each producer has its own transactional ID.
     #[default]
     Own,
@@ -40,9 +40,9 @@ pub enum Ids {
 
 /// The parameters of a search.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Bound {
+pub struct SearchBound {
     /// The producers' transactional IDs.
-    pub ids: Ids,
+    pub ids: TxnIdSharing,
     /// The maximum number of delayed events in a schedule.
     pub late: u32,
     /// Whether the disk acknowledges syncs without performing them, which the search must detect.
@@ -51,7 +51,7 @@ pub struct Bound {
 
 /// The result of a search.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Covered {
+pub struct SearchResult {
     /// The number of distinct states.
     pub states: u64,
     /// The number of runs that were completed and checked.
@@ -61,30 +61,30 @@ pub struct Covered {
     /// Whether the bound excluded no schedule, so that the search was complete.
     pub is_all: bool,
     /// The first failure and the schedule that leads to it.
-    pub found: Option<(Schedule, Failure)>,
+    pub found: Option<(Schedule, RunFailure)>,
 }
 
 /// A state that has yet to be expanded.
-struct Place {
+struct SearchState {
     world: World,
     step: u32,
     late_left: u32,
-    can_die: bool,
-    way: Schedule,
+    can_crash: bool,
+    schedule: Schedule,
 }
 
 /// Builds the small world, in which each of two producers writes one transaction to both
 /// partitions.
-fn world(ids: Ids, lying_disk: bool, trace: Trace) -> Result<World, String> {
+fn world(ids: TxnIdSharing, lying_disk: bool, trace: Trace) -> Result<World, String> {
     let client = |at: u16| {
-        let send = |part| Op::Send { part, count: 1 };
-        let ops = vec![Op::Begin, send(0), send(1), Op::Commit];
-        let id = if ids == Ids::Same { 1 } else { at };
+        let send = |part| ClientOp::Send { part, count: 1 };
+        let ops = vec![ClientOp::Begin, send(0), send(1), ClientOp::Commit];
+        let id = if ids == TxnIdSharing::Same { 1 } else { at };
         let id = Some((format!("t{id}"), u32::from(id)));
         let producer = Producer::new(at, ProducerKind::V2, id, TIMEOUT_MS, ops);
         Client::Producer(Box::new(producer))
     };
-    let mut profile = Profile::dull();
+    let mut profile = FaultProfile::no_faults();
     // Enable crashes. With default choices they happen only where the schedule requests one.
     profile.set(Fault::Crash, 1);
     let plan = Plan {
@@ -97,7 +97,7 @@ fn world(ids: Ids, lying_disk: bool, trace: Trace) -> Result<World, String> {
         lying_disk,
         ..Plan::dull()
     };
-    World::new(plan, Source::dull(), trace, Pins::default())
+    World::new(plan, ChoiceSource::all_default(), trace, ScriptedFaults::default())
 }
 
 /// Tries every schedule within a bound, until the callback returns `false`.
@@ -105,122 +105,144 @@ fn world(ids: Ids, lying_disk: bool, trace: Trace) -> Result<World, String> {
 /// # Errors
 ///
 /// Fails if the world cannot be built.
-pub fn exhaust(bound: Bound, mut goes_on: impl FnMut() -> bool) -> Result<Covered, String> {
+pub fn exhaust(
+    bound: SearchBound,
+    mut should_continue: impl FnMut() -> bool,
+) -> Result<SearchResult, String> {
     let mut first = world(bound.ids, bound.lying_disk, Trace::quiet())?;
     first.begin();
-    let mut search = Search { seen: BTreeMap::new(), covered: Covered::default() };
+    let mut search = ExhaustiveSearch { seen: BTreeMap::new(), covered: SearchResult::default() };
     search.covered.is_all = true;
-    let way = Schedule::default();
-    let mut places =
-        vec![Place { world: first, step: 0, late_left: bound.late, can_die: true, way }];
-    while let Some(place) = places.pop() {
-        if !goes_on() {
-            return Ok(Covered { is_all: false, ..search.covered });
+    let path = Schedule::default();
+    let mut stack = vec![SearchState {
+        world: first,
+        step: 0,
+        late_left: bound.late,
+        can_crash: true,
+        schedule: path,
+    }];
+    while let Some(search_state) = stack.pop() {
+        if !should_continue() {
+            return Ok(SearchResult { is_all: false, ..search.covered });
         }
-        let way = place.way.clone();
-        let gone = catch_unwind(AssertUnwindSafe(|| search.go_on(place, &mut places)));
-        let failure = match gone {
+        let path = search_state.schedule.clone();
+        let result = catch_unwind(AssertUnwindSafe(|| search.expand(search_state, &mut stack)));
+        let failure = match result {
             Ok(failure) => failure,
-            Err(panic) => Some((way, Failure::Panic(words(panic.as_ref())))),
+            Err(panic) => Some((path, RunFailure::Panic(panic_message(panic.as_ref())))),
         };
         if failure.is_some() {
-            return Ok(Covered { found: failure, is_all: false, ..search.covered });
+            return Ok(SearchResult { found: failure, is_all: false, ..search.covered });
         }
     }
     search.covered.is_done = true;
     Ok(search.covered)
 }
 
-struct Search {
+struct ExhaustiveSearch {
     /// For each visited state, the largest number of remaining delays with which it was expanded.
     seen: BTreeMap<u64, u32>,
-    covered: Covered,
+    covered: SearchResult,
 }
 
-impl Search {
+impl ExhaustiveSearch {
     /// Returns whether a state is new, or has more delays remaining than on earlier visits.
-    fn is_new(&mut self, place: &Place) -> bool {
-        let state = place.world.state();
+    fn is_new(&mut self, search_state: &SearchState) -> bool {
+        let state = search_state.world.state_hash();
         let before = self.seen.get(&state).copied();
         self.covered.states += u64::from(before.is_none());
-        let is_new = before.is_none_or(|turns| turns < place.late_left);
+        let is_new = before.is_none_or(|delays| delays < search_state.late_left);
         if is_new {
-            self.seen.insert(state, place.late_left);
+            self.seen.insert(state, search_state.late_left);
         }
         is_new
     }
 
     /// Pushes all successors of a state, or finishes and checks the run if no branching remains.
-    fn go_on(&mut self, mut place: Place, places: &mut Vec<Place>) -> Option<(Schedule, Failure)> {
-        if !place.world.is_working() || (place.late_left == 0 && !place.can_die) {
+    fn expand(
+        &mut self,
+        mut search_state: SearchState,
+        stack: &mut Vec<SearchState>,
+    ) -> Option<(Schedule, RunFailure)> {
+        if !search_state.world.is_working()
+            || (search_state.late_left == 0 && !search_state.can_crash)
+        {
             self.covered.runs += 1;
-            place.world.finish();
-            let found = judge(&place.world.outcome().history);
-            return (!found.is_empty()).then_some((place.way, Failure::Violations(found)));
+            search_state.world.finish();
+            let found = check_history(&search_state.world.outcome().history);
+            return (!found.is_empty())
+                .then_some((search_state.schedule, RunFailure::Violations(found)));
         }
-        let nexts = place.world.nexts();
+        let enabled = search_state.world.enabled_events();
         // Branch on delaying each enabled event. Nothing else changes.
-        if nexts.len() > 1 && place.late_left == 0 {
+        if enabled.len() > 1 && search_state.late_left == 0 {
             self.covered.is_all = false;
-        } else if nexts.len() > 1 {
-            for (nth, &next) in (0..).zip(&nexts) {
-                let mut after = place.after(Some(What::Late(nth)));
+        } else if enabled.len() > 1 {
+            for (nth, &next) in (0..).zip(&enabled) {
+                let mut after = search_state.after(Some(DeviationKind::Delay(nth)));
                 after.late_left -= 1;
-                if after.world.hold_up(next) && self.is_new(&after) {
-                    places.push(after);
+                if after.world.delay_channel(next) && self.is_new(&after) {
+                    stack.push(after);
                 }
             }
         }
-        let next = *nexts.first()?;
-        let deaths = all_deaths().filter(|_| place.can_die && next.is_brokers);
-        for death in core::iter::once(None).chain(deaths.map(Some)) {
-            let mut after = place.after(death.map(What::Death));
+        let next = *enabled.first()?;
+        let crashes = all_crash_points().filter(|_| search_state.can_crash && next.is_broker_input);
+        for crash in core::iter::once(None).chain(crashes.map(Some)) {
+            let mut after = search_state.after(crash.map(DeviationKind::Crash));
             after.step += 1;
-            after.can_die &= death.is_none();
-            after.world.take(next, death);
+            after.can_crash &= crash.is_none();
+            after.world.deliver(next, crash);
             if self.is_new(&after) {
-                places.push(after);
+                stack.push(after);
             }
         }
         None
     }
 }
 
-impl Place {
+impl SearchState {
     /// Clones the state and appends a deviation, if any, to its schedule.
-    fn after(&self, what: Option<What>) -> Self {
-        let mut way = self.way.clone();
-        way.0.extend(what.map(|what| Turn { step: self.step, what }));
-        Self { world: self.world.clone(), way, ..*self }
+    fn after(&self, what: Option<DeviationKind>) -> Self {
+        let mut path = self.schedule.clone();
+        path.0.extend(what.map(|what| ScheduleDeviation { step: self.step, what }));
+        Self { world: self.world.clone(), schedule: path, ..*self }
     }
 }
 
 /// Returns all crash points for one input.
-fn all_deaths() -> impl Iterator<Item = Death> {
-    let all = |is_power| (0..MOST_OUTPUTS).map(move |outputs| Death { outputs, is_power });
+fn all_crash_points() -> impl Iterator<Item = CrashPoint> {
+    let all = |is_power| {
+        (0..MAX_OUTPUTS).map(move |outputs| CrashPoint { outputs, is_power_loss: is_power })
+    };
     all(true).chain(all(false))
 }
 
 /// Runs one schedule and checks it.
 #[must_use]
-pub fn run_schedule(ids: Ids, schedule: &Schedule, lying_disk: bool, trace: Trace) -> Run {
+pub fn run_schedule(
+    ids: TxnIdSharing,
+    schedule: &Schedule,
+    lying_disk: bool,
+    trace: Trace,
+) -> RunResult {
     drive_world(
         || world(ids, lying_disk, trace),
         |world| {
             world.begin();
             let mut step = 0;
-            for turn in &schedule.0 {
-                while step < turn.step && go_on(world, None) {
+            for deviation in &schedule.0 {
+                while step < deviation.step && go_on(world, None) {
                     step += 1;
                 }
-                match turn.what {
-                    What::Late(nth) => {
-                        if let Some(&next) = world.nexts().get(nth as usize) {
-                            world.hold_up(next);
+                match deviation.what {
+                    DeviationKind::Delay(nth) => {
+                        if let Some(&next) = world.enabled_events().get(nth as usize) {
+                            world.delay_channel(next);
                         }
                     }
-                    What::Death(death) => {
-                        go_on(world, Some(death));
+                    DeviationKind::Crash(crash) => {
+                        go_on(world, Some(crash));
                         step += 1;
                     }
                 }
@@ -231,9 +253,9 @@ pub fn run_schedule(ids: Ids, schedule: &Schedule, lying_disk: bool, trace: Trac
 }
 
 /// Delivers the next event in the default order, and returns whether there was one.
-fn go_on(world: &mut World, death: Option<Death>) -> bool {
-    let next = world.nexts().first().copied().filter(|_| world.is_working());
-    next.inspect(|&next| world.take(next, death)).is_some()
+fn go_on(world: &mut World, crash: Option<CrashPoint>) -> bool {
+    let next = world.enabled_events().first().copied().filter(|_| world.is_working());
+    next.inspect(|&next| world.deliver(next, crash)).is_some()
 }
 
 #[cfg(test)]
@@ -242,8 +264,8 @@ mod tests {
 
     #[test]
     fn no_crash_point_causes_a_violation() {
-        for ids in [Ids::Own, Ids::Same] {
-            let bound = Bound { ids, ..Bound::default() };
+        for ids in [TxnIdSharing::Own, TxnIdSharing::Same] {
+            let bound = SearchBound { ids, ..SearchBound::default() };
             let covered = exhaust(bound, || true).expect("the world should build");
             assert_eq!(covered.found, None);
             assert!(covered.is_done && !covered.is_all, "{covered:?}");
@@ -253,12 +275,15 @@ mod tests {
 
     #[test]
     fn lying_disk_is_detected_and_its_schedule_reproduces_it() {
-        let bound = Bound { lying_disk: true, ..Bound::default() };
+        let bound = SearchBound { lying_disk: true, ..SearchBound::default() };
         let covered = exhaust(bound, || true).expect("the world should build");
         let (schedule, failure) =
             covered.found.expect("a crash should lose an acknowledged record");
         let again = schedule.to_string().parse().expect("a printed schedule should parse");
-        assert_eq!(run_schedule(Ids::Own, &again, true, Trace::quiet()).failure, Some(failure));
-        assert_eq!(run_schedule(Ids::Own, &again, false, Trace::quiet()).failure, None);
+        assert_eq!(
+            run_schedule(TxnIdSharing::Own, &again, true, Trace::quiet()).failure,
+            Some(failure)
+        );
+        assert_eq!(run_schedule(TxnIdSharing::Own, &again, false, Trace::quiet()).failure, None);
     }
 }

@@ -3,22 +3,22 @@
 use core::fmt;
 use core::str::FromStr;
 
-use crate::world::Death;
+use crate::world::CrashPoint;
 
 /// A deviation from the default order, after `step` events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Turn {
+pub(super) struct ScheduleDeviation {
     pub(super) step: u32,
-    pub(super) what: What,
+    pub(super) what: DeviationKind,
 }
 
 /// The kind of deviation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum What {
+pub(super) enum DeviationKind {
     /// The nth enabled event is delayed.
-    Late(u32),
+    Delay(u32),
     /// The broker crashes while it handles the next event.
-    Death(Death),
+    Crash(CrashPoint),
 }
 
 /// The deviations of a run from the default order, written as `17:late2 30:power3`.
@@ -27,16 +27,20 @@ pub(super) enum What {
 /// else is in flight. `30:power3` means that after 30 events, the broker loses power after three
 /// outputs of the next one. `process` instead of `power` crashes only the process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Schedule(pub(super) Vec<Turn>);
+pub struct Schedule(pub(super) Vec<ScheduleDeviation>);
 
 impl fmt::Display for Schedule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (at, Turn { step, what }) in self.0.iter().enumerate() {
+        for (at, ScheduleDeviation { step, what }) in self.0.iter().enumerate() {
             let space = if at > 0 { " " } else { "" };
             let (name, number) = match what {
-                What::Late(nth) => ("late", nth),
-                What::Death(Death { outputs, is_power: true }) => ("power", outputs),
-                What::Death(Death { outputs, is_power: false }) => ("process", outputs),
+                DeviationKind::Delay(nth) => ("late", nth),
+                DeviationKind::Crash(CrashPoint { outputs, is_power_loss: true }) => {
+                    ("power", outputs)
+                }
+                DeviationKind::Crash(CrashPoint { outputs, is_power_loss: false }) => {
+                    ("process", outputs)
+                }
             };
             write!(f, "{space}{step}:{name}{number}")?;
         }
@@ -44,33 +48,34 @@ impl fmt::Display for Schedule {
     }
 }
 
-fn turn(text: &str) -> Option<Turn> {
+fn parse_deviation(text: &str) -> Option<ScheduleDeviation> {
     let (step, what) = text.split_once(':')?;
     let (name, number) = what.split_at(what.find(|letter: char| letter.is_ascii_digit())?);
     let number = number.parse().ok()?;
-    let death = |is_power| What::Death(Death { outputs: number, is_power });
+    let crash =
+        |is_power| DeviationKind::Crash(CrashPoint { outputs: number, is_power_loss: is_power });
     let what = match name {
-        "late" => What::Late(number),
-        "power" => death(true),
-        "process" => death(false),
+        "late" => DeviationKind::Delay(number),
+        "power" => crash(true),
+        "process" => crash(false),
         _ => return None,
     };
-    Some(Turn { step: step.parse().ok()?, what })
+    Some(ScheduleDeviation { step: step.parse().ok()?, what })
 }
 
 impl FromStr for Schedule {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let turns = text.split_whitespace().map(|part| {
-            turn(part).ok_or_else(|| {
+        let deviations = text.split_whitespace().map(|part| {
+            parse_deviation(part).ok_or_else(|| {
                 format!(
                     "invalid schedule entry \"{part}\": expected a form such as 17:late2 or \
                      30:power3"
                 )
             })
         });
-        turns.collect::<Result<_, _>>().map(Self)
+        deviations.collect::<Result<_, _>>().map(Self)
     }
 }
 

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use verdict_core::marks::Mark;
 
-pub use self::run::{Failure, Run, history_of, record_seed, run_seed, run_world};
+pub use self::run::{RunFailure, RunResult, history_of, record_seed, run_seed, run_world};
 pub use self::run::{config_hash, has_several_brokers, plan_of, run_recorded};
-pub(crate) use self::run::{drive_world, words};
+pub(crate) use self::run::{drive_world, panic_message};
 use crate::trace::{Trace, mix};
-use crate::world::{Given, Seed};
+use crate::world::{Seed, WorldOverrides};
 
 /// The parameters of an exploration.
 #[derive(Clone, Copy, Debug)]
@@ -20,7 +20,7 @@ pub struct Exploration {
     /// The first seed.
     pub from: u64,
     /// The settings that are fixed for all worlds instead of drawn from the seed.
-    pub given: Given,
+    pub given: WorldOverrides,
     /// Whether to skip the seeds that do not generate a cluster.
     pub clusters: bool,
     /// The number of seeds.
@@ -38,7 +38,7 @@ impl Default for Exploration {
     fn default() -> Self {
         Self {
             from: 0,
-            given: Given::default(),
+            given: WorldOverrides::default(),
             clusters: false,
             seeds: 0,
             jobs: 1,
@@ -50,7 +50,7 @@ impl Default for Exploration {
 
 /// The results of an exploration.
 #[derive(Clone, Debug, Default)]
-pub struct Summary {
+pub struct ExplorationSummary {
     /// The number of seeds run.
     pub seeds: u64,
     /// The number of inputs that nodes handled.
@@ -64,14 +64,14 @@ pub struct Summary {
     /// How often each mark was hit, in the order of `Mark::ALL`.
     pub marks: Vec<u64>,
     /// The failing seeds, ascending.
-    pub failures: Vec<(u64, Failure)>,
+    pub failures: Vec<(u64, RunFailure)>,
     /// The sum of the seeds' hashes, each mixed with its seed. A sum is independent of the order of
     /// the runs and needs no storage per seed.
     pub hash: u64,
 }
 
-impl Summary {
-    fn add(&mut self, seed: u64, run: &Run) {
+impl ExplorationSummary {
+    fn add(&mut self, seed: u64, run: &RunResult) {
         self.seeds += 1;
         self.inputs += run.inputs;
         self.operations += run.operations;
@@ -96,7 +96,10 @@ impl Summary {
 
 /// Runs the seeds of `plan`. `progress` is called as soon as a seed fails.
 #[must_use]
-pub fn explore(plan: Exploration, progress: impl Fn(u64, &Failure) + Sync) -> Summary {
+pub fn explore(
+    plan: Exploration,
+    progress: impl Fn(u64, &RunFailure) + Sync,
+) -> ExplorationSummary {
     explore_until(plan, &AtomicBool::new(false), progress, |_, _, _| {})
 }
 
@@ -106,11 +109,11 @@ pub fn explore(plan: Exploration, progress: impl Fn(u64, &Failure) + Sync) -> Su
 pub fn explore_until(
     plan: Exploration,
     stop: &AtomicBool,
-    progress: impl Fn(u64, &Failure) + Sync,
-    after: impl Fn(&Summary, u64, &Run) + Sync,
-) -> Summary {
+    progress: impl Fn(u64, &RunFailure) + Sync,
+    after: impl Fn(&ExplorationSummary, u64, &RunResult) + Sync,
+) -> ExplorationSummary {
     let next = AtomicU64::new(plan.from);
-    let shared = Mutex::new(Summary::default());
+    let shared = Mutex::new(ExplorationSummary::default());
     let enough = AtomicBool::new(false);
     let end = plan.from.saturating_add(plan.seeds);
     std::thread::scope(|scope| {
@@ -126,7 +129,7 @@ pub fn explore_until(
                     if is_of_one_kind && has_several_brokers(numbered) != plan.clusters {
                         continue;
                     }
-                    let run = checked(numbered, plan.check_every);
+                    let run = run_checked(numbered, plan.check_every);
                     if let Some(failure) = &run.failure {
                         progress(seed, failure);
                     }
@@ -148,12 +151,12 @@ pub fn explore_until(
 
 /// Runs a seed. If its number is a multiple of `check_every`, runs it again and compares the
 /// hashes.
-fn checked(seed: Seed, check_every: u64) -> Run {
+fn run_checked(seed: Seed, check_every: u64) -> RunResult {
     let mut run = run_seed(seed, Trace::quiet());
     if check_every > 0 && seed.number.is_multiple_of(check_every) && run.failure.is_none() {
         let again = run_seed(seed, Trace::quiet());
         if again.hash != run.hash {
-            run.failure = Some(Failure::Nondeterminism { first: run.hash, second: again.hash });
+            run.failure = Some(RunFailure::Nondeterminism { first: run.hash, second: again.hash });
         }
     }
     run

@@ -4,19 +4,19 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use verdict_page::Story;
+use verdict_page::Timeline;
 
-use crate::choices::{Recording, Source};
+use crate::choices::{ChoiceLog, ChoiceSource};
 use crate::history::History;
 use crate::marks;
-use crate::oracles::{Violation, judge};
+use crate::oracles::{Violation, check_history};
 use crate::trace::{Trace, hash_bytes};
-use crate::world::pins::Pins;
-use crate::world::{Cuts, Given, Outcome, Plan, Seed, World};
+use crate::world::pins::ScriptedFaults;
+use crate::world::{Plan, PlanRemovals, RunOutcome, Seed, World, WorldOverrides};
 
 /// The reason why a run failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Failure {
+pub enum RunFailure {
     /// The core panicked: one of its invariants broke.
     Panic(String),
     /// The oracles reported violations.
@@ -32,7 +32,7 @@ pub enum Failure {
     Setup(String),
 }
 
-impl Failure {
+impl RunFailure {
     /// Returns the source of the failure: an oracle such as `O1`, `panic`, `nondeterminism` or
     /// `setup`.
     #[must_use]
@@ -59,7 +59,7 @@ impl Failure {
     }
 }
 
-impl core::fmt::Display for Failure {
+impl core::fmt::Display for RunFailure {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         match self {
             Self::Panic(what) => write!(f, "broken invariant: {what}"),
@@ -82,9 +82,9 @@ impl core::fmt::Display for Failure {
 
 /// The result of a run.
 #[derive(Clone, Debug)]
-pub struct Run {
+pub struct RunResult {
     /// The failure, if any.
-    pub failure: Option<Failure>,
+    pub failure: Option<RunFailure>,
     /// The trace hash.
     pub hash: u64,
     /// The number of inputs that nodes handled.
@@ -102,54 +102,54 @@ pub struct Run {
     /// The trace lines, if they were stored.
     pub lines: Vec<String>,
     /// The timeline, if one was built.
-    pub story: Option<Box<Story>>,
+    pub story: Option<Box<Timeline>>,
     /// The choice log, if one was recorded.
-    pub recording: Option<Recording>,
+    pub recording: Option<ChoiceLog>,
 }
 
 /// Runs one seed.
 #[must_use]
-pub fn run_seed(seed: impl Into<Seed>, trace: Trace) -> Run {
+pub fn run_seed(seed: impl Into<Seed>, trace: Trace) -> RunResult {
     let Seed { number, given } = seed.into();
     run_world(|| {
-        let mut choices = Source::seeded(number);
+        let mut choices = ChoiceSource::seeded(number);
         let plan = Plan::draw(&mut choices, given);
-        World::new(plan, choices, trace, Pins::default())
+        World::new(plan, choices, trace, ScriptedFaults::default())
     })
 }
 
 /// Runs one seed and records its choices.
 #[must_use]
-pub fn record_seed(seed: Seed, trace: Trace) -> Run {
+pub fn record_seed(seed: Seed, trace: Trace) -> RunResult {
     run_world(|| {
-        let mut choices = Source::seeded(seed.number);
+        let mut choices = ChoiceSource::seeded(seed.number);
         choices.record();
         let plan = Plan::draw(&mut choices, seed.given);
-        World::new(plan, choices, trace, Pins::default())
+        World::new(plan, choices, trace, ScriptedFaults::default())
     })
 }
 
 /// Replays a choice log with the given parts of the plan removed, and records the choices again.
 #[must_use]
-pub fn run_recorded(recording: &Recording, cuts: &Cuts, trace: Trace) -> Run {
+pub fn run_recorded(recording: &ChoiceLog, cuts: &PlanRemovals, trace: Trace) -> RunResult {
     run_world(|| {
-        let mut choices = Source::recorded(recording);
+        let mut choices = ChoiceSource::recorded(recording);
         choices.record();
-        let plan = Plan::draw(&mut choices, Given::default()).without(cuts);
-        World::new(plan, choices, trace, Pins::default())
+        let plan = Plan::draw(&mut choices, WorldOverrides::default()).without(cuts);
+        World::new(plan, choices, trace, ScriptedFaults::default())
     })
 }
 
 /// Returns the plan that a choice log generates, with the given parts removed.
 #[must_use]
-pub fn plan_of(recording: &Recording, cuts: &Cuts) -> Plan {
-    Plan::draw(&mut Source::recorded(recording), Given::default()).without(cuts)
+pub fn plan_of(recording: &ChoiceLog, cuts: &PlanRemovals) -> Plan {
+    Plan::draw(&mut ChoiceSource::recorded(recording), WorldOverrides::default()).without(cuts)
 }
 
 /// Returns whether a seed generates a cluster, that is, several brokers or a bucket.
 #[must_use]
 pub fn has_several_brokers(seed: Seed) -> bool {
-    let brokers = Plan::draw(&mut Source::seeded(seed.number), seed.given).brokers;
+    let brokers = Plan::draw(&mut ChoiceSource::seeded(seed.number), seed.given).brokers;
     brokers.count > 1 || brokers.bucket
 }
 
@@ -167,16 +167,16 @@ pub fn config_hash(plan: &Plan) -> u64 {
 /// Fails if the world cannot be built.
 pub fn history_of(seed: impl Into<Seed>) -> Result<History, String> {
     let Seed { number, given } = seed.into();
-    let mut choices = Source::seeded(number);
+    let mut choices = ChoiceSource::seeded(number);
     let plan = Plan::draw(&mut choices, given);
-    let mut world = World::new(plan, choices, Trace::quiet(), Pins::default())?;
+    let mut world = World::new(plan, choices, Trace::quiet(), ScriptedFaults::default())?;
     world.run();
     Ok(world.outcome().history)
 }
 
 /// Runs a world and checks its history.
 #[must_use]
-pub fn run_world(make: impl FnOnce() -> Result<World, String>) -> Run {
+pub fn run_world(make: impl FnOnce() -> Result<World, String>) -> RunResult {
     drive_world(make, World::run)
 }
 
@@ -184,23 +184,25 @@ pub fn run_world(make: impl FnOnce() -> Result<World, String>) -> Run {
 pub(crate) fn drive_world(
     make: impl FnOnce() -> Result<World, String>,
     drive: impl FnOnce(&mut World),
-) -> Run {
+) -> RunResult {
     marks::install();
     let _ = marks::take();
     let mut world = match catch_unwind(AssertUnwindSafe(make)) {
         Ok(Ok(world)) => world,
-        Ok(Err(why)) => return failed(Failure::Setup(why), marks::take()),
-        Err(panic) => return failed(Failure::Panic(words(panic.as_ref())), marks::take()),
+        Ok(Err(why)) => return failed(RunFailure::Setup(why), marks::take()),
+        Err(panic) => {
+            return failed(RunFailure::Panic(panic_message(panic.as_ref())), marks::take());
+        }
     };
     let panic = catch_unwind(AssertUnwindSafe(|| drive(&mut world))).err();
     let mut run = finished(world.outcome(), marks::take());
     if let Some(panic) = panic {
-        run.failure = Some(Failure::Panic(words(panic.as_ref())));
+        run.failure = Some(RunFailure::Panic(panic_message(panic.as_ref())));
     }
     run
 }
 
-pub(crate) fn words(panic: &(dyn core::any::Any + Send)) -> String {
+pub(crate) fn panic_message(panic: &(dyn core::any::Any + Send)) -> String {
     panic
         .downcast_ref::<String>()
         .cloned()
@@ -208,10 +210,10 @@ pub(crate) fn words(panic: &(dyn core::any::Any + Send)) -> String {
         .unwrap_or_else(|| "panic with a non-string payload".to_owned())
 }
 
-fn finished(mut outcome: Outcome, marks: Vec<u64>) -> Run {
-    let violations = judge(&outcome.history);
-    Run {
-        failure: (!violations.is_empty()).then_some(Failure::Violations(violations)),
+fn finished(mut outcome: RunOutcome, marks: Vec<u64>) -> RunResult {
+    let violations = check_history(&outcome.history);
+    RunResult {
+        failure: (!violations.is_empty()).then_some(RunFailure::Violations(violations)),
         hash: outcome.trace.hash(),
         inputs: outcome.inputs,
         operations: outcome.operations,
@@ -225,8 +227,8 @@ fn finished(mut outcome: Outcome, marks: Vec<u64>) -> Run {
     }
 }
 
-fn failed(failure: Failure, marks: Vec<u64>) -> Run {
-    Run {
+fn failed(failure: RunFailure, marks: Vec<u64>) -> RunResult {
+    RunResult {
         failure: Some(failure),
         hash: 0,
         inputs: 0,

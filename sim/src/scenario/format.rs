@@ -6,15 +6,17 @@ use serde::{Deserialize, Serialize};
 use verdict_core::marks::Mark;
 
 use super::{ScenarioError, members};
-use crate::clients::{Client, Op, OpError, Producer, ProducerKind, Reader, TwoPhase, parse_op};
-use crate::history::{ClientId, Part};
+use crate::clients::{
+    Client, ClientOp, OpError, Producer, ProducerKind, SimpleConsumer, TwoPhaseClient, parse_op,
+};
+use crate::history::{ClientId, PartitionNumber};
 use crate::record::RecordedTable;
-use crate::world::pins::{Act, At, Harm, MovedTopic, Pin};
+use crate::world::pins::{DiskDamage, FaultAction, FaultTrigger, MovedTopic, ScriptedFault};
 
 /// The serialized form of a scenario.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct File {
+pub(super) struct ScenarioFile {
     /// A one-sentence description.
     pub(super) title: String,
     /// The expected result: `pass`, or for example `violates O5`.
@@ -43,11 +45,11 @@ pub(super) struct File {
     pub(super) explored: bool,
     /// The original failure of a saved seed.
     #[serde(default)]
-    pub(super) found: Option<Found>,
+    pub(super) found: Option<RecordedFailure>,
     /// The choices of a recorded run.
     pub(super) recorded: Option<RecordedTable>,
     #[serde(default)]
-    pub(super) cluster: Cluster,
+    pub(super) cluster: ClusterEntry,
     #[serde(default, rename = "client")]
     pub(super) clients: Vec<ClientEntry>,
     #[serde(default, rename = "fault")]
@@ -57,7 +59,7 @@ pub(super) struct File {
 /// The original failure of a saved seed.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-pub struct Found {
+pub struct RecordedFailure {
     /// The oracle, `panic` or `nondeterminism`.
     pub by: String,
     /// The failure message.
@@ -76,8 +78,8 @@ fn pass() -> String {
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub(super) struct Cluster {
-    pub(super) partitions: Part,
+pub(super) struct ClusterEntry {
+    pub(super) partitions: PartitionNumber,
     pub(super) groups: u16,
     /// Whether the offsets topic is created by the first client that needs it.
     pub(super) late_groups: bool,
@@ -99,7 +101,7 @@ pub(super) struct Cluster {
     pub(super) session_ms: i32,
 }
 
-impl Default for Cluster {
+impl Default for ClusterEntry {
     fn default() -> Self {
         Self {
             partitions: 2,
@@ -141,7 +143,7 @@ pub(super) struct ClientEntry {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct FaultEntry {
-    at: Place,
+    at: TriggerEntry,
     #[serde(default = "one")]
     nth: u64,
     #[serde(rename = "do")]
@@ -154,7 +156,7 @@ fn one() -> u64 {
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-struct Place {
+struct TriggerEntry {
     mark: Option<String>,
     request: Option<String>,
     response: Option<String>,
@@ -170,15 +172,15 @@ struct Place {
     ms: Option<u64>,
 }
 
-impl File {
+impl ScenarioFile {
     /// Returns whether the scenario has group members.
     pub(super) fn has_members(&self) -> bool {
         self.clients.iter().any(|entry| entry.kind == members::KIND)
     }
 
     /// Returns the number of partitions, including the output partition of the group members.
-    pub(super) fn parts(&self) -> Part {
-        self.cluster.partitions + Part::from(self.has_members())
+    pub(super) fn parts(&self) -> PartitionNumber {
+        self.cluster.partitions + PartitionNumber::from(self.has_members())
     }
 
     /// Builds the file's clients, plus one reader for each isolation level.
@@ -210,7 +212,8 @@ impl File {
                 });
                 (id.to_owned(), at as u32 + 1)
             });
-            let ops: Vec<Op> = entry.ops.iter().map(|op| parse_op(op)).collect::<Result<_, _>>()?;
+            let ops: Vec<ClientOp> =
+                entry.ops.iter().map(|op| parse_op(op)).collect::<Result<_, _>>()?;
             let mut producer = Producer::new(client, kind, id, self.cluster.timeout_ms, ops);
             if entry.late {
                 producer = producer.with_late_arrivals();
@@ -219,7 +222,7 @@ impl File {
         }
         for committed in [true, false] {
             let client = clients.len() as ClientId + 1;
-            clients.push(Client::Reader(Reader::new(client, committed, self.parts(), 20)));
+            clients.push(Client::Reader(SimpleConsumer::new(client, committed, self.parts(), 20)));
         }
         Ok(clients)
     }
@@ -232,23 +235,23 @@ impl File {
         client: ClientId,
         entry: &ClientEntry,
     ) -> Result<Client, ScenarioError> {
-        let (mut wishes, mut from_us) = (Vec::new(), 0);
+        let (mut planned_commits, mut from_us) = (Vec::new(), 0);
         for op in &entry.ops {
             match parse_op(op)? {
-                Op::Commit => wishes.push(true),
-                Op::Abort => wishes.push(false),
-                Op::Until { ms } if wishes.is_empty() => from_us = ms * 1_000,
+                ClientOp::Commit => planned_commits.push(true),
+                ClientOp::Abort => planned_commits.push(false),
+                ClientOp::Until { ms } if planned_commits.is_empty() => from_us = ms * 1_000,
                 _ => return Err(OpError(op.clone()).into()),
             }
         }
         let id = (entry.id.clone().unwrap_or_default(), 2_000);
-        let client =
-            TwoPhase::new(client, id, self.cluster.partitions, wishes).starting_at(from_us);
+        let client = TwoPhaseClient::new(client, id, self.cluster.partitions, planned_commits)
+            .starting_at(from_us);
         Ok(Client::TwoPhase(Box::new(client)))
     }
 
-    pub(super) fn make_pins(&self) -> Result<Vec<Pin>, ScenarioError> {
-        self.faults.iter().map(FaultEntry::pin).collect()
+    pub(super) fn make_scripted_faults(&self) -> Result<Vec<ScriptedFault>, ScenarioError> {
+        self.faults.iter().map(FaultEntry::to_scripted_fault).collect()
     }
 
     pub(super) fn make_counts(&self) -> Result<Vec<(Mark, u64)>, ScenarioError> {
@@ -265,30 +268,34 @@ fn known_mark(name: &str) -> Result<Mark, ScenarioError> {
 }
 
 impl FaultEntry {
-    fn pin(&self) -> Result<Pin, ScenarioError> {
-        let place = &self.at;
-        let client = place.client;
-        let at = if let Some(name) = &place.mark {
-            At::Mark(known_mark(name)?)
-        } else if let Some(api) = &place.request {
-            At::Request { api: api.clone(), client }
-        } else if let Some(api) = &place.response {
-            At::Response { api: api.clone(), client }
-        } else if let Some(op) = &place.disk {
-            At::Disk { op: op.clone(), path: place.path.clone() }
-        } else if let Some(op) = &place.bucket {
+    fn to_scripted_fault(&self) -> Result<ScriptedFault, ScenarioError> {
+        let trigger = &self.at;
+        let client = trigger.client;
+        let at = if let Some(name) = &trigger.mark {
+            FaultTrigger::Mark(known_mark(name)?)
+        } else if let Some(api) = &trigger.request {
+            FaultTrigger::Request { api: api.clone(), client }
+        } else if let Some(api) = &trigger.response {
+            FaultTrigger::Response { api: api.clone(), client }
+        } else if let Some(op) = &trigger.disk {
+            FaultTrigger::Disk { op: op.clone(), path: trigger.path.clone() }
+        } else if let Some(op) = &trigger.bucket {
             // The core calls a conditional PUT `create`; scenarios accept both names.
             let op = if op == "put" { "create" } else { op };
-            At::Bucket { op: op.to_owned(), path: place.path.clone(), member: place.broker }
-        } else if let Some(ms) = place.ms {
-            At::Time(ms * 1_000)
-        } else if place.ready {
-            At::Ready
+            FaultTrigger::Bucket {
+                op: op.to_owned(),
+                path: trigger.path.clone(),
+                member: trigger.broker,
+            }
+        } else if let Some(ms) = trigger.ms {
+            FaultTrigger::Time(ms * 1_000)
+        } else if trigger.ready {
+            FaultTrigger::Ready
         } else {
             return Err(ScenarioError::Fault("`at` does not specify a trigger".to_owned()));
         };
-        let after = place.after.as_deref().map(known_mark).transpose()?;
-        Ok(Pin::new(at, self.nth, act(&self.act)?).after(after))
+        let after = trigger.after.as_deref().map(known_mark).transpose()?;
+        Ok(ScriptedFault::new(at, self.nth, act(&self.act)?).after(after))
     }
 }
 
@@ -300,24 +307,26 @@ impl FaultEntry {
 ///   partition, the new leader and the delay until the other brokers are notified.
 /// * Disk damage: `lose checkpoints`, `lose segment 0 1`, `rot 0`.
 /// * Bucket: `unheard`, `unheard 8000`, `repeated`, `conflict`, `cut 8000`.
-fn act(text: &str) -> Result<Act, ScenarioError> {
+fn act(text: &str) -> Result<FaultAction, ScenarioError> {
     let error = || ScenarioError::Fault(text.to_owned());
     let us = |word: &str| word.parse::<u64>().map(|ms| ms * 1_000).map_err(|_| error());
     let words: Vec<&str> = text.split_whitespace().collect();
     Ok(match words.as_slice() {
-        ["crash"] => Act::Crash(50_000),
-        ["crash", ms] => Act::Crash(us(ms)?),
-        ["tear", frames] => Act::Tear(frames.parse().map_err(|_| error())?, 50_000),
-        ["drop"] => Act::Drop,
-        ["delay", ms] => Act::Delay(us(ms)?),
-        ["io"] => Act::DiskIo,
-        ["no-space"] => Act::DiskNoSpace,
-        ["lose-response" | "unheard"] => Act::Unheard(0),
-        ["lose-response" | "unheard", ms] => Act::Unheard(us(ms)?),
-        ["repeated"] => Act::Repeated,
-        ["conflict"] => Act::Conflict,
-        ["cut", ms] => Act::Cut(us(ms)?),
-        ["pause", client, ms] => Act::PauseClient(client.parse().map_err(|_| error())?, us(ms)?),
+        ["crash"] => FaultAction::Crash(50_000),
+        ["crash", ms] => FaultAction::Crash(us(ms)?),
+        ["tear", frames] => FaultAction::Tear(frames.parse().map_err(|_| error())?, 50_000),
+        ["drop"] => FaultAction::Drop,
+        ["delay", ms] => FaultAction::Delay(us(ms)?),
+        ["io"] => FaultAction::DiskIo,
+        ["no-space"] => FaultAction::DiskNoSpace,
+        ["lose-response" | "unheard"] => FaultAction::Unheard(0),
+        ["lose-response" | "unheard", ms] => FaultAction::Unheard(us(ms)?),
+        ["repeated"] => FaultAction::Repeated,
+        ["conflict"] => FaultAction::Conflict,
+        ["cut", ms] => FaultAction::Cut(us(ms)?),
+        ["pause", client, ms] => {
+            FaultAction::PauseClient(client.parse().map_err(|_| error())?, us(ms)?)
+        }
         ["move", topic, partition, to, rest @ ..] => {
             let late_us = match rest {
                 [] => 0,
@@ -331,15 +340,17 @@ fn act(text: &str) -> Result<Act, ScenarioError> {
                 _ => return Err(error()),
             };
             let partition = partition.parse().map_err(|_| error())?;
-            Act::Move(topic, partition, to.parse().map_err(|_| error())?, late_us)
+            FaultAction::Move(topic, partition, to.parse().map_err(|_| error())?, late_us)
         }
-        ["lose", "checkpoints"] => Act::Harm(Harm::LoseCheckpoints),
+        ["lose", "checkpoints"] => FaultAction::Harm(DiskDamage::LoseCheckpoints),
         ["lose", "segment", part, nth] => {
             let part = part.parse().map_err(|_| error())?;
-            Act::Harm(Harm::LoseSegment(part, nth.parse().map_err(|_| error())?))
+            FaultAction::Harm(DiskDamage::LoseSegment(part, nth.parse().map_err(|_| error())?))
         }
-        ["corrupt" | "rot", part] => Act::Harm(Harm::Rot(part.parse().map_err(|_| error())?)),
-        ["jump", ms] => Act::ClockJump(ms.parse().map_err(|_| error())?),
+        ["corrupt" | "rot", part] => {
+            FaultAction::Harm(DiskDamage::Rot(part.parse().map_err(|_| error())?))
+        }
+        ["jump", ms] => FaultAction::ClockJump(ms.parse().map_err(|_| error())?),
         _ => return Err(error()),
     })
 }

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use super::ScenarioError;
-use super::format::{ClientEntry, Cluster};
-use crate::clients::{Client, Member, MemberPlan, ProducerKind, Script, Timeouts};
+use super::format::{ClientEntry, ClusterEntry};
+use crate::clients::{Client, Member, MemberPlan, MemberScript, MemberTimeouts, ProducerKind};
 use crate::history::{ClientId, GroupProtocol};
 
 /// The value of `kind` for a group member.
@@ -34,7 +34,7 @@ pub(super) fn properties(session_ms: i32) -> BTreeMap<String, String> {
 pub(super) fn member(
     (client, nth): (ClientId, u32),
     entry: &ClientEntry,
-    cluster: &Cluster,
+    cluster: &ClusterEntry,
 ) -> Result<Client, ScenarioError> {
     let unknown = |what: &str| ScenarioError::Client(format!("{KIND} with {what}"));
     let protocol = match entry.protocol.as_deref() {
@@ -60,12 +60,12 @@ pub(super) fn member(
         protocol,
         switches: false,
         heartbeat_version: 1,
-        timeouts: Timeouts { session_ms: cluster.session_ms, rebalance_ms },
+        timeouts: MemberTimeouts { session_ms: cluster.session_ms, rebalance_ms },
         consumer_session_ms: cluster.session_ms,
         join_version: 9,
         request_us: u64::try_from(rebalance_ms).unwrap_or(0) * 1_000 + 2_000_000,
         survives: nth == 0,
-        script: Some(Script::parse(&entry.ops)?),
+        script: Some(MemberScript::parse(&entry.ops)?),
     };
     Ok(Client::Member(Box::new(Member::new(client, plan))))
 }

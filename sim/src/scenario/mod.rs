@@ -13,15 +13,15 @@ use std::path::Path;
 
 use verdict_core::marks::Mark;
 
-use self::format::File;
-pub use self::format::Found;
-use crate::choices::Source;
+pub use self::format::RecordedFailure;
+use self::format::ScenarioFile;
+use crate::choices::ChoiceSource;
 use crate::clients::OpError;
-use crate::explore::{Failure, Run, run_seed, run_world};
+use crate::explore::{RunFailure, RunResult, run_seed, run_world};
 use crate::record::RecordedRun;
 use crate::trace::Trace;
-use crate::world::pins::{Pin, Pins};
-use crate::world::{Brokers, Given, Plan, Seed, Size, World, base_properties};
+use crate::world::pins::{ScriptedFault, ScriptedFaults};
+use crate::world::{BrokerPlan, Plan, Seed, World, WorldOverrides, WorldSize, base_properties};
 
 /// An error in loading a scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,7 +71,7 @@ impl From<OpError> for ScenarioError {
 
 /// The expected result of a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Expect {
+pub enum ExpectedResult {
     /// The run has no failure.
     Pass,
     /// The oracle with this number reports a violation.
@@ -84,15 +84,15 @@ pub struct Scenario {
     /// A one-sentence description.
     pub title: String,
     /// The expected result.
-    pub expect: Expect,
+    pub expect: ExpectedResult,
     /// The marks that must be hit.
     pub marks: Vec<Mark>,
     /// The marks that must be hit an exact number of times.
     pub counts: Vec<(Mark, u64)>,
     /// The recorded run, if the file contains one.
     pub recorded: Option<RecordedRun>,
-    file: File,
-    pins: Vec<Pin>,
+    file: ScenarioFile,
+    scripted_faults: Vec<ScriptedFault>,
 }
 
 impl Scenario {
@@ -102,26 +102,35 @@ impl Scenario {
     ///
     /// Fails if the text is not a valid scenario.
     pub fn parse(text: &str) -> Result<Self, ScenarioError> {
-        let file: File =
+        let file: ScenarioFile =
             toml::from_str(text).map_err(|error| ScenarioError::File(error.to_string()))?;
         let expect = match file.expect.as_str() {
-            "pass" => Expect::Pass,
-            other => Expect::Violates(
+            "pass" => ExpectedResult::Pass,
+            other => ExpectedResult::Violates(
                 other
                     .strip_prefix("violates O")
                     .and_then(|number| number.parse().ok())
                     .ok_or_else(|| ScenarioError::Expect(other.to_owned()))?,
             ),
         };
-        if let Some(size) = file.size.as_deref().filter(|size| Size::from_name(size).is_none()) {
+        if let Some(size) = file.size.as_deref().filter(|size| WorldSize::from_name(size).is_none())
+        {
             return Err(ScenarioError::Size(size.to_owned()));
         }
         file.make_clients()?;
-        let (pins, marks) = (file.make_pins()?, file.make_marks()?);
+        let (pins, marks) = (file.make_scripted_faults()?, file.make_marks()?);
         let counts = file.make_counts()?;
         let recorded = file.recorded.as_ref().map(RecordedRun::from_table).transpose();
         let recorded = recorded.map_err(ScenarioError::File)?;
-        Ok(Self { title: file.title.clone(), expect, marks, counts, recorded, file, pins })
+        Ok(Self {
+            title: file.title.clone(),
+            expect,
+            marks,
+            counts,
+            recorded,
+            file,
+            scripted_faults: pins,
+        })
     }
 
     /// Reads and parses a scenario file.
@@ -137,7 +146,7 @@ impl Scenario {
 
     /// Runs the scenario.
     #[must_use]
-    pub fn run(&self, trace: Trace) -> Run {
+    pub fn run(&self, trace: Trace) -> RunResult {
         if let Some(recorded) = &self.recorded {
             return recorded.run(trace);
         }
@@ -145,7 +154,8 @@ impl Scenario {
             return run_seed(self.seed().unwrap_or(Seed::from(0)), trace);
         }
         run_world(|| {
-            let choices = self.file.seed.map_or_else(Source::dull, Source::seeded);
+            let choices =
+                self.file.seed.map_or_else(ChoiceSource::all_default, ChoiceSource::seeded);
             let cluster = &self.file.cluster;
             let mut properties = base_properties();
             let pipeline = self.file.has_members();
@@ -162,7 +172,7 @@ impl Scenario {
                 pipeline,
                 late_groups: cluster.late_groups,
                 timeout_ms: cluster.timeout_ms,
-                brokers: Brokers {
+                brokers: BrokerPlan {
                     count: cluster.brokers,
                     of_old: cluster.legacy_brokers.clone(),
                     first_leader: 0,
@@ -171,21 +181,21 @@ impl Scenario {
                 },
                 ..Plan::dull()
             };
-            World::new(plan, choices, trace, Pins::new(self.pins.clone()))
+            World::new(plan, choices, trace, ScriptedFaults::new(self.scripted_faults.clone()))
         })
     }
 
     /// Returns the file's seed, with the world overrides from the file.
     #[must_use]
     pub fn seed(&self) -> Option<Seed> {
-        let size = self.file.size.as_deref().and_then(Size::from_name);
+        let size = self.file.size.as_deref().and_then(WorldSize::from_name);
         let (os, bucket) = (Some(self.file.os), Some(self.file.bucket));
-        self.file.seed.map(|number| Seed { number, given: Given { size, os, bucket } })
+        self.file.seed.map(|number| Seed { number, given: WorldOverrides { size, os, bucket } })
     }
 
     /// Returns the failure that the run originally had, if the file records one.
     #[must_use]
-    pub const fn found(&self) -> Option<&Found> {
+    pub const fn found(&self) -> Option<&RecordedFailure> {
         self.file.found.as_ref()
     }
 
@@ -198,7 +208,7 @@ impl Scenario {
     /// Returns the differences between a recorded run's file and this replay: the commit, the
     /// configuration hash, the trace hash and marks that were not hit. They are not failures.
     #[must_use]
-    pub fn differences(&self, commit: &str, run: &Run) -> Vec<String> {
+    pub fn differences(&self, commit: &str, run: &RunResult) -> Vec<String> {
         let (Some(table), Some(recorded)) = (&self.file.recorded, &self.recorded) else {
             return Vec::new();
         };
@@ -224,25 +234,25 @@ impl Scenario {
         found
     }
 
-    fn missed(&self, run: &Run) -> impl Iterator<Item = &Mark> {
+    fn missed(&self, run: &RunResult) -> impl Iterator<Item = &Mark> {
         self.marks.iter().filter(|&&mark| run.marks.get(mark as usize) == Some(&0))
     }
 
     /// Returns the reason why a run does not meet this scenario's expectations, or `None` if it
     /// does.
     #[must_use]
-    pub fn complaint(&self, run: &Run) -> Option<String> {
+    pub fn complaint(&self, run: &RunResult) -> Option<String> {
         match (self.expect, &run.failure) {
-            (Expect::Pass, Some(failure)) => return Some(failure.to_string()),
-            (Expect::Violates(oracle), Some(Failure::Violations(found)))
+            (ExpectedResult::Pass, Some(failure)) => return Some(failure.to_string()),
+            (ExpectedResult::Violates(oracle), Some(RunFailure::Violations(found)))
                 if found.iter().any(|violation| violation.oracle == oracle) => {}
-            (Expect::Violates(oracle), found) => {
+            (ExpectedResult::Violates(oracle), found) => {
                 return Some(format!(
                     "expected a violation of O{oracle}, found: {}",
                     found.as_ref().map_or("nothing".to_owned(), ToString::to_string)
                 ));
             }
-            (Expect::Pass, None) => {}
+            (ExpectedResult::Pass, None) => {}
         }
         if let Some(pin) = run.unused_pins.first() {
             return Some(format!("stale: the fault at {pin} never fired"));

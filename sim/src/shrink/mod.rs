@@ -18,13 +18,13 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 use verdict_core::marks::Mark;
 
-use crate::explore::{Failure, Run};
+use crate::explore::{RunFailure, RunResult};
 use crate::record::RecordedRun;
 use crate::trace::Trace;
 
 /// The result of shrinking.
 #[derive(Clone, Debug)]
-pub struct Shrunk {
+pub struct ShrinkResult {
     /// The smallest run found.
     pub run: RecordedRun,
     /// The number of runs tried.
@@ -34,13 +34,13 @@ pub struct Shrunk {
 }
 
 /// The size of a run, compared in order: steps, non-default choices, total choices.
-type Cost = (usize, usize, usize);
+type RunCost = (usize, usize, usize);
 
 pub(crate) struct Shrinker<'c> {
     best: RecordedRun,
-    cost: Cost,
+    cost: RunCost,
     /// Returns whether a run still reproduces the original result.
-    shows: &'c dyn Fn(&Run) -> bool,
+    reproduces: &'c dyn Fn(&RunResult) -> bool,
     tries: u64,
     random: Xoshiro256PlusPlus,
     time_is_up: &'c dyn Fn() -> bool,
@@ -52,7 +52,7 @@ pub(crate) struct Shrinker<'c> {
     clippy::disallowed_methods,
     reason = "the time limit bounds shrinking and does not affect a run"
 )]
-pub fn shrink(run: &RecordedRun, limit: Duration) -> Option<Shrunk> {
+pub fn shrink(run: &RecordedRun, limit: Duration) -> Option<ShrinkResult> {
     let began = std::time::Instant::now();
     let time_is_up = move || began.elapsed() >= limit;
     shrink_until(run, &time_is_up)
@@ -65,7 +65,7 @@ pub fn shrink(run: &RecordedRun, limit: Duration) -> Option<Shrunk> {
     clippy::disallowed_methods,
     reason = "the time limit bounds shrinking and does not affect a run"
 )]
-pub fn shrink_to_marks(run: &RecordedRun, marks: &[Mark], limit: Duration) -> Option<Shrunk> {
+pub fn shrink_to_marks(run: &RecordedRun, marks: &[Mark], limit: Duration) -> Option<ShrinkResult> {
     let began = std::time::Instant::now();
     let time_is_up = move || began.elapsed() >= limit;
     shrink_to_marks_until(run, marks, &time_is_up)
@@ -75,35 +75,40 @@ pub(crate) fn shrink_to_marks_until(
     run: &RecordedRun,
     marks: &[Mark],
     time_is_up: &dyn Fn() -> bool,
-) -> Option<Shrunk> {
+) -> Option<ShrinkResult> {
     let is_hit =
-        |run: &Run, mark: &Mark| run.marks.get(*mark as usize).is_some_and(|&hits| hits > 0);
-    let shows = |run: &Run| run.failure.is_none() && marks.iter().all(|mark| is_hit(run, mark));
+        |run: &RunResult, mark: &Mark| run.marks.get(*mark as usize).is_some_and(|&hits| hits > 0);
+    let reproduces =
+        |run: &RunResult| run.failure.is_none() && marks.iter().all(|mark| is_hit(run, mark));
     let first = run.run(Trace::quiet());
-    shows(&first).then(|| shrink_while(run, first, &shows, time_is_up))
+    reproduces(&first).then(|| shrink_while(run, first, &reproduces, time_is_up))
 }
 
 /// Shrinks a failing run until `time_is_up` returns `true`.
-pub(crate) fn shrink_until(run: &RecordedRun, time_is_up: &dyn Fn() -> bool) -> Option<Shrunk> {
+pub(crate) fn shrink_until(
+    run: &RecordedRun,
+    time_is_up: &dyn Fn() -> bool,
+) -> Option<ShrinkResult> {
     let first = run.run(Trace::quiet());
-    let found_by = first.failure.as_ref().map(Failure::found_by)?;
-    let shows = |run: &Run| run.failure.as_ref().is_some_and(|found| found.found_by() == found_by);
-    Some(shrink_while(run, first, &shows, time_is_up))
+    let found_by = first.failure.as_ref().map(RunFailure::found_by)?;
+    let reproduces =
+        |run: &RunResult| run.failure.as_ref().is_some_and(|found| found.found_by() == found_by);
+    Some(shrink_while(run, first, &reproduces, time_is_up))
 }
 
 fn shrink_while(
     run: &RecordedRun,
-    first: Run,
-    shows: &dyn Fn(&Run) -> bool,
+    first: RunResult,
+    reproduces: &dyn Fn(&RunResult) -> bool,
     time_is_up: &dyn Fn() -> bool,
-) -> Shrunk {
+) -> ShrinkResult {
     let mut best = run.clone();
     if let Some(recording) = first.recording {
         best.choices = recording.trimmed();
     }
     let cost = cost(&best);
     let random = Xoshiro256PlusPlus::seed_from_u64(1);
-    let mut shrinker = Shrinker { best, cost, shows, tries: 1, random, time_is_up };
+    let mut shrinker = Shrinker { best, cost, reproduces, tries: 1, random, time_is_up };
     let mut finished = false;
     while !time_is_up() && !finished {
         let before = shrinker.cost;
@@ -111,19 +116,19 @@ fn shrink_while(
         shrinker.drop_fault_kinds();
         shrinker.drop_transactions();
         shrinker.drop_steps();
-        shrinker.dull_faults();
-        shrinker.dull_lanes();
-        shrinker.strike_earlier();
+        shrinker.reset_faults();
+        shrinker.reset_streams();
+        shrinker.fire_earlier();
         shrinker.lower_numbers();
         finished = shrinker.cost == before;
     }
     let finished = finished && !time_is_up();
-    Shrunk { run: shrinker.best, tries: shrinker.tries, finished }
+    ShrinkResult { run: shrinker.best, tries: shrinker.tries, finished }
 }
 
-fn cost(run: &RecordedRun) -> Cost {
+fn cost(run: &RecordedRun) -> RunCost {
     let length = run.choices.lanes().map(|(_, choices)| choices.len()).sum();
-    (run.steps(), run.choices.lively(), length)
+    (run.steps(), run.choices.non_default_count(), length)
 }
 
 impl Shrinker<'_> {
@@ -134,7 +139,7 @@ impl Shrinker<'_> {
         }
         self.tries += 1;
         let run = candidate.run(Trace::quiet());
-        if !(self.shows)(&run) {
+        if !(self.reproduces)(&run) {
             return false;
         }
         // The new choice log omits the choices that the run did not draw.

@@ -3,18 +3,19 @@
 use std::collections::BTreeSet;
 
 use super::Shrinker;
-use crate::clients::Op;
+use crate::clients::ClientOp;
 use crate::explore::plan_of;
 use crate::history::ClientId;
 use crate::record::RecordedRun;
-use crate::world::Cuts;
+use crate::world::PlanRemovals;
 
 /// The number of times a removal is retried with the faults at other positions.
 const MOVES: u32 = 12;
 
 impl Shrinker<'_> {
     pub(super) fn drop_clients(&mut self) {
-        let clients = plan_of(&self.best.choices, &Cuts::default()).clients.len() as ClientId;
+        let clients =
+            plan_of(&self.best.choices, &PlanRemovals::default()).clients.len() as ClientId;
         for client in (1..=clients).rev() {
             if !self.best.cuts.clients.contains(&client) {
                 let mut candidate = self.best.clone();
@@ -28,7 +29,7 @@ impl Shrinker<'_> {
     pub(super) fn drop_transactions(&mut self) {
         for (client, units) in self.units(true) {
             self.spans(units.len(), |this, from, to| {
-                this.leave_out(client, units[from..to].iter().flatten());
+                this.try_remove(client, units[from..to].iter().flatten());
             });
         }
     }
@@ -37,17 +38,17 @@ impl Shrinker<'_> {
     pub(super) fn drop_steps(&mut self) {
         for (client, units) in self.units(false) {
             self.spans(units.len(), |this, from, to| {
-                this.leave_out(client, units[from..to].iter().flatten());
+                this.try_remove(client, units[from..to].iter().flatten());
             });
         }
     }
 
-    fn leave_out<'p>(&mut self, client: ClientId, places: impl Iterator<Item = &'p u32>) {
+    fn try_remove<'p>(&mut self, client: ClientId, indexes: impl Iterator<Item = &'p u32>) {
         let mut candidate: RecordedRun = self.best.clone();
-        let left_out = candidate.cuts.steps.entry(client).or_default();
-        let before = left_out.len();
-        left_out.extend(places);
-        if left_out.len() == before {
+        let removed = candidate.cuts.steps.entry(client).or_default();
+        let before = removed.len();
+        removed.extend(indexes);
+        if removed.len() == before {
             return;
         }
         self.attempt_moved(candidate, MOVES);
@@ -57,7 +58,8 @@ impl Shrinker<'_> {
     /// transaction is one unit; otherwise each operation within it is. The begin and the end of a
     /// transaction are only removed together, because no client has one without the other.
     fn units(&self, whole: bool) -> Vec<(ClientId, Vec<Vec<u32>>)> {
-        let gone = Cuts { clients: self.best.cuts.clients.clone(), ..Cuts::default() };
+        let gone =
+            PlanRemovals { clients: self.best.cuts.clients.clone(), ..PlanRemovals::default() };
         let plan = plan_of(&self.best.choices, &gone);
         let cut = |client: ClientId| self.best.cuts.steps.get(&client);
         plan.steps()
@@ -70,22 +72,22 @@ impl Shrinker<'_> {
     }
 }
 
-pub(super) fn units_of(ops: &[&Op], cut: &BTreeSet<u32>, whole: bool) -> Vec<Vec<u32>> {
+pub(super) fn units_of(ops: &[&ClientOp], cut: &BTreeSet<u32>, whole: bool) -> Vec<Vec<u32>> {
     let mut units: Vec<Vec<u32>> = Vec::new();
     let mut open: Option<Vec<u32>> = None;
-    for (place, op) in (0_u32..).zip(ops).filter(|(place, _)| !cut.contains(place)) {
+    for (index, op) in (0_u32..).zip(ops).filter(|(index, _)| !cut.contains(index)) {
         match op {
-            Op::Begin => open = Some(vec![place]),
-            Op::Commit | Op::Abort => {
+            ClientOp::Begin => open = Some(vec![index]),
+            ClientOp::Commit | ClientOp::Abort => {
                 let mut unit = open.take().unwrap_or_default();
-                unit.push(place);
+                unit.push(index);
                 if whole {
                     units.push(unit);
                 }
             }
             _ => match &mut open {
-                Some(unit) if whole => unit.push(place),
-                _ => units.push(vec![place]),
+                Some(unit) if whole => unit.push(index),
+                _ => units.push(vec![index]),
             },
         }
     }

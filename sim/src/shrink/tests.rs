@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 
 use super::plan::units_of;
 use super::*;
-use crate::canary::broken_seed;
-use crate::clients::{Op, parse_op};
+use crate::canary::failing_run;
+use crate::clients::{ClientOp, parse_op};
 
-fn ops(texts: &[&str]) -> Vec<Op> {
+fn ops(texts: &[&str]) -> Vec<ClientOp> {
     texts.iter().map(|text| parse_op(text).expect("the operation should parse")).collect()
 }
 
 #[test]
 fn begin_and_end_of_transaction_are_removed_together() {
     let ops = ops(&["begin", "send p0", "send p1", "commit", "sleep 5", "begin", "abort"]);
-    let ops: Vec<&Op> = ops.iter().collect();
+    let ops: Vec<&ClientOp> = ops.iter().collect();
     let none = BTreeSet::new();
     assert_eq!(units_of(&ops, &none, true), [vec![0, 1, 2, 3], vec![4], vec![5, 6]]);
     assert_eq!(units_of(&ops, &none, false), [vec![1], vec![2], vec![4]]);
@@ -24,8 +24,8 @@ fn begin_and_end_of_transaction_are_removed_together() {
 
 #[test]
 fn shrunk_run_is_smaller_and_fails_same_oracle() {
-    let (recorded, run) = broken_seed();
-    let by = run.failure.as_ref().map(Failure::found_by);
+    let (recorded, run) = failing_run();
+    let by = run.failure.as_ref().map(RunFailure::found_by);
     let tries = Cell::new(0);
     let enough = || {
         tries.set(tries.get() + 1);
@@ -34,7 +34,7 @@ fn shrunk_run_is_smaller_and_fails_same_oracle() {
     let shrunk = shrink_until(&recorded, &enough).expect("the canary run should fail");
     assert!(shrunk.run.steps() * 2 < recorded.steps(), "{} steps are left", shrunk.run.steps());
     let again = shrunk.run.run(Trace::quiet());
-    assert_eq!(again.failure.as_ref().map(Failure::found_by), by);
+    assert_eq!(again.failure.as_ref().map(RunFailure::found_by), by);
 }
 
 #[test]

@@ -2,18 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use verdict_core::node::View;
+use verdict_core::node::NodeView;
 use verdict_core::partition::Partition;
 use verdict_core::txn::{ListFilters, TxnState};
-use verdict_page::{Kind, LaneId, LaneKind, Offsets, Story};
+use verdict_page::{LaneId, LaneKind, PartitionOffsets, StepKind, Timeline};
 
-use super::Teller;
+use super::TimelineBuilder;
 use crate::clients::{SIDE_TOPIC, TOPIC};
-use crate::history::{Part, Txn};
+use crate::history::{PartitionNumber, TxnNumber};
 
 /// The last observed state of a partition.
 #[derive(Clone, Debug, Default)]
-struct Looked {
+struct ObservedPartition {
     lane: LaneId,
     leader_epoch: i32,
     last_stable: i64,
@@ -25,45 +25,53 @@ struct Looked {
 
 /// The last observed state of the brokers.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Seen {
+pub(super) struct ObservedBrokers {
     /// The swimlane of each broker's transaction coordinator.
     coordinators: Vec<LaneId>,
     /// The last observed incarnation of each broker.
-    lives: Vec<u32>,
+    incarnations: Vec<u32>,
     /// The transaction states, by broker and transactional ID.
     states: BTreeMap<(usize, String), TxnState>,
     /// For each transactional ID, the number of the transaction that its state refers to.
-    numbers: BTreeMap<String, Txn>,
+    numbers: BTreeMap<String, TxnNumber>,
     /// For each producer ID, its coordinator's swimlane and its transactional ID.
     owners: BTreeMap<i64, (LaneId, String)>,
     /// The partitions, by topic and index.
-    partitions: BTreeMap<(String, i32), Looked>,
+    partitions: BTreeMap<(String, i32), ObservedPartition>,
 }
 
-impl Seen {
-    pub(super) fn new(story: &mut Story, brokers: usize, parts: Part) -> Self {
+impl ObservedBrokers {
+    pub(super) fn new(timeline: &mut Timeline, brokers: usize, parts: PartitionNumber) -> Self {
         let name = |at| if brokers == 1 { "txn".to_owned() } else { format!("txn b{at}") };
         let about = "the transaction coordinator of b";
         let lanes = (0..brokers)
-            .map(|at| story.lane(LaneKind::Coordinator, name(at), &format!("{about}{at}")));
-        let mut seen =
-            Self { coordinators: lanes.collect(), lives: vec![0; brokers], ..Self::default() };
+            .map(|at| timeline.lane(LaneKind::Coordinator, name(at), &format!("{about}{at}")));
+        let mut brokers_state = Self {
+            coordinators: lanes.collect(),
+            incarnations: vec![0; brokers],
+            ..Self::default()
+        };
         for part in 0..parts {
-            seen.add(story, TOPIC, part.into());
+            brokers_state.add(timeline, TOPIC, part.into());
         }
-        seen
+        brokers_state
     }
 
-    fn add(&mut self, story: &mut Story, topic: &str, number: i32) {
+    fn add(&mut self, timeline: &mut Timeline, topic: &str, number: i32) {
         let name = if topic == TOPIC { format!("p{number}") } else { format!("offsets {number}") };
         let about = format!("partition {number} of topic {topic}");
-        let lane = story.lane(LaneKind::Partition, name, &about);
-        let looked = Looked { lane, leader_epoch: -1, last_stable: -1, ..Looked::default() };
-        self.partitions.insert((topic.to_owned(), number), looked);
+        let lane = timeline.lane(LaneKind::Partition, name, &about);
+        let observed = ObservedPartition {
+            lane,
+            leader_epoch: -1,
+            last_stable: -1,
+            ..ObservedPartition::default()
+        };
+        self.partitions.insert((topic.to_owned(), number), observed);
     }
 }
 
-impl Seen {
+impl ObservedBrokers {
     /// Returns the label of the current transaction of a transactional ID.
     fn transaction_of(&self, id: &str) -> String {
         let number = self.numbers.get(id);
@@ -73,7 +81,7 @@ impl Seen {
 }
 
 /// Returns the label of a state, or `None` if the client's own entries already show it.
-const fn meaning(state: TxnState) -> Option<&'static str> {
+const fn state_label(state: TxnState) -> Option<&'static str> {
     match state {
         TxnState::Ongoing => Some("is open"),
         TxnState::PrepareCommit => Some("is decided: commit"),
@@ -84,47 +92,48 @@ const fn meaning(state: TxnState) -> Option<&'static str> {
     }
 }
 
-impl Teller {
+impl TimelineBuilder {
     /// Observes a broker's state after it has handled an input.
-    pub(crate) fn look(
+    pub(crate) fn observe(
         &mut self,
         now_us: u64,
-        (broker, life): (usize, u32),
-        view: View<'_>,
+        (broker, incarnation): (usize, u32),
+        view: NodeView<'_>,
         wall_ms: i64,
     ) {
         if !view.is_serving() {
             return;
         }
         // State that was loaded at startup is not a change.
-        let is_new = core::mem::replace(&mut self.seen.lives[broker], life) != life;
+        let is_new =
+            core::mem::replace(&mut self.observed.incarnations[broker], incarnation) != incarnation;
         for partition in view.partitions() {
-            self.look_at_partition(now_us, partition, is_new);
+            self.observe_partition(now_us, partition, is_new);
         }
-        let lane = self.seen.coordinators[broker];
+        let lane = self.observed.coordinators[broker];
         // The listing fails while the coordinator is loading.
         let Ok(listing) = view.txn().list(wall_ms, &ListFilters::default()) else { return };
         for txn in listing.transactions {
             let id = txn.transactional_id.to_string();
-            self.seen.owners.insert(txn.producer_id, (lane, id.clone()));
-            let before = self.seen.states.insert((broker, id.clone()), txn.state);
+            self.observed.owners.insert(txn.producer_id, (lane, id.clone()));
+            let before = self.observed.states.insert((broker, id.clone()), txn.state);
             if before == Some(txn.state) || is_new {
                 continue;
             }
-            let goes_on =
+            let is_same_txn =
                 before == Some(TxnState::Ongoing) || before.is_some_and(TxnState::is_prepared);
-            if let Some(number) = self.known.begun(&id).filter(|_| !goes_on) {
-                self.seen.numbers.insert(id.clone(), number);
+            if let Some(number) = self.txn_index.begun(&id).filter(|_| !is_same_txn) {
+                self.observed.numbers.insert(id.clone(), number);
             }
-            if let Some(meaning) = meaning(txn.state) {
-                let text = format!("{} {meaning}", self.seen.transaction_of(&id));
-                let step = self.story.note(now_us, lane, Kind::Note, text);
-                self.story.steps[step].detail = format!("state {}", txn.state.name());
+            if let Some(meaning) = state_label(txn.state) {
+                let text = format!("{} {meaning}", self.observed.transaction_of(&id));
+                let step = self.timeline.note(now_us, lane, StepKind::Note, text);
+                self.timeline.steps[step].detail = format!("state {}", txn.state.name());
             }
         }
     }
 
-    fn look_at_partition(&mut self, now_us: u64, partition: &Partition, is_new: bool) {
+    fn observe_partition(&mut self, now_us: u64, partition: &Partition, is_new: bool) {
         let (topic, number) = (partition.topic().topic.as_str(), partition.topic().partition);
         let key = (topic.to_owned(), number);
         let (end, last_stable) = (partition.log_end(), partition.last_stable_offset());
@@ -132,35 +141,35 @@ impl Teller {
         let open: BTreeMap<i64, i64> = open
             .map(|producer| (producer.producer_id, producer.current_txn_start_offset))
             .collect();
-        if !self.seen.partitions.contains_key(&key) {
+        if !self.observed.partitions.contains_key(&key) {
             // A partition of an internal topic is shown once it has an open transaction.
             if topic == SIDE_TOPIC || (topic != TOPIC && open.is_empty()) {
                 return;
             }
-            self.seen.add(&mut self.story, topic, number);
+            self.observed.add(&mut self.timeline, topic, number);
         }
-        let Some(looked) = self.seen.partitions.get_mut(&key) else { return };
+        let Some(observed) = self.observed.partitions.get_mut(&key) else { return };
         // Ignore the stale state of a deposed leader that has not been notified yet.
-        if partition.leader_epoch() < looked.leader_epoch {
+        if partition.leader_epoch() < observed.leader_epoch {
             return;
         }
-        let is_new = is_new || partition.leader_epoch() > looked.leader_epoch;
-        if (end, last_stable) != (looked.end, looked.last_stable) {
-            let lane = looked.lane;
-            self.story.offsets.push(Offsets { at_us: now_us, lane, last_stable, end });
+        let is_new = is_new || partition.leader_epoch() > observed.leader_epoch;
+        if (end, last_stable) != (observed.end, observed.last_stable) {
+            let lane = observed.lane;
+            self.timeline.offsets.push(PartitionOffsets { at_us: now_us, lane, last_stable, end });
         }
-        let lane = looked.lane;
+        let lane = observed.lane;
         let high_watermark =
-            core::mem::replace(&mut looked.high_watermark, partition.high_watermark());
+            core::mem::replace(&mut observed.high_watermark, partition.high_watermark());
         if end < high_watermark {
             let text = format!(
                 "log end offset {end} is below the earlier high watermark {high_watermark}: \
                      records were lost"
             );
-            self.story.note(now_us, lane, Kind::Fault, text);
+            self.timeline.note(now_us, lane, StepKind::Fault, text);
         }
-        let before = core::mem::replace(&mut looked.open, open.clone());
-        (looked.leader_epoch, looked.last_stable, looked.end) =
+        let before = core::mem::replace(&mut observed.open, open.clone());
+        (observed.leader_epoch, observed.last_stable, observed.end) =
             (partition.leader_epoch(), last_stable, end);
         if is_new {
             return;
@@ -168,14 +177,15 @@ impl Teller {
         for (pid, first) in before.into_iter().filter(|(pid, _)| !open.contains_key(pid)) {
             let is_aborted =
                 partition.aborted_in(first, end).iter().any(|txn| txn.producer_id == pid);
-            let verb = if is_aborted { "aborted" } else { "committed" };
-            let Some((from, id)) = self.seen.owners.get(&pid) else { continue };
-            let text = format!("{} is {verb} in this partition", self.seen.transaction_of(id));
-            let step = self.story.send(now_us, *from, lane, Kind::Marker, text);
-            self.story.steps[step].detail = format!(
+            let decision = if is_aborted { "aborted" } else { "committed" };
+            let Some((from, id)) = self.observed.owners.get(&pid) else { continue };
+            let text =
+                format!("{} is {decision} in this partition", self.observed.transaction_of(id));
+            let step = self.timeline.send(now_us, *from, lane, StepKind::Marker, text);
+            self.timeline.steps[step].detail = format!(
                 "The marker ends the transaction that producer {pid} began at offset {first}."
             );
-            self.story.arrive(step, now_us);
+            self.timeline.arrive(step, now_us);
         }
     }
 }

@@ -1,18 +1,18 @@
 //! Timeline labels for requests and responses.
 
-use verdict_core::batch::{CheckedBatch, Screened};
+use verdict_core::batch::{CheckedBatch, ValidatedRecords};
 use verdict_core::error::ErrorCode;
 use verdict_core::wire::{ProduceRequest, Request, Response, code_name};
-use verdict_page::Kind;
+use verdict_page::StepKind;
 
-use super::events::Known;
+use super::events::TransactionIndex;
 use crate::clients::code_of;
 use crate::history::{ClientId, parse_batches};
-use crate::world::names::{answer_text, api_name, request_text};
+use crate::world::names::{api_name, request_text, response_text};
 
 /// The label of a message.
-pub(crate) struct Said {
-    pub(super) kind: Kind,
+pub(crate) struct MessageLabel {
+    pub(super) kind: StepKind,
     pub(super) text: String,
     pub(super) detail: String,
     pub(super) is_minor: bool,
@@ -46,15 +46,19 @@ pub(super) fn numbered(name: &str, numbers: &[u64]) -> String {
     all.join(", ")
 }
 
-pub(crate) fn of_request(request: &Request, known: &Known, client: ClientId) -> Said {
+pub(crate) fn request_label(
+    request: &Request,
+    txn_index: &TransactionIndex,
+    client: ClientId,
+) -> MessageLabel {
     let api = api_name(request);
-    let about = match request {
-        Request::Produce(produce) => produced(produce, known),
+    let summary = match request {
+        Request::Produce(produce) => produce_label(produce, txn_index),
         Request::EndTxn(end) => {
-            let verb = if end.committed { "commit" } else { "abort" };
-            known
+            let decision = if end.committed { "commit" } else { "abort" };
+            txn_index
                 .ending(client)
-                .map_or_else(|| verb.to_owned(), |txn| format!("{verb} transaction {txn}"))
+                .map_or_else(|| decision.to_owned(), |txn| format!("{decision} transaction {txn}"))
         }
         Request::InitProducerId(init) if init.producer_id >= 0 => {
             format!("bump the epoch of producer {}", init.producer_id)
@@ -63,24 +67,24 @@ pub(crate) fn of_request(request: &Request, known: &Known, client: ClientId) -> 
         Request::TxnOffsetCommit(_) => "commit offsets in the transaction".to_owned(),
         Request::WriteTxnMarkers(write) => {
             let ends = write.markers.iter().map(|marker| {
-                let verb = if marker.transaction_result { "commit" } else { "abort" };
-                format!("{verb} marker for producer {}", marker.producer_id)
+                let decision = if marker.transaction_result { "commit" } else { "abort" };
+                format!("{decision} marker for producer {}", marker.producer_id)
             });
             ends.collect::<Vec<_>>().join(", ")
         }
         _ => String::new(),
     };
-    let text = if about.is_empty() { api.to_owned() } else { format!("{api}: {about}") };
+    let text = if summary.is_empty() { api.to_owned() } else { format!("{api}: {summary}") };
     let detail = request_text(request).trim_start_matches(": ").to_owned();
-    Said { kind: Kind::Request, text, detail, is_minor: is_minor(api) }
+    MessageLabel { kind: StepKind::Request, text, detail, is_minor: is_minor(api) }
 }
 
-fn produced(produce: &ProduceRequest, known: &Known) -> String {
+fn produce_label(produce: &ProduceRequest, txn_index: &TransactionIndex) -> String {
     let mut all = Vec::new();
     for (part, records) in produce.topics.iter().flat_map(|topic| &topic.partitions) {
-        let Screened::Batch(batch) = records else { continue };
+        let ValidatedRecords::Batch(batch) = records else { continue };
         let apps = apps_of(batch);
-        let txn = apps.first().and_then(|&app| known.txn_of(app));
+        let txn = apps.first().and_then(|&app| txn_index.txn_of(app));
         let of = txn.map_or_else(String::new, |txn| format!(" of transaction {txn}"));
         all.push(format!("{}{of} to p{part}", numbered("record", &apps)));
     }
@@ -92,27 +96,32 @@ fn apps_of(batch: &CheckedBatch) -> Vec<u64> {
     batches.into_iter().flat_map(|batch| batch.apps).collect()
 }
 
-pub(crate) fn of_answer(api: &str, response: &Response) -> Said {
+pub(crate) fn response_label(api: &str, response: &Response) -> MessageLabel {
     let code = code_of(response);
     if code != 0 {
         let text = format!("{api}: error {}", code_name(code));
-        return Said {
-            kind: Kind::Refused,
+        return MessageLabel {
+            kind: StepKind::Refused,
             text,
             detail: ErrorCode::from(code).to_string(),
             is_minor: is_minor(api),
         };
     }
-    let about = match response {
+    let summary = match response {
         Response::InitProducerId(data) => {
             format!("producer {}, epoch {}", data.producer_id, data.producer_epoch)
         }
         Response::EndTxn(data) if data.producer_id >= 0 => {
             format!("ok, continue as producer {}, epoch {}", data.producer_id, data.producer_epoch)
         }
-        Response::Produce(_) => format!("appended at{}", answer_text(response)),
+        Response::Produce(_) => format!("appended at{}", response_text(response)),
         _ => "ok".to_owned(),
     };
-    let detail = answer_text(response).trim_start().to_owned();
-    Said { kind: Kind::Answer, text: format!("{api}: {about}"), detail, is_minor: is_minor(api) }
+    let detail = response_text(response).trim_start().to_owned();
+    MessageLabel {
+        kind: StepKind::Answer,
+        text: format!("{api}: {summary}"),
+        detail,
+        is_minor: is_minor(api),
+    }
 }

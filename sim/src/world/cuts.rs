@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Plan;
-use crate::clients::{Client, Op};
+use crate::clients::{Client, ClientOp};
 use crate::history::ClientId;
 
 /// The parts removed from a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Cuts {
+pub struct PlanRemovals {
     /// The removed clients.
     pub clients: BTreeSet<ClientId>,
     /// Whether the disk ignores syncs. This is an addition, not a removal, and is used by the
@@ -21,13 +21,14 @@ pub struct Cuts {
     pub steps: BTreeMap<ClientId, BTreeSet<u32>>,
 }
 
-impl Cuts {
+impl PlanRemovals {
     /// Formats the removals as one string per client: `2 gone`, `3 without 0 4 5-9`.
     #[must_use]
     pub fn to_texts(&self) -> Vec<String> {
         let gone = self.clients.iter().map(|client| format!("{client} gone"));
         let steps = self.steps.iter().filter(|(client, _)| !self.clients.contains(client));
-        let steps = steps.map(|(client, places)| format!("{client} without {}", spans(places)));
+        let steps =
+            steps.map(|(client, indexes)| format!("{client} without {}", format_ranges(indexes)));
         let lie = self.lying_disk.then(|| "lying disk".to_owned());
         lie.into_iter().chain(gone).chain(steps).collect()
     }
@@ -35,40 +36,40 @@ impl Cuts {
     /// Parses the output of [`Self::to_texts`]. Returns `None` if a string is malformed.
     #[must_use]
     pub fn from_texts(texts: &[String]) -> Option<Self> {
-        let mut cuts = Self::default();
+        let mut removals = Self::default();
         for text in texts {
             if text == "lying disk" {
-                cuts.lying_disk = true;
+                removals.lying_disk = true;
                 continue;
             }
             let mut words = text.split_whitespace();
             let client = words.next()?.parse().ok()?;
             match words.next()? {
                 "gone" => {
-                    cuts.clients.insert(client);
+                    removals.clients.insert(client);
                 }
                 "without" => {
-                    let places = cuts.steps.entry(client).or_default();
+                    let indexes = removals.steps.entry(client).or_default();
                     for word in words {
                         let (from, to) = word.split_once('-').unwrap_or((word, word));
                         let (from, to): (u32, u32) = (from.parse().ok()?, to.parse().ok()?);
                         // No plan has more steps than this.
-                        places.extend(from..=to.min(100_000));
+                        indexes.extend(from..=to.min(100_000));
                     }
                 }
                 _ => return None,
             }
         }
-        Some(cuts)
+        Some(removals)
     }
 }
 
-fn spans(places: &BTreeSet<u32>) -> String {
+fn format_ranges(indexes: &BTreeSet<u32>) -> String {
     let mut spans: Vec<(u32, u32)> = Vec::new();
-    for &place in places {
+    for &index in indexes {
         match spans.last_mut() {
-            Some((_, to)) if *to + 1 == place => *to = place,
-            _ => spans.push((place, place)),
+            Some((_, to)) if *to + 1 == index => *to = index,
+            _ => spans.push((index, index)),
         }
     }
     let text = |(from, to): (u32, u32)| {
@@ -80,21 +81,22 @@ fn spans(places: &BTreeSet<u32>) -> String {
 impl Plan {
     /// Applies the removals to this plan.
     #[must_use]
-    pub fn without(mut self, cuts: &Cuts) -> Self {
-        self.lying_disk = cuts.lying_disk;
+    pub fn without(mut self, removals: &PlanRemovals) -> Self {
+        self.lying_disk = removals.lying_disk;
         for (client, at) in (1..).zip(&mut self.clients) {
-            if cuts.clients.contains(&client) {
+            if removals.clients.contains(&client) {
                 *at = Client::Gone;
-            } else if let (Client::Producer(producer), Some(places)) = (at, cuts.steps.get(&client))
+            } else if let (Client::Producer(producer), Some(indexes)) =
+                (at, removals.steps.get(&client))
             {
-                producer.leave_out(places);
+                producer.leave_out(indexes);
             }
         }
         self
     }
 
     /// Returns the steps of each producer.
-    pub fn steps(&self) -> impl Iterator<Item = (ClientId, Vec<&Op>)> {
+    pub fn steps(&self) -> impl Iterator<Item = (ClientId, Vec<&ClientOp>)> {
         (1..).zip(&self.clients).filter_map(|(client, at)| match at {
             Client::Producer(producer) => Some((client, producer.ops().collect())),
             _ => None,
@@ -126,18 +128,18 @@ mod tests {
 
     #[test]
     fn removals_round_trip_through_text() {
-        let mut cuts = Cuts { lying_disk: true, ..Cuts::default() };
-        cuts.clients.insert(2);
-        cuts.steps.insert(3, BTreeSet::from([0, 4, 5, 6]));
-        let texts = cuts.to_texts();
+        let mut removals = PlanRemovals { lying_disk: true, ..PlanRemovals::default() };
+        removals.clients.insert(2);
+        removals.steps.insert(3, BTreeSet::from([0, 4, 5, 6]));
+        let texts = removals.to_texts();
         assert_eq!(texts, ["lying disk", "2 gone", "3 without 0 4-6"]);
-        assert_eq!(Cuts::from_texts(&texts), Some(cuts));
+        assert_eq!(PlanRemovals::from_texts(&texts), Some(removals));
     }
 
     #[test]
     fn malformed_removal_is_rejected() {
         for text in ["", "x gone", "1 here", "1 without a"] {
-            assert_eq!(Cuts::from_texts(&[text.to_owned()]), None, "{text}");
+            assert_eq!(PlanRemovals::from_texts(&[text.to_owned()]), None, "{text}");
         }
     }
 }

@@ -5,22 +5,22 @@ use std::collections::BTreeMap;
 use verdict_core::access::Principal;
 use verdict_core::io::ConnId;
 use verdict_core::wire::{ProduceRequest, Request, Response};
-use verdict_page::Kind;
+use verdict_page::StepKind;
 
-use super::broker::is_protected;
-use super::cluster::Cluster;
+use super::broker::is_safe_when_late;
+use super::cluster::SimCluster;
 use super::names::api_name;
-use super::pins::{Act, Pins};
-use super::queue::{Happening, Queue};
+use super::pins::{FaultAction, ScriptedFaults};
+use super::queue::{EventQueue, ScheduledEvent};
 use super::txn_requests::TxnRequests;
-use crate::choices::{Choices, Fault, Label, Profile, Source};
-use crate::clients::{Guest, Outside};
-use crate::history::{ClientId, Event, History, Part, Txn};
-use crate::trace::{Trace, What, mix};
+use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};
+use crate::clients::{ExternalDatabases, RestrictedClient};
+use crate::history::{ClientId, Event, History, PartitionNumber, TxnNumber};
+use crate::trace::{Trace, TraceEventKind, mix};
 
 /// The network's state for one connection.
 #[derive(Clone, Debug)]
-struct Link {
+struct NetworkLink {
     client: ClientId,
     /// The arrival time of the last message to the broker. Later messages arrive after it.
     to_broker_us: u64,
@@ -39,24 +39,24 @@ pub struct Env {
     /// The simulated time in microseconds.
     pub now_us: u64,
     /// The source of random decisions.
-    pub choices: Source,
+    pub choices: ChoiceSource,
     /// The fault rates.
-    pub profile: Profile,
+    pub profile: FaultProfile,
     /// The events that clients observed.
     pub history: History,
     /// The trace of the run.
     pub trace: Trace,
-    pub(super) queue: Queue,
-    pub(super) pins: Pins,
+    pub(super) queue: EventQueue,
+    pub(super) scripted_faults: ScriptedFaults,
     /// The cluster environment, or `None` for a standalone broker.
-    pub(super) cluster: Option<Cluster>,
+    pub(super) cluster: Option<SimCluster>,
     /// The broker whose response is being delivered to a client.
-    pub(super) answering: usize,
+    pub(super) responding_broker: usize,
     /// Whether that response came from a stale leader, which did not know that it had been
     /// replaced.
-    pub(super) answered_by_old: bool,
+    pub(super) response_is_stale: bool,
     pub(super) paused: BTreeMap<ClientId, u64>,
-    pub(super) topic_is_there: bool,
+    pub(super) topic_created: bool,
     /// Whether producer state expires within the run. A batch that arrives after the expiry counts
     /// as new (as in KAFKA-7190), so no Produce request may arrive after its sender abandoned it.
     pub(super) forgets_producers: bool,
@@ -72,9 +72,9 @@ pub struct Env {
     pub(super) records_deleted: bool,
     /// The probability, out of 10,000, that the checkpoint is also lost when a crash leaves a hole
     /// in a log.
-    pub(super) holes_rot: u32,
+    pub(super) checkpoint_loss_rate_with_hole: u32,
     /// The external databases for two-phase commit. Faults do not affect them.
-    pub outside: Outside,
+    pub outside: ExternalDatabases,
     /// Whether power loss is injected with `durability=os`, where it loses more than a process
     /// crash does.
     pub(super) loses_power: bool,
@@ -88,77 +88,82 @@ pub struct Env {
     /// Whether the wall clock of a clustered broker has jumped.
     pub(super) clocks_differ: bool,
     /// The first producer id that wrote to each private partition.
-    pioneers: BTreeMap<Part, i64>,
+    first_producers: BTreeMap<PartitionNumber, i64>,
     /// The only client that authenticates.
-    guest: Option<ClientId>,
-    links: BTreeMap<ConnId, Link>,
+    restricted_client: Option<ClientId>,
+    links: BTreeMap<ConnId, NetworkLink>,
     next_conn: u64,
-    next_txn: Txn,
+    next_txn: TxnNumber,
     next_app: u64,
     next_offset: i64,
     operations: u64,
     /// The multiplier for the idle time of background clients; 1 in a large world.
-    leisure: u64,
+    idle_factor: u64,
     /// The number of partitions of the topic.
-    pub(super) parts: Part,
+    pub(super) parts: PartitionNumber,
 }
 
 /// The wall-clock time at the start of every world, in ms.
 pub(super) const EPOCH_MS: i64 = 1_700_000_000_000;
 
 impl Env {
-    pub(super) fn new(choices: Source, profile: Profile, trace: Trace, pins: Pins) -> Self {
+    pub(super) fn new(
+        choices: ChoiceSource,
+        profile: FaultProfile,
+        trace: Trace,
+        scripted_faults: ScriptedFaults,
+    ) -> Self {
         Self {
             now_us: 0,
             choices,
             profile,
             history: History::default(),
             trace,
-            queue: Queue::default(),
-            pins,
+            queue: EventQueue::default(),
+            scripted_faults,
             cluster: None,
-            answering: 0,
-            answered_by_old: false,
+            responding_broker: 0,
+            response_is_stale: false,
             clocks_differ: false,
             paused: BTreeMap::new(),
-            topic_is_there: false,
+            topic_created: false,
             forgets_producers: false,
             forgets_ids: false,
             finds_groups: false,
             txn_requests: TxnRequests::default(),
             epochs_to_age: false,
             records_deleted: false,
-            holes_rot: 0,
-            outside: Outside::default(),
+            checkpoint_loss_rate_with_hole: 0,
+            outside: ExternalDatabases::default(),
             loses_power: false,
             power_lost: false,
             first_conn: 0,
             has_aged_epochs: false,
-            pioneers: BTreeMap::new(),
-            guest: None,
+            first_producers: BTreeMap::new(),
+            restricted_client: None,
             links: BTreeMap::new(),
             next_conn: 1,
             next_txn: 1,
             next_app: 1,
             next_offset: 1,
             operations: 0,
-            leisure: 1,
+            idle_factor: 1,
             parts: 0,
         }
     }
 
-    pub(super) fn with_forgetting(mut self, forgets: bool) -> Self {
+    pub(super) fn with_producer_expiry(mut self, forgets: bool) -> Self {
         self.forgets_producers = forgets;
         self
     }
 
-    pub(super) fn with_old_epochs(mut self, age: bool) -> Self {
+    pub(super) fn with_aged_epochs(mut self, age: bool) -> Self {
         self.epochs_to_age = age;
         self
     }
 
-    pub(super) const fn with_rot_beside_holes(mut self, rate: u32) -> Self {
-        self.holes_rot = rate;
+    pub(super) const fn with_checkpoint_loss_rate_with_hole(mut self, rate: u32) -> Self {
+        self.checkpoint_loss_rate_with_hole = rate;
         self
     }
 
@@ -167,32 +172,32 @@ impl Env {
         self
     }
 
-    pub(super) fn with_cluster(mut self, cluster: Option<Cluster>) -> Self {
+    pub(super) fn with_cluster(mut self, cluster: Option<SimCluster>) -> Self {
         self.cluster = cluster;
         self
     }
 
-    pub(super) const fn with_parts(mut self, parts: Part) -> Self {
+    pub(super) const fn with_parts(mut self, parts: PartitionNumber) -> Self {
         self.parts = parts;
         self
     }
 
-    pub(super) const fn with_leisure(mut self, leisure: u64) -> Self {
-        self.leisure = leisure;
+    pub(super) const fn with_idle_factor(mut self, idle_factor: u64) -> Self {
+        self.idle_factor = idle_factor;
         self
     }
 
     /// Scales the idle time of a background client by the world's multiplier.
     #[must_use]
     pub const fn rest(&self, us: u64) -> u64 {
-        us * self.leisure
+        us * self.idle_factor
     }
 
     /// Returns the retry backoff after `in_vain` failed attempts. It is constant in a large world,
     /// and otherwise exponential, as in current clients (KIP-580).
     #[must_use]
-    pub fn more_and_more(&self, us: u64, in_vain: u32) -> u64 {
-        if self.leisure > 1 { us << in_vain.min(4) } else { us }
+    pub fn retry_backoff(&self, us: u64, failed_attempts: u32) -> u64 {
+        if self.idle_factor > 1 { us << failed_attempts.min(4) } else { us }
     }
 
     /// Sets whether transactional ids expire within the run.
@@ -202,7 +207,7 @@ impl Env {
     }
 
     /// Sets whether clients send FindCoordinator for groups.
-    pub(super) fn with_groups_to_find(mut self, finds: bool) -> Self {
+    pub(super) fn with_coordinator_lookup(mut self, finds: bool) -> Self {
         self.finds_groups = finds;
         self
     }
@@ -225,7 +230,7 @@ impl Env {
 
     /// Schedules a wake-up for a client.
     pub fn wake(&mut self, client: ClientId, at_us: u64) {
-        self.queue.push(at_us.max(self.now_us), Happening::Wake { client });
+        self.queue.push(at_us.max(self.now_us), ScheduledEvent::Wake { client });
     }
 
     /// Pauses a client until `until_us`. Its events are deferred until then.
@@ -237,7 +242,7 @@ impl Env {
     pub fn connect(&mut self, client: ClientId, broker: usize) -> ConnId {
         let conn = ConnId(self.next_conn);
         self.next_conn += 1;
-        let link = Link {
+        let link = NetworkLink {
             client,
             to_broker_us: 0,
             to_client_us: 0,
@@ -250,15 +255,15 @@ impl Env {
     }
 
     /// Sets the client that authenticates on all its connections.
-    pub(super) fn with_guest(mut self, client: Option<ClientId>) -> Self {
-        self.guest = client;
+    pub(super) fn with_restricted_client(mut self, client: Option<ClientId>) -> Self {
+        self.restricted_client = client;
         self
     }
 
     /// Returns the principal of a connection, if its client authenticates.
     pub(super) fn principal(&self, conn: ConnId) -> Option<Principal> {
         let client = self.links.get(&conn)?.client;
-        (self.guest == Some(client)).then(|| Principal::user(Guest::NAME))
+        (self.restricted_client == Some(client)).then(|| Principal::user(RestrictedClient::NAME))
     }
 
     /// Closes a connection from the client side. Requests already sent are still delivered.
@@ -266,7 +271,7 @@ impl Env {
         let Some(link) = self.links.get_mut(&conn) else { return };
         link.client_open = false;
         let at = link.to_broker_us.max(self.now_us) + 1;
-        self.queue.push(at, Happening::ConnClosed { conn });
+        self.queue.push(at, ScheduledEvent::ConnClosed { conn });
     }
 
     /// Resets a connection, which discards the requests still in flight on it.
@@ -290,8 +295,8 @@ impl Env {
 
     /// Returns whether the response being delivered came from a stale leader.
     #[must_use]
-    pub const fn is_answered_by_old(&self) -> bool {
-        self.answered_by_old
+    pub const fn is_response_stale(&self) -> bool {
+        self.response_is_stale
     }
 
     /// Simulates a global power loss: the clients crash and all messages in flight are lost.
@@ -301,7 +306,7 @@ impl Env {
     }
 
     /// Drops all messages in flight on the existing connections.
-    pub(super) const fn forget_what_is_under_way(&mut self) {
+    pub(super) const fn drop_in_flight(&mut self) {
         self.first_conn = self.next_conn;
     }
 
@@ -319,18 +324,18 @@ impl Env {
     }
 
     /// Decides whether a fault fires for a client or for one of its messages.
-    fn strikes(&mut self, client: ClientId, label: Label, fault: Fault) -> bool {
+    fn fires(&mut self, client: ClientId, label: Label, fault: Fault) -> bool {
         self.choices.of(client).chance(label, self.profile.rate(fault))
     }
 
     /// Injects client faults: may pause the client, and returns whether it crashes.
     pub fn client_faults(&mut self, client: ClientId) -> bool {
-        if self.strikes(client, Label::ClientPaused, Fault::ClientPaused) {
+        if self.fires(client, Label::ClientPaused, Fault::ClientPaused) {
             let ms = self.choices.of(client).between(Label::ClientPause, 100, 8_000);
-            self.mark(client, Kind::Fault, || format!("is paused for {ms} ms"));
+            self.mark(client, StepKind::Fault, || format!("is paused for {ms} ms"));
             self.pause(client, self.now_us + ms * 1_000);
         }
-        self.strikes(client, Label::ClientDies, Fault::ClientDies)
+        self.fires(client, Label::ClientDies, Fault::ClientDies)
     }
 
     /// Sends a request, which the network may drop, delay or duplicate. A broken connection
@@ -343,73 +348,84 @@ impl Env {
             return false;
         }
         let api = api_name(&request);
-        self.say(client, || format!("> {api} v{version}"));
-        let pinned = self.pins.request(api, client);
-        if pinned == Some(Act::Drop) || self.strikes(client, Label::RequestLost, Fault::RequestLost)
+        self.trace_line(client, || format!("> {api} v{version}"));
+        let scripted = self.scripted_faults.request(api, client);
+        if scripted == Some(FaultAction::Drop)
+            || self.fires(client, Label::RequestLost, Fault::RequestLost)
         {
-            self.say(client, || format!("  {api} is lost"));
-            self.tell_request((client, conn, corr), &request, None);
+            self.trace_line(client, || format!("  {api} is lost"));
+            self.add_request_to_timeline((client, conn, corr), &request, None);
             self.break_link(conn);
             return false;
         }
-        let mut travel = self.choices.of(client).between(Label::Latency, 50, 1_000);
-        match pinned {
-            Some(Act::Delay(us)) => travel += us,
-            Some(act) => self.queue.push(self.now_us, Happening::Pinned { act }),
+        let mut latency_us = self.choices.of(client).between(Label::Latency, 50, 1_000);
+        match scripted {
+            Some(FaultAction::Delay(us)) => latency_us += us,
+            Some(action) => {
+                self.queue.push(self.now_us, ScheduledEvent::ScriptedFault { act: action })
+            }
             None => {}
         }
-        if self.strikes(client, Label::RequestDelayed, Fault::RequestDelayed) {
-            travel += self.choices.of(client).between(Label::LongDelay, 500_000, 9_000_000);
-            self.say(client, || format!("  {api} is delayed by {travel} us"));
+        if self.fires(client, Label::RequestDelayed, Fault::RequestDelayed) {
+            latency_us += self.choices.of(client).between(Label::LongDelay, 500_000, 9_000_000);
+            self.trace_line(client, || format!("  {api} is delayed by {latency_us} us"));
         }
         self.note_request((client, conn, corr), version, &request, false);
-        let repeated = self.maybe_repeat(client, version, &request, travel);
+        let repeated = self.maybe_duplicate(client, version, &request, latency_us);
         let now_us = self.now_us;
         let Some(link) = self.links.get_mut(&conn) else { return repeated };
-        let at = (now_us + travel).max(link.to_broker_us + 1);
+        let at = (now_us + latency_us).max(link.to_broker_us + 1);
         link.to_broker_us = at;
-        self.tell_request((client, conn, corr), &request, Some(at));
+        self.add_request_to_timeline((client, conn, corr), &request, Some(at));
         let request = Box::new(request);
-        self.queue.push(at, Happening::Arrive { conn, corr, version, request });
+        self.queue.push(at, ScheduledEvent::RequestArrives { conn, corr, version, request });
         repeated
     }
 
     /// May deliver a duplicate of a request on another connection, possibly before the original.
     /// This models a client that abandons a connection which still delivers. Only requests that the
     /// protocol makes safe to repeat are duplicated.
-    fn maybe_repeat(
+    fn maybe_duplicate(
         &mut self,
         client: ClientId,
         version: i16,
         request: &Request,
-        travel: u64,
+        latency_us: u64,
     ) -> bool {
         let repeats = match request {
             // Without a producer id, a duplicate would be appended again.
-            Request::Produce(_) if self.guest == Some(client) => false,
+            Request::Produce(_) if self.restricted_client == Some(client) => false,
             Request::Produce(produce) => !self.forgets_producers && !self.is_private(produce),
-            Request::EndTxn(_) | Request::TxnOffsetCommit(_) => is_protected(request, version),
+            Request::EndTxn(_) | Request::TxnOffsetCommit(_) => is_safe_when_late(request, version),
             _ => false,
         };
-        if !repeats || !self.strikes(client, Label::RequestRepeated, Fault::RequestRepeated) {
+        if !repeats || !self.fires(client, Label::RequestRepeated, Fault::RequestRepeated) {
             return false;
         }
-        let delay_us = travel + self.choices.of(client).between(Label::LongDelay, 1, 2_000_000);
+        let delay_us = latency_us + self.choices.of(client).between(Label::LongDelay, 1, 2_000_000);
         let api = api_name(request);
-        self.say(client, || format!("  {api} is duplicated, the copy arrives in {delay_us} us"));
+        self.trace_line(client, || {
+            format!("  {api} is duplicated, the copy arrives in {delay_us} us")
+        });
         let broker = self.route_now(client, request);
         let conn = self.connect(client, broker);
         self.note_request((client, conn, 0), version, request, true);
-        self.tell_request((client, conn, 0), request, Some(self.now_us + delay_us));
+        self.add_request_to_timeline((client, conn, 0), request, Some(self.now_us + delay_us));
         let request = Box::new(request.clone());
-        let again = Happening::Arrive { conn, corr: 0, version, request };
+        let again = ScheduledEvent::RequestArrives { conn, corr: 0, version, request };
         self.queue.push(self.now_us + delay_us, again);
         true
     }
 
     /// Sends a request on a new connection after a delay and ignores the response. This models a
     /// message from another sender that is still in flight.
-    pub fn send_aside(&mut self, client: ClientId, version: i16, request: Request, delay_us: u64) {
+    pub fn send_detached(
+        &mut self,
+        client: ClientId,
+        version: i16,
+        request: Request,
+        delay_us: u64,
+    ) {
         let broker = self.route_now(client, &request);
         let conn = self.connect(client, broker);
         if let Some(link) = self.links.get_mut(&conn) {
@@ -420,8 +436,8 @@ impl Env {
 
     /// Returns whether this producer id is the first to write to a private partition. A log that
     /// has never held a record does not accept batches out of order (KAFKA-15591).
-    pub fn is_pioneer(&mut self, part: Part, pid: i64) -> bool {
-        *self.pioneers.entry(part).or_insert(pid) == pid
+    pub fn is_first_producer(&mut self, part: PartitionNumber, pid: i64) -> bool {
+        *self.first_producers.entry(part).or_insert(pid) == pid
     }
 
     /// Returns whether a Produce request targets a partition that only one client writes to. If
@@ -429,7 +445,9 @@ impl Env {
     /// producer id, and would be accepted.
     pub(super) fn is_private(&self, request: &ProduceRequest) -> bool {
         let parts = request.topics.iter().flat_map(|topic| &topic.partitions);
-        parts.into_iter().any(|(part, _)| self.pioneers.contains_key(&(*part as Part)))
+        parts
+            .into_iter()
+            .any(|(part, _)| self.first_producers.contains_key(&(*part as PartitionNumber)))
     }
 
     /// Sends a node's response, which the network may drop or delay.
@@ -443,36 +461,41 @@ impl Env {
         if self.respond_to_peer(conn, api, &response) {
             return;
         }
-        let of_old = self.answers_of_old(conn, corr);
+        let of_old = self.is_stale_response(conn, corr);
         let Some(link) = self.links.get(&conn) else { return };
         let client = link.client;
         if !link.client_open {
             return;
         }
-        let pinned = self.pins.response(api, client);
-        if pinned == Some(Act::Drop)
-            || self.strikes(client, Label::ResponseLost, Fault::ResponseLost)
+        let scripted = self.scripted_faults.response(api, client);
+        if scripted == Some(FaultAction::Drop)
+            || self.fires(client, Label::ResponseLost, Fault::ResponseLost)
         {
-            self.say(client, || format!("  {api} response is lost"));
-            self.tell_answer((client, conn, corr), (api, &response), None);
+            self.trace_line(client, || format!("  {api} response is lost"));
+            self.add_response_to_timeline((client, conn, corr), (api, &response), None);
             return self.break_link(conn);
         }
-        let mut travel = self.choices.of(client).between(Label::Latency, 50, 1_000);
-        match pinned {
-            Some(Act::Delay(us)) => travel += us,
-            Some(act) => self.queue.push(self.now_us, Happening::Pinned { act }),
+        let mut latency_us = self.choices.of(client).between(Label::Latency, 50, 1_000);
+        match scripted {
+            Some(FaultAction::Delay(us)) => latency_us += us,
+            Some(action) => {
+                self.queue.push(self.now_us, ScheduledEvent::ScriptedFault { act: action })
+            }
             None => {}
         }
-        if self.strikes(client, Label::ResponseDelayed, Fault::ResponseDelayed) {
-            travel += self.choices.of(client).between(Label::LongDelay, 500_000, 9_000_000);
+        if self.fires(client, Label::ResponseDelayed, Fault::ResponseDelayed) {
+            latency_us += self.choices.of(client).between(Label::LongDelay, 500_000, 9_000_000);
         }
         let now_us = self.now_us;
         let Some(link) = self.links.get_mut(&conn) else { return };
-        let at = (now_us + travel).max(link.to_client_us + 1);
+        let at = (now_us + latency_us).max(link.to_client_us + 1);
         link.to_client_us = at;
-        self.tell_answer((client, conn, corr), (api, &response), Some(at));
+        self.add_response_to_timeline((client, conn, corr), (api, &response), Some(at));
         let response = Box::new(response);
-        self.queue.push(at, Happening::Answer { client, conn, corr, api, of_old, response });
+        self.queue.push(
+            at,
+            ScheduledEvent::ResponseArrives { client, conn, corr, api, of_old, response },
+        );
     }
 
     /// Breaks a connection and notifies both ends.
@@ -487,23 +510,23 @@ impl Env {
         link.client_open = false;
         let client = link.client;
         let closed = link.to_broker_us.max(self.now_us) + 1;
-        self.queue.push(closed, Happening::ConnClosed { conn });
+        self.queue.push(closed, ScheduledEvent::ConnClosed { conn });
         let noticed = self.now_us + self.choices.of(client).between(Label::Latency, 50, 1_000);
-        self.queue.push(noticed, Happening::Cut { client, conn });
+        self.queue.push(noticed, ScheduledEvent::ClientDisconnected { client, conn });
     }
 
-    pub(super) fn forget_link(&mut self, conn: ConnId) {
+    pub(super) fn remove_link(&mut self, conn: ConnId) {
         self.links.remove(&conn);
-        self.answers_nothing(conn);
-        self.forget_peer(conn);
+        self.discard_requests(conn);
+        self.remove_peer(conn);
     }
 
     /// Appends an event to the history and the trace.
     pub fn note(&mut self, client: ClientId, mut event: Event) {
         match &mut event {
-            Event::Fetched(fetch) => fetch.broker = self.answering,
+            Event::Fetched(fetch) => fetch.broker = self.responding_broker,
             // An assignment from a stale coordinator is not binding.
-            Event::Assigned { .. } | Event::Held { .. } if self.answered_by_old => return,
+            Event::Assigned { .. } | Event::Held { .. } if self.response_is_stale => return,
             _ => {}
         }
         let numbers = match &event {
@@ -534,18 +557,18 @@ impl Env {
         };
         self.trace.event(
             self.now_us,
-            What::Client,
+            TraceEventKind::Client,
             [client.into(), mix(numbers[0], numbers[1]), numbers[2], numbers[3]],
         );
         if self.trace.wants_lines() {
             let text = super::names::event_text(&event);
             self.trace.line(self.now_us, &format!("c{client}"), &text);
         }
-        self.trace.tell(|teller| teller.event(self.now_us, client, &event));
+        self.trace.update_timeline(|timeline| timeline.event(self.now_us, client, &event));
         self.history.push(self.now_us, client, event);
     }
 
-    fn tell_request(
+    fn add_request_to_timeline(
         &mut self,
         (client, conn, corr): (ClientId, ConnId, u32),
         request: &Request,
@@ -553,39 +576,43 @@ impl Env {
     ) {
         let broker = self.broker_of(conn);
         let now_us = self.now_us;
-        self.trace.tell(|teller| teller.asks(now_us, client, (conn, corr), broker, request, at_us));
+        self.trace.update_timeline(|timeline| {
+            timeline.client_request(now_us, client, (conn, corr), broker, request, at_us)
+        });
     }
 
-    fn tell_answer(
+    fn add_response_to_timeline(
         &mut self,
         (client, conn, corr): (ClientId, ConnId, u32),
-        answer: (&str, &Response),
+        response: (&str, &Response),
         at_us: Option<u64>,
     ) {
-        let way = (self.broker_of(conn), client);
-        self.trace.tell(|teller| teller.answers(self.now_us, way, (conn, corr), answer, at_us));
+        let route = (self.broker_of(conn), client);
+        self.trace.update_timeline(|timeline| {
+            timeline.client_response(self.now_us, route, (conn, corr), response, at_us)
+        });
     }
 
     /// Adds a client event to both the trace and the HTML timeline.
-    pub fn mark(&mut self, client: ClientId, kind: Kind, text: impl Fn() -> String) {
-        self.say(client, &text);
-        self.trace.tell(|teller| teller.client(self.now_us, client, kind, &text()));
+    pub fn mark(&mut self, client: ClientId, kind: StepKind, text: impl Fn() -> String) {
+        self.trace_line(client, &text);
+        self.trace.update_timeline(|timeline| timeline.client(self.now_us, client, kind, &text()));
     }
 
     /// Traces the crash of a client.
-    pub fn note_dead(&mut self, client: ClientId) {
-        self.mark(client, Kind::Crash, || "crashes".to_owned());
+    pub fn note_client_crash(&mut self, client: ClientId) {
+        self.mark(client, StepKind::Crash, || "crashes".to_owned());
     }
 
     /// Adds a line for a client to the trace, if trace lines are enabled.
-    pub fn say(&mut self, client: ClientId, text: impl FnOnce() -> String) {
+    pub fn trace_line(&mut self, client: ClientId, text: impl FnOnce() -> String) {
         if self.trace.wants_lines() {
             self.trace.line(self.now_us, &format!("c{client}"), &text());
         }
     }
 
     /// Allocates a transaction number.
-    pub fn next_txn(&mut self) -> Txn {
+    pub fn next_txn(&mut self) -> TxnNumber {
         self.next_txn += 1;
         self.next_txn - 1
     }
@@ -615,7 +642,7 @@ impl Env {
     }
 
     /// Records that the topic was created, so that the other clients can start.
-    pub fn topic_is_there(&mut self) {
-        self.topic_is_there = true;
+    pub fn topic_created(&mut self) {
+        self.topic_created = true;
     }
 }

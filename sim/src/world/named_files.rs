@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use verdict_core::batch::headers;
-use verdict_core::io::FileRun;
+use verdict_core::io::FileRegion;
 use verdict_core::wire::Response;
 
 use crate::disk::SimDisk;
@@ -14,14 +14,14 @@ use crate::history::parse_batches;
 
 /// Replaces the file regions of a response with their contents. Returns an error if a region is
 /// invalid.
-pub(super) fn fill(response: &mut Response, disk: &SimDisk) -> Result<(), String> {
+pub(super) fn read_regions(response: &mut Response, disk: &SimDisk) -> Result<(), String> {
     response
-        .read_files(|run| {
-            let there = disk.as_read(&run.path, run.position, run.length)?;
-            let there = Bytes::copy_from_slice(there);
-            is_whole(run, &there).then_some(there)
+        .read_files(|region| {
+            let contents = disk.as_read(&region.path, region.position, region.length)?;
+            let contents = Bytes::copy_from_slice(contents);
+            is_valid_region(region, &contents).then_some(contents)
         })
-        .map_err(|FileRun { path, position, length }| {
+        .map_err(|FileRegion { path, position, length }| {
             format!(
                 "response refers to {length} bytes at position {position} of {path} that are \
                  not complete, valid batches"
@@ -31,36 +31,36 @@ pub(super) fn fill(response: &mut Response, disk: &SimDisk) -> Result<(), String
 
 /// Returns whether the bytes have the length of the region and consist of complete batches with
 /// valid CRCs.
-fn is_whole(run: &FileRun, there: &Bytes) -> bool {
-    let sizes = headers(core::slice::from_ref(there)).map(|header| header.size() as u64);
-    !there.is_empty()
-        && there.len() as u64 == run.length
-        && sizes.sum::<u64>() == run.length
-        && parse_batches(there.clone()).is_some()
+fn is_valid_region(region: &FileRegion, contents: &Bytes) -> bool {
+    let sizes = headers(core::slice::from_ref(contents)).map(|header| header.size() as u64);
+    !contents.is_empty()
+        && contents.len() as u64 == region.length
+        && sizes.sum::<u64>() == region.length
+        && parse_batches(contents.clone()).is_some()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clients::records::{Writer, batch};
+    use crate::clients::records::{BatchProducer, batch};
 
     #[test]
     fn file_region_must_contain_complete_valid_batches() {
-        let writer = Writer { pid: 1, epoch: 0, sequence: 0, transactional: false };
+        let writer = BatchProducer { pid: 1, epoch: 0, sequence: 0, transactional: false };
         let batch = batch(writer, 5, &[1, 2]);
         let two = [&batch[..], &batch[..]].concat();
-        let run = |length| FileRun { path: "a/0.log".into(), position: 0, length };
-        let whole = |length: usize, there: &[u8]| {
-            is_whole(&run(length as u64), &Bytes::copy_from_slice(there))
+        let region = |length| FileRegion { path: "a/0.log".into(), position: 0, length };
+        let is_valid = |length: usize, contents: &[u8]| {
+            is_valid_region(&region(length as u64), &Bytes::copy_from_slice(contents))
         };
-        assert!(whole(batch.len(), &batch));
-        assert!(whole(two.len(), &two));
+        assert!(is_valid(batch.len(), &batch));
+        assert!(is_valid(two.len(), &two));
         let mut damaged = two.clone();
         *damaged.last_mut().expect("the buffer is not empty") ^= 1;
-        assert!(!whole(two.len(), &damaged));
-        assert!(!whole(two.len(), &batch), "the file is shorter than the region");
-        assert!(!whole(two.len() - 1, &two[..two.len() - 1]), "the region ends inside a batch");
-        assert!(!whole(two.len() - 1, &two[1..]), "the region starts inside a batch");
-        assert!(!whole(0, &[]));
+        assert!(!is_valid(two.len(), &damaged));
+        assert!(!is_valid(two.len(), &batch), "the file is shorter than the region");
+        assert!(!is_valid(two.len() - 1, &two[..two.len() - 1]), "the region ends inside a batch");
+        assert!(!is_valid(two.len() - 1, &two[1..]), "the region starts inside a batch");
+        assert!(!is_valid(0, &[]));
     }
 }

@@ -48,7 +48,7 @@ pub(crate) fn api_name(request: &Request) -> &'static str {
 /// Returns the values of a response that go into the trace hash: the error code and one
 /// API-specific number.
 #[must_use]
-pub(crate) fn answer_numbers(response: &Response) -> (i16, i64) {
+pub(crate) fn response_hash_inputs(response: &Response) -> (i16, i64) {
     let number = match response {
         Response::InitProducerId(data) => data.producer_id << 16 | i64::from(data.producer_epoch),
         Response::EndTxn(data) => data.producer_id << 16 | i64::from(data.producer_epoch),
@@ -58,7 +58,7 @@ pub(crate) fn answer_numbers(response: &Response) -> (i16, i64) {
             .first()
             .and_then(|topic| topic.partition_responses.first())
             .map_or(-1, |partition| partition.base_offset),
-        Response::Fetch(answer) => answer
+        Response::Fetch(fetch) => fetch
             .data
             .responses
             .first()
@@ -151,8 +151,8 @@ pub(crate) fn request_text(request: &Request) -> String {
 }
 
 /// Formats the details that follow a response's error code in the trace, such as ids and offsets.
-pub(crate) fn answer_text(response: &Response) -> String {
-    let (_, number) = answer_numbers(response);
+pub(crate) fn response_text(response: &Response) -> String {
+    let (_, number) = response_hash_inputs(response);
     match response {
         Response::InitProducerId(data) => {
             format!(" pid {} epoch {}", data.producer_id, data.producer_epoch)

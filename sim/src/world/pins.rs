@@ -2,11 +2,11 @@
 
 use verdict_core::marks::Mark;
 
-use crate::history::{ClientId, Part};
+use crate::history::{ClientId, PartitionNumber};
 
 /// The point at which a scripted fault fires.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum At {
+pub enum FaultTrigger {
     /// Immediately after the core hits a coverage mark.
     Mark(Mark),
     /// When a client sends a request of this API.
@@ -47,7 +47,7 @@ pub enum At {
 
 /// The effect of a scripted fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Act {
+pub enum FaultAction {
     /// The node crashes and restarts after the given number of microseconds.
     Crash(u64),
     /// A torn journal write: only the given number of frames (turns) become durable. The node then
@@ -78,18 +78,18 @@ pub enum Act {
     /// delay in microseconds until the other brokers are notified.
     Move(MovedTopic, i32, usize, u64),
     /// The node's disk is damaged before its next start.
-    Harm(Harm),
+    Harm(DiskDamage),
 }
 
 /// Damage to the disk of a node that is down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Harm {
+pub enum DiskDamage {
     /// The checkpoint file and its copy are deleted.
     LoseCheckpoints,
     /// A segment of a partition is deleted. The oldest segment has index 0.
-    LoseSegment(Part, usize),
+    LoseSegment(PartitionNumber, usize),
     /// A bit is flipped in the oldest segment of a partition.
-    Rot(Part),
+    Rot(PartitionNumber),
 }
 
 /// A topic whose partition leaders a scenario can change.
@@ -117,23 +117,23 @@ impl MovedTopic {
 
 /// A fault that a scenario injects at a specific point.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pin {
+pub struct ScriptedFault {
     /// The trigger.
-    pub at: At,
+    pub at: FaultTrigger,
     /// The occurrence of the trigger on which the fault fires, starting at 1.
     pub nth: u64,
     /// The effect.
-    pub act: Act,
+    pub act: FaultAction,
     /// If set, occurrences are counted only after this coverage mark has been hit.
     after: Option<Mark>,
     seen: u64,
     fired: bool,
 }
 
-impl Pin {
+impl ScriptedFault {
     /// Creates a fault that fires on the `nth` occurrence of a trigger.
     #[must_use]
-    pub const fn new(at: At, nth: u64, act: Act) -> Self {
+    pub const fn new(at: FaultTrigger, nth: u64, act: FaultAction) -> Self {
         Self { at, nth, act, after: None, seen: 0, fired: false }
     }
 
@@ -147,13 +147,13 @@ impl Pin {
 
 /// The scripted faults of a world.
 #[derive(Clone, Debug, Default)]
-pub struct Pins(Vec<Pin>);
+pub struct ScriptedFaults(Vec<ScriptedFault>);
 
-impl Pins {
+impl ScriptedFaults {
     /// Creates a set of scripted faults.
     #[must_use]
-    pub const fn new(pins: Vec<Pin>) -> Self {
-        Self(pins)
+    pub const fn new(faults: Vec<ScriptedFault>) -> Self {
+        Self(faults)
     }
 
     /// Returns whether there are no scripted faults.
@@ -163,80 +163,80 @@ impl Pins {
     }
 
     /// Returns the triggers of the faults that never fired.
-    pub fn unused(&self) -> impl Iterator<Item = &At> {
-        self.0.iter().filter(|pin| !pin.fired).map(|pin| &pin.at)
+    pub fn unused(&self) -> impl Iterator<Item = &FaultTrigger> {
+        self.0.iter().filter(|fault| !fault.fired).map(|fault| &fault.at)
     }
 
     /// Returns the faults that fire at a fixed time.
-    pub(super) fn times(&self) -> impl Iterator<Item = (u64, Act)> {
-        self.0.iter().filter_map(|pin| match pin.at {
-            At::Time(at) => Some((at, pin.act)),
+    pub(super) fn times(&self) -> impl Iterator<Item = (u64, FaultAction)> {
+        self.0.iter().filter_map(|fault| match fault.at {
+            FaultTrigger::Time(at) => Some((at, fault.act)),
             _ => None,
         })
     }
 
-    fn hit(&mut self, fits: impl Fn(&At) -> bool) -> Option<Act> {
+    fn hit(&mut self, is_match: impl Fn(&FaultTrigger) -> bool) -> Option<FaultAction> {
         let mut found = None;
-        for pin in &mut self.0 {
-            let waits = pin.after.is_some_and(|mark| crate::marks::count(mark) == 0);
-            if pin.fired || waits || !fits(&pin.at) {
+        for fault in &mut self.0 {
+            let waits = fault.after.is_some_and(|mark| crate::marks::count(mark) == 0);
+            if fault.fired || waits || !is_match(&fault.at) {
                 continue;
             }
-            pin.seen += 1;
-            if pin.seen == pin.nth && found.is_none() {
-                pin.fired = true;
-                found = Some(pin.act);
+            fault.seen += 1;
+            if fault.seen == fault.nth && found.is_none() {
+                fault.fired = true;
+                found = Some(fault.act);
             }
         }
         found
     }
 
-    pub(super) fn request(&mut self, api: &str, client: ClientId) -> Option<Act> {
+    pub(super) fn request(&mut self, api: &str, client: ClientId) -> Option<FaultAction> {
         self.hit(|at| {
-            matches!(at, At::Request { api: name, client: of }
+            matches!(at, FaultTrigger::Request { api: name, client: of }
                 if name == api && of.is_none_or(|of| of == client))
         })
     }
 
-    pub(super) fn response(&mut self, api: &str, client: ClientId) -> Option<Act> {
+    pub(super) fn response(&mut self, api: &str, client: ClientId) -> Option<FaultAction> {
         self.hit(|at| {
-            matches!(at, At::Response { api: name, client: of }
+            matches!(at, FaultTrigger::Response { api: name, client: of }
                 if name == api && of.is_none_or(|of| of == client))
         })
     }
 
-    pub(super) fn disk(&mut self, op: &str, path: &str) -> Option<Act> {
+    pub(super) fn disk(&mut self, op: &str, path: &str) -> Option<FaultAction> {
         self.hit(|at| {
-            matches!(at, At::Disk { op: name, path: prefix }
+            matches!(at, FaultTrigger::Disk { op: name, path: prefix }
                 if name == op && path.starts_with(prefix.as_str()))
         })
     }
 
-    pub(super) fn bucket(&mut self, op: &str, key: &str, broker: usize) -> Option<Act> {
+    pub(super) fn bucket(&mut self, op: &str, key: &str, broker: usize) -> Option<FaultAction> {
         self.hit(|at| {
-            matches!(at, At::Bucket { op: name, path: part, member }
+            matches!(at, FaultTrigger::Bucket { op: name, path: part, member }
                 if name == op && key.contains(part.as_str()) && member.is_none_or(|of| of == broker))
         })
     }
 
-    pub(super) fn ready(&mut self) -> Option<Act> {
-        self.hit(|at| matches!(at, At::Ready))
+    pub(super) fn ready(&mut self) -> Option<FaultAction> {
+        self.hit(|at| matches!(at, FaultTrigger::Ready))
     }
 
     pub(super) fn time(&mut self, now_us: u64) {
-        for pin in &mut self.0 {
-            pin.fired |= matches!(pin.at, At::Time(at) if at <= now_us);
+        for fault in &mut self.0 {
+            fault.fired |= matches!(fault.at, FaultTrigger::Time(at) if at <= now_us);
         }
     }
 
     /// Fires the first fault whose coverage mark has been hit often enough. `count` returns the
     /// total hits of a mark.
-    pub(super) fn marks(&mut self, count: impl Fn(Mark) -> u64) -> Option<Act> {
-        let pin = self
+    pub(super) fn marks(&mut self, count: impl Fn(Mark) -> u64) -> Option<FaultAction> {
+        let fault = self
             .0
             .iter_mut()
-            .find(|pin| matches!(pin.at, At::Mark(mark) if !pin.fired && count(mark) >= pin.nth))?;
-        pin.fired = true;
-        Some(pin.act)
+            .find(|fault| matches!(fault.at, FaultTrigger::Mark(mark) if !fault.fired && count(mark) >= fault.nth))?;
+        fault.fired = true;
+        Some(fault.act)
     }
 }

@@ -2,19 +2,20 @@
 
 use verdict_core::config::BrokerConfig;
 
-use super::cluster::Cluster;
+use super::cluster::SimCluster;
 use super::exams;
 use super::plan_durability::draw_durability;
-use super::plan_group::Group;
-use super::plan_later::{draw_later, is_later};
+use super::plan_group::GroupPlan;
+use super::plan_later::{draw_restart_overrides, is_restart_override};
 use super::plan_two_phase::{draw_levels, draw_two_phase};
-use super::size::{Given, Scale, Size, within};
-use crate::choices::{Choices, Fault, Label, Profile, Source};
+use super::size::{SizeRanges, WorldOverrides, WorldSize, draw_in_range};
+use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};
 use crate::clients::{
-    Admin, Client, Follower, Guard, Guest, OffsetKeeper, Op, Producer, ProducerKind, Reader,
+    AclAdmin, AdminClient, Client, ClientOp, FetchSessionConsumer, OffsetClient, Producer,
+    ProducerKind, RestrictedClient, SimpleConsumer,
 };
-use crate::clients::{Workload, draw_sends, draw_transactions, put_sleep};
-use crate::history::{ClientId, Part};
+use crate::clients::{TxnWorkload, draw_sends, draw_transactions, insert_sleep};
+use crate::history::{ClientId, PartitionNumber};
 
 /// The parameters of a world that are fixed before it starts.
 #[derive(Clone, Debug)]
@@ -22,13 +23,13 @@ pub struct Plan {
     /// The broker properties, with Kafka's names.
     pub properties: Vec<(String, String)>,
     /// The number of partitions of the topic.
-    pub parts: Part,
+    pub parts: PartitionNumber,
     /// The number of groups that commit offsets.
     pub groups: u16,
     /// The clients, starting with client 1. Client 0 is the auditor, which is not in this list.
     pub clients: Vec<Client>,
     /// The fault rates.
-    pub profile: Profile,
+    pub profile: FaultProfile,
     /// The latest time at which faults stop, in microseconds.
     pub work_us: u64,
     /// The multiplier for the idle time of background clients; 1 in a large world.
@@ -62,7 +63,7 @@ pub struct Plan {
     /// oracles must detect.
     pub lying_disk: bool,
     /// The brokers.
-    pub brokers: Brokers,
+    pub brokers: BrokerPlan,
 }
 
 impl Plan {
@@ -74,7 +75,7 @@ impl Plan {
             parts: 1,
             groups: 0,
             clients: Vec::new(),
-            profile: Profile::dull(),
+            profile: FaultProfile::no_faults(),
             work_us: 0,
             leisure: 1,
             intensity: 1,
@@ -89,14 +90,14 @@ impl Plan {
             loses_power: false,
             has_bystander: false,
             lying_disk: false,
-            brokers: Brokers { count: 1, ..Brokers::default() },
+            brokers: BrokerPlan { count: 1, ..BrokerPlan::default() },
         }
     }
 }
 
 /// The number of brokers and their cluster configuration.
 #[derive(Clone, Debug, Default)]
-pub struct Brokers {
+pub struct BrokerPlan {
     /// The number of brokers. A single broker without a bucket is standalone.
     pub count: usize,
     /// The indexes of the older brokers that do not support WriteTxnMarkers v2 (KIP-1228).
@@ -111,9 +112,9 @@ pub struct Brokers {
     pub bucket: bool,
 }
 
-impl Brokers {
+impl BrokerPlan {
     /// Chooses a cluster for one seed in eight, and otherwise a single broker.
-    fn draw(choices: &mut Source, profile: &mut Profile) -> Self {
+    fn draw(choices: &mut ChoiceSource, profile: &mut FaultProfile) -> Self {
         let count = match choices.below(Label::Brokers, 16) {
             14 => 2,
             15 => 3,
@@ -135,16 +136,18 @@ impl Brokers {
     /// that store their logs in a bucket.
     fn or_in_bucket(
         self,
-        choices: &mut Source,
-        given: Given,
-        profile: &mut Profile,
+        choices: &mut ChoiceSource,
+        overrides: WorldOverrides,
+        profile: &mut FaultProfile,
         set: &mut impl FnMut(&str, String),
     ) -> Self {
-        let is_so = match given.bucket.or_else(|| given.os.map(|_| false)) {
+        let bucket_choice = match overrides.bucket.or_else(|| overrides.os.map(|_| false)) {
             None => choices.below(Label::Bucket, 10),
-            Some(is_so) => choices.decide(Label::Bucket, 10, if is_so { 9 } else { 0 }),
+            Some(bucket_choice) => {
+                choices.decide(Label::Bucket, 10, if bucket_choice { 9 } else { 0 })
+            }
         };
-        if is_so < 9 {
+        if bucket_choice < 9 {
             return self;
         }
         let count = 1 + choices.below(Label::Bucket, 3) as usize;
@@ -196,7 +199,7 @@ pub fn base_properties() -> Vec<(String, String)> {
 /// Returns an error if the core rejects one of the properties.
 pub fn broker_config(properties: &[(String, String)]) -> Result<BrokerConfig, String> {
     let mut config = BrokerConfig::default();
-    for (key, value) in properties.iter().filter(|(key, _)| !is_later(key)) {
+    for (key, value) in properties.iter().filter(|(key, _)| !is_restart_override(key)) {
         set_property(&mut config, key, value)?;
     }
     Ok(config)
@@ -224,56 +227,59 @@ impl Plan {
     /// Generates a standard world: clients, their steps, the configuration and a random subset of
     /// faults. Parameters that are set in `given` are not chosen at random.
     #[must_use]
-    pub fn draw(choices: &mut Source, given: Given) -> Self {
-        let size = Size::draw(choices, given.size);
+    pub fn draw(choices: &mut ChoiceSource, overrides: WorldOverrides) -> Self {
+        let size = WorldSize::draw(choices, overrides.size);
         let scale = size.scale();
-        let mut profile = Profile::draw(choices);
-        let parts = within(choices, Label::Size, scale.parts) as Part;
-        let groups = within(choices, Label::Size, scale.groups) as u16;
-        let timeout_ms = within(choices, Label::Size, scale.timeout_ms) as i32;
+        let mut profile = FaultProfile::draw(choices);
+        let parts = draw_in_range(choices, Label::Size, scale.parts) as PartitionNumber;
+        let groups = draw_in_range(choices, Label::Size, scale.groups) as u16;
+        let timeout_ms = draw_in_range(choices, Label::Size, scale.timeout_ms) as i32;
         let mut properties = base_properties();
         let mut set = |key: &str, value: String| properties.push((key.to_owned(), value));
         draw_store(choices, &scale, &mut set);
         let version = [2, 2, 2, 2, 2, 2, 1, 0][choices.below(Label::Property, 8) as usize];
         set("verdict.feature.transaction.version", version.to_string());
         set("offsets.retention.check.interval.ms", "400".to_owned());
-        let forgets = draw_forgetting(choices, &mut profile, &mut set);
+        let forgets = draw_producer_expiry(choices, &mut profile, &mut set);
         let expires = choices.below(Label::Property, 8) == 7;
         if expires {
             set("transactional.id.expiration.ms", "2500".to_owned());
             set("transaction.remove.expired.transaction.cleanup.interval.ms", "700".to_owned());
         }
-        let ages_epochs = draw_aging(choices, &mut profile);
-        let brokers = Brokers::draw(choices, &mut profile);
-        let brokers = brokers.or_in_bucket(choices, given, &mut profile, &mut set);
-        let alone = brokers.count == 1 && !brokers.bucket;
-        let loses_power = draw_durability(choices, given.os, alone, &mut profile, &mut set);
-        let group = (choices.below(Label::Size, 3) == 2).then(|| Group::draw(choices, &mut set));
-        let later_group_size = group.as_ref().and_then(|group| group.later_size);
+        let ages_epochs = draw_epoch_exhaustion(choices, &mut profile);
+        let brokers = BrokerPlan::draw(choices, &mut profile);
+        let brokers = brokers.or_in_bucket(choices, overrides, &mut profile, &mut set);
+        let standalone = brokers.count == 1 && !brokers.bucket;
+        let loses_power =
+            draw_durability(choices, overrides.os, standalone, &mut profile, &mut set);
+        let group =
+            (choices.below(Label::Size, 3) == 2).then(|| GroupPlan::draw(choices, &mut set));
+        let later_group_size = group.as_ref().and_then(|group| group.restart_max_size);
         let pipeline = group.is_some();
-        draw_deletion(choices, !pipeline && (alone || brokers.bucket), &mut set);
-        let sleeps = forgets && size != Size::Large;
-        let drawn = Drawn {
+        draw_deletion(choices, !pipeline && (standalone || brokers.bucket), &mut set);
+        let sleeps = forgets && size != WorldSize::Large;
+        let params = WorldParams {
             group,
             parts,
             groups,
             timeout_ms,
             version,
             long_ids: expires,
-            alone,
+            standalone,
             loses_power,
             scale,
             sleeps,
         };
-        let (mut clients, parts) = draw_clients(choices, &drawn);
-        let compacts = draw_last(choices, &drawn, &mut properties, &mut clients);
+        let (mut clients, parts) = draw_clients(choices, &params);
+        let compacts = draw_later_features(choices, &params, &mut properties, &mut clients);
         let intensity = size.draw_intensity(choices);
-        let work_ms = within(choices, Label::WorldSize, scale.work_ms);
+        let work_ms = draw_in_range(choices, Label::WorldSize, scale.work_ms);
         let work_us = if forgets { 25_000_000 } else { u64::from(work_ms) * 1_000 };
-        let late_groups = draw_late_groups(choices, alone && !pipeline);
-        draw_newest(choices, &drawn, &mut properties, &mut clients);
+        let late_groups = draw_late_groups(choices, standalone && !pipeline);
+        draw_newest_features(choices, &params, &mut properties, &mut clients);
         // With `durability=os`, a power loss almost always leaves holes.
-        let holes_rot = if alone && size != Size::Large && !loses_power { 8_000 } else { 0 };
+        let holes_rot =
+            if standalone && size != WorldSize::Large && !loses_power { 8_000 } else { 0 };
         Self {
             properties,
             parts,
@@ -281,7 +287,7 @@ impl Plan {
             clients,
             profile,
             work_us,
-            leisure: scale.leisure,
+            leisure: scale.idle_factor,
             intensity,
             forgets_producers: forgets,
             // A power loss could roll back the edited epochs.
@@ -300,20 +306,20 @@ impl Plan {
     }
 
     /// Returns the cluster environment, or `None` for a standalone broker.
-    pub(super) fn cluster(&self, config: &BrokerConfig) -> Option<Cluster> {
-        let Brokers { count, of_old, first_leader, asked, bucket } = &self.brokers;
+    pub(super) fn cluster(&self, config: &BrokerConfig) -> Option<SimCluster> {
+        let BrokerPlan { count, of_old, first_leader, asked, bucket } = &self.brokers;
         let internal =
             (config.offsets_topic_num_partitions, config.transaction_state_log_num_partitions);
         (*count > 1 || *bucket)
-            .then(|| Cluster::new(*count, of_old.clone(), self.parts, internal, *first_leader))
-            .map(|cluster| cluster.asked_by_clients(*asked).in_bucket(*bucket))
+            .then(|| SimCluster::new(*count, of_old.clone(), self.parts, internal, *first_leader))
+            .map(|cluster| cluster.with_leader_discovery(*asked).in_bucket(*bucket))
     }
 }
 
 /// Decides whether the state of idle producers expires within the run.
-fn draw_forgetting(
-    choices: &mut Source,
-    profile: &mut Profile,
+fn draw_producer_expiry(
+    choices: &mut ChoiceSource,
+    profile: &mut FaultProfile,
     set: &mut impl FnMut(&str, String),
 ) -> bool {
     let forgets = choices.below(Label::Property, 8) == 7;
@@ -330,35 +336,37 @@ fn draw_forgetting(
 
 /// Draws the features that were added to the simulator later. They come after the other choices so
 /// that existing seeds are otherwise unchanged. Returns the result of [`draw_cleaning`].
-fn draw_last(
-    choices: &mut Source,
-    drawn: &Drawn,
+fn draw_later_features(
+    choices: &mut ChoiceSource,
+    params: &WorldParams,
     properties: &mut Vec<(String, String)>,
     clients: &mut Vec<Client>,
 ) -> Option<bool> {
     let compacts = draw_cleaning(choices, properties);
-    draw_two_phase(choices, drawn, properties, clients);
-    draw_levels(choices, drawn, clients);
+    draw_two_phase(choices, params, properties, clients);
+    draw_levels(choices, params, clients);
     compacts
 }
 
-/// Like [`draw_last`], for the features that were added after those.
-fn draw_newest(
-    choices: &mut Source,
-    drawn: &Drawn,
+/// Like [`draw_later_features`], for the features that were added after those.
+fn draw_newest_features(
+    choices: &mut ChoiceSource,
+    params: &WorldParams,
     properties: &mut Vec<(String, String)>,
     clients: &mut Vec<Client>,
 ) {
     draw_small_batches(choices, properties, clients);
-    draw_guest(choices, drawn, properties, clients);
-    draw_later(choices, drawn.alone, properties);
-    clients.extend(exams::draw(choices, drawn.alone && !drawn.loses_power).map(Client::Examiner));
+    draw_restricted_client(choices, params, properties, clients);
+    draw_restart_overrides(choices, params.standalone, properties);
+    clients.extend(
+        exams::draw(choices, params.standalone && !params.loses_power).map(Client::Examiner),
+    );
 }
 
 /// In one world in four, limits the batch size and makes the admin client commit offsets for many
 /// groups, so that many offsets are deleted at once.
 fn draw_small_batches(
-    choices: &mut Source,
+    choices: &mut ChoiceSource,
     properties: &mut Vec<(String, String)>,
     clients: &mut [Client],
 ) {
@@ -369,34 +377,37 @@ fn draw_small_batches(
     properties.push(("message.max.bytes".to_owned(), "20000".to_owned()));
     for client in clients {
         if let Client::Admin(admin) = client {
-            admin.speaks_for_many = true;
+            admin.uses_many_groups = true;
         }
     }
 }
 
 /// In one in six worlds with a durable standalone broker, adds a client whose ACLs are repeatedly
 /// created and deleted. The other clients are super users.
-fn draw_guest(
-    choices: &mut Source,
-    drawn: &Drawn,
+fn draw_restricted_client(
+    choices: &mut ChoiceSource,
+    params: &WorldParams,
     properties: &mut Vec<(String, String)>,
     clients: &mut Vec<Client>,
 ) {
     let client = clients.len() as ClientId + 1;
-    let possible = drawn.alone && drawn.group.is_none() && !drawn.loses_power;
+    let possible = params.standalone && params.group.is_none() && !params.loses_power;
     if !possible || choices.of(client).below(Label::ClientKind, 6) < 5 {
         return;
     }
     let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     properties.push(("authorizer.class.name".to_owned(), class.to_owned()));
     properties.push(("super.users".to_owned(), "User:ANONYMOUS".to_owned()));
-    clients.push(Client::Guest(Guest::new(client, drawn.parts)));
-    clients.push(Client::Guard(Guard::new(client + 1)));
+    clients.push(Client::Guest(RestrictedClient::new(client, params.parts)));
+    clients.push(Client::Guard(AclAdmin::new(client + 1)));
 }
 
 /// In one world in three, runs log compaction continuously on the internal topics, and in half of
 /// those also on the clients' topic. Drawn late so that other worlds are unchanged.
-fn draw_cleaning(choices: &mut Source, properties: &mut Vec<(String, String)>) -> Option<bool> {
+fn draw_cleaning(
+    choices: &mut ChoiceSource,
+    properties: &mut Vec<(String, String)>,
+) -> Option<bool> {
     if choices.below(Label::Property, 3) < 2 {
         return None;
     }
@@ -422,7 +433,7 @@ fn draw_cleaning(choices: &mut Source, properties: &mut Vec<(String, String)>) -
 /// Decides whether producer epochs are advanced to near exhaustion at the first clean shutdown.
 /// Each id exhausts its epochs only once and the interesting case is a crash at that moment, so
 /// this also raises the shutdown and crash rates.
-fn draw_aging(choices: &mut impl Choices, profile: &mut Profile) -> bool {
+fn draw_epoch_exhaustion(choices: &mut impl Choices, profile: &mut FaultProfile) -> bool {
     let ages_epochs = choices.below(Label::Property, 4) == 3;
     if ages_epochs {
         profile.set(Fault::Stopped, profile.rate(Fault::Stopped).max(24));
@@ -438,10 +449,10 @@ fn draw_late_groups(choices: &mut impl Choices, possible: bool) -> bool {
 }
 
 /// The parameters of a world that are chosen before its clients.
-pub(super) struct Drawn {
+pub(super) struct WorldParams {
     /// The consume-transform-produce group, if any.
-    pub(super) group: Option<Group>,
-    pub(super) parts: Part,
+    pub(super) group: Option<GroupPlan>,
+    pub(super) parts: PartitionNumber,
     pub(super) groups: u16,
     pub(super) timeout_ms: i32,
     /// The level of the `transaction.version` feature.
@@ -449,33 +460,36 @@ pub(super) struct Drawn {
     /// Whether transactional ids are so long that their tombstones do not fit in one batch.
     long_ids: bool,
     /// Whether the broker is standalone.
-    pub(super) alone: bool,
+    pub(super) standalone: bool,
     /// Whether a power loss can discard data that an external database relies on.
     pub(super) loses_power: bool,
     /// The ranges for the world's size.
-    scale: Scale,
+    scale: SizeRanges,
     /// Whether a producer sleeps until its state expires, in a world that would otherwise end
     /// before that.
     sleeps: bool,
 }
 
-impl Drawn {
+impl WorldParams {
     /// Makes the first producer sleep for longer than the producer id expiration, if `sleeps` is
     /// set.
-    fn put_sleep(&self, choices: &mut impl Choices, client: ClientId, ops: &mut Vec<Op>) {
+    fn put_sleep(&self, choices: &mut impl Choices, client: ClientId, ops: &mut Vec<ClientOp>) {
         if self.sleeps && client == 1 {
-            put_sleep(choices, ops, 16_500);
+            insert_sleep(choices, ops, 16_500);
         }
     }
 }
 
 /// Returns the clients and the total number of partitions, including those private to one client.
-fn draw_clients(choices: &mut Source, drawn: &Drawn) -> (Vec<Client>, Part) {
-    let &Drawn { parts: common, groups, timeout_ms, version, long_ids, .. } = drawn;
+fn draw_clients(
+    choices: &mut ChoiceSource,
+    params: &WorldParams,
+) -> (Vec<Client>, PartitionNumber) {
+    let &WorldParams { parts: common, groups, timeout_ms, version, long_ids, .. } = params;
     let mut parts = common;
     let mut clients = Vec::new();
-    let scale = &drawn.scale;
-    let producers = within(choices, Label::Size, scale.producers);
+    let scale = &params.scale;
+    let producers = draw_in_range(choices, Label::Size, scale.producers);
     let mut ids = 0_u32;
     for _ in 0..producers {
         let client = clients.len() as ClientId + 1;
@@ -487,12 +501,12 @@ fn draw_clients(choices: &mut Source, drawn: &Drawn) -> (Vec<Client>, Part) {
             _ => ProducerKind::Idempotent,
         };
         if kind == ProducerKind::Idempotent {
-            let count = u64::from(within(choices, Label::Count, scale.sends));
+            let count = u64::from(draw_in_range(choices, Label::Count, scale.sends));
             let own = (choices.below(Label::Target, 2) == 1).then_some(parts);
-            parts += Part::from(own.is_some());
+            parts += PartitionNumber::from(own.is_some());
             let high = version < 2 || choices.below(Label::Size, 3) == 2;
             let mut ops = draw_sends(choices, common, own, count, high);
-            drawn.put_sleep(choices, client, &mut ops);
+            params.put_sleep(choices, client, &mut ops);
             let producer = Producer::new(client, kind, None, timeout_ms, ops)
                 .with_own_partition(own)
                 .with_high_sequences(high)
@@ -507,60 +521,67 @@ fn draw_clients(choices: &mut Source, drawn: &Drawn) -> (Vec<Client>, Part) {
         ids += u32::from(!shared);
         let length = if long_ids { 9_000 } else { 0 };
         let id = (format!("id-{ids}{}", "x".repeat(length)), ids);
-        let count = u64::from(within(choices, Label::Count, scale.transactions));
+        let count = u64::from(draw_in_range(choices, Label::Count, scale.transactions));
         let own = (choices.below(Label::Target, 4) == 3).then_some(parts);
-        parts += Part::from(own.is_some());
+        parts += PartitionNumber::from(own.is_some());
         let v2 = kind == ProducerKind::V2;
-        let Scale { long, late_markers, .. } = *scale;
-        let races = !drawn.alone;
+        let SizeRanges { long, late_markers, .. } = *scale;
+        let races = !params.standalone;
         let workload =
-            Workload { parts: common, groups, count, late_markers, races, long, v2, own };
+            TxnWorkload { parts: common, groups, count, late_markers, races, long, v2, own };
         let mut ops = draw_transactions(choices, workload);
-        drawn.put_sleep(choices, client, &mut ops);
+        params.put_sleep(choices, client, &mut ops);
         let producer = Producer::new(client, kind, Some(id), timeout_ms, ops)
             .with_own_partition(own)
             .with_delivery_timeout(draw_delivery_timeout(choices))
             .with_old_produce(choices.below(Label::ClientKind, 3) == 2)
-            .with_misfit(version < 2 && kind == ProducerKind::V2)
+            .with_unsupported_version(version < 2 && kind == ProducerKind::V2)
             .with_produce_timeout(draw_produce_timeout(choices));
         clients.push(Client::Producer(Box::new(producer)));
     }
-    if let Some(group) = &drawn.group {
-        parts += group.draw_members(choices, drawn, parts, &mut clients);
+    if let Some(group) = &params.group {
+        parts += group.draw_members(choices, params, parts, &mut clients);
     }
-    draw_readers(choices, drawn, parts, &mut clients);
+    draw_readers(choices, params, parts, &mut clients);
     for group in 0..groups {
         let client = clients.len() as ClientId + 1;
         let commits = choices.of(client).below(Label::ClientKind, 2) == 1;
-        clients.push(Client::Offsets(OffsetKeeper::new(client, group, commits, common)));
+        clients.push(Client::Offsets(OffsetClient::new(client, group, commits, common)));
     }
     if choices.below(Label::ClientKind, 2) == 1 {
         let client = clients.len() as ClientId + 1;
         let trims = choices.of(client).below(Label::ClientKind, 4) == 3;
         let often =
-            trims && drawn.group.is_none() && choices.of(client).below(Label::ClientKind, 2) == 1;
-        clients.push(Client::Admin(Admin::new(client, common, trims).with_frequent_trims(often)));
+            trims && params.group.is_none() && choices.of(client).below(Label::ClientKind, 2) == 1;
+        clients.push(Client::Admin(
+            AdminClient::new(client, common, trims).with_frequent_trims(often),
+        ));
     }
     (clients, parts)
 }
 
 /// Adds one consumer for each isolation level, with or without a fetch session.
-fn draw_readers(choices: &mut Source, drawn: &Drawn, parts: Part, clients: &mut Vec<Client>) {
-    let scale = &drawn.scale;
+fn draw_readers(
+    choices: &mut ChoiceSource,
+    params: &WorldParams,
+    parts: PartitionNumber,
+    clients: &mut Vec<Client>,
+) {
+    let scale = &params.scale;
     for committed in [true, false] {
         let client = clients.len() as ClientId + 1;
-        let pace_ms = u64::from(within(&mut choices.of(client), Label::Size, scale.pace_ms));
-        let follows = choices.of(client).below(Label::ClientKind, 3) == 2 && drawn.alone;
+        let pace_ms = u64::from(draw_in_range(&mut choices.of(client), Label::Size, scale.pace_ms));
+        let follows = choices.of(client).below(Label::ClientKind, 3) == 2 && params.standalone;
         clients.push(if follows {
-            Client::Follower(Box::new(Follower::new(client, committed, parts, pace_ms)))
+            Client::Follower(Box::new(FetchSessionConsumer::new(client, committed, parts, pace_ms)))
         } else {
-            Client::Reader(Reader::new(client, committed, parts, pace_ms))
+            Client::Reader(SimpleConsumer::new(client, committed, parts, pace_ms))
         });
     }
 }
 
 /// Chooses the checkpoint interval and the sizes of the segments, the cache and the journal.
-fn draw_store(choices: &mut Source, scale: &Scale, set: &mut impl FnMut(&str, String)) {
+fn draw_store(choices: &mut ChoiceSource, scale: &SizeRanges, set: &mut impl FnMut(&str, String)) {
     set(
         "verdict.checkpoint.interval.ms",
         [60_000, 200, 1_000, 5_000][choices.below(Label::Property, 4) as usize].to_string(),
@@ -588,7 +609,7 @@ fn draw_store(choices: &mut Source, scale: &Scale, set: &mut impl FnMut(&str, St
 /// Chooses when segments are rolled and deleted, and the limit on fetch sessions. Retention is
 /// enabled only if `allowed`, because the output of group members is compared with their input at
 /// the end.
-fn draw_deletion(choices: &mut Source, allowed: bool, set: &mut impl FnMut(&str, String)) {
+fn draw_deletion(choices: &mut ChoiceSource, allowed: bool, set: &mut impl FnMut(&str, String)) {
     let roll_ms = [300, 2_000];
     match choices.below(Label::Property, 8) {
         5 => set("log.roll.ms", roll_ms[choices.below(Label::Property, 2) as usize].to_string()),

@@ -4,7 +4,7 @@
 //! This applies to standalone brokers only. [`crate::disk`] models what a crash loses, and
 //! `docs/fault-model.md` states the guarantees.
 
-use crate::choices::{Choices, Fault, Label, Profile, Source};
+use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};
 
 /// Chooses `durability=os` for one world in five, unless `given` decides it. Bit rot is disabled,
 /// because in batches that the journal only references this mode cannot distinguish it from a power
@@ -12,17 +12,17 @@ use crate::choices::{Choices, Fault, Label, Profile, Source};
 ///
 /// Returns whether power loss is injected. Otherwise only the process crashes, and no data is lost.
 pub(super) fn draw_durability(
-    choices: &mut Source,
+    choices: &mut ChoiceSource,
     given: Option<bool>,
-    alone: bool,
-    profile: &mut Profile,
+    standalone: bool,
+    profile: &mut FaultProfile,
     set: &mut impl FnMut(&str, String),
 ) -> bool {
     let os = match given {
         None => choices.below(Label::Durability, 5) == 4,
         Some(os) => choices.decide(Label::Durability, 5, if os { 4 } else { 0 }) == 4,
     };
-    if !(os && alone) {
+    if !(os && standalone) {
         return false;
     }
     set("verdict.durability", "os".to_owned());

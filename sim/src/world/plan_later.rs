@@ -1,19 +1,19 @@
 //! Configuration changes across restarts. Every second incarnation of a broker uses these
 //! overrides. They are stored among the world's properties, with a prefix.
 
-use crate::choices::{Choices, Label, Source};
+use crate::choices::{ChoiceSource, Choices, Label};
 
 /// The prefix of properties that apply only to every second incarnation.
-const LATER: &str = "later.";
+const OVERRIDE_PREFIX: &str = "later.";
 
 /// In one in four worlds with a standalone broker, chooses overrides for properties that can change
 /// at any restart without affecting clients.
-pub(super) fn draw_later(
-    choices: &mut Source,
-    alone: bool,
+pub(super) fn draw_restart_overrides(
+    choices: &mut ChoiceSource,
+    standalone: bool,
     properties: &mut Vec<(String, String)>,
 ) {
-    if !alone || choices.below(Label::Later, 4) < 3 {
+    if !standalone || choices.below(Label::Later, 4) < 3 {
         return;
     }
     let syncs = !properties.iter().any(|(key, value)| key == "verdict.durability" && value == "os");
@@ -21,7 +21,7 @@ pub(super) fn draw_later(
         // Each property is left unchanged half of the time.
         let drawn = choices.below(Label::Later, 2 * values.len() as u32) as usize;
         if let Some(value) = values.get(drawn) {
-            properties.push((format!("{LATER}{key}"), (*value).to_owned()));
+            properties.push((format!("{OVERRIDE_PREFIX}{key}"), (*value).to_owned()));
         }
     };
     if !syncs {
@@ -36,14 +36,14 @@ pub(super) fn draw_later(
 }
 
 /// Returns whether a property is a restart override.
-pub(super) fn is_later(key: &str) -> bool {
-    key.starts_with(LATER)
+pub(super) fn is_restart_override(key: &str) -> bool {
+    key.starts_with(OVERRIDE_PREFIX)
 }
 
 /// Returns the restart overrides with their prefix removed.
-pub(super) fn of_every_second_life(properties: &[(String, String)]) -> Vec<(String, String)> {
+pub(super) fn restart_overrides(properties: &[(String, String)]) -> Vec<(String, String)> {
     let later = |(key, value): &(String, String)| {
-        Some((key.strip_prefix(LATER)?.to_owned(), value.clone()))
+        Some((key.strip_prefix(OVERRIDE_PREFIX)?.to_owned(), value.clone()))
     };
     properties.iter().filter_map(later).collect()
 }

@@ -3,26 +3,26 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use verdict_core::clean::JobDone;
+use verdict_core::clean::CleanerJobResult;
 use verdict_core::cluster::{BucketOp, BucketTicket, ClusterInput, ConfirmId, SharedChange};
-use verdict_core::io::{ConnId, Lane, Ticket};
+use verdict_core::io::{ConnId, IoQueue, Ticket};
 use verdict_core::wire::{Request, Response};
 
-use super::cluster::bucket::Fate;
-use super::pins::Act;
+use super::cluster::bucket::BucketOpFate;
+use super::pins::FaultAction;
 use crate::history::ClientId;
 
 /// An event that is scheduled for a simulated time.
 #[derive(Clone, Debug)]
-pub(super) enum Happening {
+pub(super) enum ScheduledEvent {
     /// A client's timer fires.
     Wake { client: ClientId },
     /// A request reaches a broker.
-    Arrive { conn: ConnId, corr: u32, version: i16, request: Box<Request> },
+    RequestArrives { conn: ConnId, corr: u32, version: i16, request: Box<Request> },
     /// A broker detects that a connection is closed.
     ConnClosed { conn: ConnId },
     /// A response reaches a client. `of_old` is set if it came from a stale leader.
-    Answer {
+    ResponseArrives {
         client: ClientId,
         conn: ConnId,
         corr: u32,
@@ -31,37 +31,43 @@ pub(super) enum Happening {
         response: Box<Response>,
     },
     /// A client detects that a connection is closed.
-    Cut { client: ClientId, conn: ConnId },
+    ClientDisconnected { client: ClientId, conn: ConnId },
     /// A node's timer fires.
-    Tick { broker: usize, life: u32 },
+    Tick { broker: usize, incarnation: u32 },
     /// A file operation completes.
-    FileDone { broker: usize, life: u32, lane: Lane },
+    FileDone { broker: usize, incarnation: u32, lane: IoQueue },
     /// A node's background job completes.
-    JobDone { broker: usize, life: u32, ticket: Ticket, done: Box<JobDone> },
+    JobDone { broker: usize, incarnation: u32, ticket: Ticket, done: Box<CleanerJobResult> },
     /// A node restarts.
-    Restart { broker: usize, life: u32 },
+    Restart { broker: usize, incarnation: u32 },
     /// The supervisor kills a node that reported a fatal error.
-    Kill { broker: usize, life: u32 },
+    Kill { broker: usize, incarnation: u32 },
     /// A cluster input reaches a broker.
-    News { broker: usize, life: u32, input: Box<ClusterInput> },
+    ClusterInput { broker: usize, incarnation: u32, input: Box<ClusterInput> },
     /// A broker's commit request reaches the simulated shared store.
-    Confirm { broker: usize, life: u32, id: ConfirmId, changes: Vec<SharedChange> },
+    Confirm { broker: usize, incarnation: u32, id: ConfirmId, changes: Vec<SharedChange> },
     /// A broker's operation reaches the bucket.
-    Bucket { broker: usize, life: u32, ticket: BucketTicket, op: Box<BucketOp>, fate: Fate },
+    Bucket {
+        broker: usize,
+        incarnation: u32,
+        ticket: BucketTicket,
+        op: Box<BucketOp>,
+        fate: BucketOpFate,
+    },
     /// A broker receives the current leader assignments.
-    Tell { broker: usize },
+    LeaderUpdate { broker: usize },
     /// An inter-broker request times out.
     PeerTimeout { conn: ConnId },
     /// A scripted fault is due.
-    Pinned { act: Act },
+    ScriptedFault { act: FaultAction },
 }
 
 /// The time (64 bits), insertion order (32 bits) and slot (32 bits) of an event, packed into one
 /// integer so that the heap can compare and move it cheaply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Planned(u128);
+struct HeapKey(u128);
 
-impl Planned {
+impl HeapKey {
     fn new(at_us: u64, ordinal: u32, slot: u32) -> Self {
         Self(u128::from(at_us) << 64 | u128::from(ordinal) << 32 | u128::from(slot))
     }
@@ -77,46 +83,46 @@ impl Planned {
 
 /// A priority queue of scheduled events.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Queue {
-    heap: BinaryHeap<Reverse<Planned>>,
-    slots: Vec<Option<Happening>>,
+pub(super) struct EventQueue {
+    heap: BinaryHeap<Reverse<HeapKey>>,
+    slots: Vec<Option<ScheduledEvent>>,
     free: Vec<u32>,
     next_ordinal: u32,
 }
 
-impl Queue {
-    pub(super) fn push(&mut self, at_us: u64, happening: Happening) {
+impl EventQueue {
+    pub(super) fn push(&mut self, at_us: u64, event: ScheduledEvent) {
         let ordinal = self.next_ordinal;
         self.next_ordinal += 1;
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
             (self.slots.len() - 1) as u32
         });
-        self.slots[slot as usize] = Some(happening);
-        self.heap.push(Reverse(Planned::new(at_us, ordinal, slot)));
+        self.slots[slot as usize] = Some(event);
+        self.heap.push(Reverse(HeapKey::new(at_us, ordinal, slot)));
     }
 
     /// Returns the slot, time and contents of all scheduled events, in order.
-    pub(super) fn pending(&self) -> impl Iterator<Item = (usize, u64, &Happening)> {
-        let mut planned: Vec<Planned> = self.heap.iter().map(|&Reverse(planned)| planned).collect();
+    pub(super) fn pending(&self) -> impl Iterator<Item = (usize, u64, &ScheduledEvent)> {
+        let mut planned: Vec<HeapKey> = self.heap.iter().map(|&Reverse(planned)| planned).collect();
         planned.sort_unstable();
         planned.into_iter().filter_map(|planned| {
-            let happening = self.slots[planned.slot()].as_ref()?;
-            Some((planned.slot(), planned.at_us(), happening))
+            let event = self.slots[planned.slot()].as_ref()?;
+            Some((planned.slot(), planned.at_us(), event))
         })
     }
 
     /// Removes the event in a slot, regardless of its position in the queue.
-    pub(super) fn remove(&mut self, slot: usize) -> Happening {
+    pub(super) fn remove(&mut self, slot: usize) -> ScheduledEvent {
         self.heap.retain(|Reverse(planned)| planned.slot() != slot);
         self.free.push(slot as u32);
         self.slots[slot].take().expect("a slot is occupied until its event is removed")
     }
 
-    pub(super) fn pop(&mut self) -> Option<(u64, Happening)> {
+    pub(super) fn pop(&mut self) -> Option<(u64, ScheduledEvent)> {
         let Reverse(planned) = self.heap.pop()?;
         self.free.push(planned.slot() as u32);
-        let happening = self.slots[planned.slot()].take();
-        Some((planned.at_us(), happening.expect("a slot is occupied until its event is removed")))
+        let event = self.slots[planned.slot()].take();
+        Some((planned.at_us(), event.expect("a slot is occupied until its event is removed")))
     }
 }

@@ -4,11 +4,11 @@
 //! some bugs need a long run. Smaller worlds have less background activity, and higher fault rates
 //! to make up for the shorter run.
 
-use crate::choices::{Choices, Label, Source};
+use crate::choices::{ChoiceSource, Choices, Label};
 
 /// The size of a world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Size {
+pub enum WorldSize {
     /// About 150 client operations.
     Small,
     /// About 600 client operations.
@@ -19,9 +19,9 @@ pub enum Size {
 
 /// World parameters that are set explicitly instead of being chosen at random.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Given {
+pub struct WorldOverrides {
     /// The size, or `None` to choose at random.
-    pub size: Option<Size>,
+    pub size: Option<WorldSize>,
     /// Whether a standalone broker uses `durability=os`, or `None` to choose at random.
     pub os: Option<bool>,
     /// Whether the brokers store their logs in a bucket, or `None` to choose at random.
@@ -34,12 +34,12 @@ pub struct Seed {
     /// The seed value.
     pub number: u64,
     /// The explicitly set parameters.
-    pub given: Given,
+    pub given: WorldOverrides,
 }
 
 impl From<u64> for Seed {
     fn from(number: u64) -> Self {
-        Self { number, given: Given::default() }
+        Self { number, given: WorldOverrides::default() }
     }
 }
 
@@ -58,21 +58,21 @@ impl core::fmt::Display for Seed {
 }
 
 /// A half-open range, as its minimum and its length.
-type Range = (u32, u32);
+type DrawRange = (u32, u32);
 
 /// The parameter ranges for a world size.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Scale {
+pub(super) struct SizeRanges {
     /// Partitions shared by all clients.
-    pub(super) parts: Range,
+    pub(super) parts: DrawRange,
     /// Groups that commit offsets.
-    pub(super) groups: Range,
+    pub(super) groups: DrawRange,
     /// The transaction timeout, in ms.
-    pub(super) timeout_ms: Range,
+    pub(super) timeout_ms: DrawRange,
     /// Producers.
-    pub(super) producers: Range,
+    pub(super) producers: DrawRange,
     /// Transactions per producer.
-    pub(super) transactions: Range,
+    pub(super) transactions: DrawRange,
     /// A late marker is sent after one in this many transactions.
     pub(super) late_markers: u32,
     /// One in this many producers shares the transactional id of the previous one.
@@ -80,18 +80,18 @@ pub(super) struct Scale {
     /// Journal sizes, in bytes.
     pub(super) journal_bytes: [u32; 4],
     /// Batches per non-transactional producer.
-    pub(super) sends: Range,
+    pub(super) sends: DrawRange,
     /// Batches per long transaction.
-    pub(super) long: Range,
+    pub(super) long: DrawRange,
     /// A consumer's maximum idle time between fetches, in ms.
-    pub(super) pace_ms: Range,
+    pub(super) pace_ms: DrawRange,
     /// The maximum duration of the work phase, in ms.
-    pub(super) work_ms: Range,
+    pub(super) work_ms: DrawRange,
     /// The multiplier for the idle time of background clients; 1 in a large world.
-    pub(super) leisure: u64,
+    pub(super) idle_factor: u64,
 }
 
-impl Size {
+impl WorldSize {
     /// All sizes.
     pub const ALL: [Self; 3] = [Self::Small, Self::Medium, Self::Large];
 
@@ -112,7 +112,7 @@ impl Size {
     }
 
     /// Chooses a size, unless one is given. The choice log records it in both cases.
-    pub(super) fn draw(choices: &mut Source, given: Option<Self>) -> Self {
+    pub(super) fn draw(choices: &mut ChoiceSource, given: Option<Self>) -> Self {
         let picked = match given {
             None => choices.below(Label::WorldSize, 32),
             Some(Self::Small) => choices.decide(Label::WorldSize, 32, 0),
@@ -126,9 +126,9 @@ impl Size {
         }
     }
 
-    pub(super) const fn scale(self) -> Scale {
+    pub(super) const fn scale(self) -> SizeRanges {
         match self {
-            Self::Small => Scale {
+            Self::Small => SizeRanges {
                 parts: (1, 3),
                 groups: (0, 2),
                 timeout_ms: (1_000, 2_000),
@@ -141,9 +141,9 @@ impl Size {
                 long: (20, 40),
                 pace_ms: (50, 400),
                 work_ms: (2_000, 4_000),
-                leisure: 3,
+                idle_factor: 3,
             },
-            Self::Medium => Scale {
+            Self::Medium => SizeRanges {
                 parts: (1, 4),
                 groups: (0, 3),
                 timeout_ms: (1_000, 4_000),
@@ -156,9 +156,9 @@ impl Size {
                 long: (100, 200),
                 pace_ms: (20, 300),
                 work_ms: (6_000, 8_000),
-                leisure: 2,
+                idle_factor: 2,
             },
-            Self::Large => Scale {
+            Self::Large => SizeRanges {
                 parts: (1, 4),
                 groups: (0, 3),
                 timeout_ms: (1_500, 4_000),
@@ -171,26 +171,30 @@ impl Size {
                 long: (1_000, 1_000),
                 pace_ms: (20, 200),
                 work_ms: (25_000, 1),
-                leisure: 1,
+                idle_factor: 1,
             },
         }
     }
 
     /// Chooses the multiplier for fault rates, which compensates for the shorter work phase of
     /// small worlds.
-    pub(super) fn draw_intensity(self, choices: &mut Source) -> u32 {
-        let most = match self {
+    pub(super) fn draw_intensity(self, choices: &mut ChoiceSource) -> u32 {
+        let max = match self {
             Self::Small => 4,
             Self::Medium => 2,
             Self::Large => 1,
         };
-        1 + choices.below(Label::WorldSize, most)
+        1 + choices.below(Label::WorldSize, max)
     }
 }
 
 /// Draws a number from a range.
-pub(super) fn within(choices: &mut impl Choices, label: Label, (least, span): Range) -> u32 {
-    least + choices.below(label, span)
+pub(super) fn draw_in_range(
+    choices: &mut impl Choices,
+    label: Label,
+    (min, span): DrawRange,
+) -> u32 {
+    min + choices.below(label, span)
 }
 
 #[cfg(test)]
@@ -199,14 +203,14 @@ mod tests {
     use crate::explore::config_hash;
     use crate::world::Plan;
 
-    fn size_of(seed: u64) -> Size {
-        Size::draw(&mut Source::seeded(seed), None)
+    fn size_of(seed: u64) -> WorldSize {
+        WorldSize::draw(&mut ChoiceSource::seeded(seed), None)
     }
 
     #[test]
     fn most_worlds_are_small_and_some_are_large() {
         let count = |size| (0..3_200).filter(|&seed| size_of(seed) == size).count();
-        let [small, medium, large] = Size::ALL.map(count);
+        let [small, medium, large] = WorldSize::ALL.map(count);
         assert!(small > 2_300 && (450..750).contains(&medium) && (60..140).contains(&large));
     }
 
@@ -214,33 +218,33 @@ mod tests {
     fn explicit_size_yields_same_plan_as_drawn_size() {
         for seed in 0..50 {
             let plan = |size| {
-                let given = Given { size, ..Given::default() };
-                config_hash(&Plan::draw(&mut Source::seeded(seed), given))
+                let given = WorldOverrides { size, ..WorldOverrides::default() };
+                config_hash(&Plan::draw(&mut ChoiceSource::seeded(seed), given))
             };
-            if size_of(seed) == Size::Large {
-                assert_eq!(plan(None), plan(Some(Size::Large)), "seed {seed}");
+            if size_of(seed) == WorldSize::Large {
+                assert_eq!(plan(None), plan(Some(WorldSize::Large)), "seed {seed}");
             } else {
-                assert_ne!(plan(None), plan(Some(Size::Large)), "seed {seed}");
+                assert_ne!(plan(None), plan(Some(WorldSize::Large)), "seed {seed}");
             }
         }
     }
 
     #[test]
     fn choice_log_preserves_explicit_size() {
-        for size in Size::ALL {
-            let mut source = Source::seeded(1);
+        for size in WorldSize::ALL {
+            let mut source = ChoiceSource::seeded(1);
             source.record();
-            assert_eq!(Size::draw(&mut source, Some(size)), size);
+            assert_eq!(WorldSize::draw(&mut source, Some(size)), size);
             let recording = source.take_recording().expect("recording is on");
-            assert_eq!(Size::draw(&mut Source::recorded(&recording), None), size);
+            assert_eq!(WorldSize::draw(&mut ChoiceSource::recorded(&recording), None), size);
         }
     }
 
     #[test]
     fn size_round_trips_through_its_name() {
-        for size in Size::ALL {
-            assert_eq!(Size::from_name(size.name()), Some(size));
+        for size in WorldSize::ALL {
+            assert_eq!(WorldSize::from_name(size.name()), Some(size));
         }
-        assert_eq!(Size::from_name("huge"), None);
+        assert_eq!(WorldSize::from_name("huge"), None);
     }
 }

@@ -7,19 +7,19 @@
 
 use core::fmt::{self, Write as _};
 
-use verdict_core::io::Lane;
+use verdict_core::io::IoQueue;
 
-use super::queue::Happening;
-use super::{Phase, World};
-use crate::choices::{Choice, Label, Recording, Source};
+use super::queue::ScheduledEvent;
+use super::{RunPhase, World};
+use crate::choices::{Choice, ChoiceLog, ChoiceSource, Label};
 use crate::trace::{hash_bytes, mix};
 
 /// A FIFO channel: the events in one channel are delivered in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Channel {
+pub(super) enum EventChannel {
     ToBroker(u64),
     ToClient(u64),
-    Disk(usize, Lane),
+    Disk(usize, IoQueue),
     Job(usize, u64),
     Client(u16),
     Timer(usize),
@@ -29,46 +29,47 @@ pub(super) enum Channel {
 
 /// An event that can be delivered next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Next {
+pub(crate) struct EnabledEvent {
     slot: usize,
     at_us: u64,
-    channel: Channel,
+    channel: EventChannel,
     /// Whether the event is an input to a running broker, which can crash while handling it.
-    pub(crate) is_brokers: bool,
+    pub(crate) is_broker_input: bool,
 }
 
-fn channel(happening: &Happening, is_due: bool) -> Channel {
-    match happening {
-        Happening::Arrive { conn, .. } | Happening::ConnClosed { conn } => {
-            Channel::ToBroker(conn.0)
+fn channel(event: &ScheduledEvent, is_due: bool) -> EventChannel {
+    match event {
+        ScheduledEvent::RequestArrives { conn, .. } | ScheduledEvent::ConnClosed { conn } => {
+            EventChannel::ToBroker(conn.0)
         }
-        Happening::Answer { conn, .. } | Happening::Cut { conn, .. } => Channel::ToClient(conn.0),
-        Happening::FileDone { broker, lane, .. } => Channel::Disk(*broker, *lane),
-        Happening::JobDone { broker, ticket, .. } => Channel::Job(*broker, ticket.0),
-        Happening::Wake { client } if is_due => Channel::Client(*client),
-        Happening::Tick { broker, .. } if is_due => Channel::Timer(*broker),
-        _ => Channel::Later,
+        ScheduledEvent::ResponseArrives { conn, .. }
+        | ScheduledEvent::ClientDisconnected { conn, .. } => EventChannel::ToClient(conn.0),
+        ScheduledEvent::FileDone { broker, lane, .. } => EventChannel::Disk(*broker, *lane),
+        ScheduledEvent::JobDone { broker, ticket, .. } => EventChannel::Job(*broker, ticket.0),
+        ScheduledEvent::Wake { client } if is_due => EventChannel::Client(*client),
+        ScheduledEvent::Tick { broker, .. } if is_due => EventChannel::Timer(*broker),
+        _ => EventChannel::Later,
     }
 }
 
 /// The point at which a broker crashes while handling its next input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Death {
+pub(crate) struct CrashPoint {
     /// The number of outputs before the crash.
     pub(crate) outputs: u32,
     /// Whether this is a power loss, which discards unsynced data, or only a process crash.
-    pub(crate) is_power: bool,
+    pub(crate) is_power_loss: bool,
 }
 
-impl Death {
+impl CrashPoint {
     /// Returns the choices that cause this crash.
-    fn choices(self) -> Source {
-        let mut recording = Recording::default();
+    fn choices(self) -> ChoiceSource {
+        let mut recording = ChoiceLog::default();
         let mut pick = |label, n, picked| recording.push((label, 0), Choice { n, picked });
         pick(Label::Crash, 2, 1);
         pick(Label::CrashOutput, 8, self.outputs);
-        pick(Label::Death, 4, if self.is_power { 0 } else { 3 });
-        Source::recorded(&recording)
+        pick(Label::Death, 4, if self.is_power_loss { 0 } else { 3 });
+        ChoiceSource::recorded(&recording)
     }
 }
 
@@ -76,134 +77,135 @@ impl World {
     /// Runs in the default order until the work phase starts.
     pub(crate) fn begin(&mut self) {
         self.start();
-        while self.phase == Phase::Create && self.step() {}
+        while self.phase == RunPhase::Create && self.step() {}
     }
 
     /// Returns whether the run is in the work phase. Later phases use the default order.
     pub(crate) fn is_working(&self) -> bool {
-        self.phase == Phase::Work
+        self.phase == RunPhase::Work
     }
 
     /// Runs to the end in the default order.
     pub(crate) fn finish(&mut self) {
         while self.is_working()
-            && let Some(&next) = self.nexts().first()
+            && let Some(&next) = self.enabled_events().first()
         {
-            self.take(next, None);
+            self.deliver(next, None);
         }
         while self.step() {}
-        self.look_at_bystanders();
+        self.check_unknown_dirs();
     }
 
     /// Returns the events that can be delivered next, with the default one first. Empty if no event
     /// is left.
-    pub(crate) fn nexts(&self) -> Vec<Next> {
+    pub(crate) fn enabled_events(&self) -> Vec<EnabledEvent> {
         let now_us = self.env.now_us;
         let mut taken = Vec::new();
-        let mut nexts = Vec::new();
+        let mut enabled = Vec::new();
         let (mut late, mut later) = (Vec::new(), None);
-        for (slot, at_us, happening) in self.env.queue.pending() {
-            let channel = channel(happening, at_us <= now_us);
-            let is_brokers = self.is_for_a_broker(happening);
-            let next = Next { slot, at_us, channel, is_brokers };
-            if channel == Channel::Later {
+        for (slot, at_us, event) in self.env.queue.pending() {
+            let channel = channel(event, at_us <= now_us);
+            let is_broker_input = self.is_for_a_broker(event);
+            let next = EnabledEvent { slot, at_us, channel, is_broker_input };
+            if channel == EventChannel::Later {
                 later = later.or(Some(next));
             } else if !taken.contains(&channel) {
                 taken.push(channel);
-                let held_up = self.late.contains(&channel);
-                if held_up { &mut late } else { &mut nexts }.push(next);
+                let is_delayed = self.delayed_channels.contains(&channel);
+                if is_delayed { &mut late } else { &mut enabled }.push(next);
             }
         }
         for others in [late, later.into_iter().collect()] {
-            if nexts.is_empty() {
-                nexts = others;
+            if enabled.is_empty() {
+                enabled = others;
             }
         }
-        nexts
+        enabled
     }
 
     /// Delays an event, and the rest of its channel, until nothing else is in flight. Returns
     /// `false` if that does not change the order.
-    pub(crate) fn hold_up(&mut self, next: Next) -> bool {
-        let is_other = next.channel != Channel::Later && !self.late.contains(&next.channel);
+    pub(crate) fn delay_channel(&mut self, next: EnabledEvent) -> bool {
+        let is_other =
+            next.channel != EventChannel::Later && !self.delayed_channels.contains(&next.channel);
         if is_other {
-            self.late.push(next.channel);
-            self.late.sort_unstable();
+            self.delayed_channels.push(next.channel);
+            self.delayed_channels.sort_unstable();
         }
         is_other
     }
 
-    fn is_for_a_broker(&self, happening: &Happening) -> bool {
-        let lives = |broker: usize| self.brokers[broker].node.is_some();
-        match happening {
-            Happening::Arrive { conn, .. } => lives(self.env.broker_of(*conn)),
-            Happening::Tick { broker, .. }
-            | Happening::FileDone { broker, .. }
-            | Happening::JobDone { broker, .. } => lives(*broker),
+    fn is_for_a_broker(&self, event: &ScheduledEvent) -> bool {
+        let is_running = |broker: usize| self.brokers[broker].node.is_some();
+        match event {
+            ScheduledEvent::RequestArrives { conn, .. } => is_running(self.env.broker_of(*conn)),
+            ScheduledEvent::Tick { broker, .. }
+            | ScheduledEvent::FileDone { broker, .. }
+            | ScheduledEvent::JobDone { broker, .. } => is_running(*broker),
             _ => false,
         }
     }
 
     /// Delivers an event, and optionally crashes the broker that handles it.
-    pub(crate) fn take(&mut self, next: Next, death: Option<Death>) {
+    pub(crate) fn deliver(&mut self, next: EnabledEvent, crash: Option<CrashPoint>) {
         // Nothing else was in flight.
-        if self.late.contains(&next.channel) {
-            self.late.clear();
+        if self.delayed_channels.contains(&next.channel) {
+            self.delayed_channels.clear();
         }
-        let happening = self.env.queue.remove(next.slot);
+        let event = self.env.queue.remove(next.slot);
         // Events in flight take no time.
-        if next.channel == Channel::Later {
+        if next.channel == EventChannel::Later {
             self.env.now_us = self.env.now_us.max(next.at_us);
         }
-        if let Some(death) = death {
-            self.env.choices = death.choices();
+        if let Some(crash) = crash {
+            self.env.choices = crash.choices();
         }
-        self.happen(happening);
-        self.env.choices = Source::dull();
+        self.dispatch(event);
+        self.env.choices = ChoiceSource::all_default();
         self.advance();
-        self.brokers.iter_mut().for_each(|broker| broker.disk.take_no_time());
+        self.brokers.iter_mut().for_each(|broker| broker.disk.reset_queue_times());
     }
 
     /// Returns a hash of all state that determines the rest of the run: the brokers and their
     /// disks, the clients, the events in flight, and each client's history. The order of events
     /// across different clients is excluded.
-    pub(crate) fn state(&self) -> u64 {
-        let mut hash = Hash(self.env.now_us);
+    pub(crate) fn state_hash(&self) -> u64 {
+        let mut hash = StateHasher(self.env.now_us);
         for broker in &self.brokers {
-            hash.0 = mix(hash.0, broker.disk.state());
-            hash.take(format_args!("{:?}{}", broker.node, broker.life));
+            hash.0 = mix(hash.0, broker.disk.state_hash());
+            hash.update(format_args!("{:?}{}", broker.node, broker.incarnation));
         }
-        hash.take(format_args!("{:?}{:?}", self.clients, self.late));
+        hash.update(format_args!("{:?}{:?}", self.clients, self.delayed_channels));
         let now_us = self.env.now_us;
-        let mut pending: Vec<(Channel, u64, String)> = Vec::new();
-        for (_, at_us, happening) in self.env.queue.pending() {
-            let channel = channel(happening, at_us <= now_us);
-            let at_us = if channel == Channel::Later { at_us } else { 0 };
-            pending.push((channel, at_us, format!("{happening:?}")));
+        let mut pending: Vec<(EventChannel, u64, String)> = Vec::new();
+        for (_, at_us, event) in self.env.queue.pending() {
+            let channel = channel(event, at_us <= now_us);
+            let at_us = if channel == EventChannel::Later { at_us } else { 0 };
+            pending.push((channel, at_us, format!("{event:?}")));
         }
         // Keep the order within each channel and ignore the order across channels.
         pending.sort_by_key(|(channel, at_us, _)| (*channel, *at_us));
-        hash.take(format_args!("{pending:?}"));
+        hash.update(format_args!("{pending:?}"));
         for client in 0..self.clients.len() {
             let entries = &self.env.history.entries;
             let seen = entries.iter().filter(|entry| usize::from(entry.client) == client);
-            seen.for_each(|entry| hash.take(format_args!("{:?}", entry.event)));
+            seen.for_each(|entry| hash.update(format_args!("{:?}", entry.event)));
         }
         hash.0
     }
 }
 
 /// Hashes formatted text without allocating it.
-struct Hash(u64);
+struct StateHasher(u64);
 
-impl Hash {
-    fn take(&mut self, text: fmt::Arguments<'_>) {
+impl StateHasher {
+    fn update(&mut self, text: fmt::Arguments<'_>) {
         // `write_str` never fails.
         self.write_fmt(text).unwrap_or(());
     }
 }
 
-impl fmt::Write for Hash {
+impl fmt::Write for StateHasher {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         self.0 = mix(self.0, hash_bytes(text.as_bytes()));
         Ok(())

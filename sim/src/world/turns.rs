@@ -14,12 +14,12 @@ use crate::marks;
 
 /// The turns of a node that can lose power.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Turns {
+pub(super) struct TurnTracker {
     /// The incarnation, last turn id and creation time of each group of turns that is not yet
     /// durable.
-    made: Vec<(u32, u64, u64)>,
+    created: Vec<(u32, u64, u64)>,
     /// The latest incarnation whose recovery result has been processed.
-    known_life: u32,
+    known_incarnation: u32,
     /// The last turn id at the previous check. After a restart, ids continue above all those that
     /// recovery read.
     last: u64,
@@ -34,7 +34,7 @@ pub(super) struct Turns {
     lost_us: Option<u64>,
 }
 
-impl Turns {
+impl TurnTracker {
     /// Records a power loss.
     pub(super) const fn lose_power(&mut self, now_us: u64) {
         self.lost_us = Some(now_us);
@@ -52,23 +52,24 @@ impl Turns {
     }
 
     /// Ignores the checkpoint marks that a shadow node has hit.
-    pub(super) fn look_away(&mut self) {
+    pub(super) fn ignore_shadow_checkpoints(&mut self) {
         self.checkpoints = marks::count(Mark::CheckpointDone);
     }
 
     /// Updates the state after the node handled an input. Returns a `PowerLost` event once recovery
     /// has determined what a power loss discarded.
-    pub(super) fn look(&mut self, life: u32, now_us: u64, node: &Node) -> Option<Event> {
-        let (TurnId(made), TurnId(persisted)) = node.view().turns();
-        if made == 0 {
+    pub(super) fn observe(&mut self, incarnation: u32, now_us: u64, node: &Node) -> Option<Event> {
+        let (TurnId(created), TurnId(persisted)) = node.view().turns();
+        if created == 0 {
             return None;
         }
         // The node reports no turns until recovery has found the last valid one, and persists no
         // new turn before its first checkpoint.
-        let found = core::mem::replace(&mut self.known_life, life) != life;
-        let lost = if found { self.found(life, persisted) } else { None };
-        if found {
-            self.last = made;
+        let just_recovered =
+            core::mem::replace(&mut self.known_incarnation, incarnation) != incarnation;
+        let lost = if just_recovered { self.on_recovered(incarnation, persisted) } else { None };
+        if just_recovered {
+            self.last = created;
         }
         let checkpoints = marks::count(Mark::CheckpointDone);
         if core::mem::replace(&mut self.checkpoints, checkpoints) != checkpoints {
@@ -77,19 +78,19 @@ impl Turns {
             self.durable = self.durable.max(self.before_checkpoint);
             self.before_checkpoint = persisted;
             let durable = self.durable;
-            self.made.retain(|&(_, turn, _)| turn > durable);
+            self.created.retain(|&(_, turn, _)| turn > durable);
         }
-        if core::mem::replace(&mut self.last, made) < made {
-            self.made.push((life, made, now_us));
+        if core::mem::replace(&mut self.last, created) < created {
+            self.created.push((incarnation, created, now_us));
         }
         lost
     }
 
     /// Records that recovery found all turns up to `through`.
-    fn found(&mut self, life: u32, through: u64) -> Option<Event> {
-        let first = self.made.iter().find(|&&(of, turn, _)| of < life && turn > through);
+    fn on_recovered(&mut self, incarnation: u32, through: u64) -> Option<Event> {
+        let first = self.created.iter().find(|&&(of, turn, _)| of < incarnation && turn > through);
         let since_us = first.map(|&(_, _, at_us)| at_us);
-        self.made.retain(|&(_, turn, _)| turn <= through);
+        self.created.retain(|&(_, turn, _)| turn <= through);
         self.before_checkpoint = through;
         let lost_us = self.lost_us.take()?;
         let keeps_durable = through >= self.durable;

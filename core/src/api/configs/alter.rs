@@ -18,53 +18,53 @@ use kacrab_protocol::generated::{
 };
 
 use super::{
-    BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, Refused, TOPIC, check_broker, client_metrics,
-    each, loggers, unsupported,
+    BROKER, BROKER_LOGGER, CLIENT_METRICS, ConfigResourceError, GROUP, TOPIC, check_broker,
+    client_metrics, loggers, map_resources, unsupported,
 };
-use crate::api::after_change::AfterChange;
+use crate::api::after_change::MetadataWaiter;
 use crate::api::changes;
-use crate::api::clients::Broker;
-use crate::api::context::Context;
+use crate::api::clients::ApiBroker;
+use crate::api::context::RequestContext;
 use crate::error::ErrorCode;
-use crate::meta::{AlterOp, AlterOpKind, check_topic_name};
+use crate::meta::{AlterConfigOp, AlterConfigOpType, check_topic_name};
 use crate::wire::{Request, Response};
 
 /// The records for one resource's change, or the error that rejects it.
-type Planned = Result<Vec<Bytes>, Refused>;
+type PlannedConfigChange = Result<Vec<Bytes>, ConfigResourceError>;
 
 /// Returns a resource's error code and message, given the outcome of the metadata write.
-fn told(planned: &Planned, end: ErrorCode) -> (i16, Option<KafkaString>) {
+fn error_fields(planned: &PlannedConfigChange, outcome: ErrorCode) -> (i16, Option<KafkaString>) {
     match planned {
-        Ok(_) if end == ErrorCode::PolicyViolation => {
+        Ok(_) if outcome == ErrorCode::PolicyViolation => {
             let message = "Unable to perform excessively large batch operation.";
-            (end.code(), Some(KafkaString::from_static(message)))
+            (outcome.code(), Some(KafkaString::from_static(message)))
         }
-        Ok(_) => (end.code(), None),
-        Err(refused) => (refused.code.code(), Some(KafkaString::from(refused.message.clone()))),
+        Ok(_) => (outcome.code(), None),
+        Err(error) => (error.code.code(), Some(KafkaString::from(error.message.clone()))),
     }
 }
 
 pub(crate) fn incremental_alter(
-    broker: &mut Broker,
-    context: Context,
+    broker: &mut ApiBroker,
+    context: RequestContext,
     request: IncrementalAlterConfigsRequestData,
 ) {
     if broker.is_changing() {
         let request = Request::IncrementalAlterConfigs(request);
-        let later = AfterChange::change(context, request);
-        return broker.clients.purgatory.after_change.push(later);
+        let waiter = MetadataWaiter::resume_after_change(context, request);
+        return broker.clients.purgatory.metadata_waiters.push(waiter);
     }
-    let planned = each(
+    let planned = map_resources(
         &request.resources,
         |one| (one.resource_type, &one.resource_name),
-        |one| plan_steps(broker, one),
+        |one| plan_incremental(broker, one),
     );
     if !request.validate_only {
         set_loggers(broker, &request, &planned);
     }
-    let answer = |end: ErrorCode| {
+    let make_response = |outcome: ErrorCode| {
         let responses = request.resources.iter().zip(&planned).map(|(one, planned)| {
-            let (error_code, error_message) = told(planned, end);
+            let (error_code, error_message) = error_fields(planned, outcome);
             incremental_alter_configs_response::AlterConfigsResourceResponse {
                 error_code,
                 error_message,
@@ -77,22 +77,26 @@ pub(crate) fn incremental_alter(
         let data = IncrementalAlterConfigsResponseData { responses, ..Default::default() };
         Response::IncrementalAlterConfigs(data)
     };
-    append(broker, context, request.validate_only, &planned, answer);
+    append(broker, context, request.validate_only, &planned, make_response);
 }
 
-pub(crate) fn alter(broker: &mut Broker, context: Context, request: AlterConfigsRequestData) {
+pub(crate) fn alter(
+    broker: &mut ApiBroker,
+    context: RequestContext,
+    request: AlterConfigsRequestData,
+) {
     if broker.is_changing() {
-        let later = AfterChange::change(context, Request::AlterConfigs(request));
-        return broker.clients.purgatory.after_change.push(later);
+        let waiter = MetadataWaiter::resume_after_change(context, Request::AlterConfigs(request));
+        return broker.clients.purgatory.metadata_waiters.push(waiter);
     }
-    let planned = each(
+    let planned = map_resources(
         &request.resources,
         |one| (one.resource_type, &one.resource_name),
-        |one| plan_full(broker, one),
+        |one| plan_replace(broker, one),
     );
-    let answer = |end: ErrorCode| {
+    let make_response = |outcome: ErrorCode| {
         let responses = request.resources.iter().zip(&planned).map(|(one, planned)| {
-            let (error_code, error_message) = told(planned, end);
+            let (error_code, error_message) = error_fields(planned, outcome);
             alter_configs_response::AlterConfigsResourceResponse {
                 error_code,
                 error_message,
@@ -104,29 +108,29 @@ pub(crate) fn alter(broker: &mut Broker, context: Context, request: AlterConfigs
         let responses = responses.collect();
         Response::AlterConfigs(AlterConfigsResponseData { responses, ..Default::default() })
     };
-    append(broker, context, request.validate_only, &planned, answer);
+    append(broker, context, request.validate_only, &planned, make_response);
 }
 
 fn append(
-    broker: &mut Broker,
-    context: Context,
+    broker: &mut ApiBroker,
+    context: RequestContext,
     validate_only: bool,
-    planned: &[Planned],
-    answer: impl Fn(ErrorCode) -> Response,
+    planned: &[PlannedConfigChange],
+    make_response: impl Fn(ErrorCode) -> Response,
 ) {
     let records = planned.iter().flatten().flatten().cloned();
     let records: Vec<Bytes> = if validate_only { Vec::new() } else { records.collect() };
-    changes::append_all(broker, context, records, answer);
+    changes::append_all(broker, context, records, make_response);
 }
 
 /// Applies the requested logger levels. They are kept in memory and no record is written.
 fn set_loggers(
-    broker: &mut Broker,
+    broker: &mut ApiBroker,
     request: &IncrementalAlterConfigsRequestData,
-    planned: &[Planned],
+    planned: &[PlannedConfigChange],
 ) {
-    let taken = request.resources.iter().zip(planned).filter(|(_, planned)| planned.is_ok());
-    for (one, _) in taken.filter(|(one, _)| one.resource_type == BROKER_LOGGER) {
+    let results = request.resources.iter().zip(planned).filter(|(_, planned)| planned.is_ok());
+    for (one, _) in results.filter(|(one, _)| one.resource_type == BROKER_LOGGER) {
         if let Ok(levels) = loggers::plan(broker, one) {
             broker.clients.log_levels = levels;
         }
@@ -134,66 +138,78 @@ fn set_loggers(
 }
 
 /// Rejects null values and duplicate keys in a resource's configs.
-fn check_names<'a>(entries: impl Iterator<Item = (&'a KafkaString, bool)>) -> Result<(), Refused> {
-    let (mut seen, mut nulls, mut doubled) = (BTreeSet::new(), Vec::new(), false);
+fn check_names<'a>(
+    entries: impl Iterator<Item = (&'a KafkaString, bool)>,
+) -> Result<(), ConfigResourceError> {
+    let (mut seen, mut nulls, mut has_duplicates) = (BTreeSet::new(), Vec::new(), false);
     for (name, has_value) in entries {
-        doubled |= !seen.insert(name.as_str());
+        has_duplicates |= !seen.insert(name.as_str());
         if !has_value {
             nulls.push(name.as_str());
         }
     }
     if !nulls.is_empty() {
-        return Err(Refused::request(alloc::format!(
+        return Err(ConfigResourceError::invalid_request(alloc::format!(
             "Null value not supported for : {}",
             nulls.join(",")
         )));
     }
-    if doubled {
-        return Err(Refused::request("Error due to duplicate config keys"));
+    if has_duplicates {
+        return Err(ConfigResourceError::invalid_request("Error due to duplicate config keys"));
     }
     Ok(())
 }
 
 /// Validates a topic name before the topic is looked up.
-fn check_topic(name: &str) -> Result<(), Refused> {
+fn check_topic(name: &str) -> Result<(), ConfigResourceError> {
     if name.is_empty() {
-        return Err(Refused::request("Default topic resources are not allowed."));
+        return Err(ConfigResourceError::invalid_request(
+            "Default topic resources are not allowed.",
+        ));
     }
     Ok(check_topic_name(name)?)
 }
 
 /// Validates a dynamic broker config change. `set` holds the changed values and `after` the
 /// resulting configs. An empty `name` means the cluster-wide default.
-fn check_taken(
-    broker: &Broker,
+fn check_broker_change(
+    broker: &ApiBroker,
     name: &str,
     set: &BTreeMap<Arc<str>, Arc<str>>,
     after: &BTreeMap<Arc<str>, Arc<str>>,
-) -> Result<(), Refused> {
-    broker.check_dynamic(name.is_empty(), set, after).map_err(Refused::request)?;
+) -> Result<(), ConfigResourceError> {
+    broker
+        .check_dynamic(name.is_empty(), set, after)
+        .map_err(ConfigResourceError::invalid_request)?;
     if !name.is_empty() && set.contains_key("min.insync.replicas") {
         let message = "Broker-level min.insync.replicas cannot be altered while ELR is enabled.";
-        return Err(Refused { code: ErrorCode::InvalidConfig, message: message.into() });
+        return Err(ConfigResourceError {
+            code: ErrorCode::InvalidConfig,
+            message: message.into(),
+        });
     }
     Ok(())
 }
 
-fn check_group(name: &str) -> Result<(), Refused> {
+fn check_group(name: &str) -> Result<(), ConfigResourceError> {
     if name.is_empty() {
-        return Err(Refused::request("Default group resources are not allowed."));
+        return Err(ConfigResourceError::invalid_request(
+            "Default group resources are not allowed.",
+        ));
     }
     Ok(())
 }
 
-fn plan_steps(
-    broker: &Broker,
+fn plan_incremental(
+    broker: &ApiBroker,
     resource: &step::AlterConfigsResource,
-) -> Result<Vec<Bytes>, Refused> {
+) -> Result<Vec<Bytes>, ConfigResourceError> {
     check_names(resource.configs.iter().map(|one| {
         // Only DELETE may have a null value.
         (&one.name, one.value.is_some() || one.config_operation == 1)
     }))?;
-    let ops: Vec<AlterOp> = resource.configs.iter().map(op).collect::<Result<_, _>>()?;
+    let ops: Vec<AlterConfigOp> =
+        resource.configs.iter().map(parse_op).collect::<Result<_, _>>()?;
     let name = resource.resource_name.as_str();
     match resource.resource_type {
         TOPIC => {
@@ -206,7 +222,7 @@ fn plan_steps(
             let is_set = |name: &str| ops.iter().any(|op| op.name == name);
             let set = after.iter().filter(|(name, _)| is_set(name));
             let set = set.map(|(name, value)| (name.clone(), value.clone())).collect();
-            check_taken(broker, name, &set, &after)?;
+            check_broker_change(broker, name, &set, &after)?;
             Ok(records)
         }
         BROKER_LOGGER => loggers::plan(broker, resource).map(|_| Vec::new()),
@@ -224,26 +240,26 @@ fn plan_steps(
     }
 }
 
-fn op(config: &step::AlterableConfig) -> Result<AlterOp, Refused> {
+fn parse_op(config: &step::AlterableConfig) -> Result<AlterConfigOp, ConfigResourceError> {
     let kind = match config.config_operation {
-        0 => AlterOpKind::Set,
-        1 => AlterOpKind::Delete,
-        2 => AlterOpKind::Append,
-        3 => AlterOpKind::Subtract,
+        0 => AlterConfigOpType::Set,
+        1 => AlterConfigOpType::Delete,
+        2 => AlterConfigOpType::Append,
+        3 => AlterConfigOpType::Subtract,
         other => {
             let message = alloc::format!("Unknown operation type id {other}");
-            return Err(Refused::request(message));
+            return Err(ConfigResourceError::invalid_request(message));
         }
     };
     let value = config.value.as_ref().map(|value| String::from(value.as_str()));
     let name = String::from(config.name.as_str());
-    Ok(AlterOp { name, kind, value: value.unwrap_or_default() })
+    Ok(AlterConfigOp { name, kind, value: value.unwrap_or_default() })
 }
 
-fn plan_full(
-    broker: &Broker,
+fn plan_replace(
+    broker: &ApiBroker,
     resource: &full::AlterConfigsResource,
-) -> Result<Vec<Bytes>, Refused> {
+) -> Result<Vec<Bytes>, ConfigResourceError> {
     check_names(resource.configs.iter().map(|one| (&one.name, one.value.is_some())))?;
     let text = |text: &KafkaString| String::from(text.as_str());
     let values: Vec<(String, String)> = resource
@@ -260,7 +276,7 @@ fn plan_full(
         BROKER => {
             check_broker(broker, name)?;
             let (records, after) = broker.meta.plan_replace_broker(name, &values);
-            check_taken(broker, name, &after, &after)?;
+            check_broker_change(broker, name, &after, &after)?;
             Ok(records)
         }
         CLIENT_METRICS => {

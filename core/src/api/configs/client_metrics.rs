@@ -10,15 +10,15 @@ use kacrab_protocol::generated::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsSynonym,
 };
 
-use super::Refused;
-use crate::api::clients::Broker;
+use super::ConfigResourceError;
+use crate::api::clients::ApiBroker;
 use crate::error::ErrorCode;
-use crate::pattern::whole_match;
+use crate::pattern::compile_full_match;
 
 const INTERVAL: &str = "interval.ms";
 const MATCH: &str = "match";
 /// Each config's name, default, `ConfigDef.Type` and documentation.
-const SETTINGS: [(&str, &str, i8, &str); 3] = [
+const CONFIGS: [(&str, &str, i8, &str); 3] = [
     (INTERVAL, "300000", 3, "The interval at which clients push metrics, in ms."),
     (
         MATCH,
@@ -30,7 +30,7 @@ const SETTINGS: [(&str, &str, i8, &str); 3] = [
     ("metrics", "", 7, "The name prefixes of the metrics to collect."),
 ];
 /// The client attributes that `match` can select on.
-const KEYS: [&str; 6] = [
+const MATCH_KEYS: [&str; 6] = [
     "client_id",
     "client_instance_id",
     "client_software_name",
@@ -39,47 +39,57 @@ const KEYS: [&str; 6] = [
     "client_source_port",
 ];
 /// Kafka's `ConfigSource` codes for explicitly set values and for defaults.
-const GIVEN: i8 = 7;
-const DEFAULT: i8 = 5;
+const SOURCE_DYNAMIC: i8 = 7;
+const SOURCE_DEFAULT: i8 = 5;
 
 pub(super) fn describe(
-    broker: &Broker,
+    broker: &ApiBroker,
     name: &str,
     documentation: bool,
-) -> Result<Vec<DescribeConfigsResourceResult>, Refused> {
+) -> Result<Vec<DescribeConfigsResourceResult>, ConfigResourceError> {
     if name.is_empty() {
-        return Err(Refused::request("Client metrics subscription name must not be empty"));
+        return Err(ConfigResourceError::invalid_request(
+            "Client metrics subscription name must not be empty",
+        ));
     }
-    let told =
-        |(setting, default, config_type, doc): (&'static str, &'static str, i8, &'static str)| {
-            let given = broker.meta.subscription(name, setting);
-            let value = |value: &str| Some(KafkaString::from(alloc::string::String::from(value)));
-            let synonym = |given| DescribeConfigsSynonym {
-                name: KafkaString::from_static(setting),
-                value: value(given),
-                source: GIVEN,
-                ..Default::default()
-            };
-            DescribeConfigsResourceResult {
-                name: KafkaString::from_static(setting),
-                value: value(given.unwrap_or(default)),
-                config_source: if given.is_some() { GIVEN } else { DEFAULT },
-                synonyms: given.map(synonym).into_iter().collect(),
-                config_type,
-                documentation: documentation.then(|| KafkaString::from_static(doc)),
-                ..Default::default()
-            }
+    let describe_config = |(config_name, default, config_type, doc): (
+        &'static str,
+        &'static str,
+        i8,
+        &'static str,
+    )| {
+        let configured = broker.meta.subscription(name, config_name);
+        let value = |value: &str| Some(KafkaString::from(alloc::string::String::from(value)));
+        let synonym = |configured| DescribeConfigsSynonym {
+            name: KafkaString::from_static(config_name),
+            value: value(configured),
+            source: SOURCE_DYNAMIC,
+            ..Default::default()
         };
-    Ok(SETTINGS.into_iter().map(told).collect())
+        DescribeConfigsResourceResult {
+            name: KafkaString::from_static(config_name),
+            value: value(configured.unwrap_or(default)),
+            config_source: if configured.is_some() { SOURCE_DYNAMIC } else { SOURCE_DEFAULT },
+            synonyms: configured.map(synonym).into_iter().collect(),
+            config_type,
+            documentation: documentation.then(|| KafkaString::from_static(doc)),
+            ..Default::default()
+        }
+    };
+    Ok(CONFIGS.into_iter().map(describe_config).collect())
 }
 
-pub(super) fn check_name(name: &str) -> Result<(), Refused> {
-    if name.is_empty() { Err(Refused::request("Subscription name can't be empty")) } else { Ok(()) }
+pub(super) fn check_name(name: &str) -> Result<(), ConfigResourceError> {
+    if name.is_empty() {
+        Err(ConfigResourceError::invalid_request("Subscription name can't be empty"))
+    } else {
+        Ok(())
+    }
 }
 
 /// Validates a subscription with Kafka's rules and error messages.
-pub(super) fn check(values: &BTreeMap<Arc<str>, Arc<str>>) -> Result<(), Refused> {
-    let invalid = |message| Refused { code: ErrorCode::InvalidConfig, message };
+pub(super) fn check(values: &BTreeMap<Arc<str>, Arc<str>>) -> Result<(), ConfigResourceError> {
+    let invalid = |message| ConfigResourceError { code: ErrorCode::InvalidConfig, message };
     for (name, value) in values {
         match &**name {
             INTERVAL => {
@@ -89,7 +99,7 @@ pub(super) fn check(values: &BTreeMap<Arc<str>, Arc<str>>) -> Result<(), Refused
                     ))
                 })?;
                 if !(100..=3_600_000).contains(&ms) {
-                    return Err(Refused::request(format!(
+                    return Err(ConfigResourceError::invalid_request(format!(
                         "Invalid value {ms} for {INTERVAL}, interval must be between 100 and 3600000 \
                          (1 hour)"
                     )));
@@ -98,19 +108,20 @@ pub(super) fn check(values: &BTreeMap<Arc<str>, Arc<str>>) -> Result<(), Refused
             MATCH => {
                 let patterns = value.split(',').map(str::trim).filter(|one| !one.is_empty());
                 for one in patterns {
-                    let is_one = one.split_once('=').is_some_and(|(key, pattern)| {
-                        KEYS.contains(&key.trim()) && whole_match(pattern.trim()).is_ok()
+                    let is_valid = one.split_once('=').is_some_and(|(key, pattern)| {
+                        MATCH_KEYS.contains(&key.trim())
+                            && compile_full_match(pattern.trim()).is_ok()
                     });
-                    if !is_one {
+                    if !is_valid {
                         let message = format!("Illegal client matching pattern: {one}");
                         return Err(invalid(message));
                     }
                 }
             }
-            known if SETTINGS.iter().any(|(name, ..)| *name == known) => {}
+            known if CONFIGS.iter().any(|(name, ..)| *name == known) => {}
             unknown => {
                 let message = format!("Unknown client metrics configuration: {unknown}");
-                return Err(Refused::request(message));
+                return Err(ConfigResourceError::invalid_request(message));
             }
         }
     }

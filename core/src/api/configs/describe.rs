@@ -13,61 +13,67 @@ use kacrab_protocol::generated::describe_configs_response::{
 };
 
 use super::{
-    BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, KINDS, Refused, TOPIC, check_broker,
-    client_metrics, loggers, unsupported,
+    BROKER, BROKER_LOGGER, CLIENT_METRICS, ConfigResourceError, GROUP, RESOURCE_TYPES, TOPIC,
+    check_broker, client_metrics, loggers, unsupported,
 };
-use crate::api::clients::Broker;
-use crate::api::context::Context;
-use crate::api::refuse::refuse;
-use crate::config::OtherKind;
+use crate::api::clients::ApiBroker;
+use crate::api::context::RequestContext;
+use crate::api::refuse::reject;
+use crate::config::ConfigDefType;
 use crate::error::ErrorCode;
-use crate::meta::{Described, check_topic_name};
+use crate::meta::{DescribedConfig, check_topic_name};
 use crate::wire::{Request, Response};
 
 /// The optional fields that a request includes in addition to the values.
 #[derive(Clone, Copy)]
-struct Detail {
+struct DescribeConfigsOptions {
     synonyms: bool,
     documentation: bool,
 }
 
 /// The maximum number of duplicate resources in a request. Each duplicate is described again, so a
 /// few request bytes produce kilobytes of response.
-const REPEATS_MAX: usize = 100;
+const MAX_DUPLICATES: usize = 100;
 
 pub(crate) fn describe(
-    broker: &mut Broker,
-    context: &Context,
+    broker: &mut ApiBroker,
+    context: &RequestContext,
     request: DescribeConfigsRequestData,
 ) {
-    let has_kind = |one: &DescribeConfigsResource| KINDS.contains(&one.resource_type);
-    if !request.resources.iter().all(has_kind) || repeats(&request.resources) > REPEATS_MAX {
+    let has_kind = |one: &DescribeConfigsResource| RESOURCE_TYPES.contains(&one.resource_type);
+    if !request.resources.iter().all(has_kind)
+        || count_duplicates(&request.resources) > MAX_DUPLICATES
+    {
         let request = Request::DescribeConfigs(request);
-        return refuse(broker, context, &request, ErrorCode::InvalidRequest);
+        return reject(broker, context, &request, ErrorCode::InvalidRequest);
     }
-    let detail =
-        Detail { synonyms: request.include_synonyms, documentation: request.include_documentation };
+    let options = DescribeConfigsOptions {
+        synonyms: request.include_synonyms,
+        documentation: request.include_documentation,
+    };
     let results = request.resources.iter().map(|one| {
         let name = one.resource_name.as_str();
         match one.resource_type {
-            BROKER_LOGGER => return in_words(one, loggers::describe(broker, name), detail),
+            BROKER_LOGGER => {
+                return result_from_entries(one, loggers::describe(broker, name), options);
+            }
             CLIENT_METRICS => {
-                let found = client_metrics::describe(broker, name, detail.documentation);
-                return in_words(one, found, detail);
+                let found = client_metrics::describe(broker, name, options.documentation);
+                return result_from_entries(one, found, options);
             }
             _ => {}
         }
         let found = match one.resource_type {
-            TOPIC => of_topic(broker, name),
-            BROKER => of_broker(broker, name),
-            GROUP => of_group(broker, name),
+            TOPIC => topic_configs(broker, name),
+            BROKER => broker_configs(broker, name),
+            GROUP => group_configs(broker, name),
             other => Err(unsupported(other)),
         };
-        let mut told = resource(one, found, detail);
-        if one.resource_type == BROKER && told.error_code == 0 {
-            told.configs.extend(unlisted(broker, one, detail));
+        let mut result = resource_result(one, found, options);
+        if one.resource_type == BROKER && result.error_code == 0 {
+            result.configs.extend(listener_configs(broker, one, options));
         }
-        told
+        result
     });
     let results = results.collect();
     let data = DescribeConfigsResponseData { results, ..Default::default() };
@@ -75,34 +81,34 @@ pub(crate) fn describe(
 }
 
 /// Counts the duplicate resources. Broker ids are compared as numbers.
-fn repeats(resources: &[DescribeConfigsResource]) -> usize {
+fn count_duplicates(resources: &[DescribeConfigsResource]) -> usize {
     let key = |one: &DescribeConfigsResource| {
         let name = String::from(one.resource_name.as_str());
         let number = name.parse::<i32>().ok().filter(|_| one.resource_type == BROKER);
         (one.resource_type, number.map_or(name, |number| number.to_string()))
     };
-    let different: BTreeSet<_> = resources.iter().map(key).collect();
-    resources.len() - different.len()
+    let distinct: BTreeSet<_> = resources.iter().map(key).collect();
+    resources.len() - distinct.len()
 }
 
-fn resource(
-    asked: &DescribeConfigsResource,
-    found: Result<Vec<Described>, Refused>,
-    detail: Detail,
+fn resource_result(
+    requested: &DescribeConfigsResource,
+    found: Result<Vec<DescribedConfig>, ConfigResourceError>,
+    options: DescribeConfigsOptions,
 ) -> DescribeConfigsResult {
     let (configs, code, message) = match found {
         Ok(configs) => (configs, ErrorCode::None, Some(KafkaString::default())),
-        Err(refused) => (Vec::new(), refused.code, Some(KafkaString::from(refused.message))),
+        Err(error) => (Vec::new(), error.code, Some(KafkaString::from(error.message))),
     };
     DescribeConfigsResult {
         error_code: code.code(),
         error_message: message,
-        resource_type: asked.resource_type,
-        resource_name: asked.resource_name.clone(),
+        resource_type: requested.resource_type,
+        resource_name: requested.resource_name.clone(),
         configs: configs
             .into_iter()
-            .filter(|one| is_asked_for(asked, one.name))
-            .map(|one| entry(one, detail))
+            .filter(|one| is_requested(requested, one.name))
+            .map(|one| entry(one, options))
             .collect(),
         ..Default::default()
     }
@@ -110,38 +116,38 @@ fn resource(
 
 /// Returns whether the request selects the config `name`. A null or empty key list selects all
 /// configs.
-fn is_asked_for(asked: &DescribeConfigsResource, name: &str) -> bool {
-    let names = asked.configuration_keys.as_ref().filter(|names| !names.is_empty());
+fn is_requested(requested: &DescribeConfigsResource, name: &str) -> bool {
+    let names = requested.configuration_keys.as_ref().filter(|names| !names.is_empty());
     names.is_none_or(|names| names.iter().any(|one| one.as_str() == name))
 }
 
 /// Builds the result for a resource whose configs are not in the config tables: broker loggers and
 /// client metrics.
-fn in_words(
-    asked: &DescribeConfigsResource,
-    found: Result<Vec<DescribeConfigsResourceResult>, Refused>,
-    detail: Detail,
+fn result_from_entries(
+    requested: &DescribeConfigsResource,
+    found: Result<Vec<DescribeConfigsResourceResult>, ConfigResourceError>,
+    options: DescribeConfigsOptions,
 ) -> DescribeConfigsResult {
-    let (mut configs, refused) = match found {
+    let (mut configs, error) = match found {
         Ok(configs) => (configs, Ok(Vec::new())),
-        Err(refused) => (Vec::new(), Err(refused)),
+        Err(error) => (Vec::new(), Err(error)),
     };
-    configs.retain(|one| is_asked_for(asked, one.name.as_str()));
-    if !detail.synonyms {
+    configs.retain(|one| is_requested(requested, one.name.as_str()));
+    if !options.synonyms {
         configs.iter_mut().for_each(|one| one.synonyms.clear());
     }
-    DescribeConfigsResult { configs, ..resource(asked, refused, detail) }
+    DescribeConfigsResult { configs, ..resource_result(requested, error, options) }
 }
 
 /// Returns the broker's per-listener configs.
-fn unlisted(
-    broker: &Broker,
-    asked: &DescribeConfigsResource,
-    detail: Detail,
+fn listener_configs(
+    broker: &ApiBroker,
+    requested: &DescribeConfigsResource,
+    options: DescribeConfigsOptions,
 ) -> impl Iterator<Item = DescribeConfigsResourceResult> {
-    let all = broker.meta.describe_unlisted(asked.resource_name.is_empty());
-    all.filter(|one| is_asked_for(asked, one.name)).map(move |one| {
-        let is_sensitive = one.type_id == OtherKind::Password as i8;
+    let all = broker.meta.describe_unlisted(requested.resource_name.is_empty());
+    all.filter(|one| is_requested(requested, one.name)).map(move |one| {
+        let is_sensitive = one.type_id == ConfigDefType::Password as i8;
         let value = (!is_sensitive).then(|| KafkaString::from(String::from(one.value)));
         let own = DescribeConfigsSynonym {
             name: KafkaString::from(String::from(one.name)),
@@ -155,45 +161,57 @@ fn unlisted(
             read_only: true,
             config_source: one.source as i8,
             is_sensitive,
-            synonyms: if detail.synonyms { alloc::vec![own] } else { Vec::new() },
+            synonyms: if options.synonyms { alloc::vec![own] } else { Vec::new() },
             config_type: one.type_id,
             ..Default::default()
         }
     })
 }
 
-fn of_topic(broker: &Broker, name: &str) -> Result<Vec<Described>, Refused> {
+fn topic_configs(
+    broker: &ApiBroker,
+    name: &str,
+) -> Result<Vec<DescribedConfig>, ConfigResourceError> {
     check_topic_name(name)?;
-    let topic = broker.meta.topic(name).ok_or_else(|| Refused {
+    let topic = broker.meta.topic(name).ok_or_else(|| ConfigResourceError {
         code: ErrorCode::UnknownTopicOrPartition,
         message: String::new(),
     })?;
     Ok(broker.meta.describe_topic(topic).collect())
 }
 
-fn of_broker(broker: &Broker, name: &str) -> Result<Vec<Described>, Refused> {
+fn broker_configs(
+    broker: &ApiBroker,
+    name: &str,
+) -> Result<Vec<DescribedConfig>, ConfigResourceError> {
     check_broker(broker, name)?;
     Ok(if name.is_empty() {
         broker.meta.describe_cluster_defaults().collect()
     } else {
-        broker.meta.describe_broker(&broker.config.true_others()).collect()
+        broker.meta.describe_broker(&broker.config.actual_describe_only_values()).collect()
     })
 }
 
-fn of_group(broker: &Broker, name: &str) -> Result<Vec<Described>, Refused> {
+fn group_configs(
+    broker: &ApiBroker,
+    name: &str,
+) -> Result<Vec<DescribedConfig>, ConfigResourceError> {
     if name.is_empty() {
-        return Err(Refused::request("Group name must not be empty"));
+        return Err(ConfigResourceError::invalid_request("Group name must not be empty"));
     }
     Ok(broker.meta.describe_group(name).collect())
 }
 
-fn entry(config: Described, detail: Detail) -> DescribeConfigsResourceResult {
-    let synonyms = if detail.synonyms { config.synonyms } else { Vec::new() };
-    let is_sensitive = config.type_id == OtherKind::Password as i8;
-    let told = |value: String| (!is_sensitive).then(|| KafkaString::from(value));
+fn entry(
+    config: DescribedConfig,
+    options: DescribeConfigsOptions,
+) -> DescribeConfigsResourceResult {
+    let synonyms = if options.synonyms { config.synonyms } else { Vec::new() };
+    let is_sensitive = config.type_id == ConfigDefType::Password as i8;
+    let result = |value: String| (!is_sensitive).then(|| KafkaString::from(value));
     DescribeConfigsResourceResult {
         name: KafkaString::from_static(config.name),
-        value: config.value.and_then(told),
+        value: config.value.and_then(result),
         read_only: config.read_only,
         config_source: config.source as i8,
         is_sensitive,
@@ -201,13 +219,13 @@ fn entry(config: Described, detail: Detail) -> DescribeConfigsResourceResult {
             .into_iter()
             .map(|synonym| DescribeConfigsSynonym {
                 name: KafkaString::from_static(synonym.name),
-                value: told(synonym.value),
+                value: result(synonym.value),
                 source: synonym.source as i8,
                 ..Default::default()
             })
             .collect(),
         config_type: config.type_id,
-        documentation: detail.documentation.then(|| KafkaString::from_static(config.doc.trim())),
+        documentation: options.documentation.then(|| KafkaString::from_static(config.doc.trim())),
         ..Default::default()
     }
 }

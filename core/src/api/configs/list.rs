@@ -9,24 +9,24 @@ use kacrab_protocol::generated::list_config_resources_response::{
     ConfigResource, ListConfigResourcesResponseData,
 };
 
-use super::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, KINDS, TOPIC};
-use crate::api::clients::Broker;
-use crate::api::context::Context;
+use super::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, RESOURCE_TYPES, TOPIC};
+use crate::api::clients::ApiBroker;
+use crate::api::context::RequestContext;
 use crate::error::ErrorCode;
 use crate::wire::Response;
 
 pub(crate) fn list(
-    broker: &mut Broker,
-    context: &Context,
+    broker: &mut ApiBroker,
+    context: &RequestContext,
     request: &ListConfigResourcesRequestData,
 ) {
     // v0 lists only client metrics subscriptions.
-    let asked: Vec<i8> = match context.version {
+    let requested: Vec<i8> = match context.version {
         0 => alloc::vec![CLIENT_METRICS],
-        _ if request.resource_types.is_empty() => KINDS.to_vec(),
+        _ if request.resource_types.is_empty() => RESOURCE_TYPES.to_vec(),
         _ => request.resource_types.clone(),
     };
-    if asked.iter().any(|resource_type| !KINDS.contains(resource_type)) {
+    if requested.iter().any(|resource_type| !RESOURCE_TYPES.contains(resource_type)) {
         let code = ErrorCode::UnsupportedVersion.code();
         let data = ListConfigResourcesResponseData { error_code: code, ..Default::default() };
         return broker.respond(context.id, Response::ListConfigResources(data));
@@ -37,23 +37,23 @@ pub(crate) fn list(
         ..Default::default()
     };
     let mut config_resources = Vec::new();
-    if asked.contains(&TOPIC) {
+    if requested.contains(&TOPIC) {
         let topics = broker.meta.topics().map(|topic| resource(topic.name.to_kafka(), TOPIC));
         config_resources.extend(topics);
     }
-    if asked.contains(&GROUP) {
+    if requested.contains(&GROUP) {
         let named = |group: &alloc::sync::Arc<str>| KafkaString::from(group.to_string());
         let groups = broker.meta.groups_with_configs().map(|group| resource(named(group), GROUP));
         config_resources.extend(groups);
     }
-    if asked.contains(&CLIENT_METRICS) {
+    if requested.contains(&CLIENT_METRICS) {
         let named = |name: &alloc::sync::Arc<str>| KafkaString::from(name.to_string());
         let all = broker.meta.subscriptions().map(|name| resource(named(name), CLIENT_METRICS));
         config_resources.extend(all);
     }
     let own = KafkaString::from(broker.config.node_id.to_string());
-    for of_brokers in [BROKER, BROKER_LOGGER].into_iter().filter(|one| asked.contains(one)) {
-        config_resources.push(resource(own.clone(), of_brokers));
+    for broker_type in [BROKER, BROKER_LOGGER].into_iter().filter(|one| requested.contains(one)) {
+        config_resources.push(resource(own.clone(), broker_type));
     }
     let data = ListConfigResourcesResponseData { config_resources, ..Default::default() };
     broker.respond(context.id, Response::ListConfigResources(data));

@@ -10,8 +10,8 @@ use kacrab_protocol::generated::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 
-use super::Refused;
-use crate::api::clients::Broker;
+use super::ConfigResourceError;
+use crate::api::clients::ApiBroker;
 use crate::config::{LOGGERS, LogLevel, LogLevels, ROOT_LOGGER};
 use crate::error::ErrorCode;
 
@@ -19,38 +19,41 @@ use crate::error::ErrorCode;
 const DYNAMIC_BROKER_LOGGER: i8 = 6;
 
 /// Checks that `name` is this broker's id.
-fn check_own(broker: &Broker, name: &str) -> Result<(), Refused> {
+fn check_broker_id(broker: &ApiBroker, name: &str) -> Result<(), ConfigResourceError> {
     if name.is_empty() {
-        return Err(Refused::request("Broker id must not be empty"));
+        return Err(ConfigResourceError::invalid_request("Broker id must not be empty"));
     }
     super::check_broker(broker, name)
 }
 
 pub(super) fn describe(
-    broker: &Broker,
+    broker: &ApiBroker,
     name: &str,
-) -> Result<Vec<DescribeConfigsResourceResult>, Refused> {
-    check_own(broker, name)?;
+) -> Result<Vec<DescribeConfigsResourceResult>, ConfigResourceError> {
+    check_broker_id(broker, name)?;
     let levels = &broker.clients.log_levels;
-    let told = LOGGERS.iter().map(|logger| DescribeConfigsResourceResult {
+    let entries = LOGGERS.iter().map(|logger| DescribeConfigsResourceResult {
         name: KafkaString::from_static(logger),
         value: Some(KafkaString::from_static(levels.of(logger).name())),
         config_source: DYNAMIC_BROKER_LOGGER,
         ..Default::default()
     });
-    Ok(told.collect())
+    Ok(entries.collect())
 }
 
 /// Returns the log levels that result from applying `change`.
-pub(super) fn plan(broker: &Broker, change: &AlterConfigsResource) -> Result<LogLevels, Refused> {
-    check_own(broker, change.resource_name.as_str())?;
+pub(super) fn plan(
+    broker: &ApiBroker,
+    change: &AlterConfigsResource,
+) -> Result<LogLevels, ConfigResourceError> {
+    check_broker_id(broker, change.resource_name.as_str())?;
     let mut levels = broker.clients.log_levels.clone();
-    change.configs.iter().try_for_each(|step| take(&mut levels, step))?;
+    change.configs.iter().try_for_each(|step| apply_op(&mut levels, step))?;
     Ok(levels)
 }
 
-fn take(levels: &mut LogLevels, step: &AlterableConfig) -> Result<(), Refused> {
-    let invalid = |message| Refused { code: ErrorCode::InvalidConfig, message };
+fn apply_op(levels: &mut LogLevels, step: &AlterableConfig) -> Result<(), ConfigResourceError> {
+    let invalid = |message| ConfigResourceError { code: ErrorCode::InvalidConfig, message };
     let logger = step.name.as_str();
     let level = match step.config_operation {
         0 => {
@@ -66,12 +69,12 @@ fn take(levels: &mut LogLevels, step: &AlterableConfig) -> Result<(), Refused> {
         }
         1 if logger == ROOT_LOGGER => {
             let message = "Removing the log level of the root logger is not allowed";
-            return Err(Refused::request(message));
+            return Err(ConfigResourceError::invalid_request(message));
         }
         1 => None,
         operation => {
             let name = if operation == 2 { "APPEND" } else { "SUBTRACT" };
-            return Err(Refused::request(alloc::format!(
+            return Err(ConfigResourceError::invalid_request(alloc::format!(
                 "{name} operation is not allowed for the BROKER_LOGGER resource"
             )));
         }

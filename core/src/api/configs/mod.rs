@@ -16,10 +16,10 @@ use kacrab_protocol::KafkaString;
 pub(crate) use self::alter::{alter, incremental_alter};
 pub(crate) use self::describe::describe;
 pub(crate) use self::list::list;
-use super::repeated::repeated;
-use crate::api::clients::Broker;
+use super::repeated::duplicates;
+use crate::api::clients::ApiBroker;
 use crate::error::ErrorCode;
-use crate::meta::MetaError;
+use crate::meta::MetadataError;
 
 /// Kafka's `ConfigResource.Type` for topics.
 const TOPIC: i8 = 2;
@@ -33,23 +33,23 @@ const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
 /// The supported resource types.
-const KINDS: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
+const RESOURCE_TYPES: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 
 /// The error for one resource of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Refused {
+struct ConfigResourceError {
     code: ErrorCode,
     message: String,
 }
 
-impl Refused {
-    fn request(message: impl Into<String>) -> Self {
+impl ConfigResourceError {
+    fn invalid_request(message: impl Into<String>) -> Self {
         Self { code: ErrorCode::InvalidRequest, message: message.into() }
     }
 }
 
-impl From<MetaError> for Refused {
-    fn from(error: MetaError) -> Self {
+impl From<MetadataError> for ConfigResourceError {
+    fn from(error: MetadataError) -> Self {
         Self { code: (&error).into(), message: alloc::format!("{error}") }
     }
 }
@@ -67,44 +67,46 @@ const fn type_name(resource_type: i8) -> &'static str {
 }
 
 /// Checks that `name` is this broker's id, or empty for the cluster-wide default.
-fn check_broker(broker: &Broker, name: &str) -> Result<(), Refused> {
+fn check_broker(broker: &ApiBroker, name: &str) -> Result<(), ConfigResourceError> {
     if name.is_empty() {
         return Ok(());
     }
     let Ok(id) = name.parse::<i32>() else {
         let message = alloc::format!("Broker id must be an integer, but it is: {name}");
-        return Err(Refused::request(message));
+        return Err(ConfigResourceError::invalid_request(message));
     };
     let own = broker.config.node_id;
     if id != own {
         let message = alloc::format!(
             "Unexpected broker id, expected {own} or empty string, but received {id}"
         );
-        return Err(Refused::request(message));
+        return Err(ConfigResourceError::invalid_request(message));
     }
     Ok(())
 }
 
 /// Returns the error for an unsupported resource type.
-fn unsupported(resource_type: i8) -> Refused {
+fn unsupported(resource_type: i8) -> ConfigResourceError {
     let name = type_name(resource_type);
-    Refused::request(alloc::format!("Unsupported resource type: {name}"))
+    ConfigResourceError::invalid_request(alloc::format!("Unsupported resource type: {name}"))
 }
 
 /// Applies `act` to each resource. A resource that occurs more than once is rejected.
-fn each<'a, R, T>(
+fn map_resources<'a, R, T>(
     resources: &'a [R],
     key: impl Fn(&'a R) -> (i8, &'a KafkaString),
-    act: impl Fn(&'a R) -> Result<T, Refused>,
-) -> Vec<Result<T, Refused>> {
-    let repeated = repeated(resources.iter().map(|one| {
+    act: impl Fn(&'a R) -> Result<T, ConfigResourceError>,
+) -> Vec<Result<T, ConfigResourceError>> {
+    let repeated = duplicates(resources.iter().map(|one| {
         let (resource_type, name) = key(one);
         (resource_type, name.as_str())
     }));
     let outcome = |one| {
         let (resource_type, name) = key(one);
         if repeated.contains(&(resource_type, name.as_str())) {
-            return Err(Refused::request("Each resource must appear at most once."));
+            return Err(ConfigResourceError::invalid_request(
+                "Each resource must appear at most once.",
+            ));
         }
         act(one)
     };

@@ -8,61 +8,69 @@ use kacrab_protocol::generated::fetch_response::{
     FetchResponseData, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint,
 };
 
-use super::delayed::{DelayedFetch, Part, Topic, Use};
-use super::sessions::{BY_ID, Cached, Key, Limits, Told};
-use crate::api::clients::Broker;
-use crate::api::context::Context;
+use super::delayed::{DelayedFetch, FetchPartitionStatus, FetchSessionMode, FetchTopicStatus};
+use super::sessions::{
+    CachedPartition, FetchPartitionKey, FetchSessionLimits, PartitionResponseSummary,
+    TOPIC_ID_VERSION,
+};
+use crate::api::clients::ApiBroker;
+use crate::api::context::RequestContext;
 use crate::api::traffic::TopicTraffic;
-use crate::cluster::{Leader, NodeId};
+use crate::cluster::{NodeId, PartitionLeader};
 use crate::error::ErrorCode;
 use crate::io::RequestId;
 use crate::wire::{FetchResponse, Response};
 
 /// The first Fetch version whose response can carry a diverging epoch.
-const TELLS_DIVERGING: i16 = 12;
+const DIVERGING_EPOCH_VERSION: i16 = 12;
 
 /// Responds with a top-level error.
-pub(super) fn refuse(broker: &mut Broker, id: RequestId, code: ErrorCode) {
+pub(super) fn respond_error(broker: &mut ApiBroker, id: RequestId, code: ErrorCode) {
     let data = FetchResponseData { error_code: code.code(), ..Default::default() };
     broker.respond(id, Response::Fetch(FetchResponse { data, ..FetchResponse::default() }));
 }
 
 /// Responds to a throttled client with the throttle time and no records.
-fn wait(broker: &mut Broker, id: RequestId, fetch: &DelayedFetch, wait_ms: i32) {
+fn respond_throttled(
+    broker: &mut ApiBroker,
+    id: RequestId,
+    fetch: &DelayedFetch,
+    throttle_time_ms: i32,
+) {
     let session_id = match fetch.session {
-        Use::Sessionless | Use::Creates => 0,
-        Use::Continues { id: session, epoch } => {
-            if !broker.clients.fetch_sessions.is_at(session, epoch) {
-                return refuse(broker, id, ErrorCode::InvalidFetchSessionEpoch);
+        FetchSessionMode::Sessionless | FetchSessionMode::Create => 0,
+        FetchSessionMode::Incremental { id: session, epoch } => {
+            if !broker.clients.fetch_sessions.is_at_epoch(session, epoch) {
+                return respond_error(broker, id, ErrorCode::InvalidFetchSessionEpoch);
             }
             session
         }
     };
-    let data = FetchResponseData { session_id, throttle_time_ms: wait_ms, ..Default::default() };
+    let data = FetchResponseData { session_id, throttle_time_ms, ..Default::default() };
     broker.respond(id, Response::Fetch(FetchResponse { data, ..FetchResponse::default() }));
 }
 
 /// Responds with the records that were read.
-pub(super) fn respond(broker: &mut Broker, context: &Context, mut fetch: DelayedFetch) {
+pub(super) fn respond(broker: &mut ApiBroker, context: &RequestContext, mut fetch: DelayedFetch) {
     let (id, version) = (context.id, context.version);
-    let bytes = fetch.topics.iter().flat_map(|topic| &topic.partitions).map(|p| p.found.bytes());
-    let (throttle_time_ms, is_withheld) = broker.charge_read(context, bytes.sum());
+    let bytes = fetch.topics.iter().flat_map(|topic| &topic.partitions).map(|p| p.batches.bytes());
+    let (throttle_time_ms, is_withheld) = broker.charge_fetch(context, bytes.sum());
     if is_withheld {
-        return wait(broker, id, &fetch, throttle_time_ms);
+        return respond_throttled(broker, id, &fetch, throttle_time_ms);
     }
     let session_id = match fetch.session {
-        Use::Sessionless => 0,
-        Use::Creates => create_session(broker, version, &fetch),
-        Use::Continues { id: session, epoch } => {
-            if !broker.clients.fetch_sessions.is_at(session, epoch) {
-                return refuse(broker, id, ErrorCode::InvalidFetchSessionEpoch);
+        FetchSessionMode::Sessionless => 0,
+        FetchSessionMode::Create => create_session(broker, version, &fetch),
+        FetchSessionMode::Incremental { id: session, epoch } => {
+            if !broker.clients.fetch_sessions.is_at_epoch(session, epoch) {
+                return respond_error(broker, id, ErrorCode::InvalidFetchSessionEpoch);
             }
-            keep_news(broker, session, &mut fetch);
+            retain_changed(broker, session, &mut fetch);
             session
         }
     };
-    let diverges = |part: &Part| part.data.diverging_epoch.epoch >= 0;
-    if version < TELLS_DIVERGING
+    let diverges = |part: &FetchPartitionStatus| part.data.diverging_epoch.epoch >= 0;
+    if version < DIVERGING_EPOCH_VERSION
         && fetch.topics.iter().flat_map(|one| &one.partitions).any(diverges)
     {
         // The session was created with a newer version, and this version cannot carry the diverging
@@ -81,20 +89,20 @@ pub(super) fn respond(broker: &mut Broker, context: &Context, mut fetch: Delayed
         let mut parts = Vec::with_capacity(topic.partitions.len());
         let (mut known, mut read) = (None, TopicTraffic::default());
         for mut part in topic.partitions {
-            leaders.extend(tell_leader(broker, version, &mut part));
+            leaders.extend(set_current_leader(broker, version, &mut part));
             if let Ok(id) = part.id {
                 known = Some(id.topic_id);
                 read.fetches += 1;
-                read.bytes_out += part.found.bytes() as u64;
+                read.bytes_out += part.batches.bytes() as u64;
                 read.failed_fetches += u64::from(part.data.error_code != 0);
             }
             partitions.push(part.data);
-            parts.push(part.found.parts);
-            files.extend(part.run.map(|run| (number, run)));
+            parts.push(part.batches.parts);
+            files.extend(part.file_region.map(|run| (number, run)));
             number += 1;
         }
         if let Some(topic) = known {
-            broker.clients.traffic.read(topic, &read);
+            broker.clients.topic_stats.record_fetch(topic, &read);
         }
         responses.push(FetchableTopicResponse {
             topic: topic.name.to_kafka(),
@@ -116,7 +124,7 @@ pub(super) fn respond(broker: &mut Broker, context: &Context, mut fetch: Delayed
 }
 
 /// Returns the endpoints of the leaders of the partitions that this node does not lead.
-fn endpoints(broker: &Broker, leaders: BTreeSet<NodeId>) -> Vec<NodeEndpoint> {
+fn endpoints(broker: &ApiBroker, leaders: BTreeSet<NodeId>) -> Vec<NodeEndpoint> {
     leaders
         .into_iter()
         .filter_map(|id| broker.member_of(id))
@@ -132,31 +140,36 @@ fn endpoints(broker: &Broker, leaders: BTreeSet<NodeId>) -> Vec<NodeEndpoint> {
 /// Resolves the file regions of the records that are to be sent directly from segment files.
 /// Returns `false` if a file was deleted or replaced after its partition was evaluated, while the
 /// response waited for other partitions.
-pub(super) fn name_files(broker: &Broker, topics: &mut [Topic]) -> bool {
+pub(super) fn resolve_file_regions(broker: &ApiBroker, topics: &mut [FetchTopicStatus]) -> bool {
     topics.iter_mut().flat_map(|topic| &mut topic.partitions).all(|part| {
-        let Some(place) = part.found.unread else { return true };
-        part.run = part.id.ok().and_then(|id| broker.store.file_run(id, place));
-        part.run.is_some()
+        let Some(place) = part.batches.unread else { return true };
+        part.file_region = part.id.ok().and_then(|id| broker.store.file_run(id, place));
+        part.file_region.is_some()
     })
 }
 
 /// Sets `current_leader` if the request went to the wrong leader or had a stale epoch. Returns the
 /// leader's id.
-fn tell_leader(broker: &Broker, version: i16, part: &mut Part) -> Option<NodeId> {
+fn set_current_leader(
+    broker: &ApiBroker,
+    version: i16,
+    part: &mut FetchPartitionStatus,
+) -> Option<NodeId> {
     let code = part.data.error_code;
-    let wrong = code == ErrorCode::NotLeaderOrFollower.code()
+    let is_wrong_leader = code == ErrorCode::NotLeaderOrFollower.code()
         || code == ErrorCode::FencedLeaderEpoch.code();
-    if version < 16 || !wrong {
+    if version < 16 || !is_wrong_leader {
         return None;
     }
-    let Leader { node: leader_id, epoch: leader_epoch } = broker.leader_of(part.id.ok()?)?;
+    let PartitionLeader { node: leader_id, epoch: leader_epoch } =
+        broker.leader_of(part.id.ok()?)?;
     part.data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
     Some(leader_id)
 }
 
-fn told(part: &Part) -> Told {
-    Told {
-        has_records: part.found.bytes() > 0,
+fn summarize(part: &FetchPartitionStatus) -> PartitionResponseSummary {
+    PartitionResponseSummary {
+        has_records: part.batches.bytes() > 0,
         failed: part.data.error_code != 0,
         diverges: part.data.diverging_epoch.epoch >= 0,
         is_known: part.data.error_code != ErrorCode::UnknownTopicId.code(),
@@ -165,41 +178,41 @@ fn told(part: &Part) -> Told {
     }
 }
 
-fn key(topic: &Topic, part: &Part) -> Key {
-    (topic.sent.clone(), topic.topic_id, part.index)
+fn key(topic: &FetchTopicStatus, part: &FetchPartitionStatus) -> FetchPartitionKey {
+    (topic.request_name.clone(), topic.topic_id, part.index)
 }
 
 /// Creates a session from this response and returns its id, or 0 if the session cache has no
 /// capacity for it.
-fn create_session(broker: &mut Broker, version: i16, fetch: &DelayedFetch) -> i32 {
+fn create_session(broker: &mut ApiBroker, version: i16, fetch: &DelayedFetch) -> i32 {
     let slots = usize::try_from(broker.config.max_incremental_fetch_session_cache_slots);
-    let limits = Limits {
+    let limits = FetchSessionLimits {
         slots: slots.unwrap_or(0),
         eviction_ms: broker.config.verdict_fetch_session_eviction_ms,
     };
     let now_ms = broker.now.at.as_ms();
     let parts = fetch.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(move |part| {
-            let cached = Cached::new(
+            let cached = CachedPartition::new(
                 part.offset,
                 part.leader_epoch,
                 part.last_fetched_epoch,
                 part.max_bytes,
             );
-            (key(topic, part), cached, told(part))
+            (key(topic, part), cached, summarize(part))
         })
     });
-    let by_id = version >= BY_ID;
+    let by_id = version >= TOPIC_ID_VERSION;
     broker.clients.fetch_sessions.create(now_ms, limits, by_id, parts)
 }
 
 /// Removes the partitions that have not changed since the session's previous response.
-fn keep_news(broker: &mut Broker, session: i32, fetch: &mut DelayedFetch) {
+fn retain_changed(broker: &mut ApiBroker, session: i32, fetch: &mut DelayedFetch) {
     let sessions = &mut broker.clients.fetch_sessions;
     for topic in &mut fetch.topics {
         let parts = core::mem::take(&mut topic.partitions);
         for part in parts {
-            if sessions.tell(session, &key(topic, &part), &told(&part)) {
+            if sessions.record_response(session, &key(topic, &part), &summarize(&part)) {
                 topic.partitions.push(part);
             }
         }

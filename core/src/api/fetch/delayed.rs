@@ -5,44 +5,44 @@ use alloc::vec::Vec;
 use kacrab_protocol::generated::fetch_response::PartitionData;
 
 use crate::error::ErrorCode;
-use crate::io::FileRun;
-use crate::store::Batches;
+use crate::io::FileRegion;
+use crate::store::ReadBatches;
 use crate::time::Timestamp;
-use crate::types::{Isolation, Offset, PartitionId, TopicId, TopicName};
+use crate::types::{IsolationLevel, Offset, PartitionId, TopicId, TopicName};
 
 /// An in-flight Fetch request.
 #[derive(Clone, Debug)]
 pub(crate) struct DelayedFetch {
-    pub(super) isolation: Isolation,
+    pub(super) isolation: IsolationLevel,
     /// Whether the request has a broker's replica id. This broker never has followers.
     pub(super) is_follower: bool,
     pub(super) min_bytes: usize,
     pub(super) max_bytes: i32,
     pub(super) deadline: Timestamp,
-    pub(super) topics: Vec<Topic>,
+    pub(super) topics: Vec<FetchTopicStatus>,
     /// The bytes available across all partitions at the last check.
     pub(super) total: usize,
-    pub(super) session: Use,
+    pub(super) session: FetchSessionMode,
     /// The number of file reads in flight. The request is not evaluated again until they complete.
-    pub(super) reads: usize,
+    pub(super) pending_reads: usize,
     /// The position of each partition in `topics`, sorted by partition. Empty until the request
     /// starts waiting for data.
     pub(super) watched: Vec<(PartitionId, usize, usize)>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Topic {
+pub(super) struct FetchTopicStatus {
     pub(super) name: TopicName,
     /// Whether the requested topic id exists. Always `true` for a topic requested by name.
     pub(super) is_known: bool,
     /// The topic name in the request; empty from v13 on.
-    pub(super) sent: TopicName,
+    pub(super) request_name: TopicName,
     pub(super) topic_id: TopicId,
-    pub(super) partitions: Vec<Part>,
+    pub(super) partitions: Vec<FetchPartitionStatus>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Part {
+pub(super) struct FetchPartitionStatus {
     pub(super) index: i32,
     pub(super) id: Result<PartitionId, ErrorCode>,
     pub(super) offset: Offset,
@@ -51,24 +51,24 @@ pub(super) struct Part {
     pub(super) last_fetched_epoch: i32,
     pub(super) max_bytes: i32,
     pub(super) data: PartitionData,
-    pub(super) found: Batches,
+    pub(super) batches: ReadBatches,
     /// The file region of the records that were not read into memory. Set just before the response
     /// is sent.
-    pub(super) run: Option<FileRun>,
+    pub(super) file_region: Option<FileRegion>,
     /// The bytes available at the last check.
     pub(super) bytes: usize,
     /// Whether the partition requires an immediate response, because of an error or a diverging
     /// epoch.
-    pub(super) is_due: bool,
+    pub(super) respond_now: bool,
 }
 
 /// The way a Fetch request uses fetch sessions.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Use {
+pub(super) enum FetchSessionMode {
     /// A full fetch without a session.
     Sessionless,
     /// A full fetch that creates a session.
-    Creates,
+    Create,
     /// An incremental fetch. The session must still be at this epoch when the response is built.
-    Continues { id: i32, epoch: i32 },
+    Incremental { id: i32, epoch: i32 },
 }

@@ -7,24 +7,24 @@ use kacrab_protocol::generated::fetch_response::{
     AbortedTransaction, EpochEndOffset, PartitionData,
 };
 
-use super::delayed::{DelayedFetch, Part, Topic};
-use super::{answer, not_negative};
-use crate::access::{Operation, Resource};
-use crate::api::clients::Broker;
-use crate::api::context::Context;
-use crate::api::delayed::Delayed;
-use crate::api::purgatory::Reader;
-use crate::broker::{Partitions, Timer};
+use super::delayed::{DelayedFetch, FetchPartitionStatus, FetchTopicStatus};
+use super::{answer, non_negative};
+use crate::access::{AclResource, Operation};
+use crate::api::clients::ApiBroker;
+use crate::api::context::RequestContext;
+use crate::api::delayed::DelayedRequest;
+use crate::api::purgatory::ReadTarget;
+use crate::broker::{BrokerTimer, OpenPartitions};
 use crate::error::ErrorCode;
 use crate::io::RequestId;
 use crate::mark;
 use crate::partition::Partition;
-use crate::store::{Batches, ReadId, ReadOutcome, StorageError, Store, Wanted};
-use crate::types::{Isolation, PartitionId};
+use crate::store::{ReadBatches, ReadId, ReadOutcome, ReadRequest, StorageError, Store};
+use crate::types::{IsolationLevel, PartitionId};
 
 /// Reads the available records, then responds or waits.
-pub(super) fn evaluate(broker: &mut Broker, context: Context, mut fetch: DelayedFetch) {
-    forbid(broker, &context, &mut fetch);
+pub(super) fn evaluate(broker: &mut ApiBroker, context: RequestContext, mut fetch: DelayedFetch) {
+    reject_unauthorized(broker, &context, &mut fetch);
     let id = context.id;
     let mut budget = fetch.max_bytes;
     let mut total = 0_usize;
@@ -33,11 +33,17 @@ pub(super) fn evaluate(broker: &mut Broker, context: Context, mut fetch: Delayed
     for (topic, entry) in fetch.topics.iter_mut().enumerate() {
         for (partition, part) in entry.partitions.iter_mut().enumerate() {
             let limit = part.max_bytes.min(budget);
-            let read = read_part(broker, part, isolation, is_follower, limit, first);
-            let limit = not_negative(limit);
+            let read = read_partition(broker, part, isolation, is_follower, limit, first);
+            let limit = non_negative(limit);
             match read {
-                Read::Bytes(bytes) => {
-                    part.bytes = counted(&broker.store, part, isolation, &broker.partitions, limit);
+                PartitionReadResult::Bytes(bytes) => {
+                    part.bytes = min_bytes_contribution(
+                        &broker.store,
+                        part,
+                        isolation,
+                        &broker.partitions,
+                        limit,
+                    );
                     total = total.saturating_add(part.bytes);
                     first &= bytes == 0;
                     // Kafka fills the response up to the limit, even in the middle of a batch.
@@ -46,12 +52,12 @@ pub(super) fn evaluate(broker: &mut Broker, context: Context, mut fetch: Delayed
                         if bytes == 0 || part.bytes == usize::MAX { bytes } else { part.bytes };
                     budget = budget.saturating_sub(i32::try_from(used).unwrap_or(i32::MAX)).max(0);
                 }
-                Read::Pending(read) => {
-                    fetch.reads += 1;
+                PartitionReadResult::Pending(read) => {
+                    fetch.pending_reads += 1;
                     first = false;
                     total = total.saturating_add(limit as usize);
                     budget = budget.saturating_sub_unsigned(limit).max(0);
-                    let reader = Reader::Fetch { request: id, topic, partition };
+                    let reader = ReadTarget::Fetch { request: id, topic, partition };
                     broker.clients.purgatory.reads.insert(read, reader);
                 }
             }
@@ -63,34 +69,35 @@ pub(super) fn evaluate(broker: &mut Broker, context: Context, mut fetch: Delayed
     let mut known =
         fetch.topics.iter().flat_map(|topic| &topic.partitions).filter(|p| p.id.is_ok());
     let is_idle = known.clone().next().is_none();
-    let failed = known.any(|part| part.is_due);
-    let over = broker.now.at >= fetch.deadline;
-    let done = total >= fetch.min_bytes || failed || is_idle || over;
-    if fetch.reads == 0 && done {
+    let failed = known.any(|part| part.respond_now);
+    let expired = broker.now.at >= fetch.deadline;
+    let done = total >= fetch.min_bytes || failed || is_idle || expired;
+    if fetch.pending_reads == 0 && done {
         return finish(broker, context, fetch);
     }
-    if fetch.reads > 0 {
+    if fetch.pending_reads > 0 {
         mark!(FetchReadsFile);
     } else if fetch.watched.is_empty() {
         watch(broker, id, &mut fetch);
     }
-    broker.clients.purgatory.insert(context, Delayed::Fetch(fetch));
+    broker.clients.purgatory.insert(context, DelayedRequest::Fetch(fetch));
 }
 
 /// Fails the partitions that the client is not, or is no longer, authorized to read, and drops
 /// their records.
-fn forbid(broker: &Broker, context: &Context, fetch: &mut DelayedFetch) {
-    let Some(rights) = broker.rights(context.conn) else { return };
-    let may_read =
-        |topic: &Topic| rights.may(Operation::Read, Resource::topic(topic.name.as_str()));
+fn reject_unauthorized(broker: &ApiBroker, context: &RequestContext, fetch: &mut DelayedFetch) {
+    let Some(permissions) = broker.permissions(context.conn) else { return };
+    let may_read = |topic: &FetchTopicStatus| {
+        permissions.may(Operation::Read, AclResource::topic(topic.name.as_str()))
+    };
     // An empty name means that the topic id is unknown.
     let named = fetch.topics.iter_mut().filter(|topic| !topic.name.as_str().is_empty());
     for topic in named.filter(|topic| !may_read(topic)) {
         mark!(FetchWithoutRight);
         for part in &mut topic.partitions {
             part.id = Err(ErrorCode::TopicAuthorizationFailed);
-            (part.found, part.run, part.bytes) = (Batches::default(), None, 0);
-            let mut data = empty_answer(part.index);
+            (part.batches, part.file_region, part.bytes) = (ReadBatches::default(), None, 0);
+            let mut data = empty_partition_data(part.index);
             data.aborted_transactions = Some(Vec::new());
             let _nothing = fail(part, data, ErrorCode::TopicAuthorizationFailed);
         }
@@ -99,9 +106,9 @@ fn forbid(broker: &Broker, context: &Context, fetch: &mut DelayedFetch) {
 
 /// Responds, or evaluates the request again if a file that the response refers to has gone since
 /// the last evaluation.
-fn finish(broker: &mut Broker, context: Context, mut fetch: DelayedFetch) {
-    forbid(broker, &context, &mut fetch);
-    if !answer::name_files(broker, &mut fetch.topics) {
+fn finish(broker: &mut ApiBroker, context: RequestContext, mut fetch: DelayedFetch) {
+    reject_unauthorized(broker, &context, &mut fetch);
+    if !answer::resolve_file_regions(broker, &mut fetch.topics) {
         mark!(FetchReadAgain);
         return evaluate(broker, context, fetch);
     }
@@ -113,43 +120,43 @@ fn finish(broker: &mut Broker, context: Context, mut fetch: DelayedFetch) {
 /// the limit allows, the limit counts, even if no complete batch fits. If more data lies beyond the
 /// segment that was read, returns `usize::MAX` to respond immediately, since waiting would not
 /// enlarge the response.
-fn counted(
+fn min_bytes_contribution(
     store: &Store,
-    part: &Part,
-    isolation: Isolation,
-    partitions: &Partitions,
+    part: &FetchPartitionStatus,
+    isolation: IsolationLevel,
+    partitions: &OpenPartitions,
     limit: u32,
 ) -> usize {
-    let bytes = part.found.bytes();
+    let bytes = part.batches.bytes();
     let Some((id, log)) = part.id.ok().and_then(|id| Some((id, partitions.get(&id)?))) else {
         return bytes;
     };
     let bound = log.fetch_bound(isolation);
-    if part.is_due || limit == 0 || part.offset.max(part.found.end) >= bound {
+    if part.respond_now || limit == 0 || part.offset.max(part.batches.end) >= bound {
         return bytes;
     }
     mark!(FetchCutShort);
-    let there = store.peek(id, part.offset, bound, limit);
-    there.map_or(usize::MAX, |there| there.min(limit as usize).max(bytes))
+    let available = store.peek(id, part.offset, bound, limit);
+    available.map_or(usize::MAX, |available| available.min(limit as usize).max(bytes))
 }
 
-enum Read {
+enum PartitionReadResult {
     Bytes(usize),
     Pending(ReadId),
 }
 
 /// Fills in one partition's response, or starts a file read for it.
-fn read_part(
-    broker: &mut Broker,
-    part: &mut Part,
-    isolation: Isolation,
+fn read_partition(
+    broker: &mut ApiBroker,
+    part: &mut FetchPartitionStatus,
+    isolation: IsolationLevel,
     is_follower: bool,
     limit: i32,
     at_least_one: bool,
-) -> Read {
-    part.found = Batches::default();
-    part.is_due = false;
-    let mut data = empty_answer(part.index);
+) -> PartitionReadResult {
+    part.batches = ReadBatches::default();
+    part.respond_now = false;
+    let mut data = empty_partition_data(part.index);
     let id = match part.id {
         Ok(id) => id,
         Err(code) => {
@@ -168,12 +175,9 @@ fn read_part(
         return fail(part, data, code);
     }
     if is_follower {
-        let names_epoch = part.leader_epoch >= 0;
-        let code = if names_epoch {
-            ErrorCode::UnknownLeaderEpoch
-        } else {
-            ErrorCode::NotLeaderOrFollower
-        };
+        let has_epoch = part.leader_epoch >= 0;
+        let code =
+            if has_epoch { ErrorCode::UnknownLeaderEpoch } else { ErrorCode::NotLeaderOrFollower };
         return fail(part, data, code);
     }
     let diverging = match diverging_epoch(partition, part) {
@@ -186,8 +190,8 @@ fn read_part(
     if let Some(diverging_epoch) = diverging {
         mark!(FetchDiverges);
         part.data = PartitionData { diverging_epoch, ..data };
-        part.is_due = true;
-        return Read::Bytes(0);
+        part.respond_now = true;
+        return PartitionReadResult::Bytes(0);
     }
     if part.offset < partition.log_start() || part.offset > partition.log_end() {
         data.high_watermark = -1;
@@ -197,31 +201,32 @@ fn read_part(
     }
     let bound = partition.fetch_bound(isolation);
     let outcome = if part.offset >= bound {
-        ReadOutcome::Ready(Batches::default())
+        ReadOutcome::Ready(ReadBatches::default())
     } else {
         // Kafka fails a read with a negative size limit.
         let Ok(max_bytes) = u32::try_from(limit) else {
-            let data = empty_answer(part.index);
+            let data = empty_partition_data(part.index);
             return fail(part, data, ErrorCode::InvalidRequest);
         };
         let offset = part.offset;
-        let wanted = Wanted { offset, bound, max_bytes, at_least_one, may_be_unread: true };
-        broker.store.read(id, wanted)
+        let read_request =
+            ReadRequest { offset, bound, max_bytes, at_least_one, may_be_unread: true };
+        broker.store.read(id, read_request)
     };
     match outcome {
         ReadOutcome::Ready(found) => {
-            set_records(broker, part, data, isolation, found, not_negative(limit));
-            Read::Bytes(part.found.bytes())
+            set_records(broker, part, data, isolation, found, non_negative(limit));
+            PartitionReadResult::Bytes(part.batches.bytes())
         }
         ReadOutcome::Pending(read) => {
             part.data = data;
-            Read::Pending(read)
+            PartitionReadResult::Pending(read)
         }
         ReadOutcome::Error(error) => fail(part, data, storage_code(error)),
     }
 }
 
-fn empty_answer(index: i32) -> PartitionData {
+fn empty_partition_data(index: i32) -> PartitionData {
     PartitionData {
         partition_index: index,
         high_watermark: -1,
@@ -233,19 +238,23 @@ fn empty_answer(index: i32) -> PartitionData {
     }
 }
 
-fn fail(part: &mut Part, mut data: PartitionData, code: ErrorCode) -> Read {
+fn fail(
+    part: &mut FetchPartitionStatus,
+    mut data: PartitionData,
+    code: ErrorCode,
+) -> PartitionReadResult {
     data.error_code = code.code();
     part.data = data;
-    part.is_due = true;
-    Read::Bytes(0)
+    part.respond_now = true;
+    PartitionReadResult::Bytes(0)
 }
 
-pub(crate) fn check_epoch(partition: &Partition, asked: i32) -> Result<(), ErrorCode> {
+pub(crate) fn check_epoch(partition: &Partition, requested: i32) -> Result<(), ErrorCode> {
     let ours = partition.leader_epoch();
-    match asked {
+    match requested {
         -1 => Ok(()),
-        asked if asked < ours => Err(ErrorCode::FencedLeaderEpoch),
-        asked if asked > ours => Err(ErrorCode::UnknownLeaderEpoch),
+        requested if requested < ours => Err(ErrorCode::FencedLeaderEpoch),
+        requested if requested > ours => Err(ErrorCode::UnknownLeaderEpoch),
         _ => Ok(()),
     }
 }
@@ -254,7 +263,7 @@ pub(crate) fn check_epoch(partition: &Partition, asked: i32) -> Result<(), Error
 /// one. It diverges if its last fetched epoch ended before the fetch offset or never existed here.
 fn diverging_epoch(
     partition: &Partition,
-    part: &Part,
+    part: &FetchPartitionStatus,
 ) -> Result<Option<EpochEndOffset>, ErrorCode> {
     if part.last_fetched_epoch < 0 {
         return Ok(None);
@@ -279,20 +288,20 @@ const fn storage_code(error: StorageError) -> ErrorCode {
 /// Stores the batches in a partition's response, with the aborted transactions that overlap them.
 /// The list is present, possibly empty, for `read_committed`, and null otherwise.
 fn set_records(
-    broker: &Broker,
-    part: &mut Part,
+    broker: &ApiBroker,
+    part: &mut FetchPartitionStatus,
     mut data: PartitionData,
-    isolation: Isolation,
-    found: Batches,
+    isolation: IsolationLevel,
+    found: ReadBatches,
     limit: u32,
 ) {
     let is_empty = found.bytes() == 0;
     let log = part.id.ok().and_then(|id| broker.partitions.get(&id));
     // Kafka returns a null list if the next batch is larger than the limit.
     let is_cut = |log: &Partition| {
-        is_empty && limit > 0 && part.offset < log.fetch_bound(Isolation::ReadCommitted)
+        is_empty && limit > 0 && part.offset < log.fetch_bound(IsolationLevel::ReadCommitted)
     };
-    if isolation == Isolation::ReadCommitted
+    if isolation == IsolationLevel::ReadCommitted
         && let Some(partition) = log.filter(|log| !is_cut(log))
     {
         // As in Kafka, a response without records lists no aborted transactions.
@@ -310,67 +319,67 @@ fn set_records(
         );
     }
     part.data = data;
-    part.found = found;
+    part.batches = found;
 }
 
 /// Handles a completed file read.
-pub(crate) fn read_done(
-    broker: &mut Broker,
-    context: Context,
+pub(crate) fn on_read_done(
+    broker: &mut ApiBroker,
+    context: RequestContext,
     mut fetch: DelayedFetch,
     (topic, partition): (usize, usize),
-    result: Result<Batches, StorageError>,
+    result: Result<ReadBatches, StorageError>,
 ) {
-    fetch.reads -= 1;
+    fetch.pending_reads -= 1;
     let isolation = fetch.isolation;
     let part = &mut fetch.topics[topic].partitions[partition];
     let data = core::mem::take(&mut part.data);
     // The log may have changed during the read. The aborted transactions of deleted records are
     // discarded, and without them the client would treat those records as committed.
-    let is_here = part.id.is_ok_and(|id| broker.partitions.contains_key(&id));
+    let is_leader = part.id.is_ok_and(|id| broker.partitions.contains_key(&id));
     match result {
-        Ok(_) if !is_here => {
+        Ok(_) if !is_leader => {
             fail(part, data, ErrorCode::NotLeaderOrFollower);
         }
         Err(StorageError::BelowLogStart) => {
             mark!(FetchLostItsRecords);
-            let data = empty_answer(part.index);
+            let data = empty_partition_data(part.index);
             fail(part, data, ErrorCode::OffsetOutOfRange);
         }
         Ok(found) => {
-            set_records(broker, part, data, isolation, found, not_negative(part.max_bytes));
+            set_records(broker, part, data, isolation, found, non_negative(part.max_bytes));
         }
         Err(error) => {
             fail(part, data, storage_code(error));
         }
     }
-    if fetch.reads == 0 {
+    if fetch.pending_reads == 0 {
         return finish(broker, context, fetch);
     }
-    broker.clients.purgatory.insert(context, Delayed::Fetch(fetch));
+    broker.clients.purgatory.insert(context, DelayedRequest::Fetch(fetch));
 }
 
 /// Rechecks the fetches that wait on a partition after its high watermark or last stable offset has
 /// advanced, or it has been removed.
-pub(crate) fn partition_moved(broker: &mut Broker, partition: PartitionId) {
+pub(crate) fn on_partition_changed(broker: &mut ApiBroker, partition: PartitionId) {
     for id in broker.clients.purgatory.watchers_of(partition) {
         let (partitions, store) = (&broker.partitions, &broker.store);
         let woken = broker.clients.purgatory.take_if(id, |delayed| match delayed {
-            Delayed::Fetch(fetch) => {
-                may_be_done(fetch, partitions, store, partition) && fetch.reads == 0
+            DelayedRequest::Fetch(fetch) => {
+                may_complete(fetch, partitions, store, partition) && fetch.pending_reads == 0
             }
             _ => false,
         });
-        if let Some((context, Delayed::Fetch(fetch))) = woken {
+        if let Some((context, DelayedRequest::Fetch(fetch))) = woken {
             evaluate(broker, context, fetch);
         }
     }
 }
 
 /// Completes an expired Fetch with the available data, once no read is in flight.
-pub(crate) fn timed_out(broker: &mut Broker, context: Context, fetch: DelayedFetch) {
-    if fetch.reads > 0 {
-        return broker.clients.purgatory.insert(context, Delayed::Fetch(fetch));
+pub(crate) fn on_timeout(broker: &mut ApiBroker, context: RequestContext, fetch: DelayedFetch) {
+    if fetch.pending_reads > 0 {
+        return broker.clients.purgatory.insert(context, DelayedRequest::Fetch(fetch));
     }
     evaluate(broker, context, fetch);
 }
@@ -378,9 +387,9 @@ pub(crate) fn timed_out(broker: &mut Broker, context: Context, fetch: DelayedFet
 /// Checks one partition of a delayed Fetch and returns whether the request may now complete. False
 /// positives are possible, but it never returns `false` if a full evaluation would complete the
 /// request.
-fn may_be_done(
+fn may_complete(
     fetch: &mut DelayedFetch,
-    partitions: &Partitions,
+    partitions: &OpenPartitions,
     store: &Store,
     partition: PartitionId,
 ) -> bool {
@@ -394,7 +403,7 @@ fn may_be_done(
         }
         let part = &mut fetch.topics[topic].partitions[index];
         let (before, offset, limit) =
-            (part.bytes, part.offset, not_negative(part.max_bytes.min(fetch.max_bytes)));
+            (part.bytes, part.offset, non_negative(part.max_bytes.min(fetch.max_bytes)));
         let Some(log) = partitions.get(&partition) else { return true };
         if offset < log.log_start()
             || check_epoch(log, part.leader_epoch).is_err()
@@ -420,7 +429,7 @@ fn may_be_done(
 }
 
 /// Registers the request as a watcher of its partitions and sets its deadline timer.
-fn watch(broker: &mut Broker, id: RequestId, fetch: &mut DelayedFetch) {
+fn watch(broker: &mut ApiBroker, id: RequestId, fetch: &mut DelayedFetch) {
     for (topic, entry) in fetch.topics.iter().enumerate() {
         for (index, part) in entry.partitions.iter().enumerate() {
             if let Ok(partition) = part.id {
@@ -430,13 +439,13 @@ fn watch(broker: &mut Broker, id: RequestId, fetch: &mut DelayedFetch) {
         }
     }
     fetch.watched.sort_unstable();
-    broker.timers.set(fetch.deadline, Timer::Deadline(id));
+    broker.timers.set(fetch.deadline, BrokerTimer::Deadline(id));
 }
 
 /// Removes a finished Fetch from the partition watchers and cancels its timer.
-pub(crate) fn release(broker: &mut Broker, id: RequestId, fetch: &DelayedFetch) {
+pub(crate) fn release(broker: &mut ApiBroker, id: RequestId, fetch: &DelayedFetch) {
     for (partition, ..) in &fetch.watched {
         broker.clients.purgatory.unwatch(*partition, id);
     }
-    broker.timers.cancel(fetch.deadline, Timer::Deadline(id));
+    broker.timers.cancel(fetch.deadline, BrokerTimer::Deadline(id));
 }

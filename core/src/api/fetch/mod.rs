@@ -20,61 +20,63 @@ use core::borrow::Borrow;
 use kacrab_protocol::generated::FetchRequestData;
 use kacrab_protocol::generated::fetch_response::PartitionData;
 
-use self::delayed::{DelayedFetch, Part, Topic, Use};
+use self::delayed::{DelayedFetch, FetchPartitionStatus, FetchSessionMode, FetchTopicStatus};
 use self::evaluate::evaluate;
-pub(super) use self::evaluate::{partition_moved, read_done, release, timed_out};
-use self::sessions::{BY_ID, Cached, FINAL_EPOCH, INITIAL_EPOCH, Key};
-use super::clients::Broker;
-use super::context::Context;
-use super::refuse::refuse;
-use crate::access::{Operation, Resource};
+pub(super) use self::evaluate::{on_partition_changed, on_read_done, on_timeout, release};
+use self::sessions::{
+    CachedPartition, FINAL_EPOCH, FetchPartitionKey, INITIAL_EPOCH, TOPIC_ID_VERSION,
+};
+use super::clients::ApiBroker;
+use super::context::RequestContext;
+use super::refuse::reject;
+use crate::access::{AclResource, Operation};
 use crate::error::ErrorCode;
-use crate::store::Batches;
-use crate::types::{Isolation, TopicId, TopicName, TopicPartition};
+use crate::store::ReadBatches;
+use crate::types::{IsolationLevel, TopicId, TopicName, TopicPartition};
 use crate::wire::Request;
 
 /// The first Fetch version that carries the replica id in a tagged field.
-const BY_TAG: i16 = 15;
+const REPLICA_STATE_VERSION: i16 = 15;
 
 /// The replica id of a future replica (a log being moved to another directory). It ignores the
 /// isolation level.
 const FUTURE_REPLICA: i32 = -3;
 
-pub(crate) fn handle(broker: &mut Broker, context: Context, request: FetchRequestData) {
-    let session = match take_up(broker, context.version, &request) {
+pub(crate) fn handle(broker: &mut ApiBroker, context: RequestContext, request: FetchRequestData) {
+    let session = match resolve_session(broker, context.version, &request) {
         Ok(session) => session,
-        Err(code) => return answer::refuse(broker, context.id, code),
+        Err(code) => return answer::respond_error(broker, context.id, code),
     };
     let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0);
     let max_bytes = request.max_bytes.min(broker.config.fetch_max_bytes);
-    let max_bytes = max_bytes.min(broker.most_to_read(&context));
+    let max_bytes = max_bytes.min(broker.max_fetch_bytes(&context));
     let topics = match session {
-        Use::Continues { id, .. } => {
+        FetchSessionMode::Incremental { id, .. } => {
             by_topic(broker, broker.clients.fetch_sessions.partitions(id), context.version)
         }
-        _ => of_request(broker, &request, context.version),
+        _ => full_fetch_topics(broker, &request, context.version),
     };
     // Kafka validates the isolation level only if there is a partition to read.
-    let rights = broker.rights(context.conn);
-    let may_read = |topic: &&Topic| {
-        let on = Resource::topic(topic.name.as_str());
-        rights.as_ref().is_none_or(|rights| rights.may(Operation::Read, on))
+    let permissions = broker.permissions(context.conn);
+    let may_read = |topic: &&FetchTopicStatus| {
+        let on = AclResource::topic(topic.name.as_str());
+        permissions.as_ref().is_none_or(|permissions| permissions.may(Operation::Read, on))
     };
     let mut parts = topics.iter().filter(may_read).flat_map(|topic| &topic.partitions);
     let has_known = parts.any(|part| part.id.is_ok());
     if has_known && !matches!(request.isolation_level, 0 | 1) {
         let request = Request::Fetch(request);
-        return refuse(broker, &context, &request, ErrorCode::UnknownServerError);
+        return reject(broker, &context, &request, ErrorCode::UnknownServerError);
     }
-    let replica = if context.version < BY_TAG {
+    let replica = if context.version < REPLICA_STATE_VERSION {
         request.replica_id
     } else {
         request.replica_state.replica_id
     };
     let isolation = if request.isolation_level == 1 && replica != FUTURE_REPLICA {
-        Isolation::ReadCommitted
+        IsolationLevel::ReadCommitted
     } else {
-        Isolation::ReadUncommitted
+        IsolationLevel::ReadUncommitted
     };
     let fetch = DelayedFetch {
         isolation,
@@ -82,28 +84,32 @@ pub(crate) fn handle(broker: &mut Broker, context: Context, request: FetchReques
         // Cap at `max_bytes`: there is no point in waiting for more than the response can hold.
         min_bytes: usize::try_from(request.min_bytes)
             .unwrap_or(0)
-            .min(not_negative(max_bytes) as usize),
+            .min(non_negative(max_bytes) as usize),
         max_bytes,
         deadline: broker.now.at.after_ms(wait_ms),
         total: 0,
         topics,
         session,
-        reads: 0,
+        pending_reads: 0,
         watched: Vec::new(),
     };
     evaluate(broker, context, fetch);
 }
 
 /// Determines how the request uses fetch sessions, like Kafka's `FetchManager.newContext`.
-fn take_up(
-    broker: &mut Broker,
+fn resolve_session(
+    broker: &mut ApiBroker,
     version: i16,
     request: &FetchRequestData,
-) -> Result<Use, ErrorCode> {
+) -> Result<FetchSessionMode, ErrorCode> {
     let (id, epoch) = (request.session_id, request.session_epoch);
     if matches!(epoch, INITIAL_EPOCH | FINAL_EPOCH) {
         broker.clients.fetch_sessions.remove(id);
-        return Ok(if epoch == FINAL_EPOCH { Use::Sessionless } else { Use::Creates });
+        return Ok(if epoch == FINAL_EPOCH {
+            FetchSessionMode::Sessionless
+        } else {
+            FetchSessionMode::Create
+        });
     }
     let forgotten = request.forgotten_topics_data.iter().flat_map(|topic| {
         let name = TopicName::from(topic.topic.as_str());
@@ -111,23 +117,27 @@ fn take_up(
         topic.partitions.iter().map(move |partition| (name.clone(), topic_id, *partition))
     });
     let now_ms = broker.now.at.as_ms();
-    let by_id = version >= BY_ID;
+    let by_id = version >= TOPIC_ID_VERSION;
     let sessions = &mut broker.clients.fetch_sessions;
-    let next = sessions.update(now_ms, id, epoch, by_id, named(request), forgotten)?;
-    Ok(next.map_or(Use::Sessionless, |epoch| Use::Continues { id, epoch }))
+    let next =
+        sessions.update(now_ms, id, epoch, by_id, requested_partitions(request), forgotten)?;
+    Ok(next
+        .map_or(FetchSessionMode::Sessionless, |epoch| FetchSessionMode::Incremental { id, epoch }))
 }
 
-pub(super) fn not_negative(bytes: i32) -> u32 {
+pub(super) fn non_negative(bytes: i32) -> u32 {
     u32::try_from(bytes).unwrap_or(0)
 }
 
 /// Returns the partitions listed in a request, in request order.
-fn named(request: &FetchRequestData) -> impl Iterator<Item = (Key, Cached)> {
+fn requested_partitions(
+    request: &FetchRequestData,
+) -> impl Iterator<Item = (FetchPartitionKey, CachedPartition)> {
     request.topics.iter().flat_map(|topic| {
         let name = TopicName::from(topic.topic.as_str());
         let topic_id = TopicId::from(topic.topic_id);
         topic.partitions.iter().map(move |part| {
-            let cached = Cached::new(
+            let cached = CachedPartition::new(
                 part.fetch_offset,
                 part.current_leader_epoch,
                 part.last_fetched_epoch,
@@ -140,85 +150,100 @@ fn named(request: &FetchRequestData) -> impl Iterator<Item = (Key, Cached)> {
 
 /// Returns the partitions of a full fetch request. A duplicate partition is fetched once, with the
 /// parameters of its last entry.
-fn of_request(broker: &Broker, request: &FetchRequestData, version: i16) -> Vec<Topic> {
+fn full_fetch_topics(
+    broker: &ApiBroker,
+    request: &FetchRequestData,
+    version: i16,
+) -> Vec<FetchTopicStatus> {
     // Fast path: most requests list the partitions of one topic in ascending order, without
     // duplicates.
     if let [topic] = &request.topics[..]
         && topic.partitions.windows(2).all(|pair| pair[0].partition < pair[1].partition)
     {
-        return by_topic(broker, named(request), version);
+        return by_topic(broker, requested_partitions(request), version);
     }
-    let mut places: BTreeMap<Key, usize> = BTreeMap::new();
-    let mut wanted: Vec<(Key, Cached)> = Vec::new();
-    for (key, cached) in named(request) {
-        let place = *places.entry(key.clone()).or_insert(wanted.len());
-        match wanted.get_mut(place) {
-            Some((_, before)) => *before = cached,
-            None => wanted.push((key, cached)),
+    let mut positions: BTreeMap<FetchPartitionKey, usize> = BTreeMap::new();
+    let mut requested: Vec<(FetchPartitionKey, CachedPartition)> = Vec::new();
+    for (key, cached) in requested_partitions(request) {
+        let position = *positions.entry(key.clone()).or_insert(requested.len());
+        match requested.get_mut(position) {
+            Some((_, existing)) => *existing = cached,
+            None => requested.push((key, cached)),
         }
     }
-    by_topic(broker, wanted.iter(), version)
+    by_topic(broker, requested.iter(), version)
 }
 
 /// Groups consecutive partitions of the same topic.
 fn by_topic(
-    broker: &Broker,
-    partitions: impl Iterator<Item = impl Borrow<(Key, Cached)>>,
+    broker: &ApiBroker,
+    partitions: impl Iterator<Item = impl Borrow<(FetchPartitionKey, CachedPartition)>>,
     version: i16,
-) -> Vec<Topic> {
-    let mut topics: Vec<Topic> = Vec::new();
+) -> Vec<FetchTopicStatus> {
+    let mut topics: Vec<FetchTopicStatus> = Vec::new();
     for partition in partitions {
-        let ((sent, topic_id, index), cached) = partition.borrow();
-        let same =
-            topics.last_mut().filter(|last| last.sent == *sent && last.topic_id == *topic_id);
+        let ((request_name, topic_id, index), cached) = partition.borrow();
+        let same = topics
+            .last_mut()
+            .filter(|last| last.request_name == *request_name && last.topic_id == *topic_id);
         if let Some(topic) = same {
             let name = topic.is_known.then_some(&topic.name);
             topic.partitions.push(prepare(broker, name, *index, cached));
             continue;
         }
-        let name = known_name(broker, version >= BY_ID, sent, *topic_id);
-        topics.push(Topic {
+        let name = known_name(broker, version >= TOPIC_ID_VERSION, request_name, *topic_id);
+        topics.push(FetchTopicStatus {
             partitions: alloc::vec![prepare(broker, name.as_ref(), *index, cached)],
             is_known: name.is_some(),
-            name: name.unwrap_or_else(|| sent.clone()),
-            sent: sent.clone(),
+            name: name.unwrap_or_else(|| request_name.clone()),
+            request_name: request_name.clone(),
             topic_id: *topic_id,
         });
     }
     topics
 }
 
-fn known_name(broker: &Broker, by_id: bool, sent: &TopicName, id: TopicId) -> Option<TopicName> {
+fn known_name(
+    broker: &ApiBroker,
+    by_id: bool,
+    request_name: &TopicName,
+    id: TopicId,
+) -> Option<TopicName> {
     if by_id {
         broker.meta.topic_by_id(id).map(|known| known.name.clone())
     } else {
-        Some(sent.clone())
+        Some(request_name.clone())
     }
 }
 
-fn prepare(broker: &Broker, name: Option<&TopicName>, index: i32, wanted: &Cached) -> Part {
+fn prepare(
+    broker: &ApiBroker,
+    name: Option<&TopicName>,
+    index: i32,
+    requested: &CachedPartition,
+) -> FetchPartitionStatus {
     let id = match name {
         // A session remembers a topic that has since been deleted, so its id is not reported as
         // unknown.
-        None if wanted.was_known => Err(ErrorCode::UnknownTopicOrPartition),
+        None if requested.was_known => Err(ErrorCode::UnknownTopicOrPartition),
         None => Err(ErrorCode::UnknownTopicId),
         Some(name) => broker
             .meta
             .partition_id(&TopicPartition { topic: name.clone(), partition: index })
             .ok_or(ErrorCode::UnknownTopicOrPartition),
     };
-    Part {
+    FetchPartitionStatus {
         index,
         id,
-        offset: wanted.offset,
+        offset: requested.offset,
         // Any negative epoch means "no epoch".
-        leader_epoch: wanted.leader_epoch.max(-1),
-        last_fetched_epoch: wanted.last_fetched_epoch.max(-1),
-        max_bytes: wanted.max_bytes,
+        leader_epoch: requested.leader_epoch.max(-1),
+        last_fetched_epoch: requested.last_fetched_epoch.max(-1),
+        max_bytes: requested.max_bytes,
         data: PartitionData::default(),
-        found: Batches::default(),
-        run: None,
+        batches: ReadBatches::default(),
+        file_region: None,
         bytes: 0,
-        is_due: false,
+        respond_now: false,
     }
 }

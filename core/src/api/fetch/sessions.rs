@@ -12,13 +12,13 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 
 use crate::error::ErrorCode;
-use crate::ids::IdSource;
+use crate::ids::IdGenerator;
 use crate::mark;
 use crate::meta::NAME_BYTES_MAX;
 use crate::types::{Offset, TopicId, TopicName};
 
 /// The first Fetch version that identifies topics by id.
-pub(super) const BY_ID: i16 = 13;
+pub(super) const TOPIC_ID_VERSION: i16 = 13;
 /// The epoch of a request that creates a new session.
 pub(super) const INITIAL_EPOCH: i32 = 0;
 /// The epoch of a request that uses no session, and closes the existing one.
@@ -29,21 +29,21 @@ const PARTITIONS_MAX: usize = 1 << 20;
 
 /// The maximum length of a cached topic name, in bytes. It is slightly above the limit for topic
 /// names, so that a name that is only a little too long does not cost the client its session.
-const KEPT_NAME_BYTES_MAX: usize = NAME_BYTES_MAX + 6;
+const CACHED_NAME_BYTES_MAX: usize = NAME_BYTES_MAX + 6;
 
 /// Returns whether a partition can be cached. The limit is needed because an invalid topic name can
 /// have any length.
-fn may_be_kept((name, ..): &Key) -> bool {
-    name.as_str().len() <= KEPT_NAME_BYTES_MAX
+fn is_cacheable((name, ..): &FetchPartitionKey) -> bool {
+    name.as_str().len() <= CACHED_NAME_BYTES_MAX
 }
 
 /// A partition as identified in requests: by topic name, or from v13 on by topic id with an empty
 /// name.
-pub(super) type Key = (TopicName, TopicId, i32);
+pub(super) type FetchPartitionKey = (TopicName, TopicId, i32);
 
 /// The fetch parameters of a partition, and the offsets last returned for it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Cached {
+pub(super) struct CachedPartition {
     pub(super) offset: Offset,
     pub(super) leader_epoch: i32,
     pub(super) last_fetched_epoch: i32,
@@ -54,7 +54,7 @@ pub(super) struct Cached {
     log_start: Offset,
 }
 
-impl Cached {
+impl CachedPartition {
     pub(super) const fn new(
         offset: Offset,
         leader_epoch: i32,
@@ -75,7 +75,7 @@ impl Cached {
 
 /// The fields of a partition response that decide whether an incremental response includes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Told {
+pub(super) struct PartitionResponseSummary {
     pub(super) has_records: bool,
     pub(super) failed: bool,
     pub(super) diverges: bool,
@@ -85,20 +85,20 @@ pub(super) struct Told {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Session {
+struct FetchSession {
     epoch: i32,
     by_id: bool,
-    used_ms: u64,
-    made_ms: u64,
-    next_place: u64,
+    last_used_ms: u64,
+    created_ms: u64,
+    next_position: u64,
     /// The cached partitions, in read order.
-    partitions: BTreeMap<u64, (Key, Cached)>,
-    places: BTreeMap<Key, u64>,
+    partitions: BTreeMap<u64, (FetchPartitionKey, CachedPartition)>,
+    positions: BTreeMap<FetchPartitionKey, u64>,
 }
 
 /// The limits of the session cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Limits {
+pub(super) struct FetchSessionLimits {
     /// The maximum number of sessions.
     pub(super) slots: usize,
     /// How long a session must be unused before any new session may evict it (Kafka's
@@ -108,30 +108,30 @@ pub(super) struct Limits {
 
 /// The fetch session cache.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct FetchSessions {
-    sessions: BTreeMap<i32, Session>,
+pub(crate) struct FetchSessionCache {
+    sessions: BTreeMap<i32, FetchSession>,
     /// The sessions ordered by last use. The first is the next eviction candidate.
-    by_use: BTreeSet<(u64, i32)>,
+    by_last_use: BTreeSet<(u64, i32)>,
     partitions: usize,
-    ids: IdSource,
+    ids: IdGenerator,
 }
 
-impl FetchSessions {
+impl FetchSessionCache {
     /// Creates an empty cache. Session ids are derived from `entropy`.
     pub(crate) const fn new(entropy: u128) -> Self {
         Self {
             sessions: BTreeMap::new(),
-            by_use: BTreeSet::new(),
+            by_last_use: BTreeSet::new(),
             partitions: 0,
             // Use a different sequence from topic ids, which are derived from the same entropy.
-            ids: IdSource::new(entropy ^ 0x6665_7463_6820_7365_7373),
+            ids: IdGenerator::new(entropy ^ 0x6665_7463_6820_7365_7373),
         }
     }
 
     /// Removes the session with this id, if it exists.
     pub(super) fn remove(&mut self, id: i32) {
         if let Some(session) = self.sessions.remove(&id) {
-            self.by_use.remove(&(session.used_ms, id));
+            self.by_last_use.remove(&(session.last_used_ms, id));
             self.partitions -= session.partitions.len();
         }
     }
@@ -141,58 +141,60 @@ impl FetchSessions {
     pub(super) fn create(
         &mut self,
         now_ms: u64,
-        limits: Limits,
+        limits: FetchSessionLimits,
         by_id: bool,
-        partitions: impl Iterator<Item = (Key, Cached, Told)>,
+        partitions: impl Iterator<Item = (FetchPartitionKey, CachedPartition, PartitionResponseSummary)>,
     ) -> i32 {
-        let mut session = Session {
+        let mut session = FetchSession {
             epoch: 1,
             by_id,
-            used_ms: now_ms,
-            made_ms: now_ms,
-            next_place: 0,
+            last_used_ms: now_ms,
+            created_ms: now_ms,
+            next_position: 0,
             partitions: BTreeMap::new(),
-            places: BTreeMap::new(),
+            positions: BTreeMap::new(),
         };
-        for (key, mut cached, told) in partitions {
-            if !may_be_kept(&key) {
+        for (key, mut cached, response) in partitions {
+            if !is_cacheable(&key) {
                 return 0;
             }
-            cached.take(&told);
+            cached.update_from_response(&response);
             session.put(key, cached);
         }
         let size = session.partitions.len();
-        if !self.make_room(now_ms, limits, size) {
+        if !self.try_evict(now_ms, limits, size) {
             return 0;
         }
         let id = self.new_id();
         self.partitions += size;
-        self.by_use.insert((now_ms, id));
+        self.by_last_use.insert((now_ms, id));
         self.sessions.insert(id, session);
         id
     }
 
     /// Evicts sessions until the new one fits, like Kafka's `tryEvict`: stale sessions first, then
     /// old sessions that are smaller than the new one. Returns whether it fits.
-    fn make_room(&mut self, now_ms: u64, limits: Limits, size: usize) -> bool {
-        let Limits { slots, eviction_ms } = limits;
+    fn try_evict(&mut self, now_ms: u64, limits: FetchSessionLimits, size: usize) -> bool {
+        let FetchSessionLimits { slots, eviction_ms } = limits;
         if slots == 0 || size > PARTITIONS_MAX {
             return false;
         }
         while self.sessions.len() >= slots || self.partitions + size > PARTITIONS_MAX {
-            let Some(&(used_ms, oldest)) = self.by_use.first() else { return false };
+            let Some(&(used_ms, oldest)) = self.by_last_use.first() else { return false };
             let unused = now_ms.saturating_sub(used_ms) > eviction_ms;
             let smaller = || {
                 let old = self
                     .sessions
                     .iter()
-                    .filter(|(_, session)| now_ms.saturating_sub(session.made_ms) > eviction_ms);
+                    .filter(|(_, session)| now_ms.saturating_sub(session.created_ms) > eviction_ms);
                 let least = old.min_by_key(|(id, session)| (session.partitions.len(), **id));
                 least.filter(|(_, session)| session.partitions.len() < size).map(|(id, _)| *id)
             };
-            let Some(goes) = (if unused { Some(oldest) } else { smaller() }) else { return false };
+            let Some(victim) = (if unused { Some(oldest) } else { smaller() }) else {
+                return false;
+            };
             mark!(FetchSessionEvicted);
-            self.remove(goes);
+            self.remove(victim);
         }
         true
     }
@@ -221,10 +223,10 @@ impl FetchSessions {
         id: i32,
         epoch: i32,
         by_id: bool,
-        changed: impl Iterator<Item = (Key, Cached)>,
-        forgotten: impl Iterator<Item = Key>,
+        changed: impl Iterator<Item = (FetchPartitionKey, CachedPartition)>,
+        forgotten: impl Iterator<Item = FetchPartitionKey>,
     ) -> Result<Option<i32>, ErrorCode> {
-        let room = PARTITIONS_MAX - self.partitions;
+        let capacity = PARTITIONS_MAX - self.partitions;
         let session = self.sessions.get_mut(&id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         if session.epoch != epoch {
             mark!(FetchSessionEpochRefused);
@@ -236,24 +238,24 @@ impl FetchSessions {
         let before = session.partitions.len();
         let mut fits = true;
         for (key, cached) in changed {
-            fits &= may_be_kept(&key);
+            fits &= is_cacheable(&key);
             if fits {
                 session.put(key, cached);
             }
         }
         for key in forgotten {
-            if let Some(place) = session.places.remove(&key) {
-                session.partitions.remove(&place);
+            if let Some(position) = session.positions.remove(&key) {
+                session.partitions.remove(&position);
             }
         }
         let after = session.partitions.len();
-        self.by_use.remove(&(session.used_ms, id));
-        session.used_ms = now_ms;
+        self.by_last_use.remove(&(session.last_used_ms, id));
+        session.last_used_ms = now_ms;
         session.epoch = next_epoch(epoch);
         let next = session.epoch;
-        self.by_use.insert((now_ms, id));
+        self.by_last_use.insert((now_ms, id));
         self.partitions = (self.partitions + after) - before;
-        if !fits || after.saturating_sub(before) > room {
+        if !fits || after.saturating_sub(before) > capacity {
             self.remove(id);
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
@@ -265,59 +267,68 @@ impl FetchSessions {
     }
 
     /// Returns the partitions of a session in read order.
-    pub(super) fn partitions(&self, id: i32) -> impl Iterator<Item = &(Key, Cached)> {
+    pub(super) fn partitions(
+        &self,
+        id: i32,
+    ) -> impl Iterator<Item = &(FetchPartitionKey, CachedPartition)> {
         self.sessions.get(&id).into_iter().flat_map(|session| session.partitions.values())
     }
 
     /// Returns whether the session still exists and is at `epoch`.
-    pub(super) fn is_at(&self, id: i32, epoch: i32) -> bool {
+    pub(super) fn is_at_epoch(&self, id: i32, epoch: i32) -> bool {
         self.sessions.get(&id).is_some_and(|session| session.epoch == epoch)
     }
 
     /// Records a partition's response and returns whether it must be sent. A partition that
     /// returned records moves to the end of the read order, so that the others are read first next
     /// time.
-    pub(super) fn tell(&mut self, id: i32, key: &Key, told: &Told) -> bool {
+    pub(super) fn record_response(
+        &mut self,
+        id: i32,
+        key: &FetchPartitionKey,
+        response: &PartitionResponseSummary,
+    ) -> bool {
         let Some(session) = self.sessions.get_mut(&id) else { return true };
-        let Some(place) = session.places.get(key).copied() else { return true };
-        let Some((_, cached)) = session.partitions.get_mut(&place) else { return true };
-        let news = cached.take(told);
-        if told.has_records
-            && let Some(entry) = session.partitions.remove(&place)
+        let Some(position) = session.positions.get(key).copied() else { return true };
+        let Some((_, cached)) = session.partitions.get_mut(&position) else { return true };
+        let must_send = cached.update_from_response(response);
+        if response.has_records
+            && let Some(entry) = session.partitions.remove(&position)
         {
-            session.partitions.insert(session.next_place, entry);
-            session.places.insert(key.clone(), session.next_place);
-            session.next_place += 1;
+            session.partitions.insert(session.next_position, entry);
+            session.positions.insert(key.clone(), session.next_position);
+            session.next_position += 1;
         }
-        news
+        must_send
     }
 }
 
-impl Session {
-    fn put(&mut self, key: Key, cached: Cached) {
-        if let Some(place) = self.places.get(&key)
-            && let Some((_, old)) = self.partitions.get_mut(place)
+impl FetchSession {
+    fn put(&mut self, key: FetchPartitionKey, cached: CachedPartition) {
+        if let Some(position) = self.positions.get(&key)
+            && let Some((_, old)) = self.partitions.get_mut(position)
         {
-            let Cached { high_watermark, log_start, was_known, .. } = *old;
-            *old = Cached { high_watermark, log_start, was_known, ..cached };
+            let CachedPartition { high_watermark, log_start, was_known, .. } = *old;
+            *old = CachedPartition { high_watermark, log_start, was_known, ..cached };
             return;
         }
-        self.places.insert(key.clone(), self.next_place);
-        self.partitions.insert(self.next_place, (key, cached));
-        self.next_place += 1;
+        self.positions.insert(key.clone(), self.next_position);
+        self.partitions.insert(self.next_position, (key, cached));
+        self.next_position += 1;
     }
 }
 
-impl Cached {
+impl CachedPartition {
     /// Updates the cached offsets and returns whether the response must be sent
     /// (`CachedPartition.maybeUpdateResponseData`).
-    fn take(&mut self, told: &Told) -> bool {
-        let moved = self.high_watermark != told.high_watermark || self.log_start != told.log_start;
+    fn update_from_response(&mut self, response: &PartitionResponseSummary) -> bool {
+        let moved =
+            self.high_watermark != response.high_watermark || self.log_start != response.log_start;
         // Reset after an error, so that the partition is included again once it recovers.
-        self.high_watermark = if told.failed { -1 } else { told.high_watermark };
-        self.log_start = told.log_start;
-        self.was_known |= told.is_known;
-        moved || told.has_records || told.failed || told.diverges
+        self.high_watermark = if response.failed { -1 } else { response.high_watermark };
+        self.log_start = response.log_start;
+        self.was_known |= response.is_known;
+        moved || response.has_records || response.failed || response.diverges
     }
 }
 
@@ -334,12 +345,12 @@ mod tests {
 
     use super::*;
 
-    fn key(index: i32) -> Key {
+    fn key(index: i32) -> FetchPartitionKey {
         (TopicName::from("t"), TopicId::default(), index)
     }
 
-    fn told(high_watermark: Offset) -> Told {
-        Told {
+    fn summary(high_watermark: Offset) -> PartitionResponseSummary {
+        PartitionResponseSummary {
             has_records: false,
             failed: false,
             diverges: false,
@@ -351,43 +362,52 @@ mod tests {
 
     const EVICTION_MS: u64 = 120_000;
 
-    fn make(sessions: &mut FetchSessions, now_ms: u64, slots: usize, partitions: i32) -> i32 {
-        let limits = Limits { slots, eviction_ms: EVICTION_MS };
-        let all = (0..partitions).map(|index| (key(index), Cached::new(0, -1, -1, 100), told(5)));
+    fn create_session(
+        sessions: &mut FetchSessionCache,
+        now_ms: u64,
+        slots: usize,
+        partitions: i32,
+    ) -> i32 {
+        let limits = FetchSessionLimits { slots, eviction_ms: EVICTION_MS };
+        let all = (0..partitions)
+            .map(|index| (key(index), CachedPartition::new(0, -1, -1, 100), summary(5)));
         sessions.create(now_ms, limits, false, all)
     }
 
     #[test]
     fn incremental_response_includes_only_changed_partitions() {
-        let mut sessions = FetchSessions::new(7);
-        let id = make(&mut sessions, 0, 10, 2);
+        let mut sessions = FetchSessionCache::new(7);
+        let id = create_session(&mut sessions, 0, 10, 2);
         assert!(id > 0);
         let table = [
-            (told(5), false),
-            (told(6), true),
-            (told(6), false),
-            (Told { log_start: 3, ..told(6) }, true),
-            (Told { log_start: 3, has_records: true, ..told(6) }, true),
-            (Told { failed: true, ..told(-1) }, true),
-            (Told { failed: true, ..told(-1) }, true),
-            (Told { log_start: 0, ..told(6) }, true),
-            (Told { diverges: true, ..told(6) }, true),
-            (told(6), false),
+            (summary(5), false),
+            (summary(6), true),
+            (summary(6), false),
+            (PartitionResponseSummary { log_start: 3, ..summary(6) }, true),
+            (PartitionResponseSummary { log_start: 3, has_records: true, ..summary(6) }, true),
+            (PartitionResponseSummary { failed: true, ..summary(-1) }, true),
+            (PartitionResponseSummary { failed: true, ..summary(-1) }, true),
+            (PartitionResponseSummary { log_start: 0, ..summary(6) }, true),
+            (PartitionResponseSummary { diverges: true, ..summary(6) }, true),
+            (summary(6), false),
         ];
-        for (at, (told, news)) in table.into_iter().enumerate() {
-            assert_eq!(sessions.tell(id, &key(0), &told), news, "step {at}");
+        for (at, (response, must_send)) in table.into_iter().enumerate() {
+            assert_eq!(sessions.record_response(id, &key(0), &response), must_send, "step {at}");
         }
-        assert!(sessions.tell(id, &key(9), &told(1)), "an uncached partition is always included");
+        assert!(
+            sessions.record_response(id, &key(9), &summary(1)),
+            "an uncached partition is always included"
+        );
     }
 
     #[test]
     fn oversized_topic_names_are_not_cached() {
-        let mut sessions = FetchSessions::new(7);
+        let mut sessions = FetchSessionCache::new(7);
         let key = |bytes| (TopicName::from(&*"x".repeat(bytes)), TopicId::default(), 0);
-        let limits = Limits { slots: 10, eviction_ms: EVICTION_MS };
-        let cached = || Cached::new(0, -1, -1, 100);
+        let limits = FetchSessionLimits { slots: 10, eviction_ms: EVICTION_MS };
+        let cached = || CachedPartition::new(0, -1, -1, 100);
         let mut make = |bytes| {
-            let all = core::iter::once((key(bytes), cached(), told(5)));
+            let all = core::iter::once((key(bytes), cached(), summary(5)));
             sessions.create(0, limits, false, all)
         };
         assert_eq!(make(256), 0);
@@ -405,9 +425,13 @@ mod tests {
 
     #[test]
     fn partition_that_returned_records_moves_to_end_of_read_order() {
-        let mut sessions = FetchSessions::new(7);
-        let id = make(&mut sessions, 0, 10, 3);
-        sessions.tell(id, &key(0), &Told { has_records: true, ..told(5) });
+        let mut sessions = FetchSessionCache::new(7);
+        let id = create_session(&mut sessions, 0, 10, 3);
+        sessions.record_response(
+            id,
+            &key(0),
+            &PartitionResponseSummary { has_records: true, ..summary(5) },
+        );
         let order: alloc::vec::Vec<i32> =
             sessions.partitions(id).map(|((_, _, index), _)| *index).collect();
         assert_eq!(order, [1, 2, 0]);
@@ -415,8 +439,8 @@ mod tests {
 
     #[test]
     fn incremental_request_is_validated_and_bumps_the_epoch() {
-        let mut sessions = FetchSessions::new(7);
-        let id = make(&mut sessions, 0, 10, 1);
+        let mut sessions = FetchSessionCache::new(7);
+        let id = create_session(&mut sessions, 0, 10, 1);
         let mut step = |id, epoch, by_id| sessions.update(1, id, epoch, by_id, empty(), empty());
         assert_eq!(step(id, 1, false), Ok(Some(2)));
         assert_eq!(step(id, 1, false), Err(ErrorCode::InvalidFetchSessionEpoch));
@@ -427,26 +451,33 @@ mod tests {
 
     #[test]
     fn session_is_closed_when_all_partitions_are_forgotten() {
-        let mut sessions = FetchSessions::new(7);
-        let id = make(&mut sessions, 0, 10, 1);
+        let mut sessions = FetchSessionCache::new(7);
+        let id = create_session(&mut sessions, 0, 10, 1);
         let ended = sessions.update(1, id, 1, false, empty(), core::iter::once(key(0)));
         assert_eq!(ended, Ok(None));
         let ids = sessions.ids.clone();
-        assert_eq!(sessions, FetchSessions { ids, ..FetchSessions::new(7) });
+        assert_eq!(sessions, FetchSessionCache { ids, ..FetchSessionCache::new(7) });
     }
 
     #[test]
     fn eviction_prefers_stale_then_old_smaller_sessions() {
-        let mut sessions = FetchSessions::new(7);
-        let first = make(&mut sessions, 0, 2, 3);
-        let second = make(&mut sessions, 10, 2, 1);
-        assert_eq!(make(&mut sessions, 20, 2, 9), 0, "both sessions are too recent to evict");
+        let mut sessions = FetchSessionCache::new(7);
+        let first = create_session(&mut sessions, 0, 2, 3);
+        let second = create_session(&mut sessions, 10, 2, 1);
+        assert_eq!(
+            create_session(&mut sessions, 20, 2, 9),
+            0,
+            "both sessions are too recent to evict"
+        );
         assert_eq!(sessions.update(100_000, second, 1, false, empty(), empty()), Ok(Some(2)));
-        let third = make(&mut sessions, 120_001, 2, 1);
-        assert!(third > 0 && !sessions.is_at(first, 1), "the first session is stale");
-        assert_eq!(make(&mut sessions, 130_000, 2, 1), 0, "no old session is smaller");
-        let fourth = make(&mut sessions, 130_020, 2, 2);
-        assert!(fourth > 0 && !sessions.is_at(second, 2), "the second session is old and smaller");
-        assert_eq!(make(&mut sessions, 0, 0, 1), 0, "no slots");
+        let third = create_session(&mut sessions, 120_001, 2, 1);
+        assert!(third > 0 && !sessions.is_at_epoch(first, 1), "the first session is stale");
+        assert_eq!(create_session(&mut sessions, 130_000, 2, 1), 0, "no old session is smaller");
+        let fourth = create_session(&mut sessions, 130_020, 2, 2);
+        assert!(
+            fourth > 0 && !sessions.is_at_epoch(second, 2),
+            "the second session is old and smaller"
+        );
+        assert_eq!(create_session(&mut sessions, 0, 0, 1), 0, "no slots");
     }
 }

@@ -9,17 +9,17 @@ use crate::types::{Offset, PartitionId, TopicName};
 #[derive(Clone, Debug)]
 pub(crate) struct DelayedListOffsets {
     pub(super) topics: Vec<(TopicName, usize)>,
-    pub(super) parts: Vec<(i32, Part)>,
+    pub(super) parts: Vec<(i32, ListOffsetsPartitionStatus)>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Part {
-    Scanning(Scan),
-    Done(Result<Found, ErrorCode>),
+pub(super) enum ListOffsetsPartitionStatus {
+    Scanning(TimestampScan),
+    Done(Result<TimestampAndOffset, ErrorCode>),
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Found {
+pub(super) struct TimestampAndOffset {
     pub(super) timestamp: i64,
     pub(super) offset: Offset,
     pub(super) leader_epoch: i32,
@@ -27,7 +27,7 @@ pub(super) struct Found {
 
 /// A scan over the records, starting at the offset given by the time index.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Scan {
+pub(super) struct TimestampScan {
     pub(super) id: PartitionId,
     pub(super) next: Offset,
     /// The log start offset. Deleted records below it are skipped, although their batch may still
@@ -37,11 +37,11 @@ pub(super) struct Scan {
     pub(super) bound: Offset,
     /// The high watermark, at which the scan stops.
     pub(super) end: Offset,
-    pub(super) want: Want,
+    pub(super) target: ScanTarget,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Want {
+pub(super) enum ScanTarget {
     /// The first record with at least this timestamp.
     AtLeast(i64),
     /// The first record with the largest timestamp. Holds the best match so far.

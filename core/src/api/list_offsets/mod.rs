@@ -11,18 +11,20 @@ use kacrab_protocol::generated::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponseData, ListOffsetsTopicResponse,
 };
 
-use self::delayed::{DelayedListOffsets, Found, Part, Scan, Want};
-use super::clients::Broker;
-use super::context::Context;
-use super::delayed::Delayed;
-use super::purgatory::Reader;
+use self::delayed::{
+    DelayedListOffsets, ListOffsetsPartitionStatus, ScanTarget, TimestampAndOffset, TimestampScan,
+};
+use super::clients::ApiBroker;
+use super::context::RequestContext;
+use super::delayed::DelayedRequest;
+use super::purgatory::ReadTarget;
 use super::repeated::keep_last;
 use crate::batch::{self, CheckedBatch};
 use crate::error::ErrorCode;
 use crate::io::RequestId;
 use crate::mark;
-use crate::store::{Batches, ReadOutcome, StorageError, Wanted};
-use crate::types::{Isolation, Offset, TopicName, TopicPartition};
+use crate::store::{ReadBatches, ReadOutcome, ReadRequest, StorageError};
+use crate::types::{IsolationLevel, Offset, TopicName, TopicPartition};
 use crate::wire::Response;
 
 const LATEST: i64 = -1;
@@ -37,9 +39,14 @@ const CONSUMER: i32 = -1;
 const SCAN_BYTES: u32 = 1 << 20;
 
 /// The result when no record matches.
-const NOTHING: Found = Found { timestamp: -1, offset: -1, leader_epoch: -1 };
+const NOT_FOUND: TimestampAndOffset =
+    TimestampAndOffset { timestamp: -1, offset: -1, leader_epoch: -1 };
 
-pub(super) fn handle(broker: &mut Broker, context: Context, mut request: ListOffsetsRequestData) {
+pub(super) fn handle(
+    broker: &mut ApiBroker,
+    context: RequestContext,
+    mut request: ListOffsetsRequestData,
+) {
     let mut list = DelayedListOffsets { topics: Vec::new(), parts: Vec::new() };
     let duplicates = duplicates(&request);
     keep_last(
@@ -49,9 +56,9 @@ pub(super) fn handle(broker: &mut Broker, context: Context, mut request: ListOff
         |part| part.partition_index,
     );
     let isolation = if request.isolation_level == 1 {
-        Isolation::ReadCommitted
+        IsolationLevel::ReadCommitted
     } else {
-        Isolation::ReadUncommitted
+        IsolationLevel::ReadUncommitted
     };
     for topic in &request.topics {
         let name = TopicName::from(topic.name.as_str());
@@ -59,24 +66,24 @@ pub(super) fn handle(broker: &mut Broker, context: Context, mut request: ListOff
         for part in &topic.partitions {
             let to = TopicPartition { topic: name.clone(), partition: part.partition_index };
             let part_state = if duplicates.contains(&to) {
-                Part::Done(Err(ErrorCode::InvalidRequest))
+                ListOffsetsPartitionStatus::Done(Err(ErrorCode::InvalidRequest))
             } else {
-                let asked = Asked {
+                let query = OffsetQuery {
                     timestamp: part.timestamp,
                     leader_epoch: part.current_leader_epoch,
                     isolation,
                     replica: request.replica_id,
                     version: context.version,
                 };
-                look_up(broker, &to, &asked)
+                look_up(broker, &to, &query)
             };
             list.parts.push((part.partition_index, part_state));
         }
     }
     for part in 0..list.parts.len() {
-        go_on(broker, context.id, &mut list, part);
+        continue_scan(broker, context.id, &mut list, part);
     }
-    answer_or_wait(broker, context, list);
+    respond_or_wait(broker, context, list);
 }
 
 fn duplicates(request: &ListOffsetsRequestData) -> Vec<TopicPartition> {
@@ -94,16 +101,16 @@ fn duplicates(request: &ListOffsetsRequestData) -> Vec<TopicPartition> {
     all.windows(2).filter(|pair| pair[0] == pair[1]).map(|pair| pair[0].clone()).collect()
 }
 
-struct Asked {
+struct OffsetQuery {
     timestamp: i64,
     leader_epoch: i32,
-    isolation: Isolation,
+    isolation: IsolationLevel,
     replica: i32,
     version: i16,
 }
 
 /// Returns the first version that supports a special timestamp.
-const fn known_since(timestamp: i64) -> i16 {
+const fn min_version_for(timestamp: i64) -> i16 {
     match timestamp {
         MAX_TIMESTAMP => 7,
         EARLIEST_LOCAL => 8,
@@ -113,62 +120,85 @@ const fn known_since(timestamp: i64) -> i16 {
     }
 }
 
-fn look_up(broker: &Broker, to: &TopicPartition, asked: &Asked) -> Part {
-    if asked.timestamp < EARLIEST_PENDING_UPLOAD || asked.version < known_since(asked.timestamp) {
-        return Part::Done(Err(ErrorCode::UnsupportedVersion));
+fn look_up(
+    broker: &ApiBroker,
+    to: &TopicPartition,
+    query: &OffsetQuery,
+) -> ListOffsetsPartitionStatus {
+    if query.timestamp < EARLIEST_PENDING_UPLOAD || query.version < min_version_for(query.timestamp)
+    {
+        return ListOffsetsPartitionStatus::Done(Err(ErrorCode::UnsupportedVersion));
     }
     let Some(id) = broker.meta.partition_id(to) else {
-        return Part::Done(Err(ErrorCode::UnknownTopicOrPartition));
+        return ListOffsetsPartitionStatus::Done(Err(ErrorCode::UnknownTopicOrPartition));
     };
     let Some(partition) = broker.partitions.get(&id) else {
-        return Part::Done(Err(ErrorCode::NotLeaderOrFollower));
+        return ListOffsetsPartitionStatus::Done(Err(ErrorCode::NotLeaderOrFollower));
     };
     let leader_epoch = partition.leader_epoch();
-    if asked.leader_epoch != -1 && asked.leader_epoch != leader_epoch {
-        let fenced = asked.leader_epoch < leader_epoch;
+    if query.leader_epoch != -1 && query.leader_epoch != leader_epoch {
+        let fenced = query.leader_epoch < leader_epoch;
         let code =
             if fenced { ErrorCode::FencedLeaderEpoch } else { ErrorCode::UnknownLeaderEpoch };
-        return Part::Done(Err(code));
+        return ListOffsetsPartitionStatus::Done(Err(code));
     }
     let high_watermark = partition.high_watermark();
-    let bound = if asked.replica == CONSUMER {
-        partition.fetch_bound(asked.isolation)
+    let bound = if query.replica == CONSUMER {
+        partition.fetch_bound(query.isolation)
     } else {
         partition.log_end()
     };
-    let found = |offset| Part::Done(Ok(Found { timestamp: -1, offset, leader_epoch }));
-    let start = partition.log_start();
-    let scan = |next: Offset, want| {
-        let next = next.max(start);
-        Part::Scanning(Scan { id, next, start, bound, end: high_watermark, want })
+    let found = |offset| {
+        ListOffsetsPartitionStatus::Done(Ok(TimestampAndOffset {
+            timestamp: -1,
+            offset,
+            leader_epoch,
+        }))
     };
-    match asked.timestamp {
+    let start = partition.log_start();
+    let scan = |next: Offset, target| {
+        let next = next.max(start);
+        ListOffsetsPartitionStatus::Scanning(TimestampScan {
+            id,
+            next,
+            start,
+            bound,
+            end: high_watermark,
+            target,
+        })
+    };
+    match query.timestamp {
         LATEST => found(bound),
         EARLIEST | EARLIEST_LOCAL => found(start),
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Part::Done(Ok(NOTHING)),
+        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => ListOffsetsPartitionStatus::Done(Ok(NOT_FOUND)),
         MAX_TIMESTAMP => match broker.store.max_timestamp(id) {
-            Some((_, last_of_batch)) => scan(last_of_batch, Want::Largest(None)),
-            None => Part::Done(Ok(NOTHING)),
+            Some((_, last_of_batch)) => scan(last_of_batch, ScanTarget::Largest(None)),
+            None => ListOffsetsPartitionStatus::Done(Ok(NOT_FOUND)),
         },
         timestamp => match broker.store.offset_for_timestamp(id, timestamp) {
-            Some(next) => scan(next, Want::AtLeast(timestamp)),
-            None => Part::Done(Ok(NOTHING)),
+            Some(next) => scan(next, ScanTarget::AtLeast(timestamp)),
+            None => ListOffsetsPartitionStatus::Done(Ok(NOT_FOUND)),
         },
     }
 }
 
 /// Continues a partition's scan until it finds the record, reaches the end, or has to wait for a
 /// file read.
-fn go_on(broker: &mut Broker, request: RequestId, list: &mut DelayedListOffsets, part: usize) {
-    while let (_, Part::Scanning(scan)) = &mut list.parts[part] {
+fn continue_scan(
+    broker: &mut ApiBroker,
+    request: RequestId,
+    list: &mut DelayedListOffsets,
+    part: usize,
+) {
+    while let (_, ListOffsetsPartitionStatus::Scanning(scan)) = &mut list.parts[part] {
         let outcome = if scan.next >= scan.end {
             Some(Ok(end_of_scan(broker, scan)))
         } else {
-            match broker.store.read(scan.id, Wanted::all(scan.next, scan.end, SCAN_BYTES)) {
-                ReadOutcome::Ready(found) => look_through(broker, scan, &found.parts),
+            match broker.store.read(scan.id, ReadRequest::all(scan.next, scan.end, SCAN_BYTES)) {
+                ReadOutcome::Ready(found) => search_batches(broker, scan, &found.parts),
                 ReadOutcome::Pending(read) => {
                     mark!(ListOffsetsReadsFile);
-                    let reader = Reader::ListOffsets { request, part };
+                    let reader = ReadTarget::ListOffsets { request, part };
                     broker.clients.purgatory.reads.insert(read, reader);
                     return;
                 }
@@ -176,45 +206,45 @@ fn go_on(broker: &mut Broker, request: RequestId, list: &mut DelayedListOffsets,
             }
         };
         if let Some(result) = outcome {
-            list.parts[part].1 = Part::Done(result);
+            list.parts[part].1 = ListOffsetsPartitionStatus::Done(result);
         }
     }
 }
 
-pub(super) fn read_done(
-    broker: &mut Broker,
-    context: Context,
+pub(super) fn on_read_done(
+    broker: &mut ApiBroker,
+    context: RequestContext,
     mut list: DelayedListOffsets,
     part: usize,
-    result: Result<Batches, StorageError>,
+    result: Result<ReadBatches, StorageError>,
 ) {
-    if let (_, Part::Scanning(scan)) = &mut list.parts[part] {
+    if let (_, ListOffsetsPartitionStatus::Scanning(scan)) = &mut list.parts[part] {
         let outcome = match result {
-            Ok(found) => look_through(broker, scan, &found.parts),
+            Ok(found) => search_batches(broker, scan, &found.parts),
             Err(_) => Some(Err(ErrorCode::KafkaStorageError)),
         };
         if let Some(result) = outcome {
-            list.parts[part].1 = Part::Done(result);
+            list.parts[part].1 = ListOffsetsPartitionStatus::Done(result);
         }
     }
-    go_on(broker, context.id, &mut list, part);
-    answer_or_wait(broker, context, list);
+    continue_scan(broker, context.id, &mut list, part);
+    respond_or_wait(broker, context, list);
 }
 
 /// Searches the batches of one read. Returns `None` if the scan must continue after them.
-fn look_through(
-    broker: &Broker,
-    scan: &mut Scan,
+fn search_batches(
+    broker: &ApiBroker,
+    scan: &mut TimestampScan,
     bytes: &[Bytes],
-) -> Option<Result<Found, ErrorCode>> {
+) -> Option<Result<TimestampAndOffset, ErrorCode>> {
     let before = scan.next;
     for batch in batch::batches(batch::join(bytes)) {
         let Ok(batch) = batch else { return Some(Err(ErrorCode::CorruptMessage)) };
         scan.next = batch.header().last_offset() + 1;
-        match look_into(&batch, scan) {
+        match search_batch(&batch, scan) {
             Ok(None) => {}
             Ok(Some((timestamp, offset))) => {
-                return Some(Ok(visible(broker, scan, timestamp, offset)));
+                return Some(Ok(found_if_visible(broker, scan, timestamp, offset)));
             }
             Err(code) => return Some(Err(code)),
         }
@@ -222,13 +252,16 @@ fn look_through(
     (scan.next == before).then(|| Ok(end_of_scan(broker, scan)))
 }
 
-fn look_into(batch: &CheckedBatch, scan: &mut Scan) -> Result<Option<(i64, Offset)>, ErrorCode> {
+fn search_batch(
+    batch: &CheckedBatch,
+    scan: &mut TimestampScan,
+) -> Result<Option<(i64, Offset)>, ErrorCode> {
     let header = *batch.header();
-    let wanted = match scan.want {
-        Want::AtLeast(timestamp) => header.max_timestamp >= timestamp,
-        Want::Largest(best) => best.is_none_or(|(best, _)| header.max_timestamp > best),
+    let may_match = match scan.target {
+        ScanTarget::AtLeast(timestamp) => header.max_timestamp >= timestamp,
+        ScanTarget::Largest(best) => best.is_none_or(|(best, _)| header.max_timestamp > best),
     };
-    if !wanted {
+    if !may_match {
         return Ok(None);
     }
     for record in batch::records(batch) {
@@ -237,12 +270,12 @@ fn look_into(batch: &CheckedBatch, scan: &mut Scan) -> Result<Option<(i64, Offse
         if offset < scan.start {
             continue;
         }
-        match &mut scan.want {
-            Want::AtLeast(timestamp) if record.timestamp >= *timestamp => {
+        match &mut scan.target {
+            ScanTarget::AtLeast(timestamp) if record.timestamp >= *timestamp => {
                 return Ok(Some((record.timestamp, offset)));
             }
-            Want::AtLeast(_) => {}
-            Want::Largest(best) => {
+            ScanTarget::AtLeast(_) => {}
+            ScanTarget::Largest(best) => {
                 if best.is_none_or(|(best, _)| record.timestamp > best) {
                     *best = Some((record.timestamp, offset));
                 }
@@ -252,28 +285,35 @@ fn look_into(batch: &CheckedBatch, scan: &mut Scan) -> Result<Option<(i64, Offse
     Ok(None)
 }
 
-fn end_of_scan(broker: &Broker, scan: &Scan) -> Found {
-    match scan.want {
-        Want::Largest(Some((timestamp, offset))) => visible(broker, scan, timestamp, offset),
-        _ => NOTHING,
+fn end_of_scan(broker: &ApiBroker, scan: &TimestampScan) -> TimestampAndOffset {
+    match scan.target {
+        ScanTarget::Largest(Some((timestamp, offset))) => {
+            found_if_visible(broker, scan, timestamp, offset)
+        }
+        _ => NOT_FOUND,
     }
 }
 
 /// Returns the record's timestamp and offset, or "not found" if the isolation level hides it. The
 /// scan does not continue past a hidden record.
-fn visible(broker: &Broker, scan: &Scan, timestamp: i64, offset: Offset) -> Found {
-    let Some(partition) = broker.partitions.get(&scan.id) else { return NOTHING };
+fn found_if_visible(
+    broker: &ApiBroker,
+    scan: &TimestampScan,
+    timestamp: i64,
+    offset: Offset,
+) -> TimestampAndOffset {
+    let Some(partition) = broker.partitions.get(&scan.id) else { return NOT_FOUND };
     if offset >= scan.bound {
-        return NOTHING;
+        return NOT_FOUND;
     }
     let leader_epoch = partition.epoch_of(offset);
-    Found { timestamp, offset, leader_epoch }
+    TimestampAndOffset { timestamp, offset, leader_epoch }
 }
 
 /// Responds if every partition is done, and otherwise parks the request.
-fn answer_or_wait(broker: &mut Broker, context: Context, list: DelayedListOffsets) {
-    if list.parts.iter().any(|(_, part)| matches!(part, Part::Scanning(_))) {
-        return broker.clients.purgatory.insert(context, Delayed::ListOffsets(list));
+fn respond_or_wait(broker: &mut ApiBroker, context: RequestContext, list: DelayedListOffsets) {
+    if list.parts.iter().any(|(_, part)| matches!(part, ListOffsetsPartitionStatus::Scanning(_))) {
+        return broker.clients.purgatory.insert(context, DelayedRequest::ListOffsets(list));
     }
     let mut parts = list.parts.into_iter();
     let topics = list
@@ -293,11 +333,15 @@ fn answer_or_wait(broker: &mut Broker, context: Context, list: DelayedListOffset
     broker.respond(context.id, Response::ListOffsets(data));
 }
 
-fn partition_response(index: i32, part: &Part, version: i16) -> ListOffsetsPartitionResponse {
+fn partition_response(
+    index: i32,
+    part: &ListOffsetsPartitionStatus,
+    version: i16,
+) -> ListOffsetsPartitionResponse {
     let (found, code) = match part {
-        Part::Done(Ok(found)) => (*found, ErrorCode::None),
-        Part::Done(Err(code)) => (NOTHING, *code),
-        Part::Scanning(_) => (NOTHING, ErrorCode::UnknownServerError),
+        ListOffsetsPartitionStatus::Done(Ok(found)) => (*found, ErrorCode::None),
+        ListOffsetsPartitionStatus::Done(Err(code)) => (NOT_FOUND, *code),
+        ListOffsetsPartitionStatus::Scanning(_) => (NOT_FOUND, ErrorCode::UnknownServerError),
     };
     ListOffsetsPartitionResponse {
         partition_index: index,

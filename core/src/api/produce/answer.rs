@@ -9,11 +9,11 @@ use kacrab_protocol::generated::produce_response::{
     ProduceResponseData, TopicProduceResponse,
 };
 
-use super::delayed::{DelayedProduce, Part};
-use super::result::PartResult;
-use crate::api::clients::Broker;
-use crate::api::context::Context;
-use crate::cluster::Leader;
+use super::delayed::{DelayedProduce, ProducePartitionStatus};
+use super::result::ProducePartitionResult;
+use crate::api::clients::ApiBroker;
+use crate::api::context::RequestContext;
+use crate::cluster::PartitionLeader;
 use crate::error::ErrorCode;
 use crate::io::Output;
 use crate::mark;
@@ -21,25 +21,25 @@ use crate::wire::Response;
 
 /// Responds with the same error for every partition, replacing any earlier results.
 pub(super) fn fail(
-    broker: &mut Broker,
-    context: &Context,
+    broker: &mut ApiBroker,
+    context: &RequestContext,
     mut produce: DelayedProduce,
     code: ErrorCode,
 ) {
     for part in &mut produce.parts {
-        part.result = Some(PartResult::message(code, alloc::format!("{code}")));
+        part.result = Some(ProducePartitionResult::message(code, alloc::format!("{code}")));
     }
     respond(broker, context, produce);
 }
 
 /// Sends the response once every partition has a result.
-pub(super) fn respond(broker: &mut Broker, context: &Context, produce: DelayedProduce) {
+pub(super) fn respond(broker: &mut ApiBroker, context: &RequestContext, produce: DelayedProduce) {
     let id = context.id;
-    let throttle_time_ms = broker.charge_written(context, produce.bytes);
+    let throttle_time_ms = broker.charge_produce(context, produce.bytes);
     if produce.acks == 0 {
-        let watched = broker.clients.watched.remove(&id);
-        let refused = watched.is_some_and(|watched| watched.refused_silently);
-        let failed = refused
+        let pending = broker.clients.pending_authorizations.remove(&id);
+        let rejected = pending.is_some_and(|pending| pending.rejected_silently);
+        let failed = rejected
             || produce.parts.iter().any(|part| {
                 part.result.as_ref().is_some_and(|result| result.code != ErrorCode::None)
             });
@@ -72,16 +72,16 @@ pub(super) fn respond(broker: &mut Broker, context: &Context, produce: DelayedPr
     broker.respond(id, Response::Produce(data));
 }
 
-fn is_not_leader(part: &Part) -> bool {
+fn is_not_leader(part: &ProducePartitionStatus) -> bool {
     part.result.as_ref().is_some_and(|result| result.code == ErrorCode::NotLeaderOrFollower)
 }
 
-fn leader_of(broker: &Broker, part: &Part) -> Option<Leader> {
+fn leader_of(broker: &ApiBroker, part: &ProducePartitionStatus) -> Option<PartitionLeader> {
     broker.leader_of(part.id?)
 }
 
 /// Returns the endpoints of the leaders of the partitions that this node does not lead.
-fn endpoints(broker: &Broker, parts: &[Part]) -> Vec<NodeEndpoint> {
+fn endpoints(broker: &ApiBroker, parts: &[ProducePartitionStatus]) -> Vec<NodeEndpoint> {
     let parts = parts.iter().filter(|part| is_not_leader(part));
     let leaders = parts.filter_map(|part| leader_of(broker, part)).map(|leader| leader.node);
     let leaders: BTreeSet<_> = leaders.collect();
@@ -97,9 +97,14 @@ fn endpoints(broker: &Broker, parts: &[Part]) -> Vec<NodeEndpoint> {
         .collect()
 }
 
-fn partition_response(broker: &Broker, part: Part, version: i16) -> PartitionProduceResponse {
+fn partition_response(
+    broker: &ApiBroker,
+    part: ProducePartitionStatus,
+    version: i16,
+) -> PartitionProduceResponse {
     let leader = if is_not_leader(&part) { leader_of(broker, &part) } else { None };
-    let result = part.result.unwrap_or_else(|| PartResult::code(ErrorCode::UnknownServerError));
+    let result =
+        part.result.unwrap_or_else(|| ProducePartitionResult::code(ErrorCode::UnknownServerError));
     let mut response = PartitionProduceResponse {
         index: part.index,
         error_code: result.code.code(),
@@ -120,7 +125,7 @@ fn partition_response(broker: &Broker, part: Part, version: i16) -> PartitionPro
             })
             .collect();
     }
-    if let Some(Leader { node: leader_id, epoch: leader_epoch }) = leader
+    if let Some(PartitionLeader { node: leader_id, epoch: leader_epoch }) = leader
         && version >= 10
     {
         response.current_leader =

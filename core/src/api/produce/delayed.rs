@@ -3,11 +3,11 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::result::PartResult;
-use crate::batch::{BatchFault, BatchHeader, CheckedBatch};
-use crate::broker::Partitions;
+use super::result::ProducePartitionResult;
+use crate::batch::{BatchError, BatchHeader, CheckedBatch};
+use crate::broker::OpenPartitions;
 use crate::error::ErrorCode;
-use crate::partition::{Appended, Guard, Partition};
+use crate::partition::{AppendOutcome, Partition, VerificationGuard};
 use crate::time::Timestamp;
 use crate::types::{PartitionId, TopicId, TopicName};
 
@@ -23,49 +23,49 @@ pub(crate) struct DelayedProduce {
     pub(super) verifying_since: Option<Timestamp>,
     /// The topics of the response: name, id and number of partitions.
     pub(super) topics: Vec<(TopicName, TopicId, usize)>,
-    pub(super) parts: Vec<Part>,
+    pub(super) parts: Vec<ProducePartitionStatus>,
     /// The number of partitions without a result.
-    pub(super) open: usize,
+    pub(super) pending: usize,
     /// The deadline of the `VerifyAgain` timer, while one is set.
     pub(super) retry_at: Option<Timestamp>,
     /// Whether it is queued behind an earlier request on the same connection
     /// ([`line`](mod@super::line)).
-    pub(super) is_in_line: bool,
+    pub(super) is_queued: bool,
 }
 
 /// One partition of a Produce request.
 #[derive(Clone, Debug)]
-pub(super) struct Part {
+pub(super) struct ProducePartitionStatus {
     pub(super) index: i32,
     pub(super) topic: TopicName,
     pub(super) id: Option<PartitionId>,
-    pub(super) batch: Option<Result<CheckedBatch, BatchFault>>,
-    pub(super) guard: Option<Guard>,
+    pub(super) batch: Option<Result<CheckedBatch, BatchError>>,
+    pub(super) guard: Option<VerificationGuard>,
     /// Whether verification by the coordinator is in flight.
     pub(super) verifying: bool,
     /// The append result to return once it is persisted.
-    pub(super) appended: Option<Appended>,
-    pub(super) result: Option<PartResult>,
+    pub(super) appended: Option<AppendOutcome>,
+    pub(super) result: Option<ProducePartitionResult>,
 }
 
-impl Part {
+impl ProducePartitionStatus {
     /// Returns the batch header, even for an invalid batch if its header could be read.
     pub(super) fn header(&self) -> Option<&BatchHeader> {
         match self.batch.as_ref()? {
             Ok(batch) => Some(batch.header()),
-            Err(fault) => fault.header.as_ref(),
+            Err(error) => error.header.as_ref(),
         }
     }
 }
 
 impl DelayedProduce {
-    pub(super) fn set_result(&mut self, part: usize, result: PartResult) {
+    pub(super) fn set_result(&mut self, part: usize, result: ProducePartitionResult) {
         if let Some(part) = self.parts.get_mut(part)
             && part.result.is_none()
         {
             part.result = Some(result);
             part.verifying = false;
-            self.open -= 1;
+            self.pending -= 1;
         }
     }
 
@@ -73,27 +73,30 @@ impl DelayedProduce {
     /// back. Returns whether all partitions now have a result.
     pub(in crate::api) fn persisted(
         &mut self,
-        partitions: &Partitions,
+        partitions: &OpenPartitions,
         index: usize,
         result: Result<(), ErrorCode>,
     ) -> bool {
         let part = self.parts.get(index);
         let result = match (result, part.and_then(|part| part.appended.as_ref())) {
-            (Err(code), _) => Some(PartResult::code(code)),
+            (Err(code), _) => Some(ProducePartitionResult::code(code)),
             (Ok(()), Some(appended)) => {
                 let log = part.and_then(|part| part.id).and_then(|id| partitions.get(&id));
-                Some(PartResult::of_append(appended, log.map_or(-1, Partition::log_start)))
+                Some(ProducePartitionResult::from_append(
+                    appended,
+                    log.map_or(-1, Partition::log_start),
+                ))
             }
             (Ok(()), None) => None,
         };
         if let Some(result) = result {
             self.set_result(index, result);
         }
-        self.open == 0
+        self.pending == 0
     }
 
     /// Returns the indexes of the partitions without a result.
-    pub(super) fn open_parts(&self) -> Vec<usize> {
+    pub(super) fn pending_parts(&self) -> Vec<usize> {
         (0..self.parts.len()).filter(|&i| self.parts[i].result.is_none()).collect()
     }
 }

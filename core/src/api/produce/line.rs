@@ -10,15 +10,19 @@
 use alloc::collections::BTreeSet;
 
 use super::delayed::DelayedProduce;
-use crate::api::clients::Broker;
-use crate::api::context::Context;
-use crate::api::delayed::Delayed;
+use crate::api::clients::ApiBroker;
+use crate::api::context::RequestContext;
+use crate::api::delayed::DelayedRequest;
 use crate::io::{ConnId, RequestId};
 use crate::types::PartitionId;
 
 /// Returns whether an earlier request must be appended first.
-pub(super) fn must_wait(broker: &Broker, context: &Context, produce: &DelayedProduce) -> bool {
-    if !broker.is_member() || produce.transactional_id.is_none() {
+pub(super) fn must_wait(
+    broker: &ApiBroker,
+    context: &RequestContext,
+    produce: &DelayedProduce,
+) -> bool {
+    if !broker.is_clustered() || produce.transactional_id.is_none() {
         return false;
     }
     let awaited: BTreeSet<PartitionId> = produces(broker, context.conn)
@@ -30,15 +34,18 @@ pub(super) fn must_wait(broker: &Broker, context: &Context, produce: &DelayedPro
 }
 
 /// Returns the first queued request that no longer has to wait.
-pub(super) fn next(broker: &Broker, conn: ConnId) -> Option<RequestId> {
+pub(super) fn next_ready(broker: &ApiBroker, conn: ConnId) -> Option<RequestId> {
     produces(broker, conn)
-        .find(|(context, produce)| produce.is_in_line && !must_wait(broker, context, produce))
+        .find(|(context, produce)| produce.is_queued && !must_wait(broker, context, produce))
         .map(|(context, _)| context.id)
 }
 
-fn produces(broker: &Broker, conn: ConnId) -> impl Iterator<Item = (&Context, &DelayedProduce)> {
-    broker.clients.purgatory.waiting_of(conn).filter_map(|(context, delayed)| match delayed {
-        Delayed::Produce(produce) => Some((context, produce)),
+fn produces(
+    broker: &ApiBroker,
+    conn: ConnId,
+) -> impl Iterator<Item = (&RequestContext, &DelayedProduce)> {
+    broker.clients.purgatory.requests_of(conn).filter_map(|(context, delayed)| match delayed {
+        DelayedRequest::Produce(produce) => Some((context, produce)),
         _ => None,
     })
 }

@@ -3,15 +3,15 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::batch::BatchFault;
-use crate::broker::Refused;
+use crate::batch::BatchError;
+use crate::broker::AppendRejection;
 use crate::error::ErrorCode;
-use crate::partition::{AppendError, Appended};
+use crate::partition::{AppendError, AppendOutcome};
 use crate::types::Offset;
 
 /// The fields of one partition's Produce response.
 #[derive(Clone, Debug)]
-pub(super) struct PartResult {
+pub(super) struct ProducePartitionResult {
     pub(super) code: ErrorCode,
     pub(super) base_offset: Offset,
     pub(super) log_append_time_ms: i64,
@@ -20,7 +20,7 @@ pub(super) struct PartResult {
     pub(super) record_errors: Vec<(i32, String)>,
 }
 
-impl PartResult {
+impl ProducePartitionResult {
     pub(super) fn code(code: ErrorCode) -> Self {
         Self {
             code,
@@ -38,14 +38,14 @@ impl PartResult {
 
     /// Returns the result for an invalid batch. It has no per-record errors: Kafka reports those
     /// only for records that violate the topic's config.
-    pub(super) fn fault(fault: &BatchFault) -> Self {
+    pub(super) fn invalid_batch(fault: &BatchError) -> Self {
         Self::message(fault.into(), alloc::format!("{fault}"))
     }
 
     /// Returns the result for a rejected append. Which errors include the log start offset follows
     /// Kafka.
-    pub(super) fn refused(refused: &Refused, log_start: Option<Offset>) -> Self {
-        let code = ErrorCode::from(refused);
+    pub(super) fn rejected(rejection: &AppendRejection, log_start: Option<Offset>) -> Self {
+        let code = ErrorCode::from(rejection);
         let bare = matches!(
             code,
             ErrorCode::MessageTooLarge
@@ -56,25 +56,27 @@ impl PartResult {
                 | ErrorCode::UnknownTopicId
                 | ErrorCode::KafkaStorageError
         );
-        let record_errors = match refused {
-            Refused::Partition(AppendError::InvalidRecords { errors, .. }) => {
+        let record_errors = match rejection {
+            AppendRejection::Partition(AppendError::InvalidRecords { errors, .. }) => {
                 errors.iter().map(|error| (error.index, String::from(&*error.message))).collect()
             }
             _ => Vec::new(),
         };
         Self {
             log_start: if bare { -1 } else { log_start.unwrap_or(-1) },
-            message: (!bare).then(|| refused.text()),
+            message: (!bare).then(|| rejection.message()),
             record_errors,
             ..Self::code(code)
         }
     }
 
     /// Returns the result for a persisted append.
-    pub(super) fn of_append(appended: &Appended, log_start: Offset) -> Self {
+    pub(super) fn from_append(appended: &AppendOutcome, log_start: Offset) -> Self {
         let (base_offset, log_append_time_ms) = match appended {
-            Appended::New(new) => (new.base_offset, new.log_append_time_ms),
-            Appended::Duplicate { base_offset, timestamp_ms, .. } => (*base_offset, *timestamp_ms),
+            AppendOutcome::New(new) => (new.base_offset, new.log_append_time_ms),
+            AppendOutcome::Duplicate { base_offset, timestamp_ms, .. } => {
+                (*base_offset, *timestamp_ms)
+            }
         };
         Self { base_offset, log_append_time_ms, log_start, ..Self::code(ErrorCode::None) }
     }

@@ -8,34 +8,38 @@
 use alloc::vec::Vec;
 
 use super::delayed::DelayedProduce;
-use super::result::PartResult;
-use crate::api::clients::Broker;
-use crate::api::context::Context;
-use crate::broker::{Message, Refused, Timer, VerifyRequest};
+use super::result::ProducePartitionResult;
+use crate::api::clients::ApiBroker;
+use crate::api::context::RequestContext;
+use crate::broker::{AppendRejection, BrokerTimer, Message, VerifyRequest};
 use crate::config::BrokerConfig;
 use crate::error::ErrorCode;
 use crate::io::RequestId;
 use crate::mark;
-use crate::partition::Verification;
+use crate::partition::VerificationRequirement;
 use crate::types::TopicPartition;
 
 /// The first Produce version that implicitly adds its partitions to the transaction.
-const ADDS_PARTITIONS: i16 = 12;
+const IMPLICIT_ADD_VERSION: i16 = 12;
 /// The first version whose clients support `TRANSACTION_ABORTABLE`.
-const KNOWS_ABORTABLE: i16 = 11;
+const ABORTABLE_ERROR_VERSION: i16 = 11;
 
 /// Takes a verification guard for each transactional batch whose partition has no open transaction
 /// for the producer, and sends those partitions to the coordinator. Returns `false` if there is
 /// nothing to verify.
-pub(super) fn begin(broker: &mut Broker, context: &Context, produce: &mut DelayedProduce) -> bool {
-    let adds = context.version >= ADDS_PARTITIONS;
+pub(super) fn begin(
+    broker: &mut ApiBroker,
+    context: &RequestContext,
+    produce: &mut DelayedProduce,
+) -> bool {
+    let adds = context.version >= IMPLICIT_ADD_VERSION;
     let verifies = adds || broker.config.transaction_partition_verification_enable;
     if produce.transactional_id.is_none() || !verifies {
         return false;
     }
     let mut partitions = Vec::new();
     let mut producer = None;
-    for index in produce.open_parts() {
+    for index in produce.pending_parts() {
         let part = &mut produce.parts[index];
         let Some(header) = part.header().copied() else { continue };
         if !header.is_transactional() || !header.has_producer() {
@@ -44,7 +48,7 @@ pub(super) fn begin(broker: &mut Broker, context: &Context, produce: &mut Delaye
         producer = Some((header.producer_id, header.producer_epoch));
         let now_ms = broker.now.wall_ms;
         let started = match part.id.and_then(|partition| broker.partitions.get_mut(&partition)) {
-            None => Err(Refused::NotHere),
+            None => Err(AppendRejection::NotLeader),
             Some(partition) => partition
                 .begin_verification(
                     now_ms,
@@ -53,17 +57,17 @@ pub(super) fn begin(broker: &mut Broker, context: &Context, produce: &mut Delaye
                     header.base_sequence,
                     adds,
                 )
-                .map_err(Refused::Partition),
+                .map_err(AppendRejection::Partition),
         };
         match started {
-            Ok(Verification::NotNeeded) => {}
-            Ok(Verification::Needed(guard)) => {
+            Ok(VerificationRequirement::NotNeeded) => {}
+            Ok(VerificationRequirement::Needed(guard)) => {
                 part.guard = Some(guard);
                 part.verifying = true;
                 let topic = part.topic.clone();
                 partitions.push(TopicPartition { topic, partition: part.index });
             }
-            Err(refused) => produce.set_result(index, PartResult::refused(&refused, None)),
+            Err(error) => produce.set_result(index, ProducePartitionResult::rejected(&error, None)),
         }
     }
     let Some((producer_id, producer_epoch)) = producer.filter(|_| !partitions.is_empty()) else {
@@ -85,24 +89,24 @@ pub(super) fn begin(broker: &mut Broker, context: &Context, produce: &mut Delaye
 }
 
 /// Applies the coordinator's result to each partition that was being verified.
-pub(super) fn take_results(
-    context: &Context,
+pub(super) fn apply_results(
+    context: &RequestContext,
     produce: &mut DelayedProduce,
-    whole: ErrorCode,
+    top_level: ErrorCode,
     results: &[(TopicPartition, ErrorCode)],
 ) {
-    for index in produce.open_parts() {
+    for index in produce.pending_parts() {
         let part = &mut produce.parts[index];
         if !part.verifying {
             continue;
         }
         let found =
             results.iter().find(|(to, _)| to.topic == part.topic && to.partition == part.index);
-        let code = match whole {
+        let code = match top_level {
             ErrorCode::None => found.map_or(ErrorCode::None, |(_, code)| *code),
-            whole => whole,
+            top_level => top_level,
         };
-        match refusal(code, context.version) {
+        match error_result(code, context.version) {
             None => part.verifying = false,
             Some(result) => produce.set_result(index, result),
         }
@@ -111,9 +115,9 @@ pub(super) fn take_results(
 
 /// Maps the coordinator's error code to the client's result, or returns `None` if the batch may be
 /// appended (`docs/protocol.md` §7.3 and §7.4).
-fn refusal(code: ErrorCode, version: i16) -> Option<PartResult> {
-    let later = |code: ErrorCode| {
-        PartResult::message(
+fn error_result(code: ErrorCode, version: i16) -> Option<ProducePartitionResult> {
+    let retriable = |code: ErrorCode| {
+        ProducePartitionResult::message(
             ErrorCode::NotEnoughReplicas,
             alloc::format!(
                 "Unable to verify the partition has been added to the transaction. Underlying error: {code}"
@@ -122,39 +126,44 @@ fn refusal(code: ErrorCode, version: i16) -> Option<PartResult> {
     };
     Some(match code {
         ErrorCode::None => return None,
-        ErrorCode::ProducerFenced => PartResult::code(ErrorCode::InvalidProducerEpoch),
-        ErrorCode::TransactionAbortable if version < KNOWS_ABORTABLE => not_added(),
+        ErrorCode::ProducerFenced => ProducePartitionResult::code(ErrorCode::InvalidProducerEpoch),
+        ErrorCode::TransactionAbortable if version < ABORTABLE_ERROR_VERSION => not_added(),
         ErrorCode::InvalidTxnState => not_added(),
         ErrorCode::NetworkException
         | ErrorCode::CoordinatorLoadInProgress
         | ErrorCode::CoordinatorNotAvailable
-        | ErrorCode::NotCoordinator => later(code),
-        ErrorCode::ConcurrentTransactions if version < ADDS_PARTITIONS => later(code),
-        other => PartResult::code(other),
+        | ErrorCode::NotCoordinator => retriable(code),
+        ErrorCode::ConcurrentTransactions if version < IMPLICIT_ADD_VERSION => retriable(code),
+        other => ProducePartitionResult::code(other),
     })
 }
 
-fn not_added() -> PartResult {
+fn not_added() -> ProducePartitionResult {
     mark!(ProduceNotAdded);
-    PartResult::message(ErrorCode::InvalidTxnState, "Partition was not added to the transaction")
+    ProducePartitionResult::message(
+        ErrorCode::InvalidTxnState,
+        "Partition was not added to the transaction",
+    )
 }
 
 /// Returns whether the previous transaction is still completing and the broker may retry the
 /// verification itself.
 pub(super) fn may_retry(
-    broker: &Broker,
-    context: &Context,
+    broker: &ApiBroker,
+    context: &RequestContext,
     produce: &DelayedProduce,
-    whole: ErrorCode,
+    top_level: ErrorCode,
     results: &[(TopicPartition, ErrorCode)],
 ) -> bool {
-    let is_ending = |code: ErrorCode| code == ErrorCode::ConcurrentTransactions;
-    let met_one = match whole {
-        ErrorCode::None => results.iter().any(|(_, code)| is_ending(*code)),
-        whole => is_ending(whole),
+    let is_concurrent = |code: ErrorCode| code == ErrorCode::ConcurrentTransactions;
+    let has_concurrent = match top_level {
+        ErrorCode::None => results.iter().any(|(_, code)| is_concurrent(*code)),
+        top_level => is_concurrent(top_level),
     };
     let waited_ms = produce.verifying_since.map_or(0, |since| broker.now.at.ms_since(since));
-    met_one && context.version >= ADDS_PARTITIONS && waited_ms < retry_bound_ms(&broker.config)
+    has_concurrent
+        && context.version >= IMPLICIT_ADD_VERSION
+        && waited_ms < retry_bound_ms(&broker.config)
 }
 
 /// Returns how long the broker retries on `CONCURRENT_TRANSACTIONS`, in ms.
@@ -164,25 +173,33 @@ fn retry_bound_ms(config: &BrokerConfig) -> u64 {
 }
 
 /// Schedules a retry for when the backoff elapses or the transaction changes state.
-pub(super) fn retry_later(broker: &mut Broker, context: &Context, produce: &mut DelayedProduce) {
+pub(super) fn retry_later(
+    broker: &mut ApiBroker,
+    context: &RequestContext,
+    produce: &mut DelayedProduce,
+) {
     mark!(VerifyRetried);
     let backoff_ms = broker.config.add_partitions_to_txn_retry_backoff_ms;
     let at = broker.now.at.after_ms(u64::try_from(backoff_ms).unwrap_or(1));
     produce.retry_at = Some(at);
-    broker.timers.set(at, Timer::VerifyAgain(context.id));
+    broker.timers.set(at, BrokerTimer::VerifyAgain(context.id));
     let transactional_id = produce.transactional_id.clone().unwrap_or_default();
     broker.clients.purgatory.insert_concurrent(transactional_id, context.id);
 }
 
 /// Cancels the pending retry and drops the guards of the previous attempt. Returns `false` if no
 /// retry was pending.
-pub(super) fn end_retry(broker: &mut Broker, id: RequestId, produce: &mut DelayedProduce) -> bool {
+pub(super) fn end_retry(
+    broker: &mut ApiBroker,
+    id: RequestId,
+    produce: &mut DelayedProduce,
+) -> bool {
     let Some(at) = produce.retry_at.take() else { return false };
     for part in &mut produce.parts {
         part.guard = None;
         part.verifying = false;
     }
-    broker.timers.cancel(at, Timer::VerifyAgain(id));
+    broker.timers.cancel(at, BrokerTimer::VerifyAgain(id));
     let transactional_id = produce.transactional_id.as_deref().unwrap_or_default();
     broker.clients.purgatory.remove_concurrent(transactional_id, id);
     true

@@ -20,29 +20,29 @@ use kacrab_protocol::generated::{
     describe_client_quotas_response as described,
 };
 
-use self::filter::Filter;
+use self::filter::QuotaEntityFilter;
 pub(super) use self::mutations::admit;
-use super::after_change::AfterChange;
+use super::after_change::MetadataWaiter;
 use super::changes;
-use super::clients::Broker;
-use super::context::Context;
+use super::clients::ApiBroker;
+use super::context::RequestContext;
 use crate::error::ErrorCode;
-use crate::quota::{Entity, Limit, Name, QuotaKey, QuotaRecord};
+use crate::quota::{QuotaEntity, QuotaEntityName, QuotaKey, QuotaLimit, QuotaRecord};
 use crate::wire::{Request, Response};
 
 /// An error code and its message.
-type Refused = (ErrorCode, String);
+type QuotaRequestError = (ErrorCode, String);
 
-fn invalid(reason: impl Into<String>) -> Refused {
+fn invalid(reason: impl Into<String>) -> QuotaRequestError {
     (ErrorCode::InvalidRequest, reason.into())
 }
 
 pub(super) fn describe(
-    broker: &mut Broker,
-    context: &Context,
+    broker: &mut ApiBroker,
+    context: &RequestContext,
     request: &DescribeClientQuotasRequestData,
 ) {
-    let data = match Filter::read(request) {
+    let data = match QuotaEntityFilter::parse(request) {
         Err((code, reason)) => DescribeClientQuotasResponseData {
             error_code: code.code(),
             error_message: Some(KafkaString::from(reason)),
@@ -50,7 +50,7 @@ pub(super) fn describe(
             ..Default::default()
         },
         Ok(filter) => {
-            let found = broker.meta.quotas().iter().filter(|(entity, _)| filter.finds(entity));
+            let found = broker.meta.quotas().iter().filter(|(entity, _)| filter.matches(entity));
             let entries = found.map(|(entity, limits)| described::EntryData {
                 entity: entity.parts().into_iter().map(part).collect(),
                 values: limits.iter().map(value).collect(),
@@ -65,24 +65,29 @@ pub(super) fn describe(
     broker.respond(context.id, Response::DescribeClientQuotas(data));
 }
 
-fn part((kind, name): (&'static str, &Name)) -> described::EntityData {
+fn part((kind, name): (&'static str, &QuotaEntityName)) -> described::EntityData {
     let entity_name = match name {
-        Name::Default => None,
-        Name::Is(name) => Some(KafkaString::from(String::from(&**name))),
+        QuotaEntityName::Default => None,
+        QuotaEntityName::Is(name) => Some(KafkaString::from(String::from(&**name))),
     };
     let entity_type = KafkaString::from_static(kind);
     described::EntityData { entity_type, entity_name, ..Default::default() }
 }
 
-fn value((key, limit): (&Arc<str>, &Limit)) -> described::ValueData {
+fn value((key, limit): (&Arc<str>, &QuotaLimit)) -> described::ValueData {
     let key = KafkaString::from(String::from(&**key));
     described::ValueData { key, value: limit.value(), ..Default::default() }
 }
 
-pub(super) fn alter(broker: &mut Broker, context: Context, request: AlterClientQuotasRequestData) {
+pub(super) fn alter(
+    broker: &mut ApiBroker,
+    context: RequestContext,
+    request: AlterClientQuotasRequestData,
+) {
     if broker.is_changing() {
-        let later = AfterChange::change(context, Request::AlterClientQuotas(request));
-        return broker.clients.purgatory.after_change.push(later);
+        let waiter =
+            MetadataWaiter::resume_after_change(context, Request::AlterClientQuotas(request));
+        return broker.clients.purgatory.metadata_waiters.push(waiter);
     }
     let mut seen = BTreeSet::new();
     let plan = |entry: &EntryData| {
@@ -92,13 +97,14 @@ pub(super) fn alter(broker: &mut Broker, context: Context, request: AlterClientQ
         }
         entry.ops.iter().map(|op| record(&entity, op)).collect()
     };
-    let planned: Vec<Result<Vec<Bytes>, Refused>> = request.entries.iter().map(plan).collect();
+    let planned: Vec<Result<Vec<Bytes>, QuotaRequestError>> =
+        request.entries.iter().map(plan).collect();
     let records = planned.iter().flatten().flatten().cloned();
     let records: Vec<Bytes> = if request.validate_only { Vec::new() } else { records.collect() };
-    let answer = |end: ErrorCode| {
+    let make_response = |outcome: ErrorCode| {
         let entries = request.entries.iter().zip(&planned).map(|(entry, planned)| {
             let (error_code, error_message) = match planned {
-                Ok(_) => (end.code(), None),
+                Ok(_) => (outcome.code(), None),
                 Err((code, reason)) => (code.code(), Some(KafkaString::from(reason.clone()))),
             };
             let entity = entry.entity.iter().map(|part| altered::EntityData {
@@ -113,16 +119,16 @@ pub(super) fn alter(broker: &mut Broker, context: Context, request: AlterClientQ
         let data = AlterClientQuotasResponseData { entries, ..Default::default() };
         Response::AlterClientQuotas(data)
     };
-    changes::append_all(broker, context, records, answer);
+    changes::append_all(broker, context, records, make_response);
 }
 
-fn entity(entry: &EntryData) -> Result<Entity, Refused> {
-    let mut entity = Entity::default();
+fn entity(entry: &EntryData) -> Result<QuotaEntity, QuotaRequestError> {
+    let mut entity = QuotaEntity::default();
     for part in &entry.entity {
         let kind = part.entity_type.as_str();
         let unknown = || invalid(alloc::format!("Unhandled client quota entity type: {kind}"));
-        let place = entity.part_mut(kind).ok_or_else(unknown)?;
-        if place.is_some() {
+        let slot = entity.part_mut(kind).ok_or_else(unknown)?;
+        if slot.is_some() {
             return Err(invalid(alloc::format!(
                 "Invalid client quota entity, duplicate entity entry {kind}"
             )));
@@ -131,9 +137,11 @@ fn entity(entry: &EntryData) -> Result<Entity, Refused> {
         if name == Some("") {
             return Err(invalid(alloc::format!("Empty {kind} not supported")));
         }
-        *place = Some(name.map_or(Name::Default, |name| Name::Is(Arc::from(name))));
+        *slot = Some(
+            name.map_or(QuotaEntityName::Default, |name| QuotaEntityName::Is(Arc::from(name))),
+        );
     }
-    if entity == Entity::default() {
+    if entity == QuotaEntity::default() {
         return Err(invalid("Invalid empty client quota entity"));
     }
     if entity.address.is_some() && (entity.user.is_some() || entity.client_id.is_some()) {
@@ -142,7 +150,7 @@ fn entity(entry: &EntryData) -> Result<Entity, Refused> {
         return Err(invalid(reason));
     }
     // Host names are not resolved, because the address behind a name could change unnoticed.
-    if let Some(Name::Is(address)) = &entity.address
+    if let Some(QuotaEntityName::Is(address)) = &entity.address
         && address.parse::<IpAddr>().is_err()
     {
         return Err(invalid(alloc::format!("{address} is not a valid IP or resolvable host.")));
@@ -150,19 +158,19 @@ fn entity(entry: &EntryData) -> Result<Entity, Refused> {
     Ok(entity)
 }
 
-fn record(entity: &Entity, op: &OpData) -> Result<Bytes, Refused> {
+fn record(entity: &QuotaEntity, op: &OpData) -> Result<Bytes, QuotaRequestError> {
     let name = op.key.as_str();
     let key = QuotaKey::ALL.into_iter().find(|key| key.name() == name);
     let key = key.filter(|key| key.is_of_addresses() == entity.address.is_some());
     let key = key.ok_or_else(|| invalid(alloc::format!("Invalid configuration key {name}")))?;
     if !op.remove {
-        check(key, op.value)?;
+        validate_value(key, op.value)?;
     }
-    let value = (!op.remove).then_some(Limit::new(op.value));
+    let value = (!op.remove).then_some(QuotaLimit::new(op.value));
     Ok(QuotaRecord { entity: entity.clone(), key: Arc::from(name), value }.encode())
 }
 
-fn check(key: QuotaKey, value: f64) -> Result<(), Refused> {
+fn validate_value(key: QuotaKey, value: f64) -> Result<(), QuotaRequestError> {
     let name = key.name();
     if !value.is_finite() {
         return Err(invalid(alloc::format!("Quota {name} must be a finite number")));

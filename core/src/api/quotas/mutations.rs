@@ -6,99 +6,100 @@ use alloc::vec::Vec;
 
 use kacrab_protocol::generated as kafka;
 
-use crate::api::clients::Broker;
-use crate::api::context::Context;
-use crate::api::rights::tell_wait;
-use crate::api::watched::Watched;
+use crate::api::clients::ApiBroker;
+use crate::api::context::RequestContext;
+use crate::api::rights::set_throttle_time;
+use crate::api::watched::PendingAuthorization;
 use crate::error::ErrorCode;
 use crate::meta::PARTITIONS_PER_REQUEST_MAX;
-use crate::quota::{QuotaKey, Window};
+use crate::quota::{QuotaKey, QuotaWindow};
 use crate::types::TopicId;
 use crate::wire::{self, Request};
 
 /// Charges the request's mutations to the client's quota and returns the part that may proceed.
 /// Returns `None` if the whole request was rejected and the response has been sent.
 pub(in crate::api) fn admit(
-    broker: &mut Broker,
-    context: &mut Context,
+    broker: &mut ApiBroker,
+    context: &mut RequestContext,
     mut request: Request,
 ) -> Option<Request> {
     if core::mem::replace(&mut context.charged, true) || broker.meta.quotas().is_empty() {
         return Some(request);
     }
     let (costs, is_strict) = costs(broker, context.version, &request);
-    let mut wait_ms = 0;
-    let refused: Vec<bool> = costs
+    let mut throttle_ms = 0;
+    let rejected: Vec<bool> = costs
         .into_iter()
         .map(|cost| {
-            let taken = take(broker, context, cost, is_strict);
-            wait_ms = wait_ms.max(taken.err().unwrap_or(0));
+            let taken = take_tokens(broker, context, cost, is_strict);
+            throttle_ms = throttle_ms.max(taken.err().unwrap_or(0));
             is_strict && taken.is_err()
         })
         .collect();
-    if wait_ms == 0 {
+    if throttle_ms == 0 {
         return Some(request);
     }
-    let told_ms = broker.mute(context, wait_ms);
-    let part = take_out(&mut request, &refused);
+    let throttle_time_ms = broker.mute(context, throttle_ms);
+    let part = split_off_rejected(&mut request, &rejected);
     let code = ErrorCode::ThrottlingQuotaExceeded;
-    let answer = part.and_then(|part| wire::error_response(&part, context.version, code));
-    let is_all = !refused.is_empty() && refused.iter().all(|refused| *refused);
-    if let (true, Some(mut answer)) = (is_all, answer.clone()) {
-        if let Some(watched) = broker.clients.watched.get_mut(&context.id) {
-            watched.wait_ms = told_ms;
+    let response = part.and_then(|part| wire::error_response(&part, context.version, code));
+    let is_all = !rejected.is_empty() && rejected.iter().all(|rejected| *rejected);
+    if let (true, Some(mut response)) = (is_all, response.clone()) {
+        if let Some(pending) = broker.clients.pending_authorizations.get_mut(&context.id) {
+            pending.throttle_time_ms = throttle_time_ms;
         }
-        tell_wait(&mut answer, told_ms);
-        broker.respond(context.id, answer);
+        set_throttle_time(&mut response, throttle_time_ms);
+        broker.respond(context.id, response);
         return None;
     }
-    let watched = broker.clients.watched.entry(context.id);
-    let watched = watched.or_insert_with(|| Watched::new(context.conn, context.version));
-    watched.wait_ms = told_ms;
-    watched.refuse(answer);
+    let pending = broker.clients.pending_authorizations.entry(context.id);
+    let pending =
+        pending.or_insert_with(|| PendingAuthorization::new(context.conn, context.version));
+    pending.throttle_time_ms = throttle_time_ms;
+    pending.add_rejected(response);
     Some(request)
 }
 
-fn take(
-    broker: &mut Broker,
-    context: &Context,
+fn take_tokens(
+    broker: &mut ApiBroker,
+    context: &RequestContext,
     partitions: i32,
     is_strict: bool,
 ) -> Result<(), u64> {
     if partitions == 0 {
         return Ok(());
     }
-    let limit = broker.limit_of(context, QuotaKey::ControllerMutationRate);
-    let Some((payer, limit)) = limit else { return Ok(()) };
+    let limit = broker.quota_for(context, QuotaKey::ControllerMutationRate);
+    let Some((entity_key, limit)) = limit else { return Ok(()) };
     let seconds = broker.config.controller_quota_window_size_seconds.unsigned_abs();
     let count = broker.config.controller_quota_window_num.unsigned_abs();
-    let window = Window { count, each_ms: u64::from(seconds) * 1_000 };
+    let window = QuotaWindow { count, each_ms: u64::from(seconds) * 1_000 };
     let now_ms = broker.now.at.as_ms();
     let tokens = f64::from(partitions);
-    broker.clients.meters.take(payer, tokens, (limit, is_strict), window, now_ms)
+    broker.clients.quota_meters.take(entity_key, tokens, (limit, is_strict), window, now_ms)
 }
 
 /// Returns the partition count to charge. A count that validation will reject costs nothing.
-fn possible(partitions: i32) -> i32 {
+fn chargeable(partitions: i32) -> i32 {
     let max = i32::try_from(PARTITIONS_PER_REQUEST_MAX).unwrap_or(i32::MAX);
     if (0..=max).contains(&partitions) { partitions } else { 0 }
 }
 
 /// Returns the number of partitions that each topic of a request mutates, and whether the request
 /// version supports `THROTTLING_QUOTA_EXCEEDED`.
-fn costs(broker: &Broker, version: i16, request: &Request) -> (Vec<i32>, bool) {
+fn costs(broker: &ApiBroker, version: i16, request: &Request) -> (Vec<i32>, bool) {
     let known = |name: &str| broker.meta.topic(name).map_or(0, |topic| topic.partitions);
     match request {
         Request::CreateTopics(request) if !request.validate_only => {
             let cost = |topic: &kafka::create_topics_request::CreatableTopic| {
                 let assigned = i32::try_from(topic.assignments.len()).unwrap_or(i32::MAX);
-                let wanted = match (topic.num_partitions, assigned) {
-                    (given @ 1.., _) => given,
+                let requested = match (topic.num_partitions, assigned) {
+                    (count_given @ 1.., _) => count_given,
                     (_, 0) => broker.config.num_partitions,
                     (_, assigned) => assigned,
                 };
-                let is_there = broker.meta.topic(topic.name.as_str()).is_some();
-                possible(if is_there { 0 } else { wanted })
+                let exists = broker.meta.topic(topic.name.as_str()).is_some();
+                chargeable(if exists { 0 } else { requested })
             };
             (request.topics.iter().map(cost).collect(), version >= 6)
         }
@@ -115,7 +116,7 @@ fn costs(broker: &Broker, version: i16, request: &Request) -> (Vec<i32>, bool) {
         }
         Request::CreatePartitions(request) if !request.validate_only => {
             let cost = |topic: &kafka::create_partitions_request::CreatePartitionsTopic| {
-                possible(topic.count.saturating_sub(known(topic.name.as_str())))
+                chargeable(topic.count.saturating_sub(known(topic.name.as_str())))
             };
             (request.topics.iter().map(cost).collect(), version >= 3)
         }
@@ -128,18 +129,18 @@ fn costs(broker: &Broker, version: i16, request: &Request) -> (Vec<i32>, bool) {
             let new = names.filter(|name| broker.meta.topic(name.as_str()).is_none()).count();
             let each = broker.config.num_partitions;
             let new = i32::try_from(new).unwrap_or(i32::MAX).saturating_mul(each);
-            (alloc::vec![possible(new)], false)
+            (alloc::vec![chargeable(new)], false)
         }
         _ => (Vec::new(), false),
     }
 }
 
 /// Removes the rejected topics from a request and returns them as a separate request.
-fn take_out(request: &mut Request, refused: &[bool]) -> Option<Request> {
+fn split_off_rejected(request: &mut Request, rejected: &[bool]) -> Option<Request> {
     let mut at = 0;
     let mut next = || {
         at += 1;
-        refused.get(at - 1).copied().unwrap_or(false)
+        rejected.get(at - 1).copied().unwrap_or(false)
     };
     match request {
         Request::CreateTopics(request) => {

@@ -1,14 +1,14 @@
 //! Restricts the authorized-operations masks in responses to the client's permissions.
 
-use super::Rights;
-use crate::access::{Operation, Resource};
-use crate::api::authorized_operations::NOT_ASKED;
+use super::Permissions;
+use crate::access::{AclResource, Operation};
+use crate::api::authorized_operations::OMITTED;
 
-impl Rights<'_> {
+impl Permissions<'_> {
     /// Clears the bits of the operations that the client may not perform. A mask that was not
     /// requested is left unchanged.
-    pub(super) fn limit(&self, mask: &mut i32, on: Resource<'_>) {
-        if *mask == NOT_ASKED {
+    pub(super) fn restrict_mask(&self, mask: &mut i32, on: AclResource<'_>) {
+        if *mask == OMITTED {
             return;
         }
         for operation in Operation::ALL {
@@ -19,12 +19,12 @@ impl Rights<'_> {
         }
     }
 
-    /// Like [`Self::limit`], for the cluster resource. A client without DESCRIBE on the cluster
+    /// Like [`Self::restrict_mask`], for the cluster resource. A client without DESCRIBE on the cluster
     /// gets an empty mask.
-    pub(super) fn limit_cluster(&self, mask: &mut i32) {
-        if *mask != NOT_ASKED && !self.may(Operation::Describe, Resource::CLUSTER) {
+    pub(super) fn restrict_cluster_mask(&self, mask: &mut i32) {
+        if *mask != OMITTED && !self.may(Operation::Describe, AclResource::CLUSTER) {
             *mask = 0;
         }
-        self.limit(mask, Resource::CLUSTER);
+        self.restrict_mask(mask, AclResource::CLUSTER);
     }
 }

@@ -1,28 +1,32 @@
 //! Request-level authorization: checks that reject a whole request.
 
-use super::Rights;
+use super::Permissions;
 use crate::access::Operation::{
     Alter, AlterConfigs, ClusterAction, Delete, Describe, DescribeConfigs, IdempotentWrite, Read,
     TwoPhaseCommit, Write,
 };
-use crate::access::{Operation, Resource, ResourceType};
-use crate::batch::Screened;
+use crate::access::{AclResource, Operation, ResourceType};
+use crate::batch::ValidatedRecords;
 use crate::error::ErrorCode;
 use crate::wire::{ProduceRequest, Request};
 
 /// The first AddPartitionsToTxn version that only brokers send.
-const ADD_PARTITIONS_OF_BROKERS: i16 = 4;
+const ADD_PARTITIONS_INTER_BROKER_VERSION: i16 = 4;
 /// The first FindCoordinator version with several keys.
-pub(super) const SEVERAL_COORDINATORS: i16 = 4;
+pub(super) const FIND_COORDINATOR_BATCHED_VERSION: i16 = 4;
 
 /// Returns the authorization error if the whole request must be rejected.
-pub(super) fn refusal(rights: &Rights<'_>, request: &Request, version: i16) -> Option<ErrorCode> {
+pub(super) fn authorization_error(
+    permissions: &Permissions<'_>,
+    request: &Request,
+    version: i16,
+) -> Option<ErrorCode> {
     let group = |operation: Operation, group: &str| {
-        let may = rights.may(operation, Resource::group(group));
+        let may = permissions.may(operation, AclResource::group(group));
         (!may).then_some(ErrorCode::GroupAuthorizationFailed)
     };
     let transaction = |id: &str| {
-        let may = rights.may(Write, Resource::transactional_id(id));
+        let may = permissions.may(Write, AclResource::transactional_id(id));
         (!may).then_some(ErrorCode::TransactionalIdAuthorizationFailed)
     };
     match request {
@@ -35,7 +39,8 @@ pub(super) fn refusal(rights: &Rights<'_>, request: &Request, version: i16) -> O
         Request::ConsumerGroupHeartbeat(request) => {
             group(Read, request.group_id.as_str()).or_else(|| {
                 let mut topics = request.subscribed_topic_names.iter().flatten();
-                let may = topics.all(|name| rights.may(Describe, Resource::topic(name.as_str())));
+                let may =
+                    topics.all(|name| permissions.may(Describe, AclResource::topic(name.as_str())));
                 (!may).then_some(ErrorCode::TopicAuthorizationFailed)
             })
         }
@@ -47,18 +52,18 @@ pub(super) fn refusal(rights: &Rights<'_>, request: &Request, version: i16) -> O
             .or_else(|| group(Read, request.group_id.as_str())),
         Request::TxnOffsetCommit(request) => transaction(request.transactional_id.as_str())
             .or_else(|| group(Read, request.group_id.as_str())),
-        Request::AddPartitionsToTxn(request) if version < ADD_PARTITIONS_OF_BROKERS => {
+        Request::AddPartitionsToTxn(request) if version < ADD_PARTITIONS_INTER_BROKER_VERSION => {
             transaction(request.v3_and_below_transactional_id.as_str())
         }
         Request::InitProducerId(request) => match &request.transactional_id {
             Some(id) => transaction(id.as_str()).or_else(|| {
-                let on = Resource::transactional_id(id.as_str());
-                let may = !request.enable2_pc || rights.may(TwoPhaseCommit, on);
+                let on = AclResource::transactional_id(id.as_str());
+                let may = !request.enable2_pc || permissions.may(TwoPhaseCommit, on);
                 (!may).then_some(ErrorCode::TransactionalIdAuthorizationFailed)
             }),
             None => {
-                let may = rights.may(IdempotentWrite, Resource::CLUSTER)
-                    || rights.may_any(Write, ResourceType::Topic);
+                let may = permissions.may(IdempotentWrite, AclResource::CLUSTER)
+                    || permissions.may_any(Write, ResourceType::Topic);
                 (!may).then_some(ErrorCode::ClusterAuthorizationFailed)
             }
         },
@@ -67,20 +72,22 @@ pub(super) fn refusal(rights: &Rights<'_>, request: &Request, version: i16) -> O
             // error code.
             request.transactional_id.as_ref().and_then(|id| transaction(id.as_str()))
         }
-        Request::FindCoordinator(request) if version < SEVERAL_COORDINATORS => {
-            coordinator(rights, request.key_type, request.key.as_str())
+        Request::FindCoordinator(request) if version < FIND_COORDINATOR_BATCHED_VERSION => {
+            coordinator_lookup_error(permissions, request.key_type, request.key.as_str())
         }
         other => {
-            let wanted = of_the_cluster(other);
-            let may = wanted.is_empty()
-                || wanted.iter().any(|operation| rights.may(*operation, Resource::CLUSTER));
+            let required = required_cluster_operations(other);
+            let may = required.is_empty()
+                || required
+                    .iter()
+                    .any(|operation| permissions.may(*operation, AclResource::CLUSTER));
             (!may).then_some(ErrorCode::ClusterAuthorizationFailed)
         }
     }
 }
 
 /// Returns the cluster operations of which a request needs at least one. Empty if it needs none.
-const fn of_the_cluster(request: &Request) -> &'static [Operation] {
+const fn required_cluster_operations(request: &Request) -> &'static [Operation] {
     match request {
         Request::AddPartitionsToTxn(_) => &[ClusterAction],
         Request::WriteTxnMarkers(_) => &[Alter, ClusterAction],
@@ -104,19 +111,23 @@ const fn of_the_cluster(request: &Request) -> &'static [Operation] {
 
 fn is_transactional(request: &ProduceRequest) -> bool {
     let sets = request.topics.iter().flat_map(|topic| &topic.partitions);
-    sets.map(|(_, set)| set).any(Screened::is_transactional)
+    sets.map(|(_, set)| set).any(ValidatedRecords::is_transactional)
 }
 
 /// Returns the authorization error, if any, for looking up a key's coordinator. The key types are
 /// Kafka's `CoordinatorType` codes.
-pub(super) fn coordinator(rights: &Rights<'_>, key_type: i8, key: &str) -> Option<ErrorCode> {
+pub(super) fn coordinator_lookup_error(
+    permissions: &Permissions<'_>,
+    key_type: i8,
+    key: &str,
+) -> Option<ErrorCode> {
     let (operation, on, code) = match key_type {
-        0 => (Describe, Resource::group(key), ErrorCode::GroupAuthorizationFailed),
+        0 => (Describe, AclResource::group(key), ErrorCode::GroupAuthorizationFailed),
         1 => {
             let code = ErrorCode::TransactionalIdAuthorizationFailed;
-            (Describe, Resource::transactional_id(key), code)
+            (Describe, AclResource::transactional_id(key), code)
         }
-        _ => (ClusterAction, Resource::CLUSTER, ErrorCode::ClusterAuthorizationFailed),
+        _ => (ClusterAction, AclResource::CLUSTER, ErrorCode::ClusterAuthorizationFailed),
     };
-    (!rights.may(operation, on)).then_some(code)
+    (!permissions.may(operation, on)).then_some(code)
 }

@@ -11,34 +11,38 @@ use kacrab_protocol::generated::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult, CreateTopicsResponseData,
 };
 
-use crate::api::after_change::AfterChange;
-use crate::api::clients::Broker;
-use crate::api::context::Context;
+use crate::api::after_change::MetadataWaiter;
+use crate::api::clients::ApiBroker;
+use crate::api::context::RequestContext;
 use crate::api::controller;
-use crate::api::delayed::Delayed;
+use crate::api::delayed::DelayedRequest;
 use crate::error::ErrorCode;
 use crate::mark;
-use crate::meta::{MetaError, TopicPlan, TopicSpec};
+use crate::meta::{MetadataError, TopicPlan, TopicSpec};
 use crate::types::{TopicId, TopicName};
 use crate::wire::{Request, Response};
 
 /// The first version whose response includes the topic configs (KIP-525).
-const TELLS_CONFIGS: i16 = 5;
+const CONFIGS_IN_RESPONSE_VERSION: i16 = 5;
 
-pub(crate) fn create(broker: &mut Broker, context: Context, request: CreateTopicsRequestData) {
+pub(crate) fn create(
+    broker: &mut ApiBroker,
+    context: RequestContext,
+    request: CreateTopicsRequestData,
+) {
     // `TOPIC_ALREADY_EXISTS` may be returned only once the topic is durable, so wait for any
     // creation of the same name that is in flight.
-    let under_way: Vec<TopicName> = request
+    let in_flight: Vec<TopicName> = request
         .topics
         .iter()
         .filter(|topic| broker.meta.is_being_created(topic.name.as_str()))
         .map(|topic| TopicName::from(topic.name.as_str()))
         .collect();
-    if !under_way.is_empty() {
+    if !in_flight.is_empty() {
         mark!(CreationMetAnother);
         let request = Request::CreateTopics(request);
-        let later = AfterChange::creation(context, request, under_way);
-        return broker.clients.purgatory.after_change.push(later);
+        let waiter = MetadataWaiter::resume_after_creation(context, request, in_flight);
+        return broker.clients.purgatory.metadata_waiters.push(waiter);
     }
     let specs: Vec<TopicSpec> = request.topics.iter().map(spec).collect();
     let plans = broker.meta.plan_create_all(&specs, request.validate_only);
@@ -47,20 +51,20 @@ pub(crate) fn create(broker: &mut Broker, context: Context, request: CreateTopic
         if !plan.records.is_empty() {
             names.push(plan.name.clone());
             // A rejected append rolls the plan back, and the response then reports the failure.
-            let _ = broker.append_creation(plan);
+            let _ = broker.append_topic_creation(plan);
         }
     }
     // A duplicate topic gets a single error entry.
-    let mut told = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     let topics = request.topics.into_iter().map(|topic| topic.name).zip(plans);
     let topics: Vec<_> =
-        topics.filter(|(name, _)| told.insert(TopicName::from(name.as_str()))).collect();
+        topics.filter(|(name, _)| seen.insert(TopicName::from(name.as_str()))).collect();
     if names.is_empty() {
-        return created(broker, &context, &topics);
+        return complete_create(broker, &context, &topics);
     }
     let purgatory = &mut broker.clients.purgatory;
-    purgatory.after_change.push(AfterChange::created(context.clone(), names));
-    purgatory.insert(context, Delayed::CreateTopics(topics));
+    purgatory.metadata_waiters.push(MetadataWaiter::respond_after_creation(context.clone(), names));
+    purgatory.insert(context, DelayedRequest::CreateTopics(topics));
 }
 
 fn spec(topic: &CreatableTopic) -> TopicSpec {
@@ -87,26 +91,28 @@ fn spec(topic: &CreatableTopic) -> TopicSpec {
 }
 
 /// Sends the response once every creation has been persisted or has failed.
-pub(crate) fn created(
-    broker: &mut Broker,
-    context: &Context,
-    topics: &[(KafkaString, Result<TopicPlan, MetaError>)],
+pub(crate) fn complete_create(
+    broker: &mut ApiBroker,
+    context: &RequestContext,
+    topics: &[(KafkaString, Result<TopicPlan, MetadataError>)],
 ) {
     let topics = topics
         .iter()
         .map(|(name, plan)| match plan {
-            Err(error) => refused(name, error.into(), alloc::format!("{error}")),
+            Err(error) => error_result(name, error.into(), alloc::format!("{error}")),
             Ok(plan) if plan.records.is_empty() || exists(broker, &plan.name, plan.id) => {
-                made(broker, name, plan, context.version)
+                success_result(broker, name, plan, context.version)
             }
             // Another broker created the topic first.
-            Ok(plan) if broker.is_member() && broker.meta.topic(plan.name.as_str()).is_some() => {
-                let error = &MetaError::TopicExists;
-                refused(name, error.into(), alloc::format!("{error}"))
+            Ok(plan)
+                if broker.is_clustered() && broker.meta.topic(plan.name.as_str()).is_some() =>
+            {
+                let error = &MetadataError::TopicExists;
+                error_result(name, error.into(), alloc::format!("{error}"))
             }
-            Ok(_) => refused(
+            Ok(_) => error_result(
                 name,
-                controller::not_made(broker),
+                controller::write_failure_code(broker),
                 "the topic could not be written to the metadata log".into(),
             ),
         })
@@ -115,11 +121,11 @@ pub(crate) fn created(
     broker.respond(context.id, Response::CreateTopics(data));
 }
 
-fn exists(broker: &Broker, name: &TopicName, id: TopicId) -> bool {
+fn exists(broker: &ApiBroker, name: &TopicName, id: TopicId) -> bool {
     broker.meta.topic(name.as_str()).is_some_and(|topic| topic.id == id)
 }
 
-fn refused(name: &KafkaString, code: ErrorCode, message: String) -> CreatableTopicResult {
+fn error_result(name: &KafkaString, code: ErrorCode, message: String) -> CreatableTopicResult {
     CreatableTopicResult {
         name: name.clone(),
         error_code: code.code(),
@@ -131,8 +137,8 @@ fn refused(name: &KafkaString, code: ErrorCode, message: String) -> CreatableTop
     }
 }
 
-fn made(
-    broker: &Broker,
+fn success_result(
+    broker: &ApiBroker,
     name: &KafkaString,
     plan: &TopicPlan,
     version: i16,
@@ -142,14 +148,14 @@ fn made(
         topic_id: plan.id.to_kafka(),
         num_partitions: plan.partitions,
         replication_factor: plan.replication_factor,
-        configs: (version >= TELLS_CONFIGS).then(|| configs(broker, plan)),
+        configs: (version >= CONFIGS_IN_RESPONSE_VERSION).then(|| configs(broker, plan)),
         ..Default::default()
     }
 }
 
-fn configs(broker: &Broker, plan: &TopicPlan) -> Vec<CreatableTopicConfigs> {
-    let told = broker.meta.describe_topic_with(&plan.configs);
-    told.map(|described| CreatableTopicConfigs {
+fn configs(broker: &ApiBroker, plan: &TopicPlan) -> Vec<CreatableTopicConfigs> {
+    let seen = broker.meta.describe_topic_with(&plan.configs);
+    seen.map(|described| CreatableTopicConfigs {
         name: KafkaString::from_static(described.name),
         value: described.value.map(KafkaString::from),
         config_source: described.source as i8,

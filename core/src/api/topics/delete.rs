@@ -9,114 +9,119 @@ use kacrab_protocol::generated::delete_topics_response::{
     DeletableTopicResult, DeleteTopicsResponseData,
 };
 
-use crate::api::after_change::AfterChange;
-use crate::api::clients::Broker;
-use crate::api::context::Context;
+use crate::api::after_change::MetadataWaiter;
+use crate::api::clients::ApiBroker;
+use crate::api::context::RequestContext;
 use crate::api::controller;
-use crate::api::delayed::{Delayed, DeletedTopic};
-use crate::api::repeated::repeated;
+use crate::api::delayed::{DelayedRequest, DeletedTopic};
+use crate::api::repeated::duplicates;
 use crate::error::ErrorCode;
 use crate::types::TopicId;
 use crate::wire::Response;
 
 /// The first version with error messages, and the first that can identify topics by id.
-const TELLS_WHY: i16 = 5;
-const BY_ID: i16 = 6;
+const ERROR_MESSAGE_VERSION: i16 = 5;
+const TOPIC_ID_VERSION: i16 = 6;
 /// The first version whose clients support `TOPIC_DELETION_DISABLED`.
-const KNOWS_DISABLED: i16 = 3;
+const DELETION_DISABLED_VERSION: i16 = 3;
 
-pub(crate) fn delete(broker: &mut Broker, context: Context, request: DeleteTopicsRequestData) {
+pub(crate) fn delete(
+    broker: &mut ApiBroker,
+    context: RequestContext,
+    request: DeleteTopicsRequestData,
+) {
     let named = request.topic_names.into_iter().map(|name| (Some(name), TopicId::default()));
     let stated =
         request.topics.into_iter().map(|state| (state.name, TopicId::from(state.topic_id)));
-    let asked: Vec<_> = if context.version < BY_ID { named.collect() } else { stated.collect() };
+    let requested: Vec<_> =
+        if context.version < TOPIC_ID_VERSION { named.collect() } else { stated.collect() };
     let mut topics = Vec::new();
     let mut waits = Vec::new();
-    let verdicts = judge(broker, &asked);
-    for ((name, id), verdict) in asked.into_iter().zip(verdicts) {
-        match verdict {
-            Verdict::Delete => {}
-            Verdict::Refuse(why) => {
+    let actions = validate_entries(broker, &requested);
+    for ((name, id), action) in requested.into_iter().zip(actions) {
+        match action {
+            DeleteTopicAction::Delete => {}
+            DeleteTopicAction::Reject(message) => {
                 let code = ErrorCode::InvalidRequest;
-                topics.push(DeletedTopic { name, id, code, why: Some(why) });
+                topics.push(DeletedTopic { name, id, code, message: Some(message) });
                 continue;
             }
-            Verdict::Skip => continue,
+            DeleteTopicAction::Skip => continue,
         }
-        let under_way = being_deleted(broker, name.as_ref(), id);
+        let in_flight = being_deleted(broker, name.as_ref(), id);
         let one = plan(broker, name, id, context.version);
         if one.code == ErrorCode::None {
             waits.push(one.id);
         }
-        waits.extend(under_way);
+        waits.extend(in_flight);
         topics.push(one);
     }
     if waits.is_empty() {
-        return deleted(broker, &context, &topics);
+        return complete_delete(broker, &context, &topics);
     }
     let purgatory = &mut broker.clients.purgatory;
-    purgatory.after_change.push(AfterChange::deleted(context.clone(), waits));
-    purgatory.insert(context, Delayed::DeleteTopics(topics));
+    purgatory.metadata_waiters.push(MetadataWaiter::respond_after_deletion(context.clone(), waits));
+    purgatory.insert(context, DelayedRequest::DeleteTopics(topics));
 }
 
 /// A requested topic's name and id. An entry with both or neither is rejected.
-type Asked = (Option<KafkaString>, TopicId);
+type TopicNameOrId = (Option<KafkaString>, TopicId);
 
 /// The action for one entry of the request.
-enum Verdict {
+enum DeleteTopicAction {
     Delete,
-    Refuse(&'static str),
+    Reject(&'static str),
     /// Another entry reports the result for this topic.
     Skip,
 }
 
-fn key((name, id): &Asked) -> (Option<&str>, TopicId) {
+fn key((name, id): &TopicNameOrId) -> (Option<&str>, TopicId) {
     (name.as_ref().map(KafkaString::as_str), *id)
 }
 
 /// Validates the entries of a request. A topic that is listed twice, by name or by id, is not
 /// deleted and gets a single error entry (`ControllerApis.deleteTopics`).
-fn judge(broker: &Broker, asked: &[Asked]) -> Vec<Verdict> {
-    let twice = repeated(asked.iter().map(key));
+fn validate_entries(broker: &ApiBroker, requested: &[TopicNameOrId]) -> Vec<DeleteTopicAction> {
+    let duplicated = duplicates(requested.iter().map(key));
     let ids: BTreeSet<TopicId> =
-        asked.iter().filter(|(name, _)| name.is_none()).map(|(_, id)| *id).collect();
-    let by_name = asked.iter().filter(|(_, id)| id.is_zero()).filter_map(|(name, _)| {
+        requested.iter().filter(|(name, _)| name.is_none()).map(|(_, id)| *id).collect();
+    let by_name = requested.iter().filter(|(_, id)| id.is_zero()).filter_map(|(name, _)| {
         let topic = broker.meta.topic(name.as_ref()?.as_str())?;
         Some(topic.id)
     });
-    let in_both_ways: BTreeSet<TopicId> = by_name.filter(|id| ids.contains(id)).collect();
-    let mut told = BTreeSet::new();
-    let mut verdicts = Vec::with_capacity(asked.len());
-    for one in asked {
-        let is_repeated = twice.contains(&key(one));
-        verdicts.push(match (&one.0, one.1.is_zero()) {
-            (None, true) => Verdict::Refuse("Neither topic name nor id were specified."),
+    let by_name_and_id: BTreeSet<TopicId> = by_name.filter(|id| ids.contains(id)).collect();
+    let mut reported = BTreeSet::new();
+    let mut actions = Vec::with_capacity(requested.len());
+    for one in requested {
+        let is_repeated = duplicated.contains(&key(one));
+        actions.push(match (&one.0, one.1.is_zero()) {
+            (None, true) => DeleteTopicAction::Reject("Neither topic name nor id were specified."),
             (Some(_), false) => {
-                Verdict::Refuse("You may not specify both topic name and topic id.")
+                DeleteTopicAction::Reject("You may not specify both topic name and topic id.")
             }
-            _ if is_repeated && !told.insert(key(one)) => Verdict::Skip,
-            (Some(_), true) if is_repeated => Verdict::Refuse("Duplicate topic name."),
-            (None, false) if is_repeated => Verdict::Refuse("Duplicate topic id."),
-            (None, false) if in_both_ways.contains(&one.1) => Verdict::Skip,
+            _ if is_repeated && !reported.insert(key(one)) => DeleteTopicAction::Skip,
+            (Some(_), true) if is_repeated => DeleteTopicAction::Reject("Duplicate topic name."),
+            (None, false) if is_repeated => DeleteTopicAction::Reject("Duplicate topic id."),
+            (None, false) if by_name_and_id.contains(&one.1) => DeleteTopicAction::Skip,
             (Some(name), true) => {
                 let topic = broker.meta.topic(name.as_str());
-                if topic.is_some_and(|topic| in_both_ways.contains(&topic.id)) {
-                    Verdict::Refuse(
+                if topic.is_some_and(|topic| by_name_and_id.contains(&topic.id)) {
+                    DeleteTopicAction::Reject(
                         "The provided topic name maps to an ID that was already supplied.",
                     )
                 } else {
-                    Verdict::Delete
+                    DeleteTopicAction::Delete
                 }
             }
-            (None, false) => Verdict::Delete,
+            (None, false) => DeleteTopicAction::Delete,
         });
     }
-    verdicts
+    actions
 }
 
 /// Returns the topic's id if its deletion is in flight. The request must wait for it, because a
 /// topic may be reported as unknown only once its deletion is durable.
-fn being_deleted(broker: &Broker, name: Option<&KafkaString>, id: TopicId) -> Option<TopicId> {
+fn being_deleted(broker: &ApiBroker, name: Option<&KafkaString>, id: TopicId) -> Option<TopicId> {
     let topic = match name {
         Some(name) => broker.meta.topic(name.as_str()),
         None => broker.meta.topic_by_id(id),
@@ -124,14 +129,19 @@ fn being_deleted(broker: &Broker, name: Option<&KafkaString>, id: TopicId) -> Op
     broker.meta.is_being_deleted(topic.id).then_some(topic.id)
 }
 
-fn plan(broker: &mut Broker, name: Option<KafkaString>, id: TopicId, version: i16) -> DeletedTopic {
+fn plan(
+    broker: &mut ApiBroker,
+    name: Option<KafkaString>,
+    id: TopicId,
+    version: i16,
+) -> DeletedTopic {
     if !broker.config.delete_topic_enable {
-        let code = if version < KNOWS_DISABLED {
+        let code = if version < DELETION_DISABLED_VERSION {
             ErrorCode::InvalidRequest
         } else {
             ErrorCode::TopicDeletionDisabled
         };
-        return DeletedTopic { name, id, code, why: None };
+        return DeletedTopic { name, id, code, message: None };
     }
     let planned = match &name {
         Some(name) => broker.meta.plan_delete(name.as_str()),
@@ -148,36 +158,40 @@ fn plan(broker: &mut Broker, name: Option<KafkaString>, id: TopicId, version: i1
     let code = match planned {
         Ok(records) => match broker.append_metadata(records) {
             Ok(()) => ErrorCode::None,
-            Err(refused) => (&refused).into(),
+            Err(rejection) => (&rejection).into(),
         },
         Err(error) => (&error).into(),
     };
-    DeletedTopic { name, id, code, why: None }
+    DeletedTopic { name, id, code, message: None }
 }
 
 /// Sends the response once every deletion has been persisted or has failed.
-pub(crate) fn deleted(broker: &mut Broker, context: &Context, topics: &[DeletedTopic]) {
+pub(crate) fn complete_delete(
+    broker: &mut ApiBroker,
+    context: &RequestContext,
+    topics: &[DeletedTopic],
+) {
     let responses = topics
         .iter()
-        .map(|asked| {
-            let still_there = broker.meta.topic_by_id(asked.id).is_some();
-            let code = if asked.code == ErrorCode::None && still_there {
-                controller::not_made(broker)
+        .map(|requested| {
+            let still_exists = broker.meta.topic_by_id(requested.id).is_some();
+            let code = if requested.code == ErrorCode::None && still_exists {
+                controller::write_failure_code(broker)
             } else {
-                asked.code
+                requested.code
             };
             DeletableTopicResult {
-                name: asked.name.clone(),
-                topic_id: asked.id.to_kafka(),
+                name: requested.name.clone(),
+                topic_id: requested.id.to_kafka(),
                 error_code: code.code(),
-                error_message: (context.version >= TELLS_WHY && code != ErrorCode::None).then(
-                    || {
-                        asked.why.map_or_else(
+                error_message: (context.version >= ERROR_MESSAGE_VERSION
+                    && code != ErrorCode::None)
+                    .then(|| {
+                        requested.message.map_or_else(
                             || KafkaString::from(alloc::format!("{code}")),
                             KafkaString::from_static,
                         )
-                    },
-                ),
+                    }),
                 ..Default::default()
             }
         })

@@ -11,18 +11,18 @@ use kacrab_protocol::generated::describe_topic_partitions_response::{
     DescribeTopicPartitionsResponseTopic,
 };
 
-use crate::access::{Operation, Resource};
+use crate::access::{AclResource, Operation};
 use crate::api::authorized_operations;
-use crate::api::clients::Broker;
-use crate::api::context::Context;
+use crate::api::clients::ApiBroker;
+use crate::api::context::RequestContext;
 use crate::error::ErrorCode;
-use crate::meta::Topic;
+use crate::meta::TopicImage;
 use crate::types::PartitionId;
 use crate::wire::Response;
 
 pub(crate) fn describe_partitions(
-    broker: &mut Broker,
-    context: &Context,
+    broker: &mut ApiBroker,
+    context: &RequestContext,
     request: &DescribeTopicPartitionsRequestData,
 ) {
     let (from, first) = match &request.cursor {
@@ -32,25 +32,25 @@ pub(crate) fn describe_partitions(
     if first < 0 {
         let code = ErrorCode::InvalidRequest;
         let request = crate::wire::Request::DescribeTopicPartitions(request.clone());
-        if let Some(answer) = crate::wire::error_response(&request, context.version, code) {
-            broker.respond(context.id, answer);
+        if let Some(response) = crate::wire::error_response(&request, context.version, code) {
+            broker.respond(context.id, response);
         }
         return;
     }
     let names: BTreeSet<&str> = if request.topics.is_empty() {
         // Skip unauthorized topics before paginating, so that they affect neither the page nor the
         // cursor.
-        let rights = broker.rights(context.conn);
-        let may_know = |name: &&str| {
-            rights
-                .as_ref()
-                .is_none_or(|rights| rights.may(Operation::Describe, Resource::topic(name)))
+        let permissions = broker.permissions(context.conn);
+        let may_describe = |name: &&str| {
+            permissions.as_ref().is_none_or(|permissions| {
+                permissions.may(Operation::Describe, AclResource::topic(name))
+            })
         };
         let names = broker.meta.topics().map(|topic| topic.name.as_str());
-        names.filter(|name| *name >= from).filter(may_know).collect()
+        names.filter(|name| *name >= from).filter(may_describe).collect()
     } else {
-        let asked = request.topics.iter().map(|topic| topic.name.as_str());
-        asked.filter(|name| *name >= from).collect()
+        let requested = request.topics.iter().map(|topic| topic.name.as_str());
+        requested.filter(|name| *name >= from).collect()
     };
     let limit =
         broker.config.max_request_partition_size_limit.min(request.response_partition_limit);
@@ -69,14 +69,14 @@ pub(crate) fn describe_partitions(
         let Some(topic) = broker.meta.topic(name) else {
             // A request for all topics lists only those that exist.
             if !request.topics.is_empty() {
-                topics.push(unknown(name));
+                topics.push(unknown_topic(name));
             }
             continue;
         };
         let begin = if name == from { first.min(topic.partitions) } else { 0 };
         let end = topic.partitions.min(begin.saturating_add(left));
         left -= end - begin;
-        topics.push(described(broker, topic, begin..end));
+        topics.push(described_topic(broker, topic, begin..end));
         if end < topic.partitions {
             next_cursor = cursor(end);
             break;
@@ -86,7 +86,7 @@ pub(crate) fn describe_partitions(
     broker.respond(context.id, Response::DescribeTopicPartitions(data));
 }
 
-fn unknown(name: &str) -> DescribeTopicPartitionsResponseTopic {
+fn unknown_topic(name: &str) -> DescribeTopicPartitionsResponseTopic {
     let code = match crate::meta::check_topic_name(name) {
         Ok(()) => ErrorCode::UnknownTopicOrPartition,
         Err(_) => ErrorCode::InvalidTopicException,
@@ -94,14 +94,14 @@ fn unknown(name: &str) -> DescribeTopicPartitionsResponseTopic {
     DescribeTopicPartitionsResponseTopic {
         error_code: code.code(),
         name: Some(KafkaString::from(alloc::string::String::from(name))),
-        topic_authorized_operations: authorized_operations::OF_TOPICS,
+        topic_authorized_operations: authorized_operations::TOPIC_OPERATIONS,
         ..Default::default()
     }
 }
 
-fn described(
-    broker: &Broker,
-    topic: &Topic,
+fn described_topic(
+    broker: &ApiBroker,
+    topic: &TopicImage,
     partitions: core::ops::Range<i32>,
 ) -> DescribeTopicPartitionsResponseTopic {
     DescribeTopicPartitionsResponseTopic {
@@ -129,7 +129,7 @@ fn described(
                 }
             })
             .collect(),
-        topic_authorized_operations: authorized_operations::OF_TOPICS,
+        topic_authorized_operations: authorized_operations::TOPIC_OPERATIONS,
         ..Default::default()
     }
 }

@@ -11,55 +11,56 @@ use kacrab_protocol::generated::create_partitions_request::CreatePartitionsTopic
 use kacrab_protocol::generated::create_partitions_response::CreatePartitionsTopicResult;
 use kacrab_protocol::generated::{CreatePartitionsRequestData, CreatePartitionsResponseData};
 
-use crate::api::after_change::AfterChange;
+use crate::api::after_change::MetadataWaiter;
 use crate::api::changes;
-use crate::api::clients::Broker;
-use crate::api::context::Context;
+use crate::api::clients::ApiBroker;
+use crate::api::context::RequestContext;
 use crate::api::controller;
 use crate::api::delayed::DelayedChange;
-use crate::api::refuse::refuse;
-use crate::api::repeated::repeated;
+use crate::api::refuse::reject;
+use crate::api::repeated::duplicates;
 use crate::error::ErrorCode;
-use crate::meta::{MetaError, NewPartitions, PARTITIONS_PER_REQUEST_MAX};
+use crate::meta::{MetadataError, NewPartitions, PARTITIONS_PER_REQUEST_MAX};
 use crate::wire::{Request, Response};
 
 pub(crate) fn create_partitions(
-    broker: &mut Broker,
-    context: Context,
+    broker: &mut ApiBroker,
+    context: RequestContext,
     request: CreatePartitionsRequestData,
 ) {
     if broker.is_changing() {
-        let later = AfterChange::change(context, Request::CreatePartitions(request));
-        return broker.clients.purgatory.after_change.push(later);
+        let waiter =
+            MetadataWaiter::resume_after_change(context, Request::CreatePartitions(request));
+        return broker.clients.purgatory.metadata_waiters.push(waiter);
     }
-    let twice = repeated(request.topics.iter().map(|topic| topic.name.as_str()));
-    if added(broker, &request, &twice) > PARTITIONS_PER_REQUEST_MAX {
+    let duplicated = duplicates(request.topics.iter().map(|topic| topic.name.as_str()));
+    if count_added(broker, &request, &duplicated) > PARTITIONS_PER_REQUEST_MAX {
         let request = Request::CreatePartitions(request);
-        return refuse(broker, &context, &request, ErrorCode::PolicyViolation);
+        return reject(broker, &context, &request, ErrorCode::PolicyViolation);
     }
-    let mut told = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     let mut left = PARTITIONS_PER_REQUEST_MAX;
-    let planned: Vec<(KafkaString, Result<Vec<Bytes>, MetaError>)> = request
+    let planned: Vec<(KafkaString, Result<Vec<Bytes>, MetadataError>)> = request
         .topics
         .iter()
-        .filter(|topic| told.insert(topic.name.as_str()))
+        .filter(|topic| seen.insert(topic.name.as_str()))
         .map(|topic| {
-            let plan = if twice.contains(topic.name.as_str()) {
-                Err(MetaError::DuplicateInRequest)
+            let plan = if duplicated.contains(topic.name.as_str()) {
+                Err(MetadataError::DuplicateInRequest)
             } else {
-                broker.meta.plan_partitions(&wish(topic), &mut left)
+                broker.meta.plan_partitions(&new_partitions(topic), &mut left)
             };
             (topic.name.clone(), plan)
         })
         .collect();
-    let answer = |code: ErrorCode| {
+    let make_response = |code: ErrorCode| {
         let results = planned.iter().map(|(name, plan)| result(name, plan, code)).collect();
         let data = CreatePartitionsResponseData { results, ..Default::default() };
         Response::CreatePartitions(data)
     };
     let change = DelayedChange {
-        persisted: answer(ErrorCode::None),
-        failed: answer(controller::not_made(broker)),
+        persisted: make_response(ErrorCode::None),
+        failed: make_response(controller::write_failure_code(broker)),
     };
     let plans = planned.iter().filter_map(|(_, plan)| plan.as_ref().ok());
     let validate_only = request.validate_only;
@@ -68,8 +69,12 @@ pub(crate) fn create_partitions(
 }
 
 /// Returns the number of partitions that the request would create.
-fn added(broker: &Broker, request: &CreatePartitionsRequestData, twice: &BTreeSet<&str>) -> usize {
-    let topics = request.topics.iter().filter(|topic| !twice.contains(topic.name.as_str()));
+fn count_added(
+    broker: &ApiBroker,
+    request: &CreatePartitionsRequestData,
+    duplicated: &BTreeSet<&str>,
+) -> usize {
+    let topics = request.topics.iter().filter(|topic| !duplicated.contains(topic.name.as_str()));
     let added = topics.filter_map(|topic| {
         let has = broker.meta.topic(topic.name.as_str())?.partitions;
         usize::try_from(topic.count.saturating_sub(has)).ok()
@@ -77,7 +82,7 @@ fn added(broker: &Broker, request: &CreatePartitionsRequestData, twice: &BTreeSe
     added.fold(0, usize::saturating_add)
 }
 
-fn wish(topic: &CreatePartitionsTopic) -> NewPartitions {
+fn new_partitions(topic: &CreatePartitionsTopic) -> NewPartitions {
     NewPartitions {
         topic: String::from(topic.name.as_str()),
         count: topic.count,
@@ -90,7 +95,7 @@ fn wish(topic: &CreatePartitionsTopic) -> NewPartitions {
 
 fn result(
     name: &KafkaString,
-    plan: &Result<Vec<Bytes>, MetaError>,
+    plan: &Result<Vec<Bytes>, MetadataError>,
     planned: ErrorCode,
 ) -> CreatePartitionsTopicResult {
     let (code, message) = match plan {

@@ -10,43 +10,44 @@
 
 use alloc::vec::Vec;
 
-use crate::broker::{AfterTurn, Broker, Listener, MarkerReply, Message};
+use crate::broker::{Broker, EventSink, MarkerReply, Message, OnPersisted};
 use crate::cluster::ConfirmId;
 use crate::txn;
 
-impl<L: Listener> Broker<L> {
+impl<L: EventSink> Broker<L> {
     /// Lets the coordinator proceed past a turn that has been sequenced in the journal.
-    pub(super) fn go_ahead(&mut self, id: ConfirmId) {
+    pub(super) fn on_turn_sequenced(&mut self, id: ConfirmId) {
         let Some(cluster) = &mut self.cluster else { return };
         let Ok(at) = cluster.unconfirmed.binary_search_by_key(&id, |turn| turn.id) else { return };
         let turn = &mut cluster.unconfirmed[at];
-        for one in &mut turn.waiting {
-            match one {
-                AfterTurn::TxnLog { key, .. } => {
+        for action in &mut turn.waiting {
+            match action {
+                OnPersisted::TxnLog { key, .. } => {
                     turn.transactions.extend(txn::decode_key(key));
                 }
-                AfterTurn::Marker { reply: reply @ MarkerReply::Coordinator(_), .. } => {
-                    let reply = core::mem::replace(reply, MarkerReply::Nobody);
+                OnPersisted::Marker { reply: reply @ MarkerReply::Coordinator(_), .. } => {
+                    let reply = core::mem::replace(reply, MarkerReply::Discard);
                     self.messages.push_back(Message::MarkerWritten { reply, result: Ok(()) });
                 }
                 _ => continue,
             }
-            cluster.ahead_of = Some(id);
+            cluster.newest_pipelined = Some(id);
         }
-        let records = turn.waiting.extract_if(.., |one| matches!(one, AfterTurn::TxnLog { .. }));
-        let records: Vec<AfterTurn> = records.collect();
+        let records =
+            turn.waiting.extract_if(.., |action| matches!(action, OnPersisted::TxnLog { .. }));
+        let records: Vec<OnPersisted> = records.collect();
         self.complete(records);
     }
 
     /// Returns the newest turn that the coordinator has proceeded past, unless it has been
     /// confirmed since.
-    pub(crate) fn ahead_of(&self) -> Option<ConfirmId> {
-        self.cluster.as_ref()?.ahead_of.filter(|id| !self.is_confirmed(*id))
+    pub(crate) fn newest_pipelined_turn(&self) -> Option<ConfirmId> {
+        self.cluster.as_ref()?.newest_pipelined.filter(|id| !self.is_confirmed(*id))
     }
 
     /// Returns the newest unconfirmed turn that changed `transactional_id` and that the coordinator
     /// has proceeded past.
-    pub(crate) fn ahead_for(&self, transactional_id: &str) -> Option<ConfirmId> {
+    pub(crate) fn newest_pipelined_turn_for(&self, transactional_id: &str) -> Option<ConfirmId> {
         let mut turns = self.cluster.as_ref()?.unconfirmed.iter();
         let turn = turns.rfind(|turn| turn.transactions.iter().any(|id| **id == *transactional_id));
         turn.map(|turn| turn.id)
@@ -59,17 +60,17 @@ impl<L: Listener> Broker<L> {
     }
 
     /// Returns whether there are closed turns that will shortly be submitted for commit.
-    pub(crate) fn has_turns_to_come(&self) -> bool {
+    pub(crate) fn has_unsubmitted_turns(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| !cluster.closed_changes.is_empty())
     }
 
     /// Sets whether the backlog of writes to the bucket is over its limit.
-    pub(crate) fn set_behind(&mut self, is_so: bool) {
-        self.cluster.get_or_insert_default().is_behind = is_so;
+    pub(crate) fn set_backlogged(&mut self, is_backlogged: bool) {
+        self.cluster.get_or_insert_default().is_backlogged = is_backlogged;
     }
 
     /// Returns whether Produce requests are rejected because of the bucket backlog.
-    pub(crate) fn is_behind(&self) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| cluster.is_behind)
+    pub(crate) fn is_backlogged(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.is_backlogged)
     }
 }

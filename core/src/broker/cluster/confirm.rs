@@ -2,19 +2,23 @@
 
 use alloc::vec::Vec;
 
-use super::state::Unconfirmed;
-use crate::broker::{AfterTurn, Broker, Listener};
+use super::state::UnconfirmedTurn;
+use crate::broker::{Broker, EventSink, OnPersisted};
 use crate::cluster::{ClusterOutput, ConfirmId};
 use crate::io::Output;
 use crate::mark;
 use crate::store::TurnId;
 use crate::types::PartitionId;
 
-impl<L: Listener> Broker<L> {
+impl<L: EventSink> Broker<L> {
     /// Requests confirmation of a locally persisted turn. A turn without changes only queues behind
     /// the unconfirmed turns, to preserve order.
-    pub(in crate::broker) fn ask_to_confirm(&mut self, turn: TurnId, waiting: Vec<AfterTurn>) {
-        self.begin_where_files_do(&waiting);
+    pub(in crate::broker) fn request_confirmation(
+        &mut self,
+        turn: TurnId,
+        waiting: Vec<OnPersisted>,
+    ) {
+        self.apply_log_start_offsets(&waiting);
         let Some(cluster) = &mut self.cluster else { return };
         let mut changes = Vec::new();
         if cluster.closed_changes.front().is_some_and(|(of, _)| *of == turn)
@@ -29,13 +33,13 @@ impl<L: Listener> Broker<L> {
         cluster.next_confirm += 1;
         let changed: Vec<_> =
             changes.iter().map(|change| (change.partition, change.epoch)).collect();
-        let answer = changes.is_empty().then(Vec::new);
-        cluster.unconfirmed.push_back(Unconfirmed {
+        let result = changes.is_empty().then(Vec::new);
+        cluster.unconfirmed.push_back(UnconfirmedTurn {
             id,
             changed,
             waiting,
             transactions: Vec::new(),
-            answer,
+            result,
         });
         if !changes.is_empty() {
             self.output(Output::Cluster(ClusterOutput::Confirm { id, changes }));
@@ -45,9 +49,9 @@ impl<L: Listener> Broker<L> {
     /// Applies new log start offsets as soon as the turn is on the local disk, because the log's
     /// files are trimmed at that point. A fetch below the new start must then be rejected instead
     /// of being served from the remaining data.
-    fn begin_where_files_do(&mut self, waiting: &[AfterTurn]) {
-        for one in waiting {
-            if let &AfterTurn::LogStart { partition, offset, .. } = one
+    fn apply_log_start_offsets(&mut self, waiting: &[OnPersisted]) {
+        for action in waiting {
+            if let &OnPersisted::LogStart { partition, offset, .. } = action
                 && let Some(partition) = self.partitions.get_mut(&partition)
             {
                 partition.begin_at(offset);
@@ -60,15 +64,15 @@ impl<L: Listener> Broker<L> {
     pub(super) fn confirmed(&mut self, id: ConfirmId, fenced: Vec<PartitionId>) {
         let Some(cluster) = &mut self.cluster else { return };
         let Some(turn) = cluster.unconfirmed.iter_mut().find(|turn| turn.id == id) else { return };
-        let refused: Vec<_> =
+        let rejected: Vec<_> =
             turn.changed.iter().copied().filter(|(id, _)| fenced.contains(id)).collect();
-        turn.answer = Some(fenced);
-        for (partition, epoch) in refused {
+        turn.result = Some(fenced);
+        for (partition, epoch) in rejected {
             // If this broker leads at a newer epoch, the changes of the older epoch are already
             // discarded.
             if self.partitions.get(&partition).is_some_and(|log| log.leader_epoch() == epoch) {
                 mark!(ConfirmFenced);
-                self.lose(partition);
+                self.stop_leading(partition);
             }
         }
         while let Some(waiting) = self.next_confirmed() {
@@ -76,9 +80,9 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    fn next_confirmed(&mut self) -> Option<Vec<AfterTurn>> {
+    fn next_confirmed(&mut self) -> Option<Vec<OnPersisted>> {
         let cluster = self.cluster.as_mut()?;
-        cluster.unconfirmed.front()?.answer.as_ref()?;
+        cluster.unconfirmed.front()?.result.as_ref()?;
         cluster.unconfirmed.pop_front().map(|turn| turn.waiting)
     }
 }

@@ -5,29 +5,34 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::broker::after_turn::Failure;
-use crate::broker::{AfterTurn, Broker, Listener};
+use crate::broker::after_turn::PersistFailure;
+use crate::broker::{Broker, EventSink, OnPersisted};
 use crate::cluster::ProposalId;
 use crate::types::Offset;
 
 /// A proposed metadata change.
 #[derive(Clone, Debug)]
-pub(super) struct Proposal {
+pub(super) struct MetadataProposal {
     id: ProposalId,
     records: Vec<Bytes>,
     /// Whether the membership layer has taken the proposal.
     is_polled: bool,
     /// Actions that wait for the change, in addition to the update of the image.
-    waiting: Vec<AfterTurn>,
+    waiting: Vec<OnPersisted>,
 }
 
-impl<L: Listener> Broker<L> {
+impl<L: EventSink> Broker<L> {
     /// Proposes a metadata change.
     pub(in crate::broker) fn propose(&mut self, records: Vec<Bytes>) {
         let Some(cluster) = &mut self.cluster else { return };
         let id = ProposalId(cluster.next_proposal);
         cluster.next_proposal += 1;
-        cluster.proposals.push(Proposal { id, records, is_polled: false, waiting: Vec::new() });
+        cluster.proposals.push(MetadataProposal {
+            id,
+            records,
+            is_polled: false,
+            waiting: Vec::new(),
+        });
     }
 
     /// Returns the next proposal that has not been polled.
@@ -40,15 +45,15 @@ impl<L: Listener> Broker<L> {
     }
 
     /// Registers an action to run when the most recently appended metadata change takes effect.
-    pub(in crate::broker) fn when_changed(&mut self, one: AfterTurn) {
+    pub(in crate::broker) fn when_changed(&mut self, action: OnPersisted) {
         match self.cluster.as_mut().and_then(|cluster| cluster.proposals.last_mut()) {
-            Some(proposal) => proposal.waiting.push(one),
-            None => self.when_persisted(one),
+            Some(proposal) => proposal.waiting.push(action),
+            None => self.when_persisted(action),
         }
     }
 
     /// Applies metadata records that are committed for the whole cluster.
-    pub(super) fn metadata_shared(
+    pub(super) fn on_metadata_committed(
         &mut self,
         offset: Offset,
         records: &[Bytes],
@@ -60,15 +65,17 @@ impl<L: Listener> Broker<L> {
     }
 
     /// Fails a proposal that was rejected.
-    pub(super) fn proposal_refused(&mut self, id: ProposalId) {
-        let Some(Proposal { records, waiting, .. }) = self.take_proposal(id) else { return };
+    pub(super) fn on_proposal_rejected(&mut self, id: ProposalId) {
+        let Some(MetadataProposal { records, waiting, .. }) = self.take_proposal(id) else {
+            return;
+        };
         self.metadata_failed(&records);
-        for one in waiting {
-            self.fail_one(one, Failure::Storage);
+        for action in waiting {
+            self.fail_one(action, PersistFailure::Storage);
         }
     }
 
-    fn take_proposal(&mut self, id: ProposalId) -> Option<Proposal> {
+    fn take_proposal(&mut self, id: ProposalId) -> Option<MetadataProposal> {
         let proposals = &mut self.cluster.as_mut()?.proposals;
         let at = proposals.iter().position(|proposal| proposal.id == id)?;
         Some(proposals.remove(at))

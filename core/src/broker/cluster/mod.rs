@@ -1,7 +1,7 @@
 //! The clustered side of the broker: partition leadership, inter-broker requests and commit
 //! confirmation (docs/decisions/0015).
 //!
-//! * The broker leads the partitions assigned by [`Lead`](crate::cluster::Lead) until there is a
+//! * The broker leads the partitions assigned by [`LeaderAssignment`](crate::cluster::LeaderAssignment) until there is a
 //!   leader with a higher epoch or the shared store rejects one of its changes. It then drops the
 //!   log and any coordinator state backed by it.
 //! * A turn counts as persisted only once its changes are confirmed ([`confirm`]). High watermarks,
@@ -23,18 +23,18 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use super::after_turn::{AfterTurn, Failure};
-use super::{Broker, Listener, Notice};
-use crate::cluster::{Change, ClusterInput, ClusterOutput, SharedChange, Told};
+use super::after_turn::{OnPersisted, PersistFailure};
+use super::{Broker, BrokerEvent, EventSink};
+use crate::cluster::{ClusterInput, ClusterOutput, LogChange, MembershipEvent, SharedChange};
 use crate::config::BrokerConfig;
 use crate::io::Output;
 use crate::mark;
 use crate::partition::Partition;
 use crate::types::{CONSUMER_OFFSETS_TOPIC, Offset, PartitionId, TRANSACTION_STATE_TOPIC};
 
-impl<L: Listener> Broker<L> {
+impl<L: EventSink> Broker<L> {
     /// Creates a clustered broker, which leads only the partitions assigned to it.
-    pub(crate) fn member(config: BrokerConfig, clients: L) -> Self {
+    pub(crate) fn clustered(config: BrokerConfig, clients: L) -> Self {
         // Disable direct segment writes. Becoming leader replaces a log's files, and that has not
         // been shown to be safe while the journal references positions in them.
         let config = BrokerConfig { verdict_place_bytes: i64::MAX, ..config };
@@ -48,9 +48,9 @@ impl<L: Listener> Broker<L> {
     /// Creates a clustered broker that shares its metadata with the other brokers through a bucket
     /// and may change it.
     pub(crate) fn in_bucket(config: BrokerConfig, clients: L) -> Self {
-        let mut broker = Self::member(config, clients);
+        let mut broker = Self::clustered(config, clients);
         broker.cluster.get_or_insert_default().is_in_bucket = true;
-        broker.txn.answers_within_a_lease();
+        broker.txn.enable_lease();
         broker
     }
 
@@ -61,43 +61,49 @@ impl<L: Listener> Broker<L> {
 
     /// Returns whether topics are created and deleted externally, so that this broker is only
     /// notified of them.
-    pub(crate) fn is_told_of_topics(&self) -> bool {
-        self.is_member() && !self.is_in_bucket()
+    pub(crate) fn has_external_metadata(&self) -> bool {
+        self.is_clustered() && !self.is_in_bucket()
     }
 
     /// Returns whether the broker is clustered.
-    pub(crate) const fn is_member(&self) -> bool {
+    pub(crate) const fn is_clustered(&self) -> bool {
         self.cluster.is_some()
     }
 
     /// Handles an event from this broker's cluster membership.
-    pub(crate) fn hear(&mut self, told: Told) {
-        match told {
-            Told::Input(input) => self.cluster_input(input),
-            Told::Metadata { offset, records, proposal } => {
-                self.metadata_shared(offset, &records, proposal);
+    pub(crate) fn on_membership_event(&mut self, event: MembershipEvent) {
+        match event {
+            MembershipEvent::Input(input) => self.cluster_input(input),
+            MembershipEvent::Metadata { offset, records, proposal } => {
+                self.on_metadata_committed(offset, &records, proposal);
             }
-            Told::Refused(proposal) => self.proposal_refused(proposal),
-            Told::Leaders { members, leaders } => self.led_by(members, leaders),
-            Told::Lead(lead, earlier) => self.lead(lead, earlier),
-            Told::Stored(all) => {
-                all.into_iter().for_each(|stored| self.stored(stored));
-                self.store.keep_within(self.config.verdict_bucket_cache_bytes);
+            MembershipEvent::ProposalRejected(proposal) => self.on_proposal_rejected(proposal),
+            MembershipEvent::Leaders { members, leaders } => self.update_leaders(members, leaders),
+            MembershipEvent::BecomeLeader(lead, remote_prefix) => {
+                self.become_leader(lead, remote_prefix)
             }
-            Told::Fell => {
-                let imports = self.cluster.iter().flat_map(|cluster| cluster.imports.keys());
-                self.hear(Told::Lose(self.partitions.keys().chain(imports).copied().collect()));
-                self.give_up_requests(|_, _| true);
+            MembershipEvent::SegmentsUploaded(all) => {
+                all.into_iter().for_each(|stored| self.on_segments_uploaded(stored));
+                self.store.evict_segments_to_fit(self.config.verdict_bucket_cache_bytes);
             }
-            Told::InLine(id) => self.go_ahead(id),
-            Told::Assigned(id, nodes) => {
+            MembershipEvent::Sealed => {
+                let imports = self.cluster.iter().flat_map(|cluster| cluster.leader_loads.keys());
+                self.on_membership_event(MembershipEvent::LeadershipLost(
+                    self.partitions.keys().chain(imports).copied().collect(),
+                ));
+                self.fail_peer_requests(|_, _| true);
+            }
+            MembershipEvent::TurnSequenced(id) => self.on_turn_sequenced(id),
+            MembershipEvent::Assigned(id, nodes) => {
                 self.cluster.get_or_insert_default().assigned.insert(id, nodes);
             }
-            Told::Aside(nodes) => {
-                self.cluster.get_or_insert_default().aside = nodes;
-                self.give_up_requests(|broker, to| !broker.reaches(to));
+            MembershipEvent::Isolated(nodes) => {
+                self.cluster.get_or_insert_default().isolated = nodes;
+                self.fail_peer_requests(|broker, to| !broker.is_reachable(to));
             }
-            Told::Lose(ids) => ids.into_iter().for_each(|id| self.forget_leader(id)),
+            MembershipEvent::LeadershipLost(ids) => {
+                ids.into_iter().for_each(|id| self.forget_leader(id))
+            }
         }
     }
 
@@ -106,10 +112,10 @@ impl<L: Listener> Broker<L> {
         match input {
             // Bucket results are handled by the membership layer, in front of the broker.
             ClusterInput::Bucket { .. } => {}
-            ClusterInput::Placement(placement) => self.placed(&placement),
-            ClusterInput::Lead(lead) => self.lead(lead, None),
+            ClusterInput::Placement(placement) => self.apply_placement(&placement),
+            ClusterInput::Lead(lead) => self.become_leader(lead, None),
             ClusterInput::Confirmed { id, fenced } => self.confirmed(id, fenced),
-            ClusterInput::Answer { id, result } => self.peer_answered(id, result),
+            ClusterInput::Answer { id, result } => self.on_peer_response(id, result),
             ClusterInput::ProducerIds { first, count } if count > 0 => {
                 self.txn.producer_ids_allocated(first, count);
             }
@@ -120,17 +126,17 @@ impl<L: Listener> Broker<L> {
     /// Records an appended batch as a change to be committed to the shared store.
     pub(super) fn share_append(&mut self, id: PartitionId, batch: &crate::batch::StoredBatch) {
         if self.cluster.is_some() {
-            self.share(id, Change::Append(batch.clone()));
+            self.share(id, LogChange::Append(batch.clone()));
         }
     }
 
     /// Advances the log start offset in the open turn.
     pub(crate) fn move_log_start(&mut self, id: PartitionId, offset: Offset) {
         self.store.move_log_start(id, offset);
-        self.share(id, Change::LogStart(offset));
+        self.share(id, LogChange::LogStart(offset));
     }
 
-    fn share(&mut self, partition: PartitionId, what: Change) {
+    fn share(&mut self, partition: PartitionId, what: LogChange) {
         let Some(cluster) = &mut self.cluster else { return };
         if let Some(epoch) = self.partitions.get(&partition).map(Partition::leader_epoch) {
             cluster.open_changes.push(SharedChange { partition, epoch, what });
@@ -141,16 +147,16 @@ impl<L: Listener> Broker<L> {
     ///
     /// A write that the disk merely rejects is rolled back instead. Otherwise the next leader would
     /// hit the same full journal and resign too, and the coordinator would move forever.
-    pub(super) fn give_up(&mut self, id: PartitionId) {
+    pub(super) fn resign_leadership(&mut self, id: PartitionId) {
         let Some(epoch) = self.partitions.get(&id).map(Partition::leader_epoch) else { return };
         mark!(LeadershipGivenUp);
-        self.lose(id);
+        self.stop_leading(id);
         self.output(Output::Cluster(ClusterOutput::Resigned { partition: id, epoch }));
     }
 
     fn forget_leader(&mut self, id: PartitionId) {
         self.forget_placement(id);
-        self.lose(id);
+        self.stop_leading(id);
     }
 
     /// Forgets the leader of a partition and cancels this broker's pending leadership of it. A log
@@ -158,7 +164,7 @@ impl<L: Listener> Broker<L> {
     pub(super) fn forget_placement(&mut self, id: PartitionId) {
         if let Some(cluster) = &mut self.cluster {
             cluster.leaders.remove(&id);
-            cluster.imports.remove(&id);
+            cluster.leader_loads.remove(&id);
             if !self.meta.has_partition(id) {
                 cluster.assigned.remove(&id);
             }
@@ -167,7 +173,7 @@ impl<L: Listener> Broker<L> {
 
     /// Stops leading a partition: drops its log and coordinator state, and fails the actions that
     /// wait for it.
-    pub(super) fn lose(&mut self, id: PartitionId) {
+    pub(super) fn stop_leading(&mut self, id: PartitionId) {
         let Some(partition) = self.partitions.remove(&id) else { return };
         self.store.delete_log(id);
         match partition.topic().topic.as_str() {
@@ -175,16 +181,16 @@ impl<L: Listener> Broker<L> {
             CONSUMER_OFFSETS_TOPIC => self.group.resign(partition.topic().partition),
             _ => {}
         }
-        for one in self.take_waiting_for(id) {
-            self.fail_one(one, Failure::Lost);
+        for action in self.take_waiting_for(id) {
+            self.fail_one(action, PersistFailure::LeadershipLost);
         }
-        L::notify(self, Notice::PartitionMoved { partition: id });
+        L::notify(self, BrokerEvent::PartitionChanged { partition: id });
     }
 
     /// Removes and returns all actions that wait for changes to a partition.
-    fn take_waiting_for(&mut self, id: PartitionId) -> Vec<AfterTurn> {
+    fn take_waiting_for(&mut self, id: PartitionId) -> Vec<OnPersisted> {
         let Some(cluster) = &mut self.cluster else { return Vec::new() };
-        let is_of = |one: &AfterTurn| one.partition() == Some(id);
+        let is_for_partition = |action: &OnPersisted| action.partition() == Some(id);
         cluster.open_changes.retain(|change| change.partition != id);
         for (_, changes) in &mut cluster.closed_changes {
             changes.retain(|change| change.partition != id);
@@ -193,10 +199,11 @@ impl<L: Listener> Broker<L> {
         let waiting = waiting.chain(self.unpersisted.iter_mut().map(|(_, waiting)| waiting));
         let mut taken = Vec::new();
         for waiting in waiting.chain([&mut self.open_turn]) {
-            if waiting.iter().any(is_of) {
-                let (of_it, others) = core::mem::take(waiting).into_iter().partition(is_of);
+            if waiting.iter().any(is_for_partition) {
+                let (matching, others) =
+                    core::mem::take(waiting).into_iter().partition(is_for_partition);
                 *waiting = others;
-                taken.extend::<Vec<_>>(of_it);
+                taken.extend::<Vec<_>>(matching);
             }
         }
         taken

@@ -14,7 +14,7 @@ use kacrab_protocol::generated::{AddPartitionsToTxnResponseData, WriteTxnMarkers
 
 use super::requests::{MARKERS_V1, MARKERS_V2, markers_request, transaction};
 use super::state::{PeerMarker, PeerRequest};
-use crate::broker::{Broker, Listener, MarkerReply, Message, VerifyRequest};
+use crate::broker::{Broker, EventSink, MarkerReply, Message, VerifyRequest};
 use crate::cluster::{ClusterOutput, NodeId, PeerError, PeerRequestId};
 use crate::error::ErrorCode;
 use crate::io::Output;
@@ -26,9 +26,9 @@ use crate::wire::{Request, Response};
 /// The AddPartitionsToTxn version that brokers use to add and verify partitions.
 const ADD_PARTITIONS: i16 = 5;
 /// The maximum number of in-flight requests of one kind to one broker. Each uses a connection.
-const UNDER_WAY_MAX: usize = 32;
+const IN_FLIGHT_MAX: usize = 32;
 
-impl<L: Listener> Broker<L> {
+impl<L: EventSink> Broker<L> {
     /// Sends a message to the broker that it is addressed to. Returns the message if it is for a
     /// local state machine.
     pub(in crate::broker) fn deliver_to_peer(&mut self, message: Message) -> Option<Message> {
@@ -44,12 +44,12 @@ impl<L: Listener> Broker<L> {
         }
         match self.destination(&message) {
             Some(to) if to == self.config.node_id => Some(message),
-            Some(to) if self.reaches(to) => {
+            Some(to) if self.is_reachable(to) => {
                 self.send_to_peer(to, message);
                 None
             }
             _ => {
-                self.answer_unreachable(message, ErrorCode::CoordinatorNotAvailable);
+                self.fail_unreachable(message, ErrorCode::CoordinatorNotAvailable);
                 None
             }
         }
@@ -57,29 +57,29 @@ impl<L: Listener> Broker<L> {
 
     /// Returns whether `to` is considered reachable, that is, neither it nor this broker is
     /// isolated.
-    pub(super) fn reaches(&self, to: NodeId) -> bool {
-        let mut aside = self.cluster.iter().flat_map(|cluster| &cluster.aside);
-        !aside.any(|node| [to, self.config.node_id].contains(node))
+    pub(super) fn is_reachable(&self, to: NodeId) -> bool {
+        let mut isolated = self.cluster.iter().flat_map(|cluster| &cluster.isolated);
+        !isolated.any(|node| [to, self.config.node_id].contains(node))
     }
 
     /// Returns whether an inter-broker request is still in flight.
-    pub(crate) fn awaits(&self, id: PeerRequestId) -> bool {
+    pub(crate) fn is_peer_request_in_flight(&self, id: PeerRequestId) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.peers.requests.contains_key(&id))
     }
 
     /// Fails the in-flight requests to the brokers that the predicate selects.
-    pub(super) fn give_up_requests(&mut self, is_in_vain: impl Fn(&Self, NodeId) -> bool) {
+    pub(super) fn fail_peer_requests(&mut self, should_fail: impl Fn(&Self, NodeId) -> bool) {
         let all = self.cluster.iter().flat_map(|cluster| &cluster.peers.requests);
-        let in_vain = all.filter(|(_, request)| is_in_vain(self, request.way().0));
-        for id in in_vain.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.peer_answered(id, Err(PeerError::Disconnected));
+        let failed = all.filter(|(_, request)| should_fail(self, request.channel().0));
+        for id in failed.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.on_peer_response(id, Err(PeerError::Disconnected));
         }
     }
 
     fn destination(&self, message: &Message) -> Option<NodeId> {
         let to = match message {
-            Message::Verify(asked) => {
-                let partition = self.txn.partition_of(&asked.transactional_id);
+            Message::Verify(request) => {
+                let partition = self.txn.partition_of(&request.transactional_id);
                 TopicPartition::new(TRANSACTION_STATE_TOPIC, partition)
             }
             Message::WriteMarker { to, .. } => to.clone(),
@@ -88,7 +88,7 @@ impl<L: Listener> Broker<L> {
         Some(self.leader_of(self.meta.partition_id(&to)?)?.node)
     }
 
-    fn answer_unreachable(&mut self, message: Message, code: ErrorCode) {
+    fn fail_unreachable(&mut self, message: Message, code: ErrorCode) {
         match message {
             Message::Verify(VerifyRequest { verify, .. }) => {
                 self.send(Message::Verified { verify, whole: code, results: Vec::new() });
@@ -104,8 +104,9 @@ impl<L: Listener> Broker<L> {
     /// broker.
     fn send_to_peer(&mut self, to: NodeId, message: Message) {
         let marker = matches!(message, Message::WriteMarker { .. });
-        let way = self.cluster.as_mut().and_then(|own| own.peers.ways.get_mut(&(to, marker)));
-        if let Some((UNDER_WAY_MAX.., waiting)) = way {
+        let channel =
+            self.cluster.as_mut().and_then(|own| own.peers.channels.get_mut(&(to, marker)));
+        if let Some((IN_FLIGHT_MAX.., waiting)) = channel {
             return waiting.push(message);
         }
         let mut batch = alloc::vec![message];
@@ -151,28 +152,32 @@ impl<L: Listener> Broker<L> {
         self.send_request(to, ADD_PARTITIONS, request, PeerRequest::Verifications { to, ids });
     }
 
-    fn send_request(&mut self, to: NodeId, version: i16, request: Request, what: PeerRequest) {
+    fn send_request(&mut self, to: NodeId, version: i16, request: Request, pending: PeerRequest) {
         let Some(cluster) = &mut self.cluster else { return };
         let id = PeerRequestId(cluster.peers.next);
         cluster.peers.next += 1;
-        cluster.peers.ways.entry(what.way()).or_default().0 += 1;
-        cluster.peers.requests.insert(id, what);
+        cluster.peers.channels.entry(pending.channel()).or_default().0 += 1;
+        cluster.peers.requests.insert(id, pending);
         let request = Box::new(request);
         self.output(Output::Cluster(ClusterOutput::Request { id, to, version, request }));
     }
 
     /// Handles the response to an inter-broker request, or its failure.
-    pub(super) fn peer_answered(&mut self, id: PeerRequestId, result: Result<Response, PeerError>) {
+    pub(super) fn on_peer_response(
+        &mut self,
+        id: PeerRequestId,
+        result: Result<Response, PeerError>,
+    ) {
         let Some(cluster) = &mut self.cluster else { return };
         let request = cluster.peers.requests.remove(&id);
-        if let Some((under_way, waiting)) =
-            request.as_ref().and_then(|request| cluster.peers.ways.get_mut(&request.way()))
+        if let Some((in_flight, waiting)) =
+            request.as_ref().and_then(|request| cluster.peers.channels.get_mut(&request.channel()))
         {
-            *under_way -= 1;
+            *in_flight -= 1;
             // Drop markers that the coordinator no longer needs; they would arrive as late markers.
             self.messages.extend(waiting.drain(..).filter(|message| match message {
                 Message::WriteMarker { reply: MarkerReply::Coordinator(token), .. } => {
-                    self.txn.owes(*token)
+                    self.txn.is_marker_outstanding(*token)
                 }
                 _ => true,
             }));
@@ -185,7 +190,7 @@ impl<L: Listener> Broker<L> {
                 self.send_markers(to, markers);
             }
             (Some(PeerRequest::Markers { markers, .. }), Ok(Response::WriteTxnMarkers(data))) => {
-                self.markers_answered(markers, &data);
+                self.on_markers_response(markers, &data);
             }
             (Some(PeerRequest::Markers { to, markers }), _) => {
                 cluster.peers.without_markers_v2.remove(&to);
@@ -198,7 +203,7 @@ impl<L: Listener> Broker<L> {
                 Some(PeerRequest::Verifications { ids, .. }),
                 Ok(Response::AddPartitionsToTxn(data)),
             ) => {
-                self.verifications_answered(ids, &data);
+                self.on_verifications_response(ids, &data);
             }
             (Some(PeerRequest::Verifications { ids, .. }), _) => {
                 mark!(VerifyUnanswered);
@@ -218,7 +223,11 @@ impl<L: Listener> Broker<L> {
         self.send(Message::MarkerWritten { reply: MarkerReply::Coordinator(token), result });
     }
 
-    fn markers_answered(&mut self, markers: Vec<PeerMarker>, data: &WriteTxnMarkersResponseData) {
+    fn on_markers_response(
+        &mut self,
+        markers: Vec<PeerMarker>,
+        data: &WriteTxnMarkersResponseData,
+    ) {
         let mut codes = BTreeMap::new();
         for marker in &data.markers {
             for topic in &marker.topics {
@@ -239,18 +248,19 @@ impl<L: Listener> Broker<L> {
         }
     }
 
-    fn verifications_answered(
+    fn on_verifications_response(
         &mut self,
         ids: Vec<(VerifyId, KafkaString)>,
         data: &AddPartitionsToTxnResponseData,
     ) {
         // Two verifications may share a transactional id. Each has its own result, in request
         // order.
-        let mut answers: Vec<_> = data.results_by_transaction.iter().collect();
+        let mut remaining: Vec<_> = data.results_by_transaction.iter().collect();
         for (verify, transactional_id) in ids {
             let mut whole = ErrorCode::from(data.error_code);
-            let at = answers.iter().position(|result| result.transactional_id == transactional_id);
-            let of_id = at.map(|at| answers.remove(at));
+            let at =
+                remaining.iter().position(|result| result.transactional_id == transactional_id);
+            let of_id = at.map(|at| remaining.remove(at));
             if of_id.is_none() && whole == ErrorCode::None {
                 whole = ErrorCode::UnknownServerError;
             }
@@ -278,7 +288,7 @@ fn marker_of(message: Message) -> Option<PeerMarker> {
 
 fn verification_of(message: Message) -> Option<VerifyRequest> {
     match message {
-        Message::Verify(asked) => Some(asked),
+        Message::Verify(request) => Some(request),
         _ => None,
     }
 }

@@ -2,36 +2,38 @@
 
 use alloc::vec::Vec;
 
-use crate::broker::{Broker, Listener};
-use crate::cluster::{Leader, Member, NodeId, Placement};
+use crate::broker::{Broker, EventSink};
+use crate::cluster::{BrokerEndpoint, ClusterPlacement, NodeId, PartitionLeader};
 use crate::mark;
 use crate::types::PartitionId;
 
-impl<L: Listener> Broker<L> {
+impl<L: EventSink> Broker<L> {
     /// Returns the leader of a partition, as known to this broker.
-    pub(crate) fn leader_of(&self, id: PartitionId) -> Option<Leader> {
+    pub(crate) fn leader_of(&self, id: PartitionId) -> Option<PartitionLeader> {
         match &self.cluster {
             Some(cluster) => cluster.leaders.get(&id).copied(),
-            None => Some(Leader { node: self.config.node_id, epoch: self.meta.leader_epoch() }),
+            None => {
+                Some(PartitionLeader { node: self.config.node_id, epoch: self.meta.leader_epoch() })
+            }
         }
     }
 
     /// Returns all live brokers, including this one.
-    pub(crate) fn members(&self) -> Vec<Member> {
+    pub(crate) fn members(&self) -> Vec<BrokerEndpoint> {
         match &self.cluster {
             Some(cluster) if !cluster.members.is_empty() => cluster.members.clone(),
-            _ => alloc::vec![self.itself()],
+            _ => alloc::vec![self.own_endpoint()],
         }
     }
 
     /// Returns the address of a broker.
-    pub(crate) fn member_of(&self, id: NodeId) -> Option<Member> {
+    pub(crate) fn member_of(&self, id: NodeId) -> Option<BrokerEndpoint> {
         let known = self.cluster.as_ref().and_then(|cluster| cluster.member(id).cloned());
-        known.or_else(|| (id == self.config.node_id).then(|| self.itself()))
+        known.or_else(|| (id == self.config.node_id).then(|| self.own_endpoint()))
     }
 
-    fn itself(&self) -> Member {
-        Member {
+    fn own_endpoint(&self) -> BrokerEndpoint {
+        BrokerEndpoint {
             id: self.config.node_id,
             host: self.config.advertised_host.clone(),
             port: self.config.advertised_port,
@@ -45,9 +47,9 @@ impl<L: Listener> Broker<L> {
     }
 
     /// Returns whether a broker is live and not isolated.
-    pub(crate) fn takes_partitions(&self, node: NodeId) -> bool {
+    pub(crate) fn can_lead(&self, node: NodeId) -> bool {
         let cluster = self.cluster.as_ref();
-        cluster.is_some_and(|it| it.member(node).is_some() && !it.aside.contains(&node))
+        cluster.is_some_and(|it| it.member(node).is_some() && !it.isolated.contains(&node))
     }
 
     /// Returns the replicas and the ISR reported to clients. The ISR holds the replicas that could
@@ -58,12 +60,12 @@ impl<L: Listener> Broker<L> {
             replicas.push(leader);
         }
         let mut in_sync = replicas.clone();
-        in_sync.retain(|node| *node == leader || self.takes_partitions(*node));
+        in_sync.retain(|node| *node == leader || self.can_lead(*node));
         (replicas, in_sync)
     }
 
     /// Applies the topics and leaders that the driver reports.
-    pub(super) fn placed(&mut self, placement: &Placement) {
+    pub(super) fn apply_placement(&mut self, placement: &ClusterPlacement) {
         let mut leaders = Vec::new();
         for topic in &placement.topics {
             let count = i32::try_from(topic.leaders.len()).unwrap_or(i32::MAX);
@@ -74,12 +76,16 @@ impl<L: Listener> Broker<L> {
             let ids = (0..).map(|partition| PartitionId { topic_id: topic.id, partition });
             leaders.extend(ids.zip(topic.leaders.iter().copied()));
         }
-        self.led_by(placement.members.clone(), leaders);
+        self.update_leaders(placement.members.clone(), leaders);
     }
 
     /// Updates the live brokers and the partition leaders. A leader is ignored unless its epoch is
     /// newer than the known one.
-    pub(super) fn led_by(&mut self, members: Vec<Member>, leaders: Vec<(PartitionId, Leader)>) {
+    pub(super) fn update_leaders(
+        &mut self,
+        members: Vec<BrokerEndpoint>,
+        leaders: Vec<(PartitionId, PartitionLeader)>,
+    ) {
         let node = self.config.node_id;
         let Some(cluster) = &mut self.cluster else { return };
         cluster.members = members;
@@ -89,7 +95,7 @@ impl<L: Listener> Broker<L> {
                 continue;
             }
             cluster.leaders.insert(id, leader);
-            cluster.imports.remove(&id);
+            cluster.leader_loads.remove(&id);
             if self.partitions.contains_key(&id) {
                 if leader.node != node {
                     mark!(LeadershipMovedAway);
@@ -99,7 +105,7 @@ impl<L: Listener> Broker<L> {
         }
         self.meta.set_nodes(cluster.members.iter().map(|member| member.id).collect());
         for id in lost {
-            self.lose(id);
+            self.stop_leading(id);
         }
         self.write_boot_record();
     }

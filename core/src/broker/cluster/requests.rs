@@ -13,20 +13,20 @@ use kacrab_protocol::generated::write_txn_markers_request::{
 
 use super::state::PeerMarker;
 use crate::broker::VerifyRequest;
-use crate::types::{Decision, TopicPartition};
+use crate::types::{TopicPartition, TxnDecision};
 
 /// The WriteTxnMarkers version that carries the transaction version.
 pub(super) const MARKERS_V2: i16 = 2;
 /// The WriteTxnMarkers version for brokers that do not support v2.
 pub(super) const MARKERS_V1: i16 = 1;
 
-pub(super) fn transaction(asked: VerifyRequest) -> AddPartitionsToTxnTransaction {
+pub(super) fn transaction(request: VerifyRequest) -> AddPartitionsToTxnTransaction {
     AddPartitionsToTxnTransaction {
-        transactional_id: asked.transactional_id.into(),
-        producer_id: asked.producer_id,
-        producer_epoch: asked.producer_epoch,
-        verify_only: !asked.add,
-        topics: by_topic(&asked.partitions)
+        transactional_id: request.transactional_id.into(),
+        producer_id: request.producer_id,
+        producer_epoch: request.producer_epoch,
+        verify_only: !request.add,
+        topics: by_topic(&request.partitions)
             .into_iter()
             .map(|(name, partitions)| AddPartitionsToTxnTopic {
                 name,
@@ -42,7 +42,7 @@ pub(super) fn markers_request(markers: &[PeerMarker], version: i16) -> WriteTxnM
     let markers = markers.iter().map(|PeerMarker { to, marker, .. }| WritableTxnMarker {
         producer_id: marker.producer_id,
         producer_epoch: marker.producer_epoch,
-        transaction_result: marker.decision == Decision::Commit,
+        transaction_result: marker.decision == TxnDecision::Commit,
         coordinator_epoch: marker.coordinator_epoch,
         transaction_version: if version >= MARKERS_V2 { marker.transaction_version } else { 0 },
         topics: alloc::vec![WritableTxnMarkerTopic {
@@ -67,18 +67,18 @@ fn by_topic(partitions: &[TopicPartition]) -> Vec<(KafkaString, Vec<i32>)> {
 mod tests {
     use super::*;
     use crate::txn::{MarkerToken, VerifyId};
-    use crate::types::Marker;
+    use crate::types::TxnMarker;
 
     #[test]
     fn marker_request_carries_transaction_version_only_in_v2() {
-        let marker = Marker {
+        let marker = TxnMarker {
             producer_id: 7,
             producer_epoch: 3,
-            decision: Decision::Commit,
+            decision: TxnDecision::Commit,
             coordinator_epoch: 5,
             transaction_version: 2,
         };
-        let abort = Marker { decision: Decision::Abort, ..marker };
+        let abort = TxnMarker { decision: TxnDecision::Abort, ..marker };
         let markers = [marker, abort].map(|marker| PeerMarker {
             token: MarkerToken(1),
             to: TopicPartition::new("t", 4),
@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn verification_without_add_sets_verify_only() {
         for add in [false, true] {
-            let asked = transaction(VerifyRequest {
+            let request = transaction(VerifyRequest {
                 verify: VerifyId(1),
                 transactional_id: "x".into(),
                 producer_id: 7,
@@ -107,9 +107,9 @@ mod tests {
                 partitions: ["t", "u"].map(|topic| TopicPartition::new(topic, 1)).to_vec(),
                 add,
             });
-            assert_eq!(asked.verify_only, !add);
-            assert_eq!((asked.producer_id, asked.producer_epoch), (7, 3));
-            assert_eq!(asked.topics.len(), 2);
+            assert_eq!(request.verify_only, !add);
+            assert_eq!((request.producer_id, request.producer_epoch), (7, 3));
+            assert_eq!(request.topics.len(), 2);
         }
     }
 }

@@ -6,51 +6,52 @@ use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
 
-use super::metadata::Proposal;
-use crate::broker::after_turn::AfterTurn;
+use super::metadata::MetadataProposal;
+use crate::broker::after_turn::OnPersisted;
 use crate::broker::message::Message;
 use crate::cluster::{
-    ConfirmId, Earlier, Lead, Leader, Member, NodeId, PeerRequestId, SharedChange, Stored,
+    BrokerEndpoint, ConfirmId, LeaderAssignment, NodeId, PartitionLeader, PeerRequestId,
+    RemotePrefix, SharedChange, UploadedSegments,
 };
 use crate::store::TurnId;
 use crate::txn::{MarkerToken, VerifyId};
-use crate::types::{Marker, PartitionId, TopicPartition};
+use crate::types::{PartitionId, TopicPartition, TxnMarker};
 
 /// A clustered broker's view of the cluster, and its pending cluster work.
 #[derive(Clone, Debug, Default)]
-pub(in crate::broker) struct Cluster {
+pub(in crate::broker) struct BrokerClusterState {
     /// Whether metadata and logs are shared through a bucket.
     pub(super) is_in_bucket: bool,
     /// All live brokers; empty until the metadata has been received.
-    pub(super) members: Vec<Member>,
+    pub(super) members: Vec<BrokerEndpoint>,
     /// The newest known leader of each partition.
-    pub(super) leaders: BTreeMap<PartitionId, Leader>,
+    pub(super) leaders: BTreeMap<PartitionId, PartitionLeader>,
     /// The brokers to which operators have assigned each partition.
     pub(super) assigned: BTreeMap<PartitionId, Vec<NodeId>>,
     /// Brokers that cannot reach the other brokers.
-    pub(super) aside: Vec<NodeId>,
-    pub(super) imports: BTreeMap<PartitionId, Import>,
+    pub(super) isolated: Vec<NodeId>,
+    pub(super) leader_loads: BTreeMap<PartitionId, LeaderLoad>,
     /// Loads that are waiting to start, and (next field) loads that are writing, with their sizes
     /// in bytes. Both may contain loads that have ended.
-    pub(super) to_import: VecDeque<PartitionId>,
-    pub(super) importing: Vec<(PartitionId, u64)>,
+    pub(super) queued_loads: VecDeque<PartitionId>,
+    pub(super) writing_loads: Vec<(PartitionId, u64)>,
     /// Changes of the open turn.
     pub(super) open_changes: Vec<SharedChange>,
     /// Changes of closed turns that are not yet persisted locally, oldest first.
     pub(super) closed_changes: VecDeque<(TurnId, Vec<SharedChange>)>,
-    pub(super) unconfirmed: VecDeque<Unconfirmed>,
+    pub(super) unconfirmed: VecDeque<UnconfirmedTurn>,
     pub(super) next_confirm: u64,
     /// The newest turn that the transaction coordinator has proceeded past.
-    pub(super) ahead_of: Option<ConfirmId>,
+    pub(super) newest_pipelined: Option<ConfirmId>,
     /// Whether the backlog of writes to the bucket is over its limit.
-    pub(super) is_behind: bool,
+    pub(super) is_backlogged: bool,
     /// Proposed metadata changes, oldest first.
-    pub(super) proposals: Vec<Proposal>,
+    pub(super) proposals: Vec<MetadataProposal>,
     pub(super) next_proposal: u64,
-    pub(super) peers: Peers,
+    pub(super) peers: PeerRequests,
 }
 
-impl Cluster {
+impl BrokerClusterState {
     pub(in crate::broker) fn turn_closed(&mut self, turn: TurnId) {
         let changes = core::mem::take(&mut self.open_changes);
         if !changes.is_empty() {
@@ -66,7 +67,7 @@ impl Cluster {
     }
 
     /// Returns the actions that wait for the newest unconfirmed turn.
-    pub(in crate::broker) fn newest_unconfirmed(&mut self) -> Option<&mut Vec<AfterTurn>> {
+    pub(in crate::broker) fn newest_unconfirmed(&mut self) -> Option<&mut Vec<OnPersisted>> {
         self.unconfirmed.back_mut().map(|turn| &mut turn.waiting)
     }
 
@@ -75,47 +76,47 @@ impl Cluster {
         !self.is_in_bucket || !self.members.is_empty()
     }
 
-    pub(super) fn member(&self, id: NodeId) -> Option<&Member> {
+    pub(super) fn member(&self, id: NodeId) -> Option<&BrokerEndpoint> {
         self.members.iter().find(|member| member.id == id)
     }
 }
 
 /// A turn that is persisted locally but not yet confirmed.
 #[derive(Clone, Debug)]
-pub(super) struct Unconfirmed {
+pub(super) struct UnconfirmedTurn {
     pub(super) id: ConfirmId,
     /// The changed partitions, with the epoch of the change.
     pub(super) changed: Vec<(PartitionId, i32)>,
-    pub(super) waiting: Vec<AfterTurn>,
+    pub(super) waiting: Vec<OnPersisted>,
     /// The transactional ids whose changes in this turn the coordinator has already applied.
     pub(super) transactions: Vec<Arc<str>>,
     /// The fenced partitions, once the confirmation has arrived.
-    pub(super) answer: Option<Vec<PartitionId>>,
+    pub(super) result: Option<Vec<PartitionId>>,
 }
 
 /// The log of a partition that this broker is about to lead, while it is written to the local
 /// store.
 #[derive(Clone, Debug)]
-pub(super) struct Import {
-    pub(super) lead: Lead,
-    pub(super) earlier: Option<Earlier>,
+pub(super) struct LeaderLoad {
+    pub(super) lead: LeaderAssignment,
+    pub(super) remote_prefix: Option<RemotePrefix>,
     /// Remote segments that were uploaded during the load.
-    pub(super) stored: Vec<Stored>,
-    pub(super) step: ImportStep,
+    pub(super) uploaded: Vec<UploadedSegments>,
+    pub(super) step: LeaderLoadStep,
     /// Turns up to this one may contain writes of an earlier load. Until they complete, the local
     /// state of the partition is unknown and its first batch could be written twice.
     pub(super) after: Option<TurnId>,
 }
 
-impl Import {
+impl LeaderLoad {
     pub(super) const fn is_writing(&self) -> bool {
-        matches!(self.step, ImportStep::Creating | ImportStep::Writing(_))
+        matches!(self.step, LeaderLoadStep::Creating | LeaderLoadStep::Writing(_))
     }
 }
 
 /// The progress of a log load for a new leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ImportStep {
+pub(super) enum LeaderLoadStep {
     /// Waiting for the topic to exist, for the old log to be deleted, or for its files to be
     /// released.
     Clearing,
@@ -132,11 +133,11 @@ pub(super) enum ImportStep {
 
 /// In-flight inter-broker requests.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Peers {
+pub(super) struct PeerRequests {
     pub(super) requests: BTreeMap<PeerRequestId, PeerRequest>,
     /// The number of in-flight requests on each channel, and the messages that wait for a free
     /// slot.
-    pub(super) ways: BTreeMap<Way, (usize, Vec<Message>)>,
+    pub(super) channels: BTreeMap<PeerChannel, (usize, Vec<Message>)>,
     pub(super) next: u64,
     /// Brokers that do not support WriteTxnMarkers v2. An entry is removed when the connection is
     /// lost.
@@ -151,7 +152,7 @@ pub(super) enum PeerRequest {
 }
 
 impl PeerRequest {
-    pub(super) const fn way(&self) -> Way {
+    pub(super) const fn channel(&self) -> PeerChannel {
         match self {
             Self::Markers { to, .. } => (*to, true),
             Self::Verifications { to, .. } => (*to, false),
@@ -161,12 +162,12 @@ impl PeerRequest {
 
 /// A destination broker, and whether the requests are markers. Markers have their own channel
 /// because verifications may wait for markers and so must not block them.
-pub(super) type Way = (NodeId, bool);
+pub(super) type PeerChannel = (NodeId, bool);
 
 /// A marker for a partition that another broker leads.
 #[derive(Clone, Debug)]
 pub(super) struct PeerMarker {
     pub(super) token: MarkerToken,
     pub(super) to: TopicPartition,
-    pub(super) marker: Marker,
+    pub(super) marker: TxnMarker,
 }

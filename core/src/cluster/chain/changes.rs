@@ -11,8 +11,8 @@ use alloc::vec::Vec;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::batch::{StoredBatch, batches};
-use crate::cluster::{Change, SharedChange};
-use crate::codec::{Reader, RecordFault};
+use crate::cluster::{LogChange, SharedChange};
+use crate::codec::{RecordDecodeError, RecordReader};
 use crate::types::{PartitionId, TopicId};
 
 const APPEND: i8 = 1;
@@ -26,8 +26,8 @@ const SHARED_BYTES_MIN: usize = 4096;
 pub(crate) fn size_of(change: &SharedChange) -> usize {
     HEAD_BYTES
         + match &change.what {
-            Change::Append(batch) => 4 + batch.size(),
-            Change::LogStart(_) => 8,
+            LogChange::Append(batch) => 4 + batch.size(),
+            LogChange::LogStart(_) => 8,
         }
 }
 
@@ -39,11 +39,11 @@ pub(crate) fn encode<'a>(changes: impl IntoIterator<Item = &'a SharedChange>) ->
         open.put_i32(partition.partition);
         open.put_i32(*epoch);
         match what {
-            Change::Append(batch) => {
+            LogChange::Append(batch) => {
                 open.put_i8(APPEND);
                 put_batch(&mut parts, &mut open, batch);
             }
-            Change::LogStart(offset) => {
+            LogChange::LogStart(offset) => {
                 open.put_i8(LOG_START);
                 open.put_i64(*offset);
             }
@@ -69,28 +69,28 @@ pub(crate) fn put_batch(parts: &mut Vec<Bytes>, open: &mut BytesMut, batch: &Sto
 /// Decodes a length-prefixed batch. `reader` must be reading from `whole`.
 pub(crate) fn take_batch(
     whole: &Bytes,
-    reader: &mut Reader<'_>,
-) -> Result<StoredBatch, RecordFault> {
-    let size = usize::try_from(reader.i32()?).map_err(|_| RecordFault::BadLength)?;
+    reader: &mut RecordReader<'_>,
+) -> Result<StoredBatch, RecordDecodeError> {
+    let size = usize::try_from(reader.i32()?).map_err(|_| RecordDecodeError::BadLength)?;
     let bytes = whole.slice_ref(reader.take(size)?);
     match batches(bytes).next() {
         Some(Ok(batch)) if batch.size() == size => Ok(batch.into()),
-        _ => Err(RecordFault::BadLength),
+        _ => Err(RecordDecodeError::BadLength),
     }
 }
 
 /// Decodes changes.
-pub(crate) fn decode(bytes: &Bytes) -> Result<Vec<SharedChange>, RecordFault> {
-    let mut reader = Reader::new(bytes);
+pub(crate) fn decode(bytes: &Bytes) -> Result<Vec<SharedChange>, RecordDecodeError> {
+    let mut reader = RecordReader::new(bytes);
     let mut changes = Vec::new();
     while !reader.is_empty() {
         let topic_id = TopicId(reader.uuid()?);
         let partition = PartitionId { topic_id, partition: reader.i32()? };
         let epoch = reader.i32()?;
         let what = match reader.i8()? {
-            APPEND => Change::Append(take_batch(bytes, &mut reader)?),
-            LOG_START => Change::LogStart(reader.i64()?),
-            kind => return Err(RecordFault::UnknownVersion(kind.into())),
+            APPEND => LogChange::Append(take_batch(bytes, &mut reader)?),
+            LOG_START => LogChange::LogStart(reader.i64()?),
+            kind => return Err(RecordDecodeError::UnknownVersion(kind.into())),
         };
         changes.push(SharedChange { partition, epoch, what });
     }
@@ -114,9 +114,9 @@ pub(crate) mod tests {
         let partition = PartitionId { topic_id: TopicId(7), partition: 2 };
         let change = |what| SharedChange { partition, epoch: 4, what };
         let changes = [
-            change(Change::Append(batch(0, b"small"))),
-            change(Change::Append(batch(1, &[7; 9_000]))),
-            change(Change::LogStart(1)),
+            change(LogChange::Append(batch(0, b"small"))),
+            change(LogChange::Append(batch(1, &[7; 9_000]))),
+            change(LogChange::LogStart(1)),
         ];
         let bytes = join(&encode(&changes));
         assert_eq!(bytes.len(), changes.iter().map(size_of).sum::<usize>());

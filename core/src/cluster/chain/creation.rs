@@ -10,47 +10,47 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
-use crate::cluster::chain::object::{self, Kind, Stamp};
-use crate::cluster::{Life, Pause};
+use crate::cluster::chain::object::{self, BucketObjectKind, ObjectHeader};
+use crate::cluster::{Backoff, Incarnation};
 use crate::time::Timestamp;
 
 /// A conditional PUT in progress.
 #[derive(Clone, Debug)]
-pub(crate) struct Creation {
+pub(crate) struct ConditionalPut {
     key: String,
     data: Vec<Bytes>,
     nonce: u128,
-    looks: bool,
-    pause: Pause,
+    verify_by_get: bool,
+    backoff: Backoff,
 }
 
 /// The next step of a conditional PUT, or its outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Next {
+pub(crate) enum PutStep {
     /// Perform this operation immediately.
     Op(BucketOp),
-    /// Wait until this time, then call [`Creation::op`] again.
-    Later(Timestamp),
+    /// Wait until this time, then call [`ConditionalPut::op`] again.
+    RetryAt(Timestamp),
     /// This writer created the object.
-    Own,
+    Won,
     /// Another writer created the object, with this content.
-    Others(Bytes),
+    Lost(Bytes),
 }
 
-impl Creation {
+impl ConditionalPut {
     pub(crate) fn new(
         key: String,
-        (kind, writer, nonce): (Kind, Life, u128),
+        (kind, writer, nonce): (BucketObjectKind, Incarnation, u128),
         content: Vec<Bytes>,
     ) -> Self {
-        let data = object::pack(Stamp { kind, writer, nonce }, content);
-        Self { key, data, nonce, looks: false, pause: Pause::default() }
+        let data = object::pack(ObjectHeader { kind, writer, nonce }, content);
+        Self { key, data, nonce, verify_by_get: false, backoff: Backoff::default() }
     }
 
     /// Returns the operation for the first attempt, or for a retry after a backoff.
     pub(crate) fn op(&self) -> BucketOp {
         let key = self.key.clone();
-        if self.looks {
+        if self.verify_by_get {
             BucketOp::Get { key }
         } else {
             BucketOp::Create { key, data: self.data.clone() }
@@ -58,22 +58,22 @@ impl Creation {
     }
 
     /// Handles the result of the last operation.
-    pub(crate) fn answered(&mut self, now: Timestamp, result: BucketResult) -> Next {
-        match (self.looks, result) {
-            (false, Ok(BucketOutcome::Done)) => return Next::Own,
+    pub(crate) fn on_result(&mut self, now: Timestamp, result: BucketResult) -> PutStep {
+        match (self.verify_by_get, result) {
+            (false, Ok(BucketOutcome::Done)) => return PutStep::Won,
             (false, Ok(_)) => {
-                self.looks = true;
-                return Next::Op(self.op());
+                self.verify_by_get = true;
+                return PutStep::Op(self.op());
             }
-            (false, Err(_)) => self.looks = true,
+            (false, Err(_)) => self.verify_by_get = true,
             (true, Ok(BucketOutcome::Bytes(bytes))) => {
                 let own = object::unpack(&bytes).is_ok_and(|(stamp, _)| stamp.nonce == self.nonce);
-                return if own { Next::Own } else { Next::Others(bytes) };
+                return if own { PutStep::Won } else { PutStep::Lost(bytes) };
             }
-            (true, Ok(_)) => self.looks = false,
+            (true, Ok(_)) => self.verify_by_get = false,
             (true, Err(_)) => {}
         }
-        Next::Later(self.pause.next(now))
+        PutStep::RetryAt(self.backoff.next(now))
     }
 }
 
@@ -81,36 +81,36 @@ impl Creation {
 mod tests {
     use super::*;
     use crate::batch::join;
-    use crate::cluster::bucket::BucketSilent;
+    use crate::cluster::bucket::UnknownOutcome;
 
-    fn creation() -> Creation {
-        Creation::new("a".into(), (Kind::Journal, Life(3), 5), Vec::new())
+    fn new_put() -> ConditionalPut {
+        ConditionalPut::new("a".into(), (BucketObjectKind::Journal, Incarnation(3), 5), Vec::new())
     }
 
     #[test]
     fn put_succeeds_if_existing_object_has_own_nonce() {
-        let mut creation = creation();
-        let BucketOp::Create { data, .. } = creation.op() else { panic!("{creation:?}") };
-        let next = creation.answered(Timestamp(0), Ok(BucketOutcome::Exists));
-        assert_eq!(next, Next::Op(BucketOp::Get { key: "a".into() }));
+        let mut put = new_put();
+        let BucketOp::Create { data, .. } = put.op() else { panic!("{put:?}") };
+        let next = put.on_result(Timestamp(0), Ok(BucketOutcome::Exists));
+        assert_eq!(next, PutStep::Op(BucketOp::Get { key: "a".into() }));
         let found = Ok(BucketOutcome::Bytes(join(&data)));
-        assert_eq!(creation.answered(Timestamp(0), found), Next::Own);
+        assert_eq!(put.on_result(Timestamp(0), found), PutStep::Won);
     }
 
     #[test]
     fn put_with_unknown_outcome_is_retried_only_if_object_is_absent() {
-        let mut creation = creation();
-        let first = creation.op();
-        let Next::Later(at) = creation.answered(Timestamp(0), Err(BucketSilent)) else {
-            panic!("{creation:?}")
+        let mut put = new_put();
+        let first = put.op();
+        let PutStep::RetryAt(at) = put.on_result(Timestamp(0), Err(UnknownOutcome)) else {
+            panic!("{put:?}")
         };
         assert!(at > Timestamp(0));
-        assert_eq!(creation.op(), BucketOp::Get { key: "a".into() });
-        assert!(matches!(creation.answered(at, Ok(BucketOutcome::Absent)), Next::Later(_)));
-        assert_eq!(creation.op(), first, "the retry must send the same bytes");
-        creation.answered(at, Ok(BucketOutcome::Exists));
+        assert_eq!(put.op(), BucketOp::Get { key: "a".into() });
+        assert!(matches!(put.on_result(at, Ok(BucketOutcome::Absent)), PutStep::RetryAt(_)));
+        assert_eq!(put.op(), first, "the retry must send the same bytes");
+        put.on_result(at, Ok(BucketOutcome::Exists));
         let others = Bytes::from_static(b"another's");
         let found = Ok(BucketOutcome::Bytes(others.clone()));
-        assert_eq!(creation.answered(at, found), Next::Others(others));
+        assert_eq!(put.on_result(at, found), PutStep::Lost(others));
     }
 }

@@ -8,8 +8,8 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::cluster::Life;
-use crate::codec::{Reader, RecordFault};
+use crate::cluster::Incarnation;
+use crate::codec::{RecordDecodeError, RecordReader};
 
 /// "VDB" followed by the format version.
 const MAGIC: u32 = u32::from_be_bytes([b'V', b'D', b'B', 1]);
@@ -18,7 +18,7 @@ const CRC_BYTES: usize = 4;
 
 /// The kind of a bucket object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Kind {
+pub(crate) enum BucketObjectKind {
     /// Changes to a broker's partitions.
     Journal = 1,
     /// The end of an incarnation's journal, written by another broker or by the incarnation itself
@@ -27,45 +27,45 @@ pub(crate) enum Kind {
     /// Metadata entries.
     Metadata = 3,
     /// A checkpoint in format 1.
-    FirstCheckpoint = 4,
+    CheckpointV1 = 4,
     /// An object for probing the bucket.
     Probe = 5,
     /// A checkpoint of a journal below some object number.
     Checkpoint = 6,
     /// A log state snapshot.
-    Known = 7,
+    LogState = 7,
     /// A bundle of consecutive metadata objects.
-    Volume = 8,
+    Bundle = 8,
 }
 
 /// The header of an object: its kind and its writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Stamp {
-    pub(crate) kind: Kind,
+pub(crate) struct ObjectHeader {
+    pub(crate) kind: BucketObjectKind,
     /// The incarnation that wrote the object; 0 for a broker that has not joined yet.
-    pub(crate) writer: Life,
+    pub(crate) writer: Incarnation,
     /// A value that is unique among the objects of a chain.
     pub(crate) nonce: u128,
 }
 
 /// The reason why an object cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ObjectFault {
+pub(crate) enum ObjectError {
     #[error("not a Verdict object, or written by an incompatible release")]
     Unknown,
     #[error("object checksum mismatch")]
-    Damaged,
+    Corrupt,
     #[error("invalid object content: {0}")]
-    Content(#[from] RecordFault),
+    Content(#[from] RecordDecodeError),
 }
 
 /// Wraps `content` in a header and a checksum.
-pub(crate) fn pack(stamp: Stamp, content: Vec<Bytes>) -> Vec<Bytes> {
+pub(crate) fn pack(header: ObjectHeader, content: Vec<Bytes>) -> Vec<Bytes> {
     let mut head = BytesMut::with_capacity(HEAD_BYTES);
     head.put_u32(MAGIC);
-    head.put_u8(stamp.kind as u8);
-    head.put_u64(stamp.writer.0);
-    head.put_u128(stamp.nonce);
+    head.put_u8(header.kind as u8);
+    head.put_u64(header.writer.0);
+    head.put_u128(header.nonce);
     let mut parts = Vec::with_capacity(content.len() + 2);
     parts.push(head.freeze());
     parts.extend(content);
@@ -75,34 +75,34 @@ pub(crate) fn pack(stamp: Stamp, content: Vec<Bytes>) -> Vec<Bytes> {
 }
 
 /// Verifies an object and splits it into its header and content.
-pub(crate) fn unpack(bytes: &Bytes) -> Result<(Stamp, Bytes), ObjectFault> {
+pub(crate) fn unpack(bytes: &Bytes) -> Result<(ObjectHeader, Bytes), ObjectError> {
     if bytes.len() < HEAD_BYTES + CRC_BYTES || bytes[..4] != MAGIC.to_be_bytes() {
-        return Err(ObjectFault::Unknown);
+        return Err(ObjectError::Unknown);
     }
     let (covered, crc) = bytes.split_at(bytes.len() - CRC_BYTES);
     if crc32c::crc32c(covered).to_be_bytes() != crc {
-        return Err(ObjectFault::Damaged);
+        return Err(ObjectError::Corrupt);
     }
-    let mut reader = Reader::new(&covered[4..HEAD_BYTES]);
+    let mut reader = RecordReader::new(&covered[4..HEAD_BYTES]);
     let kind = match reader.i8()? {
-        1 => Kind::Journal,
-        2 => Kind::Seal,
-        3 => Kind::Metadata,
-        4 => Kind::FirstCheckpoint,
-        5 => Kind::Probe,
-        6 => Kind::Checkpoint,
-        7 => Kind::Known,
-        8 => Kind::Volume,
-        _ => return Err(ObjectFault::Unknown),
+        1 => BucketObjectKind::Journal,
+        2 => BucketObjectKind::Seal,
+        3 => BucketObjectKind::Metadata,
+        4 => BucketObjectKind::CheckpointV1,
+        5 => BucketObjectKind::Probe,
+        6 => BucketObjectKind::Checkpoint,
+        7 => BucketObjectKind::LogState,
+        8 => BucketObjectKind::Bundle,
+        _ => return Err(ObjectError::Unknown),
     };
-    let writer = Life(reader.i64()?.cast_unsigned());
-    let stamp = Stamp { kind, writer, nonce: reader.uuid()? };
-    Ok((stamp, bytes.slice(HEAD_BYTES..bytes.len() - CRC_BYTES)))
+    let writer = Incarnation(reader.i64()?.cast_unsigned());
+    let header = ObjectHeader { kind, writer, nonce: reader.uuid()? };
+    Ok((header, bytes.slice(HEAD_BYTES..bytes.len() - CRC_BYTES)))
 }
 
 /// Returns whether an object is a seal.
 pub(crate) fn is_seal(bytes: &Bytes) -> bool {
-    unpack(bytes).is_ok_and(|(stamp, _)| stamp.kind == Kind::Seal)
+    unpack(bytes).is_ok_and(|(header, _)| header.kind == BucketObjectKind::Seal)
 }
 
 #[cfg(test)]
@@ -112,15 +112,16 @@ mod tests {
 
     #[test]
     fn object_header_round_trips_and_corruption_is_detected() {
-        let stamp = Stamp { kind: Kind::Seal, writer: Life(7), nonce: 9 };
-        let parts = pack(stamp, alloc::vec![Bytes::from_static(b"ab"), Bytes::from_static(b"c")]);
+        let header =
+            ObjectHeader { kind: BucketObjectKind::Seal, writer: Incarnation(7), nonce: 9 };
+        let parts = pack(header, alloc::vec![Bytes::from_static(b"ab"), Bytes::from_static(b"c")]);
         let bytes = join(&parts);
-        assert_eq!(unpack(&bytes), Ok((stamp, Bytes::from_static(b"abc"))));
-        assert_eq!(unpack(&bytes.slice(..3)), Err(ObjectFault::Unknown));
+        assert_eq!(unpack(&bytes), Ok((header, Bytes::from_static(b"abc"))));
+        assert_eq!(unpack(&bytes.slice(..3)), Err(ObjectError::Unknown));
         for at in 4..bytes.len() {
             let mut other = bytes.to_vec();
             other[at] ^= 1;
-            assert_eq!(unpack(&other.into()), Err(ObjectFault::Damaged), "byte {at}");
+            assert_eq!(unpack(&other.into()), Err(ObjectError::Corrupt), "byte {at}");
         }
     }
 }

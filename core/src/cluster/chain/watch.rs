@@ -11,42 +11,42 @@
 use alloc::vec::Vec;
 
 use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
-use crate::cluster::chain::creation::{Creation, Next};
-use crate::cluster::chain::object::{Kind, is_seal};
-use crate::cluster::keys::{self, Found};
-use crate::cluster::{Life, Pause};
+use crate::cluster::chain::creation::{ConditionalPut, PutStep};
+use crate::cluster::chain::object::{BucketObjectKind, is_seal};
+use crate::cluster::keys::{self, JournalListing};
+use crate::cluster::{Backoff, Incarnation};
 use crate::mark;
 use crate::time::Timestamp;
 
 /// The next step of a failure detector.
 #[derive(Clone, Debug)]
-enum Step {
+enum DetectorStep {
     /// Check whether the next object exists, which costs a twelfth of a LIST. The value counts the
     /// consecutive objects that were just found.
     Probing(u8),
     /// List the incarnation's objects.
-    Looking,
+    Listing,
     /// Check whether the last object is already a seal. Its writer may have crashed before
     /// recording it in the metadata, and an incarnation should have only one.
-    Peeking,
+    CheckingLastObject,
     /// Try to create the next object as a seal.
-    Sealing(Creation),
+    Sealing(ConditionalPut),
     /// Check whether a newer checkpoint covers the seal's number, which makes the seal invalid.
-    Judging,
+    ValidatingSeal,
     /// The seal is invalid, so delete it.
-    Voiding,
+    DeletingSeal,
     /// The seal is valid and the incarnation has ended.
-    Over,
+    Sealed,
 }
 
 /// The failure detector for one incarnation.
 #[derive(Clone, Debug)]
-pub(crate) struct Watch {
-    life: Life,
+pub(crate) struct FailureDetector {
+    incarnation: Incarnation,
     /// The time for which the journal may go without a write; 0 if the process is known to be dead.
-    patience_ms: u64,
+    timeout_ms: u64,
     /// The polling interval. The last write may be up to this much older than observed.
-    pub(crate) look_ms: u64,
+    pub(crate) poll_interval_ms: u64,
     /// The time at which the next object was last found missing, and (next field) a time after
     /// which the broker is known to have written.
     missed_at: Timestamp,
@@ -57,36 +57,36 @@ pub(crate) struct Watch {
     since: Option<Timestamp>,
     /// No seal is attempted before this time. A bucket that failed for this broker may also have
     /// failed for the monitored one, which needs time to retry.
-    spared_until: Timestamp,
-    step: Step,
+    grace_until: Timestamp,
+    step: DetectorStep,
     is_waiting: bool,
     next_at: Timestamp,
-    pause: Pause,
+    backoff: Backoff,
 }
 
-impl Watch {
+impl FailureDetector {
     /// Creates a detector for an incarnation. The timeout is a tenth longer than the lease to allow
     /// for clock drift.
-    pub(crate) fn new(life: Life, lease_ms: u64) -> Self {
+    pub(crate) fn new(incarnation: Incarnation, lease_ms: u64) -> Self {
         Self {
-            life,
-            patience_ms: lease_ms + lease_ms / 10,
-            look_ms: (lease_ms / 3).max(1),
+            incarnation,
+            timeout_ms: lease_ms + lease_ms / 10,
+            poll_interval_ms: (lease_ms / 3).max(1),
             missed_at: Timestamp::default(),
             alive_at: Timestamp::default(),
             end: 0,
             since: None,
-            spared_until: Timestamp::default(),
-            step: Step::Looking,
+            grace_until: Timestamp::default(),
+            step: DetectorStep::Listing,
             is_waiting: false,
             next_at: Timestamp::default(),
-            pause: Pause::default(),
+            backoff: Backoff::default(),
         }
     }
 
     /// Creates a detector that immediately seals an incarnation whose process is known to be dead.
-    pub(crate) fn of_the_dead(life: Life) -> Self {
-        Self { patience_ms: 0, ..Self::new(life, 0) }
+    pub(crate) fn for_dead_process(incarnation: Incarnation) -> Self {
+        Self { timeout_ms: 0, ..Self::new(incarnation, 0) }
     }
 
     pub(crate) const fn alive_at(&self) -> Timestamp {
@@ -94,124 +94,141 @@ impl Watch {
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
-        (!self.is_waiting && !matches!(self.step, Step::Over)).then_some(self.next_at)
+        (!self.is_waiting && !matches!(self.step, DetectorStep::Sealed)).then_some(self.next_at)
     }
 
     /// Returns the next operation, if one is due.
-    pub(crate) fn op(&mut self, now: Timestamp) -> Option<BucketOp> {
+    pub(crate) fn poll_op(&mut self, now: Timestamp) -> Option<BucketOp> {
         if self.is_waiting || self.next_at > now {
             return None;
         }
         let op = match &self.step {
-            Step::Looking | Step::Judging => BucketOp::List { folder: keys::life(self.life) },
-            Step::Probing(_) => BucketOp::look_for(keys::journal(self.life, self.end)),
-            Step::Peeking => BucketOp::Get { key: keys::journal(self.life, self.end - 1) },
-            Step::Sealing(seal) => seal.op(),
-            Step::Voiding => BucketOp::Delete { key: keys::journal(self.life, self.end) },
-            Step::Over => return None,
+            DetectorStep::Listing | DetectorStep::ValidatingSeal => {
+                BucketOp::List { folder: keys::incarnation(self.incarnation) }
+            }
+            DetectorStep::Probing(_) => {
+                BucketOp::look_for(keys::journal(self.incarnation, self.end))
+            }
+            DetectorStep::CheckingLastObject => {
+                BucketOp::Get { key: keys::journal(self.incarnation, self.end - 1) }
+            }
+            DetectorStep::Sealing(seal) => seal.op(),
+            DetectorStep::DeletingSeal => {
+                BucketOp::Delete { key: keys::journal(self.incarnation, self.end) }
+            }
+            DetectorStep::Sealed => return None,
         };
         self.is_waiting = true;
         Some(op)
     }
 
     /// Restarts the timeout because the journal has grown.
-    fn grew(&mut self, now: Timestamp, end: u64) {
-        let is_busy = self.patience_ms == 0 || end != self.end + 1;
-        self.step = if is_busy { Step::Looking } else { Step::Probing(0) };
+    fn on_journal_grew(&mut self, now: Timestamp, end: u64) {
+        let is_busy = self.timeout_ms == 0 || end != self.end + 1;
+        self.step = if is_busy { DetectorStep::Listing } else { DetectorStep::Probing(0) };
         (self.end, self.since, self.alive_at) = (end, Some(now), self.missed_at);
-        self.next_at = now.after_ms(self.look_ms);
+        self.next_at = now.after_ms(self.poll_interval_ms);
     }
 
     /// Schedules the next check after finding no new object. The last check before the timeout is a
     /// LIST.
     fn wait(&mut self, now: Timestamp) {
-        let over = self.since.unwrap_or(now).after_ms(self.patience_ms).max(self.spared_until);
-        (self.missed_at, self.next_at) = (now, now.after_ms(self.look_ms).min(over));
-        self.step = if self.next_at < over { Step::Probing(0) } else { Step::Looking };
+        let deadline = self.since.unwrap_or(now).after_ms(self.timeout_ms).max(self.grace_until);
+        (self.missed_at, self.next_at) = (now, now.after_ms(self.poll_interval_ms).min(deadline));
+        self.step =
+            if self.next_at < deadline { DetectorStep::Probing(0) } else { DetectorStep::Listing };
     }
 
     /// Handles the result of the last operation. Returns the number of the seal once the
     /// incarnation is sealed. `writer` and `nonce` are used if a seal is to be written next.
-    pub(crate) fn answered(
+    pub(crate) fn on_result(
         &mut self,
         now: Timestamp,
-        (writer, nonce): (Life, u128),
+        (writer, nonce): (Incarnation, u128),
         result: BucketResult,
     ) -> Option<u64> {
         self.is_waiting = false;
-        if let Step::Sealing(seal) = &mut self.step {
-            match seal.answered(now, result) {
-                Next::Op(_) => self.next_at = now,
-                Next::Later(at) => self.next_at = at,
-                Next::Own => self.step = Step::Judging,
-                Next::Others(bytes) => {
+        if let DetectorStep::Sealing(seal) = &mut self.step {
+            match seal.on_result(now, result) {
+                PutStep::Op(_) => self.next_at = now,
+                PutStep::RetryAt(at) => self.next_at = at,
+                PutStep::Won => self.step = DetectorStep::ValidatingSeal,
+                PutStep::Lost(bytes) => {
                     if is_seal(&bytes) {
-                        self.step = Step::Judging;
+                        self.step = DetectorStep::ValidatingSeal;
                     } else {
                         mark!(SilentMemberLives);
-                        self.grew(now, self.end + 1);
+                        self.on_journal_grew(now, self.end + 1);
                     }
                 }
             }
             return None;
         }
         let Ok(outcome) = result else {
-            self.next_at = self.pause.next(now);
-            self.spared_until = self.next_at.after_ms(2 * self.next_at.ms_since(now));
+            self.next_at = self.backoff.next(now);
+            self.grace_until = self.next_at.after_ms(2 * self.next_at.ms_since(now));
             return None;
         };
-        self.pause = Pause::default();
+        self.backoff = Backoff::default();
         match (&self.step, outcome) {
-            (Step::Probing(_), BucketOutcome::Absent) => self.wait(now),
+            (DetectorStep::Probing(_), BucketOutcome::Absent) => self.wait(now),
             // An idle broker may write just after one check and again just before the next.
-            (&Step::Probing(found @ (0 | 1)), _) => {
-                self.grew(now, self.end + 1);
-                (self.step, self.next_at) = (Step::Probing(found + 1), now);
+            (&DetectorStep::Probing(found @ (0 | 1)), _) => {
+                self.on_journal_grew(now, self.end + 1);
+                (self.step, self.next_at) = (DetectorStep::Probing(found + 1), now);
             }
-            (Step::Probing(_), _) => self.step = Step::Looking,
-            (Step::Looking, BucketOutcome::Keys(names)) => {
-                self.looked(now, Found::read(self.life, &names).end, (writer, nonce));
+            (DetectorStep::Probing(_), _) => self.step = DetectorStep::Listing,
+            (DetectorStep::Listing, BucketOutcome::Keys(listed)) => {
+                self.on_listed(
+                    now,
+                    JournalListing::parse(self.incarnation, &listed).end,
+                    (writer, nonce),
+                );
                 self.missed_at = now;
             }
-            (Step::Peeking, BucketOutcome::Bytes(bytes)) if is_seal(&bytes) => {
+            (DetectorStep::CheckingLastObject, BucketOutcome::Bytes(bytes)) if is_seal(&bytes) => {
                 self.end -= 1;
-                self.step = Step::Judging;
+                self.step = DetectorStep::ValidatingSeal;
             }
-            (Step::Peeking, _) => self.seal((writer, nonce)),
-            (Step::Judging, BucketOutcome::Keys(names)) => {
-                let found = Found::read(self.life, &names);
-                if !found.has_passed(self.end) {
-                    self.step = Step::Over;
+            (DetectorStep::CheckingLastObject, _) => self.seal((writer, nonce)),
+            (DetectorStep::ValidatingSeal, BucketOutcome::Keys(listed)) => {
+                let found = JournalListing::parse(self.incarnation, &listed);
+                if !found.is_checkpointed(self.end) {
+                    self.step = DetectorStep::Sealed;
                     return Some(self.end);
                 }
                 mark!(SealOnDeletedGround);
-                self.step = Step::Voiding;
+                self.step = DetectorStep::DeletingSeal;
             }
-            _ => (self.since, self.step) = (None, Step::Looking),
+            _ => (self.since, self.step) = (None, DetectorStep::Listing),
         }
         None
     }
 
-    fn looked(&mut self, now: Timestamp, end: u64, (writer, nonce): (Life, u128)) {
-        if self.patience_ms > 0 {
+    fn on_listed(&mut self, now: Timestamp, end: u64, (writer, nonce): (Incarnation, u128)) {
+        if self.timeout_ms > 0 {
             let Some(since) = self.since.filter(|_| end == self.end) else {
-                return self.grew(now, end);
+                return self.on_journal_grew(now, end);
             };
-            if since.after_ms(self.patience_ms).max(self.spared_until) > now {
+            if since.after_ms(self.timeout_ms).max(self.grace_until) > now {
                 return self.wait(now);
             }
         }
         self.end = end;
         if end > 0 {
-            self.step = Step::Peeking;
+            self.step = DetectorStep::CheckingLastObject;
         } else {
             self.seal((writer, nonce));
         }
     }
 
-    fn seal(&mut self, (writer, nonce): (Life, u128)) {
-        let key = keys::journal(self.life, self.end);
-        self.step = Step::Sealing(Creation::new(key, (Kind::Seal, writer, nonce), Vec::new()));
+    fn seal(&mut self, (writer, nonce): (Incarnation, u128)) {
+        let key = keys::journal(self.incarnation, self.end);
+        self.step = DetectorStep::Sealing(ConditionalPut::new(
+            key,
+            (BucketObjectKind::Seal, writer, nonce),
+            Vec::new(),
+        ));
     }
 }
 
@@ -220,29 +237,29 @@ mod tests {
     use alloc::string::String;
 
     use super::*;
-    use crate::memory::Bucket;
+    use crate::memory::InMemoryBucket;
 
-    const LIFE: Life = Life(5);
+    const INCARNATION: Incarnation = Incarnation(5);
     const LEASE_MS: u64 = 3_000;
 
-    fn write(bucket: &mut Bucket, key: String) {
+    fn write(bucket: &mut InMemoryBucket, key: String) {
         bucket.objects.insert(key, "a member's".into());
     }
 
     /// Runs the detector from `from` to `to` ms. Returns the time and the object number of the
     /// seal, if any.
     fn watch(
-        watch: &mut Watch,
+        watch: &mut FailureDetector,
         (from, to): (u64, u64),
-        bucket: &mut Bucket,
-        mut happens: impl FnMut(u64, &mut Bucket),
+        bucket: &mut InMemoryBucket,
+        mut on_tick: impl FnMut(u64, &mut InMemoryBucket),
     ) -> Option<(u64, u64)> {
         for ms in from..to {
-            happens(ms, bucket);
+            on_tick(ms, bucket);
             let now = Timestamp(ms * 1_000);
-            while let Some(op) = watch.op(now) {
+            while let Some(op) = watch.poll_op(now) {
                 let result = Ok(bucket.perform(op));
-                if let Some(end) = watch.answered(now, (Life(1), ms.into()), result) {
+                if let Some(end) = watch.on_result(now, (Incarnation(1), ms.into()), result) {
                     return Some((ms, end));
                 }
             }
@@ -252,11 +269,12 @@ mod tests {
 
     #[test]
     fn journal_is_sealed_only_after_a_lease_without_writes() {
-        let (mut bucket, mut watched) = (Bucket::default(), Watch::new(LIFE, LEASE_MS));
-        let sealed = watch(&mut watched, (0, 20_000), &mut bucket, |ms, bucket| {
+        let (mut bucket, mut detector) =
+            (InMemoryBucket::default(), FailureDetector::new(INCARNATION, LEASE_MS));
+        let sealed = watch(&mut detector, (0, 20_000), &mut bucket, |ms, bucket| {
             if ms % 1_000 == 0 && ms < 9_000 {
                 for number in 0..10 {
-                    write(bucket, keys::journal(LIFE, ms / 100 + number));
+                    write(bucket, keys::journal(INCARNATION, ms / 100 + number));
                 }
             }
         });
@@ -264,57 +282,61 @@ mod tests {
         assert_eq!(end, 90);
         assert!((8_000 + LEASE_MS..8_000 + LEASE_MS + 1_500).contains(&ms), "{ms}");
         assert!(
-            bucket.objects.contains_key(&keys::journal(LIFE, 90)),
+            bucket.objects.contains_key(&keys::journal(INCARNATION, 90)),
             "the seal must not be deleted"
         );
     }
 
     #[test]
     fn seal_below_a_newer_checkpoint_is_invalid() {
-        let (mut bucket, mut watched) = (Bucket::default(), Watch::new(LIFE, LEASE_MS));
-        write(&mut bucket, keys::journal(LIFE, 0));
-        assert_eq!(watch(&mut watched, (0, 3_299), &mut bucket, |_, _| {}), None);
+        let (mut bucket, mut detector) =
+            (InMemoryBucket::default(), FailureDetector::new(INCARNATION, LEASE_MS));
+        write(&mut bucket, keys::journal(INCARNATION, 0));
+        assert_eq!(watch(&mut detector, (0, 3_299), &mut bucket, |_, _| {}), None);
         // During the detector's last LIST, every object that it knows of is checkpointed and
         // deleted.
         let now = Timestamp(3_300_000);
-        let look = watched.op(now).unwrap();
-        let result = Ok(bucket.perform(look));
-        assert_eq!(watched.answered(now, (Life(1), 1), result), None);
+        let list = detector.poll_op(now).unwrap();
+        let result = Ok(bucket.perform(list));
+        assert_eq!(detector.on_result(now, (Incarnation(1), 1), result), None);
         bucket.objects.clear();
-        write(&mut bucket, keys::checkpoint(LIFE, 9));
-        write(&mut bucket, keys::journal(LIFE, 9));
-        assert_eq!(watch(&mut watched, (3_300, 5_000), &mut bucket, |_, _| {}), None);
+        write(&mut bucket, keys::checkpoint(INCARNATION, 9));
+        write(&mut bucket, keys::journal(INCARNATION, 9));
+        assert_eq!(watch(&mut detector, (3_300, 5_000), &mut bucket, |_, _| {}), None);
         assert_eq!(bucket.objects.len(), 2, "the invalid seal must be deleted");
     }
 
     #[test]
     fn existing_seal_is_reused_after_its_writer_crashes() {
-        let (mut bucket, mut first) = (Bucket::default(), Watch::new(LIFE, LEASE_MS));
-        write(&mut bucket, keys::journal(LIFE, 0));
+        let (mut bucket, mut first) =
+            (InMemoryBucket::default(), FailureDetector::new(INCARNATION, LEASE_MS));
+        write(&mut bucket, keys::journal(INCARNATION, 0));
         let sealed = watch(&mut first, (0, 9_000), &mut bucket, |_, _| {});
         assert_eq!(sealed.map(|(_, end)| end), Some(1));
-        let mut second = Watch::new(LIFE, LEASE_MS);
+        let mut second = FailureDetector::new(INCARNATION, LEASE_MS);
         let again = watch(&mut second, (9_000, 20_000), &mut bucket, |_, _| {});
         assert_eq!((again.map(|(_, end)| end), bucket.objects.len()), (Some(1), 2));
     }
 
     #[test]
     fn bucket_outage_does_not_count_towards_the_lease() {
-        let (mut bucket, mut watched) = (Bucket::default(), Watch::new(LIFE, LEASE_MS));
-        assert_eq!(watch(&mut watched, (0, 1), &mut bucket, |_, _| {}), None);
+        let (mut bucket, mut detector) =
+            (InMemoryBucket::default(), FailureDetector::new(INCARNATION, LEASE_MS));
+        assert_eq!(watch(&mut detector, (0, 1), &mut bucket, |_, _| {}), None);
         for now in (1..10_000).map(|ms| Timestamp(ms * 1_000)) {
-            if watched.op(now).is_some() {
-                watched.answered(now, (Life(1), 1), Err(crate::cluster::BucketSilent));
+            if detector.poll_op(now).is_some() {
+                detector.on_result(now, (Incarnation(1), 1), Err(crate::cluster::UnknownOutcome));
             }
         }
-        assert_eq!(watch(&mut watched, (10_000, 11_200), &mut bucket, |_, _| {}), None);
-        assert!(watch(&mut watched, (11_200, 12_000), &mut bucket, |_, _| {}).is_some());
+        assert_eq!(watch(&mut detector, (10_000, 11_200), &mut bucket, |_, _| {}), None);
+        assert!(watch(&mut detector, (11_200, 12_000), &mut bucket, |_, _| {}).is_some());
     }
 
     #[test]
     fn dead_process_is_sealed_immediately() {
-        let (mut bucket, mut watched) = (Bucket::default(), Watch::of_the_dead(LIFE));
-        write(&mut bucket, keys::journal(LIFE, 0));
-        assert_eq!(watch(&mut watched, (0, 1), &mut bucket, |_, _| {}), Some((0, 1)));
+        let (mut bucket, mut detector) =
+            (InMemoryBucket::default(), FailureDetector::for_dead_process(INCARNATION));
+        write(&mut bucket, keys::journal(INCARNATION, 0));
+        assert_eq!(watch(&mut detector, (0, 1), &mut bucket, |_, _| {}), Some((0, 1)));
     }
 }

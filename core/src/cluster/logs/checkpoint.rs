@@ -12,146 +12,178 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::described::Described;
-use super::image::{Apart, Front, Image, Led, Logs};
-use super::piece::Filling;
-use super::rules::Rules;
-use crate::cluster::chain::object::{self, Kind, Stamp};
-use crate::cluster::{BucketOp, Life, Stored, keys};
+use super::described::CheckpointEncoder;
+use super::image::{BucketLogImage, BucketLogImages, FlushedPrefix, Leadership, LogStateRef};
+use super::piece::RemoteSegmentBuilder;
+use super::rules::SizePolicy;
+use crate::cluster::chain::object::{self, BucketObjectKind, ObjectHeader};
+use crate::cluster::{BucketOp, Incarnation, UploadedSegments, keys};
 use crate::partition::Partition;
 use crate::types::PartitionId;
 
 /// The maximum number of PUTs in flight.
-const FLYING_MAX: usize = 32;
+const IN_FLIGHT_MAX: usize = 32;
 
 /// A log whose flushed prefix grows when the checkpoint completes.
 #[derive(Clone, Debug)]
-struct Cut {
-    of: Led,
+struct FlushedTail {
+    leadership: Leadership,
     /// The number of tail batches that were flushed.
     batches: usize,
     /// The new prefix. It lists only the new segments, because the older ones may be merged in the
     /// meantime.
-    front: Front,
+    prefix: FlushedPrefix,
 }
 
 /// A checkpoint that is being written.
 #[derive(Clone, Debug)]
-pub(crate) struct Checkpoint {
+pub(crate) struct BucketCheckpoint {
     /// The first journal object number that the checkpoint does not cover.
     pub(crate) covers: u64,
-    cuts: Vec<Cut>,
+    flushed: Vec<FlushedTail>,
     unwritten: Vec<BucketOp>,
-    flying: usize,
-    itself: Option<BucketOp>,
+    in_flight: usize,
+    checkpoint_put: Option<BucketOp>,
     /// Objects that neither this checkpoint nor any later one references.
-    unneeded: Vec<(Led, String)>,
+    unneeded: Vec<(Leadership, String)>,
 }
 
-impl Checkpoint {
+impl BucketCheckpoint {
     /// Begins a checkpoint of all logs. Logs that are no longer in `led` are recorded unchanged.
     pub(crate) fn begin(
-        (life, covers): (Life, u64),
-        logs: &mut Logs,
-        led: &BTreeSet<Led>,
+        (incarnation, covers): (Incarnation, u64),
+        logs: &mut BucketLogImages,
+        led: &BTreeSet<Leadership>,
         open: &BTreeMap<PartitionId, Partition>,
-        rules: &Rules,
+        policy: &SizePolicy,
     ) -> Self {
-        let (cuts, unwritten, unneeded) = (Vec::new(), Vec::new(), Vec::new());
-        let mut checkpoint = Self { covers, cuts, unwritten, flying: 0, itself: None, unneeded };
-        let (mut described, mut room) = (Described::default(), rules.carried_bytes_max());
+        let (flushed, unwritten, unneeded) = (Vec::new(), Vec::new(), Vec::new());
+        let mut checkpoint =
+            Self { covers, flushed, unwritten, in_flight: 0, checkpoint_put: None, unneeded };
+        let (mut encoder, mut inline_budget) =
+            (CheckpointEncoder::default(), policy.inlined_bytes_max());
         // If not all tails fit inline, keep the smallest ones.
-        let mut all: Vec<_> = logs.iter_mut().map(|(of, it)| (it.tail_bytes(), *of, it)).collect();
+        let mut all: Vec<_> =
+            logs.iter_mut().map(|(leadership, it)| (it.tail_bytes(), *leadership, it)).collect();
         all.sort_by_key(|(bytes, ..)| *bytes);
-        for (bytes, of, image) in all {
-            if !led.contains(&of) {
-                described.put(of, image.log_start, &image.front, &image.tail);
+        for (bytes, leadership, image) in all {
+            if !led.contains(&leadership) {
+                encoder.put(leadership, image.log_start, &image.prefix, &image.tail);
                 continue;
             }
-            image.drop_dead_pieces(of.0);
-            image.carried_bytes += bytes;
-            let (log, front) = (open.get(&of.0), &image.front);
-            if bytes > room
-                || image.carried_bytes >= rules.piece_bytes_min()
-                || rules.is_tail_due(image, log)
-                || (front.apart.is_none() && front.known.bytes() > rules.known_bytes_max())
+            image.drop_deleted_segments(leadership.0);
+            image.inlined_bytes += bytes;
+            let (log, prefix) = (open.get(&leadership.0), &image.prefix);
+            if bytes > inline_budget
+                || image.inlined_bytes >= policy.remote_segment_bytes_min()
+                || policy.is_tail_due(image, log)
+                || (prefix.log_state_ref.is_none()
+                    && prefix.log_state.bytes() > policy.inline_log_state_bytes_max())
             {
-                let mut front = checkpoint.cut(of, image, log, rules);
-                described.put(of, image.log_start, &front, &[]);
-                front.pieces.drain(..image.front.pieces.len());
-                checkpoint.cuts.push(Cut { of, batches: image.tail.len(), front });
+                let mut prefix = checkpoint.flush_tail(leadership, image, log, policy);
+                encoder.put(leadership, image.log_start, &prefix, &[]);
+                prefix.segments.drain(..image.prefix.segments.len());
+                checkpoint.flushed.push(FlushedTail {
+                    leadership,
+                    batches: image.tail.len(),
+                    prefix,
+                });
             } else {
-                room -= bytes;
-                described.put(of, image.log_start, front, &image.tail);
+                inline_budget -= bytes;
+                encoder.put(leadership, image.log_start, prefix, &image.tail);
             }
-            checkpoint.unneeded.extend(image.unneeded.drain(..).map(|key| (of, key)));
+            checkpoint.unneeded.extend(image.unneeded.drain(..).map(|key| (leadership, key)));
         }
-        let stamp = Stamp { kind: Kind::Checkpoint, writer: life, nonce: 0 };
-        let data = object::pack(stamp, described.finish());
-        checkpoint.itself = Some(BucketOp::Create { key: keys::checkpoint(life, covers), data });
+        let header =
+            ObjectHeader { kind: BucketObjectKind::Checkpoint, writer: incarnation, nonce: 0 };
+        let data = object::pack(header, encoder.finish());
+        checkpoint.checkpoint_put =
+            Some(BucketOp::Create { key: keys::checkpoint(incarnation, covers), data });
         checkpoint
     }
 
     /// Flushes the whole tail of a log to new segments and returns the resulting prefix.
-    fn cut(&mut self, of: Led, image: &mut Image, log: Option<&Partition>, rules: &Rules) -> Front {
-        image.drop_apart();
-        image.carried_bytes = 0;
+    fn flush_tail(
+        &mut self,
+        leadership: Leadership,
+        image: &mut BucketLogImage,
+        log: Option<&Partition>,
+        policy: &SizePolicy,
+    ) -> FlushedPrefix {
+        image.drop_log_state_ref();
+        image.inlined_bytes = 0;
         let number = image.next_number();
-        let Image { log_start, front, tail, .. } = &*image;
-        let mut pieces = front.pieces.clone();
-        let mut filling = Filling::new(of, number, front.end);
+        let BucketLogImage { log_start, prefix, tail, .. } = &*image;
+        let mut remote_segments = prefix.segments.clone();
+        let mut builder = RemoteSegmentBuilder::new(leadership, number, prefix.end);
         for (at, batch) in tail.iter().enumerate() {
-            filling.add(batch);
-            if (at + 1 == tail.len() || filling.bytes() >= rules.piece_bytes_max(log))
-                && let Some((piece, op)) = filling.cut().filter(|(it, _)| it.end > *log_start)
+            builder.add(batch);
+            if (at + 1 == tail.len() || builder.bytes() >= policy.remote_segment_bytes_max(log))
+                && let Some((segment, op)) = builder.roll().filter(|(it, _)| it.end > *log_start)
             {
-                pieces.push(piece);
+                remote_segments.push(segment);
                 self.unwritten.push(op);
             }
         }
-        let times = (rules.now_ms, rules.producer_id_expiration_ms);
-        let known = front.known.after(of.0, (*log_start, front.end), tail, times);
-        let apart = (known.bytes() > rules.known_bytes_max()).then(|| {
-            let key = keys::known(of.0, of.1, number);
-            let stamp = Stamp { kind: Kind::Known, writer: Life(0), nonce: 0 };
-            let data = object::pack(stamp, alloc::vec![known.encode()]);
+        let times = (policy.now_ms, policy.producer_id_expiration_ms);
+        let log_state = prefix.log_state.after(leadership.0, (*log_start, prefix.end), tail, times);
+        let log_state_ref = (log_state.bytes() > policy.inline_log_state_bytes_max()).then(|| {
+            let key = keys::log_state(leadership.0, leadership.1, number);
+            let header =
+                ObjectHeader { kind: BucketObjectKind::LogState, writer: Incarnation(0), nonce: 0 };
+            let data = object::pack(header, alloc::vec![log_state.encode()]);
             let length =
                 u32::try_from(data.iter().map(Bytes::len).sum::<usize>()).unwrap_or(u32::MAX);
             self.unwritten.push(BucketOp::Create { key: key.clone(), data });
-            Apart { key, position: 0, length }
+            LogStateRef { key, position: 0, length }
         });
-        Front { pieces, end: image.end(), known, apart, ..*front }
+        FlushedPrefix {
+            segments: remote_segments,
+            end: image.end(),
+            log_state,
+            log_state_ref,
+            ..*prefix
+        }
     }
 
     /// Returns the next PUT, given that the journal is committed below `committed`.
-    pub(crate) fn op(&mut self, committed: u64) -> Option<BucketOp> {
-        let op = if self.flying == 0 && self.unwritten.is_empty() {
-            self.itself.take_if(|_| committed >= self.covers)
+    pub(crate) fn poll_op(&mut self, committed: u64) -> Option<BucketOp> {
+        let op = if self.in_flight == 0 && self.unwritten.is_empty() {
+            self.checkpoint_put.take_if(|_| committed >= self.covers)
         } else {
-            self.unwritten.pop_if(|_| self.flying < FLYING_MAX)
+            self.unwritten.pop_if(|_| self.in_flight < IN_FLIGHT_MAX)
         };
-        self.flying += usize::from(op.is_some());
+        self.in_flight += usize::from(op.is_some());
         op
     }
 
     /// Records a completed PUT. Returns whether it was the checkpoint object itself.
-    pub(crate) const fn created(&mut self) -> bool {
-        self.flying -= 1;
-        self.itself.is_none()
+    pub(crate) const fn on_put_done(&mut self) -> bool {
+        self.in_flight -= 1;
+        self.checkpoint_put.is_none()
     }
 
     /// Applies the completed checkpoint to `logs`. Returns the new remote segments and the objects
     /// that are no longer referenced.
-    pub(crate) fn finish(self, logs: &mut Logs) -> (Vec<Stored>, Vec<(Led, String)>) {
-        let mut stored = Vec::new();
-        for Cut { of, batches, mut front } in self.cuts {
-            let Some(image) = logs.get_mut(&of) else { continue };
-            let segments = front.pieces.iter().map(|piece| piece.elsewhere(of.0)).collect();
-            stored.push(Stored { of, segments, end: front.end, aborted: None });
-            front.pieces.splice(..0, core::mem::take(&mut image.front.pieces));
-            image.front = front;
+    pub(crate) fn finish(
+        self,
+        logs: &mut BucketLogImages,
+    ) -> (Vec<UploadedSegments>, Vec<(Leadership, String)>) {
+        let mut uploaded = Vec::new();
+        for FlushedTail { leadership, batches, mut prefix } in self.flushed {
+            let Some(image) = logs.get_mut(&leadership) else { continue };
+            let segments =
+                prefix.segments.iter().map(|segment| segment.remote_file(leadership.0)).collect();
+            uploaded.push(UploadedSegments {
+                leadership,
+                segments,
+                end: prefix.end,
+                aborted: None,
+            });
+            prefix.segments.splice(..0, core::mem::take(&mut image.prefix.segments));
+            image.prefix = prefix;
             image.tail = image.tail.split_off(batches);
         }
-        (stored, self.unneeded)
+        (uploaded, self.unneeded)
     }
 }

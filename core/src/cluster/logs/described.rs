@@ -16,28 +16,30 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::image::{Apart, Front, Image, Led, Logs};
-use super::known::Known;
-use super::piece::Piece;
+use super::image::{BucketLogImage, BucketLogImages, FlushedPrefix, Leadership, LogStateRef};
+use super::known::LogStateSnapshot;
+use super::piece::RemoteSegment;
 use crate::batch::StoredBatch;
 use crate::cluster::chain::changes::{put_batch, take_batch};
-use crate::cluster::chain::object::Kind;
-use crate::codec::{Reader, RecordFault, put_compact_length, put_compact_nullable_string};
+use crate::cluster::chain::object::BucketObjectKind;
+use crate::codec::{
+    RecordDecodeError, RecordReader, put_compact_length, put_compact_nullable_string,
+};
 use crate::types::{Offset, PartitionId, TopicId};
 
 /// An encoder for the content of a checkpoint.
 #[derive(Debug, Default)]
-pub(crate) struct Described {
+pub(crate) struct CheckpointEncoder {
     parts: Vec<Bytes>,
     open: BytesMut,
 }
 
-impl Described {
+impl CheckpointEncoder {
     pub(crate) fn put(
         &mut self,
-        (id, epoch): Led,
+        (id, epoch): Leadership,
         log_start: Offset,
-        front: &Front,
+        prefix: &FlushedPrefix,
         tail: &[StoredBatch],
     ) {
         let open = &mut self.open;
@@ -45,30 +47,33 @@ impl Described {
         open.put_i32(id.partition);
         open.put_i32(epoch);
         open.put_i64(log_start);
-        open.put_i64(front.clean_end);
-        put_compact_length(open, front.pieces.len());
-        for piece in &front.pieces {
-            open.put_i64(piece.base);
-            open.put_i64(piece.end);
-            open.put_i32(piece.epoch);
-            open.put_u64(piece.number);
-            open.put_u64(piece.bytes);
-            open.put_i64(piece.first_timestamp);
-            open.put_i64(piece.max_timestamp.0);
-            open.put_i64(piece.max_timestamp.1);
+        open.put_i64(prefix.clean_end);
+        put_compact_length(open, prefix.segments.len());
+        for segment in &prefix.segments {
+            open.put_i64(segment.base);
+            open.put_i64(segment.end);
+            open.put_i32(segment.epoch);
+            open.put_u64(segment.number);
+            open.put_u64(segment.bytes);
+            open.put_i64(segment.first_timestamp);
+            open.put_i64(segment.max_timestamp.0);
+            open.put_i64(segment.max_timestamp.1);
         }
-        open.put_i64(front.holes_end);
-        open.put_i64(front.end);
-        put_compact_nullable_string(open, front.apart.as_ref().map(|apart| apart.key.as_str()));
-        if let Some(apart) = &front.apart {
-            open.put_u32(apart.length);
+        open.put_i64(prefix.holes_end);
+        open.put_i64(prefix.end);
+        put_compact_nullable_string(
+            open,
+            prefix.log_state_ref.as_ref().map(|log_state_ref| log_state_ref.key.as_str()),
+        );
+        if let Some(log_state_ref) = &prefix.log_state_ref {
+            open.put_u32(log_state_ref.length);
         } else {
-            let known = front.known.encode();
+            let log_state = prefix.log_state.encode();
             open.put_u32(
-                u32::try_from(known.len())
+                u32::try_from(log_state.len())
                     .expect("a large log state is stored in a separate object"),
             );
-            open.put_slice(&known);
+            open.put_slice(&log_state);
         }
         put_compact_length(open, tail.len());
         for batch in tail {
@@ -83,56 +88,68 @@ impl Described {
 }
 
 /// Decodes the content of a checkpoint.
-pub(crate) fn decode(kind: Kind, bytes: &Bytes) -> Result<Logs, RecordFault> {
-    let mut reader = Reader::new(bytes);
-    let mut logs = Logs::new();
+pub(crate) fn decode(
+    kind: BucketObjectKind,
+    bytes: &Bytes,
+) -> Result<BucketLogImages, RecordDecodeError> {
+    let mut reader = RecordReader::new(bytes);
+    let mut logs = BucketLogImages::new();
     while !reader.is_empty() {
         let topic_id = TopicId(reader.uuid()?);
         let id = PartitionId { topic_id, partition: reader.i32()? };
         let (epoch, log_start) = (reader.i32()?, reader.i64()?);
-        let front = take_front(&mut reader, id, kind == Kind::FirstCheckpoint)?;
+        let prefix = decode_prefix(&mut reader, id, kind == BucketObjectKind::CheckpointV1)?;
         let tail = reader.compact_array(|reader| take_batch(bytes, reader))?;
-        logs.insert((id, epoch), Image { log_start, front, tail, ..Image::default() });
+        logs.insert(
+            (id, epoch),
+            BucketLogImage { log_start, prefix, tail, ..BucketLogImage::default() },
+        );
     }
     Ok(logs)
 }
 
-fn take_front(
-    reader: &mut Reader<'_>,
+fn decode_prefix(
+    reader: &mut RecordReader<'_>,
     id: PartitionId,
     is_format_1: bool,
-) -> Result<Front, RecordFault> {
+) -> Result<FlushedPrefix, RecordDecodeError> {
     let clean_end = reader.i64()?;
-    let mut known_bytes = 0;
-    let pieces = reader.compact_array(|reader| {
+    let mut log_state_bytes = 0;
+    let segments = reader.compact_array(|reader| {
         let (base, end, epoch) = (reader.i64()?, reader.i64()?, reader.i32()?);
         let (number, bytes) = (reader.i64()?.cast_unsigned(), reader.i64()?.cast_unsigned());
         let first = if is_format_1 {
-            known_bytes = reader.i32()?.cast_unsigned();
+            log_state_bytes = reader.i32()?.cast_unsigned();
             None
         } else {
             Some(reader.i64()?)
         };
         let max_timestamp = (reader.i64()?, reader.i64()?);
         let first_timestamp = first.unwrap_or(max_timestamp.0);
-        Ok(Piece { base, end, epoch, number, bytes, first_timestamp, max_timestamp })
+        Ok(RemoteSegment { base, end, epoch, number, bytes, first_timestamp, max_timestamp })
     })?;
-    let mut front = Front { pieces, clean_end, holes_end: clean_end, ..Front::default() };
+    let mut prefix =
+        FlushedPrefix { segments, clean_end, holes_end: clean_end, ..FlushedPrefix::default() };
     if is_format_1 {
-        if let Some(last) = front.pieces.last() {
-            front.end = last.end;
-            front.apart =
-                Some(Apart { key: last.key(id), position: last.bytes, length: known_bytes });
+        if let Some(last) = prefix.segments.last() {
+            prefix.end = last.end;
+            prefix.log_state_ref = Some(LogStateRef {
+                key: last.key(id),
+                position: last.bytes,
+                length: log_state_bytes,
+            });
         }
-        return Ok(front);
+        return Ok(prefix);
     }
-    (front.holes_end, front.end) = (reader.i64()?, reader.i64()?);
+    (prefix.holes_end, prefix.end) = (reader.i64()?, reader.i64()?);
     let (key, length) = (reader.compact_nullable_string()?, reader.i32()?.cast_unsigned());
     match key {
-        Some(key) => front.apart = Some(Apart { key: key.into(), position: 0, length }),
-        None => front.known = Known::decode(reader.take(length as usize)?)?,
+        Some(key) => {
+            prefix.log_state_ref = Some(LogStateRef { key: key.into(), position: 0, length })
+        }
+        None => prefix.log_state = LogStateSnapshot::decode(reader.take(length as usize)?)?,
     }
-    Ok(front)
+    Ok(prefix)
 }
 
 #[cfg(test)]
@@ -143,9 +160,9 @@ mod tests {
 
     #[test]
     fn checkpoint_round_trips_and_truncated_input_is_rejected() {
-        let led = (PartitionId { topic_id: TopicId(5), partition: 2 }, 4);
+        let leadership = (PartitionId { topic_id: TopicId(5), partition: 2 }, 4);
         let (first_timestamp, max_timestamp) = (4, (5, 6));
-        let piece = Piece {
+        let segment = RemoteSegment {
             base: 3,
             end: 9,
             epoch: 1,
@@ -154,18 +171,31 @@ mod tests {
             first_timestamp,
             max_timestamp,
         };
-        let known = Known { leader_epochs: alloc::vec![(1, 3)], ..Known::default() };
-        let apart = Apart { key: "a".into(), position: 0, length: 8 };
-        for (known, apart) in [(known, None), (Known::default(), Some(apart))] {
-            let pieces = alloc::vec![piece];
-            let front = Front { pieces, end: 9, known, apart, clean_end: 5, holes_end: 7 };
-            let mut described = Described::default();
-            described.put(led, 4, &front, &[batch(9, b"x"), batch(10, &[1; 5_000])]);
-            let bytes = join(&described.finish());
-            let read = &decode(Kind::Checkpoint, &bytes).unwrap()[&led];
-            assert_eq!((read.log_start, read.end(), &read.front), (4, 11, &front));
+        let log_state =
+            LogStateSnapshot { leader_epochs: alloc::vec![(1, 3)], ..LogStateSnapshot::default() };
+        let log_state_ref = LogStateRef { key: "a".into(), position: 0, length: 8 };
+        for (log_state, log_state_ref) in
+            [(log_state, None), (LogStateSnapshot::default(), Some(log_state_ref))]
+        {
+            let segments = alloc::vec![segment];
+            let prefix = FlushedPrefix {
+                segments,
+                end: 9,
+                log_state,
+                log_state_ref,
+                clean_end: 5,
+                holes_end: 7,
+            };
+            let mut encoder = CheckpointEncoder::default();
+            encoder.put(leadership, 4, &prefix, &[batch(9, b"x"), batch(10, &[1; 5_000])]);
+            let bytes = join(&encoder.finish());
+            let read = &decode(BucketObjectKind::Checkpoint, &bytes).unwrap()[&leadership];
+            assert_eq!((read.log_start, read.end(), &read.prefix), (4, 11, &prefix));
             for end in 1..300 {
-                assert!(decode(Kind::Checkpoint, &bytes.slice(..end)).is_err(), "{end}");
+                assert!(
+                    decode(BucketObjectKind::Checkpoint, &bytes.slice(..end)).is_err(),
+                    "{end}"
+                );
             }
         }
     }

@@ -7,21 +7,21 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::known::Known;
-use super::piece::Piece;
+use super::known::LogStateSnapshot;
+use super::piece::RemoteSegment;
 use crate::batch::StoredBatch;
-use crate::cluster::Change;
+use crate::cluster::LogChange;
 use crate::types::{Offset, PartitionId};
 
 /// A partition and a leader epoch.
-pub(crate) type Led = (PartitionId, i32);
+pub(crate) type Leadership = (PartitionId, i32);
 
 /// The logs of an incarnation.
-pub(crate) type Logs = BTreeMap<Led, Image>;
+pub(crate) type BucketLogImages = BTreeMap<Leadership, BucketLogImage>;
 
-/// The location of a [`Known`] that is too large to be stored inline in every checkpoint.
+/// The location of a [`LogStateSnapshot`] that is too large to be stored inline in every checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Apart {
+pub(crate) struct LogStateRef {
     pub(crate) key: String,
     pub(crate) position: u64,
     pub(crate) length: u32,
@@ -29,15 +29,15 @@ pub(crate) struct Apart {
 
 /// The part of a log that has been flushed from the journal to remote segments.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Front {
+pub(crate) struct FlushedPrefix {
     /// The segments, in offset order and without gaps. Those below the log start offset have been
     /// dropped.
-    pub(crate) pieces: Vec<Piece>,
+    pub(crate) segments: Vec<RemoteSegment>,
     /// The offset after the last segment ever flushed.
     pub(crate) end: Offset,
     /// The log state as of `end`.
-    pub(crate) known: Known,
-    pub(crate) apart: Option<Apart>,
+    pub(crate) log_state: LogStateSnapshot,
+    pub(crate) log_state_ref: Option<LogStateRef>,
     /// The offset below which compaction has processed all keys.
     pub(crate) clean_end: Offset,
     /// The offset below which compaction may have left gaps.
@@ -46,23 +46,23 @@ pub(crate) struct Front {
 
 /// The image of one log in the bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Image {
+pub(crate) struct BucketLogImage {
     pub(crate) log_start: Offset,
-    pub(crate) front: Front,
+    pub(crate) prefix: FlushedPrefix,
     /// The batches after the flushed prefix.
     pub(crate) tail: Vec<StoredBatch>,
     /// The total bytes that checkpoints have spent on storing the tail inline.
-    pub(crate) carried_bytes: u64,
+    pub(crate) inlined_bytes: u64,
     /// Objects of this log that the next checkpoint will not reference.
     pub(crate) unneeded: Vec<String>,
     /// The last object number that this leader assigned.
     pub(crate) last_number: u64,
 }
 
-impl Image {
+impl BucketLogImage {
     /// Returns the offset after the last batch.
     pub(crate) fn end(&self) -> Offset {
-        self.tail.last().map_or(self.front.end, |batch| batch.last_offset() + 1)
+        self.tail.last().map_or(self.prefix.end, |batch| batch.last_offset() + 1)
     }
 
     pub(crate) fn tail_bytes(&self) -> u64 {
@@ -70,10 +70,10 @@ impl Image {
     }
 
     /// Applies a change.
-    pub(crate) fn change(&mut self, what: &Change) {
-        match what {
-            Change::Append(batch) => self.tail.push(batch.clone()),
-            Change::LogStart(offset) => self.log_start = self.log_start.max(*offset),
+    pub(crate) fn apply(&mut self, change: &LogChange) {
+        match change {
+            LogChange::Append(batch) => self.tail.push(batch.clone()),
+            LogChange::LogStart(offset) => self.log_start = self.log_start.max(*offset),
         }
     }
 
@@ -83,35 +83,37 @@ impl Image {
     }
 
     /// Returns the keys of the objects that the log references.
-    pub(crate) fn names(&self, id: PartitionId) -> impl Iterator<Item = String> {
-        let pieces = self.front.pieces.iter().map(move |piece| piece.key(id));
-        pieces.chain(self.front.apart.iter().map(|apart| apart.key.clone()))
+    pub(crate) fn object_keys(&self, id: PartitionId) -> impl Iterator<Item = String> {
+        let segments = self.prefix.segments.iter().map(move |segment| segment.key(id));
+        segments
+            .chain(self.prefix.log_state_ref.iter().map(|log_state_ref| log_state_ref.key.clone()))
     }
 
     /// Returns whether the tail is non-empty and entirely below the log start offset.
-    pub(crate) fn has_dead_tail(&self) -> bool {
+    pub(crate) fn is_tail_deleted(&self) -> bool {
         !self.tail.is_empty() && self.end() <= self.log_start
     }
 
     /// Drops the segments that are entirely below the log start offset.
-    pub(crate) fn drop_dead_pieces(&mut self, id: PartitionId) {
-        let below = self.front.pieces.partition_point(|piece| piece.end <= self.log_start);
-        self.unneeded.extend(self.front.pieces.drain(..below).map(|piece| piece.key(id)));
+    pub(crate) fn drop_deleted_segments(&mut self, id: PartitionId) {
+        let below = self.prefix.segments.partition_point(|segment| segment.end <= self.log_start);
+        self.unneeded.extend(self.prefix.segments.drain(..below).map(|segment| segment.key(id)));
     }
 
     /// Drops the reference to the log state object, which is stale once the state has changed.
-    pub(crate) fn drop_apart(&mut self) {
-        self.unneeded.extend(self.front.apart.take().map(|apart| apart.key));
+    pub(crate) fn drop_log_state_ref(&mut self) {
+        self.unneeded
+            .extend(self.prefix.log_state_ref.take().map(|log_state_ref| log_state_ref.key));
     }
 
     /// Replaces the segments that cover the same offsets as `new`.
-    pub(crate) fn replace(&mut self, id: PartitionId, new: &[Piece]) {
+    pub(crate) fn replace(&mut self, id: PartitionId, new: &[RemoteSegment]) {
         let (Some(first), Some(last)) = (new.first(), new.last()) else { return };
-        let pieces = &mut self.front.pieces;
-        let [from, to] =
-            [first.base, last.end].map(|end| pieces.partition_point(|piece| piece.end <= end));
-        let old = pieces.splice(from..to, new.iter().copied());
-        self.unneeded.extend(old.map(|piece| piece.key(id)));
-        self.drop_dead_pieces(id);
+        let segments = &mut self.prefix.segments;
+        let [from, to] = [first.base, last.end]
+            .map(|end| segments.partition_point(|segment| segment.end <= end));
+        let old = segments.splice(from..to, new.iter().copied());
+        self.unneeded.extend(old.map(|segment| segment.key(id)));
+        self.drop_deleted_segments(id);
     }
 }

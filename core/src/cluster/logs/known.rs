@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::batch::{StoredBatch, parse_marker};
-use crate::codec::{Reader, RecordFault, put_compact_length};
+use crate::codec::{RecordDecodeError, RecordReader, put_compact_length};
 use crate::partition::{AbortedTxn, BatchSummary, LogConfig, Partition, RecoveredLog};
 use crate::types::{Offset, PartitionId, TopicPartition};
 
@@ -16,7 +16,7 @@ fn summary(batch: &StoredBatch) -> BatchSummary {
 
 /// The state of a log as of some offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Known {
+pub(crate) struct LogStateSnapshot {
     /// The producer state in Apache Kafka's snapshot format; empty if there were no producers.
     pub(crate) producers: Bytes,
     /// The aborted transactions, ordered by marker offset.
@@ -25,7 +25,7 @@ pub(crate) struct Known {
     pub(crate) leader_epochs: Vec<(i32, Offset)>,
 }
 
-impl Known {
+impl LogStateSnapshot {
     /// Returns the state after applying `batches`, which start at `from`. Producers that have been
     /// idle for longer than `expiration_ms` at `now_ms` are expired.
     pub(crate) fn after(
@@ -102,9 +102,9 @@ impl Known {
         out.freeze()
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, RecordFault> {
-        let mut reader = Reader::new(bytes);
-        let length = reader.uvarint()?.checked_sub(1).ok_or(RecordFault::UnexpectedNull)?;
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, RecordDecodeError> {
+        let mut reader = RecordReader::new(bytes);
+        let length = reader.uvarint()?.checked_sub(1).ok_or(RecordDecodeError::UnexpectedNull)?;
         let producers = Bytes::copy_from_slice(reader.take(length as usize)?);
         let aborted = reader.compact_array(|reader| {
             Ok(AbortedTxn {
@@ -123,7 +123,7 @@ impl Known {
 mod tests {
     use super::*;
     use crate::batch::{BatchBuilder, control_batch};
-    use crate::types::{Decision, Marker, TopicId};
+    use crate::types::{TopicId, TxnDecision, TxnMarker};
 
     const ID: PartitionId = PartitionId { topic_id: TopicId(1), partition: 0 };
 
@@ -136,7 +136,7 @@ mod tests {
             batch.build()
         };
         let marker = |decision| {
-            let marker = Marker {
+            let marker = TxnMarker {
                 producer_id: 7,
                 producer_epoch: 1,
                 decision,
@@ -145,24 +145,25 @@ mod tests {
             };
             control_batch(&marker, 6)
         };
-        let all = [data(0), marker(Decision::Abort), data(1), marker(Decision::Commit), data(2)];
+        let all =
+            [data(0), marker(TxnDecision::Abort), data(1), marker(TxnDecision::Commit), data(2)];
         all.into_iter().zip(0..).map(|(batch, at)| batch.store_at(at, 3, None)).collect()
     }
 
     #[test]
     fn log_state_is_independent_of_intermediate_snapshots() {
         let batches = batches();
-        let after = |known: &Known, from: usize, to: usize| {
+        let after = |state: &LogStateSnapshot, from: usize, to: usize| {
             let from_offset = i64::try_from(from).unwrap();
-            known.after(ID, (0, from_offset), &batches[from..to], (100, 1_000))
+            state.after(ID, (0, from_offset), &batches[from..to], (100, 1_000))
         };
-        let whole = after(&Known::default(), 0, batches.len());
+        let whole = after(&LogStateSnapshot::default(), 0, batches.len());
         assert_eq!(whole.aborted.len(), 1);
         assert_eq!(whole.leader_epochs, [(3, 0)]);
-        assert_eq!(Known::decode(&whole.encode()), Ok(whole.clone()));
+        assert_eq!(LogStateSnapshot::decode(&whole.encode()), Ok(whole.clone()));
         for cut in 1..batches.len() {
-            let first = after(&Known::default(), 0, cut);
-            let first = Known::decode(&first.encode()).unwrap();
+            let first = after(&LogStateSnapshot::default(), 0, cut);
+            let first = LogStateSnapshot::decode(&first.encode()).unwrap();
             assert_eq!(after(&first, cut, batches.len()), whole, "snapshot after {cut} batches");
         }
     }

@@ -8,12 +8,12 @@ use bytes::{Bytes, BytesMut};
 
 use crate::batch::StoredBatch;
 use crate::cluster::{BucketOp, keys};
-use crate::file::Elsewhere;
+use crate::file::RemoteFile;
 use crate::types::{Offset, PartitionId};
 
 /// The metadata of a remote segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Piece {
+pub(crate) struct RemoteSegment {
     /// The end offset of the previous segment.
     pub(crate) base: Offset,
     /// The offset after the last batch.
@@ -29,7 +29,7 @@ pub(crate) struct Piece {
     pub(crate) max_timestamp: (i64, Offset),
 }
 
-impl Piece {
+impl RemoteSegment {
     /// Returns the object key.
     pub(crate) fn key(&self, id: PartitionId) -> String {
         keys::segment(id, self.base, self.epoch, self.number)
@@ -42,11 +42,11 @@ impl Piece {
     }
 
     /// Returns the descriptor with which the store reads the segment.
-    pub(crate) fn elsewhere(&self, id: PartitionId) -> Elsewhere {
+    pub(crate) fn remote_file(&self, id: PartitionId) -> RemoteFile {
         let Self { base, end, bytes, .. } = *self;
         let (max_timestamp, max_timestamp_offset) = self.max_timestamp;
         let path = keys::path(&self.key(id), bytes);
-        Elsewhere { base, end, bytes, max_timestamp, max_timestamp_offset, path }
+        RemoteFile { base, end, bytes, max_timestamp, max_timestamp_offset, path }
     }
 }
 
@@ -55,23 +55,30 @@ const SHARED_BYTES_MIN: usize = 4096;
 
 /// A builder of consecutive remote segments.
 #[derive(Clone, Debug)]
-pub(crate) struct Filling {
+pub(crate) struct RemoteSegmentBuilder {
     id: PartitionId,
-    piece: Piece,
+    segment: RemoteSegment,
     parts: Vec<Bytes>,
     open: BytesMut,
 }
 
-impl Filling {
+impl RemoteSegmentBuilder {
     pub(crate) fn new((id, epoch): (PartitionId, i32), number: u64, base: Offset) -> Self {
         let (first_timestamp, max_timestamp) = (-1, (-1, -1));
-        let piece =
-            Piece { base, end: base, epoch, number, bytes: 0, first_timestamp, max_timestamp };
-        Self { id, piece, parts: Vec::new(), open: BytesMut::new() }
+        let segment = RemoteSegment {
+            base,
+            end: base,
+            epoch,
+            number,
+            bytes: 0,
+            first_timestamp,
+            max_timestamp,
+        };
+        Self { id, segment, parts: Vec::new(), open: BytesMut::new() }
     }
 
     pub(crate) const fn bytes(&self) -> u64 {
-        self.piece.bytes
+        self.segment.bytes
     }
 
     /// Adds a batch that stays in memory anyway, sharing its large buffers.
@@ -97,30 +104,30 @@ impl Filling {
     }
 
     /// Adds the whole content of another segment.
-    pub(crate) fn add_piece(&mut self, piece: &Piece, bytes: Bytes) {
-        self.grow(piece.end, piece.bytes, piece.first_timestamp, piece.max_timestamp);
+    pub(crate) fn add_segment(&mut self, segment: &RemoteSegment, bytes: Bytes) {
+        self.grow(segment.end, segment.bytes, segment.first_timestamp, segment.max_timestamp);
         self.parts.extend([self.open.split().freeze(), bytes]);
     }
 
     fn grow(&mut self, end: Offset, bytes: u64, first_timestamp: i64, max: (i64, Offset)) {
-        let piece = &mut self.piece;
-        if piece.bytes == 0 {
-            piece.first_timestamp = first_timestamp;
+        let segment = &mut self.segment;
+        if segment.bytes == 0 {
+            segment.first_timestamp = first_timestamp;
         }
-        if max.0 > piece.max_timestamp.0 {
-            piece.max_timestamp = max;
+        if max.0 > segment.max_timestamp.0 {
+            segment.max_timestamp = max;
         }
-        (piece.end, piece.bytes) = (end, piece.bytes + bytes);
+        (segment.end, segment.bytes) = (end, segment.bytes + bytes);
     }
 
     /// Finishes the current segment and returns it with its PUT, or `None` if it is empty. The next
     /// segment starts at its end.
-    pub(crate) fn cut(&mut self) -> Option<(Piece, BucketOp)> {
-        let piece = Some(self.piece).filter(|piece| piece.bytes > 0)?;
-        let next = Self::new((self.id, piece.epoch), piece.number, piece.end);
+    pub(crate) fn roll(&mut self) -> Option<(RemoteSegment, BucketOp)> {
+        let segment = Some(self.segment).filter(|segment| segment.bytes > 0)?;
+        let next = Self::new((self.id, segment.epoch), segment.number, segment.end);
         let Self { id, parts: mut data, open, .. } = core::mem::replace(self, next);
         data.push(open.freeze());
         data.retain(|part| !part.is_empty());
-        Some((piece, BucketOp::Create { key: piece.key(id), data }))
+        Some((segment, BucketOp::Create { key: segment.key(id), data }))
     }
 }

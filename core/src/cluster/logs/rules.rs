@@ -4,20 +4,20 @@
 
 use core::ops::Range;
 
-use super::image::Image;
+use super::image::BucketLogImage;
 use crate::partition::Partition;
 
 /// The maximum number of segments that are merged into one.
-const MERGED_PIECES: usize = 16;
+const MERGED_SEGMENTS_MAX: usize = 16;
 /// A merge must produce at least this multiple of its largest input, which bounds how often a byte
 /// is copied.
 const MERGE_GAIN: u64 = 4;
 /// A ratio of 1, in parts per million.
-const ONE: u64 = 1_000_000;
+const PPM: u64 = 1_000_000;
 
 /// The policy for all logs of a broker.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Rules {
+pub(crate) struct SizePolicy {
     /// The journal growth, in bytes, that triggers a checkpoint.
     pub(crate) checkpoint_bytes: u64,
     /// The maximum size of a compaction's offset map, in bytes; `None` if compaction is disabled.
@@ -31,27 +31,27 @@ pub(crate) struct Rules {
     pub(crate) now_ms: i64,
 }
 
-impl Rules {
+impl SizePolicy {
     /// Returns the bytes that checkpoints may spend on inlining a tail before it is flushed to a
     /// segment. This approximates the cost of one object.
-    pub(crate) fn piece_bytes_min(&self) -> u64 {
+    pub(crate) fn remote_segment_bytes_min(&self) -> u64 {
         (self.checkpoint_bytes / 256).max(512)
     }
 
     /// Returns the maximum total size of the tails inlined in one checkpoint.
-    pub(crate) const fn carried_bytes_max(&self) -> u64 {
+    pub(crate) const fn inlined_bytes_max(&self) -> u64 {
         self.checkpoint_bytes / 4
     }
 
     /// Returns the maximum size of an inline log state. A larger one is stored in a separate
     /// object.
-    pub(crate) fn known_bytes_max(&self) -> u64 {
+    pub(crate) fn inline_log_state_bytes_max(&self) -> u64 {
         (self.checkpoint_bytes / 8_192).max(256)
     }
 
     /// Returns the size at which a remote segment is rolled. It is bounded because a whole segment
     /// is sometimes held in memory.
-    pub(crate) fn piece_bytes_max(&self, log: Option<&Partition>) -> u64 {
+    pub(crate) fn remote_segment_bytes_max(&self, log: Option<&Partition>) -> u64 {
         let of_topic = log.map_or(u32::MAX, |log| log.config().segment_bytes);
         (self.checkpoint_bytes / 2).min(of_topic.into())
     }
@@ -59,11 +59,11 @@ impl Rules {
     /// Returns whether Apache Kafka would have rolled a segment with these batches by now, making
     /// them eligible for compaction.
     fn is_closed(&self, log: &Partition, bytes: u64, first_timestamp: i64) -> bool {
-        let mut full = self.piece_bytes_max(Some(log)).min(self.segment_bytes_max);
+        let mut full = self.remote_segment_bytes_max(Some(log)).min(self.segment_bytes_max);
         if log.topic().topic.is_internal() {
             // Compact internal logs early, because a coordinator reads its whole log at every
             // takeover.
-            full = full.min(self.piece_bytes_min());
+            full = full.min(self.remote_segment_bytes_min());
         }
         bytes >= full || self.age_ms(first_timestamp) > log.config().segment_ms
     }
@@ -74,9 +74,9 @@ impl Rules {
 
     /// Returns whether a tail must be flushed so that deletion or compaction can proceed. Both
     /// operate only on segments.
-    pub(crate) fn is_tail_due(&self, image: &Image, log: Option<&Partition>) -> bool {
+    pub(crate) fn is_tail_due(&self, image: &BucketLogImage, log: Option<&Partition>) -> bool {
         let compacted = log.filter(|log| log.config().compacted).zip(image.tail.first());
-        image.has_dead_tail()
+        image.is_tail_deleted()
             || compacted.is_some_and(|(log, first)| {
                 self.is_closed(log, image.tail_bytes(), first.header().max_timestamp)
             })
@@ -84,49 +84,54 @@ impl Rules {
 
     /// Returns the number of leading segments to compact, considering only those that end at or
     /// before `bound`.
-    pub(crate) fn pieces_to_compact(
+    pub(crate) fn segments_to_compact(
         &self,
-        image: &Image,
+        image: &BucketLogImage,
         log: &Partition,
         bound: i64,
     ) -> Option<usize> {
         let config = Some(log.config()).filter(|config| config.compacted)?;
-        let pieces = &image.front.pieces;
-        let (clean, rest) =
-            pieces.split_at(pieces.partition_point(|piece| piece.end <= image.front.clean_end));
+        let segments = &image.prefix.segments;
+        let (clean, rest) = segments
+            .split_at(segments.partition_point(|segment| segment.end <= image.prefix.clean_end));
         let lag_ms = config.min_compaction_lag_ms;
         let is_old = |timestamp| lag_ms == 0 || timestamp <= self.now_ms.saturating_sub(lag_ms);
         let count =
             rest.iter().take_while(|it| it.end <= bound && is_old(it.max_timestamp.0)).count();
         let since = rest[..count].first()?.first_timestamp;
         let [clean_bytes, dirty_bytes] =
-            [clean, &rest[..count]].map(|all| all.iter().map(|piece| piece.bytes).sum::<u64>());
-        let dirty_ppm = dirty_bytes.saturating_mul(ONE) / (clean_bytes + dirty_bytes).max(1);
-        let is_worth = dirty_ppm > config.min_cleanable_dirty_ppm.into()
+            [clean, &rest[..count]].map(|all| all.iter().map(|segment| segment.bytes).sum::<u64>());
+        let dirty_ppm = dirty_bytes.saturating_mul(PPM) / (clean_bytes + dirty_bytes).max(1);
+        let is_eligible = dirty_ppm > config.min_cleanable_dirty_ppm.into()
             || self.age_ms(since) > config.max_compaction_lag_ms;
-        (is_worth && self.is_closed(log, dirty_bytes, since)).then_some(clean.len() + count)
+        (is_eligible && self.is_closed(log, dirty_bytes, since)).then_some(clean.len() + count)
     }
 
     /// Returns a range of small segments to merge. Each segment costs every reader a GET and takes
     /// an entry in every checkpoint.
-    pub(crate) fn pieces_to_merge(&self, image: &Image, log: &Partition) -> Option<Range<usize>> {
-        let (pieces, bytes_max) = (&image.front.pieces, self.piece_bytes_max(Some(log)));
-        let is_clean = |end| end <= image.front.clean_end;
-        pieces.iter().enumerate().find_map(|(from, first)| {
+    pub(crate) fn segments_to_merge(
+        &self,
+        image: &BucketLogImage,
+        log: &Partition,
+    ) -> Option<Range<usize>> {
+        let (segments, bytes_max) =
+            (&image.prefix.segments, self.remote_segment_bytes_max(Some(log)));
+        let is_clean = |end| end <= image.prefix.clean_end;
+        segments.iter().enumerate().find_map(|(from, first)| {
             let (mut to, mut bytes, mut largest) = (from, 0, 0);
-            for piece in pieces[from..].iter().take(MERGED_PIECES) {
+            for segment in segments[from..].iter().take(MERGED_SEGMENTS_MAX) {
                 // Retention deletes whole segments, so limit the time span to `segment.ms`.
-                let span_ms = piece.max_timestamp.0.saturating_sub(first.first_timestamp);
-                if bytes + piece.bytes > bytes_max
+                let span_ms = segment.max_timestamp.0.saturating_sub(first.first_timestamp);
+                if bytes + segment.bytes > bytes_max
                     || span_ms > log.config().segment_ms
-                    || is_clean(piece.end) != is_clean(first.end)
+                    || is_clean(segment.end) != is_clean(first.end)
                 {
                     break;
                 }
-                (to, bytes, largest) = (to + 1, bytes + piece.bytes, largest.max(piece.bytes));
+                (to, bytes, largest) = (to + 1, bytes + segment.bytes, largest.max(segment.bytes));
             }
             // A run that reaches the last segment may still grow, so do not merge it yet.
-            (to < pieces.len() && bytes > 0 && largest * MERGE_GAIN <= bytes).then_some(from..to)
+            (to < segments.len() && bytes > 0 && largest * MERGE_GAIN <= bytes).then_some(from..to)
         })
     }
 }

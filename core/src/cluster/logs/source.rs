@@ -6,71 +6,71 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::described;
-use super::image::{Image, Led, Logs};
+use super::image::{BucketLogImage, BucketLogImages, Leadership};
 use crate::cluster::chain::changes;
-use crate::cluster::chain::object::{self, Kind, ObjectFault};
-use crate::cluster::keys::{self, Found};
-use crate::cluster::{BucketOp, BucketOutcome, Change, Life, Pause};
+use crate::cluster::chain::object::{self, BucketObjectKind, ObjectError};
+use crate::cluster::keys::{self, JournalListing};
+use crate::cluster::{Backoff, BucketOp, BucketOutcome, Incarnation, LogChange};
 use crate::mark;
 use crate::time::Timestamp;
 
 /// The maximum number of journal objects that are read concurrently.
-const FLYING_MAX: u64 = 32;
+const IN_FLIGHT_MAX: u64 = 32;
 /// A warning is logged after every this many restarts.
 const ROUNDS_TO_WARN: u32 = 16;
 
 /// The target of an operation of a journal reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum What {
-    Names,
+pub(crate) enum JournalReadTarget {
+    List,
     Checkpoint(u64),
-    Number(u64),
+    Object(u64),
     /// A second LIST after a seal is found, to check that no newer checkpoint makes the seal
     /// invalid.
-    Ground,
+    ValidateSeal,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
-    Ask(What),
+enum JournalReaderStep {
+    Request(JournalReadTarget),
     Wait,
     Journal,
 }
 
 /// A reader of one incarnation's checkpoint and journal.
 #[derive(Clone, Debug)]
-pub(crate) struct Source {
-    life: Life,
+pub(crate) struct JournalReader {
+    incarnation: Incarnation,
     /// The first object number that is not needed.
     until: u64,
-    step: Step,
+    step: JournalReaderStep,
     /// The number of the object to apply next, and (next field) of the first one not yet requested.
     next: u64,
-    asked: u64,
+    requested: u64,
     /// Objects that arrived out of order; `None` for an object that does not exist.
-    early: BTreeMap<u64, Option<Bytes>>,
-    images: Logs,
+    out_of_order: BTreeMap<u64, Option<Bytes>>,
+    images: BucketLogImages,
     /// The changes to each requested log.
-    changes: BTreeMap<Led, Vec<Change>>,
-    again_at: Timestamp,
-    pause: Pause,
+    changes: BTreeMap<Leadership, Vec<LogChange>>,
+    retry_at: Timestamp,
+    backoff: Backoff,
     /// The number of restarts. Results from earlier rounds are ignored.
     round: u32,
 }
 
-impl Source {
-    pub(crate) fn new(life: Life) -> Self {
+impl JournalReader {
+    pub(crate) fn new(incarnation: Incarnation) -> Self {
         Self {
-            life,
+            incarnation,
             until: 0,
-            step: Step::Ask(What::Names),
+            step: JournalReaderStep::Request(JournalReadTarget::List),
             next: 0,
-            asked: 0,
-            early: BTreeMap::new(),
-            images: Logs::new(),
+            requested: 0,
+            out_of_order: BTreeMap::new(),
+            images: BucketLogImages::new(),
             changes: BTreeMap::new(),
-            again_at: Timestamp::default(),
-            pause: Pause::default(),
+            retry_at: Timestamp::default(),
+            backoff: Backoff::default(),
             round: 0,
         }
     }
@@ -80,96 +80,107 @@ impl Source {
     }
 
     /// Requests a log whose changes are all in journal objects below `end`.
-    pub(crate) fn want(&mut self, of: Led, end: u64) {
-        self.changes.insert(of, Vec::new());
+    pub(crate) fn request_log(&mut self, leadership: Leadership, end: u64) {
+        self.changes.insert(leadership, Vec::new());
         self.until = self.until.max(end);
     }
 
     /// Returns whether all needed objects have been read.
     pub(crate) fn is_read(&self) -> bool {
-        self.step == Step::Journal && self.next >= self.until
+        self.step == JournalReaderStep::Journal && self.next >= self.until
     }
 
     /// Restarts from the LIST. An object has been deleted, which means that there is a newer
     /// checkpoint.
-    pub(crate) fn begin_again(&mut self, now: Timestamp) {
+    pub(crate) fn restart(&mut self, now: Timestamp) {
         mark!(SourceReadAgain);
-        let (again_at, round) = (self.pause.next(now), self.round + 1);
+        let (retry_at, round) = (self.backoff.next(now), self.round + 1);
         if round.is_multiple_of(ROUNDS_TO_WARN) {
-            let prefix = keys::life(self.life);
+            let prefix = keys::incarnation(self.incarnation);
             tracing::warn!(%prefix, "partition takeover is stalled: a required object is missing from the bucket");
         }
-        let changes = self.changes.keys().map(|of| (*of, Vec::new())).collect();
-        let Self { life, until, pause, .. } = *self;
-        *self = Self { until, changes, again_at, pause, round, ..Self::new(life) };
+        let changes = self.changes.keys().map(|leadership| (*leadership, Vec::new())).collect();
+        let Self { incarnation, until, backoff, .. } = *self;
+        *self = Self { until, changes, retry_at, backoff, round, ..Self::new(incarnation) };
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
-        matches!(self.step, Step::Ask(_)).then_some(self.again_at)
+        matches!(self.step, JournalReaderStep::Request(_)).then_some(self.retry_at)
     }
 
     /// Returns the next operation.
-    pub(crate) fn op(&mut self, now: Timestamp) -> Option<(What, BucketOp)> {
+    pub(crate) fn poll_op(&mut self, now: Timestamp) -> Option<(JournalReadTarget, BucketOp)> {
         let what = match self.step {
-            Step::Ask(what) if self.again_at <= now => {
-                self.step = Step::Wait;
+            JournalReaderStep::Request(what) if self.retry_at <= now => {
+                self.step = JournalReaderStep::Wait;
                 what
             }
-            Step::Journal if self.asked < self.until.min(self.next.saturating_add(FLYING_MAX)) => {
-                self.asked += 1;
-                What::Number(self.asked - 1)
+            JournalReaderStep::Journal
+                if self.requested < self.until.min(self.next.saturating_add(IN_FLIGHT_MAX)) =>
+            {
+                self.requested += 1;
+                JournalReadTarget::Object(self.requested - 1)
             }
             _ => return None,
         };
         let op = match what {
-            What::Names | What::Ground => BucketOp::List { folder: keys::life(self.life) },
-            What::Checkpoint(number) => BucketOp::Get { key: keys::checkpoint(self.life, number) },
-            What::Number(number) => BucketOp::Get { key: keys::journal(self.life, number) },
+            JournalReadTarget::List | JournalReadTarget::ValidateSeal => {
+                BucketOp::List { folder: keys::incarnation(self.incarnation) }
+            }
+            JournalReadTarget::Checkpoint(number) => {
+                BucketOp::Get { key: keys::checkpoint(self.incarnation, number) }
+            }
+            JournalReadTarget::Object(number) => {
+                BucketOp::Get { key: keys::journal(self.incarnation, number) }
+            }
         };
         Some((what, op))
     }
 
     /// Handles the outcome of an operation.
-    pub(crate) fn answered(
+    pub(crate) fn on_result(
         &mut self,
         now: Timestamp,
-        what: What,
+        what: JournalReadTarget,
         outcome: BucketOutcome,
-    ) -> Result<(), ObjectFault> {
+    ) -> Result<(), ObjectError> {
         match (what, outcome) {
-            (What::Names, BucketOutcome::Keys(names)) => {
-                let checkpoint = Found::read(self.life, &names).checkpoint;
-                self.step = checkpoint.map_or(Step::Journal, |it| Step::Ask(What::Checkpoint(it)));
+            (JournalReadTarget::List, BucketOutcome::Keys(listed)) => {
+                let checkpoint = JournalListing::parse(self.incarnation, &listed).checkpoint;
+                self.step = checkpoint.map_or(JournalReaderStep::Journal, |it| {
+                    JournalReaderStep::Request(JournalReadTarget::Checkpoint(it))
+                });
             }
             // Objects after a seal were in flight and were never committed.
-            (What::Ground, BucketOutcome::Keys(names))
-                if !Found::read(self.life, &names).has_passed(self.next) =>
+            (JournalReadTarget::ValidateSeal, BucketOutcome::Keys(listed))
+                if !JournalListing::parse(self.incarnation, &listed).is_checkpointed(self.next) =>
             {
-                (self.step, self.until) = (Step::Journal, self.next);
+                (self.step, self.until) = (JournalReaderStep::Journal, self.next);
             }
-            (What::Checkpoint(number), BucketOutcome::Bytes(bytes)) => {
-                let (stamp, content) = object::unpack(&bytes)?;
-                self.images = described::decode(stamp.kind, &content)?;
-                (self.step, self.next, self.asked) = (Step::Journal, number, number);
+            (JournalReadTarget::Checkpoint(number), BucketOutcome::Bytes(bytes)) => {
+                let (header, content) = object::unpack(&bytes)?;
+                self.images = described::decode(header.kind, &content)?;
+                (self.step, self.next, self.requested) =
+                    (JournalReaderStep::Journal, number, number);
             }
-            (What::Number(number), outcome) => {
-                self.early.insert(number, outcome.into_bytes());
-                while let Some(bytes) = self.early.remove(&self.next) {
+            (JournalReadTarget::Object(number), outcome) => {
+                self.out_of_order.insert(number, outcome.into_bytes());
+                while let Some(bytes) = self.out_of_order.remove(&self.next) {
                     match bytes {
-                        Some(bytes) => self.take(&bytes)?,
-                        None => self.begin_again(now),
+                        Some(bytes) => self.apply_object(&bytes)?,
+                        None => self.restart(now),
                     }
                 }
             }
-            _ => self.begin_again(now),
+            _ => self.restart(now),
         }
         Ok(())
     }
 
-    fn take(&mut self, bytes: &Bytes) -> Result<(), ObjectFault> {
-        let (stamp, content) = object::unpack(bytes)?;
-        if stamp.kind == Kind::Seal {
-            self.step = Step::Ask(What::Ground);
+    fn apply_object(&mut self, bytes: &Bytes) -> Result<(), ObjectError> {
+        let (header, content) = object::unpack(bytes)?;
+        if header.kind == BucketObjectKind::Seal {
+            self.step = JournalReaderStep::Request(JournalReadTarget::ValidateSeal);
             return Ok(());
         }
         for change in changes::decode(&content)? {
@@ -182,60 +193,62 @@ impl Source {
     }
 
     /// Returns the image of a log in the checkpoint.
-    pub(crate) fn image(&self, of: Led) -> Option<&Image> {
-        self.images.get(&of)
+    pub(crate) fn image(&self, leadership: Leadership) -> Option<&BucketLogImage> {
+        self.images.get(&leadership)
     }
 
     /// Returns the changes to a log in the journal after the checkpoint.
-    pub(crate) fn changes(&self, of: Led) -> &[Change] {
-        self.changes.get(&of).map_or(&[], Vec::as_slice)
+    pub(crate) fn changes(&self, leadership: Leadership) -> &[LogChange] {
+        self.changes.get(&leadership).map_or(&[], Vec::as_slice)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use Kind::{Journal, Seal};
+    use BucketObjectKind::{Journal, Seal};
 
     use super::*;
     use crate::batch::join;
     use crate::cluster::SharedChange;
     use crate::cluster::chain::changes::tests::batch;
-    use crate::cluster::chain::object::{Stamp, pack};
-    use crate::memory::Bucket;
+    use crate::cluster::chain::object::{ObjectHeader, pack};
+    use crate::memory::InMemoryBucket;
     use crate::types::{PartitionId, TopicId};
 
-    const LIFE: Life = Life(1);
-    const LOG: Led = (PartitionId { topic_id: TopicId(1), partition: 0 }, 3);
+    const INCARNATION: Incarnation = Incarnation(1);
+    const LOG: Leadership = (PartitionId { topic_id: TopicId(1), partition: 0 }, 3);
 
-    fn object(kind: Kind, number: u64) -> Bytes {
+    fn object(kind: BucketObjectKind, number: u64) -> Bytes {
         let (partition, epoch) = LOG;
-        let what = Change::Append(batch(number.cast_signed(), b"x"));
+        let what = LogChange::Append(batch(number.cast_signed(), b"x"));
         let change = (kind == Journal).then_some(SharedChange { partition, epoch, what });
-        join(&pack(Stamp { kind, writer: LIFE, nonce: 1 }, changes::encode(&change)))
+        join(&pack(ObjectHeader { kind, writer: INCARNATION, nonce: 1 }, changes::encode(&change)))
     }
 
     /// Reads a journal, writing `checkpoint` after the first LIST. Returns the numbers of the
     /// objects that were applied.
-    fn read(journal: &[Kind], checkpoint: Option<u64>) -> Vec<i64> {
-        let (mut bucket, mut source) = (Bucket::default(), Source::new(LIFE));
+    fn read(journal: &[BucketObjectKind], checkpoint: Option<u64>) -> Vec<i64> {
+        let (mut bucket, mut reader) = (InMemoryBucket::default(), JournalReader::new(INCARNATION));
         for (number, kind) in (0..).zip(journal) {
-            bucket.objects.insert(keys::journal(LIFE, number), object(*kind, number));
+            bucket.objects.insert(keys::journal(INCARNATION, number), object(*kind, number));
         }
-        source.want(LOG, journal.len() as u64);
-        while !source.is_read() {
-            let asked: Vec<_> = core::iter::from_fn(|| source.op(Timestamp(1 << 40))).collect();
+        reader.request_log(LOG, journal.len() as u64);
+        while !reader.is_read() {
+            let requested: Vec<_> =
+                core::iter::from_fn(|| reader.poll_op(Timestamp(1 << 40))).collect();
             // Deliver the results in reverse order.
-            for (what, op) in asked.into_iter().rev() {
-                source.answered(Timestamp(0), what, bucket.perform(op)).unwrap();
+            for (what, op) in requested.into_iter().rev() {
+                reader.on_result(Timestamp(0), what, bucket.perform(op)).unwrap();
             }
-            let written = |at| (keys::checkpoint(LIFE, at), object(Kind::Checkpoint, at));
+            let written =
+                |at| (keys::checkpoint(INCARNATION, at), object(BucketObjectKind::Checkpoint, at));
             bucket.objects.extend(checkpoint.map(written));
         }
-        let offset = |change: &Change| match change {
-            Change::Append(batch) => batch.base_offset(),
-            Change::LogStart(offset) => *offset,
+        let offset = |change: &LogChange| match change {
+            LogChange::Append(batch) => batch.base_offset(),
+            LogChange::LogStart(offset) => *offset,
         };
-        source.changes(LOG).iter().map(offset).collect()
+        reader.changes(LOG).iter().map(offset).collect()
     }
 
     #[test]

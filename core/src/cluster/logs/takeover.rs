@@ -8,148 +8,165 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::image::{Apart, Image, Led};
-use super::known::Known;
-use super::source::{Source, What};
-use crate::cluster::chain::object::{self, ObjectFault};
-use crate::cluster::metadata::state::Stretch;
-use crate::cluster::{BucketOp, BucketOutcome, Life};
+use super::image::{BucketLogImage, Leadership, LogStateRef};
+use super::known::LogStateSnapshot;
+use super::source::{JournalReadTarget, JournalReader};
+use crate::cluster::chain::object::{self, ObjectError};
+use crate::cluster::metadata::state::JournalSpan;
+use crate::cluster::{BucketOp, BucketOutcome, Incarnation};
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
 /// The maximum number of log state objects that are read concurrently.
-const FLYING_MAX: usize = 32;
+const IN_FLIGHT_MAX: usize = 32;
 
 /// The purpose of an operation of a takeover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum TakeoverOpKind {
     /// A read from an incarnation's journal, in the given round.
-    Source(Life, u32, What),
+    Journal(Incarnation, u32, JournalReadTarget),
     /// A read of a log's state object.
-    Known(Led),
+    LogState(Leadership),
 }
 
 /// A set of partitions that this broker is taking over.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Takeover {
     /// Logs that are waiting for the journals to be read.
-    wanted: BTreeMap<Led, Vec<Stretch>>,
-    sources: BTreeMap<Life, Source>,
+    wanted: BTreeMap<Leadership, Vec<JournalSpan>>,
+    readers: BTreeMap<Incarnation, JournalReader>,
     /// Logs whose journals have been read.
-    read: BTreeMap<Led, (Vec<Stretch>, Image)>,
+    read: BTreeMap<Leadership, (Vec<JournalSpan>, BucketLogImage)>,
     /// Logs whose state object is being read.
-    asked: BTreeMap<Led, (Vec<Stretch>, Image)>,
-    whole: Vec<(Led, Image)>,
+    reading_state: BTreeMap<Leadership, (Vec<JournalSpan>, BucketLogImage)>,
+    complete: Vec<(Leadership, BucketLogImage)>,
 }
 
 impl Takeover {
     /// Creates a takeover of the given logs, each with the journal spans that hold it, oldest
     /// first.
-    pub(crate) fn new(wanted: BTreeMap<Led, Vec<Stretch>>) -> Self {
-        let mut sources = BTreeMap::new();
-        for ((id, _), before) in &wanted {
-            for Stretch { life, epoch, end } in before {
-                let source = sources.entry(*life).or_insert_with(|| Source::new(*life));
-                source.want((*id, *epoch), *end);
+    pub(crate) fn new(wanted: BTreeMap<Leadership, Vec<JournalSpan>>) -> Self {
+        let mut readers = BTreeMap::new();
+        for ((id, _), spans) in &wanted {
+            for JournalSpan { incarnation, epoch, end } in spans {
+                let reader =
+                    readers.entry(*incarnation).or_insert_with(|| JournalReader::new(*incarnation));
+                reader.request_log((*id, *epoch), *end);
             }
         }
-        Self { wanted, sources, ..Self::default() }
+        Self { wanted, readers, ..Self::default() }
     }
 
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn is_done(&self) -> bool {
         self.wanted.is_empty()
             && self.read.is_empty()
-            && self.asked.is_empty()
-            && self.whole.is_empty()
+            && self.reading_state.is_empty()
+            && self.complete.is_empty()
     }
 
     /// Keeps only the logs that this broker is still to lead.
-    pub(crate) fn retain(&mut self, keeps: impl Fn(Led) -> bool) {
-        self.wanted.retain(|of, _| keeps(*of));
-        self.read.retain(|of, _| keeps(*of));
-        self.asked.retain(|of, _| keeps(*of));
-        self.whole.retain(|(of, _)| keeps(*of));
+    pub(crate) fn retain(&mut self, keeps: impl Fn(Leadership) -> bool) {
+        self.wanted.retain(|leadership, _| keeps(*leadership));
+        self.read.retain(|leadership, _| keeps(*leadership));
+        self.reading_state.retain(|leadership, _| keeps(*leadership));
+        self.complete.retain(|(leadership, _)| keeps(*leadership));
         // An incarnation that is no longer needed gets garbage collected, so reading it might never
         // finish.
-        let later = self.read.values().chain(self.asked.values()).map(|(before, _)| before);
+        let later = self.read.values().chain(self.reading_state.values()).map(|(spans, _)| spans);
         let needed = self.wanted.values().chain(later).flatten();
-        self.sources.retain(|life, _| needed.clone().any(|stretch| stretch.life == *life));
+        self.readers
+            .retain(|incarnation, _| needed.clone().any(|span| span.incarnation == *incarnation));
     }
 
     /// Returns the next operation.
-    pub(crate) fn op(&mut self, now: Timestamp) -> Option<(Part, BucketOp)> {
-        for (life, source) in &mut self.sources {
-            if let Some((what, op)) = source.op(now) {
-                return Some((Part::Source(*life, source.round(), what), op));
+    pub(crate) fn poll_op(&mut self, now: Timestamp) -> Option<(TakeoverOpKind, BucketOp)> {
+        for (incarnation, reader) in &mut self.readers {
+            if let Some((target, op)) = reader.poll_op(now) {
+                return Some((TakeoverOpKind::Journal(*incarnation, reader.round(), target), op));
             }
         }
-        if self.sources.values().all(Source::is_read) {
-            for (of, before) in core::mem::take(&mut self.wanted) {
-                let image = assemble(of.0, &before, &self.sources);
-                self.read.insert(of, (before, image));
+        if self.readers.values().all(JournalReader::is_read) {
+            for (leadership, spans) in core::mem::take(&mut self.wanted) {
+                let image = assemble(leadership.0, &spans, &self.readers);
+                self.read.insert(leadership, (spans, image));
             }
         }
-        while self.asked.len() < FLYING_MAX {
-            let (of, (before, image)) = self.read.pop_first()?;
-            if let Some(Apart { key, position, length }) = image.front.apart.clone() {
-                self.asked.insert(of, (before, image));
-                return Some((Part::Known(of), BucketOp::Read { key, position, length }));
+        while self.reading_state.len() < IN_FLIGHT_MAX {
+            let (leadership, (spans, image)) = self.read.pop_first()?;
+            if let Some(LogStateRef { key, position, length }) = image.prefix.log_state_ref.clone()
+            {
+                self.reading_state.insert(leadership, (spans, image));
+                return Some((
+                    TakeoverOpKind::LogState(leadership),
+                    BucketOp::Read { key, position, length },
+                ));
             }
-            self.whole.push((of, image));
+            self.complete.push((leadership, image));
         }
         None
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
-        self.sources.values().filter_map(Source::next_timeout).min()
+        self.readers.values().filter_map(JournalReader::next_timeout).min()
     }
 
     /// Handles the outcome of an operation.
-    pub(crate) fn answered(
+    pub(crate) fn on_result(
         &mut self,
         now: Timestamp,
-        part: Part,
+        kind: TakeoverOpKind,
         outcome: BucketOutcome,
-    ) -> Result<(), ObjectFault> {
-        let of = match part {
-            Part::Source(life, round, what) => {
-                let source = self.sources.get_mut(&life).filter(|source| source.round() == round);
-                return source.map_or(Ok(()), |source| source.answered(now, what, outcome));
+    ) -> Result<(), ObjectError> {
+        let leadership = match kind {
+            TakeoverOpKind::Journal(incarnation, round, target) => {
+                let reader =
+                    self.readers.get_mut(&incarnation).filter(|reader| reader.round() == round);
+                return reader.map_or(Ok(()), |reader| reader.on_result(now, target, outcome));
             }
-            Part::Known(of) => of,
+            TakeoverOpKind::LogState(leadership) => leadership,
         };
-        let Some((before, mut image)) = self.asked.remove(&of) else { return Ok(()) };
+        let Some((spans, mut image)) = self.reading_state.remove(&leadership) else {
+            return Ok(());
+        };
         if let BucketOutcome::Bytes(bytes) = outcome {
             // In format 1 the log state is appended to a segment without an envelope. Drop the
             // reference, because it would be deleted with that segment.
-            let is_bare = image.front.apart.take_if(|apart| apart.position > 0).is_some();
+            let is_bare = image
+                .prefix
+                .log_state_ref
+                .take_if(|log_state_ref| log_state_ref.position > 0)
+                .is_some();
             let content = if is_bare { bytes } else { object::unpack(&bytes)?.1 };
-            image.front.known = Known::decode(&content)?;
-            self.whole.push((of, image));
+            image.prefix.log_state = LogStateSnapshot::decode(&content)?;
+            self.complete.push((leadership, image));
         } else {
-            self.wanted.insert(of, before);
-            self.sources.values_mut().for_each(|source| source.begin_again(now));
+            self.wanted.insert(leadership, spans);
+            self.readers.values_mut().for_each(|reader| reader.restart(now));
         }
         Ok(())
     }
 
     /// Removes and returns the logs that are complete.
-    pub(crate) fn take(&mut self) -> Vec<(Led, Image)> {
-        core::mem::take(&mut self.whole)
+    pub(crate) fn take_complete(&mut self) -> Vec<(Leadership, BucketLogImage)> {
+        core::mem::take(&mut self.complete)
     }
 }
 
 /// Builds a log's image from the newest checkpoint that contains it and all later changes.
-fn assemble(id: PartitionId, before: &[Stretch], sources: &BTreeMap<Life, Source>) -> Image {
-    let found = before.iter().enumerate().rev().find_map(|(at, stretch)| {
-        let image = sources.get(&stretch.life)?.image((id, stretch.epoch))?;
+fn assemble(
+    id: PartitionId,
+    spans: &[JournalSpan],
+    readers: &BTreeMap<Incarnation, JournalReader>,
+) -> BucketLogImage {
+    let found = spans.iter().enumerate().rev().find_map(|(at, span)| {
+        let image = readers.get(&span.incarnation)?.image((id, span.epoch))?;
         Some((at, image.clone()))
     });
     let (first, mut image) = found.unwrap_or_default();
-    for stretch in &before[first..] {
-        let source = sources.get(&stretch.life);
-        for change in source.map_or(&[][..], |source| source.changes((id, stretch.epoch))) {
-            image.change(change);
+    for span in &spans[first..] {
+        let reader = readers.get(&span.incarnation);
+        for change in reader.map_or(&[][..], |reader| reader.changes((id, span.epoch))) {
+            image.apply(change);
         }
     }
     image

@@ -4,15 +4,15 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::cluster::Contact;
-use crate::cluster::logs::rules::Rules;
+use crate::cluster::BrokerRegistration;
+use crate::cluster::logs::rules::SizePolicy;
 use crate::config::BrokerConfig;
 
 /// The configuration of the membership state machine.
 #[derive(Clone, Debug)]
 pub(crate) struct MembershipConfig {
     /// This broker's id and endpoints.
-    pub(super) member: Contact,
+    pub(super) member: BrokerRegistration,
     /// The lease duration. A broker that writes nothing for this long may be sealed.
     pub(super) lease_ms: u64,
     /// The minimum interval between two journal objects.
@@ -20,21 +20,21 @@ pub(crate) struct MembershipConfig {
     /// The interval of polling for metadata objects that no ping has announced.
     pub(super) poll_ms: u64,
     /// The interval of checking the logs for data to compact or delete.
-    pub(super) upkeep_ms: u64,
-    pub(super) rules: Rules,
+    pub(super) log_check_interval_ms: u64,
+    pub(super) policy: SizePolicy,
     /// 128 random bits that differ between runs of the broker.
     pub(super) entropy: u128,
     /// The initial metadata records of a new cluster.
-    pub(super) founding: Vec<Bytes>,
+    pub(super) bootstrap_records: Vec<Bytes>,
 }
 
 impl MembershipConfig {
-    pub(crate) fn new(config: &BrokerConfig, founding: Vec<Bytes>) -> Self {
+    pub(crate) fn new(config: &BrokerConfig, bootstrap_records: Vec<Bytes>) -> Self {
         let lease_ms = config.verdict_lease_ms;
         let map_bytes =
             usize::try_from(config.log_cleaner_dedupe_buffer_size).unwrap_or(usize::MAX);
         Self {
-            member: Contact {
+            member: BrokerRegistration {
                 id: config.node_id,
                 host: config.advertised_host.clone(),
                 port: config.advertised_port,
@@ -43,11 +43,11 @@ impl MembershipConfig {
             lease_ms,
             linger_ms: config.verdict_bucket_linger_ms,
             poll_ms: config.verdict_bucket_poll_ms,
-            upkeep_ms: config
+            log_check_interval_ms: config
                 .log_cleaner_backoff_ms
                 .unsigned_abs()
                 .clamp(lease_ms / 6, lease_ms * 10),
-            rules: Rules {
+            policy: SizePolicy {
                 checkpoint_bytes: config.verdict_journal_bytes,
                 map_bytes_max: config.log_cleaner_enable.then_some(map_bytes),
                 segment_bytes_max: match config.segment_bytes_max {
@@ -58,7 +58,7 @@ impl MembershipConfig {
                 now_ms: 0,
             },
             entropy: config.entropy,
-            founding,
+            bootstrap_records,
         }
     }
 }

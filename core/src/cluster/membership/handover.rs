@@ -7,16 +7,16 @@
 use alloc::collections::BTreeMap;
 
 use super::Membership;
-use crate::cluster::metadata::balance::{self, Weights};
-use crate::cluster::metadata::entry::Entry;
-use crate::cluster::{NodeId, Told};
+use crate::cluster::metadata::balance::{self, PartitionLoads};
+use crate::cluster::metadata::entry::MetadataEntry;
+use crate::cluster::{MembershipEvent, NodeId};
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
 /// The fixed load, in bytes, added for each batch, because small batches also cost work.
 const BATCH_WEIGHT_BYTES: u64 = 512;
 /// The load is evaluated once every this many leases.
-const WEIGHING_LEASES: u64 = 5;
+const LOAD_CHECK_LEASES: u64 = 5;
 
 /// The handover state of an incarnation.
 #[derive(Clone, Debug, Default)]
@@ -26,17 +26,17 @@ pub(super) struct Handover {
     /// All changes to those partitions are in journal objects below this number.
     end: u64,
     /// The partitions whose `Move` entry has been submitted to the metadata chain.
-    asked: BTreeMap<PartitionId, NodeId>,
+    submitted: BTreeMap<PartitionId, NodeId>,
     /// The time of the next exact rebalance, which tolerates no imbalance in partition counts.
     balance_at: Option<Timestamp>,
-    weigh_at: Timestamp,
+    load_check_at: Timestamp,
     /// The bytes written to each partition, and the start of the measurement.
     written: BTreeMap<PartitionId, (u64, Timestamp)>,
 }
 
 impl Handover {
     pub(super) fn has(&self, id: PartitionId) -> bool {
-        self.to.contains_key(&id) || self.asked.contains_key(&id)
+        self.to.contains_key(&id) || self.submitted.contains_key(&id)
     }
 
     pub(super) fn balance_by(&mut self, at: Timestamp) {
@@ -45,7 +45,7 @@ impl Handover {
 
     /// Records that the metadata assigned a partition to this broker (`is_own`) or to another one.
     pub(super) fn moved(&mut self, now: Timestamp, id: PartitionId, is_own: bool) {
-        self.asked.remove(&id);
+        self.submitted.remove(&id);
         self.written.remove(&id);
         self.written.extend(is_own.then_some((id, (0, now))));
     }
@@ -77,9 +77,9 @@ impl Membership {
     /// Returns the time of the next rebalance, or `None` while partitions are moving to or from
     /// this broker.
     pub(super) fn balance_at(&self) -> Option<Timestamp> {
-        let Handover { to, balance_at, weigh_at, .. } = &self.handover;
-        let is_still = to.is_empty() && self.takeovers.is_empty() && self.metadata.is_idle();
-        (is_still && matches!(self.phase, super::Phase::Member))
+        let Handover { to, balance_at, load_check_at: weigh_at, .. } = &self.handover;
+        let is_stable = to.is_empty() && self.takeovers.is_empty() && self.metadata.is_idle();
+        (is_stable && matches!(self.phase, super::MembershipPhase::Joined))
             .then(|| balance_at.map_or(*weigh_at, |at| at.min(*weigh_at)))
     }
 
@@ -91,35 +91,36 @@ impl Membership {
         let (Some(journal), handover) = (&self.journal, &mut self.handover) else { return };
         if !handover.to.is_empty() && journal.committed() >= handover.end {
             let to = core::mem::take(&mut handover.to);
-            handover.asked.extend(&to);
-            let lost = Told::Lose(to.keys().copied().collect());
-            let entry = Entry::Move { to: to.into_iter().collect(), end: handover.end };
-            self.metadata.wish_as(journal.life(), entry);
+            handover.submitted.extend(&to);
+            let lost = MembershipEvent::LeadershipLost(to.keys().copied().collect());
+            let entry = MetadataEntry::Move { to: to.into_iter().collect(), end: handover.end };
+            self.metadata.submit_as(journal.incarnation(), entry);
             // The new leaders may serve the partitions as soon as the entry is written.
-            self.tell_node(lost);
+            self.notify_broker(lost);
         }
     }
 
     fn balance(&mut self, now: Timestamp) {
-        let (own, lease_ms, life) = (self.config.member.id, self.config.lease_ms, self.writer());
+        let (own, lease_ms, incarnation) =
+            (self.config.member.id, self.config.lease_ms, self.writer());
         let handover = &mut self.handover;
         // Any remaining partitions were deleted during their handover.
-        handover.asked.clear();
+        handover.submitted.clear();
         handover.written.retain(|id, _| self.state.partitions().contains_key(id));
         let rate = |(id, (bytes, since)): (&PartitionId, &(u64, Timestamp))| {
             let ms = now.ms_since(*since);
             (ms >= lease_ms / 2).then(|| (*id, bytes.saturating_mul(1_000) / ms))
         };
-        let weights = Weights {
+        let weights = PartitionLoads {
             rates: handover.written.iter().filter_map(rate).collect(),
-            load_min: self.config.rules.checkpoint_bytes / 64,
+            load_min: self.config.policy.checkpoint_bytes / 64,
         };
         // Publish the load first, so that all brokers compute with the same values.
-        if let Some(change) = balance::load_to_tell(&self.state, own, &weights) {
-            return self.metadata.wish_as(life, Entry::Load { node: own, change });
+        if let Some(change) = balance::load_change_to_report(&self.state, own, &weights) {
+            return self.metadata.submit_as(incarnation, MetadataEntry::Load { node: own, change });
         }
-        if handover.weigh_at <= now {
-            handover.weigh_at = now.after_ms(WEIGHING_LEASES * lease_ms);
+        if handover.load_check_at <= now {
+            handover.load_check_at = now.after_ms(LOAD_CHECK_LEASES * lease_ms);
             // Halve the weight of past writes.
             for (bytes, since) in handover.written.values_mut() {
                 (*bytes, *since) = (*bytes / 2, Timestamp(since.0.midpoint(now.0)));
@@ -132,8 +133,8 @@ impl Membership {
         }
         tracing::info!(partitions = moves.len(), "handing over partitions to other brokers");
         handover.balance_by(now.after_ms(lease_ms));
-        for (node, change) in balance::shifted(&self.state, own, &weights, &moves) {
-            self.metadata.wish_as(life, Entry::Load { node, change });
+        for (node, change) in balance::load_changes(&self.state, own, &weights, &moves) {
+            self.metadata.submit_as(incarnation, MetadataEntry::Load { node, change });
         }
         self.hand_over(moves);
     }

@@ -4,80 +4,90 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::{Errand, Membership};
-use crate::cluster::logs::image::{Image, Led};
+use super::{Membership, RetriedOpKind};
+use crate::cluster::logs::image::{BucketLogImage, Leadership};
 use crate::cluster::logs::takeover::Takeover;
-use crate::cluster::{Earlier, Lead, Leader, Told};
+use crate::cluster::{LeaderAssignment, MembershipEvent, PartitionLeader, RemotePrefix};
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
 impl Membership {
     /// Schedules an immediate rebalance if this broker leads a partition whose preferred leader is
     /// another broker.
-    pub(super) fn look_for_home(&mut self, now: Timestamp, id: PartitionId) {
+    pub(super) fn check_preferred_leader(&mut self, now: Timestamp, id: PartitionId) {
         let own = self.config.member.id;
-        let placed = self.state.partitions().get(&id).filter(|it| it.leader == Some(own));
-        if placed.and_then(|it| self.state.home(it)).is_some_and(|home| home != own) {
+        let placement = self.state.partitions().get(&id).filter(|it| it.leader == Some(own));
+        if placement
+            .and_then(|it| self.state.preferred_leader(it))
+            .is_some_and(|preferred| preferred != own)
+        {
             self.handover.balance_by(now);
         }
     }
 
     /// Starts taking over the partitions in `leaders` that are assigned to this incarnation.
-    pub(super) fn place(&mut self, now: Timestamp, leaders: Vec<(PartitionId, Leader)>) {
+    pub(super) fn start_takeovers(
+        &mut self,
+        now: Timestamp,
+        leaders: Vec<(PartitionId, PartitionLeader)>,
+    ) {
         let mut wanted = BTreeMap::new();
-        for (id, Leader { node, epoch }) in leaders {
+        for (id, PartitionLeader { node, epoch }) in leaders {
             let is_own = node == self.config.member.id && self.state.is_current((id, epoch));
             self.handover.moved(now, id, is_own);
             if !is_own {
                 continue;
             }
-            self.look_for_home(now, id);
-            let before = self.state.partitions()[&id].before.clone();
-            if before.is_empty() {
-                self.begin_to_lead((id, epoch), Image::default());
+            self.check_preferred_leader(now, id);
+            let spans = self.state.partitions()[&id].previous_spans.clone();
+            if spans.is_empty() {
+                self.start_leading((id, epoch), BucketLogImage::default());
             } else {
-                wanted.insert((id, epoch), before);
+                wanted.insert((id, epoch), spans);
             }
         }
         if !wanted.is_empty() {
             tracing::info!(partitions = wanted.len(), "taking over partitions");
-            self.upkeep.is_rootless = true;
+            self.checkpointer.needs_other_journals = true;
             let number = self.next_number();
             self.takeovers.insert(number, Takeover::new(wanted));
         }
     }
 
     /// Advances the takeovers in progress.
-    pub(super) fn take_over(&mut self, now: Timestamp) {
+    pub(super) fn advance_takeovers(&mut self, now: Timestamp) {
         let mut taken = Vec::new();
         self.takeovers.retain(|number, takeover| {
-            while let Some((part, op)) = takeover.op(now) {
-                self.errands.push(Errand::Takeover(*number, part), op);
+            while let Some((kind, op)) = takeover.poll_op(now) {
+                self.retries.push(RetriedOpKind::Takeover(*number, kind), op);
             }
-            taken.extend(takeover.take());
-            !takeover.is_over()
+            taken.extend(takeover.take_complete());
+            !takeover.is_done()
         });
-        for (of, image) in taken {
+        for (leadership, image) in taken {
             // By then, any PUTs that the previous leader had in flight have completed.
-            self.upkeep.unlisted.push_back((now.after_ms(2 * self.config.lease_ms), of));
-            self.begin_to_lead(of, image);
+            self.checkpointer
+                .orphan_scans
+                .push_back((now.after_ms(2 * self.config.lease_ms), leadership));
+            self.start_leading(leadership, image);
         }
     }
 
     /// Starts leading a log whose image is complete.
-    fn begin_to_lead(&mut self, (id, epoch): Led, image: Image) {
-        let Image { log_start, front, tail, .. } = &image;
-        let earlier = (front.end > 0).then(|| Earlier {
-            segments: front.pieces.iter().map(|piece| piece.elsewhere(id)).collect(),
-            end: front.end,
-            holes_end: front.holes_end,
-            known: front.known.clone(),
+    fn start_leading(&mut self, (id, epoch): Leadership, image: BucketLogImage) {
+        let BucketLogImage { log_start, prefix, tail, .. } = &image;
+        let remote_prefix = (prefix.end > 0).then(|| RemotePrefix {
+            segments: prefix.segments.iter().map(|segment| segment.remote_file(id)).collect(),
+            end: prefix.end,
+            holes_end: prefix.holes_end,
+            log_state: prefix.log_state.clone(),
         });
-        let lead = Lead { partition: id, epoch, log_start: *log_start, batches: tail.clone() };
+        let lead =
+            LeaderAssignment { partition: id, epoch, log_start: *log_start, batches: tail.clone() };
         self.logs.insert((id, epoch), image);
         // Do not open a partition that is already being handed over.
         if self.leads((id, epoch)) {
-            self.tell_node(Told::Lead(lead, earlier));
+            self.notify_broker(MembershipEvent::BecomeLeader(lead, remote_prefix));
         }
     }
 }

@@ -10,7 +10,7 @@
 //!   the partitions that the metadata assigns to it.
 //! * A broker that is sealed loses all its partitions at once and rejoins as a new incarnation.
 //! * Responses based only on in-memory state are sent while the lease guarantees that this
-//!   incarnation has not been sealed ([`Membership::may_answer`]).
+//!   incarnation has not been sealed ([`Membership::may_respond`]).
 
 mod ahead;
 mod begin;
@@ -32,153 +32,158 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use self::ahead::Ahead;
-use self::begin::Phase;
+use self::ahead::MetadataPrefetch;
+use self::begin::MembershipPhase;
 pub(crate) use self::config::MembershipConfig;
-use self::greeting::Greetings;
+use self::greeting::Reachability;
 use self::handover::Handover;
-use self::purpose::{Errand, Purpose};
-use self::rewriting::Rewriting;
-use self::sweeping::Sweep;
-use self::upkeep::{Open, Upkeep};
-use crate::clean::Job;
+use self::purpose::{BucketOpKind, RetriedOpKind};
+use self::rewriting::RewriteScheduler;
+use self::sweeping::GarbageCollector;
+use self::upkeep::{BucketCheckpointer, OpenPartitionMap};
+use crate::clean::CleanerJob;
 use crate::cluster::bucket::{BucketOp, BucketTicket};
 use crate::cluster::chain::changes;
-use crate::cluster::chain::journal::{Journal, Turn};
-use crate::cluster::chain::watch::Watch;
-use crate::cluster::errands::Errands;
-use crate::cluster::logs::image::{Led, Logs};
-use crate::cluster::logs::reads::Reads;
+use crate::cluster::chain::journal::{BucketJournal, PendingTurn};
+use crate::cluster::chain::watch::FailureDetector;
+use crate::cluster::errands::RetryQueue;
+use crate::cluster::logs::image::{BucketLogImages, Leadership};
+use crate::cluster::logs::reads::RemoteBlockCache;
 use crate::cluster::logs::takeover::Takeover;
-use crate::cluster::metadata::entry::Entry;
-use crate::cluster::metadata::state::State;
-use crate::cluster::metadata::volume::Volume;
-use crate::cluster::metadata::writer::Metadata;
+use crate::cluster::metadata::entry::MetadataEntry;
+use crate::cluster::metadata::state::ClusterMetadata;
+use crate::cluster::metadata::volume::MetadataBundle;
+use crate::cluster::metadata::writer::MetadataChain;
 use crate::cluster::{
-    ClusterInput, ClusterOutput, ConfirmId, Contact, Life, NodeId, Pause, SharedChange, Told,
+    Backoff, BrokerRegistration, ClusterInput, ClusterOutput, ConfirmId, Incarnation,
+    MembershipEvent, NodeId, SharedChange,
 };
-use crate::ids::IdSource;
+use crate::ids::IdGenerator;
 use crate::time::{Now, Timestamp};
 
 /// The number of producer ids in a block.
 const PRODUCER_IDS: i64 = 1_000;
 /// The number of brokers that each broker monitors. That many can fail together without delaying
 /// detection.
-const WATCHED_MAX: usize = 3;
+const MONITORED_MAX: usize = 3;
 
 /// The broker state that the membership state machine reads.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct NodeState<'a> {
-    pub(crate) open: &'a Open,
+pub(crate) struct BrokerView<'a> {
+    pub(crate) open: &'a OpenPartitionMap,
     /// Whether the broker has closed turns that it is about to submit for commit.
     pub(crate) has_more: bool,
     /// Whether the broker is still loading partitions that it has been assigned to lead.
-    pub(crate) is_importing: bool,
+    pub(crate) is_loading_logs: bool,
 }
 
 /// An output of the membership state machine.
 #[derive(Clone, Debug)]
-pub(crate) enum Said {
+pub(crate) enum MembershipOutput {
     /// An event for the broker.
-    News(Told),
+    Event(MembershipEvent),
     /// An operation on the bucket.
     Op(BucketTicket, BucketOp),
     /// A job for a worker, with its id.
-    Job(u64, Job),
+    Job(u64, CleanerJob),
     /// A completed read of a remote segment; `None` if the segment no longer exists.
     Read(u64, Option<Bytes>),
     /// A ping with this id, to be sent to a broker.
-    Greeting(u64, NodeId),
+    Ping(u64, NodeId),
     /// The response to another broker's ping.
-    GreetedBack(u64),
+    PingResponse(u64),
     /// An error that the operator must be notified of.
-    Fault(String),
+    Error(String),
 }
 
 /// The membership state machine of a bucket-backed broker.
 #[derive(Clone, Debug)]
 pub(crate) struct Membership {
     config: MembershipConfig,
-    ids: IdSource,
-    phase: Phase,
-    state: State,
+    ids: IdGenerator,
+    phase: MembershipPhase,
+    state: ClusterMetadata,
     /// The live brokers, as last reported to the local broker.
-    contacts: Vec<Contact>,
-    metadata: Metadata,
-    ahead: Ahead,
-    volume: Volume,
+    brokers: Vec<BrokerRegistration>,
+    metadata: MetadataChain,
+    prefetch: MetadataPrefetch,
+    bundle: MetadataBundle,
     /// The journal of the current incarnation, if there is one.
-    journal: Option<Journal>,
-    logs: Logs,
-    upkeep: Upkeep,
-    rewriting: Rewriting,
+    journal: Option<BucketJournal>,
+    logs: BucketLogImages,
+    checkpointer: BucketCheckpointer,
+    rewriter: RewriteScheduler,
     takeovers: BTreeMap<u64, Takeover>,
-    reads: Reads,
-    sweep: Sweep,
-    watches: BTreeMap<Life, Watch>,
+    reads: RemoteBlockCache,
+    gc: GarbageCollector,
+    detectors: BTreeMap<Incarnation, FailureDetector>,
     handover: Handover,
-    greetings: Greetings,
+    reachability: Reachability,
     /// The time of the last input.
     now: Now,
     /// The incarnation created by this process's most recent `Join` entry.
-    asked: Option<Life>,
+    joined_as: Option<Incarnation>,
     /// The time at which to retry the operation of the current phase.
-    again_at: Timestamp,
-    pause: Pause,
+    retry_at: Timestamp,
+    backoff: Backoff,
     /// Whether another process has joined with the same node id.
     is_replaced: bool,
-    purposes: BTreeMap<BucketTicket, Purpose>,
-    errands: Errands<Errand>,
+    in_flight: BTreeMap<BucketTicket, BucketOpKind>,
+    retries: RetryQueue<RetriedOpKind>,
     /// The last id assigned to an operation, job, ping or takeover.
     last_number: u64,
-    said: VecDeque<Said>,
+    outputs: VecDeque<MembershipOutput>,
 }
 
 impl Membership {
     /// Creates the state machine of a broker that has not yet accessed the bucket.
     pub(crate) fn new(config: MembershipConfig) -> Self {
         Self {
-            ids: IdSource::new(config.entropy),
-            phase: Phase::default(),
-            state: State::default(),
-            contacts: Vec::new(),
-            metadata: Metadata::default(),
-            ahead: Ahead::default(),
+            ids: IdGenerator::new(config.entropy),
+            phase: MembershipPhase::default(),
+            state: ClusterMetadata::default(),
+            brokers: Vec::new(),
+            metadata: MetadataChain::default(),
+            prefetch: MetadataPrefetch::default(),
             journal: None,
-            logs: Logs::new(),
-            volume: Volume::default(),
-            upkeep: Upkeep::default(),
-            rewriting: Rewriting::default(),
+            logs: BucketLogImages::new(),
+            bundle: MetadataBundle::default(),
+            checkpointer: BucketCheckpointer::default(),
+            rewriter: RewriteScheduler::default(),
             takeovers: BTreeMap::new(),
-            reads: Reads::new(config.rules.checkpoint_bytes),
-            sweep: Sweep::default(),
-            watches: BTreeMap::new(),
+            reads: RemoteBlockCache::new(config.policy.checkpoint_bytes),
+            gc: GarbageCollector::default(),
+            detectors: BTreeMap::new(),
             handover: Handover::default(),
-            greetings: Greetings::default(),
+            reachability: Reachability::default(),
             now: Now::default(),
-            asked: None,
-            again_at: Timestamp::default(),
-            pause: Pause::default(),
+            joined_as: None,
+            retry_at: Timestamp::default(),
+            backoff: Backoff::default(),
             is_replaced: false,
-            purposes: BTreeMap::new(),
-            errands: Errands::new(),
+            in_flight: BTreeMap::new(),
+            retries: RetryQueue::new(),
             last_number: 0,
-            said: VecDeque::new(),
+            outputs: VecDeque::new(),
             config,
         }
     }
 
     /// Returns the next output.
-    pub(crate) fn poll(&mut self, now: Timestamp, node: NodeState<'_>) -> Option<Said> {
-        if self.said.is_empty() {
-            self.go_on(now, node);
+    pub(crate) fn poll(
+        &mut self,
+        now: Timestamp,
+        node: BrokerView<'_>,
+    ) -> Option<MembershipOutput> {
+        if self.outputs.is_empty() {
+            self.run_due_work(now, node);
         }
-        self.said.pop_front()
+        self.outputs.pop_front()
     }
 
     /// Returns the live brokers.
-    pub(crate) fn contacts(&self) -> &[Contact] {
-        &self.contacts
+    pub(crate) fn brokers(&self) -> &[BrokerRegistration] {
+        &self.brokers
     }
 
     /// Returns the number of the next metadata object to read.
@@ -187,7 +192,7 @@ impl Membership {
     }
 
     /// Handles a cluster output of the broker. Returns it if it is for the driver.
-    pub(crate) fn node_says(
+    pub(crate) fn on_broker_output(
         &mut self,
         now: Timestamp,
         output: ClusterOutput,
@@ -195,7 +200,7 @@ impl Membership {
         match output {
             ClusterOutput::Confirm { id, changes } => self.confirm(now, id, changes),
             ClusterOutput::WantProducerIds => {
-                self.metadata.wish(Entry::ProducerIds { count: PRODUCER_IDS });
+                self.metadata.submit(MetadataEntry::ProducerIds { count: PRODUCER_IDS });
             }
             ClusterOutput::Resigned { partition, epoch } => self.resigned(partition, epoch),
             output @ (ClusterOutput::Request { .. } | ClusterOutput::Bucket { .. }) => {
@@ -216,47 +221,49 @@ impl Membership {
             leads
         });
         let [fenced, changed] = [fenced, changed].map(|ids| ids.into_iter().collect());
-        let turn = Turn { id, fenced, changed };
+        let turn = PendingTurn { id, fenced, changed };
         let Some(journal) = self.journal.as_mut().filter(|_| !changes.is_empty()) else {
             return self.confirmed([turn]);
         };
         for change in &changes {
             if let Some(image) = self.logs.get_mut(&(change.partition, change.epoch)) {
-                image.change(&change.what);
+                image.apply(&change.what);
             }
             let bytes = changes::size_of(change) as u64;
-            self.upkeep.grown_bytes += bytes;
+            self.checkpointer.grown_bytes += bytes;
             self.handover.count(change.partition, bytes);
         }
         if turn.fenced.is_empty() {
-            self.said.push_back(Said::News(Told::InLine(id)));
+            self.outputs.push_back(MembershipOutput::Event(MembershipEvent::TurnSequenced(id)));
         }
         journal.add(now, turn, changes);
     }
 
     /// Notifies the broker that turns are committed, except for their fenced partitions.
-    fn confirmed(&mut self, turns: impl IntoIterator<Item = Turn>) {
-        for Turn { id, fenced, .. } in turns {
-            self.said.push_back(Said::News(Told::Input(ClusterInput::Confirmed { id, fenced })));
+    fn confirmed(&mut self, turns: impl IntoIterator<Item = PendingTurn>) {
+        for PendingTurn { id, fenced, .. } in turns {
+            self.outputs.push_back(MembershipOutput::Event(MembershipEvent::Input(
+                ClusterInput::Confirmed { id, fenced },
+            )));
         }
     }
 
     /// Returns whether this incarnation may write to a partition at the given epoch.
-    fn leads(&self, (id, epoch): Led) -> bool {
-        let placed = self.state.partitions().get(&id);
+    fn leads(&self, (id, epoch): Leadership) -> bool {
+        let placement = self.state.partitions().get(&id);
         !self.handover.has(id)
             && !self.phase.is_leaving()
             && self.journal.as_ref().is_some_and(|journal| journal.sealed_at().is_none())
-            && placed
+            && placement
                 .is_some_and(|it| (it.leader, it.epoch) == (Some(self.config.member.id), epoch))
     }
 
     /// Begins a graceful leave, which ends this incarnation and passes its partitions to other
     /// brokers.
     pub(crate) fn leave(&mut self) {
-        self.metadata.keep(|entry| !matches!(entry, Entry::Join { .. }));
-        self.again_at = Timestamp::default();
-        self.phase = Phase::Leaving(None);
+        self.metadata.retain(|entry| !matches!(entry, MetadataEntry::Join { .. }));
+        self.retry_at = Timestamp::default();
+        self.phase = MembershipPhase::Leaving(None);
     }
 
     /// Returns whether the broker has finished leaving, or was asked to leave before it
@@ -265,11 +272,11 @@ impl Membership {
         self.phase.is_leaving()
             && self.journal.is_none()
             && self.metadata.is_idle()
-            && self.has_spread(u64::MAX)
+            && self.has_propagated(u64::MAX)
     }
 
-    fn tell_node(&mut self, told: Told) {
-        self.said.push_back(Said::News(told));
+    fn notify_broker(&mut self, event: MembershipEvent) {
+        self.outputs.push_back(MembershipOutput::Event(event));
     }
 
     const fn next_number(&mut self) -> u64 {

@@ -1,44 +1,44 @@
 //! Issues the bucket operations that are due and dispatches their results.
 
-use super::ahead::Reading;
-use super::purpose::{Errand, Purpose};
-use super::{Membership, NodeState, Phase, Said};
-use crate::cluster::chain::journal::Journal;
+use super::ahead::PrefetchStage;
+use super::purpose::{BucketOpKind, RetriedOpKind};
+use super::{BrokerView, Membership, MembershipOutput, MembershipPhase};
+use crate::cluster::chain::journal::BucketJournal;
 use crate::cluster::logs::takeover::Takeover;
-use crate::cluster::metadata::entry::Entry;
-use crate::cluster::{BucketOp, BucketOutcome, BucketResult, BucketTicket, Life, keys};
+use crate::cluster::metadata::entry::MetadataEntry;
+use crate::cluster::{BucketOp, BucketOutcome, BucketResult, BucketTicket, Incarnation, keys};
 use crate::file::FilePath;
 use crate::time::Timestamp;
 
 impl Membership {
-    pub(super) fn emit(&mut self, purpose: Purpose, op: BucketOp) {
+    pub(super) fn emit(&mut self, kind: BucketOpKind, op: BucketOp) {
         let ticket = BucketTicket(self.next_number());
-        self.purposes.insert(ticket, purpose);
-        self.said.push_back(Said::Op(ticket, op));
+        self.in_flight.insert(ticket, kind);
+        self.outputs.push_back(MembershipOutput::Op(ticket, op));
     }
 
-    fn beat_ms(&self) -> u64 {
+    fn heartbeat_ms(&self) -> u64 {
         (self.config.lease_ms / 3).max(1)
     }
 
     /// Starts all work that is due.
-    pub(super) fn go_on(&mut self, now: Timestamp, node: NodeState<'_>) {
-        if matches!(self.phase, Phase::Refused) {
+    pub(super) fn run_due_work(&mut self, now: Timestamp, node: BrokerView<'_>) {
+        if matches!(self.phase, MembershipPhase::BucketUnusable) {
             return;
         }
         self.advance(now);
         if self.journal.as_ref().is_some_and(|journal| journal.sealed_at().is_some())
             && !self.phase.is_leaving()
         {
-            self.fall();
+            self.end_incarnation();
         }
-        let is_trying = matches!(self.phase, Phase::Trying { .. });
-        if !is_trying && self.ahead.reading != Reading::Over {
-            self.read_ahead();
-        } else if !is_trying {
+        let is_probing = matches!(self.phase, MembershipPhase::Probing { .. });
+        if !is_probing && self.prefetch.stage != PrefetchStage::Done {
+            self.prefetch_metadata();
+        } else if !is_probing {
             let (writer, nonce) = (self.writer(), self.nonce());
-            if let Some(op) = self.metadata.op(now, self.state.next(), writer, || nonce) {
-                self.emit(Purpose::Metadata, op);
+            if let Some(op) = self.metadata.poll_op(now, self.state.next(), writer, || nonce) {
+                self.emit(BucketOpKind::Metadata, op);
             }
         }
         if let Some(journal) = &mut self.journal {
@@ -46,161 +46,186 @@ impl Membership {
         }
         self.write_journal(now);
         self.hand_over_due(now);
-        let due = self.watches.iter_mut().filter_map(|(life, watch)| Some((*life, watch.op(now)?)));
-        for (life, op) in due.collect::<alloc::vec::Vec<_>>() {
-            self.emit(Purpose::Watch(life), op);
+        let due = self
+            .detectors
+            .iter_mut()
+            .filter_map(|(incarnation, detector)| Some((*incarnation, detector.poll_op(now)?)));
+        for (incarnation, op) in due.collect::<alloc::vec::Vec<_>>() {
+            self.emit(BucketOpKind::FailureDetector(incarnation), op);
         }
-        self.take_over(now);
-        self.keep_up(now, node.open);
-        self.sweep(now);
-        while let Some((block, op)) = self.reads.op() {
-            self.errands.push(Errand::Read(block), op);
+        self.advance_takeovers(now);
+        self.maintain_logs(now, node.open);
+        self.collect_garbage(now);
+        while let Some((block, op)) = self.reads.poll_op() {
+            self.retries.push(RetriedOpKind::Read(block), op);
         }
-        while let Some((ticket, read)) = self.reads.take() {
-            self.said.push_back(Said::Read(ticket, read));
+        while let Some((ticket, read)) = self.reads.poll_completed() {
+            self.outputs.push_back(MembershipOutput::Read(ticket, read));
         }
-        while let Some((number, op)) = self.errands.op(now) {
-            self.emit(Purpose::Errand(number), op);
+        while let Some((number, op)) = self.retries.poll_op(now) {
+            self.emit(BucketOpKind::RetriedOpKind(number), op);
         }
-        self.greet(now, node.is_importing);
+        self.process_pings(now, node.is_loading_logs);
     }
 
     /// Starts a ranged read if `path` refers to an object. Returns `false` if it is a file in the
     /// data directory.
-    pub(crate) fn reads(&mut self, ticket: u64, path: &FilePath, part: (u64, u32)) -> bool {
+    pub(crate) fn try_read_object(
+        &mut self,
+        ticket: u64,
+        path: &FilePath,
+        part: (u64, u32),
+    ) -> bool {
         let Some(object) = keys::object(path) else { return false };
         let (position, length) = part;
         self.reads.begin(ticket, object, position..position + u64::from(length));
         true
     }
 
-    pub(super) fn writer(&self) -> Life {
-        self.journal.as_ref().map(Journal::life).unwrap_or_default()
+    pub(super) fn writer(&self) -> Incarnation {
+        self.journal.as_ref().map(BucketJournal::incarnation).unwrap_or_default()
     }
 
     fn write_journal(&mut self, now: Timestamp) {
-        let beat_ms = self.beat_ms();
+        let heartbeat_ms = self.heartbeat_ms();
         loop {
             let ids = &mut self.ids;
             let Some(journal) = &mut self.journal else { return };
-            let Some((number, op)) = journal.op(now, beat_ms, || ids.next_id().0) else { return };
-            let life = journal.life();
-            self.emit(Purpose::Journal(life, number), op);
+            let Some((number, op)) = journal.poll_op(now, heartbeat_ms, || ids.next_id().0) else {
+                return;
+            };
+            let incarnation = journal.incarnation();
+            self.emit(BucketOpKind::Journal(incarnation, number), op);
         }
     }
 
     /// Returns the time at which work is next due, not counting results from the bucket.
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
         let of_phase = match &self.phase {
-            Phase::Refused => return None,
-            Phase::Trying { nonce: None, .. } => Some(self.again_at),
-            Phase::Leaving(Some(_)) => Some(self.again_at).filter(|at| *at < Timestamp(u64::MAX)),
-            Phase::Ending(_, watch) => watch.next_timeout(),
+            MembershipPhase::BucketUnusable => return None,
+            MembershipPhase::Probing { nonce: None, .. } => Some(self.retry_at),
+            MembershipPhase::Leaving(Some(_)) => {
+                Some(self.retry_at).filter(|at| *at < Timestamp(u64::MAX))
+            }
+            MembershipPhase::SealingPredecessor(_, detector) => detector.next_timeout(),
             _ => None,
         };
-        let is_trying = matches!(self.phase, Phase::Trying { .. });
-        let is_ahead = self.ahead.reading != Reading::Over;
-        let metadata = self.metadata.next_timeout().filter(|_| !is_trying && !is_ahead);
+        let is_probing = matches!(self.phase, MembershipPhase::Probing { .. });
+        let is_prefetching = self.prefetch.stage != PrefetchStage::Done;
+        let metadata = self.metadata.next_timeout().filter(|_| !is_probing && !is_prefetching);
         let journal =
-            self.journal.as_ref().and_then(|journal| journal.next_timeout(self.beat_ms()));
-        let watches = self.watches.values().filter_map(super::Watch::next_timeout);
+            self.journal.as_ref().and_then(|journal| journal.next_timeout(self.heartbeat_ms()));
+        let detectors = self.detectors.values().filter_map(super::FailureDetector::next_timeout);
         let others = [
             of_phase,
             metadata,
             journal,
             self.balance_at(),
-            self.greetings.next_timeout(),
+            self.reachability.next_timeout(),
             self.cut_off_at().filter(|at| *at > self.now.at),
-            self.journal.as_ref().filter(|_| !self.phase.is_leaving()).map(|_| self.upkeep.look_at),
+            self.journal
+                .as_ref()
+                .filter(|_| !self.phase.is_leaving())
+                .map(|_| self.checkpointer.check_at),
             self.takeovers.values().filter_map(Takeover::next_timeout).min(),
-            self.errands.next_timeout(),
+            self.retries.next_timeout(),
         ];
-        others.into_iter().flatten().chain(watches).min()
+        others.into_iter().flatten().chain(detectors).min()
     }
 
     /// Handles the result of a bucket operation.
-    pub(crate) fn bucket_answered(
+    pub(crate) fn on_bucket_result(
         &mut self,
         now: Timestamp,
         ticket: BucketTicket,
         result: BucketResult,
     ) {
-        let Some(purpose) = self.purposes.remove(&ticket) else { return };
-        let next = match purpose.clone() {
-            Purpose::Metadata => {
-                let (next, object) = self.metadata.answered(now, self.config.poll_ms, result);
+        let Some(kind) = self.in_flight.remove(&ticket) else { return };
+        let next = match kind.clone() {
+            BucketOpKind::Metadata => {
+                let (next, object) = self.metadata.on_result(now, self.config.poll_ms, result);
                 if let Some(object) = object {
-                    self.take_object(now, object);
+                    self.apply_metadata_object(now, object);
                 }
                 next
             }
-            Purpose::Journal(life, number) => {
-                let journal = self.journal.as_mut().filter(|journal| journal.life() == life);
+            BucketOpKind::Journal(incarnation, number) => {
+                let journal =
+                    self.journal.as_mut().filter(|journal| journal.incarnation() == incarnation);
                 let Some(journal) = journal else { return };
-                let (next, turns) = journal.answered(now, number, result);
+                let (next, turns) = journal.on_result(now, number, result);
                 self.confirmed(turns);
                 next
             }
-            purpose => return self.ended(now, purpose, result),
+            kind => return self.dispatch_result(now, kind, result),
         };
         if let Some(op) = next {
-            self.emit(purpose, op);
+            self.emit(kind, op);
         }
     }
 
     /// Handles the result of an operation that needs no immediate follow-up operation.
-    fn ended(&mut self, now: Timestamp, purpose: Purpose, result: BucketResult) {
+    fn dispatch_result(&mut self, now: Timestamp, kind: BucketOpKind, result: BucketResult) {
         let own = self.writer();
-        match purpose {
-            Purpose::Probe => self.probed(now, &result),
-            Purpose::Seal => self.sealed(now, result),
-            Purpose::Predecessor => {
+        match kind {
+            BucketOpKind::Probe => self.on_probe_result(now, &result),
+            BucketOpKind::Seal => self.on_own_seal_result(now, result),
+            BucketOpKind::Predecessor => {
                 let nonce = self.nonce();
-                let Phase::Ending(_, watch) = &mut self.phase else { return };
-                if let Some(end) = watch.answered(now, (own, nonce), result) {
-                    self.predecessor_ended(end);
+                let MembershipPhase::SealingPredecessor(_, detector) = &mut self.phase else {
+                    return;
+                };
+                if let Some(end) = detector.on_result(now, (own, nonce), result) {
+                    self.on_predecessor_sealed(end);
                 }
             }
-            Purpose::Watch(life) => {
+            BucketOpKind::FailureDetector(incarnation) => {
                 let nonce = self.nonce();
-                let Some(watch) = self.watches.get_mut(&life) else { return };
-                if let Some(end) = watch.answered(now, (own, nonce), result) {
+                let Some(detector) = self.detectors.get_mut(&incarnation) else { return };
+                if let Some(end) = detector.on_result(now, (own, nonce), result) {
                     tracing::warn!(
-                        node_id = self.state.node_of(life),
+                        node_id = self.state.node_of(incarnation),
                         "sealed a broker whose lease expired"
                     );
-                    self.metadata.wish(Entry::End { life, end });
+                    self.metadata.submit(MetadataEntry::End { incarnation, end });
                 }
             }
-            Purpose::Errand(number) => {
-                if let Some((errand, outcome)) = self.errands.answered(now, number, result) {
-                    self.errand_ended(now, errand, outcome);
+            BucketOpKind::RetriedOpKind(number) => {
+                if let Some((retried, outcome)) = self.retries.on_result(now, number, result) {
+                    self.on_retried_op_done(now, retried, outcome);
                 }
             }
-            Purpose::Nothing | Purpose::Metadata | Purpose::Journal(..) => {}
+            BucketOpKind::IgnoreResult | BucketOpKind::Metadata | BucketOpKind::Journal(..) => {}
         }
     }
 
-    fn errand_ended(&mut self, now: Timestamp, errand: Errand, outcome: BucketOutcome) {
-        match errand {
-            Errand::Ahead(number) => self.was_read(now, number, outcome),
-            Errand::Volume => {}
-            Errand::Read(block) => self.reads.answered(&block, outcome),
-            Errand::Sweep(key) => self.swept(key, outcome),
-            Errand::Takeover(number, part) => {
+    fn on_retried_op_done(
+        &mut self,
+        now: Timestamp,
+        retried: RetriedOpKind,
+        outcome: BucketOutcome,
+    ) {
+        match retried {
+            RetriedOpKind::Prefetch(number) => self.on_prefetched(now, number, outcome),
+            RetriedOpKind::Bundle => {}
+            RetriedOpKind::Read(block) => self.reads.on_result(&block, outcome),
+            RetriedOpKind::Gc(key) => self.on_gc_result(key, outcome),
+            RetriedOpKind::Takeover(number, part) => {
                 let Some(takeover) = self.takeovers.get_mut(&number) else { return };
-                if let Err(fault) = takeover.answered(now, part, outcome) {
+                if let Err(fault) = takeover.on_result(now, part, outcome) {
                     let reason = alloc::format!(
                         "failed to decode an object of a previous leader during takeover: \
                              {fault} ({part:?})"
                     );
-                    self.said.push_back(Said::Fault(reason));
+                    self.outputs.push_back(MembershipOutput::Error(reason));
                 }
             }
-            Errand::Checkpoint => self.checkpoint_grew(now),
-            Errand::Rewrite(part) => self.rewrite_answered(part, outcome),
-            Errand::Garbage => self.garbage_deleted(),
-            Errand::Strays(of) => self.strays_listed(of, outcome),
+            RetriedOpKind::Checkpoint => self.on_checkpoint_put_done(now),
+            RetriedOpKind::Rewrite(part) => self.on_rewrite_result(part, outcome),
+            RetriedOpKind::DeleteGarbage => self.garbage_deleted(),
+            RetriedOpKind::ListOrphans(leadership) => {
+                self.on_log_prefix_listed(leadership, outcome)
+            }
         }
     }
 }

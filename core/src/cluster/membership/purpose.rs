@@ -2,43 +2,43 @@
 
 use alloc::string::String;
 
-use crate::cluster::Life;
-use crate::cluster::logs::image::Led;
+use crate::cluster::Incarnation;
+use crate::cluster::logs::image::Leadership;
 use crate::cluster::logs::reads::BlockId;
 use crate::cluster::logs::{rewrite, takeover};
 
 /// The purpose of a bucket operation.
 #[derive(Clone, Debug)]
-pub(super) enum Purpose {
-    Nothing,
+pub(super) enum BucketOpKind {
+    IgnoreResult,
     Probe,
     Predecessor,
     Seal,
     Metadata,
-    Journal(Life, u64),
-    Watch(Life),
+    Journal(Incarnation, u64),
+    FailureDetector(Incarnation),
     /// One attempt of the retried operation with this id.
-    Errand(u64),
+    RetriedOpKind(u64),
 }
 
 /// The purpose of an operation that is retried until its outcome is known.
 #[derive(Clone, Debug)]
-pub(super) enum Errand {
+pub(super) enum RetriedOpKind {
     /// A read of a metadata object or bundle at startup.
-    Ahead(u64),
-    Volume,
+    Prefetch(u64),
+    Bundle,
     Read(BlockId),
-    Sweep(String),
-    Takeover(u64, takeover::Part),
+    Gc(String),
+    Takeover(u64, takeover::TakeoverOpKind),
     Checkpoint,
-    Rewrite(rewrite::Part),
-    Garbage,
-    Strays(Led),
+    Rewrite(rewrite::RewriteOpKind),
+    DeleteGarbage,
+    ListOrphans(Leadership),
 }
 
-impl Errand {
+impl RetriedOpKind {
     /// Returns whether the operation is cancelled when the incarnation that started it ends.
-    pub(super) const fn is_of_a_life(&self) -> bool {
-        !matches!(self, Self::Ahead(_) | Self::Volume | Self::Read(_) | Self::Sweep(_))
+    pub(super) const fn ends_with_incarnation(&self) -> bool {
+        !matches!(self, Self::Prefetch(_) | Self::Bundle | Self::Read(_) | Self::Gc(_))
     }
 }

@@ -9,94 +9,93 @@ use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{Errand, Membership};
+use super::{Membership, RetriedOpKind};
 use crate::cluster::chain::journal::UNCOMMITTED_MAX;
 use crate::cluster::chain::object::is_seal;
-use crate::cluster::metadata::entry::Entry;
+use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::{BucketOp, BucketOutcome, keys};
 use crate::time::Timestamp;
 
 /// The maximum number of operations in flight.
-const FLYING_MAX: usize = 8;
+const IN_FLIGHT_MAX: usize = 8;
 
 /// A key prefix whose objects are being deleted.
 #[derive(Clone, Debug)]
-struct Folder {
+struct GcPrefix {
     /// The metadata entry that records the completed deletion.
-    entry: Entry,
+    entry: MetadataEntry,
     /// Keys that may hold a seal, and so must be read before they are deleted.
-    doubtful: BTreeSet<String>,
+    possible_seals: BTreeSet<String>,
     ops: Vec<BucketOp>,
 }
 
 /// The garbage collection state of a broker.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Sweep {
+pub(super) struct GarbageCollector {
     /// The prefixes that were unneeded at the previous check, one lease ago. By now their writers
     /// have seen the metadata change.
-    seen: Vec<Folder>,
-    look_at: Timestamp,
-    due: Vec<Folder>,
-    flying: usize,
+    marked: Vec<GcPrefix>,
+    check_at: Timestamp,
+    due: Vec<GcPrefix>,
+    in_flight: usize,
     /// The entries for the prefixes deleted in this round. They are submitted to the metadata
     /// together.
-    done: Vec<Entry>,
+    done: Vec<MetadataEntry>,
 }
 
 impl Membership {
     /// Advances the current garbage collection round, or starts one.
-    pub(super) fn sweep(&mut self, now: Timestamp) {
+    pub(super) fn collect_garbage(&mut self, now: Timestamp) {
         let is_first = self.state.members().keys().next() == Some(&self.config.member.id);
-        if is_first
-            && self.journal.is_some()
-            && self.sweep.due.is_empty()
-            && self.sweep.look_at <= now
-        {
-            self.sweep.look_at = now.after_ms(self.config.lease_ms);
-            if self.sweep.seen.is_empty() {
-                self.sweep.seen = self.unneeded_folders();
+        if is_first && self.journal.is_some() && self.gc.due.is_empty() && self.gc.check_at <= now {
+            self.gc.check_at = now.after_ms(self.config.lease_ms);
+            if self.gc.marked.is_empty() {
+                self.gc.marked = self.unneeded_prefixes();
             } else {
-                self.sweep.due = core::mem::take(&mut self.sweep.seen);
+                self.gc.due = core::mem::take(&mut self.gc.marked);
             }
         }
-        let sweep = &mut self.sweep;
-        if let Some(folder) = sweep.due.pop_if(|folder| folder.ops.is_empty() && sweep.flying == 0)
-        {
-            sweep.done.push(folder.entry);
-            if sweep.due.is_empty() {
-                sweep.done.drain(..).for_each(|entry| self.metadata.wish(entry));
-                sweep.look_at = now.after_ms(self.config.lease_ms);
+        let gc = &mut self.gc;
+        if let Some(prefix) = gc.due.pop_if(|prefix| prefix.ops.is_empty() && gc.in_flight == 0) {
+            gc.done.push(prefix.entry);
+            if gc.due.is_empty() {
+                gc.done.drain(..).for_each(|entry| self.metadata.submit(entry));
+                gc.check_at = now.after_ms(self.config.lease_ms);
             }
         }
-        while sweep.flying < FLYING_MAX
-            && let Some(op) = sweep.due.last_mut().and_then(|folder| folder.ops.pop())
+        while gc.in_flight < IN_FLIGHT_MAX
+            && let Some(op) = gc.due.last_mut().and_then(|prefix| prefix.ops.pop())
         {
-            sweep.flying += 1;
-            self.errands.push(Errand::Sweep(op.key().into()), op);
+            gc.in_flight += 1;
+            self.retries.push(RetriedOpKind::Gc(op.key().into()), op);
         }
     }
 
-    fn unneeded_folders(&self) -> Vec<Folder> {
-        let list = |folder| alloc::vec![BucketOp::List { folder }];
-        let lives = self.state.unneeded().into_iter().map(|(life, end)| {
+    fn unneeded_prefixes(&self) -> Vec<GcPrefix> {
+        let list = |prefix| alloc::vec![BucketOp::List { folder: prefix }];
+        let incarnations = self.state.unneeded().into_iter().map(|(incarnation, end)| {
             let numbers = end.saturating_sub(UNCOMMITTED_MAX as u64)..=end;
-            let doubtful = numbers.map(|number| keys::journal(life, number)).collect();
-            Folder { entry: Entry::Swept { life }, doubtful, ops: list(keys::life(life)) }
+            let possible_seals = numbers.map(|number| keys::journal(incarnation, number)).collect();
+            GcPrefix {
+                entry: MetadataEntry::IncarnationCollected { incarnation },
+                possible_seals,
+                ops: list(keys::incarnation(incarnation)),
+            }
         });
-        let topics = self.state.removed().iter().map(|&id| Folder {
-            entry: Entry::TopicSwept { id },
-            doubtful: BTreeSet::new(),
+        let topics = self.state.removed().iter().map(|&id| GcPrefix {
+            entry: MetadataEntry::TopicCollected { id },
+            possible_seals: BTreeSet::new(),
             ops: list(keys::topic(id)),
         });
-        lives.chain(topics).collect()
+        incarnations.chain(topics).collect()
     }
 
-    pub(super) fn swept(&mut self, key: String, outcome: BucketOutcome) {
-        self.sweep.flying -= 1;
-        let Some(Folder { doubtful, ops, .. }) = self.sweep.due.last_mut() else { return };
+    pub(super) fn on_gc_result(&mut self, key: String, outcome: BucketOutcome) {
+        self.gc.in_flight -= 1;
+        let Some(GcPrefix { possible_seals, ops, .. }) = self.gc.due.last_mut() else { return };
         match outcome {
             BucketOutcome::Keys(keys) => ops.extend(keys.into_iter().map(|key| {
-                if doubtful.contains(&key) {
+                if possible_seals.contains(&key) {
                     BucketOp::Get { key }
                 } else {
                     BucketOp::Delete { key }

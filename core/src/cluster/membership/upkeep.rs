@@ -12,30 +12,30 @@
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
 
-use super::{Errand, Membership};
-use crate::cluster::logs::checkpoint::Checkpoint;
-use crate::cluster::logs::image::Led;
-use crate::cluster::metadata::entry::Entry;
-use crate::cluster::{BucketOp, BucketOutcome, Told, keys};
+use super::{Membership, RetriedOpKind};
+use crate::cluster::logs::checkpoint::BucketCheckpoint;
+use crate::cluster::logs::image::Leadership;
+use crate::cluster::metadata::entry::MetadataEntry;
+use crate::cluster::{BucketOp, BucketOutcome, MembershipEvent, keys};
 use crate::mark;
 use crate::partition::Partition;
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
 /// The number of journal objects after which a checkpoint is written, apart from those in flight.
-const NUMBERS_MAX: u64 = 256;
+const JOURNAL_OBJECTS_MAX: u64 = 256;
 /// The maximum number of DELETEs in flight.
 const DELETING_MAX: usize = 8;
 
 /// The broker's open partitions, which carry their topic configuration.
-pub(super) type Open = BTreeMap<PartitionId, Partition>;
+pub(super) type OpenPartitionMap = BTreeMap<PartitionId, Partition>;
 
 /// An object that is scheduled for deletion.
 #[derive(Clone, Debug)]
-struct Garbage {
+struct PendingDelete {
     key: String,
     /// The journal object that must be committed first.
-    proof: u64,
+    after_commit: u64,
     /// The earliest time of deletion. The delay lets failure detectors and takeovers in progress
     /// finish without restarting.
     at: Timestamp,
@@ -43,14 +43,14 @@ struct Garbage {
 
 /// The checkpoint and deletion state of an incarnation.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Upkeep {
+pub(super) struct BucketCheckpointer {
     /// The growth of the journal since the last checkpoint began, in bytes.
     pub(super) grown_bytes: u64,
     /// Whether a log that this incarnation leads still depends on another incarnation's journal.
-    pub(super) is_rootless: bool,
+    pub(super) needs_other_journals: bool,
     /// Logs that were taken over and may have orphaned objects, each with the time at which to list
     /// its prefix.
-    pub(super) unlisted: VecDeque<(Timestamp, Led)>,
+    pub(super) orphan_scans: VecDeque<(Timestamp, Leadership)>,
     is_listing: bool,
     /// Whether deletion or compaction is waiting for a checkpoint.
     is_awaited: bool,
@@ -58,127 +58,152 @@ pub(super) struct Upkeep {
     newest: Option<u64>,
     /// The checkpoint in progress. If the metadata object number is set, the checkpoint covers
     /// every partition assigned to this incarnation below that number.
-    pub(super) checkpoint: Option<(Checkpoint, Option<u64>)>,
-    garbage: VecDeque<Garbage>,
+    pub(super) checkpoint: Option<(BucketCheckpoint, Option<u64>)>,
+    garbage: VecDeque<PendingDelete>,
     deleting: usize,
     /// The time of the next check of all logs.
-    pub(super) look_at: Timestamp,
+    pub(super) check_at: Timestamp,
 }
 
 impl Membership {
     /// Starts the checkpoints, rewrites and deletions that are due.
-    pub(super) fn keep_up(&mut self, now: Timestamp, open: &Open) {
+    pub(super) fn maintain_logs(&mut self, now: Timestamp, open: &OpenPartitionMap) {
         let Some(journal) = self.journal.as_ref().filter(|_| !self.phase.is_leaving()) else {
             return;
         };
         let committed = journal.committed();
-        if self.upkeep.look_at <= now {
-            self.upkeep.look_at = now.after_ms(self.config.upkeep_ms);
-            self.look_at_logs(open);
+        if self.checkpointer.check_at <= now {
+            self.checkpointer.check_at = now.after_ms(self.config.log_check_interval_ms);
+            self.check_logs(open);
         }
-        self.rewrite(open);
+        self.advance_rewrite(open);
         self.begin_checkpoint(open);
-        let upkeep = &mut self.upkeep;
-        while let Some(op) = upkeep.checkpoint.as_mut().and_then(|(it, _)| it.op(committed)) {
-            self.errands.push(Errand::Checkpoint, op);
-        }
-        while upkeep.deleting < DELETING_MAX
-            && let Some(Garbage { key, .. }) =
-                upkeep.garbage.pop_front_if(|it| it.proof < committed && it.at <= now)
+        let checkpointer = &mut self.checkpointer;
+        while let Some(op) =
+            checkpointer.checkpoint.as_mut().and_then(|(it, _)| it.poll_op(committed))
         {
-            upkeep.deleting += 1;
-            self.errands.push(Errand::Garbage, BucketOp::Delete { key });
+            self.retries.push(RetriedOpKind::Checkpoint, op);
         }
-        if !upkeep.is_listing
-            && let Some((_, of)) = upkeep.unlisted.pop_front_if(|(at, _)| *at <= now)
+        while checkpointer.deleting < DELETING_MAX
+            && let Some(PendingDelete { key, .. }) =
+                checkpointer.garbage.pop_front_if(|it| it.after_commit < committed && it.at <= now)
         {
-            upkeep.is_listing = true;
-            self.errands.push(Errand::Strays(of), BucketOp::List { folder: keys::log(of.0) });
+            checkpointer.deleting += 1;
+            self.retries.push(RetriedOpKind::DeleteGarbage, BucketOp::Delete { key });
+        }
+        if !checkpointer.is_listing
+            && let Some((_, leadership)) =
+                checkpointer.orphan_scans.pop_front_if(|(at, _)| *at <= now)
+        {
+            checkpointer.is_listing = true;
+            self.retries.push(
+                RetriedOpKind::ListOrphans(leadership),
+                BucketOp::List { folder: keys::log(leadership.0) },
+            );
         }
     }
 
-    fn led(&self) -> BTreeSet<Led> {
-        self.logs.keys().copied().filter(|of| self.leads(*of)).collect()
+    fn led(&self) -> BTreeSet<Leadership> {
+        self.logs.keys().copied().filter(|leadership| self.leads(*leadership)).collect()
     }
 
-    fn look_at_logs(&mut self, open: &Open) {
-        self.rewriting.candidates = self.led();
-        let life = self.writer();
-        for (of, image) in &mut self.logs {
-            self.upkeep.is_awaited |= if self.rewriting.candidates.contains(of) {
-                image.drop_dead_pieces(of.0);
-                !image.unneeded.is_empty() || self.config.rules.is_tail_due(image, open.get(&of.0))
+    fn check_logs(&mut self, open: &OpenPartitionMap) {
+        self.rewriter.candidates = self.led();
+        let incarnation = self.writer();
+        for (leadership, image) in &mut self.logs {
+            self.checkpointer.is_awaited |= if self.rewriter.candidates.contains(leadership) {
+                image.drop_deleted_segments(leadership.0);
+                !image.unneeded.is_empty()
+                    || self.config.policy.is_tail_due(image, open.get(&leadership.0))
             } else {
-                !self.state.needs(life, *of)
+                !self.state.needs(incarnation, *leadership)
             };
         }
     }
 
-    fn begin_checkpoint(&mut self, open: &Open) {
-        let (Some(journal), upkeep) = (&self.journal, &self.upkeep) else { return };
-        let (life, covers) = (journal.life(), journal.end());
-        let roots = upkeep.is_rootless && self.takeovers.is_empty();
-        let is_wanted = roots
-            || upkeep.is_awaited
-            || covers - upkeep.newest.unwrap_or(0) > NUMBERS_MAX
-            || upkeep.grown_bytes > self.config.rules.checkpoint_bytes;
+    fn begin_checkpoint(&mut self, open: &OpenPartitionMap) {
+        let (Some(journal), checkpointer) = (&self.journal, &self.checkpointer) else { return };
+        let (incarnation, covers) = (journal.incarnation(), journal.end());
+        let releases_other_journals =
+            checkpointer.needs_other_journals && self.takeovers.is_empty();
+        let is_wanted = releases_other_journals
+            || checkpointer.is_awaited
+            || covers - checkpointer.newest.unwrap_or(0) > JOURNAL_OBJECTS_MAX
+            || checkpointer.grown_bytes > self.config.policy.checkpoint_bytes;
         // Each checkpoint needs a distinct key, so it must cover more than the previous one.
-        let is_free = upkeep.checkpoint.is_none() && upkeep.newest < Some(covers);
-        if !(is_wanted && is_free && journal.is_cut()) {
+        let is_free = checkpointer.checkpoint.is_none() && checkpointer.newest < Some(covers);
+        if !(is_wanted && is_free && journal.has_no_open_turns()) {
             return;
         }
-        let (led, upkeep) = (self.led(), &mut self.upkeep);
-        for (of, image) in self.logs.extract_if(.., |of, _| !self.state.needs(life, *of)) {
-            if !self.state.partitions().contains_key(&of.0) {
+        let (led, checkpointer) = (self.led(), &mut self.checkpointer);
+        for (leadership, image) in
+            self.logs.extract_if(.., |leadership, _| !self.state.needs(incarnation, *leadership))
+        {
+            if !self.state.partitions().contains_key(&leadership.0) {
                 // Some objects may have been written after their topic's prefix was garbage
                 // collected.
-                let names = image.names(of.0).chain(image.unneeded.iter().cloned());
-                upkeep.garbage.extend(names.map(|key| Garbage { key, proof: 0, at: Timestamp(0) }));
+                let names = image.object_keys(leadership.0).chain(image.unneeded.iter().cloned());
+                checkpointer.garbage.extend(names.map(|key| PendingDelete {
+                    key,
+                    after_commit: 0,
+                    at: Timestamp(0),
+                }));
             }
         }
-        let rules = &self.config.rules;
-        let checkpoint = Checkpoint::begin((life, covers), &mut self.logs, &led, open, rules);
-        upkeep.checkpoint = Some((checkpoint, roots.then(|| self.state.next())));
-        upkeep.is_rootless &= !roots;
-        (upkeep.grown_bytes, upkeep.is_awaited) = (0, false);
+        let policy = &self.config.policy;
+        let checkpoint =
+            BucketCheckpoint::begin((incarnation, covers), &mut self.logs, &led, open, policy);
+        checkpointer.checkpoint =
+            Some((checkpoint, releases_other_journals.then(|| self.state.next())));
+        checkpointer.needs_other_journals &= !releases_other_journals;
+        (checkpointer.grown_bytes, checkpointer.is_awaited) = (0, false);
     }
 
     /// Handles a completed PUT of the checkpoint in progress.
-    pub(super) fn checkpoint_grew(&mut self, now: Timestamp) {
-        let written = self.upkeep.checkpoint.take_if(|(checkpoint, _)| checkpoint.created());
+    pub(super) fn on_checkpoint_put_done(&mut self, now: Timestamp) {
+        let written =
+            self.checkpointer.checkpoint.take_if(|(checkpoint, _)| checkpoint.on_put_done());
         let (Some((checkpoint, through)), Some(journal)) = (written, &self.journal) else { return };
-        let (life, proof, covers) = (journal.life(), journal.end(), checkpoint.covers);
-        let (stored, mut unneeded) = checkpoint.finish(&mut self.logs);
-        unneeded.retain(|(of, _)| self.leads(*of));
-        let before = self.upkeep.newest.replace(covers);
-        let gone = unneeded
+        let (incarnation, after_commit, covers) =
+            (journal.incarnation(), journal.end(), checkpoint.covers);
+        let (uploaded, mut unneeded) = checkpoint.finish(&mut self.logs);
+        unneeded.retain(|(leadership, _)| self.leads(*leadership));
+        let before = self.checkpointer.newest.replace(covers);
+        let obsolete = unneeded
             .into_iter()
             .map(|(_, key)| key)
-            .chain(before.map(|number| keys::checkpoint(life, number)))
-            .chain((before.unwrap_or(0)..covers).map(|number| keys::journal(life, number)));
+            .chain(before.map(|number| keys::checkpoint(incarnation, number)))
+            .chain((before.unwrap_or(0)..covers).map(|number| keys::journal(incarnation, number)));
         let at = now.after_ms(self.config.lease_ms / 2);
-        self.upkeep.garbage.extend(gone.map(|key| Garbage { key, proof, at }));
-        self.rewriting.candidates.extend(stored.iter().map(|stored| stored.of));
-        self.tell_node(Told::Stored(stored));
+        self.checkpointer.garbage.extend(obsolete.map(|key| PendingDelete {
+            key,
+            after_commit,
+            at,
+        }));
+        self.rewriter.candidates.extend(uploaded.iter().map(|uploaded| uploaded.leadership));
+        self.notify_broker(MembershipEvent::SegmentsUploaded(uploaded));
         if let Some(through) = through {
-            self.metadata.wish_as(life, Entry::Rooted { through });
+            self.metadata.submit_as(incarnation, MetadataEntry::Checkpointed { through });
         }
     }
 
     pub(super) const fn garbage_deleted(&mut self) {
-        self.upkeep.deleting -= 1;
+        self.checkpointer.deleting -= 1;
     }
 
     /// Handles the LIST of a log's prefix. An object of an earlier leader that this leader does not
     /// reference is an orphan, and is scheduled for deletion.
-    pub(super) fn strays_listed(&mut self, of: Led, outcome: BucketOutcome) {
-        self.upkeep.is_listing = false;
-        let (Some(image), BucketOutcome::Keys(found)) = (self.logs.get_mut(&of), outcome) else {
+    pub(super) fn on_log_prefix_listed(&mut self, leadership: Leadership, outcome: BucketOutcome) {
+        self.checkpointer.is_listing = false;
+        let (Some(image), BucketOutcome::Keys(found)) = (self.logs.get_mut(&leadership), outcome)
+        else {
             return;
         };
-        let named: BTreeSet<String> = image.names(of.0).collect();
+        let referenced: BTreeSet<String> = image.object_keys(leadership.0).collect();
         for key in found {
-            if keys::epoch_of(&key).is_some_and(|epoch| epoch < of.1) && !named.contains(&key) {
+            if keys::epoch_of(&key).is_some_and(|epoch| epoch < leadership.1)
+                && !referenced.contains(&key)
+            {
                 mark!(BucketStrayFound);
                 image.unneeded.push(key);
             }

@@ -12,49 +12,53 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-use super::state::{Joined, State};
+use super::state::{ClusterMetadata, LiveBroker};
 use crate::cluster::NodeId;
 use crate::mark;
 use crate::types::PartitionId;
 
 /// A difference of at most the value divided by this is tolerated, because every move delays
 /// clients.
-const TOLERATED_PART: u64 = 4;
+const TOLERANCE_DIVISOR: u64 = 4;
 /// The additional tolerated difference in partition count between two brokers.
 const TOLERATED_PARTITIONS: u64 = 4;
-/// A partition is idle if its load is at most [`Weights::load_min`] divided by this value.
-const IDLE_PART: u64 = 1_024;
+/// A partition is idle if its load is at most [`PartitionLoads::load_min`] divided by this value.
+const IDLE_DIVISOR: u64 = 1_024;
 
 /// The load measurements that are local to a broker, in bytes per second.
 #[derive(Clone, Debug)]
-pub(crate) struct Weights {
+pub(crate) struct PartitionLoads {
     /// The load of each partition that the broker has led long enough to measure.
     pub(crate) rates: BTreeMap<PartitionId, u64>,
     /// The total cluster load below which load is considered negligible.
     pub(crate) load_min: u64,
 }
 
-type Moves = Vec<(PartitionId, NodeId)>;
+type PartitionMoves = Vec<(PartitionId, NodeId)>;
 
 /// Returns the difference between a broker's measured load and its load in the metadata, if it is
 /// significant.
-pub(crate) fn load_to_tell(state: &State, own: NodeId, weights: &Weights) -> Option<i64> {
-    let (told, load) = (state.members().get(&own)?.load, weights.rates.values().sum::<u64>());
-    let matters = told.abs_diff(load) > told.max(weights.load_min) / TOLERATED_PART;
-    (matters && state.members().len() > 1).then(|| load.cast_signed() - told.cast_signed())
+pub(crate) fn load_change_to_report(
+    state: &ClusterMetadata,
+    own: NodeId,
+    loads: &PartitionLoads,
+) -> Option<i64> {
+    let (reported, load) = (state.members().get(&own)?.load, loads.rates.values().sum::<u64>());
+    let matters = reported.abs_diff(load) > reported.max(loads.load_min) / TOLERANCE_DIVISOR;
+    (matters && state.members().len() > 1).then(|| load.cast_signed() - reported.cast_signed())
 }
 
 /// Returns the change in each broker's load that `moves` cause.
-pub(crate) fn shifted(
-    state: &State,
+pub(crate) fn load_changes(
+    state: &ClusterMetadata,
     own: NodeId,
-    weights: &Weights,
-    moves: &Moves,
+    loads: &PartitionLoads,
+    moves: &PartitionMoves,
 ) -> BTreeMap<NodeId, i64> {
     let mut changes = BTreeMap::new();
-    if has_load(state, weights) {
+    if has_load(state, loads) {
         for (id, to) in moves {
-            let rate = weights.rates.get(id).map_or(0, |rate| rate.cast_signed());
+            let rate = loads.rates.get(id).map_or(0, |rate| rate.cast_signed());
             *changes.entry(own).or_default() -= rate;
             *changes.entry(*to).or_default() += rate;
         }
@@ -62,38 +66,49 @@ pub(crate) fn shifted(
     changes
 }
 
-fn has_load(state: &State, weights: &Weights) -> bool {
-    state.members().values().map(|joined| joined.load).sum::<u64>() >= weights.load_min
+fn has_load(state: &ClusterMetadata, loads: &PartitionLoads) -> bool {
+    state.members().values().map(|broker| broker.load).sum::<u64>() >= loads.load_min
 }
 
 /// Returns the partitions that a broker should hand over, with their new leaders. With `is_exact`,
 /// no surplus in partition count is tolerated.
-pub(crate) fn moves(state: &State, own: NodeId, weights: &Weights, is_exact: bool) -> Moves {
+pub(crate) fn moves(
+    state: &ClusterMetadata,
+    own: NodeId,
+    loads: &PartitionLoads,
+    is_exact: bool,
+) -> PartitionMoves {
     let (mut moves, mut free) = (Vec::new(), Vec::new());
-    for (id, placed) in state.partitions().iter().filter(|(_, it)| it.leader == Some(own)) {
-        match state.home(placed) {
-            Some(home) => moves.extend((home != own).then_some((*id, home))),
+    for (id, placement) in state.partitions().iter().filter(|(_, it)| it.leader == Some(own)) {
+        match state.preferred_leader(placement) {
+            Some(preferred) => moves.extend((preferred != own).then_some((*id, preferred))),
             None => free.push(*id),
         }
     }
-    if !state.takes_partitions(own) {
-        let takers = state.members().keys().copied().filter(|node| state.takes_partitions(*node));
-        moves.extend(free.drain(..).zip(takers.cycle()));
+    if !state.can_lead(own) {
+        let recipients = state.members().keys().copied().filter(|node| state.can_lead(*node));
+        moves.extend(free.drain(..).zip(recipients.cycle()));
     }
-    if moves.is_empty() && has_load(state, weights) {
-        let weighed = free.iter().filter_map(|id| Some((*weights.rates.get(id)?, *id)));
+    if moves.is_empty() && has_load(state, loads) {
+        let weighed = free.iter().filter_map(|id| Some((*loads.rates.get(id)?, *id)));
         let (busy, idle): (Vec<_>, Vec<_>) =
-            weighed.partition(|(rate, _)| *rate > weights.load_min / IDLE_PART);
+            weighed.partition(|(rate, _)| *rate > loads.load_min / IDLE_DIVISOR);
         moves = by_load(state, own, busy);
         free = idle.into_iter().map(|(_, id)| id).collect();
     }
     if moves.is_empty() { by_count(state, own, &free, is_exact) } else { moves }
 }
 
-fn by_load(state: &State, own: NodeId, mut busy: Vec<(u64, PartitionId)>) -> Moves {
+fn by_load(
+    state: &ClusterMetadata,
+    own: NodeId,
+    mut busy: Vec<(u64, PartitionId)>,
+) -> PartitionMoves {
     busy.sort_unstable_by_key(|one| Reverse(*one));
     let mut moves = Vec::new();
-    for (to, mut left) in gifts(state, own, |joined| joined.load, |load| load / TOLERATED_PART) {
+    for (to, mut left) in
+        transfers(state, own, |broker| broker.load, |load| load / TOLERANCE_DIVISOR)
+    {
         busy.retain(|(rate, id)| {
             // Moving a partition that is somewhat too large still reduces the imbalance.
             let goes = *rate <= left + left / 2;
@@ -108,45 +123,50 @@ fn by_load(state: &State, own: NodeId, mut busy: Vec<(u64, PartitionId)>) -> Mov
     moves
 }
 
-fn by_count(state: &State, own: NodeId, free: &[PartitionId], is_exact: bool) -> Moves {
+fn by_count(
+    state: &ClusterMetadata,
+    own: NodeId,
+    free: &[PartitionId],
+    is_exact: bool,
+) -> PartitionMoves {
     let tolerated =
-        |leads| if is_exact { 0 } else { leads / TOLERATED_PART + TOLERATED_PARTITIONS };
-    let gifts = gifts(state, own, |joined| joined.leads, tolerated);
+        |leads| if is_exact { 0 } else { leads / TOLERANCE_DIVISOR + TOLERATED_PARTITIONS };
+    let gifts = transfers(state, own, |broker| broker.leader_count, tolerated);
     // Interleave the recipients, so that each gets a share of every topic.
     let in_turn = |(to, count): (NodeId, u64)| (0..count).map(move |at| ((at << 32) / count, to));
-    let mut takers: Vec<_> = gifts.into_iter().flat_map(in_turn).collect();
-    takers.sort_unstable();
-    takers.truncate(free.len());
-    let chosen = (1..=takers.len()).map(|at| free[at * free.len() / takers.len() - 1]);
-    chosen.zip(takers.iter().map(|(_, to)| *to)).collect()
+    let mut recipients: Vec<_> = gifts.into_iter().flat_map(in_turn).collect();
+    recipients.sort_unstable();
+    recipients.truncate(free.len());
+    let chosen = (1..=recipients.len()).map(|at| free[at * free.len() / recipients.len() - 1]);
+    chosen.zip(recipients.iter().map(|(_, to)| *to)).collect()
 }
 
 /// Returns the amount that `own` should transfer to each other broker so that all amounts differ by
 /// at most one.
-fn gifts(
-    state: &State,
+fn transfers(
+    state: &ClusterMetadata,
     own: NodeId,
-    amount: impl Fn(&Joined) -> u64,
+    amount: impl Fn(&LiveBroker) -> u64,
     tolerated: impl Fn(u64) -> u64,
 ) -> Vec<(NodeId, u64)> {
-    let members = state.members().iter().filter(|(_, joined)| !joined.is_aside);
+    let members = state.members().iter().filter(|(_, broker)| !broker.is_isolated);
     let mut all: Vec<(u64, NodeId)> = members.map(|(node, it)| (amount(it), *node)).collect();
     all.sort_unstable_by_key(|(has, node)| (Reverse(*has), *node));
     let (total, count) = (all.iter().map(|(has, _)| has).sum::<u64>(), all.len() as u64);
     // The brokers with the largest amounts keep the remainder.
     let share = |rank: u64| total / count + u64::from(rank < total % count);
     let lacks = |(rank, &(has, node))| (node, has, share(rank).saturating_sub(has));
-    let mut takers: Vec<(NodeId, u64, u64)> = (0..).zip(&all).map(lacks).collect();
-    let mut gifts = Vec::new();
+    let mut recipients: Vec<(NodeId, u64, u64)> = (0..).zip(&all).map(lacks).collect();
+    let mut transfers = Vec::new();
     for (rank, &(has, node)) in (0..).zip(&all) {
         let mut surplus = has.saturating_sub(share(rank));
-        for (to, of_taker, lack) in takers.iter_mut().rev() {
-            let gift = surplus.min(*lack);
-            (surplus, *lack) = (surplus - gift, *lack - gift);
-            if node == own && gift > 0 && has - *of_taker > tolerated(has) {
-                gifts.push((*to, gift));
+        for (to, recipient_amount, lack) in recipients.iter_mut().rev() {
+            let transfer = surplus.min(*lack);
+            (surplus, *lack) = (surplus - transfer, *lack - transfer);
+            if node == own && transfer > 0 && has - *recipient_amount > tolerated(has) {
+                transfers.push((*to, transfer));
             }
         }
     }
-    gifts
+    transfers
 }

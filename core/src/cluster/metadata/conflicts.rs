@@ -6,8 +6,8 @@ use alloc::string::String;
 
 use bytes::Bytes;
 
-use super::state::State;
-use crate::meta::records::MetaRecord;
+use super::state::ClusterMetadata;
+use crate::meta::records::MetadataRecord;
 
 /// Kafka's `ConfigResource.Type` for topics.
 const TOPIC: i8 = 2;
@@ -16,18 +16,18 @@ const FEATURES: i8 = 0;
 
 /// Returns the resources that `records` modify, by type and name. ACLs, SCRAM credentials, quotas
 /// and assignments never conflict: the last write wins.
-pub(crate) fn touched(state: &State, records: &[Bytes]) -> BTreeSet<(i8, String)> {
+pub(crate) fn touched(state: &ClusterMetadata, records: &[Bytes]) -> BTreeSet<(i8, String)> {
     // The topic names `a.b` and `a_b` collide.
     let topic = |name: &str| (TOPIC, name.replace('.', "_"));
-    let of = |record: &Bytes| match MetaRecord::decode(record).ok()? {
-        MetaRecord::Topic { name, .. } => Some(topic(name.as_str())),
-        MetaRecord::RemoveTopic { id } => Some(topic(state.topic(id)?.as_str())),
-        MetaRecord::Partition(record) => Some(topic(state.topic(record.topic_id)?.as_str())),
-        MetaRecord::Config { resource_type: TOPIC, resource, .. } => Some(topic(&resource)),
-        MetaRecord::Config { resource_type, resource, .. } => {
+    let of = |record: &Bytes| match MetadataRecord::decode(record).ok()? {
+        MetadataRecord::Topic { name, .. } => Some(topic(name.as_str())),
+        MetadataRecord::RemoveTopic { id } => Some(topic(state.topic(id)?.as_str())),
+        MetadataRecord::Partition(record) => Some(topic(state.topic(record.topic_id)?.as_str())),
+        MetadataRecord::Config { resource_type: TOPIC, resource, .. } => Some(topic(&resource)),
+        MetadataRecord::Config { resource_type, resource, .. } => {
             Some((resource_type, (*resource).into()))
         }
-        MetaRecord::FeatureLevel { .. } => Some((FEATURES, String::new())),
+        MetadataRecord::FeatureLevel { .. } => Some((FEATURES, String::new())),
         _ => None,
     };
     records.iter().filter_map(of).collect()

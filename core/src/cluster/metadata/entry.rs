@@ -8,8 +8,10 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::cluster::{Contact, Life, NodeId};
-use crate::codec::{Reader, RecordFault, put_compact_length, put_compact_string, put_uvarint};
+use crate::cluster::{BrokerRegistration, Incarnation, NodeId};
+use crate::codec::{
+    RecordDecodeError, RecordReader, put_compact_length, put_compact_string, put_uvarint,
+};
 use crate::types::{PartitionId, TopicId};
 
 /// The format of a new bucket. A bucket created in an older format continues in this one.
@@ -17,73 +19,73 @@ pub(crate) const FORMAT: i16 = 2;
 
 /// An entry of the metadata chain. "The writer" is the incarnation that wrote the enclosing object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Entry {
+pub(crate) enum MetadataEntry {
     /// Creates the cluster. Always the first entry.
-    Found { format: i16 },
+    Bootstrap { format: i16 },
     /// A broker joins as a new incarnation, which is identified by the number of this object.
-    Join { member: Contact },
+    Join { member: BrokerRegistration },
     /// An incarnation was sealed. Its journal objects from `end` on were never committed.
-    End { life: Life, end: u64 },
+    End { incarnation: Incarnation, end: u64 },
     /// The writer hands over these partitions. Its changes to them are in journal objects below
     /// `end`.
     Move { to: Vec<(PartitionId, NodeId)>, end: u64 },
     /// A checkpoint of the writer covers every partition assigned to it below this metadata object
     /// number, so they no longer need older journals.
-    Rooted { through: u64 },
+    Checkpointed { through: u64 },
     /// Kafka metadata records, such as topic and config changes.
     Records { proposal: u64, records: Vec<Bytes> },
     /// The objects of this incarnation are no longer needed and have been deleted, except for its
     /// seal.
-    Swept { life: Life },
+    IncarnationCollected { incarnation: Incarnation },
     /// The objects of a deleted topic have been deleted.
-    TopicSwept { id: TopicId },
+    TopicCollected { id: TopicId },
     /// Sets whether the writer is isolated from the other brokers. An isolated broker should lead
     /// no partitions.
-    Aside { is_so: bool },
+    Isolated { is_isolated: bool },
     /// A broker's load changed by `change` bytes per second.
     Load { node: NodeId, change: i64 },
     /// All partitions have imported logs, which are in this incarnation's checkpoint at this epoch.
     /// Written only in the first object.
-    Brought { life: Life, epoch: i32 },
+    Imported { incarnation: Incarnation, epoch: i32 },
     /// Allocates `count` producer ids to the writer.
     ProducerIds { count: i64 },
 }
 
-impl Entry {
+impl MetadataEntry {
     /// Returns whether clients or other brokers wait for the entry to reach all brokers.
     pub(crate) const fn is_urgent(&self) -> bool {
-        use Entry::{Aside, End, Join, Move, Records};
-        matches!(self, Join { .. } | End { .. } | Move { .. } | Records { .. } | Aside { .. })
+        use MetadataEntry::{End, Isolated, Join, Move, Records};
+        matches!(self, Join { .. } | End { .. } | Move { .. } | Records { .. } | Isolated { .. })
     }
 
     const fn kind(&self) -> u32 {
         match self {
-            Self::Found { .. } => 1,
+            Self::Bootstrap { .. } => 1,
             Self::Join { .. } => 2,
             Self::End { .. } => 3,
             Self::Move { .. } => 4,
-            Self::Rooted { .. } => 5,
+            Self::Checkpointed { .. } => 5,
             Self::Records { .. } => 6,
             Self::ProducerIds { .. } => 7,
-            Self::Swept { .. } => 8,
-            Self::TopicSwept { .. } => 9,
-            Self::Aside { .. } => 10,
+            Self::IncarnationCollected { .. } => 8,
+            Self::TopicCollected { .. } => 9,
+            Self::Isolated { .. } => 10,
             Self::Load { .. } => 11,
-            Self::Brought { .. } => 12,
+            Self::Imported { .. } => 12,
         }
     }
 
-    fn put(&self, out: &mut BytesMut) {
+    fn encode_fields(&self, out: &mut BytesMut) {
         match self {
-            Self::Found { format } => out.put_i16(*format),
+            Self::Bootstrap { format } => out.put_i16(*format),
             Self::Join { member } => {
                 out.put_i32(member.id);
                 put_compact_string(out, &member.host);
                 out.put_i32(member.port);
                 put_compact_string(out, &member.listeners);
             }
-            Self::End { life, end } => {
-                out.put_u64(life.0);
+            Self::End { incarnation, end } => {
+                out.put_u64(incarnation.0);
                 out.put_u64(*end);
             }
             Self::Move { to, end } => {
@@ -95,7 +97,7 @@ impl Entry {
                     out.put_i32(*node);
                 }
             }
-            Self::Rooted { through } => out.put_u64(*through),
+            Self::Checkpointed { through } => out.put_u64(*through),
             Self::Records { proposal, records } => {
                 out.put_u64(*proposal);
                 put_compact_length(out, records.len());
@@ -105,33 +107,37 @@ impl Entry {
                 }
             }
             Self::ProducerIds { count } => out.put_i64(*count),
-            Self::Swept { life } => out.put_u64(life.0),
-            Self::Brought { life, epoch } => {
-                out.put_u64(life.0);
+            Self::IncarnationCollected { incarnation } => out.put_u64(incarnation.0),
+            Self::Imported { incarnation, epoch } => {
+                out.put_u64(incarnation.0);
                 out.put_i32(*epoch);
             }
-            Self::Aside { is_so } => out.put_u8((*is_so).into()),
+            Self::Isolated { is_isolated } => out.put_u8((*is_isolated).into()),
             Self::Load { node, change } => {
                 out.put_i32(*node);
                 out.put_i64(*change);
             }
-            Self::TopicSwept { id } => out.put_u128(id.0),
+            Self::TopicCollected { id } => out.put_u128(id.0),
         }
     }
 
-    fn take(kind: u32, whole: &Bytes, reader: &mut Reader<'_>) -> Result<Self, RecordFault> {
-        let u64 = |reader: &mut Reader<'_>| reader.i64().map(i64::cast_unsigned);
+    fn decode_fields(
+        kind: u32,
+        whole: &Bytes,
+        reader: &mut RecordReader<'_>,
+    ) -> Result<Self, RecordDecodeError> {
+        let u64 = |reader: &mut RecordReader<'_>| reader.i64().map(i64::cast_unsigned);
         Ok(match kind {
-            1 => Self::Found { format: reader.i16()? },
+            1 => Self::Bootstrap { format: reader.i16()? },
             2 => Self::Join {
-                member: Contact {
+                member: BrokerRegistration {
                     id: reader.i32()?,
                     host: String::from(reader.compact_string()?),
                     port: reader.i32()?,
                     listeners: String::from(reader.compact_string()?),
                 },
             },
-            3 => Self::End { life: Life(u64(reader)?), end: u64(reader)? },
+            3 => Self::End { incarnation: Incarnation(u64(reader)?), end: u64(reader)? },
             4 => Self::Move {
                 end: u64(reader)?,
                 to: reader.compact_array(|reader| {
@@ -140,32 +146,32 @@ impl Entry {
                     Ok((id, reader.i32()?))
                 })?,
             },
-            5 => Self::Rooted { through: u64(reader)? },
+            5 => Self::Checkpointed { through: u64(reader)? },
             6 => Self::Records {
                 proposal: u64(reader)?,
                 records: reader.compact_array(|reader| {
                     let length = reader.uvarint()?.checked_sub(1);
-                    let length = length.ok_or(RecordFault::UnexpectedNull)? as usize;
+                    let length = length.ok_or(RecordDecodeError::UnexpectedNull)? as usize;
                     Ok(whole.slice_ref(reader.take(length)?))
                 })?,
             },
             7 => Self::ProducerIds { count: reader.i64()? },
-            8 => Self::Swept { life: Life(u64(reader)?) },
-            9 => Self::TopicSwept { id: TopicId(reader.uuid()?) },
-            10 => Self::Aside { is_so: reader.bool()? },
+            8 => Self::IncarnationCollected { incarnation: Incarnation(u64(reader)?) },
+            9 => Self::TopicCollected { id: TopicId(reader.uuid()?) },
+            10 => Self::Isolated { is_isolated: reader.bool()? },
             11 => Self::Load { node: reader.i32()?, change: reader.i64()? },
-            12 => Self::Brought { life: Life(u64(reader)?), epoch: reader.i32()? },
-            kind => return Err(RecordFault::UnknownVersion(kind.cast_signed())),
+            12 => Self::Imported { incarnation: Incarnation(u64(reader)?), epoch: reader.i32()? },
+            kind => return Err(RecordDecodeError::UnknownVersion(kind.cast_signed())),
         })
     }
 }
 
 /// Encodes entries.
-pub(crate) fn encode<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> Bytes {
+pub(crate) fn encode<'a>(entries: impl IntoIterator<Item = &'a MetadataEntry>) -> Bytes {
     let mut out = BytesMut::new();
     let mut fields = BytesMut::new();
     for entry in entries {
-        entry.put(&mut fields);
+        entry.encode_fields(&mut fields);
         put_uvarint(&mut out, entry.kind());
         put_compact_length(&mut out, fields.len());
         out.put_slice(&fields.split());
@@ -174,14 +180,14 @@ pub(crate) fn encode<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> Bytes 
 }
 
 /// Decodes entries.
-pub(crate) fn decode(bytes: &Bytes) -> Result<Vec<Entry>, RecordFault> {
-    let mut reader = Reader::new(bytes);
+pub(crate) fn decode(bytes: &Bytes) -> Result<Vec<MetadataEntry>, RecordDecodeError> {
+    let mut reader = RecordReader::new(bytes);
     let mut entries = Vec::new();
     while !reader.is_empty() {
         let kind = reader.uvarint()?;
-        let length = reader.uvarint()?.checked_sub(1).ok_or(RecordFault::UnexpectedNull)?;
-        let mut fields = Reader::new(reader.take(length as usize)?);
-        entries.push(Entry::take(kind, bytes, &mut fields)?);
+        let length = reader.uvarint()?.checked_sub(1).ok_or(RecordDecodeError::UnexpectedNull)?;
+        let mut fields = RecordReader::new(reader.take(length as usize)?);
+        entries.push(MetadataEntry::decode_fields(kind, bytes, &mut fields)?);
     }
     Ok(entries)
 }
@@ -194,28 +200,28 @@ mod tests {
     fn entries_round_trip_and_truncated_input_is_rejected() {
         let id = PartitionId { topic_id: TopicId(9), partition: 3 };
         let entries = [
-            Entry::Found { format: FORMAT },
-            Entry::Join {
-                member: Contact {
+            MetadataEntry::Bootstrap { format: FORMAT },
+            MetadataEntry::Join {
+                member: BrokerRegistration {
                     id: 2,
                     host: "b".into(),
                     port: 9092,
                     listeners: "A://b:9092".into(),
                 },
             },
-            Entry::End { life: Life(4), end: 17 },
-            Entry::Move { to: alloc::vec![(id, 1), (id, 2)], end: 5 },
-            Entry::Rooted { through: 12 },
-            Entry::Records {
+            MetadataEntry::End { incarnation: Incarnation(4), end: 17 },
+            MetadataEntry::Move { to: alloc::vec![(id, 1), (id, 2)], end: 5 },
+            MetadataEntry::Checkpointed { through: 12 },
+            MetadataEntry::Records {
                 proposal: 8,
                 records: alloc::vec![Bytes::from_static(b"abc"), Bytes::new()],
             },
-            Entry::ProducerIds { count: 1_000 },
-            Entry::Swept { life: Life(4) },
-            Entry::Brought { life: Life(4), epoch: 3 },
-            Entry::Aside { is_so: true },
-            Entry::Load { node: 2, change: -5 },
-            Entry::TopicSwept { id: TopicId(9) },
+            MetadataEntry::ProducerIds { count: 1_000 },
+            MetadataEntry::IncarnationCollected { incarnation: Incarnation(4) },
+            MetadataEntry::Imported { incarnation: Incarnation(4), epoch: 3 },
+            MetadataEntry::Isolated { is_isolated: true },
+            MetadataEntry::Load { node: 2, change: -5 },
+            MetadataEntry::TopicCollected { id: TopicId(9) },
         ];
         let bytes = encode(&entries);
         assert_eq!(decode(&bytes).as_deref(), Ok(&entries[..]));

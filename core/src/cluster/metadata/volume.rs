@@ -12,43 +12,49 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::cluster::chain::object::{self, Kind, ObjectFault, Stamp};
-use crate::cluster::{BucketOp, Life, keys};
-use crate::codec::Reader;
+use crate::cluster::chain::object::{self, BucketObjectKind, ObjectError, ObjectHeader};
+use crate::cluster::{BucketOp, Incarnation, keys};
+use crate::codec::RecordReader;
 
 /// The number of objects in a bundle.
 pub(crate) const OBJECTS: u64 = 128;
 
 /// The incomplete bundle at the end of the chain.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Volume {
+pub(crate) struct MetadataBundle {
     content: BytesMut,
 }
 
-impl Volume {
+impl MetadataBundle {
     /// Adds the next object. Returns the PUT of the bundle if the object completes it.
-    pub(crate) fn add(&mut self, number: u64, writer: Life, entries: &[u8]) -> Option<BucketOp> {
+    pub(crate) fn add(
+        &mut self,
+        number: u64,
+        writer: Incarnation,
+        entries: &[u8],
+    ) -> Option<BucketOp> {
         self.content.put_u64(writer.0);
         self.content.put_u32(u32::try_from(entries.len()).unwrap_or(u32::MAX));
         self.content.put_slice(entries);
         (number % OBJECTS == OBJECTS - 1).then(|| {
-            let stamp = Stamp { kind: Kind::Volume, writer: Life(0), nonce: 0 };
+            let header =
+                ObjectHeader { kind: BucketObjectKind::Bundle, writer: Incarnation(0), nonce: 0 };
             let content = core::mem::take(&mut self.content).freeze();
-            let data = object::pack(stamp, alloc::vec![content]);
-            BucketOp::Create { key: keys::volume(number / OBJECTS), data }
+            let data = object::pack(header, alloc::vec![content]);
+            BucketOp::Create { key: keys::bundle(number / OBJECTS), data }
         })
     }
 }
 
 /// Decodes a bundle into the writer and the entries of each object.
-pub(crate) fn decode(bytes: &Bytes) -> Result<Vec<(Life, Bytes)>, ObjectFault> {
-    let (stamp, content) = object::unpack(bytes)?;
-    if stamp.kind != Kind::Volume {
-        return Err(ObjectFault::Unknown);
+pub(crate) fn decode(bytes: &Bytes) -> Result<Vec<(Incarnation, Bytes)>, ObjectError> {
+    let (header, content) = object::unpack(bytes)?;
+    if header.kind != BucketObjectKind::Bundle {
+        return Err(ObjectError::Unknown);
     }
-    let mut reader = Reader::new(&content);
+    let mut reader = RecordReader::new(&content);
     let take = |_| {
-        let writer = Life(reader.i64()?.cast_unsigned());
+        let writer = Incarnation(reader.i64()?.cast_unsigned());
         let length = reader.i32()?.cast_unsigned() as usize;
         Ok((writer, content.slice_ref(reader.take(length)?)))
     };

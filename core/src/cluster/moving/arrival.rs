@@ -11,22 +11,22 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::batch::StoredBatch;
-use crate::cluster::chain::object::{self, Kind, Stamp};
-use crate::cluster::logs::described::Described;
-use crate::cluster::logs::image::{Front, Led};
-use crate::cluster::logs::piece::Filling;
-use crate::cluster::metadata::entry::{self, Entry, FORMAT};
-use crate::cluster::{BucketOp, Life, keys};
+use crate::cluster::chain::object::{self, BucketObjectKind, ObjectHeader};
+use crate::cluster::logs::described::CheckpointEncoder;
+use crate::cluster::logs::image::{FlushedPrefix, Leadership};
+use crate::cluster::logs::piece::RemoteSegmentBuilder;
+use crate::cluster::metadata::entry::{self, FORMAT, MetadataEntry};
+use crate::cluster::{BucketOp, Incarnation, keys};
 use crate::meta::import::KafkaMetadata;
-use crate::meta::records::MetaRecord;
+use crate::meta::records::MetadataRecord;
 use crate::store::export::ExportedLog;
 use crate::types::Offset;
 
 /// The size at which a remote segment is rolled.
-const PIECE_BYTES: u64 = 32 << 20;
+const SEGMENT_BYTES: u64 = 32 << 20;
 /// A current time and producer expiration under which no producer expires. The first leader expires
 /// them by its own clock.
-const FORGETS_NOBODY: (i64, i64) = (0, i64::MAX);
+const NO_PRODUCER_EXPIRY: (i64, i64) = (0, i64::MAX);
 
 /// Returns the key of a cluster's first metadata object.
 #[must_use]
@@ -37,106 +37,130 @@ pub fn founding_key() -> String {
 /// Returns the nonce of the writer of the first metadata object.
 #[must_use]
 pub fn founded_by(object: &Bytes) -> Option<u128> {
-    object::unpack(object).ok().map(|(stamp, _)| stamp.nonce)
+    object::unpack(object).ok().map(|(header, _)| header.nonce)
 }
 
 /// An upload of logs into a bucket.
 #[derive(Debug)]
-pub struct Arrival {
+pub struct BucketUpload {
     nonce: u128,
     /// A synthetic incarnation. It cannot collide with a broker's, which is a metadata object
     /// number.
-    life: Life,
+    incarnation: Incarnation,
     epoch: i32,
-    described: Described,
+    encoder: CheckpointEncoder,
 }
 
 /// One log of an upload.
 #[derive(Debug)]
-pub struct ArrivingLog {
-    of: Led,
+pub struct UploadingLog {
+    leadership: Leadership,
     number: u64,
     log_start: Offset,
     log_end: Offset,
-    front: Front,
+    prefix: FlushedPrefix,
     /// The batches of the next segment, and (next field) their size in bytes.
     batches: Vec<StoredBatch>,
     bytes: u64,
 }
 
-impl Arrival {
+impl BucketUpload {
     /// Creates an upload with a unique `nonce`, for logs whose leader epochs are at most `epoch`.
     #[must_use]
     pub fn new(nonce: u128, epoch: i32) -> Self {
-        let life = Life(1 << 62 | u64::try_from(nonce >> 66).unwrap_or(0));
-        Self { nonce, life, epoch: epoch.max(0), described: Described::default() }
+        let incarnation = Incarnation(1 << 62 | u64::try_from(nonce >> 66).unwrap_or(0));
+        Self { nonce, incarnation, epoch: epoch.max(0), encoder: CheckpointEncoder::default() }
     }
 
     /// Begins the upload of a log.
     #[must_use]
-    pub fn begin(&self, log: &ExportedLog) -> ArrivingLog {
+    pub fn begin(&self, log: &ExportedLog) -> UploadingLog {
         let ExportedLog { id, log_start, log_end, clean_end, .. } = *log;
-        let front = Front { end: log_start, clean_end, holes_end: log_end, ..Front::default() };
-        let (of, number) = ((id, self.epoch), self.life.0);
-        ArrivingLog { of, number, log_start, log_end, front, batches: Vec::new(), bytes: 0 }
+        let prefix = FlushedPrefix {
+            end: log_start,
+            clean_end,
+            holes_end: log_end,
+            ..FlushedPrefix::default()
+        };
+        let (leadership, number) = ((id, self.epoch), self.incarnation.0);
+        UploadingLog {
+            leadership,
+            number,
+            log_start,
+            log_end,
+            prefix,
+            batches: Vec::new(),
+            bytes: 0,
+        }
     }
 
     /// Finishes a log whose segments have all been cut. `snapshot` is preferred for the producer
     /// state, because it also covers producers whose batches were deleted.
-    pub fn end(&mut self, mut log: ArrivingLog, snapshot: Option<Bytes>) {
-        log.front.end = log.log_end;
-        log.front.known.producers = snapshot.unwrap_or(log.front.known.producers);
-        self.described.put(log.of, log.log_start, &log.front, &[]);
+    pub fn end(&mut self, mut log: UploadingLog, snapshot: Option<Bytes>) {
+        log.prefix.end = log.log_end;
+        log.prefix.log_state.producers = snapshot.unwrap_or(log.prefix.log_state.producers);
+        self.encoder.put(log.leadership, log.log_start, &log.prefix, &[]);
     }
 
     /// Returns the final PUTs, which must be performed in order.
     #[must_use]
     pub fn finish(self, metadata: &KafkaMetadata) -> [BucketOp; 2] {
-        let Self { nonce, life, epoch, described } = self;
-        let mut entries = vec![Entry::Found { format: FORMAT }];
+        let Self { nonce, incarnation, epoch, encoder } = self;
+        let mut entries = vec![MetadataEntry::Bootstrap { format: FORMAT }];
         let mut records = metadata.records(-1, metadata.cluster_id(), epoch);
-        records.retain(|record| match MetaRecord::decode(record) {
-            Ok(MetaRecord::ProducerIds { next, .. }) => {
-                entries.push(Entry::ProducerIds { count: next });
+        records.retain(|record| match MetadataRecord::decode(record) {
+            Ok(MetadataRecord::ProducerIds { next, .. }) => {
+                entries.push(MetadataEntry::ProducerIds { count: next });
                 false
             }
-            other => !matches!(other, Ok(MetaRecord::RegisterBroker(_))),
+            other => !matches!(other, Ok(MetadataRecord::RegisterBroker(_))),
         });
-        entries.extend([Entry::Records { proposal: 0, records }, Entry::Brought { life, epoch }]);
+        entries.extend([
+            MetadataEntry::Records { proposal: 0, records },
+            MetadataEntry::Imported { incarnation, epoch },
+        ]);
         let create = |key, kind, content| BucketOp::Create {
             key,
-            data: object::pack(Stamp { kind, writer: life, nonce }, content),
+            data: object::pack(ObjectHeader { kind, writer: incarnation, nonce }, content),
         };
         [
-            create(keys::checkpoint(life, 0), Kind::Checkpoint, described.finish()),
-            create(founding_key(), Kind::Metadata, vec![entry::encode(&entries)]),
+            create(
+                keys::checkpoint(incarnation, 0),
+                BucketObjectKind::Checkpoint,
+                encoder.finish(),
+            ),
+            create(founding_key(), BucketObjectKind::Metadata, vec![entry::encode(&entries)]),
         ]
     }
 }
 
-impl ArrivingLog {
+impl UploadingLog {
     /// Adds the next batch. Returns the PUT of a segment if one is full.
     pub fn add(&mut self, batch: StoredBatch) -> Option<BucketOp> {
         if (self.log_start..self.log_end).contains(&batch.last_offset()) {
             self.bytes += batch.size() as u64;
             self.batches.push(batch);
         }
-        if self.bytes >= PIECE_BYTES { self.cut() } else { None }
+        if self.bytes >= SEGMENT_BYTES { self.cut() } else { None }
     }
 
     /// Rolls the current remote segment and returns its PUT. Call this at the end of each source
     /// segment, because retention deletes whole segments.
     pub fn cut(&mut self) -> Option<BucketOp> {
-        let (batches, front) = (core::mem::take(&mut self.batches), &mut self.front);
+        let (batches, prefix) = (core::mem::take(&mut self.batches), &mut self.prefix);
         // The log start offset may be in the middle of a batch.
-        let base = front.end.min(batches.first()?.base_offset());
-        let mut filling = Filling::new(self.of, self.number, base);
-        batches.iter().for_each(|batch| filling.add(batch));
-        let (piece, op) = filling.cut()?;
-        front.known =
-            front.known.after(self.of.0, (self.log_start, base), &batches, FORGETS_NOBODY);
-        front.pieces.push(piece);
-        (front.end, self.bytes) = (piece.end, 0);
+        let base = prefix.end.min(batches.first()?.base_offset());
+        let mut builder = RemoteSegmentBuilder::new(self.leadership, self.number, base);
+        batches.iter().for_each(|batch| builder.add(batch));
+        let (segment, op) = builder.roll()?;
+        prefix.log_state = prefix.log_state.after(
+            self.leadership.0,
+            (self.log_start, base),
+            &batches,
+            NO_PRODUCER_EXPIRY,
+        );
+        prefix.segments.push(segment);
+        (prefix.end, self.bytes) = (segment.end, 0);
         Some(op)
     }
 }

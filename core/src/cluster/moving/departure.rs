@@ -8,19 +8,19 @@ use bytes::Bytes;
 
 use crate::batch::StoredBatch;
 use crate::cluster::chain::object;
-use crate::cluster::logs::image::Image;
+use crate::cluster::logs::image::BucketLogImage;
 use crate::cluster::logs::takeover::Takeover;
-use crate::cluster::metadata::state::{News, State};
+use crate::cluster::metadata::state::{ClusterMetadata, MetadataDelta};
 use crate::cluster::metadata::{entry, volume};
 use crate::cluster::{BucketOp, BucketOutcome, NodeId, keys};
 use crate::meta::import::KafkaMetadata;
-use crate::meta::records::MetaRecord;
+use crate::meta::records::MetadataRecord;
 use crate::time::Timestamp;
 use crate::types::{Offset, PartitionId, TopicPartition};
 
 /// The reason why the logs of a bucket cannot be downloaded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum DepartureError {
+pub enum BucketDownloadError {
     /// No cluster has been created in the bucket.
     #[error("no cluster metadata found")]
     NoCluster,
@@ -41,13 +41,13 @@ pub enum DepartureError {
     },
 }
 
-fn unreadable<E: ToString>(key: &str) -> impl Fn(E) -> DepartureError {
-    move |reason| DepartureError::Unreadable { key: key.into(), reason: reason.to_string() }
+fn unreadable<E: ToString>(key: &str) -> impl Fn(E) -> BucketDownloadError {
+    move |reason| BucketDownloadError::Unreadable { key: key.into(), reason: reason.to_string() }
 }
 
 /// A log in a bucket.
 #[derive(Clone, Debug)]
-pub struct DepartingLog {
+pub struct DownloadableLog {
     /// The partition id.
     pub id: PartitionId,
     /// The topic name and partition index.
@@ -64,11 +64,11 @@ pub struct DepartingLog {
 
 /// The metadata and logs of a bucket.
 #[derive(Clone, Debug)]
-pub struct Departure {
+pub struct BucketDownload {
     /// The topics, configs and ACLs.
     pub metadata: KafkaMetadata,
     /// Every partition.
-    pub logs: Vec<DepartingLog>,
+    pub logs: Vec<DownloadableLog>,
     /// The highest leader epoch of any partition.
     pub leader_epoch: i32,
     /// The key of the next metadata object. As long as it does not exist, no broker has joined
@@ -76,45 +76,48 @@ pub struct Departure {
     pub next_key: String,
 }
 
-impl Departure {
+impl BucketDownload {
     /// Reads a bucket, calling `perform` for one operation at a time.
     ///
     /// # Errors
-    /// Returns the errors of `perform`, and [`DepartureError`].
-    pub fn read<E: From<DepartureError>>(
+    /// Returns the errors of `perform`, and [`BucketDownloadError`].
+    pub fn read<E: From<BucketDownloadError>>(
         perform: &mut impl FnMut(BucketOp) -> Result<BucketOutcome, E>,
     ) -> Result<Self, E> {
         let (state, metadata) = read_metadata(perform)?;
         if state.next() == 0 {
-            return Err(DepartureError::NoCluster.into());
+            return Err(BucketDownloadError::NoCluster.into());
         }
         if !state.members().is_empty() {
-            return Err(DepartureError::Served(state.members().keys().copied().collect()).into());
+            return Err(
+                BucketDownloadError::Served(state.members().keys().copied().collect()).into()
+            );
         }
         let all = state.partitions().iter();
-        let mut takeover =
-            Takeover::new(all.map(|(id, it)| ((*id, it.epoch), it.before.clone())).collect());
+        let mut takeover = Takeover::new(
+            all.map(|(id, it)| ((*id, it.epoch), it.previous_spans.clone())).collect(),
+        );
         // The clock never advances, so nothing is retried. No newer checkpoint can appear.
         let now = Timestamp::default();
-        while let Some((part, op)) = takeover.op(now) {
+        while let Some((kind, op)) = takeover.poll_op(now) {
             let key = String::from(op.key());
-            takeover.answered(now, part, perform(op)?).map_err(unreadable(&key))?;
+            takeover.on_result(now, kind, perform(op)?).map_err(unreadable(&key))?;
             if takeover.next_timeout() > Some(now) {
                 return Err(unreadable(&key)("the object does not exist").into());
             }
         }
-        let logs = takeover.take().into_iter().map(|((id, _), image)| {
+        let logs = takeover.take_complete().into_iter().map(|((id, _), image)| {
             let name = state.topic(id.topic_id).expect("every partition belongs to a topic");
-            let Image { log_start, front, tail, .. } = image;
-            let pieces = front.pieces.iter().filter(|piece| piece.end > log_start);
-            DepartingLog {
+            let BucketLogImage { log_start, prefix, tail, .. } = image;
+            let pieces = prefix.segments.iter().filter(|segment| segment.end > log_start);
+            DownloadableLog {
                 id,
                 topic: TopicPartition::new(name.clone(), id.partition),
                 log_start,
-                pieces: pieces.map(|piece| (piece.read(id), piece.end)).collect(),
-                producers: front
-                    .known
-                    .after(id, (log_start, front.end), &tail, (0, i64::MAX))
+                pieces: pieces.map(|segment| (segment.read(id), segment.end)).collect(),
+                producers: prefix
+                    .log_state
+                    .after(id, (log_start, prefix.end), &tail, (0, i64::MAX))
                     .producers,
                 tail,
             }
@@ -129,25 +132,25 @@ impl Departure {
     }
 }
 
-fn read_metadata<E: From<DepartureError>>(
+fn read_metadata<E: From<BucketDownloadError>>(
     perform: &mut impl FnMut(BucketOp) -> Result<BucketOutcome, E>,
-) -> Result<(State, KafkaMetadata), E> {
-    let (mut state, mut metadata) = (State::default(), KafkaMetadata::default());
+) -> Result<(ClusterMetadata, KafkaMetadata), E> {
+    let (mut state, mut metadata) = (ClusterMetadata::default(), KafkaMetadata::default());
     let mut get = |key| perform(BucketOp::Get { key }).map(BucketOutcome::into_bytes);
     loop {
         let (next, key) = (state.next(), keys::metadata(state.next()));
         let is_first = next.is_multiple_of(volume::OBJECTS);
-        let found = if is_first { get(keys::volume(next / volume::OBJECTS))? } else { None };
+        let found = if is_first { get(keys::bundle(next / volume::OBJECTS))? } else { None };
         let mut objects = found.and_then(|bytes| volume::decode(&bytes).ok()).unwrap_or_default();
         if objects.is_empty() {
             let Some(bytes) = get(key.clone())? else { return Ok((state, metadata)) };
-            let (stamp, content) = object::unpack(&bytes).map_err(unreadable(&key))?;
-            objects.push((stamp.writer, content));
+            let (header, content) = object::unpack(&bytes).map_err(unreadable(&key))?;
+            objects.push((header.writer, content));
         }
         for (writer, content) in objects {
             let entries = entry::decode(&content).map_err(unreadable(&key))?;
-            let news = state.apply(writer, entries).map_err(unreadable(&key))?;
-            for record in news.into_iter().flat_map(records_of) {
+            let deltas = state.apply(writer, entries).map_err(unreadable(&key))?;
+            for record in deltas.into_iter().flat_map(records_of) {
                 metadata.apply(&record).map_err(unreadable(&key))?;
             }
         }
@@ -155,13 +158,15 @@ fn read_metadata<E: From<DepartureError>>(
 }
 
 /// Converts a metadata change into the records that a standalone broker needs.
-fn records_of(news: News) -> Vec<Bytes> {
-    match news {
-        News::Records { records, .. } => records,
-        News::ProducerIds { first, count } => {
+fn records_of(deltas: MetadataDelta) -> Vec<Bytes> {
+    match deltas {
+        MetadataDelta::Records { records, .. } => records,
+        MetadataDelta::ProducerIds { first, count } => {
             let next = first.saturating_add(count);
-            alloc::vec![MetaRecord::ProducerIds { broker_id: 0, broker_epoch: 0, next }.encode()]
+            alloc::vec![
+                MetadataRecord::ProducerIds { broker_id: 0, broker_epoch: 0, next }.encode()
+            ]
         }
-        News::Led(..) | News::Assigned(..) => Vec::new(),
+        MetadataDelta::LeaderChanged(..) | MetadataDelta::Assigned(..) => Vec::new(),
     }
 }

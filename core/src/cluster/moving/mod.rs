@@ -4,5 +4,5 @@
 mod arrival;
 mod departure;
 
-pub use self::arrival::{Arrival, ArrivingLog, founded_by, founding_key};
-pub use self::departure::{DepartingLog, Departure, DepartureError};
+pub use self::arrival::{BucketUpload, UploadingLog, founded_by, founding_key};
+pub use self::departure::{BucketDownload, BucketDownloadError, DownloadableLog};

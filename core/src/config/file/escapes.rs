@@ -13,14 +13,14 @@ pub(super) fn unescape(text: &str) -> Option<String> {
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut chars = text.chars();
     while let Some(next) = chars.next() {
-        let meant = match next {
+        let unescaped = match next {
             '\\' => match chars.next() {
                 Some('t') => '\t',
                 Some('n') => '\n',
                 Some('r') => '\r',
                 Some('f') => '\u{c}',
                 Some('u') => {
-                    units.push(unit(&mut chars)?);
+                    units.push(parse_code_unit(&mut chars)?);
                     continue;
                 }
                 Some(other) => other,
@@ -28,12 +28,12 @@ pub(super) fn unescape(text: &str) -> Option<String> {
             },
             other => other,
         };
-        units.extend_from_slice(meant.encode_utf16(&mut [0; 2]));
+        units.extend_from_slice(unescaped.encode_utf16(&mut [0; 2]));
     }
     Some(String::from_utf16_lossy(&units))
 }
 
-fn unit(chars: &mut core::str::Chars<'_>) -> Option<u16> {
+fn parse_code_unit(chars: &mut core::str::Chars<'_>) -> Option<u16> {
     let mut unit = 0;
     for _ in 0..4 {
         let digit = chars.next()?.to_digit(16)?;

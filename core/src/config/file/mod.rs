@@ -10,7 +10,7 @@ use super::{ConfigError, FileError};
 
 /// One key-value pair of a properties file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub struct PropertyEntry {
     /// The line on which the entry starts, counting from 1.
     pub line: usize,
     /// The property name.
@@ -20,7 +20,7 @@ pub struct Entry {
 }
 
 /// The characters that Java treats as whitespace. Any other character is part of a name or value.
-const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
+const WHITESPACE: [char; 3] = [' ', '\t', '\u{c}'];
 
 /// Decodes the bytes of a properties file.
 ///
@@ -46,26 +46,28 @@ pub fn decode(bytes: &[u8]) -> String {
 /// ends in an odd number of backslashes continues on the next line. Escapes such as `\:`, `\t` and
 /// `\u0035` are resolved.
 #[must_use]
-pub fn load(text: &str) -> Vec<Result<Entry, FileError>> {
+pub fn load(text: &str) -> Vec<Result<PropertyEntry, FileError>> {
     let mut entries = Vec::new();
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let mut lines = natural_lines(text).zip(1..);
     while let Some((first, line)) = lines.next() {
-        let first = first.trim_start_matches(BLANKS);
+        let first = first.trim_start_matches(WHITESPACE);
         if first.is_empty() || first.starts_with(['#', '!']) {
             continue;
         }
         let mut logical = String::from(first);
-        while goes_on(&logical) {
+        while has_continuation(&logical) {
             logical.pop();
             match lines.next() {
-                Some((next, _)) => logical.push_str(next.trim_start_matches(BLANKS)),
+                Some((next, _)) => logical.push_str(next.trim_start_matches(WHITESPACE)),
                 None => break,
             }
         }
-        let (name, value) = parts(&logical);
+        let (name, value) = split_logical_line(&logical);
         entries.push(match (unescape(name), unescape(value)) {
-            (Some(name), Some(value)) => Ok(Entry { line, name, value: value.trim().into() }),
+            (Some(name), Some(value)) => {
+                Ok(PropertyEntry { line, name, value: value.trim().into() })
+            }
             _ => Err(FileError::Line {
                 line,
                 error: ConfigError::BadEscape { name: unescape(name).unwrap_or(name.into()) },
@@ -77,7 +79,7 @@ pub fn load(text: &str) -> Vec<Result<Entry, FileError>> {
 
 /// Returns the entries that [`load`] can parse, skipping invalid ones.
 #[must_use]
-pub fn entries(text: &str) -> Vec<Entry> {
+pub fn entries(text: &str) -> Vec<PropertyEntry> {
     load(text).into_iter().flatten().collect()
 }
 
@@ -96,21 +98,21 @@ fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-fn goes_on(line: &str) -> bool {
+fn has_continuation(line: &str) -> bool {
     line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
 }
 
 /// Splits a logical line into name and value, without resolving escapes.
-fn parts(line: &str) -> (&str, &str) {
+fn split_logical_line(line: &str) -> (&str, &str) {
     let mut is_escaped = false;
     let end = line.find(|c: char| {
-        let parts = !is_escaped && (matches!(c, '=' | ':') || BLANKS.contains(&c));
+        let parts = !is_escaped && (matches!(c, '=' | ':') || WHITESPACE.contains(&c));
         is_escaped = !is_escaped && c == '\\';
         parts
     });
     let (name, rest) = line.split_at(end.unwrap_or(line.len()));
-    let rest = rest.trim_start_matches(BLANKS);
-    (name, rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(BLANKS))
+    let rest = rest.trim_start_matches(WHITESPACE);
+    (name, rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(WHITESPACE))
 }
 
 /// Splits a `name=value` command-line argument. Accepts the same separators as a properties file,
@@ -151,7 +153,7 @@ mod tests {
             ("\u{feff}a=1", "a", "1"),
         ];
         for (text, name, value) in table {
-            let expected = Entry { line: 1, name: name.into(), value: value.into() };
+            let expected = PropertyEntry { line: 1, name: name.into(), value: value.into() };
             assert_eq!(entries(text), [expected], "{text:?}");
         }
     }
@@ -168,12 +170,12 @@ mod tests {
     #[test]
     fn invalid_escape_is_reported_with_its_line_number() {
         let found = load("a=1\nb=\\u00zz\nc=\\u12");
-        let told: Vec<String> = found
+        let errors: Vec<String> = found
             .into_iter()
             .filter_map(|entry| entry.err().map(|error| std::format!("{error}")))
             .collect();
-        assert_eq!(told.len(), 2);
-        assert!(told[0].starts_with("line 2: b: "), "{told:?}");
+        assert_eq!(errors.len(), 2);
+        assert!(errors[0].starts_with("line 2: b: "), "{errors:?}");
     }
 
     #[test]

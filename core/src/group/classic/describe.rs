@@ -6,10 +6,10 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::MemberId;
-use super::state::Classic;
+use super::state::ClassicGroup;
 use crate::group::ids::CONSUMER;
 use crate::group::offsets::Group;
-use crate::group::{GroupCoordinator, GroupError, GroupId, GroupState, Phase};
+use crate::group::{GroupCoordinator, GroupError, GroupId, GroupState, ShardState};
 
 /// The group type of classic groups.
 const CLASSIC: &str = "classic";
@@ -66,12 +66,12 @@ impl GroupCoordinator {
     /// partition is loading or is not served by this node.
     pub fn describe(&self, group: &str) -> Result<DescribedGroup, GroupError> {
         let partition = self.coordinator_for(group)?;
-        let Some(Phase::Active(shard)) = self.shards.get(&partition) else {
+        let Some(ShardState::Active(shard)) = self.shards.get(&partition) else {
             return Err(GroupError::NotCoordinator);
         };
         let found = shard
             .group(group)
-            .filter(|found| found.persisted_consumer().is_none() && !found.is_unborn());
+            .filter(|found| found.persisted_consumer().is_none() && !found.is_creation_in_flight());
         let found = found.ok_or(GroupError::GroupIdNotFound)?;
         let state = self.state_of(group, found);
         Ok(found.classic.describe(state))
@@ -84,15 +84,15 @@ impl GroupCoordinator {
     /// incomplete.
     pub fn list(&self) -> Result<Vec<ListedGroup>, GroupError> {
         let mut listed = Vec::new();
-        for phase in self.shards.values() {
-            match phase {
-                Phase::Loading(_) => return Err(GroupError::Loading),
-                Phase::Failed => {}
-                Phase::Active(shard) => {
+        for shard_state in self.shards.values() {
+            match shard_state {
+                ShardState::Loading(_) => return Err(GroupError::Loading),
+                ShardState::Failed => {}
+                ShardState::Active(shard) => {
                     listed.extend(
                         shard
                             .groups()
-                            .filter(|(_, found)| !found.is_unborn())
+                            .filter(|(_, found)| !found.is_creation_in_flight())
                             .map(|(id, found)| self.listed(id, found)),
                     );
                 }
@@ -120,7 +120,7 @@ impl GroupCoordinator {
     }
 }
 
-impl Classic {
+impl ClassicGroup {
     fn protocol_type_text(&self) -> Arc<str> {
         self.protocol_type.clone().unwrap_or_else(|| Arc::from(""))
     }

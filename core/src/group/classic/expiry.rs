@@ -2,8 +2,8 @@
 
 use alloc::vec::Vec;
 
-use super::state::Classic;
-use super::{MemberId, TimerKey, Turn};
+use super::state::ClassicGroup;
+use super::{GroupContext, GroupTimerKey, MemberId};
 use crate::group::{GroupCoordinator, GroupError, GroupState};
 use crate::time::{Now, Timestamp};
 
@@ -18,37 +18,37 @@ impl GroupCoordinator {
     pub fn tick(&mut self, now: Now) {
         while let Some((group, key)) = self.timers.pop(now.at) {
             let partition = self.partition_of(&group);
-            if let TimerKey::Consumer(alarm, member) = &key {
-                self.alarm_over(now, partition, &group, *alarm, member);
+            if let GroupTimerKey::Consumer(kind, member) = &key {
+                self.on_member_timeout(now, partition, &group, *kind, member);
                 continue;
             }
-            self.in_group(now, partition, &group, |classic, turn| match key {
-                TimerKey::Session(member) => classic.session_over(turn, &member),
-                TimerKey::Join => classic.join_time_over(turn),
-                TimerKey::Sync => classic.sync_time_over(turn),
-                TimerKey::Consumer(..) => {}
+            self.with_classic_group(now, partition, &group, |classic, ctx| match key {
+                GroupTimerKey::Session(member) => classic.on_session_timeout(ctx, &member),
+                GroupTimerKey::Join => classic.on_join_timeout(ctx),
+                GroupTimerKey::Sync => classic.on_sync_timeout(ctx),
+                GroupTimerKey::Consumer(..) => {}
             });
         }
     }
 }
 
-impl Classic {
-    fn session_over(&mut self, turn: &mut Turn<'_>, id: &MemberId) {
+impl ClassicGroup {
+    fn on_session_timeout(&mut self, ctx: &mut GroupContext<'_>, id: &MemberId) {
         if self.pending_joins.remove(id).is_some() {
             crate::mark!(GroupPendingMemberExpired);
-            return self.complete_if_all_joined(turn);
+            return self.complete_if_all_joined(ctx);
         }
         let Some(member) = self.members.get_mut(id) else { return };
         member.session_at = None;
-        if member.is_gone_at_session_end() {
+        if member.expires_on_session_timeout() {
             crate::mark!(GroupMemberExpired);
-            self.remove(turn, id, GroupError::UnknownMember);
-            self.rebalance_or_complete(turn);
+            self.remove(ctx, id, GroupError::UnknownMember);
+            self.rebalance_or_complete(ctx);
         }
     }
 
     /// Removes the members that did not send SyncGroup in time.
-    fn sync_time_over(&mut self, turn: &mut Turn<'_>) {
+    fn on_sync_timeout(&mut self, ctx: &mut GroupContext<'_>) {
         self.sync_at = None;
         let rebalances = matches!(self.state, GroupState::CompletingRebalance | GroupState::Stable);
         if !rebalances || self.pending_syncs.is_empty() {
@@ -56,8 +56,8 @@ impl Classic {
         }
         crate::mark!(GroupMembersDidNotSync);
         for id in self.pending_syncs.iter().cloned().collect::<Vec<MemberId>>() {
-            self.remove(turn, &id, GroupError::UnknownMember);
+            self.remove(ctx, &id, GroupError::UnknownMember);
         }
-        self.prepare(turn);
+        self.prepare_rebalance(ctx);
     }
 }

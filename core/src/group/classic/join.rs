@@ -9,11 +9,16 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::member::Member;
-use super::state::Classic;
-use super::{JoinGroup, JoinReply, MemberId, NEW_MEMBER_JOIN_TIMEOUT_MS, Protocol, TimerKey, Turn};
+use super::member::ClassicGroupMember;
+use super::state::ClassicGroup;
+use super::{
+    GroupContext, GroupTimerKey, JoinGroup, JoinProtocol, JoinReply, MemberId,
+    NEW_MEMBER_JOIN_TIMEOUT_MS,
+};
 use crate::codec::STRING_BYTES_MAX;
-use crate::group::{GroupCoordinator, GroupError, GroupReply, GroupState, Phase, Purpose};
+use crate::group::{
+    AppendPurpose, GroupCoordinator, GroupError, GroupReply, GroupState, ShardState,
+};
 use crate::io::RequestId;
 use crate::time::Now;
 
@@ -29,7 +34,7 @@ impl GroupCoordinator {
         let checked = self.check_join(&mut join);
         let partition = match checked {
             Ok(partition) => partition,
-            Err(error) => return self.refuse_join(to, &join.member, error),
+            Err(error) => return self.reject_join(to, &join.member, error),
         };
         let group = join.group.clone();
         self.drop_empty_consumer_group(now, partition, &group);
@@ -37,27 +42,27 @@ impl GroupCoordinator {
             return self.join_consumer_group(now, partition, to, &join);
         }
         let id = self.id_for(&join);
-        let Some(Phase::Active(shard)) = self.shards.get_mut(&partition) else { return };
+        let Some(ShardState::Active(shard)) = self.shards.get_mut(&partition) else { return };
         let created = shard.create(&group, now.wall_ms);
-        let in_vain = self.in_group(now, partition, &group, |classic, turn| {
-            classic.join(turn, to, join, id);
-            let in_vain = classic.is_idle();
-            if created && !in_vain && turn.writes.is_empty() {
+        let is_unused = self.with_classic_group(now, partition, &group, |classic, ctx| {
+            classic.join(ctx, to, join, id);
+            let is_unused = classic.is_idle();
+            if created && !is_unused && ctx.writes.is_empty() {
                 let record = classic.record(|_, _| Bytes::new());
-                turn.write(record, Purpose::Created);
+                ctx.write(record, AppendPurpose::Created);
             }
-            in_vain
+            is_unused
         });
         if created
-            && in_vain == Some(true)
-            && let Some(Phase::Active(shard)) = self.shards.get_mut(&partition)
+            && is_unused == Some(true)
+            && let Some(ShardState::Active(shard)) = self.shards.get_mut(&partition)
         {
             shard.drop_unused(&group);
         }
     }
 
-    fn refuse_join(&mut self, to: RequestId, member: &MemberId, error: GroupError) {
-        let reply = JoinReply::refused(member.clone(), error);
+    fn reject_join(&mut self, to: RequestId, member: &MemberId, error: GroupError) {
+        let reply = JoinReply::rejected(member.clone(), error);
         self.reply(to, GroupReply::Join(Box::new(reply)));
     }
 
@@ -74,11 +79,11 @@ impl GroupCoordinator {
         if names.into_iter().chain(more).any(|name| name.len() > NAME_BYTES_MAX) {
             return Err(GroupError::InvalidRequest);
         }
-        let partition = self.members_partition(&join.group)?;
-        if !join.member.is_empty() && !self.knows(partition, &join.group) {
+        let partition = self.membership_partition(&join.group)?;
+        if !join.member.is_empty() && !self.has_group(partition, &join.group) {
             return Err(GroupError::UnknownMember);
         }
-        drop_repeated(&mut join.protocols);
+        dedup_protocols(&mut join.protocols);
         Ok(partition)
     }
 
@@ -91,32 +96,36 @@ impl GroupCoordinator {
     }
 
     /// Completes the JoinGroup of a returning static member after its record is persisted.
-    pub(in crate::group) fn replaced(
+    pub(in crate::group) fn complete_replacement(
         &mut self,
         now: Now,
         to: RequestId,
         join: JoinGroup,
-        replacing: &Replacing,
+        replacement: &StaticMemberReplacement,
     ) {
-        let Ok(partition) = self.members_partition(&join.group) else {
-            return self.refuse_join(to, &join.member, GroupError::NotCoordinator);
+        let Ok(partition) = self.membership_partition(&join.group) else {
+            return self.reject_join(to, &join.member, GroupError::NotCoordinator);
         };
         let group = join.group.clone();
-        let gone = join.member.clone();
-        let done = self.in_group(now, partition, &group, |classic, turn| {
-            classic.replaced(turn, to, join, replacing);
+        let member_id = join.member.clone();
+        let done = self.with_classic_group(now, partition, &group, |classic, ctx| {
+            classic.complete_replacement(ctx, to, join, replacement);
         });
         if done.is_none() {
-            self.refuse_join(to, &gone, GroupError::UnknownMember);
+            self.reject_join(to, &member_id, GroupError::UnknownMember);
         }
     }
 
     /// Reverts the replacement of a static member after its record failed to persist.
-    pub(in crate::group) fn not_replaced(&mut self, now: Now, replacing: &Replacing) {
-        let group = &replacing.before.group;
-        if let Ok(partition) = self.members_partition(group) {
-            self.in_group(now, partition, group, |classic, turn| {
-                classic.not_replaced(turn, replacing);
+    pub(in crate::group) fn revert_replacement(
+        &mut self,
+        now: Now,
+        replacement: &StaticMemberReplacement,
+    ) {
+        let group = &replacement.before.group;
+        if let Ok(partition) = self.membership_partition(group) {
+            self.with_classic_group(now, partition, group, |classic, ctx| {
+                classic.revert_replacement(ctx, replacement);
             });
         }
     }
@@ -126,7 +135,7 @@ impl GroupCoordinator {
 /// replacement is already applied in memory, so that a record written meanwhile for another static
 /// member does not restore the old member id.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::group) struct Replacing {
+pub(in crate::group) struct StaticMemberReplacement {
     pub(in crate::group) new: MemberId,
     /// The previous member state, as a JoinGroup request that restores it.
     pub(in crate::group) before: Box<JoinGroup>,
@@ -134,31 +143,31 @@ pub(in crate::group) struct Replacing {
     pub(in crate::group) generation: i32,
 }
 
-impl Classic {
+impl ClassicGroup {
     /// Handles a JoinGroup request. `id` is the member's id, or the id to assign if it has none.
-    fn join(&mut self, turn: &mut Turn<'_>, to: RequestId, join: JoinGroup, id: MemberId) {
-        if !self.has_room_for(turn, &join.member) {
+    fn join(&mut self, ctx: &mut GroupContext<'_>, to: RequestId, join: JoinGroup, id: MemberId) {
+        if !self.has_capacity_for(ctx, &join.member) {
             crate::mark!(GroupFull);
-            self.remove(turn, &join.member, GroupError::UnknownMember);
-            return turn.refuse_join(to, &Arc::from(""), GroupError::MaxSizeReached);
+            self.remove(ctx, &join.member, GroupError::UnknownMember);
+            return ctx.reject_join(to, &Arc::from(""), GroupError::MaxSizeReached);
         }
         if !self.supports(&join.protocol_type, &join.protocols) {
-            return turn.refuse_join(to, &join.member, GroupError::InconsistentProtocol);
+            return ctx.reject_join(to, &join.member, GroupError::InconsistentProtocol);
         }
         if !join.member.is_empty() {
-            return self.join_existing(turn, to, join);
+            return self.join_existing(ctx, to, join);
         }
         let Some(instance) = &join.instance else {
-            return self.join_dynamic(turn, to, join, id);
+            return self.join_dynamic(ctx, to, join, id);
         };
-        match self.statics.get(instance).cloned() {
-            Some(old) => self.join_static_again(turn, to, join, old, id),
-            None => self.add_joining(turn, to, join, id),
+        match self.static_members.get(instance).cloned() {
+            Some(old) => self.rejoin_static(ctx, to, join, old, id),
+            None => self.add_joining(ctx, to, join, id),
         }
     }
 
-    fn has_room_for(&self, turn: &Turn<'_>, member: &str) -> bool {
-        let limit = turn.config.members_max;
+    fn has_capacity_for(&self, ctx: &GroupContext<'_>, member: &str) -> bool {
+        let limit = ctx.config.members_max;
         let known = self.members.get(member);
         match self.state {
             GroupState::Empty | GroupState::Dead => true,
@@ -173,47 +182,59 @@ impl Classic {
 
     /// Assigns an id to a new dynamic member. A client that supports MEMBER_ID_REQUIRED must rejoin
     /// with that id, so that a lost response does not leave an orphaned member (KIP-394).
-    fn join_dynamic(&mut self, turn: &mut Turn<'_>, to: RequestId, join: JoinGroup, id: MemberId) {
+    fn join_dynamic(
+        &mut self,
+        ctx: &mut GroupContext<'_>,
+        to: RequestId,
+        join: JoinGroup,
+        id: MemberId,
+    ) {
         if !join.knows_member_id_required {
-            return self.add_joining(turn, to, join, id);
+            return self.add_joining(ctx, to, join, id);
         }
         let mut at = None;
-        turn.set_timer(&mut at, TimerKey::Session(id.clone()), Some(join.session_timeout_ms));
+        ctx.set_timer(&mut at, GroupTimerKey::Session(id.clone()), Some(join.session_timeout_ms));
         self.pending_joins.insert(id.clone(), at);
-        turn.refuse_join(to, &id, GroupError::MemberIdRequired);
+        ctx.reject_join(to, &id, GroupError::MemberIdRequired);
     }
 
-    fn join_existing(&mut self, turn: &mut Turn<'_>, to: RequestId, join: JoinGroup) {
+    fn join_existing(&mut self, ctx: &mut GroupContext<'_>, to: RequestId, join: JoinGroup) {
         let id = join.member.clone();
         if self.pending_joins.contains_key(&id) && join.instance.is_none() {
-            return self.add_joining(turn, to, join, id);
+            return self.add_joining(ctx, to, join, id);
         }
         if let Err(error) = self.check_member(&id, join.instance.as_deref()) {
-            return turn.refuse_join(to, &id, error);
+            return ctx.reject_join(to, &id, error);
         }
         let Some(member) = self.members.get(&id) else { return };
         let unchanged = member.protocols == join.protocols;
-        let again = match self.state {
+        let needs_rebalance = match self.state {
             GroupState::PreparingRebalance => true,
             // The response to the member's first JoinGroup may have been lost.
             GroupState::CompletingRebalance => !unchanged,
             // The leader rejoins to trigger a new assignment.
             GroupState::Stable => !unchanged || self.is_leader(&id),
             GroupState::Empty | GroupState::Dead => {
-                return turn.refuse_join(to, &id, GroupError::UnknownMember);
+                return ctx.reject_join(to, &id, GroupError::UnknownMember);
             }
         };
-        if again {
-            self.update(turn, to, &id, &join);
-            return self.rebalance_or_complete(turn);
+        if needs_rebalance {
+            self.update(ctx, to, &id, &join);
+            return self.rebalance_or_complete(ctx);
         }
         crate::mark!(GroupJoinAnsweredAgain);
-        let reply = self.joined(&id);
-        turn.reply_join(to, reply);
+        let reply = self.join_reply(&id);
+        ctx.reply_join(to, reply);
     }
 
-    fn add_joining(&mut self, turn: &mut Turn<'_>, to: RequestId, join: JoinGroup, id: MemberId) {
-        let mut member = Member {
+    fn add_joining(
+        &mut self,
+        ctx: &mut GroupContext<'_>,
+        to: RequestId,
+        join: JoinGroup,
+        id: MemberId,
+    ) {
+        let mut member = ClassicGroupMember {
             instance: join.instance,
             client_id: join.client_id,
             client_host: join.client_host,
@@ -229,16 +250,22 @@ impl Classic {
         if self.state == GroupState::PreparingRebalance && self.is_first_rebalance {
             self.new_member_added = true;
         }
-        self.remove_pending_join(turn, &id);
-        let key = TimerKey::Session(id.clone());
-        turn.set_timer(&mut member.session_at, key, Some(NEW_MEMBER_JOIN_TIMEOUT_MS));
+        self.remove_pending_join(ctx, &id);
+        let key = GroupTimerKey::Session(id.clone());
+        ctx.set_timer(&mut member.session_at, key, Some(NEW_MEMBER_JOIN_TIMEOUT_MS));
         self.insert(id, &join.protocol_type, member);
-        self.rebalance_or_complete(turn);
+        self.rebalance_or_complete(ctx);
     }
 
     /// Updates a rejoining member. Its earlier pending JoinGroup, if any, fails with
     /// REBALANCE_IN_PROGRESS.
-    fn update(&mut self, turn: &mut Turn<'_>, to: RequestId, id: &MemberId, join: &JoinGroup) {
+    fn update(
+        &mut self,
+        ctx: &mut GroupContext<'_>,
+        to: RequestId,
+        id: &MemberId,
+        join: &JoinGroup,
+    ) {
         self.set_protocols(id, join.protocols.clone());
         let Some(member) = self.members.get_mut(id) else { return };
         member.rebalance_timeout_ms = join.rebalance_timeout_ms;
@@ -246,7 +273,7 @@ impl Classic {
         match member.join.replace(to) {
             Some(older) => {
                 crate::mark!(GroupJoinTwice);
-                turn.refuse_join(older, id, GroupError::RebalanceInProgress);
+                ctx.reject_join(older, id, GroupError::RebalanceInProgress);
             }
             None => self.joins_waiting += 1,
         }
@@ -254,9 +281,9 @@ impl Classic {
 
     /// Handles a known static member that joins without a member id: it restarted and replaces its
     /// previous instance.
-    fn join_static_again(
+    fn rejoin_static(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
         to: RequestId,
         join: JoinGroup,
         old: MemberId,
@@ -268,45 +295,47 @@ impl Classic {
             if next.select_protocol() == self.protocol {
                 let (leader_before, generation) = (self.leader.clone(), self.generation);
                 let before = Box::new(self.as_join(&old, &join));
-                self.take_over(turn, &old, &new, &join);
+                self.replace_member(ctx, &old, &new, &join);
                 let record = self.record(|_, member| member.assignment.clone());
-                let replacing = Replacing { new, before, leader_before, generation };
+                let replacement =
+                    StaticMemberReplacement { new, before, leader_before, generation };
                 let join = Box::new(join);
-                return turn.write(record, Purpose::Replaced { to, join, replacing });
+                return ctx
+                    .write(record, AppendPurpose::Replaced { to, join, replacing: replacement });
             }
         }
-        self.take_over(turn, &old, &new, &join);
+        self.replace_member(ctx, &old, &new, &join);
         if let Some(member) = self.members.get_mut(&new) {
             member.join = Some(to);
             self.joins_waiting += 1;
         }
         // An assignment computed for the old member id cannot be used for the new one.
-        self.rebalance_or_complete(turn);
+        self.rebalance_or_complete(ctx);
     }
 
     /// Responds to a returning static member after its record is persisted. The member keeps its
     /// assignment, unless the group has changed meanwhile; the request is then handled as a regular
     /// join.
-    fn replaced(
+    fn complete_replacement(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
         to: RequestId,
         join: JoinGroup,
-        replacing: &Replacing,
+        replacement: &StaticMemberReplacement,
     ) {
-        let Replacing { new, leader_before, generation, .. } = replacing;
-        let known = join.instance.as_ref().and_then(|id| self.statics.get(id));
+        let StaticMemberReplacement { new, leader_before, generation, .. } = replacement;
+        let known = join.instance.as_ref().and_then(|id| self.static_members.get(id));
         if known.is_some_and(|known| known != new) {
-            return turn.refuse_join(to, new, GroupError::FencedInstance);
+            return ctx.reject_join(to, new, GroupError::FencedInstance);
         }
         if known.is_none() || self.state != GroupState::Stable || self.generation != *generation {
             crate::mark!(GroupMovedOnBeforeStaticReturn);
             let member = known.cloned().unwrap_or_else(|| join.member.clone());
-            return self.join(turn, to, JoinGroup { member, ..join }, new.clone());
+            return self.join(ctx, to, JoinGroup { member, ..join }, new.clone());
         }
         crate::mark!(GroupStaticReturned);
         let is_leader = self.is_leader(new);
-        let mut reply = self.joined(new);
+        let mut reply = self.join_reply(new);
         if join.knows_skip_assignment {
             reply.skip_assignment = is_leader;
         } else {
@@ -315,7 +344,7 @@ impl Classic {
             reply.members.clear();
             reply.leader = leader_before.clone().unwrap_or(reply.leader);
         }
-        turn.reply_join(to, reply);
+        ctx.reply_join(to, reply);
     }
 
     fn as_join(&self, id: &MemberId, join: &JoinGroup) -> JoinGroup {
@@ -329,26 +358,36 @@ impl Classic {
     }
 
     /// Restores the previous static member after the record of its replacement failed to persist.
-    fn not_replaced(&mut self, turn: &mut Turn<'_>, replacing: &Replacing) {
-        let Replacing { new, before, .. } = replacing;
+    fn revert_replacement(
+        &mut self,
+        ctx: &mut GroupContext<'_>,
+        replacement: &StaticMemberReplacement,
+    ) {
+        let StaticMemberReplacement { new, before, .. } = replacement;
         let instance = before.instance.as_ref();
-        if instance.and_then(|id| self.statics.get(id)) == Some(new) {
+        if instance.and_then(|id| self.static_members.get(id)) == Some(new) {
             crate::mark!(GroupStaticReturnUndone);
-            self.take_over(turn, new, &before.member, before);
+            self.replace_member(ctx, new, &before.member, before);
         }
     }
 
     /// Moves a member to a new id. Pending requests under the old id fail with FENCED_INSTANCE_ID.
-    fn take_over(&mut self, turn: &mut Turn<'_>, old: &MemberId, new: &MemberId, join: &JoinGroup) {
+    fn replace_member(
+        &mut self,
+        ctx: &mut GroupContext<'_>,
+        old: &MemberId,
+        new: &MemberId,
+        join: &JoinGroup,
+    ) {
         if let Some(mut member) = self.members.remove(old) {
-            self.refuse_waiting(turn, old, &mut member, GroupError::FencedInstance);
-            let key = TimerKey::Session(old.clone());
-            turn.set_timer(&mut member.session_at, key, None);
+            self.fail_pending_requests(ctx, old, &mut member, GroupError::FencedInstance);
+            let key = GroupTimerKey::Session(old.clone());
+            ctx.set_timer(&mut member.session_at, key, None);
             self.members.insert(old.clone(), member);
         }
         self.pending_syncs.remove(old);
         self.swap(old, new, join);
-        self.refresh_session(turn, new);
+        self.refresh_session(ctx, new);
     }
 
     fn swap(&mut self, old: &MemberId, new: &MemberId, join: &JoinGroup) {
@@ -356,7 +395,7 @@ impl Classic {
         member.rebalance_timeout_ms = join.rebalance_timeout_ms;
         member.session_timeout_ms = join.session_timeout_ms;
         if let Some(instance) = &member.instance {
-            self.statics.insert(instance.clone(), new.clone());
+            self.static_members.insert(instance.clone(), new.clone());
         }
         if self.is_leader(old) {
             self.leader = Some(new.clone());
@@ -371,7 +410,7 @@ impl Classic {
 /// Kafka counts a protocol that a member lists twice as supported by two members, and so never
 /// selects it. Kafka fails if the member lists no other protocol; here each such protocol counts
 /// once.
-fn drop_repeated(protocols: &mut Vec<Protocol>) {
+fn dedup_protocols(protocols: &mut Vec<JoinProtocol>) {
     let mut times: BTreeMap<Arc<str>, usize> = BTreeMap::new();
     for one in &*protocols {
         *times.entry(one.name.clone()).or_default() += 1;

@@ -3,9 +3,9 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use super::state::Classic;
-use super::{LeaveReply, LeavingMember, Turn};
-use crate::group::{GroupCoordinator, GroupError, GroupId, GroupReply, GroupState, Purpose};
+use super::state::ClassicGroup;
+use super::{GroupContext, LeaveReply, LeavingMember};
+use crate::group::{AppendPurpose, GroupCoordinator, GroupError, GroupId, GroupReply, GroupState};
 use crate::io::RequestId;
 use crate::time::Now;
 
@@ -13,7 +13,7 @@ impl GroupCoordinator {
     /// Handles a LeaveGroup request and responds with [`GroupReply::Leave`]. If the last member
     /// leaves, the response waits until the empty group is persisted.
     pub fn leave(&mut self, now: Now, to: RequestId, group: &GroupId, leaving: Vec<LeavingMember>) {
-        let partition = match self.members_partition(group) {
+        let partition = match self.membership_partition(group) {
             Ok(partition) => partition,
             Err(error) => {
                 let reply = LeaveReply { result: Err(error), members: Vec::new() };
@@ -24,8 +24,8 @@ impl GroupCoordinator {
             return self.leave_consumer_group(now, partition, to, group, leaving);
         }
         let members = leaving.clone();
-        let done = self.in_group(now, partition, group, |classic, turn| {
-            classic.leave(turn, to, members);
+        let done = self.with_classic_group(now, partition, group, |classic, ctx| {
+            classic.leave(ctx, to, members);
         });
         if done.is_none() {
             let unknown = |one| (one, Err(GroupError::UnknownMember));
@@ -36,37 +36,42 @@ impl GroupCoordinator {
     }
 }
 
-impl Classic {
-    fn leave(&mut self, turn: &mut Turn<'_>, to: RequestId, leaving: Vec<LeavingMember>) {
+impl ClassicGroup {
+    fn leave(&mut self, ctx: &mut GroupContext<'_>, to: RequestId, leaving: Vec<LeavingMember>) {
         let mut members = Vec::with_capacity(leaving.len());
         for one in leaving {
-            let result = self.leave_one(turn, &one);
+            let result = self.leave_one(ctx, &one);
             members.push((one, result));
         }
         let reply = Box::new(LeaveReply { result: Ok(()), members });
         // A member that leaves an empty group was only a pending member, so no rebalance is needed.
         let is_empty = self.state == GroupState::Empty;
         if reply.members.iter().any(|(_, result)| result.is_ok()) && !is_empty {
-            self.rebalance_or_complete(turn);
+            self.rebalance_or_complete(ctx);
         }
         // If the group became empty, respond only after its record is persisted.
-        if let Some((_, Purpose::Emptied { leaving })) = turn.writes.last_mut() {
+        if let Some((_, AppendPurpose::Emptied { leaving })) = ctx.writes.last_mut() {
             *leaving = Some((to, reply));
         } else {
-            turn.reply(to, GroupReply::Leave(reply));
+            ctx.reply(to, GroupReply::Leave(reply));
         }
     }
 
-    fn leave_one(&mut self, turn: &mut Turn<'_>, one: &LeavingMember) -> Result<(), GroupError> {
+    fn leave_one(
+        &mut self,
+        ctx: &mut GroupContext<'_>,
+        one: &LeavingMember,
+    ) -> Result<(), GroupError> {
         if one.id.is_empty() {
-            let named = one.instance.as_ref().and_then(|instance| self.statics.get(instance));
+            let named =
+                one.instance.as_ref().and_then(|instance| self.static_members.get(instance));
             let id = named.cloned().ok_or(GroupError::UnknownMember)?;
-            self.remove(turn, &id, GroupError::UnknownMember);
+            self.remove(ctx, &id, GroupError::UnknownMember);
         } else if self.pending_joins.contains_key(&one.id) {
-            self.remove_pending_join(turn, &one.id);
+            self.remove_pending_join(ctx, &one.id);
         } else {
             self.check_member(&one.id, one.instance.as_deref())?;
-            self.remove(turn, &one.id, GroupError::UnknownMember);
+            self.remove(ctx, &one.id, GroupError::UnknownMember);
         }
         Ok(())
     }

@@ -4,15 +4,15 @@
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::member::Member;
-use super::state::Classic;
-use super::{MemberId, Protocol, Turn};
+use super::member::ClassicGroupMember;
+use super::state::ClassicGroup;
+use super::{GroupContext, JoinProtocol, MemberId};
 use crate::group::ids::CONSUMER;
 use crate::group::metadata_record::GroupMetadata;
-use crate::group::{GroupCoordinator, GroupError, GroupId, GroupState, Phase};
+use crate::group::{GroupCoordinator, GroupError, GroupId, GroupState, ShardState};
 use crate::time::Now;
 
-impl Classic {
+impl ClassicGroup {
     /// Builds a group from its record: Stable if it has members, otherwise Empty. If the record has
     /// members but no leader, they must rejoin after the load.
     pub(in crate::group) fn from_record(record: GroupMetadata) -> Self {
@@ -26,13 +26,13 @@ impl Classic {
         };
         for member in record.members {
             let name = record.protocol.clone().unwrap_or_else(|| "".into());
-            let loaded = Member {
+            let loaded = ClassicGroupMember {
                 instance: member.instance,
                 client_id: member.client_id,
                 client_host: member.client_host,
                 rebalance_timeout_ms: member.rebalance_timeout_ms,
                 session_timeout_ms: member.session_timeout_ms,
-                protocols: vec![Protocol { name, metadata: member.subscription }],
+                protocols: vec![JoinProtocol { name, metadata: member.subscription }],
                 assignment: member.assignment,
                 join: None,
                 sync: None,
@@ -48,72 +48,72 @@ impl Classic {
         group
     }
 
-    pub(in crate::group) fn loaded(&mut self, turn: &mut Turn<'_>) {
+    pub(in crate::group) fn loaded(&mut self, ctx: &mut GroupContext<'_>) {
         for id in self.members.keys().cloned().collect::<Vec<MemberId>>() {
-            self.refresh_session(turn, &id);
+            self.refresh_session(ctx, &id);
         }
-        let is_led = self.members.is_empty() || self.leader.is_some();
-        if !is_led {
+        let has_leader = self.members.is_empty() || self.leader.is_some();
+        if !has_leader {
             crate::mark!(GroupLoadedToRebalance);
             self.leader = self.members.keys().next().cloned();
         }
-        let is_too_large = self.members.len() > turn.config.members_max;
+        let is_too_large = self.members.len() > ctx.config.members_max;
         if is_too_large {
             crate::mark!(GroupLoadedTooLarge);
         }
-        if !is_led || is_too_large {
-            self.prepare(turn);
+        if !has_leader || is_too_large {
+            self.prepare_rebalance(ctx);
         }
     }
 
     /// Restores the classic group after its upgrade to a consumer group failed to persist. The
     /// upgrade failed all pending requests with REBALANCE_IN_PROGRESS, so an interrupted rebalance
     /// is restarted.
-    pub(in crate::group) fn taken_back(&mut self, turn: &mut Turn<'_>) {
-        self.loaded(turn);
+    pub(in crate::group) fn revert_upgrade(&mut self, ctx: &mut GroupContext<'_>) {
+        self.loaded(ctx);
         let rebalances =
             matches!(self.state, GroupState::PreparingRebalance | GroupState::CompletingRebalance);
         if rebalances {
-            self.prepare(turn);
+            self.prepare_rebalance(ctx);
         }
     }
 
     /// Removes all members and fails their pending requests with NOT_COORDINATOR.
-    fn resigned(&mut self, turn: &mut Turn<'_>) {
+    fn on_resign(&mut self, ctx: &mut GroupContext<'_>) {
         for id in self.members.keys().cloned().collect::<Vec<MemberId>>() {
-            self.remove(turn, &id, GroupError::NotCoordinator);
+            self.remove(ctx, &id, GroupError::NotCoordinator);
         }
-        self.dropped(turn);
+        self.cancel_timers(ctx);
     }
 
     /// Removes the pending members and cancels all timers of the group.
-    fn dropped(&mut self, turn: &mut Turn<'_>) {
-        self.drop_pending(turn);
-        turn.set_timer(&mut self.join_at, super::TimerKey::Join, None);
-        self.set_sync_timer(turn, None);
+    fn cancel_timers(&mut self, ctx: &mut GroupContext<'_>) {
+        self.remove_pending_members(ctx);
+        ctx.set_timer(&mut self.join_at, super::GroupTimerKey::Join, None);
+        self.set_sync_timer(ctx, None);
         for (id, member) in &mut self.members {
-            let key = super::TimerKey::Session(id.clone());
-            turn.set_timer(&mut member.session_at, key, None);
+            let key = super::GroupTimerKey::Session(id.clone());
+            ctx.set_timer(&mut member.session_at, key, None);
         }
     }
 
     /// Prepares the upgrade to a consumer group. Pending requests fail with REBALANCE_IN_PROGRESS,
     /// so that the members rejoin.
-    pub(in crate::group) fn retire(&mut self, turn: &mut Turn<'_>) {
+    pub(in crate::group) fn prepare_upgrade(&mut self, ctx: &mut GroupContext<'_>) {
         let error = GroupError::RebalanceInProgress;
         for id in self.members.keys().cloned().collect::<Vec<MemberId>>() {
             if let Some(mut member) = self.members.remove(&id) {
-                self.refuse_waiting(turn, &id, &mut member, error);
+                self.fail_pending_requests(ctx, &id, &mut member, error);
                 self.members.insert(id, member);
             }
         }
-        self.dropped(turn);
+        self.cancel_timers(ctx);
     }
 
     /// Builds a Stable group from consumers that already have their assignments.
-    pub(in crate::group) fn of_consumers(
+    pub(in crate::group) fn from_consumers(
         generation: i32,
-        members: Vec<(MemberId, Member)>,
+        members: Vec<(MemberId, ClassicGroupMember)>,
         now_ms: i64,
     ) -> Self {
         let mut group = Self {
@@ -132,9 +132,9 @@ impl Classic {
     }
 
     /// Removes the pending members, which were given an id but have not joined with it.
-    pub(in crate::group) fn drop_pending(&mut self, turn: &mut Turn<'_>) {
+    pub(in crate::group) fn remove_pending_members(&mut self, ctx: &mut GroupContext<'_>) {
         for id in self.pending_joins.keys().cloned().collect::<Vec<MemberId>>() {
-            self.remove_pending_join(turn, &id);
+            self.remove_pending_join(ctx, &id);
         }
     }
 }
@@ -143,7 +143,7 @@ impl GroupCoordinator {
     /// Starts the session timers of the members of a loaded partition.
     pub(in crate::group) fn start_sessions(&mut self, now: Now, partition: i32) {
         for group in self.groups_with_members(partition) {
-            self.in_group(now, partition, &group, Classic::loaded);
+            self.with_classic_group(now, partition, &group, ClassicGroup::loaded);
             self.restart_sessions(now, partition, &group);
         }
     }
@@ -151,13 +151,15 @@ impl GroupCoordinator {
     /// Fails the pending JoinGroup and SyncGroup requests of a partition and cancels its timers.
     pub(in crate::group) fn drop_members(&mut self, partition: i32) {
         for group in self.groups_with_members(partition) {
-            self.in_group(Now::default(), partition, &group, Classic::resigned);
-            self.drop_alarms(partition, &group);
+            self.with_classic_group(Now::default(), partition, &group, ClassicGroup::on_resign);
+            self.cancel_consumer_timers(partition, &group);
         }
     }
 
     fn groups_with_members(&self, partition: i32) -> Vec<GroupId> {
-        let Some(Phase::Active(shard)) = self.shards.get(&partition) else { return Vec::new() };
+        let Some(ShardState::Active(shard)) = self.shards.get(&partition) else {
+            return Vec::new();
+        };
         let with_members = shard.groups().filter(|(_, found)| {
             !found.classic.members.is_empty()
                 || !found.classic.pending_joins.is_empty()

@@ -10,7 +10,7 @@ use crate::time::Timestamp;
 
 /// A protocol that a member supports, with the member's metadata for it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Protocol {
+pub struct JoinProtocol {
     /// The protocol name; for consumers, the assignor name.
     pub name: Arc<str>,
     /// The metadata for the group leader; for consumers, the subscription.
@@ -19,14 +19,14 @@ pub struct Protocol {
 
 /// A member of a classic group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::group) struct Member {
+pub(in crate::group) struct ClassicGroupMember {
     pub(in crate::group) instance: Option<Arc<str>>,
     pub(in crate::group) client_id: Arc<str>,
     pub(in crate::group) client_host: Arc<str>,
     pub(in crate::group) rebalance_timeout_ms: i32,
     pub(in crate::group) session_timeout_ms: i32,
     /// The supported protocols, in order of preference.
-    pub(in crate::group) protocols: Vec<Protocol>,
+    pub(in crate::group) protocols: Vec<JoinProtocol>,
     pub(in crate::group) assignment: Bytes,
     /// The pending JoinGroup request, if any.
     pub(in crate::group) join: Option<RequestId>,
@@ -38,7 +38,7 @@ pub(in crate::group) struct Member {
     pub(in crate::group) session_at: Option<Timestamp>,
 }
 
-impl Member {
+impl ClassicGroupMember {
     /// Returns the member's metadata for a protocol, or empty bytes if it does not support the
     /// protocol.
     pub(in crate::group) fn metadata(&self, protocol: Option<&str>) -> Bytes {
@@ -48,7 +48,7 @@ impl Member {
 
     /// Returns whether a session timeout removes the member. A member that is waiting for a
     /// response is kept, unless it is new: a new member may have failed undetected.
-    pub(in crate::group) const fn is_gone_at_session_end(&self) -> bool {
+    pub(in crate::group) const fn expires_on_session_timeout(&self) -> bool {
         self.is_new || (self.join.is_none() && self.sync.is_none())
     }
 }

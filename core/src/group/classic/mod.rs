@@ -33,21 +33,21 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 pub use self::describe::{DescribedGroup, DescribedMember, ListedGroup};
-pub(super) use self::join::Replacing;
-pub(in crate::group) use self::member::Member as ClassicMember;
-pub use self::member::Protocol;
-pub use self::reply::{JoinReply, JoinedMember, LeaveReply, Synced};
+pub(super) use self::join::StaticMemberReplacement;
+pub(in crate::group) use self::member::ClassicGroupMember as ClassicMember;
+pub use self::member::JoinProtocol;
+pub use self::reply::{JoinReply, JoinedMember, LeaveReply, SyncReply};
 pub use self::requests::{Heartbeat, JoinGroup, LeavingMember, SyncGroup};
-pub(super) use self::state::Classic;
-pub(super) use self::sync::Assignment;
+pub(super) use self::state::ClassicGroup;
+pub(super) use self::sync::PendingAssignment;
 
 pub use super::ids::MemberId;
 use super::metadata_record::GroupMetadata;
 use super::records::GroupKey;
-pub(super) use super::timers::{TimerKey, Timers};
+pub(super) use super::timers::{GroupTimerKey, GroupTimers};
 use super::{
-    Entry, GroupConfig, GroupCoordinator, GroupEffect, GroupError, GroupId, GroupReply, InFlight,
-    Phase, Purpose, Value,
+    AppendPurpose, GroupConfig, GroupCoordinator, GroupEffect, GroupError, GroupId, GroupRecord,
+    GroupRecordValue, GroupReply, InFlightAppend, ShardState,
 };
 use crate::io::RequestId;
 use crate::time::{Now, Timestamp};
@@ -58,26 +58,26 @@ const NEW_MEMBER_JOIN_TIMEOUT_MS: i32 = 5 * 60 * 1000;
 
 /// The coordinator state that an operation on one classic group can access.
 #[derive(Debug)]
-pub(super) struct Turn<'a> {
+pub(super) struct GroupContext<'a> {
     pub(super) now: Now,
     pub(super) group: &'a GroupId,
     pub(super) config: &'a GroupConfig,
-    timers: &'a mut Timers,
+    timers: &'a mut GroupTimers,
     effects: &'a mut VecDeque<GroupEffect>,
-    writes: Vec<(GroupMetadata, Purpose)>,
+    writes: Vec<(GroupMetadata, AppendPurpose)>,
 }
 
-impl Turn<'_> {
+impl GroupContext<'_> {
     fn reply_join(&mut self, to: RequestId, reply: JoinReply) {
         let reply = GroupReply::Join(Box::new(reply));
         self.effects.push_back(GroupEffect::Reply { to, reply });
     }
 
-    fn refuse_join(&mut self, to: RequestId, member: &MemberId, error: GroupError) {
-        self.reply_join(to, JoinReply::refused(member.clone(), error));
+    fn reject_join(&mut self, to: RequestId, member: &MemberId, error: GroupError) {
+        self.reply_join(to, JoinReply::rejected(member.clone(), error));
     }
 
-    fn reply_sync(&mut self, to: RequestId, result: Result<Synced, GroupError>) {
+    fn reply_sync(&mut self, to: RequestId, result: Result<SyncReply, GroupError>) {
         self.effects.push_back(GroupEffect::Reply { to, reply: GroupReply::Sync(result) });
     }
 
@@ -87,12 +87,12 @@ impl Turn<'_> {
 
     /// Queues the group's record for writing. `purpose` is completed when the append succeeds or
     /// fails.
-    fn write(&mut self, record: GroupMetadata, purpose: Purpose) {
+    fn write(&mut self, record: GroupMetadata, purpose: AppendPurpose) {
         self.writes.push((record, purpose));
     }
 
     /// Sets a timer to `ms` from now, or cancels it if `ms` is `None`. `slot` holds its deadline.
-    fn set_timer(&mut self, slot: &mut Option<Timestamp>, key: TimerKey, ms: Option<i32>) {
+    fn set_timer(&mut self, slot: &mut Option<Timestamp>, key: GroupTimerKey, ms: Option<i32>) {
         if let Some(at) = slot.take() {
             self.timers.cancel(at, self.group, key.clone());
         }
@@ -109,12 +109,12 @@ impl GroupCoordinator {
     ///
     /// # Errors
     /// Fails if the group id is empty, the partition is not served, or the group is being deleted.
-    pub(super) fn members_partition(&self, group: &str) -> Result<i32, GroupError> {
+    pub(super) fn membership_partition(&self, group: &str) -> Result<i32, GroupError> {
         if group.is_empty() {
             return Err(GroupError::InvalidGroupId);
         }
         let partition = self.coordinator_for(group)?;
-        if self.dying.contains(group) {
+        if self.deleting.contains(group) {
             return Err(GroupError::Dead);
         }
         Ok(partition)
@@ -122,16 +122,16 @@ impl GroupCoordinator {
 
     /// Runs `work` on a group, then appends the records that it queued. Returns `None` if the group
     /// does not exist.
-    pub(super) fn in_group<R>(
+    pub(super) fn with_classic_group<R>(
         &mut self,
         now: Now,
         partition: i32,
         group: &GroupId,
-        work: impl FnOnce(&mut Classic, &mut Turn<'_>) -> R,
+        work: impl FnOnce(&mut ClassicGroup, &mut GroupContext<'_>) -> R,
     ) -> Option<R> {
-        let Some(Phase::Active(shard)) = self.shards.get_mut(&partition) else { return None };
+        let Some(ShardState::Active(shard)) = self.shards.get_mut(&partition) else { return None };
         let found = shard.group_mut(group)?;
-        let mut turn = Turn {
+        let mut ctx = GroupContext {
             now,
             group,
             config: &self.config,
@@ -139,11 +139,11 @@ impl GroupCoordinator {
             effects: &mut self.effects,
             writes: Vec::new(),
         };
-        let result = work(&mut found.classic, &mut turn);
-        for (record, purpose) in turn.writes {
-            let value = Some(Value::Group(Box::new(record)));
-            let entries = vec![Entry { key: GroupKey::Classic(group.clone()), value }];
-            self.append(now, InFlight { partition, txn: None, entries, purpose });
+        let result = work(&mut found.classic, &mut ctx);
+        for (record, purpose) in ctx.writes {
+            let value = Some(GroupRecordValue::Group(Box::new(record)));
+            let entries = vec![GroupRecord { key: GroupKey::Classic(group.clone()), value }];
+            self.append(now, InFlightAppend { partition, txn: None, entries, purpose });
         }
         Some(result)
     }

@@ -32,7 +32,7 @@ pub struct JoinReply {
 impl JoinReply {
     /// Creates an error response.
     #[must_use]
-    pub fn refused(member: MemberId, error: GroupError) -> Self {
+    pub fn rejected(member: MemberId, error: GroupError) -> Self {
         Self {
             result: Err(error),
             generation: -1,
@@ -59,7 +59,7 @@ pub struct JoinedMember {
 
 /// A successful SyncGroup response.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Synced {
+pub struct SyncReply {
     /// The protocol type.
     pub protocol_type: Option<Arc<str>>,
     /// The selected protocol.

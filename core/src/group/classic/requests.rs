@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{MemberId, Protocol};
+use super::{JoinProtocol, MemberId};
 use crate::group::GroupId;
 
 /// A JoinGroup request.
@@ -29,7 +29,7 @@ pub struct JoinGroup {
     /// The protocol type, such as `consumer`.
     pub protocol_type: Arc<str>,
     /// The supported protocols, in order of preference.
-    pub protocols: Vec<Protocol>,
+    pub protocols: Vec<JoinProtocol>,
     /// Whether the client supports MEMBER_ID_REQUIRED (KIP-394, v4+).
     pub knows_member_id_required: bool,
     /// Whether the client supports SkipAssignment (KIP-814, v9+).

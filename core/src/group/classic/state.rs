@@ -6,14 +6,14 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::member::Member;
-use super::{JoinReply, JoinedMember, MemberId, Protocol, TimerKey, Turn};
-use crate::codec::Reader;
+use super::member::ClassicGroupMember;
+use super::{GroupContext, GroupTimerKey, JoinProtocol, JoinReply, JoinedMember, MemberId};
+use crate::codec::RecordReader;
 use crate::group::ids::CONSUMER;
 use crate::group::metadata_record::{GroupMetadata, MemberMetadata};
 use crate::group::{GroupError, GroupState};
 use crate::time::Timestamp;
-use crate::types::{TopicName, java_slot};
+use crate::types::{TopicName, java_hash_map_index};
 
 /// The purpose of the join timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -28,7 +28,7 @@ pub(in crate::group) enum JoinWait {
 /// A classic group. A group that has only ever held offsets is Empty and has no protocol type
 /// (Kafka's simple group).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::group) struct Classic {
+pub(in crate::group) struct ClassicGroup {
     /// Never Dead: the coordinator tracks in-flight deletions separately.
     pub(in crate::group) state: GroupState,
     /// Whether the group was Empty before this rebalance, so that the initial delay applies.
@@ -41,9 +41,9 @@ pub(in crate::group) struct Classic {
     pub(in crate::group) protocol_type: Option<Arc<str>>,
     pub(in crate::group) protocol: Option<Arc<str>>,
     pub(in crate::group) leader: Option<MemberId>,
-    pub(in crate::group) members: BTreeMap<MemberId, Member>,
+    pub(in crate::group) members: BTreeMap<MemberId, ClassicGroupMember>,
     /// Static members by instance id.
-    pub(in crate::group) statics: BTreeMap<Arc<str>, MemberId>,
+    pub(in crate::group) static_members: BTreeMap<Arc<str>, MemberId>,
     /// Pending members, which were given an id but have not joined with it, and their deadlines.
     pub(in crate::group) pending_joins: BTreeMap<MemberId, Option<Timestamp>>,
     /// Members that have not sent SyncGroup in this generation.
@@ -61,7 +61,7 @@ pub(in crate::group) struct Classic {
     pub(in crate::group) sync_at: Option<Timestamp>,
 }
 
-impl Default for Classic {
+impl Default for ClassicGroup {
     fn default() -> Self {
         Self {
             state: GroupState::Empty,
@@ -72,7 +72,7 @@ impl Default for Classic {
             protocol: None,
             leader: None,
             members: BTreeMap::new(),
-            statics: BTreeMap::new(),
+            static_members: BTreeMap::new(),
             pending_joins: BTreeMap::new(),
             pending_syncs: BTreeSet::new(),
             supported: BTreeMap::new(),
@@ -86,7 +86,7 @@ impl Default for Classic {
     }
 }
 
-impl Classic {
+impl ClassicGroup {
     /// Returns whether the group is Empty and has no pending members.
     pub(in crate::group) fn is_idle(&self) -> bool {
         self.state == GroupState::Empty && self.pending_joins.is_empty()
@@ -96,13 +96,13 @@ impl Classic {
         self.leader.as_deref() == Some(member)
     }
 
-    pub(super) fn transition(&mut self, turn: &Turn<'_>, state: GroupState) {
+    pub(super) fn transition(&mut self, ctx: &GroupContext<'_>, state: GroupState) {
         self.state = state;
-        self.state_since_ms = Some(turn.now.wall_ms);
+        self.state_since_ms = Some(ctx.now.wall_ms);
     }
 
     /// Returns whether a member with this protocol type and these protocols can join.
-    pub(super) fn supports(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
+    pub(super) fn supports(&self, protocol_type: &str, protocols: &[JoinProtocol]) -> bool {
         if self.state == GroupState::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
@@ -122,7 +122,7 @@ impl Classic {
         instance: Option<&str>,
     ) -> Result<(), GroupError> {
         if let Some(instance) = instance {
-            match self.statics.get(instance) {
+            match self.static_members.get(instance) {
                 None => return Err(GroupError::UnknownMember),
                 Some(known) if **known != *member => return Err(GroupError::FencedInstance),
                 Some(_) => {}
@@ -132,80 +132,85 @@ impl Classic {
     }
 
     /// Adds a member, which may have a pending JoinGroup request.
-    pub(super) fn insert(&mut self, id: MemberId, protocol_type: &Arc<str>, member: Member) {
+    pub(super) fn insert(
+        &mut self,
+        id: MemberId,
+        protocol_type: &Arc<str>,
+        member: ClassicGroupMember,
+    ) {
         if let Some(instance) = &member.instance {
-            self.statics.insert(instance.clone(), id.clone());
+            self.static_members.insert(instance.clone(), id.clone());
         }
         if self.members.is_empty() {
             self.protocol_type = Some(protocol_type.clone());
         }
         self.leader.get_or_insert_with(|| id.clone());
-        self.count(&member.protocols);
+        self.add_supported(&member.protocols);
         self.joins_waiting += usize::from(member.join.is_some());
         self.members.insert(id, member);
     }
 
     /// Removes a member and fails its pending requests with `error`.
-    pub(super) fn remove(&mut self, turn: &mut Turn<'_>, id: &MemberId, error: GroupError) {
-        self.remove_pending_join(turn, id);
+    pub(super) fn remove(&mut self, ctx: &mut GroupContext<'_>, id: &MemberId, error: GroupError) {
+        self.remove_pending_join(ctx, id);
         self.pending_syncs.remove(id);
         let Some(mut member) = self.members.remove(id) else { return };
-        self.discount(&member.protocols);
-        turn.set_timer(&mut member.session_at, TimerKey::Session(id.clone()), None);
+        self.remove_supported(&member.protocols);
+        ctx.set_timer(&mut member.session_at, GroupTimerKey::Session(id.clone()), None);
         if let Some(instance) = &member.instance
-            && self.statics.get(instance) == Some(id)
+            && self.static_members.get(instance) == Some(id)
         {
-            self.statics.remove(instance);
+            self.static_members.remove(instance);
         }
         if self.is_leader(id) {
             self.leader = self.members.keys().next().cloned();
         }
-        self.refuse_waiting(turn, id, &mut member, error);
+        self.fail_pending_requests(ctx, id, &mut member, error);
     }
 
-    pub(super) fn remove_pending_join(&mut self, turn: &mut Turn<'_>, id: &MemberId) {
+    pub(super) fn remove_pending_join(&mut self, ctx: &mut GroupContext<'_>, id: &MemberId) {
         if let Some(mut at) = self.pending_joins.remove(id) {
-            turn.set_timer(&mut at, TimerKey::Session(id.clone()), None);
+            ctx.set_timer(&mut at, GroupTimerKey::Session(id.clone()), None);
         }
     }
 
     /// Fails a member's pending JoinGroup and SyncGroup requests with `error`.
-    pub(super) fn refuse_waiting(
+    pub(super) fn fail_pending_requests(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
         id: &MemberId,
-        member: &mut Member,
+        member: &mut ClassicGroupMember,
         error: GroupError,
     ) {
         if let Some(to) = member.join.take() {
             self.joins_waiting -= 1;
             // As in Kafka, the response to a removed member has an empty member id.
             if error == GroupError::UnknownMember {
-                turn.refuse_join(to, &MemberId::from(""), error);
+                ctx.reject_join(to, &MemberId::from(""), error);
             } else {
-                turn.refuse_join(to, id, error);
+                ctx.reject_join(to, id, error);
             }
         }
         if let Some(to) = member.sync.take() {
-            turn.reply_sync(to, Err(error));
+            ctx.reply_sync(to, Err(error));
         }
     }
 
     /// Replaces the protocols that a member supports.
-    pub(super) fn set_protocols(&mut self, id: &MemberId, protocols: Vec<Protocol>) {
+    pub(super) fn set_protocols(&mut self, id: &MemberId, protocols: Vec<JoinProtocol>) {
         let Some(member) = self.members.get_mut(id) else { return };
         let before = core::mem::replace(&mut member.protocols, protocols.clone());
-        self.discount(&before);
-        self.count(&protocols);
+        self.remove_supported(&before);
+        self.add_supported(&protocols);
     }
 
-    fn count(&mut self, protocols: &[Protocol]) {
+    fn add_supported(&mut self, protocols: &[JoinProtocol]) {
         for one in protocols {
             *self.supported.entry(one.name.clone()).or_default() += 1;
         }
     }
 
-    fn discount(&mut self, protocols: &[Protocol]) {
+    fn remove_supported(&mut self, protocols: &[JoinProtocol]) {
         for one in protocols {
             if let Some(count) = self.supported.get_mut(&one.name) {
                 *count -= 1;
@@ -229,7 +234,7 @@ impl Classic {
         }
         let most = votes.values().copied().max()?;
         let best = votes.into_iter().filter(|(_, count)| *count == most);
-        best.min_by_key(|(name, _)| java_slot(name)).map(|(name, _)| name.clone())
+        best.min_by_key(|(name, _)| java_hash_map_index(name)).map(|(name, _)| name.clone())
     }
 
     /// Returns the largest rebalance timeout of any member.
@@ -239,7 +244,7 @@ impl Classic {
 
     /// Builds the JoinGroup response for a member of this generation. Only the leader gets the
     /// member list.
-    pub(super) fn joined(&self, id: &MemberId) -> JoinReply {
+    pub(super) fn join_reply(&self, id: &MemberId) -> JoinReply {
         let is_leader = self.is_leader(id);
         JoinReply {
             result: Ok(()),
@@ -265,7 +270,7 @@ impl Classic {
     /// Builds the group's record, calling `assignment` for each member's assignment.
     pub(in crate::group) fn record(
         &self,
-        assignment: impl Fn(&MemberId, &Member) -> Bytes,
+        assignment: impl Fn(&MemberId, &ClassicGroupMember) -> Bytes,
     ) -> GroupMetadata {
         let members = self.members.iter().map(|(id, member)| MemberMetadata {
             id: id.clone(),
@@ -288,7 +293,7 @@ impl Classic {
     }
 
     /// Returns whether the protocol type is `consumer`, so that subscriptions can be decoded.
-    pub(in crate::group) fn is_of_consumers(&self) -> bool {
+    pub(in crate::group) fn uses_consumer_protocol_type(&self) -> bool {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }
 
@@ -297,7 +302,7 @@ impl Classic {
     pub(in crate::group) fn is_subscribed(&self, topic: &TopicName) -> bool {
         match &self.subscribed {
             Some(topics) => topics.contains(topic),
-            None => self.is_of_consumers(),
+            None => self.uses_consumer_protocol_type(),
         }
     }
 
@@ -307,7 +312,7 @@ impl Classic {
     }
 
     fn subscriptions(&self) -> Option<BTreeSet<TopicName>> {
-        if !self.is_of_consumers() {
+        if !self.uses_consumer_protocol_type() {
             return None;
         }
         if self.members.is_empty() {
@@ -325,7 +330,7 @@ impl Classic {
 /// Decodes the topics of a `ConsumerProtocolSubscription`. They are the first field in every
 /// version.
 fn subscribed_topics(metadata: &Bytes) -> Option<Vec<TopicName>> {
-    let mut reader = Reader::new(metadata);
+    let mut reader = RecordReader::new(metadata);
     let version = reader.i16().ok()?;
     let count = reader.i32().ok()?;
     if version < 0 {

@@ -6,9 +6,9 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::state::Classic;
-use super::{MemberId, SyncGroup, Synced, Turn};
-use crate::group::{GroupCoordinator, GroupError, GroupId, GroupReply, GroupState, Purpose};
+use super::state::ClassicGroup;
+use super::{GroupContext, MemberId, SyncGroup, SyncReply};
+use crate::group::{AppendPurpose, GroupCoordinator, GroupError, GroupId, GroupReply, GroupState};
 use crate::io::RequestId;
 use crate::time::Now;
 
@@ -17,69 +17,69 @@ impl GroupCoordinator {
     /// is persisted.
     pub fn sync(&mut self, now: Now, to: RequestId, sync: SyncGroup) {
         let group = sync.group.clone();
-        let refused = match self.members_partition(&group) {
+        let rejection = match self.membership_partition(&group) {
             Ok(partition) if self.is_consumer_group(partition, &group) => {
                 return self.sync_consumer_group(now, partition, to, &sync);
             }
             Ok(partition) => {
-                let done = self.in_group(now, partition, &group, |classic, turn| {
-                    classic.sync(turn, to, sync);
+                let done = self.with_classic_group(now, partition, &group, |classic, ctx| {
+                    classic.sync(ctx, to, sync);
                 });
                 done.is_none().then_some(GroupError::UnknownMember)
             }
             Err(error) => Some(error),
         };
-        if let Some(error) = refused {
+        if let Some(error) = rejection {
             self.reply(to, GroupReply::Sync(Err(error)));
         }
     }
 
     /// Handles the result of appending the leader's assignment.
-    pub(in crate::group) fn assigned(
+    pub(in crate::group) fn on_assignment_appended(
         &mut self,
         now: Now,
         partition: i32,
         group: &GroupId,
-        assignment: &Assignment,
+        assignment: &PendingAssignment,
         outcome: Result<(), GroupError>,
     ) {
-        self.in_group(now, partition, group, |classic, turn| {
-            classic.assigned(turn, assignment, outcome);
+        self.with_classic_group(now, partition, group, |classic, ctx| {
+            classic.on_assignment_appended(ctx, assignment, outcome);
         });
     }
 }
 
 /// An assignment whose record is in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::group) struct Assignment {
+pub(in crate::group) struct PendingAssignment {
     pub(in crate::group) generation: i32,
     pub(in crate::group) members: BTreeMap<MemberId, Bytes>,
 }
 
-impl Classic {
-    fn sync(&mut self, turn: &mut Turn<'_>, to: RequestId, sync: SyncGroup) {
+impl ClassicGroup {
+    fn sync(&mut self, ctx: &mut GroupContext<'_>, to: RequestId, sync: SyncGroup) {
         if let Err(error) = self.check_sync(&sync) {
-            return turn.reply_sync(to, Err(error));
+            return ctx.reply_sync(to, Err(error));
         }
         let id = sync.member;
         match self.state {
             GroupState::Empty | GroupState::Dead => {
-                turn.reply_sync(to, Err(GroupError::UnknownMember));
+                ctx.reply_sync(to, Err(GroupError::UnknownMember));
             }
             GroupState::PreparingRebalance => {
-                turn.reply_sync(to, Err(GroupError::RebalanceInProgress));
+                ctx.reply_sync(to, Err(GroupError::RebalanceInProgress));
             }
             GroupState::CompletingRebalance => {
-                self.wait_for_assignment(turn, to, &id);
+                self.wait_for_assignment(ctx, to, &id);
                 if self.is_leader(&id) {
-                    self.write_assignment(turn, sync.assignments);
+                    self.write_assignment(ctx, sync.assignments);
                 }
             }
             GroupState::Stable => {
-                self.has_synced(turn, &id);
+                self.mark_synced(ctx, &id);
                 let assignment = self.members.get(&id).map(|one| one.assignment.clone());
-                let synced = self.synced(assignment.unwrap_or_default());
-                turn.reply_sync(to, Ok(synced));
+                let synced = self.sync_reply(assignment.unwrap_or_default());
+                ctx.reply_sync(to, Ok(synced));
             }
         }
     }
@@ -89,7 +89,9 @@ impl Classic {
         if sync.generation != self.generation {
             return Err(GroupError::IllegalGeneration);
         }
-        let differs = |said: &Option<Arc<str>>, is: &Option<Arc<str>>| said.is_some() && said != is;
+        let differs = |requested: &Option<Arc<str>>, actual: &Option<Arc<str>>| {
+            requested.is_some() && requested != actual
+        };
         if differs(&sync.protocol_type, &self.protocol_type)
             || differs(&sync.protocol, &self.protocol)
         {
@@ -98,36 +100,40 @@ impl Classic {
         Ok(())
     }
 
-    fn wait_for_assignment(&mut self, turn: &mut Turn<'_>, to: RequestId, id: &MemberId) {
-        self.has_synced(turn, id);
+    fn wait_for_assignment(&mut self, ctx: &mut GroupContext<'_>, to: RequestId, id: &MemberId) {
+        self.mark_synced(ctx, id);
         let Some(member) = self.members.get_mut(id) else { return };
         if let Some(older) = member.sync.replace(to) {
             crate::mark!(GroupSyncTwice);
-            turn.reply_sync(older, Err(GroupError::RebalanceInProgress));
+            ctx.reply_sync(older, Err(GroupError::RebalanceInProgress));
         }
     }
 
-    fn has_synced(&mut self, turn: &mut Turn<'_>, id: &MemberId) {
+    fn mark_synced(&mut self, ctx: &mut GroupContext<'_>, id: &MemberId) {
         self.pending_syncs.remove(id);
         if self.pending_syncs.is_empty() {
-            self.set_sync_timer(turn, None);
+            self.set_sync_timer(ctx, None);
         }
     }
 
     /// Writes the leader's assignment. Members that it omits get an empty assignment.
-    fn write_assignment(&mut self, turn: &mut Turn<'_>, given: BTreeMap<MemberId, Bytes>) {
-        let of = |id: &MemberId| given.get(id).cloned().unwrap_or_default();
+    fn write_assignment(
+        &mut self,
+        ctx: &mut GroupContext<'_>,
+        assigned: BTreeMap<MemberId, Bytes>,
+    ) {
+        let of = |id: &MemberId| assigned.get(id).cloned().unwrap_or_default();
         let record = self.record(|id, _| of(id));
         let members = self.members.keys().map(|id| (id.clone(), of(id))).collect();
-        let assignment = Assignment { generation: self.generation, members };
-        let group = turn.group.clone();
-        turn.write(record, Purpose::Assigned { group, assignment });
+        let assignment = PendingAssignment { generation: self.generation, members };
+        let group = ctx.group.clone();
+        ctx.write(record, AppendPurpose::Assigned { group, assignment });
     }
 
-    fn assigned(
+    fn on_assignment_appended(
         &mut self,
-        turn: &mut Turn<'_>,
-        assignment: &Assignment,
+        ctx: &mut GroupContext<'_>,
+        assignment: &PendingAssignment,
         outcome: Result<(), GroupError>,
     ) {
         let is_current = self.state == GroupState::CompletingRebalance
@@ -138,28 +144,28 @@ impl Classic {
         }
         if let Err(error) = outcome {
             crate::mark!(GroupAssignmentNotWritten);
-            self.fail_assignment(turn, error);
-            return self.prepare(turn);
+            self.fail_assignment(ctx, error);
+            return self.prepare_rebalance(ctx);
         }
-        for (id, given) in &assignment.members {
+        for (id, assigned) in &assignment.members {
             if let Some(member) = self.members.get_mut(id) {
-                member.assignment = given.clone();
+                member.assignment = assigned.clone();
             }
         }
-        self.transition(turn, GroupState::Stable);
+        self.transition(ctx, GroupState::Stable);
         for id in self.members.keys().cloned().collect::<Vec<MemberId>>() {
             let Some(member) = self.members.get_mut(&id) else { continue };
-            let (waiting, given) = (member.sync.take(), member.assignment.clone());
+            let (waiting, assigned) = (member.sync.take(), member.assignment.clone());
             if let Some(to) = waiting {
-                let synced = self.synced(given);
-                turn.reply_sync(to, Ok(synced));
-                self.refresh_session(turn, &id);
+                let synced = self.sync_reply(assigned);
+                ctx.reply_sync(to, Ok(synced));
+                self.refresh_session(ctx, &id);
             }
         }
     }
 
-    fn synced(&self, assignment: Bytes) -> Synced {
-        Synced {
+    fn sync_reply(&self, assignment: Bytes) -> SyncReply {
+        SyncReply {
             protocol_type: self.protocol_type.clone(),
             protocol: self.protocol.clone(),
             assignment,

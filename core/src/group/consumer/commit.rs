@@ -1,14 +1,14 @@
 //! Validates offset commits and fetches for a consumer group (`ConsumerGroup.validateOffsetCommit`,
 //! `validateOffsetFetch`).
 
-use super::member::Member;
-use super::state::Consumer;
+use super::member::ConsumerGroupMember;
+use super::state::ConsumerGroup;
 use crate::group::{GroupError, OffsetCommit};
 
 /// First version of OffsetCommit that carries member epochs.
 const VERSION_MEMBER_EPOCH: i16 = 9;
 
-impl Consumer {
+impl ConsumerGroup {
     /// Validates an offset commit. A member must use its current epoch, or an older epoch in which
     /// it already owned all the committed partitions. An empty group accepts commits that carry no
     /// epoch.
@@ -21,8 +21,8 @@ impl Consumer {
             return Ok(());
         }
         // Older clients send TxnOffsetCommit without a member id or generation (KAFKA-18060).
-        let names_nobody = commit.member.is_empty() && commit.instance.is_none();
-        if transactional && commit.generation == -1 && names_nobody {
+        let is_anonymous = commit.member.is_empty() && commit.instance.is_none();
+        if transactional && commit.generation == -1 && is_anonymous {
             return Ok(());
         }
         let member = self.members.get(&commit.member).ok_or(GroupError::UnknownMember)?;
@@ -31,15 +31,15 @@ impl Consumer {
         }
         let epoch = commit.generation;
         let stale = stale(member);
-        if epoch > member.holding.epoch {
+        if epoch > member.current.epoch {
             return Err(stale);
         }
-        let is_older = epoch < member.holding.epoch;
-        let was_given_before = |one: &crate::group::CommitPartition| {
-            let since = member.holding.since(one.topic_id, one.tp.partition);
+        let is_older = epoch < member.current.epoch;
+        let was_assigned_by_epoch = |one: &crate::group::CommitPartition| {
+            let since = member.current.assignment_epoch(one.topic_id, one.tp.partition);
             since.is_some_and(|since| since <= epoch)
         };
-        if is_older && !commit.partitions.iter().all(was_given_before) {
+        if is_older && !commit.partitions.iter().all(was_assigned_by_epoch) {
             crate::mark!(ConsumerCommitOfZombie);
             return Err(stale);
         }
@@ -57,10 +57,10 @@ impl Consumer {
         }
         let known = member.and_then(|member| self.members.get(member));
         let known = known.ok_or(GroupError::UnknownMember)?;
-        if known.holding.epoch == epoch { Ok(()) } else { Err(stale(known)) }
+        if known.current.epoch == epoch { Ok(()) } else { Err(stale(known)) }
     }
 }
 
-const fn stale(member: &Member) -> GroupError {
+const fn stale(member: &ConsumerGroupMember) -> GroupError {
     if member.is_classic() { GroupError::IllegalGeneration } else { GroupError::StaleMemberEpoch }
 }

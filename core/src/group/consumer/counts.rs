@@ -3,28 +3,28 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 
-use super::member::About;
+use super::member::ConsumerMemberMetadata;
 use crate::types::TopicName;
 
 /// The number of members per subscribed topic, regular expression and preferred assignor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Counts {
+pub(super) struct SubscriptionCounts {
     topics: BTreeMap<TopicName, usize>,
     regexes: BTreeMap<Arc<str>, usize>,
     assignors: BTreeMap<Arc<str>, usize>,
 }
 
-impl Counts {
-    pub(super) fn add(&mut self, about: &About) {
-        about.topics.iter().for_each(|topic| add(&mut self.topics, topic));
-        about.regex().into_iter().for_each(|regex| add(&mut self.regexes, regex));
-        about.assignor.iter().for_each(|assignor| add(&mut self.assignors, assignor));
+impl SubscriptionCounts {
+    pub(super) fn add(&mut self, metadata: &ConsumerMemberMetadata) {
+        metadata.topics.iter().for_each(|topic| add(&mut self.topics, topic));
+        metadata.regex().into_iter().for_each(|regex| add(&mut self.regexes, regex));
+        metadata.assignor.iter().for_each(|assignor| add(&mut self.assignors, assignor));
     }
 
-    pub(super) fn remove(&mut self, about: &About) {
-        about.topics.iter().for_each(|topic| remove(&mut self.topics, topic));
-        about.regex().into_iter().for_each(|regex| remove(&mut self.regexes, regex));
-        about.assignor.iter().for_each(|assignor| remove(&mut self.assignors, assignor));
+    pub(super) fn remove(&mut self, metadata: &ConsumerMemberMetadata) {
+        metadata.topics.iter().for_each(|topic| remove(&mut self.topics, topic));
+        metadata.regex().into_iter().for_each(|regex| remove(&mut self.regexes, regex));
+        metadata.assignor.iter().for_each(|assignor| remove(&mut self.assignors, assignor));
     }
 
     /// Returns the topics that at least one member subscribes to by name.
@@ -37,7 +37,7 @@ impl Counts {
     }
 
     /// Returns the number of members that subscribe with this regular expression.
-    pub(super) fn of_regex(&self, regex: &str) -> usize {
+    pub(super) fn regex_subscribers(&self, regex: &str) -> usize {
         self.regexes.get(regex).copied().unwrap_or(0)
     }
 

@@ -2,8 +2,8 @@
 
 use alloc::vec::Vec;
 
-use super::plan::{Decided, Decision, Plan};
-use crate::group::{GroupCoordinator, GroupError, GroupId, Phase};
+use super::plan::{ConsumerGroupUpdate, FinishedGroupUpdate, GroupUpdateResult};
+use crate::group::{GroupCoordinator, GroupError, GroupId, ShardState};
 use crate::io::RequestId;
 use crate::time::Now;
 
@@ -11,16 +11,16 @@ impl GroupCoordinator {
     /// Runs `work` to update a consumer group. With `create`, a missing group is created and a
     /// classic group is upgraded if allowed. The response is sent once this update and all earlier
     /// ones are persisted.
-    pub(super) fn decide(
+    pub(super) fn update_consumer_group(
         &mut self,
         now: Now,
         partition: i32,
         id: &GroupId,
         create: bool,
         to: Option<RequestId>,
-        work: impl FnOnce(&mut Plan<'_>) -> Decided,
+        work: impl FnOnce(&mut ConsumerGroupUpdate<'_>) -> GroupUpdateResult,
     ) -> Result<(), GroupError> {
-        let Some(Phase::Active(shard)) = self.shards.get(&partition) else {
+        let Some(ShardState::Active(shard)) = self.shards.get(&partition) else {
             return Err(GroupError::NotCoordinator);
         };
         let found = shard.group(id);
@@ -29,36 +29,44 @@ impl GroupCoordinator {
         if upgrades && !create {
             return Err(GroupError::GroupIdNotFound);
         }
-        let mut plan = Plan {
+        let mut update = ConsumerGroupUpdate {
             now,
             id,
             topics: &self.topics,
             config: &self.config,
-            consumer: self.consumer_config(id),
+            consumer_config: self.consumer_config(id),
             ids: &mut self.ids,
-            seen_topics: found.map_or(0, |found| found.seen_topics),
+            topics_version: found.map_or(0, |found| found.topics_version),
             group: known.unwrap_or_default(),
-            match_topics: false,
-            becomes: None,
-            alarms: Vec::new(),
+            refresh_regexes: false,
+            downgraded: None,
+            timer_changes: Vec::new(),
             entries: Vec::new(),
         };
         if let Some(found) = found.filter(|_| upgrades) {
-            plan.upgrade(&found.classic)?;
+            update.upgrade(&found.classic)?;
         }
-        let reply = work(&mut plan)?;
-        let Plan { group, seen_topics, match_topics, becomes, alarms, entries, .. } = plan;
+        let reply = work(&mut update)?;
+        let ConsumerGroupUpdate {
+            group,
+            topics_version,
+            refresh_regexes,
+            downgraded,
+            timer_changes,
+            entries,
+            ..
+        } = update;
         if upgrades {
-            self.retire_classic(now, partition, id);
+            self.save_classic_for_upgrade(now, partition, id);
         }
-        let decision = Decision { group, seen_topics, becomes, entries };
-        let answer = to.zip(reply);
-        self.commit_decision(now, partition, id, decision, answer);
-        for (alarm, member, setting) in alarms {
-            self.set_alarm(now, partition, id, alarm, &member, setting);
+        let finished = FinishedGroupUpdate { group, topics_version, downgraded, entries };
+        let response = to.zip(reply);
+        self.commit_update(now, partition, id, finished, response);
+        for (kind, member, change) in timer_changes {
+            self.set_member_timer(now, partition, id, kind, &member, change);
         }
-        if match_topics {
-            self.match_topics(now, partition, id);
+        if refresh_regexes {
+            self.refresh_regexes(now, partition, id);
         }
         Ok(())
     }

@@ -3,9 +3,9 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::member::{Member, Partitions, without_epochs};
-use super::state::{Consumer, ConsumerState};
-use crate::group::{GroupCoordinator, GroupError, MemberId, Phase};
+use super::member::{ConsumerGroupMember, PartitionsByTopicId, without_epochs};
+use super::state::{ConsumerGroup, ConsumerState};
+use crate::group::{GroupCoordinator, GroupError, MemberId, ShardState};
 use crate::types::{TopicId, TopicName};
 
 /// A group in a ConsumerGroupDescribe response.
@@ -58,7 +58,8 @@ impl GroupCoordinator {
     /// Also fails if its partition is loading or is not served by this node.
     pub fn describe_consumer(&self, group: &str) -> Result<DescribedConsumerGroup, GroupError> {
         let found = self.persisted_consumer(group)?.ok_or(GroupError::GroupIdNotFound)?;
-        let members = found.members.iter().map(|(id, member)| self.described(found, id, member));
+        let members =
+            found.members.iter().map(|(id, member)| self.describe_member(found, id, member));
         Ok(DescribedConsumerGroup {
             state: found.state(),
             epoch: found.epoch,
@@ -74,36 +75,41 @@ impl GroupCoordinator {
         self.persisted_consumer(group).is_ok_and(|found| found.is_some())
     }
 
-    fn persisted_consumer(&self, group: &str) -> Result<Option<&Arc<Consumer>>, GroupError> {
+    fn persisted_consumer(&self, group: &str) -> Result<Option<&Arc<ConsumerGroup>>, GroupError> {
         let partition = self.coordinator_for(group)?;
-        let Some(Phase::Active(shard)) = self.shards.get(&partition) else {
+        let Some(ShardState::Active(shard)) = self.shards.get(&partition) else {
             return Err(GroupError::NotCoordinator);
         };
         Ok(shard.group(group).and_then(|found| found.persisted_consumer()))
     }
 
-    fn described(&self, group: &Consumer, id: &MemberId, member: &Member) -> DescribedConsumer {
-        let about = &member.about;
-        let mut held = without_epochs(&member.holding.assigned);
-        for (topic, partitions) in without_epochs(&member.holding.revoking) {
+    fn describe_member(
+        &self,
+        group: &ConsumerGroup,
+        id: &MemberId,
+        member: &ConsumerGroupMember,
+    ) -> DescribedConsumer {
+        let metadata = &member.metadata;
+        let mut held = without_epochs(&member.current.assigned);
+        for (topic, partitions) in without_epochs(&member.current.revoking) {
             held.entry(topic).or_default().extend(partitions);
         }
         DescribedConsumer {
             id: id.clone(),
-            instance: about.instance.clone(),
-            rack: about.rack.clone(),
-            epoch: member.holding.epoch,
-            client_id: about.client_id.clone(),
-            client_host: about.client_host.clone(),
-            topics: about.topics.iter().cloned().collect(),
-            regex: about.regex.clone(),
+            instance: metadata.instance.clone(),
+            rack: metadata.rack.clone(),
+            epoch: member.current.epoch,
+            client_id: metadata.client_id.clone(),
+            client_host: metadata.client_host.clone(),
+            topics: metadata.topics.iter().cloned().collect(),
+            regex: metadata.regex.clone(),
             assignment: self.with_names(&held),
             target: self.with_names(&group.target(id)),
             is_classic: member.is_classic(),
         }
     }
 
-    fn with_names(&self, partitions: &Partitions) -> Vec<(TopicId, TopicName, Vec<i32>)> {
+    fn with_names(&self, partitions: &PartitionsByTopicId) -> Vec<(TopicId, TopicName, Vec<i32>)> {
         let named = partitions.iter().filter_map(|(topic, one)| {
             let name = self.topics.name(*topic)?.clone();
             Some((*topic, name, one.iter().copied().collect()))

@@ -7,25 +7,25 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::codec::{Reader, RecordFault, put_string};
+use crate::codec::{RecordDecodeError, RecordReader, put_string};
 use crate::types::TopicName;
 
 /// Partitions by topic name.
-pub(in crate::group) type Named = Vec<(TopicName, Vec<i32>)>;
+pub(in crate::group) type PartitionsByName = Vec<(TopicName, Vec<i32>)>;
 
 /// A member's subscription and owned partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Subscription {
+pub(super) struct ConsumerProtocolSubscription {
     pub(super) topics: Vec<TopicName>,
     /// Since version 1.
-    pub(super) owned: Named,
+    pub(super) owned: PartitionsByName,
     /// Since version 3.
     pub(super) rack: Option<Arc<str>>,
 }
 
-impl Subscription {
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordFault> {
-        let mut reader = Reader::new(bytes);
+impl ConsumerProtocolSubscription {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordDecodeError> {
+        let mut reader = RecordReader::new(bytes);
         let version = version(&mut reader)?;
         let topics = array(&mut reader, |reader| reader.string().map(TopicName::from))?;
         nullable_blob(&mut reader)?;
@@ -41,15 +41,15 @@ impl Subscription {
 
 /// A member's assignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Assignment {
-    pub(super) partitions: Named,
+pub(super) struct ConsumerProtocolAssignment {
+    pub(super) partitions: PartitionsByName,
     /// Whether a custom assignor attached user data.
     pub(super) has_user_data: bool,
 }
 
-impl Assignment {
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordFault> {
-        let mut reader = Reader::new(bytes);
+impl ConsumerProtocolAssignment {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordDecodeError> {
+        let mut reader = RecordReader::new(bytes);
         version(&mut reader)?;
         let partitions = named(&mut reader)?;
         let has_user_data = nullable_blob(&mut reader)?.is_some_and(|data| !data.is_empty());
@@ -57,8 +57,8 @@ impl Assignment {
     }
 
     /// Encodes an assignment in the same version as the member's subscription.
-    pub(super) fn encode(partitions: &Named, subscription: &[u8]) -> Bytes {
-        let version = version(&mut Reader::new(subscription)).unwrap_or(0);
+    pub(super) fn encode(partitions: &PartitionsByName, subscription: &[u8]) -> Bytes {
+        let version = version(&mut RecordReader::new(subscription)).unwrap_or(0);
         let mut out = BytesMut::new();
         out.put_i16(version);
         put_length(&mut out, partitions.len());
@@ -77,23 +77,23 @@ impl Assignment {
 
 /// Returns the partitions of an assignment, or none if it cannot be decoded, for example because
 /// the client is not a consumer.
-pub(in crate::group) fn assigned_partitions(assignment: &[u8]) -> Named {
-    Assignment::decode(assignment).map(|found| found.partitions).unwrap_or_default()
+pub(in crate::group) fn assigned_partitions(assignment: &[u8]) -> PartitionsByName {
+    ConsumerProtocolAssignment::decode(assignment).map(|found| found.partitions).unwrap_or_default()
 }
 
 /// Reads the version, capped at 3, since later versions only append fields.
-fn version(reader: &mut Reader<'_>) -> Result<i16, RecordFault> {
+fn version(reader: &mut RecordReader<'_>) -> Result<i16, RecordDecodeError> {
     match reader.i16()? {
-        negative @ ..0 => Err(RecordFault::UnknownVersion(i32::from(negative))),
+        negative @ ..0 => Err(RecordDecodeError::UnknownVersion(i32::from(negative))),
         version => Ok(version.min(3)),
     }
 }
 
 /// Reads an array without preallocating, because the length is untrusted.
 fn array<T>(
-    reader: &mut Reader<'_>,
-    item: impl Fn(&mut Reader<'_>) -> Result<T, RecordFault>,
-) -> Result<Vec<T>, RecordFault> {
+    reader: &mut RecordReader<'_>,
+    item: impl Fn(&mut RecordReader<'_>) -> Result<T, RecordDecodeError>,
+) -> Result<Vec<T>, RecordDecodeError> {
     let length = reader.i32()?;
     let mut items = Vec::new();
     for _ in 0..length {
@@ -102,7 +102,7 @@ fn array<T>(
     Ok(items)
 }
 
-fn named(reader: &mut Reader<'_>) -> Result<Named, RecordFault> {
+fn named(reader: &mut RecordReader<'_>) -> Result<PartitionsByName, RecordDecodeError> {
     array(reader, |reader| {
         let topic = TopicName::from(reader.string()?);
         let length = reader.i32()?;
@@ -111,7 +111,7 @@ fn named(reader: &mut Reader<'_>) -> Result<Named, RecordFault> {
     })
 }
 
-fn nullable_blob<'a>(reader: &mut Reader<'a>) -> Result<Option<&'a [u8]>, RecordFault> {
+fn nullable_blob<'a>(reader: &mut RecordReader<'a>) -> Result<Option<&'a [u8]>, RecordDecodeError> {
     match usize::try_from(reader.i32()?) {
         Ok(length) => reader.take(length).map(Some),
         Err(_) => Ok(None),
@@ -129,13 +129,13 @@ mod tests {
     use super::*;
 
     /// Encodes a subscription to topic "t" that owns partition 5.
-    fn subscription(version: i16, behind: &[u8]) -> Vec<u8> {
+    fn subscription(version: i16, suffix: &[u8]) -> Vec<u8> {
         let mut bytes = version.to_be_bytes().to_vec();
         bytes.extend([0, 0, 0, 1, 0, 1, b't', 0xff, 0xff, 0xff, 0xff]);
         if version >= 1 {
             bytes.extend([0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 5]);
         }
-        bytes.extend(behind);
+        bytes.extend(suffix);
         bytes
     }
 
@@ -144,7 +144,7 @@ mod tests {
         let (topic, owned) = (TopicName::from("t"), vec![(TopicName::from("t"), vec![5])]);
         let generation = [0, 0, 0, 9];
         let with_rack = |rack: &[u8]| [&generation[..], rack].concat();
-        for (version, behind, owned, rack) in [
+        for (version, suffix, owned, rack) in [
             (0, vec![], vec![], None),
             (1, vec![], owned.clone(), None),
             (2, generation.to_vec(), owned.clone(), None),
@@ -153,19 +153,29 @@ mod tests {
             (3, with_rack(&[0xff, 0xff]), owned.clone(), None),
             (4, with_rack(&[0, 1, b'r', 1, 2, 3]), owned, Some(Arc::from("r"))),
         ] {
-            let read = Subscription::decode(&subscription(version, &behind));
-            assert_eq!(read, Ok(Subscription { topics: vec![topic.clone()], owned, rack }));
+            let read = ConsumerProtocolSubscription::decode(&subscription(version, &suffix));
+            assert_eq!(
+                read,
+                Ok(ConsumerProtocolSubscription { topics: vec![topic.clone()], owned, rack })
+            );
         }
-        assert!(Subscription::decode(&subscription(2, &[])).is_err(), "truncated subscription");
-        assert!(Subscription::decode(&[0xff, 0xff, 0, 0, 0, 0]).is_err());
+        assert!(
+            ConsumerProtocolSubscription::decode(&subscription(2, &[])).is_err(),
+            "truncated subscription"
+        );
+        assert!(ConsumerProtocolSubscription::decode(&[0xff, 0xff, 0, 0, 0, 0]).is_err());
     }
 
     #[test]
     fn assignment_user_data_is_detected() {
         let partitions = vec![(TopicName::from("t"), vec![1, 2])];
-        let ours = Assignment::encode(&partitions, &subscription(1, &[]));
-        let read = |bytes: &[u8]| Assignment::decode(bytes).map(|one| one.has_user_data);
-        assert_eq!(Assignment::decode(&ours).map(|one| one.partitions), Ok(partitions));
+        let ours = ConsumerProtocolAssignment::encode(&partitions, &subscription(1, &[]));
+        let read =
+            |bytes: &[u8]| ConsumerProtocolAssignment::decode(bytes).map(|one| one.has_user_data);
+        assert_eq!(
+            ConsumerProtocolAssignment::decode(&ours).map(|one| one.partitions),
+            Ok(partitions)
+        );
         assert_eq!(read(&ours), Ok(false));
         let without = &ours[..ours.len() - 4];
         assert_eq!(read(&[without, &[0, 0, 0, 0]].concat()), Ok(false), "empty user data");

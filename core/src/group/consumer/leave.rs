@@ -4,28 +4,28 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 
-use super::member::{Epochs, LEFT_TO_RETURN};
-use super::plan::{Decided, Leaving, Plan};
+use super::member::{AssignmentEpochs, LEAVE_GROUP_STATIC_MEMBER_EPOCH};
+use super::plan::{ConsumerGroupUpdate, GroupUpdateResult, LeavingMemberIds};
 use super::record::{ConsumerKey, ConsumerRecord};
-use super::request::{ConsumerBeat, ConsumerHeartbeat};
+use super::request::{ConsumerHeartbeat, ConsumerHeartbeatReply};
 use crate::group::{GroupError, GroupReply, MemberId};
 
-impl Plan<'_> {
+impl ConsumerGroupUpdate<'_> {
     /// Handles a heartbeat with member epoch -1 or -2.
-    pub(super) fn leave(&mut self, beat: &ConsumerHeartbeat) -> Decided {
-        let id = match &beat.instance {
-            None if self.group.members.contains_key(&beat.member) => beat.member.clone(),
+    pub(super) fn leave(&mut self, request: &ConsumerHeartbeat) -> GroupUpdateResult {
+        let id = match &request.instance {
+            None if self.group.members.contains_key(&request.member) => request.member.clone(),
             None => return Err(GroupError::UnknownMember),
-            Some(instance) => self.static_member(instance, &beat.member)?,
+            Some(instance) => self.static_member(instance, &request.member)?,
         };
-        if beat.instance.is_some() && beat.epoch == LEFT_TO_RETURN {
-            self.leave_to_return(&id);
+        if request.instance.is_some() && request.epoch == LEAVE_GROUP_STATIC_MEMBER_EPOCH {
+            self.leave_static(&id);
         } else {
-            self.fence(&Leaving::from([id]))?;
+            self.fence(&LeavingMemberIds::from([id]))?;
         }
-        let reply = ConsumerBeat {
-            member: beat.member.clone(),
-            epoch: beat.epoch,
+        let reply = ConsumerHeartbeatReply {
+            member: request.member.clone(),
+            epoch: request.epoch,
             interval_ms: 0,
             assignment: None,
         };
@@ -45,25 +45,25 @@ impl Plan<'_> {
     /// Handles the temporary leave of a static member. It keeps its partitions until its session
     /// expires. Their assignment epochs are reset to 0, so that they are valid in whichever epoch
     /// it returns.
-    fn leave_to_return(&mut self, id: &MemberId) {
+    fn leave_static(&mut self, id: &MemberId) {
         let Some(member) = self.group.members.get(id) else { return };
-        let mut holding = member.holding.clone();
-        holding.epoch = LEFT_TO_RETURN;
-        holding.revoking = Epochs::new();
-        for partitions in holding.assigned.values_mut() {
+        let mut current = member.current.clone();
+        current.epoch = LEAVE_GROUP_STATIC_MEMBER_EPOCH;
+        current.revoking = AssignmentEpochs::new();
+        for partitions in current.assigned.values_mut() {
             partitions.values_mut().for_each(|epoch| *epoch = 0);
         }
-        self.put(ConsumerKey::Current(id.clone()), ConsumerRecord::Current(Arc::new(holding)));
+        self.put(ConsumerKey::Current(id.clone()), ConsumerRecord::Current(Arc::new(current)));
     }
 
     /// Removes members. If only classic-protocol members remain, downgrades the group if the
     /// migration policy allows it.
-    pub(super) fn fence(&mut self, leaving: &Leaving) -> Result<(), GroupError> {
+    pub(super) fn fence(&mut self, leaving: &LeavingMemberIds) -> Result<(), GroupError> {
         if leaving.is_empty() {
             return Ok(());
         }
         for id in leaving {
-            self.silence(id);
+            self.cancel_member_timers(id);
         }
         if self.may_downgrade_without(leaving) {
             return self.downgrade(leaving, true);
@@ -71,13 +71,13 @@ impl Plan<'_> {
         let is_last = leaving.len() == self.group.members.len();
         let members = leaving.iter().filter_map(|id| self.group.members.get(id));
         let regexes: BTreeSet<Arc<str>> =
-            members.filter_map(|member| member.about.regex().cloned()).collect();
+            members.filter_map(|member| member.metadata.regex().cloned()).collect();
         for id in leaving {
             self.remove_member(id);
         }
         for regex in regexes {
             if self.group.subscribers(&regex) == 0 {
-                self.take_away(ConsumerKey::Regex(regex));
+                self.put_tombstone(ConsumerKey::Regex(regex));
             }
         }
         self.put_epoch(true);
@@ -89,8 +89,8 @@ impl Plan<'_> {
     }
 
     pub(super) fn remove_member(&mut self, id: &MemberId) {
-        self.take_away(ConsumerKey::Current(id.clone()));
-        self.take_away(ConsumerKey::Target(id.clone()));
-        self.take_away(ConsumerKey::Member(id.clone()));
+        self.put_tombstone(ConsumerKey::Current(id.clone()));
+        self.put_tombstone(ConsumerKey::Target(id.clone()));
+        self.put_tombstone(ConsumerKey::Member(id.clone()));
     }
 }

@@ -5,19 +5,19 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::group::Protocol;
+use crate::group::JoinProtocol;
 use crate::types::{TopicId, TopicName};
 
 /// Partitions by topic id. Topics without partitions are omitted.
-pub type Partitions = BTreeMap<TopicId, BTreeSet<i32>>;
+pub type PartitionsByTopicId = BTreeMap<TopicId, BTreeSet<i32>>;
 
 /// Partitions by topic id, each with the epoch in which it was assigned to the member.
-pub(in crate::group) type Epochs = BTreeMap<TopicId, BTreeMap<i32, i32>>;
+pub(in crate::group) type AssignmentEpochs = BTreeMap<TopicId, BTreeMap<i32, i32>>;
 
 /// Epoch of a member that is not in the group.
-pub(super) const LEFT: i32 = -1;
+pub(super) const LEAVE_GROUP_MEMBER_EPOCH: i32 = -1;
 /// Epoch of a static member that has left temporarily.
-pub(super) const LEFT_TO_RETURN: i32 = -2;
+pub(super) const LEAVE_GROUP_STATIC_MEMBER_EPOCH: i32 = -2;
 
 /// The reconciliation state of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -54,15 +54,15 @@ impl MemberState {
 
 /// The JoinGroup parameters of a classic-protocol member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::group) struct ClassicMember {
+pub(in crate::group) struct ClassicMemberMetadata {
     pub(in crate::group) session_timeout_ms: i32,
     /// In order of preference.
-    pub(in crate::group) protocols: Vec<Protocol>,
+    pub(in crate::group) protocols: Vec<JoinProtocol>,
 }
 
 /// The metadata and subscription that a member reports.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::group) struct About {
+pub(in crate::group) struct ConsumerMemberMetadata {
     pub(in crate::group) instance: Option<Arc<str>>,
     pub(in crate::group) rack: Option<Arc<str>>,
     pub(in crate::group) client_id: Arc<str>,
@@ -74,10 +74,10 @@ pub(in crate::group) struct About {
     pub(in crate::group) rebalance_timeout_ms: i32,
     pub(in crate::group) assignor: Option<Arc<str>>,
     /// Set while the member uses the classic protocol.
-    pub(in crate::group) classic: Option<ClassicMember>,
+    pub(in crate::group) classic: Option<ClassicMemberMetadata>,
 }
 
-impl Default for About {
+impl Default for ConsumerMemberMetadata {
     fn default() -> Self {
         Self {
             instance: None,
@@ -93,7 +93,7 @@ impl Default for About {
     }
 }
 
-impl About {
+impl ConsumerMemberMetadata {
     /// Returns the subscribed regular expression, if any.
     pub(in crate::group) fn regex(&self) -> Option<&Arc<str>> {
         self.regex.as_ref().filter(|regex| !regex.is_empty())
@@ -102,37 +102,38 @@ impl About {
 
 /// A member's epoch, its assigned partitions and its partitions pending revocation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::group) struct Holding {
+pub(in crate::group) struct CurrentAssignment {
     pub(in crate::group) epoch: i32,
     /// The previous epoch, which the member still uses if the response with the new one was lost.
     pub(in crate::group) previous_epoch: i32,
     pub(in crate::group) state: MemberState,
-    pub(in crate::group) assigned: Epochs,
-    pub(in crate::group) revoking: Epochs,
+    pub(in crate::group) assigned: AssignmentEpochs,
+    pub(in crate::group) revoking: AssignmentEpochs,
 }
 
-impl Default for Holding {
+impl Default for CurrentAssignment {
     fn default() -> Self {
         Self {
             epoch: 0,
-            previous_epoch: LEFT,
+            previous_epoch: LEAVE_GROUP_MEMBER_EPOCH,
             state: MemberState::Stable,
-            assigned: Epochs::new(),
-            revoking: Epochs::new(),
+            assigned: AssignmentEpochs::new(),
+            revoking: AssignmentEpochs::new(),
         }
     }
 }
 
-impl Holding {
+impl CurrentAssignment {
     /// Returns the partitions that the member owns: assigned or pending revocation.
-    pub(in crate::group) fn held(&self) -> impl Iterator<Item = (TopicId, i32)> {
+    pub(in crate::group) fn owned_partitions(&self) -> impl Iterator<Item = (TopicId, i32)> {
         let both = self.assigned.iter().chain(&self.revoking);
         both.flat_map(|(topic, partitions)| partitions.keys().map(|partition| (*topic, *partition)))
     }
 
     /// Returns the assignment epoch of a partition that is assigned or pending revocation.
-    pub(in crate::group) fn since(&self, topic: TopicId, partition: i32) -> Option<i32> {
-        let of = |all: &Epochs| all.get(&topic).and_then(|one| one.get(&partition)).copied();
+    pub(in crate::group) fn assignment_epoch(&self, topic: TopicId, partition: i32) -> Option<i32> {
+        let of =
+            |all: &AssignmentEpochs| all.get(&topic).and_then(|one| one.get(&partition)).copied();
         of(&self.assigned).or_else(|| of(&self.revoking))
     }
 
@@ -154,24 +155,24 @@ impl Holding {
 
 /// A member of a consumer group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(in crate::group) struct Member {
-    pub(in crate::group) about: About,
-    pub(in crate::group) holding: Holding,
+pub(in crate::group) struct ConsumerGroupMember {
+    pub(in crate::group) metadata: ConsumerMemberMetadata,
+    pub(in crate::group) current: CurrentAssignment,
 }
 
-impl Member {
+impl ConsumerGroupMember {
     pub(in crate::group) const fn is_classic(&self) -> bool {
-        self.about.classic.is_some()
+        self.metadata.classic.is_some()
     }
 }
 
 /// Returns the partitions without their assignment epochs.
-pub(super) fn without_epochs(epochs: &Epochs) -> Partitions {
+pub(super) fn without_epochs(epochs: &AssignmentEpochs) -> PartitionsByTopicId {
     epochs.iter().map(|(topic, one)| (*topic, one.keys().copied().collect())).collect()
 }
 
 /// Returns the partitions, each with assignment epoch `epoch`.
-pub(super) fn with_epoch(partitions: &Partitions, epoch: i32) -> Epochs {
+pub(super) fn with_epoch(partitions: &PartitionsByTopicId, epoch: i32) -> AssignmentEpochs {
     let topic = |(topic, one): (&TopicId, &BTreeSet<i32>)| {
         (*topic, one.iter().map(|partition| (*partition, epoch)).collect())
     };

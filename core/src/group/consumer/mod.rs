@@ -42,12 +42,12 @@ mod unpersisted;
 
 pub use self::describe::{DescribedConsumer, DescribedConsumerGroup};
 pub(super) use self::embedded::assigned_partitions;
-pub use self::member::Partitions;
+pub use self::member::PartitionsByTopicId;
 pub use self::record::ConsumerKey;
 pub(super) use self::record::ConsumerRecord;
-pub use self::request::{ConsumerBeat, ConsumerHeartbeat};
-pub use self::settings::{ConsumerConfig, OwnSettings};
-pub(super) use self::state::Consumer;
+pub use self::request::{ConsumerHeartbeat, ConsumerHeartbeatReply};
+pub use self::settings::{ConsumerConfig, GroupConfigOverrides};
+pub(super) use self::state::ConsumerGroup;
 pub use self::state::ConsumerState;
-pub(super) use self::topics::Topics;
-pub(super) use self::unpersisted::{Unpersisted, apply};
+pub(super) use self::topics::GroupTopicsImage;
+pub(super) use self::unpersisted::{RollbackState, apply};

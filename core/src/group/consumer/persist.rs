@@ -5,31 +5,31 @@ use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::plan::{Alarm, Decision, Setting};
+use super::plan::{FinishedGroupUpdate, MemberTimeoutKind, TimerChange};
 use super::record::ConsumerKey;
-use super::state::Consumer;
-use super::unpersisted::{Unpersisted, apply};
-use crate::group::classic::Classic;
+use super::state::ConsumerGroup;
+use super::unpersisted::{RollbackState, apply};
+use crate::group::classic::ClassicGroup;
 use crate::group::offsets::Group;
 use crate::group::records::GroupKey;
 use crate::group::{
-    AppendId, Entry, GroupCoordinator, GroupError, GroupId, GroupReply, InFlight, MemberId, Phase,
-    Purpose, Value, group_in,
+    AppendId, AppendPurpose, GroupCoordinator, GroupError, GroupId, GroupRecord, GroupRecordValue,
+    GroupReply, InFlightAppend, MemberId, ShardState, active_group_mut,
 };
 use crate::io::RequestId;
 use crate::time::Now;
 
 impl Group {
     /// Returns whether the group exists only through updates that are not persisted yet.
-    pub(in crate::group) fn is_unborn(&self) -> bool {
-        let was = self.unpersisted.as_ref();
-        let was_nothing = was.is_some_and(|was| was.consumer.is_none() && was.classic.is_none());
-        was_nothing && self.committed.is_empty() && self.open.is_empty()
+    pub(in crate::group) fn is_creation_in_flight(&self) -> bool {
+        let was = self.rollback.as_ref();
+        let had_no_state = was.is_some_and(|was| was.consumer.is_none() && was.classic.is_none());
+        had_no_state && self.committed.is_empty() && self.pending_producers.is_empty()
     }
 
     /// Returns the persisted state of the consumer group.
-    pub(in crate::group) fn persisted_consumer(&self) -> Option<&Arc<Consumer>> {
-        match &self.unpersisted {
+    pub(in crate::group) fn persisted_consumer(&self) -> Option<&Arc<ConsumerGroup>> {
+        match &self.rollback {
             Some(unpersisted) => unpersisted.consumer.as_ref(),
             None => self.consumer.as_ref(),
         }
@@ -38,79 +38,79 @@ impl Group {
 
 impl GroupCoordinator {
     /// Applies an update in memory and appends its records.
-    pub(super) fn commit_decision(
+    pub(super) fn commit_update(
         &mut self,
         now: Now,
         partition: i32,
         id: &GroupId,
-        decision: Decision,
-        answer: Option<(RequestId, GroupReply)>,
+        finished: FinishedGroupUpdate,
+        response: Option<(RequestId, GroupReply)>,
     ) {
-        let Some(Phase::Active(shard)) = self.shards.get_mut(&partition) else { return };
+        let Some(ShardState::Active(shard)) = self.shards.get_mut(&partition) else { return };
         shard.create(id, now.wall_ms);
         let Some(found) = shard.group_mut(id) else { return };
-        let Decision { group, seen_topics, becomes, entries } = decision;
+        let FinishedGroupUpdate { group, topics_version, downgraded, entries } = finished;
         let before = found.consumer.take();
-        let before_classic = becomes.as_ref().map(|_| Box::new(found.classic.clone()));
-        let dissolved = entries.iter().any(|entry| {
+        let before_classic = downgraded.as_ref().map(|_| Box::new(found.classic.clone()));
+        let is_deleted = entries.iter().any(|entry| {
             matches!(&entry.key, GroupKey::Consumer { what: ConsumerKey::Group, .. })
                 && entry.value.is_none()
         });
-        found.consumer = Some(group).filter(|_| !dissolved);
-        found.seen_topics = seen_topics;
-        if let Some(downgrade) = &becomes {
+        found.consumer = Some(group).filter(|_| !is_deleted);
+        found.topics_version = topics_version;
+        if let Some(downgrade) = &downgraded {
             found.classic = downgrade.classic.clone();
         }
         if entries.is_empty() {
-            return self.answer_after(partition, id, answer);
+            return self.reply_when_persisted(partition, id, response);
         }
         let last = AppendId(self.next_append);
-        let base = found.unpersisted.get_or_insert_with(|| {
-            Box::new(Unpersisted { in_flight: 0, last, consumer: before, classic: None })
+        let base = found.rollback.get_or_insert_with(|| {
+            Box::new(RollbackState { in_flight: 0, last, consumer: before, classic: None })
         });
         base.in_flight += 1;
         base.last = last;
         if base.classic.is_none() {
             base.classic = before_classic;
         }
-        let waiting = answer.into_iter().collect();
-        let purpose = Purpose::Consumer { group: id.clone(), waiting };
-        self.append(now, InFlight { partition, txn: None, entries, purpose });
-        if let Some(downgrade) = becomes {
-            self.downgraded(now, partition, id, &downgrade);
+        let waiting = response.into_iter().collect();
+        let purpose = AppendPurpose::Consumer { group: id.clone(), waiting };
+        self.append(now, InFlightAppend { partition, txn: None, entries, purpose });
+        if let Some(downgrade) = downgraded {
+            self.on_downgraded(now, partition, id, &downgrade);
         }
     }
 
     /// Takes the classic group out of service for an upgrade, and saves its state in case the
     /// upgrade fails.
-    pub(super) fn retire_classic(&mut self, now: Now, partition: i32, id: &GroupId) {
-        let Some(found) = group_in(&mut self.shards, partition, id) else { return };
-        if found.classic == Classic::default() {
+    pub(super) fn save_classic_for_upgrade(&mut self, now: Now, partition: i32, id: &GroupId) {
+        let Some(found) = active_group_mut(&mut self.shards, partition, id) else { return };
+        if found.classic == ClassicGroup::default() {
             return;
         }
-        self.in_group(now, partition, id, Classic::retire);
-        let Some(found) = group_in(&mut self.shards, partition, id) else { return };
+        self.with_classic_group(now, partition, id, ClassicGroup::prepare_upgrade);
+        let Some(found) = active_group_mut(&mut self.shards, partition, id) else { return };
         let classic = core::mem::take(&mut found.classic);
         let last = AppendId(self.next_append);
-        let base = found.unpersisted.get_or_insert_with(|| {
-            Box::new(Unpersisted { in_flight: 0, last, consumer: None, classic: None })
+        let base = found.rollback.get_or_insert_with(|| {
+            Box::new(RollbackState { in_flight: 0, last, consumer: None, classic: None })
         });
         base.classic.get_or_insert_with(|| Box::new(classic));
     }
 
     /// Sends the response once all in-flight updates of the group are persisted.
-    fn answer_after(
+    fn reply_when_persisted(
         &mut self,
         partition: i32,
         id: &GroupId,
-        answer: Option<(RequestId, GroupReply)>,
+        response: Option<(RequestId, GroupReply)>,
     ) {
-        let Some((to, reply)) = answer else { return };
-        let Some(Phase::Active(shard)) = self.shards.get(&partition) else { return };
-        let last = shard.group(id).and_then(|found| found.unpersisted.as_ref()).map(|one| one.last);
+        let Some((to, reply)) = response else { return };
+        let Some(ShardState::Active(shard)) = self.shards.get(&partition) else { return };
+        let last = shard.group(id).and_then(|found| found.rollback.as_ref()).map(|one| one.last);
         let in_flight = last.and_then(|last| self.in_flight.get_mut(&last));
         match in_flight.map(|in_flight| &mut in_flight.purpose) {
-            Some(Purpose::Consumer { waiting, .. }) => {
+            Some(AppendPurpose::Consumer { waiting, .. }) => {
                 crate::mark!(ConsumerAnswerWaitsForOthers);
                 waiting.push((to, reply));
             }
@@ -119,101 +119,102 @@ impl GroupCoordinator {
     }
 
     /// Handles the result of appending an update.
-    pub(in crate::group) fn decision_written(
+    pub(in crate::group) fn on_update_appended(
         &mut self,
         now: Now,
         partition: i32,
         id: &GroupId,
-        (append, entries): (AppendId, &[Entry]),
+        (append, entries): (AppendId, &[GroupRecord]),
         outcome: Result<(), GroupError>,
     ) {
-        let Some(Phase::Active(shard)) = self.shards.get_mut(&partition) else { return };
+        let Some(ShardState::Active(shard)) = self.shards.get_mut(&partition) else { return };
         let Some(found) = shard.group_mut(id) else { return };
-        let Some(base) = &mut found.unpersisted else { return };
+        let Some(base) = &mut found.rollback else { return };
         base.in_flight = base.in_flight.saturating_sub(1);
         if outcome.is_err() {
             crate::mark!(ConsumerDecisionTakenBack);
-            return self.take_back(now, partition, id, append);
+            return self.roll_back(now, partition, id, append);
         }
         if base.in_flight == 0 {
-            found.unpersisted = None;
+            found.rollback = None;
         } else {
-            base.persisted(entries);
+            base.apply_persisted(entries);
         }
         shard.drop_unused(id);
     }
 
     /// Rolls back a failed update. Later updates fail as well; earlier ones may still be persisted.
-    fn take_back(&mut self, now: Now, partition: i32, id: &GroupId, failed: AppendId) {
-        let Some(found) = group_in(&mut self.shards, partition, id) else { return };
-        let Some(mut base) = found.unpersisted.take() else { return };
-        let Unpersisted { consumer, classic: restored, .. } = {
+    fn roll_back(&mut self, now: Now, partition: i32, id: &GroupId, failed: AppendId) {
+        let Some(found) = active_group_mut(&mut self.shards, partition, id) else { return };
+        let Some(mut base) = found.rollback.take() else { return };
+        let RollbackState { consumer, classic: restored, .. } = {
             let mut before = (*base).clone();
             for (append, in_flight) in &self.in_flight {
-                if in_flight.decides(partition, id) {
+                if in_flight.updates_consumer_group(partition, id) {
                     base.last = *append;
                     if *append < failed {
-                        before.persisted(&in_flight.entries);
+                        before.apply_persisted(&in_flight.entries);
                     }
                 }
             }
             before
         };
         found.consumer = consumer;
-        found.seen_topics = 0;
+        found.topics_version = 0;
         if base.in_flight > 0 {
-            found.unpersisted = Some(base);
+            found.rollback = Some(base);
         }
         if let Some(classic) = restored {
             // Fail the requests that are pending in the classic group being rolled back.
-            self.in_group(now, partition, id, Classic::retire);
-            let Some(found) = group_in(&mut self.shards, partition, id) else { return };
+            self.with_classic_group(now, partition, id, ClassicGroup::prepare_upgrade);
+            let Some(found) = active_group_mut(&mut self.shards, partition, id) else { return };
             found.classic = *classic;
-            self.in_group(now, partition, id, Classic::taken_back);
+            self.with_classic_group(now, partition, id, ClassicGroup::revert_upgrade);
         }
         self.restart_sessions(now, partition, id);
-        if let Some(Phase::Active(shard)) = self.shards.get_mut(&partition) {
+        if let Some(ShardState::Active(shard)) = self.shards.get_mut(&partition) {
             shard.drop_unused(id);
         }
     }
 
     /// Starts the session and rebalance timers that should be running and are not.
     pub(in crate::group) fn restart_sessions(&mut self, now: Now, partition: i32, id: &GroupId) {
-        let Some(Phase::Active(shard)) = self.shards.get(&partition) else { return };
+        let Some(ShardState::Active(shard)) = self.shards.get(&partition) else { return };
         let Some(found) = shard.group(id) else { return };
         let Some(consumer) = &found.consumer else { return };
         let session_ms = self.consumer_config(id).session_timeout_ms;
-        let mut wanted: Vec<(Alarm, MemberId, i32)> = vec![];
+        let mut timers: Vec<(MemberTimeoutKind, MemberId, i32)> = vec![];
         for (member, known) in &consumer.members {
-            wanted.push((Alarm::Session, member.clone(), session_ms));
-            if known.holding.state == super::member::MemberState::Unrevoked {
-                let ms = known.about.rebalance_timeout_ms;
-                wanted.push((Alarm::Rebalance, member.clone(), ms));
+            timers.push((MemberTimeoutKind::Session, member.clone(), session_ms));
+            if known.current.state == super::member::MemberState::Unrevoked {
+                let ms = known.metadata.rebalance_timeout_ms;
+                timers.push((MemberTimeoutKind::Rebalance, member.clone(), ms));
             }
         }
-        let has =
-            |alarm: Alarm, member: &MemberId| found.alarms.contains_key(&(alarm, member.clone()));
-        wanted.retain(|(alarm, member, _)| !has(*alarm, member));
-        for (alarm, member, ms) in wanted {
-            self.set_alarm(now, partition, id, alarm, &member, Setting::In(ms));
+        let has = |kind: MemberTimeoutKind, member: &MemberId| {
+            found.member_deadlines.contains_key(&(kind, member.clone()))
+        };
+        timers.retain(|(kind, member, _)| !has(*kind, member));
+        for (kind, member, ms) in timers {
+            self.set_member_timer(now, partition, id, kind, &member, TimerChange::In(ms));
         }
     }
 }
 
-impl Unpersisted {
-    fn persisted(&mut self, entries: &[Entry]) {
+impl RollbackState {
+    fn apply_persisted(&mut self, entries: &[GroupRecord]) {
         for entry in entries {
             match (&entry.key, &entry.value) {
-                (GroupKey::Consumer { what, .. }, value) => {
+                (GroupKey::Consumer { what: consumer_key, .. }, value) => {
                     let value = match value {
-                        Some(Value::Consumer(value)) => Some(&**value),
+                        Some(GroupRecordValue::Consumer(value)) => Some(&**value),
                         _ => None,
                     };
-                    apply(&mut self.consumer, what, value);
+                    apply(&mut self.consumer, consumer_key, value);
                 }
                 (GroupKey::Classic(_), None) => {
                     if let Some(classic) = &mut self.classic {
-                        **classic = Classic::default();
+                        **classic = ClassicGroup::default();
                     }
                 }
                 // The downgrade is persisted, so there is no earlier classic group to restore.

@@ -7,106 +7,121 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::record::{ConsumerKey, ConsumerRecord};
-use super::state::Consumer;
-use super::topics::Topics;
-use crate::group::classic::Classic;
+use super::state::ConsumerGroup;
+use super::topics::GroupTopicsImage;
+use crate::group::classic::ClassicGroup;
 use crate::group::records::GroupKey;
-pub(super) use crate::group::timers::Alarm;
+pub(super) use crate::group::timers::MemberTimeoutKind;
 use crate::group::{
-    ConsumerConfig, Entry, GroupConfig, GroupError, GroupId, GroupReply, MemberId, Value,
+    ConsumerConfig, GroupConfig, GroupError, GroupId, GroupRecord, GroupRecordValue, GroupReply,
+    MemberId,
 };
-use crate::ids::IdSource;
+use crate::ids::IdGenerator;
 use crate::time::Now;
 
 /// An update of a consumer group that is being built.
-pub(super) struct Plan<'a> {
+pub(super) struct ConsumerGroupUpdate<'a> {
     pub(super) now: Now,
     pub(super) id: &'a GroupId,
-    pub(super) topics: &'a Topics,
+    pub(super) topics: &'a GroupTopicsImage,
     pub(super) config: &'a GroupConfig,
     /// The effective configuration of this group.
-    pub(super) consumer: ConsumerConfig,
-    pub(super) ids: &'a mut IdSource,
+    pub(super) consumer_config: ConsumerConfig,
+    pub(super) ids: &'a mut IdGenerator,
     /// The group with the records so far applied.
-    pub(super) group: Arc<Consumer>,
+    pub(super) group: Arc<ConsumerGroup>,
     /// The topic metadata version that the group last processed.
-    pub(super) seen_topics: u64,
+    pub(super) topics_version: u64,
     /// Whether the group's regular expressions must be resolved again.
-    pub(super) match_topics: bool,
+    pub(super) refresh_regexes: bool,
     /// The resulting classic group, if this update is a downgrade.
-    pub(super) becomes: Option<Downgrade>,
+    pub(super) downgraded: Option<DowngradedGroup>,
     /// Timers to set or cancel.
-    pub(super) alarms: Vec<(Alarm, MemberId, Setting)>,
-    pub(super) entries: Vec<Entry>,
+    pub(super) timer_changes: Vec<(MemberTimeoutKind, MemberId, TimerChange)>,
+    pub(super) entries: Vec<GroupRecord>,
 }
 
 /// The classic group that results from a downgrade.
-pub(super) struct Downgrade {
-    pub(super) classic: Classic,
+pub(super) struct DowngradedGroup {
+    pub(super) classic: ClassicGroup,
     /// Whether its members must rejoin.
     pub(super) rebalance: bool,
 }
 
 /// A finished update, ready to be applied and appended.
-pub(super) struct Decision {
-    pub(super) group: Arc<Consumer>,
-    pub(super) seen_topics: u64,
-    pub(super) becomes: Option<Downgrade>,
-    pub(super) entries: Vec<Entry>,
+pub(super) struct FinishedGroupUpdate {
+    pub(super) group: Arc<ConsumerGroup>,
+    pub(super) topics_version: u64,
+    pub(super) downgraded: Option<DowngradedGroup>,
+    pub(super) entries: Vec<GroupRecord>,
 }
 
 /// The response for an update; `None` if no request is waiting.
-pub(super) type Decided = Result<Option<GroupReply>, GroupError>;
+pub(super) type GroupUpdateResult = Result<Option<GroupReply>, GroupError>;
 
 /// The ids of the members to remove.
-pub(super) type Leaving = BTreeSet<MemberId>;
+pub(super) type LeavingMemberIds = BTreeSet<MemberId>;
 
 /// A change to a timer. Times are in ms from now.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Setting {
+pub(super) enum TimerChange {
     Off,
     In(i32),
     InUnlessSet(i32),
 }
 
-impl Plan<'_> {
+impl ConsumerGroupUpdate<'_> {
     pub(super) fn put(&mut self, key: ConsumerKey, value: ConsumerRecord) {
         Arc::make_mut(&mut self.group).replay(&key, Some(&value));
         self.push(key, Some(value));
     }
 
-    pub(super) fn take_away(&mut self, key: ConsumerKey) {
+    pub(super) fn put_tombstone(&mut self, key: ConsumerKey) {
         Arc::make_mut(&mut self.group).replay(&key, None);
         self.push(key, None);
     }
 
-    fn push(&mut self, what: ConsumerKey, value: Option<ConsumerRecord>) {
-        let key = GroupKey::Consumer { group: self.id.clone(), what };
-        let value = value.map(|value| Value::Consumer(Box::new(value)));
-        self.entries.push(Entry { key, value });
+    fn push(&mut self, consumer_key: ConsumerKey, value: Option<ConsumerRecord>) {
+        let key = GroupKey::Consumer { group: self.id.clone(), what: consumer_key };
+        let value = value.map(|value| GroupRecordValue::Consumer(Box::new(value)));
+        self.entries.push(GroupRecord { key, value });
     }
 
-    pub(super) fn alarm(&mut self, alarm: Alarm, member: &MemberId, ms: Option<i32>) {
-        self.alarms.push((alarm, member.clone(), ms.map_or(Setting::Off, Setting::In)));
+    pub(super) fn set_timer(
+        &mut self,
+        kind: MemberTimeoutKind,
+        member: &MemberId,
+        ms: Option<i32>,
+    ) {
+        self.timer_changes.push((
+            kind,
+            member.clone(),
+            ms.map_or(TimerChange::Off, TimerChange::In),
+        ));
     }
 
     /// Sets a timer unless it is set already.
-    pub(super) fn alarm_if_off(&mut self, alarm: Alarm, member: &MemberId, ms: i32) {
-        self.alarms.push((alarm, member.clone(), Setting::InUnlessSet(ms)));
+    pub(super) fn set_timer_if_unset(
+        &mut self,
+        kind: MemberTimeoutKind,
+        member: &MemberId,
+        ms: i32,
+    ) {
+        self.timer_changes.push((kind, member.clone(), TimerChange::InUnlessSet(ms)));
     }
 
     /// Bumps the group epoch if `bump` is set or the hash of the subscribed topics changed. Also
     /// deletes the legacy partition metadata record, if there is one.
     pub(super) fn put_epoch(&mut self, bump: bool) {
         let hash = self.topics.hash(&self.group.subscribed());
-        self.seen_topics = self.topics.version;
+        self.topics_version = self.topics.version;
         if bump || hash != self.group.topics_hash {
             let epoch = self.group.epoch.saturating_add(1);
             self.put(ConsumerKey::Group, ConsumerRecord::Group { epoch, topics_hash: hash });
         }
         if self.group.has_topics_record {
             crate::mark!(ConsumerTopicsRecordDropped);
-            self.take_away(ConsumerKey::Topics);
+            self.put_tombstone(ConsumerKey::Topics);
         }
     }
 }

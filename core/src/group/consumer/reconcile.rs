@@ -4,27 +4,27 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use super::member::{Epochs, Holding, MemberState, Partitions};
+use super::member::{AssignmentEpochs, CurrentAssignment, MemberState, PartitionsByTopicId};
 use crate::group::GroupError;
 use crate::types::TopicId;
 
 /// The partitions that a member reports as owned; `None` if the request omits them.
-pub(super) type Owned<'a> = Option<&'a [(TopicId, Vec<i32>)]>;
+pub(super) type OwnedPartitions<'a> = Option<&'a [(TopicId, Vec<i32>)]>;
 
 /// The inputs of a reconciliation step.
-pub(super) struct Step<'a> {
+pub(super) struct ReconcileStep<'a> {
     pub(super) target_epoch: i32,
-    pub(super) target: &'a Partitions,
+    pub(super) target: &'a PartitionsByTopicId,
     pub(super) subscribed: &'a BTreeSet<TopicId>,
     pub(super) subscription_changed: bool,
-    pub(super) owned: Owned<'a>,
+    pub(super) owned: OwnedPartitions<'a>,
     /// Returns whether another member owns the partition.
     pub(super) is_held: &'a dyn Fn(TopicId, i32) -> bool,
 }
 
-impl Step<'_> {
+impl ReconcileStep<'_> {
     /// Returns the member's assignment after the step.
-    pub(super) fn next(&self, member: &Holding) -> Result<Holding, GroupError> {
+    pub(super) fn next(&self, member: &CurrentAssignment) -> Result<CurrentAssignment, GroupError> {
         match member.state {
             MemberState::Stable if member.epoch != self.target_epoch => {
                 Ok(self.towards_target(member, member.epoch))
@@ -46,7 +46,7 @@ impl Step<'_> {
     }
 
     /// Returns whether the member may still own any of the revoked partitions.
-    fn still_owns(&self, revoked: &Epochs) -> bool {
+    fn still_owns(&self, revoked: &AssignmentEpochs) -> bool {
         let Some(owned) = self.owned else { return true };
         owned.iter().any(|(topic, partitions)| {
             let revoked = revoked.get(topic);
@@ -56,15 +56,15 @@ impl Step<'_> {
 
     /// Revokes the partitions of unsubscribed topics immediately, without changing the member
     /// epoch.
-    fn within_epoch(&self, member: &Holding) -> Holding {
+    fn within_epoch(&self, member: &CurrentAssignment) -> CurrentAssignment {
         let unsubscribed = |topic: &TopicId| !self.subscribed.contains(topic);
         if !self.subscription_changed || !member.assigned.keys().any(unsubscribed) {
             return member.clone();
         }
-        let (gone, assigned): (Epochs, Epochs) =
+        let (revoked, assigned): (AssignmentEpochs, AssignmentEpochs) =
             member.assigned.clone().into_iter().partition(|(topic, _)| unsubscribed(topic));
         let mut revoking = member.revoking.clone();
-        for (topic, partitions) in gone {
+        for (topic, partitions) in revoked {
             revoking.entry(topic).or_default().extend(partitions);
         }
         if self.still_owns(&revoking) {
@@ -73,14 +73,14 @@ impl Step<'_> {
         moved(member, member.state, member.epoch, assigned, member.revoking.clone())
     }
 
-    fn towards_target(&self, member: &Holding, epoch: i32) -> Holding {
-        let nothing = BTreeSet::new();
+    fn towards_target(&self, member: &CurrentAssignment, epoch: i32) -> CurrentAssignment {
+        let empty = BTreeSet::new();
         let target_of = |topic: &TopicId| match self.subscribed.contains(topic) {
-            true => self.target.get(topic).unwrap_or(&nothing),
-            false => &nothing,
+            true => self.target.get(topic).unwrap_or(&empty),
+            false => &empty,
         };
-        let mut assigned = Epochs::new();
-        let mut revoking = Epochs::new();
+        let mut assigned = AssignmentEpochs::new();
+        let mut revoking = AssignmentEpochs::new();
         for (topic, partitions) in &member.assigned {
             let target = target_of(topic);
             for (partition, since) in partitions {
@@ -102,23 +102,23 @@ impl Step<'_> {
                     crate::mark!(ConsumerWaitsForRelease);
                     state = MemberState::Unreleased;
                 } else {
-                    let given = assigned.entry(*topic).or_default();
-                    given.insert(*partition, self.target_epoch);
+                    let topic_epochs = assigned.entry(*topic).or_default();
+                    topic_epochs.insert(*partition, self.target_epoch);
                 }
             }
         }
-        moved(member, state, self.target_epoch, assigned, Epochs::new())
+        moved(member, state, self.target_epoch, assigned, AssignmentEpochs::new())
     }
 }
 
 fn moved(
-    before: &Holding,
+    before: &CurrentAssignment,
     state: MemberState,
     epoch: i32,
-    assigned: Epochs,
-    revoking: Epochs,
-) -> Holding {
-    Holding { epoch, previous_epoch: before.epoch, state, assigned, revoking }
+    assigned: AssignmentEpochs,
+    revoking: AssignmentEpochs,
+) -> CurrentAssignment {
+    CurrentAssignment { epoch, previous_epoch: before.epoch, state, assigned, revoking }
 }
 
 #[cfg(test)]
@@ -130,31 +130,36 @@ mod tests {
     const A: TopicId = TopicId(1);
     const B: TopicId = TopicId(2);
 
-    fn partitions(all: &[(TopicId, &[i32])]) -> Partitions {
+    fn partitions(all: &[(TopicId, &[i32])]) -> PartitionsByTopicId {
         all.iter().map(|(topic, one)| (*topic, one.iter().copied().collect())).collect()
     }
 
     /// Returns these partitions with assignment epoch 5.
-    fn since_5(all: &[(TopicId, &[i32])]) -> Epochs {
+    fn since_5(all: &[(TopicId, &[i32])]) -> AssignmentEpochs {
         let since = |one: &&[i32]| one.iter().map(|at| (*at, 5)).collect();
         all.iter().map(|(topic, one)| (*topic, since(one))).collect()
     }
 
-    fn stable(epoch: i32, assigned: &[(TopicId, &[i32])]) -> Holding {
-        Holding { epoch, previous_epoch: 5, assigned: since_5(assigned), ..Holding::default() }
+    fn stable(epoch: i32, assigned: &[(TopicId, &[i32])]) -> CurrentAssignment {
+        CurrentAssignment {
+            epoch,
+            previous_epoch: 5,
+            assigned: since_5(assigned),
+            ..CurrentAssignment::default()
+        }
     }
 
     /// Runs a step with target epoch 7. The target is partition 0 of both topics, and no other
     /// member owns them.
     fn step(
-        member: &Holding,
+        member: &CurrentAssignment,
         subscribed: &[TopicId],
         subscription_changed: bool,
-        owned: Owned<'_>,
-    ) -> Result<Holding, GroupError> {
+        owned: OwnedPartitions<'_>,
+    ) -> Result<CurrentAssignment, GroupError> {
         let target = partitions(&[(A, &[0]), (B, &[0])]);
         let subscribed = subscribed.iter().copied().collect();
-        let step = Step {
+        let step = ReconcileStep {
             target_epoch: 7,
             target: &target,
             subscribed: &subscribed,
@@ -180,23 +185,23 @@ mod tests {
             Ok(member.clone()),
             "the subscription did not change"
         );
-        let has_it_still = step(&member, &[A], true, None).unwrap();
-        assert_eq!(has_it_still.state, MemberState::Unrevoked);
-        assert_eq!(has_it_still.assigned, since_5(&[(A, &[0])]));
-        assert_eq!(has_it_still.revoking, since_5(&[(B, &[0])]));
+        let unrevoked = step(&member, &[A], true, None).unwrap();
+        assert_eq!(unrevoked.state, MemberState::Unrevoked);
+        assert_eq!(unrevoked.assigned, since_5(&[(A, &[0])]));
+        assert_eq!(unrevoked.revoking, since_5(&[(B, &[0])]));
         let owned = [(A, vec![0])];
-        let has_let_go = step(&member, &[A], true, Some(&owned)).unwrap();
-        assert_eq!(has_let_go.state, MemberState::Stable);
-        assert_eq!(has_let_go.assigned, since_5(&[(A, &[0])]));
-        assert!(has_let_go.revoking.is_empty());
+        let acknowledged = step(&member, &[A], true, Some(&owned)).unwrap();
+        assert_eq!(acknowledged.state, MemberState::Stable);
+        assert_eq!(acknowledged.assigned, since_5(&[(A, &[0])]));
+        assert!(acknowledged.revoking.is_empty());
     }
 
     #[test]
     fn member_in_unknown_state_starts_over_or_is_fenced() {
-        let member = Holding { state: MemberState::Unknown, ..stable(6, &[]) };
-        let anew = step(&member, &[A, B], false, Some(&[])).unwrap();
-        assert_eq!((anew.state, anew.epoch), (MemberState::Stable, 7));
-        assert_eq!(anew.assigned.len(), 2);
+        let member = CurrentAssignment { state: MemberState::Unknown, ..stable(6, &[]) };
+        let restarted = step(&member, &[A, B], false, Some(&[])).unwrap();
+        assert_eq!((restarted.state, restarted.epoch), (MemberState::Stable, 7));
+        assert_eq!(restarted.assigned.len(), 2);
         let owned = [(A, vec![0])];
         for owned in [None, Some(&owned[..])] {
             let fenced = step(&member, &[A, B], false, owned);

@@ -11,12 +11,15 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::member::{About, ClassicMember, Epochs, Holding, MemberState, Partitions};
-use crate::codec::{
-    Reader, RecordFault, put_compact_length, put_compact_nullable_string, put_compact_string,
-    put_uvarint,
+use super::member::{
+    AssignmentEpochs, ClassicMemberMetadata, ConsumerMemberMetadata, CurrentAssignment,
+    MemberState, PartitionsByTopicId,
 };
-use crate::group::{MemberId, Protocol};
+use crate::codec::{
+    RecordDecodeError, RecordReader, put_compact_length, put_compact_nullable_string,
+    put_compact_string, put_uvarint,
+};
+use crate::group::{JoinProtocol, MemberId};
 use crate::types::{TopicId, TopicName};
 
 /// The key of a consumer group record, without the group id.
@@ -66,7 +69,10 @@ impl ConsumerKey {
     }
 
     /// Reads the key fields that follow the group id. `kind` must be a consumer group key type.
-    pub(in crate::group) fn read(kind: i16, reader: &mut Reader<'_>) -> Result<Self, RecordFault> {
+    pub(in crate::group) fn read(
+        kind: i16,
+        reader: &mut RecordReader<'_>,
+    ) -> Result<Self, RecordDecodeError> {
         let constructor = match kind {
             3 => return Ok(Self::Group),
             4 => return Ok(Self::Topics),
@@ -75,7 +81,7 @@ impl ConsumerKey {
             7 => Self::Target,
             8 => Self::Current,
             16 => Self::Regex,
-            other => return Err(RecordFault::UnknownVersion(i32::from(other))),
+            other => return Err(RecordDecodeError::UnknownVersion(i32::from(other))),
         };
         Ok(constructor(Arc::from(reader.string()?)))
     }
@@ -83,7 +89,7 @@ impl ConsumerKey {
 
 /// The topics a regular expression matched.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::group) struct Resolved {
+pub(in crate::group) struct ResolvedRegex {
     pub(in crate::group) topics: BTreeSet<TopicName>,
     /// The topic metadata version at resolution. Only meaningful within one run of the coordinator.
     pub(in crate::group) version: i64,
@@ -96,19 +102,19 @@ pub(in crate::group) struct Resolved {
 pub(in crate::group) enum ConsumerRecord {
     Group { epoch: i32, topics_hash: i64 },
     Topics,
-    Member(Arc<About>),
+    Member(Arc<ConsumerMemberMetadata>),
     TargetEpoch { epoch: i32, at_ms: i64 },
-    Target(Arc<Partitions>),
-    Current(Arc<Holding>),
-    Regex(Arc<Resolved>),
+    Target(Arc<PartitionsByTopicId>),
+    Current(Arc<CurrentAssignment>),
+    Regex(Arc<ResolvedRegex>),
 }
 
 impl ConsumerRecord {
     /// Returns the size of the client-supplied topic names and protocols in the record.
     pub(in crate::group) fn payload_bytes(&self) -> usize {
-        let Self::Member(about) = self else { return 0 };
-        let topics = about.topics.iter().map(|name| name.as_str().len() + 4);
-        let classic = about.classic.iter().flat_map(|one| &one.protocols);
+        let Self::Member(member_metadata) = self else { return 0 };
+        let topics = member_metadata.topics.iter().map(|name| name.as_str().len() + 4);
+        let classic = member_metadata.classic.iter().flat_map(|one| &one.protocols);
         let protocols = classic.map(|one| one.name.len() + one.metadata.len() + 8);
         topics.chain(protocols).fold(0, usize::saturating_add)
     }
@@ -123,7 +129,7 @@ impl ConsumerRecord {
             }
             // Never written to the log. Encoded as an empty list.
             Self::Topics => out.put_slice(&[1, 0]),
-            Self::Member(about) => put_about(&mut out, about),
+            Self::Member(member_metadata) => put_member_metadata(&mut out, member_metadata),
             Self::TargetEpoch { epoch, at_ms } => {
                 out.put_i32(*epoch);
                 put_tagged_i64(&mut out, *at_ms);
@@ -137,7 +143,7 @@ impl ConsumerRecord {
                 }
                 put_uvarint(&mut out, 0);
             }
-            Self::Current(holding) => put_holding(&mut out, holding),
+            Self::Current(current) => put_current_assignment(&mut out, current),
             Self::Regex(resolved) => {
                 put_names(&mut out, &resolved.topics);
                 out.put_i64(resolved.version);
@@ -149,11 +155,14 @@ impl ConsumerRecord {
     }
 
     /// Decodes the value of a record with this key.
-    pub(in crate::group) fn decode(key: &ConsumerKey, bytes: &[u8]) -> Result<Self, RecordFault> {
-        let mut reader = Reader::new(bytes);
+    pub(in crate::group) fn decode(
+        key: &ConsumerKey,
+        bytes: &[u8],
+    ) -> Result<Self, RecordDecodeError> {
+        let mut reader = RecordReader::new(bytes);
         let version = reader.i16()?;
         if version != 0 {
-            return Err(RecordFault::UnknownVersion(i32::from(version)));
+            return Err(RecordDecodeError::UnknownVersion(i32::from(version)));
         }
         Ok(match key {
             ConsumerKey::Group => {
@@ -161,7 +170,7 @@ impl ConsumerRecord {
                 Self::Group { epoch, topics_hash: tagged_i64(&mut reader)? }
             }
             ConsumerKey::Topics => Self::Topics,
-            ConsumerKey::Member(_) => Self::Member(Arc::new(about(&mut reader)?)),
+            ConsumerKey::Member(_) => Self::Member(Arc::new(read_member_metadata(&mut reader)?)),
             ConsumerKey::TargetEpoch => {
                 let epoch = reader.i32()?;
                 Self::TargetEpoch { epoch, at_ms: tagged_i64(&mut reader)? }
@@ -169,13 +178,15 @@ impl ConsumerRecord {
             ConsumerKey::Target(_) => {
                 let topics = reader.compact_array(|reader| {
                     let topic = (TopicId(reader.uuid()?), numbers(reader)?.into_iter().collect());
-                    reader.tagged(|_, _| Ok(()))?;
+                    reader.tagged_fields(|_, _| Ok(()))?;
                     Ok(topic)
                 })?;
                 Self::Target(Arc::new(topics.into_iter().collect()))
             }
-            ConsumerKey::Current(_) => Self::Current(Arc::new(holding(&mut reader)?)),
-            ConsumerKey::Regex(_) => Self::Regex(Arc::new(Resolved {
+            ConsumerKey::Current(_) => {
+                Self::Current(Arc::new(read_current_assignment(&mut reader)?))
+            }
+            ConsumerKey::Regex(_) => Self::Regex(Arc::new(ResolvedRegex {
                 topics: names(&mut reader)?,
                 version: reader.i64()?,
                 at_ms: reader.i64()?,
@@ -193,9 +204,9 @@ fn put_tagged_i64(out: &mut BytesMut, value: i64) {
     out.put_i64(value);
 }
 
-fn tagged_i64(reader: &mut Reader<'_>) -> Result<i64, RecordFault> {
+fn tagged_i64(reader: &mut RecordReader<'_>) -> Result<i64, RecordDecodeError> {
     let mut value = 0;
-    reader.tagged(|tag, mut field| {
+    reader.tagged_fields(|tag, mut field| {
         if tag == 0 {
             value = field.i64()?;
         }
@@ -211,7 +222,7 @@ fn put_names(out: &mut BytesMut, names: &BTreeSet<TopicName>) {
     }
 }
 
-fn names(reader: &mut Reader<'_>) -> Result<BTreeSet<TopicName>, RecordFault> {
+fn names(reader: &mut RecordReader<'_>) -> Result<BTreeSet<TopicName>, RecordDecodeError> {
     let names = reader.compact_array(|reader| reader.compact_string().map(TopicName::from))?;
     Ok(names.into_iter().collect())
 }
@@ -223,8 +234,8 @@ fn put_numbers<'a>(out: &mut BytesMut, numbers: impl ExactSizeIterator<Item = &'
     }
 }
 
-fn numbers(reader: &mut Reader<'_>) -> Result<Vec<i32>, RecordFault> {
-    reader.compact_array(Reader::i32)
+fn numbers(reader: &mut RecordReader<'_>) -> Result<Vec<i32>, RecordDecodeError> {
+    reader.compact_array(RecordReader::i32)
 }
 
 fn put_blob(out: &mut BytesMut, bytes: &[u8]) {
@@ -232,17 +243,17 @@ fn put_blob(out: &mut BytesMut, bytes: &[u8]) {
     out.put_slice(bytes);
 }
 
-fn put_about(out: &mut BytesMut, about: &About) {
-    put_compact_nullable_string(out, about.instance.as_deref());
-    put_compact_nullable_string(out, about.rack.as_deref());
-    put_compact_string(out, &about.client_id);
-    put_compact_string(out, &about.client_host);
-    put_names(out, &about.topics);
-    put_compact_nullable_string(out, about.regex.as_deref());
-    out.put_i32(about.rebalance_timeout_ms);
-    put_compact_nullable_string(out, about.assignor.as_deref());
+fn put_member_metadata(out: &mut BytesMut, member_metadata: &ConsumerMemberMetadata) {
+    put_compact_nullable_string(out, member_metadata.instance.as_deref());
+    put_compact_nullable_string(out, member_metadata.rack.as_deref());
+    put_compact_string(out, &member_metadata.client_id);
+    put_compact_string(out, &member_metadata.client_host);
+    put_names(out, &member_metadata.topics);
+    put_compact_nullable_string(out, member_metadata.regex.as_deref());
+    out.put_i32(member_metadata.rebalance_timeout_ms);
+    put_compact_nullable_string(out, member_metadata.assignor.as_deref());
     let mut field = BytesMut::new();
-    let Some(classic) = &about.classic else {
+    let Some(classic) = &member_metadata.classic else {
         // Write an explicit null. Without the field, Apache Kafka treats the member as a
         // classic-protocol member.
         field.put_i8(0);
@@ -267,9 +278,11 @@ fn put_tagged(out: &mut BytesMut, field: &[u8]) {
     out.put_slice(field);
 }
 
-fn about(reader: &mut Reader<'_>) -> Result<About, RecordFault> {
-    let text = |reader: &mut Reader<'_>| Ok(reader.compact_nullable_string()?.map(Arc::from));
-    let mut about = About {
+fn read_member_metadata(
+    reader: &mut RecordReader<'_>,
+) -> Result<ConsumerMemberMetadata, RecordDecodeError> {
+    let text = |reader: &mut RecordReader<'_>| Ok(reader.compact_nullable_string()?.map(Arc::from));
+    let mut member_metadata = ConsumerMemberMetadata {
         instance: text(reader)?,
         rack: text(reader)?,
         client_id: Arc::from(reader.compact_string()?),
@@ -280,32 +293,32 @@ fn about(reader: &mut Reader<'_>) -> Result<About, RecordFault> {
         assignor: text(reader)?,
         classic: None,
     };
-    reader.tagged(|tag, mut field| {
+    reader.tagged_fields(|tag, mut field| {
         // A nullable struct starts with 1 if present and 0 if null.
         if tag == 0 && field.i8()? > 0 {
-            about.classic = Some(ClassicMember {
+            member_metadata.classic = Some(ClassicMemberMetadata {
                 session_timeout_ms: field.i32()?,
                 protocols: field.compact_array(protocol)?,
             });
         }
         Ok(())
     })?;
-    Ok(about)
+    Ok(member_metadata)
 }
 
-fn protocol(reader: &mut Reader<'_>) -> Result<Protocol, RecordFault> {
+fn protocol(reader: &mut RecordReader<'_>) -> Result<JoinProtocol, RecordDecodeError> {
     let name = Arc::from(reader.compact_string()?);
-    let length = reader.uvarint()?.checked_sub(1).ok_or(RecordFault::UnexpectedNull)?;
+    let length = reader.uvarint()?.checked_sub(1).ok_or(RecordDecodeError::UnexpectedNull)?;
     let metadata = Bytes::copy_from_slice(reader.take(length as usize)?);
-    reader.tagged(|_, _| Ok(()))?;
-    Ok(Protocol { name, metadata })
+    reader.tagged_fields(|_, _| Ok(()))?;
+    Ok(JoinProtocol { name, metadata })
 }
 
-fn put_holding(out: &mut BytesMut, holding: &Holding) {
-    out.put_i32(holding.epoch);
-    out.put_i32(holding.previous_epoch);
-    out.put_i8(holding.state.code());
-    for epochs in [&holding.assigned, &holding.revoking] {
+fn put_current_assignment(out: &mut BytesMut, current: &CurrentAssignment) {
+    out.put_i32(current.epoch);
+    out.put_i32(current.previous_epoch);
+    out.put_i8(current.state.code());
+    for epochs in [&current.assigned, &current.revoking] {
         put_compact_length(out, epochs.len());
         for (topic, partitions) in epochs {
             out.put_u128(topic.0);
@@ -318,9 +331,11 @@ fn put_holding(out: &mut BytesMut, holding: &Holding) {
     put_uvarint(out, 0);
 }
 
-fn holding(reader: &mut Reader<'_>) -> Result<Holding, RecordFault> {
+fn read_current_assignment(
+    reader: &mut RecordReader<'_>,
+) -> Result<CurrentAssignment, RecordDecodeError> {
     let epoch = reader.i32()?;
-    Ok(Holding {
+    Ok(CurrentAssignment {
         epoch,
         previous_epoch: reader.i32()?,
         state: MemberState::from_code(reader.i8()?),
@@ -331,27 +346,32 @@ fn holding(reader: &mut Reader<'_>) -> Result<Holding, RecordFault> {
 
 /// Reads partitions with their assignment epochs. Records from before Kafka 4.4 have none and get
 /// `default`.
-fn epochs(reader: &mut Reader<'_>, default: i32) -> Result<Epochs, RecordFault> {
+fn epochs(
+    reader: &mut RecordReader<'_>,
+    default: i32,
+) -> Result<AssignmentEpochs, RecordDecodeError> {
     let topics = reader.compact_array(|reader| {
         let topic = TopicId(reader.uuid()?);
         let partitions = numbers(reader)?;
-        let mut told = None;
-        reader.tagged(|tag, mut field| {
+        let mut stored_epochs = None;
+        reader.tagged_fields(|tag, mut field| {
             if tag == 0 {
                 let mut epochs = field;
                 // A null array is a single 0 byte.
-                told = if epochs.uvarint()? == 0 { None } else { Some(numbers(&mut field)?) };
+                stored_epochs =
+                    if epochs.uvarint()? == 0 { None } else { Some(numbers(&mut field)?) };
             }
             Ok(())
         })?;
-        let told = told.filter(|told| told.len() == partitions.len());
-        let given: BTreeMap<i32, i32> = match told {
-            Some(told) => partitions.into_iter().zip(told).collect(),
+        let stored_epochs =
+            stored_epochs.filter(|stored_epochs| stored_epochs.len() == partitions.len());
+        let by_partition: BTreeMap<i32, i32> = match stored_epochs {
+            Some(stored_epochs) => partitions.into_iter().zip(stored_epochs).collect(),
             None => partitions.into_iter().map(|partition| (partition, default)).collect(),
         };
-        Ok((topic, given))
+        Ok((topic, by_partition))
     })?;
-    Ok(topics.into_iter().filter(|(_, given)| !given.is_empty()).collect())
+    Ok(topics.into_iter().filter(|(_, by_partition)| !by_partition.is_empty()).collect())
 }
 
 #[cfg(test)]
@@ -359,8 +379,8 @@ mod tests {
     use super::*;
 
     /// Values that Apache Kafka 4.4.0 writes for a member.
-    const OF_A_CONSUMER: &str = "000001010263032f6802027401000000050001000100";
-    const OF_A_CLASSIC_MEMBER: &str =
+    const CONSUMER_MEMBER_HEX: &str = "000001010263032f6802027401000000050001000100";
+    const CLASSIC_MEMBER_HEX: &str =
         "000001010263032f680202740100000005000100110100000009020672616e67650301020000";
 
     fn bytes(hex: &str) -> Vec<u8> {
@@ -372,12 +392,14 @@ mod tests {
     #[test]
     fn member_encoding_matches_kafka_for_both_protocols() {
         let key = ConsumerKey::Member(Arc::from("m"));
-        for (hex, is_classic) in [(OF_A_CONSUMER, false), (OF_A_CLASSIC_MEMBER, true)] {
+        for (hex, is_classic) in [(CONSUMER_MEMBER_HEX, false), (CLASSIC_MEMBER_HEX, true)] {
             let golden = bytes(hex);
             let record = ConsumerRecord::decode(&key, &golden).expect("the record decodes");
             assert_eq!(record.encode()[..], golden[..]);
-            let ConsumerRecord::Member(about) = record else { panic!("expected a member record") };
-            assert_eq!(about.classic.is_some(), is_classic);
+            let ConsumerRecord::Member(member_metadata) = record else {
+                panic!("expected a member record")
+            };
+            assert_eq!(member_metadata.classic.is_some(), is_classic);
         }
     }
 

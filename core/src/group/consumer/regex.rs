@@ -6,10 +6,10 @@
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 
-use super::plan::Plan;
-use super::record::{ConsumerKey, ConsumerRecord, Resolved};
+use super::plan::ConsumerGroupUpdate;
+use super::record::{ConsumerKey, ConsumerRecord, ResolvedRegex};
 use crate::group::{GroupCoordinator, GroupError, GroupId};
-use crate::pattern::whole_match;
+use crate::pattern::compile_full_match;
 use crate::time::Now;
 
 /// Minimum time between two resolutions of a group's patterns, in ms.
@@ -25,7 +25,7 @@ pub(super) enum RegexChange {
     Resolved,
 }
 
-impl Plan<'_> {
+impl ConsumerGroupUpdate<'_> {
     /// Handles a member's pattern changing from `old` to `new`. Its member record must already be
     /// applied.
     pub(super) fn regex_changed(
@@ -39,11 +39,11 @@ impl Plan<'_> {
             if let Some(old) = old
                 && self.group.subscribers(old) == 0
             {
-                self.take_away(ConsumerKey::Regex(old.clone()));
+                self.put_tombstone(ConsumerKey::Regex(old.clone()));
             }
             match new {
                 Some(new) if self.group.subscribers(new) == 1 => {
-                    whole_match(new)?;
+                    compile_full_match(new)?;
                 }
                 Some(new) if self.group.regexes.contains_key(new) => {
                     change = RegexChange::Resolved;
@@ -52,11 +52,11 @@ impl Plan<'_> {
                 None => change = RegexChange::Resolved,
             }
         }
-        self.match_topics = self.wants_matching();
+        self.refresh_regexes = self.needs_regex_refresh();
         Ok(change)
     }
 
-    fn wants_matching(&self) -> bool {
+    fn needs_regex_refresh(&self) -> bool {
         let patterns = self.group.pattern_count();
         if patterns == 0 {
             return false;
@@ -73,11 +73,11 @@ impl Plan<'_> {
             || !(0..=refresh_ms).contains(&age_ms)
     }
 
-    fn match_all(&mut self) {
+    fn resolve_regexes(&mut self) {
         let mut bump = false;
         for pattern in self.group.patterns() {
             // An invalid pattern can only come from a loaded record, and matches nothing.
-            let matcher = whole_match(&pattern).ok();
+            let matcher = compile_full_match(&pattern).ok();
             let names = self.topics.all_names();
             let topics: BTreeSet<_> = names
                 .filter(|name| matcher.as_ref().is_some_and(|one| one.is_match(name.as_str())))
@@ -87,7 +87,7 @@ impl Plan<'_> {
             bump |= former.map_or(!topics.is_empty(), |former| former.topics != topics);
             let version = i64::try_from(self.topics.version).unwrap_or(i64::MAX);
             let at_ms = self.now.wall_ms;
-            let resolved = Arc::new(Resolved { topics, version, at_ms });
+            let resolved = Arc::new(ResolvedRegex { topics, version, at_ms });
             self.put(ConsumerKey::Regex(pattern), ConsumerRecord::Regex(resolved));
         }
         self.put_epoch(bump);
@@ -96,10 +96,10 @@ impl Plan<'_> {
 
 impl GroupCoordinator {
     /// Resolves a group's patterns in a separate update, after the update that requested it.
-    pub(super) fn match_topics(&mut self, now: Now, partition: i32, id: &GroupId) {
+    pub(super) fn refresh_regexes(&mut self, now: Now, partition: i32, id: &GroupId) {
         // The group exists, and no request waits for the result.
-        let _ = self.decide(now, partition, id, false, None, |plan| {
-            plan.match_all();
+        let _ = self.update_consumer_group(now, partition, id, false, None, |update| {
+            update.resolve_regexes();
             Ok(None)
         });
     }

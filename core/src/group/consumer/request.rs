@@ -3,7 +3,9 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::member::{LEFT, LEFT_TO_RETURN, Partitions};
+use super::member::{
+    LEAVE_GROUP_MEMBER_EPOCH, LEAVE_GROUP_STATIC_MEMBER_EPOCH, PartitionsByTopicId,
+};
 use crate::codec::STRING_BYTES_MAX;
 use crate::config::Assignors;
 use crate::group::{GroupError, GroupId, MemberId};
@@ -42,7 +44,7 @@ pub struct ConsumerHeartbeat {
 
 /// The response to a [`ConsumerHeartbeat`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct ConsumerBeat {
+pub struct ConsumerHeartbeatReply {
     /// The member id.
     pub member: MemberId,
     /// The member epoch.
@@ -50,7 +52,7 @@ pub struct ConsumerBeat {
     /// The heartbeat interval, in ms.
     pub interval_ms: i32,
     /// The member's assignment. Set if it changed, or in response to a join or a full request.
-    pub assignment: Option<Partitions>,
+    pub assignment: Option<PartitionsByTopicId>,
 }
 
 impl ConsumerHeartbeat {
@@ -68,7 +70,8 @@ impl ConsumerHeartbeat {
     /// Validates the request against the configured assignors, without using group state.
     pub(super) fn check(&self, assignors: Assignors) -> Result<(), GroupError> {
         let is_blank = |text: &str| text.trim().is_empty();
-        let needs_id = self.version >= 1 || self.epoch > 0 || self.epoch == LEFT;
+        let needs_id =
+            self.version >= 1 || self.epoch > 0 || self.epoch == LEAVE_GROUP_MEMBER_EPOCH;
         let texts = [&self.instance, &self.rack];
         if (needs_id && is_blank(&self.member))
             || is_blank(&self.group)
@@ -76,18 +79,18 @@ impl ConsumerHeartbeat {
         {
             return Err(GroupError::InvalidRequest);
         }
-        let joins_wrongly = self.rebalance_timeout_ms == -1
+        let is_invalid_join = self.rebalance_timeout_ms == -1
             || self.owned.as_ref().is_none_or(|owned| !owned.is_empty())
             || (self.topics.is_none() && self.regex.is_none());
-        let is_wrong = match self.epoch {
-            0 => joins_wrongly,
-            LEFT_TO_RETURN => self.instance.is_none(),
-            epoch => epoch < LEFT_TO_RETURN,
+        let is_invalid = match self.epoch {
+            0 => is_invalid_join,
+            LEAVE_GROUP_STATIC_MEMBER_EPOCH => self.instance.is_none(),
+            epoch => epoch < LEAVE_GROUP_STATIC_MEMBER_EPOCH,
         };
         // These strings are part of record keys, which limits their length.
         let keys = [Some(&self.group), Some(&self.member), self.regex.as_ref()];
         let is_long = |key: &&Arc<str>| key.len() > STRING_BYTES_MAX;
-        if is_wrong || keys.into_iter().flatten().any(|key| is_long(&key)) {
+        if is_invalid || keys.into_iter().flatten().any(|key| is_long(&key)) {
             return Err(GroupError::InvalidRequest);
         }
         if self.assignor.as_deref().is_some_and(|name| !assignors.names().contains(&name)) {

@@ -40,9 +40,12 @@ impl Default for ConsumerConfig {
 impl ConsumerConfig {
     /// Returns this configuration with a group's overrides applied.
     #[must_use]
-    pub fn with(mut self, own: &OwnSettings) -> Self {
-        let OwnSettings { session_timeout_ms, heartbeat_interval_ms, assignment_interval_ms } =
-            *own;
+    pub fn with(mut self, overrides: &GroupConfigOverrides) -> Self {
+        let GroupConfigOverrides {
+            session_timeout_ms,
+            heartbeat_interval_ms,
+            assignment_interval_ms,
+        } = *overrides;
         self.session_timeout_ms = session_timeout_ms.unwrap_or(self.session_timeout_ms);
         self.heartbeat_interval_ms = heartbeat_interval_ms.unwrap_or(self.heartbeat_interval_ms);
         self.assignment_interval_ms = assignment_interval_ms.unwrap_or(self.assignment_interval_ms);
@@ -52,7 +55,7 @@ impl ConsumerConfig {
 
 /// Per-group configuration overrides (Kafka's `GroupConfig`). `None` means the broker default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct OwnSettings {
+pub struct GroupConfigOverrides {
     /// `consumer.session.timeout.ms`, in ms.
     pub session_timeout_ms: Option<i32>,
     /// `consumer.heartbeat.interval.ms`, in ms.

@@ -1,16 +1,18 @@
 //! The state of a consumer group, built from its records.
 //!
-//! The state changes only through [`Consumer::replay`], both for new updates and while loading, so
+//! The state changes only through [`ConsumerGroup::replay`], both for new updates and while loading, so
 //! it equals a replay of the log.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::counts::Counts;
-use super::member::{Holding, LEFT, Member, Partitions};
-use super::record::{ConsumerKey, ConsumerRecord, Resolved};
-use super::topics::Topics;
+use super::counts::SubscriptionCounts;
+use super::member::{
+    ConsumerGroupMember, CurrentAssignment, LEAVE_GROUP_MEMBER_EPOCH, PartitionsByTopicId,
+};
+use super::record::{ConsumerKey, ConsumerRecord, ResolvedRegex};
+use super::topics::GroupTopicsImage;
 use crate::config::Assignors;
 use crate::group::MemberId;
 use crate::types::{TopicId, TopicName};
@@ -43,28 +45,28 @@ impl ConsumerState {
 
 /// A consumer group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::group) struct Consumer {
+pub(in crate::group) struct ConsumerGroup {
     /// The group epoch, bumped by every change that requires a new assignment.
     pub(in crate::group) epoch: i32,
     pub(in crate::group) topics_hash: i64,
-    pub(in crate::group) members: BTreeMap<MemberId, Arc<Member>>,
+    pub(in crate::group) members: BTreeMap<MemberId, Arc<ConsumerGroupMember>>,
     /// The group epoch that the target assignment was computed for.
     pub(in crate::group) target_epoch: i32,
     /// Wall-clock time at which the target assignment was computed, in ms; 0 if never.
     pub(in crate::group) target_at_ms: i64,
-    pub(in crate::group) targets: BTreeMap<MemberId, Arc<Partitions>>,
-    pub(in crate::group) regexes: BTreeMap<Arc<str>, Arc<Resolved>>,
+    pub(in crate::group) targets: BTreeMap<MemberId, Arc<PartitionsByTopicId>>,
+    pub(in crate::group) regexes: BTreeMap<Arc<str>, Arc<ResolvedRegex>>,
     /// Whether the log has a partition metadata record from Kafka before 4.1, which must be
     /// deleted.
     pub(in crate::group) has_topics_record: bool,
-    counts: Counts,
+    counts: SubscriptionCounts,
     /// Static members by instance id.
-    statics: BTreeMap<Arc<str>, MemberId>,
+    static_members: BTreeMap<Arc<str>, MemberId>,
     /// The owner of each partition that is assigned or pending revocation.
     owners: BTreeMap<(TopicId, i32), MemberId>,
 }
 
-impl Default for Consumer {
+impl Default for ConsumerGroup {
     fn default() -> Self {
         Self {
             epoch: 1,
@@ -75,14 +77,14 @@ impl Default for Consumer {
             targets: BTreeMap::new(),
             regexes: BTreeMap::new(),
             has_topics_record: false,
-            counts: Counts::default(),
-            statics: BTreeMap::new(),
+            counts: SubscriptionCounts::default(),
+            static_members: BTreeMap::new(),
             owners: BTreeMap::new(),
         }
     }
 }
 
-impl Consumer {
+impl ConsumerGroup {
     /// Applies a record. The caller must handle the group's own tombstone, which deletes the whole
     /// group.
     pub(in crate::group) fn replay(&mut self, key: &ConsumerKey, value: Option<&ConsumerRecord>) {
@@ -97,24 +99,27 @@ impl Consumer {
                 self.target_at_ms = *at_ms;
             }
             (ConsumerKey::TargetEpoch, _) => {
-                self.target_epoch = LEFT;
+                self.target_epoch = LEAVE_GROUP_MEMBER_EPOCH;
                 self.target_at_ms = 0;
             }
-            (ConsumerKey::Member(id), Some(ConsumerRecord::Member(about))) => {
+            (ConsumerKey::Member(id), Some(ConsumerRecord::Member(metadata))) => {
                 let mut member = self.member_or_new(id);
-                member.about = (**about).clone();
+                member.metadata = (**metadata).clone();
                 self.put_member(id, member);
             }
             (ConsumerKey::Member(id), _) => self.remove_member(id),
-            (ConsumerKey::Current(id), Some(ConsumerRecord::Current(holding))) => {
+            (ConsumerKey::Current(id), Some(ConsumerRecord::Current(current))) => {
                 let mut member = self.member_or_new(id);
-                member.holding = (**holding).clone();
+                member.current = (**current).clone();
                 self.put_member(id, member);
             }
             (ConsumerKey::Current(id), _) => {
                 if let Some(member) = self.members.get(id) {
-                    let holding = Holding { epoch: LEFT, ..Holding::default() };
-                    let member = Member { about: member.about.clone(), holding };
+                    let current = CurrentAssignment {
+                        epoch: LEAVE_GROUP_MEMBER_EPOCH,
+                        ..CurrentAssignment::default()
+                    };
+                    let member = ConsumerGroupMember { metadata: member.metadata.clone(), current };
                     self.put_member(id, member);
                 }
             }
@@ -134,37 +139,37 @@ impl Consumer {
         }
     }
 
-    fn member_or_new(&self, id: &MemberId) -> Member {
+    fn member_or_new(&self, id: &MemberId) -> ConsumerGroupMember {
         self.members.get(id).map(|member| (**member).clone()).unwrap_or_default()
     }
 
-    fn put_member(&mut self, id: &MemberId, member: Member) {
-        self.disown(id);
-        self.counts.add(&member.about);
-        if let Some(instance) = &member.about.instance {
-            self.statics.insert(instance.clone(), id.clone());
+    fn put_member(&mut self, id: &MemberId, member: ConsumerGroupMember) {
+        self.unindex_member(id);
+        self.counts.add(&member.metadata);
+        if let Some(instance) = &member.metadata.instance {
+            self.static_members.insert(instance.clone(), id.clone());
         }
-        for at in member.holding.held() {
+        for at in member.current.owned_partitions() {
             self.owners.insert(at, id.clone());
         }
         self.members.insert(id.clone(), Arc::new(member));
     }
 
     fn remove_member(&mut self, id: &MemberId) {
-        self.disown(id);
+        self.unindex_member(id);
         self.members.remove(id);
     }
 
     /// Removes a member from the subscription counts and from the instance id and owner indexes.
-    fn disown(&mut self, id: &MemberId) {
+    fn unindex_member(&mut self, id: &MemberId) {
         let Some(member) = self.members.get(id) else { return };
-        self.counts.remove(&member.about);
-        if let Some(instance) = &member.about.instance
-            && self.statics.get(instance) == Some(id)
+        self.counts.remove(&member.metadata);
+        if let Some(instance) = &member.metadata.instance
+            && self.static_members.get(instance) == Some(id)
         {
-            self.statics.remove(instance);
+            self.static_members.remove(instance);
         }
-        for at in member.holding.held() {
+        for at in member.current.owned_partitions() {
             if self.owners.get(&at) == Some(id) {
                 self.owners.remove(&at);
             }
@@ -176,7 +181,7 @@ impl Consumer {
             ConsumerState::Empty
         } else if self.epoch > self.target_epoch {
             ConsumerState::Assigning
-        } else if self.members.values().all(|one| one.holding.is_reconciled_to(self.target_epoch)) {
+        } else if self.members.values().all(|one| one.current.is_reconciled_to(self.target_epoch)) {
             ConsumerState::Stable
         } else {
             ConsumerState::Reconciling
@@ -184,20 +189,20 @@ impl Consumer {
     }
 
     pub(in crate::group) fn static_member(&self, instance: &str) -> Option<&MemberId> {
-        self.statics.get(instance)
+        self.static_members.get(instance)
     }
 
     pub(in crate::group) fn owner(&self, topic: TopicId, partition: i32) -> Option<&MemberId> {
         self.owners.get(&(topic, partition))
     }
 
-    pub(in crate::group) fn target(&self, id: &str) -> Partitions {
+    pub(in crate::group) fn target(&self, id: &str) -> PartitionsByTopicId {
         self.targets.get(id).map(|target| (**target).clone()).unwrap_or_default()
     }
 
     /// Returns the number of members that subscribe with this regular expression.
     pub(super) fn subscribers(&self, regex: &str) -> usize {
-        self.counts.of_regex(regex)
+        self.counts.regex_subscribers(regex)
     }
 
     /// Returns the members' regular expressions.
@@ -209,14 +214,18 @@ impl Consumer {
         self.counts.regex_count()
     }
 
-    pub(super) fn topics_of(&self, member: &Member) -> BTreeSet<TopicName> {
-        let mut topics = member.about.topics.clone();
-        let resolved = member.about.regex().and_then(|regex| self.regexes.get(regex));
+    pub(super) fn topics_of(&self, member: &ConsumerGroupMember) -> BTreeSet<TopicName> {
+        let mut topics = member.metadata.topics.clone();
+        let resolved = member.metadata.regex().and_then(|regex| self.regexes.get(regex));
         topics.extend(resolved.iter().flat_map(|one| &one.topics).cloned());
         topics
     }
 
-    pub(super) fn topic_ids_of(&self, member: &Member, topics: &Topics) -> BTreeSet<TopicId> {
+    pub(super) fn topic_ids_of(
+        &self,
+        member: &ConsumerGroupMember,
+        topics: &GroupTopicsImage,
+    ) -> BTreeSet<TopicId> {
         topics.ids(&self.topics_of(member))
     }
 

@@ -1,81 +1,86 @@
 //! Timeouts of consumer group members.
 
 use super::member::MemberState;
-use super::plan::{Alarm, Leaving, Plan, Setting};
-use crate::group::classic::TimerKey;
-use crate::group::{GroupCoordinator, GroupId, MemberId, group_in};
+use super::plan::{ConsumerGroupUpdate, LeavingMemberIds, MemberTimeoutKind, TimerChange};
+use crate::group::classic::GroupTimerKey;
+use crate::group::{GroupCoordinator, GroupId, MemberId, active_group_mut};
 use crate::time::Now;
 
-impl Plan<'_> {
+impl ConsumerGroupUpdate<'_> {
     /// Cancels all timers of a member.
-    pub(super) fn silence(&mut self, member: &MemberId) {
-        for alarm in Alarm::ALL {
-            self.alarm(alarm, member, None);
+    pub(super) fn cancel_member_timers(&mut self, member: &MemberId) {
+        for kind in MemberTimeoutKind::ALL {
+            self.set_timer(kind, member, None);
         }
     }
 }
 
 impl GroupCoordinator {
     /// Sets or cancels a member's timer.
-    pub(super) fn set_alarm(
+    pub(super) fn set_member_timer(
         &mut self,
         now: Now,
         partition: i32,
         id: &GroupId,
-        alarm: Alarm,
+        kind: MemberTimeoutKind,
         member: &MemberId,
-        setting: Setting,
+        change: TimerChange,
     ) {
-        let Some(found) = group_in(&mut self.shards, partition, id) else { return };
-        let key = || TimerKey::Consumer(alarm, member.clone());
-        let slot = (alarm, member.clone());
-        if matches!(setting, Setting::InUnlessSet(_)) && found.alarms.contains_key(&slot) {
+        let Some(found) = active_group_mut(&mut self.shards, partition, id) else { return };
+        let key = || GroupTimerKey::Consumer(kind, member.clone());
+        let slot = (kind, member.clone());
+        if matches!(change, TimerChange::InUnlessSet(_))
+            && found.member_deadlines.contains_key(&slot)
+        {
             return;
         }
-        if let Some(at) = found.alarms.remove(&slot) {
+        if let Some(at) = found.member_deadlines.remove(&slot) {
             self.timers.cancel(at, id, key());
         }
-        if let Setting::In(ms) | Setting::InUnlessSet(ms) = setting {
+        if let TimerChange::In(ms) | TimerChange::InUnlessSet(ms) = change {
             let at = now.at.after_ms(u64::try_from(ms).unwrap_or(0));
             self.timers.set(at, id, key());
-            found.alarms.insert(slot, at);
+            found.member_deadlines.insert(slot, at);
         }
     }
 
     /// Cancels all member timers of a group.
-    pub(in crate::group) fn drop_alarms(&mut self, partition: i32, id: &GroupId) {
-        let Some(found) = group_in(&mut self.shards, partition, id) else { return };
-        for ((alarm, member), at) in core::mem::take(&mut found.alarms) {
-            self.timers.cancel(at, id, TimerKey::Consumer(alarm, member));
+    pub(in crate::group) fn cancel_consumer_timers(&mut self, partition: i32, id: &GroupId) {
+        let Some(found) = active_group_mut(&mut self.shards, partition, id) else { return };
+        for ((kind, member), at) in core::mem::take(&mut found.member_deadlines) {
+            self.timers.cancel(at, id, GroupTimerKey::Consumer(kind, member));
         }
     }
 
     /// Handles an expired timer by removing the member from the group.
-    pub(in crate::group) fn alarm_over(
+    pub(in crate::group) fn on_member_timeout(
         &mut self,
         now: Now,
         partition: i32,
         id: &GroupId,
-        alarm: Alarm,
+        kind: MemberTimeoutKind,
         member: &MemberId,
     ) {
-        if let Some(found) = group_in(&mut self.shards, partition, id) {
-            found.alarms.remove(&(alarm, member.clone()));
+        if let Some(found) = active_group_mut(&mut self.shards, partition, id) {
+            found.member_deadlines.remove(&(kind, member.clone()));
         }
         // No request waits for the result, and there is nothing to do if the group or member no
         // longer exists.
-        let _ = self.decide(now, partition, id, false, None, |plan| {
-            let known = plan.group.members.get(member);
+        let _ = self.update_consumer_group(now, partition, id, false, None, |update| {
+            let known = update.group.members.get(member);
             let is_late = known.is_some_and(|known| {
-                alarm != Alarm::Rebalance || known.holding.state == MemberState::Unrevoked
+                kind != MemberTimeoutKind::Rebalance
+                    || known.current.state == MemberState::Unrevoked
             });
             if is_late {
-                match alarm {
-                    Alarm::Session => crate::mark!(ConsumerSessionOver),
-                    Alarm::Rebalance => crate::mark!(ConsumerRebalanceOver),
-                    Alarm::Join | Alarm::Sync => crate::mark!(ConsumerClassicMemberLate),
+                match kind {
+                    MemberTimeoutKind::Session => crate::mark!(ConsumerSessionOver),
+                    MemberTimeoutKind::Rebalance => crate::mark!(ConsumerRebalanceOver),
+                    MemberTimeoutKind::Join | MemberTimeoutKind::Sync => {
+                        crate::mark!(ConsumerClassicMemberLate)
+                    }
                 }
-                plan.fence(&Leaving::from([member.clone()]))?;
+                update.fence(&LeavingMemberIds::from([member.clone()]))?;
             }
             Ok(None)
         });

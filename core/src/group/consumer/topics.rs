@@ -6,12 +6,12 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use super::member::Partitions;
+use super::member::PartitionsByTopicId;
 use crate::types::{TopicId, TopicName};
 
 /// Ids, names and partition counts of all topics.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::group) struct Topics {
+pub(in crate::group) struct GroupTopicsImage {
     by_name: BTreeMap<TopicName, (TopicId, i32)>,
     names: BTreeMap<TopicId, TopicName>,
     /// Increases with every change, also across restarts, because it stays ahead of the metadata
@@ -21,7 +21,7 @@ pub(in crate::group) struct Topics {
     pub(in crate::group) created_version: u64,
 }
 
-impl Topics {
+impl GroupTopicsImage {
     pub(in crate::group) const fn new() -> Self {
         Self { by_name: BTreeMap::new(), names: BTreeMap::new(), version: 1, created_version: 1 }
     }
@@ -72,7 +72,7 @@ impl Topics {
     }
 
     /// Converts topic ids to names, as the classic protocol requires. Deleted topics are omitted.
-    pub(super) fn named(&self, partitions: &Partitions) -> Vec<(TopicName, Vec<i32>)> {
+    pub(super) fn named(&self, partitions: &PartitionsByTopicId) -> Vec<(TopicName, Vec<i32>)> {
         let named = partitions
             .iter()
             .filter_map(|(id, one)| Some((self.name(*id)?.clone(), one.iter().copied().collect())));

@@ -4,25 +4,25 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 
 use super::record::{ConsumerKey, ConsumerRecord};
-use super::state::Consumer;
+use super::state::ConsumerGroup;
 use crate::group::AppendId;
-use crate::group::classic::Classic;
+use crate::group::classic::ClassicGroup;
 
 /// The state that a group rolls back to if an update fails to persist.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::group) struct Unpersisted {
+pub(in crate::group) struct RollbackState {
     /// The number of in-flight updates.
     pub(super) in_flight: usize,
     /// The append of the latest in-flight update.
     pub(super) last: AppendId,
-    pub(super) consumer: Option<Arc<Consumer>>,
+    pub(super) consumer: Option<Arc<ConsumerGroup>>,
     /// The previous classic group, if an update changed the group type.
-    pub(super) classic: Option<Box<Classic>>,
+    pub(super) classic: Option<Box<ClassicGroup>>,
 }
 
 /// Applies a record to an optional consumer group, creating or deleting the group as needed.
 pub(in crate::group) fn apply(
-    group: &mut Option<Arc<Consumer>>,
+    group: &mut Option<Arc<ConsumerGroup>>,
     key: &ConsumerKey,
     value: Option<&ConsumerRecord>,
 ) {

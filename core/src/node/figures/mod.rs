@@ -1,6 +1,6 @@
 //! Metrics of a broker's topics, partitions, groups and transactions, for monitoring.
 //!
-//! A [`Survey`] collects them in short steps, and the broker does other work between the steps. The
+//! A [`MetricsScan`] collects them in short steps, and the broker does other work between the steps. The
 //! result is therefore not a point-in-time snapshot, but the values of any one partition or
 //! transaction are consistent.
 
@@ -8,17 +8,17 @@ mod survey;
 
 use alloc::vec::Vec;
 
-pub use self::survey::Survey;
-use super::View;
+pub use self::survey::MetricsScan;
+use super::NodeView;
 use crate::api::TopicTraffic;
-use crate::group::{SeenGroup, SeenMember};
+use crate::group::{GroupView, MemberView};
 use crate::partition::ProducerDescription;
 use crate::txn::OpenTransaction;
 use crate::types::{Offset, TopicId, TopicName, TopicPartition};
 
 /// The metrics of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TopicFigures {
+pub struct TopicMetrics {
     /// The topic name.
     pub name: TopicName,
     /// The topic id.
@@ -26,12 +26,12 @@ pub struct TopicFigures {
     /// The produce and fetch totals.
     pub traffic: TopicTraffic,
     /// The metrics of each partition, by index.
-    pub partitions: Vec<PartitionFigures>,
+    pub partitions: Vec<PartitionMetrics>,
 }
 
 /// The metrics of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PartitionFigures {
+pub struct PartitionMetrics {
     /// Whether this broker leads the partition.
     pub is_led: bool,
     /// Whether another broker leads the partition.
@@ -54,7 +54,7 @@ pub struct PartitionFigures {
 /// A partition whose last stable offset is blocked by an open transaction, and was still blocked by
 /// it after the transactions were scanned.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HeldPartition {
+pub struct BlockedPartition {
     /// The partition.
     pub partition: TopicPartition,
     /// The last stable offset.
@@ -67,11 +67,11 @@ pub struct HeldPartition {
 
 /// The metrics of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupFigures {
+pub struct GroupMetrics {
     /// The group's id, state and member count.
-    pub group: SeenGroup,
+    pub group: GroupView,
     /// The members. Empty if the limit on members and offsets across all groups was reached.
-    pub members: Vec<SeenMember>,
+    pub members: Vec<MemberView>,
     /// The committed offsets, ordered by partition.
     pub offsets: Vec<CommittedOffset>,
     /// Whether members or offsets were omitted because the limit across all groups was reached.
@@ -100,11 +100,11 @@ impl CommittedOffset {
 
 /// The metrics of a broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Figures {
+pub struct BrokerMetrics {
     /// All topics, ordered by name.
-    pub topics: Vec<TopicFigures>,
+    pub topics: Vec<TopicMetrics>,
     /// Partitions whose last stable offset is blocked by an open transaction.
-    pub held: Vec<HeldPartition>,
+    pub held: Vec<BlockedPartition>,
     /// Whether the logs found at startup have been opened. Until then they appear as not led,
     /// although they are intact.
     pub knows_logs: bool,
@@ -114,7 +114,7 @@ pub struct Figures {
     /// loaded on this broker.
     pub knows_groups: bool,
     /// The metrics of each group.
-    pub group_figures: Vec<GroupFigures>,
+    pub group_figures: Vec<GroupMetrics>,
     /// The number of transactional ids that this broker coordinates.
     pub transactional_ids: usize,
     /// Whether the transaction metrics are complete, that is, all partitions of
@@ -126,13 +126,13 @@ pub struct Figures {
     pub open_since_ms: Vec<i64>,
 }
 
-impl View<'_> {
+impl NodeView<'_> {
     /// Returns the current metrics. This scans every partition, group and transactional id in one
-    /// call, so a broker that is serving requests should use a [`Survey`] instead.
+    /// call, so a broker that is serving requests should use a [`MetricsScan`] instead.
     #[must_use]
-    pub fn figures(&self) -> Figures {
-        let mut survey = Survey::default();
-        while !self.look(&mut survey) {}
-        survey.into_figures()
+    pub fn metrics(&self) -> BrokerMetrics {
+        let mut scan = MetricsScan::default();
+        while !self.scan_step(&mut scan) {}
+        scan.into_metrics()
     }
 }

@@ -1,7 +1,7 @@
 //! Holds a clustered broker's outputs until it is safe to send them.
 //!
 //! 1. Outputs of the transaction coordinator wait until the [pipelined
-//!    turns](crate::cluster::Told::InLine) they depend on are committed.
+//!    turns](crate::cluster::Told::TurnSequenced) they depend on are committed.
 //! 2. The response to a metadata change waits briefly for the change to reach the other brokers.
 //! 3. A response based on in-memory state is sent only while no other broker can have taken over
 //!    from this one.
@@ -12,7 +12,7 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
-use crate::api::Broker;
+use crate::api::ApiBroker;
 use crate::cluster::{ClusterOutput, ConfirmId, Membership};
 use crate::error::ErrorCode;
 use crate::io::{ConnId, Output, RequestId};
@@ -21,115 +21,121 @@ use crate::time::Timestamp;
 use crate::wire::{Request, Response};
 
 /// An output and the time at which the broker produced it.
-type Held = (Timestamp, Output);
+type HeldOutput = (Timestamp, Output);
 
 /// The queues of outputs that have not been passed to the driver yet.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Gate {
+pub(super) struct OutputBarrier {
     /// In-flight requests and their connections.
-    open: BTreeMap<RequestId, ConnId>,
-    uncommitted: BTreeMap<ConfirmId, Vec<Held>>,
+    in_flight: BTreeMap<RequestId, ConnId>,
+    uncommitted: BTreeMap<ConfirmId, Vec<HeldOutput>>,
     /// Responses to metadata changes, each with the metadata end that the other brokers must reach.
-    unspread: VecDeque<(u64, Held)>,
-    unproven: VecDeque<Held>,
-    free: VecDeque<Output>,
+    awaiting_propagation: VecDeque<(u64, HeldOutput)>,
+    awaiting_lease: VecDeque<HeldOutput>,
+    released: VecDeque<Output>,
 }
 
-impl Gate {
-    pub(super) fn asked(&mut self, id: RequestId, conn: ConnId) {
-        self.open.insert(id, conn);
+impl OutputBarrier {
+    pub(super) fn on_request(&mut self, id: RequestId, conn: ConnId) {
+        self.in_flight.insert(id, conn);
     }
 
-    pub(super) fn closed(&mut self, conn: ConnId) {
-        self.open.retain(|_, of| *of != conn);
+    pub(super) fn on_connection_closed(&mut self, conn: ConnId) {
+        self.in_flight.retain(|_, of| *of != conn);
     }
 
     /// Queues an output. `changed` is the metadata end if the output results from this broker's own
     /// metadata change.
-    pub(super) fn take(
+    pub(super) fn push(
         &mut self,
         now: Timestamp,
         output: Output,
         changed: Option<u64>,
-        (broker, membership): (&Broker, &Membership),
+        (broker, membership): (&ApiBroker, &Membership),
     ) {
-        if let Some(turn) = rests_on_turn(broker, &output) {
+        if let Some(turn) = required_turn(broker, &output) {
             self.uncommitted.entry(turn).or_default().push((now, output));
         } else if let (Some(end), Output::Respond { .. }) = (changed, &output) {
-            self.unspread.push_back((end, (now, output)));
+            self.awaiting_propagation.push_back((end, (now, output)));
         } else {
-            self.prove(now, (now, output), membership);
+            self.check_lease(now, (now, output), membership);
         }
     }
 
-    fn prove(&mut self, now: Timestamp, (known_at, output): Held, membership: &Membership) {
-        if !rests_on_memory(&output) || membership.may_answer(now, known_at) {
-            return self.free.push_back(output);
+    fn check_lease(
+        &mut self,
+        now: Timestamp,
+        (produced_at, output): HeldOutput,
+        membership: &Membership,
+    ) {
+        if !requires_lease(&output) || membership.may_respond(now, produced_at) {
+            return self.released.push_back(output);
         }
         mark!(AnswerHeld);
         match output {
             // The file may be replaced while the response is held.
-            Output::Respond { id, response } if !response.files().is_empty() => self.dismiss(id),
-            Output::Respond { id, .. } if membership.is_out() => self.dismiss(id),
-            output => self.unproven.push_back((known_at, output)),
+            Output::Respond { id, response } if !response.files().is_empty() => self.disconnect(id),
+            Output::Respond { id, .. } if membership.has_no_incarnation() => self.disconnect(id),
+            output => self.awaiting_lease.push_back((produced_at, output)),
         }
     }
 
     /// Releases the outputs whose conditions are now met.
-    pub(super) fn release(&mut self, now: Timestamp, broker: &Broker, membership: &Membership) {
+    pub(super) fn release(&mut self, now: Timestamp, broker: &ApiBroker, membership: &Membership) {
         while let Some(first) =
             self.uncommitted.first_entry().filter(|first| broker.is_confirmed(*first.key()))
         {
-            first.remove().into_iter().for_each(|held| self.prove(now, held, membership));
+            first.remove().into_iter().for_each(|held| self.check_lease(now, held, membership));
         }
         while let Some((_, held)) =
-            self.unspread.pop_front_if(|(end, _)| membership.has_spread(*end))
+            self.awaiting_propagation.pop_front_if(|(end, _)| membership.has_propagated(*end))
         {
-            self.prove(now, held, membership);
+            self.check_lease(now, held, membership);
         }
-        while let Some((_, output)) =
-            self.unproven.pop_front_if(|(known_at, _)| membership.may_answer(now, *known_at))
+        while let Some((_, output)) = self
+            .awaiting_lease
+            .pop_front_if(|(produced_at, _)| membership.may_respond(now, *produced_at))
         {
-            self.free.push_back(output);
+            self.released.push_back(output);
         }
     }
 
     /// Handles the end of the incarnation: drops the outputs that wait for a commit or the lease,
     /// and disconnects their clients.
-    pub(super) fn fall(&mut self) {
+    pub(super) fn on_sealed(&mut self) {
         let uncommitted = core::mem::take(&mut self.uncommitted).into_values().flatten();
-        for (_, output) in uncommitted.chain(core::mem::take(&mut self.unproven)) {
+        for (_, output) in uncommitted.chain(core::mem::take(&mut self.awaiting_lease)) {
             if let Output::Respond { id, .. } = output {
-                self.dismiss(id);
+                self.disconnect(id);
             }
         }
     }
 
     /// Disconnects every client that has a request in flight, so that it retries on another broker.
-    pub(super) fn dismiss_all(&mut self) {
-        self.unproven.clear();
-        for id in self.open.keys().copied().collect::<Vec<_>>() {
+    pub(super) fn disconnect_all(&mut self) {
+        self.awaiting_lease.clear();
+        for id in self.in_flight.keys().copied().collect::<Vec<_>>() {
             mark!(ClientDismissed);
-            self.dismiss(id);
+            self.disconnect(id);
         }
     }
 
-    fn dismiss(&mut self, id: RequestId) {
-        self.free.push_back(Output::Disconnect {
+    fn disconnect(&mut self, id: RequestId) {
+        self.released.push_back(Output::Disconnect {
             id,
             reason: "another broker may have taken over leadership",
         });
     }
 
     pub(super) fn is_drained(&self) -> bool {
-        self.free.is_empty()
+        self.released.is_empty()
     }
 
     /// Returns the next released output, skipping outcomes of requests that have already completed.
     pub(super) fn poll(&mut self) -> Option<Output> {
-        core::iter::from_fn(|| self.free.pop_front()).find(|output| match output {
+        core::iter::from_fn(|| self.released.pop_front()).find(|output| match output {
             Output::Respond { id, .. } | Output::Silent { id } | Output::Disconnect { id, .. } => {
-                self.open.remove(id).is_some()
+                self.in_flight.remove(id).is_some()
             }
             _ => true,
         })
@@ -137,8 +143,8 @@ impl Gate {
 }
 
 /// Returns the uncommitted turn that an output may depend on.
-fn rests_on_turn(broker: &Broker, output: &Output) -> Option<ConfirmId> {
-    let newest = broker.ahead_of()?;
+fn required_turn(broker: &ApiBroker, output: &Output) -> Option<ConfirmId> {
+    let newest = broker.newest_pipelined_turn()?;
     let response = match output {
         Output::Respond { response, .. } => response,
         Output::Cluster(ClusterOutput::Request { request, .. }) => {
@@ -146,11 +152,13 @@ fn rests_on_turn(broker: &Broker, output: &Output) -> Option<ConfirmId> {
         }
         _ => return None,
     };
-    let is_of_coordinator = match response {
+    let depends_on_coordinator = match response {
         // A verification need not wait for turns of other transactional ids.
         Response::AddPartitionsToTxn(data) if !data.results_by_transaction.is_empty() => {
             let all = data.results_by_transaction.iter();
-            return all.filter_map(|one| broker.ahead_for(one.transactional_id.as_str())).max();
+            return all
+                .filter_map(|one| broker.newest_pipelined_turn_for(one.transactional_id.as_str()))
+                .max();
         }
         Response::InitProducerId(_)
         | Response::AddPartitionsToTxn(_)
@@ -174,13 +182,13 @@ fn rests_on_turn(broker: &Broker, output: &Output) -> Option<ConfirmId> {
             .any(|(_, code)| *code != ErrorCode::None),
         _ => false,
     };
-    is_of_coordinator.then_some(newest)
+    depends_on_coordinator.then_some(newest)
 }
 
 /// Returns whether an output is a response that would be stale if another broker had taken over.
 /// Discovery and authentication responses are exempt, because clients need them to find the new
 /// leader.
-const fn rests_on_memory(output: &Output) -> bool {
+const fn requires_lease(output: &Output) -> bool {
     let Output::Respond { response, .. } = output else { return false };
     !matches!(
         response,

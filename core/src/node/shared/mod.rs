@@ -5,66 +5,78 @@
 
 mod gate;
 
-use self::gate::Gate;
-use crate::api::Broker;
+use self::gate::OutputBarrier;
+use crate::api::ApiBroker;
 use crate::cluster::{
-    ClusterInput, ClusterOutput, Membership, MembershipConfig, NodeState, PeerRequestId, Said,
-    Told, greeting,
+    BrokerView, ClusterInput, ClusterOutput, Membership, MembershipConfig, MembershipEvent,
+    MembershipOutput, PeerRequestId, greeting,
 };
 use crate::io::{FileError, FileOp, FileOutcome, Input, Output, RequestId, Ticket};
 use crate::time::Now;
 
 /// Added to the ids of requests and jobs that membership issues, to distinguish them from the
 /// broker's, which never get this high.
-const OF_MEMBERSHIP: u64 = 1 << 63;
+const MEMBERSHIP_ID_BASE: u64 = 1 << 63;
 
 /// The cluster-specific state of a node.
 #[derive(Clone, Debug)]
-pub(super) struct Shared {
+pub(super) struct ClusterRuntime {
     pub(super) membership: Membership,
-    gate: Gate,
+    barrier: OutputBarrier,
     /// The metadata end offset, set while the broker processes a metadata change that it proposed.
-    changed: Option<u64>,
+    own_change_end: Option<u64>,
     /// Whether the node is waiting to hand over its partitions before it stops.
     stopping: bool,
 }
 
-impl Shared {
-    pub(super) fn new(broker: &mut Broker) -> Self {
-        let config = MembershipConfig::new(&broker.config, broker.meta.plan_founding());
+impl ClusterRuntime {
+    pub(super) fn new(broker: &mut ApiBroker) -> Self {
+        let config = MembershipConfig::new(&broker.config, broker.meta.plan_bootstrap());
         let membership = Membership::new(config);
-        Self { membership, gate: Gate::default(), changed: None, stopping: false }
+        Self {
+            membership,
+            barrier: OutputBarrier::default(),
+            own_change_end: None,
+            stopping: false,
+        }
     }
 
     /// Handles an input that is addressed to membership. Returns the input if the broker should
     /// handle it.
-    pub(super) fn takes(&mut self, broker: &mut Broker, now: Now, input: Input) -> Option<Input> {
+    pub(super) fn intercept_input(
+        &mut self,
+        broker: &mut ApiBroker,
+        now: Now,
+        input: Input,
+    ) -> Option<Input> {
         let membership = &mut self.membership;
-        membership.look_at_clocks(now);
+        membership.observe_clocks(now);
         match input {
             Input::Cluster(input) => match *input {
                 ClusterInput::Bucket { ticket, result } => {
-                    membership.bucket_answered(now.at, ticket, result);
+                    membership.on_bucket_result(now.at, ticket, result);
                 }
-                ClusterInput::Answer { id, result } if id.0 >= OF_MEMBERSHIP => {
-                    membership.greeting_ended(now.at, id.0 - OF_MEMBERSHIP, result.is_ok());
+                ClusterInput::Answer { id, result } if id.0 >= MEMBERSHIP_ID_BASE => {
+                    membership.on_ping_completed(now.at, id.0 - MEMBERSHIP_ID_BASE, result.is_ok());
                 }
                 other => return Some(Input::Cluster(other.into())),
             },
-            Input::JobDone { ticket, done } if ticket.0 >= OF_MEMBERSHIP => {
-                membership.job_done(ticket.0 - OF_MEMBERSHIP, done);
+            Input::JobDone { ticket, done } if ticket.0 >= MEMBERSHIP_ID_BASE => {
+                membership.job_done(ticket.0 - MEMBERSHIP_ID_BASE, done);
             }
             Input::Request { id, conn, ref request, .. } => {
-                if let Some(end) = greeting::read(request).filter(|_| broker.may_be_member(conn)) {
-                    membership.greeted(now.at, id.0, end);
+                if let Some(end) =
+                    greeting::read(request).filter(|_| broker.has_cluster_action(conn))
+                {
+                    membership.on_ping(now.at, id.0, end);
                     return None;
                 }
-                self.gate.asked(id, conn);
-                broker.set_behind(membership.is_behind());
+                self.barrier.on_request(id, conn);
+                broker.set_backlogged(membership.is_backlogged());
                 return (!membership.is_cut_off(now.at)).then_some(input);
             }
             Input::ConnectionClosed { conn } => {
-                self.gate.closed(conn);
+                self.barrier.on_connection_closed(conn);
                 return Some(input);
             }
             // Hand over the partitions before stopping.
@@ -77,42 +89,44 @@ impl Shared {
         None
     }
 
-    pub(super) fn poll_output(&mut self, broker: &mut Broker, now: Now) -> Option<Output> {
+    pub(super) fn poll_output(&mut self, broker: &mut ApiBroker, now: Now) -> Option<Output> {
         loop {
-            match self.gate.poll() {
+            match self.barrier.poll() {
                 // The broker abandoned this request while it was held, and may have sent it again
                 // since.
-                Some(Output::Cluster(ClusterOutput::Request { id, .. })) if !broker.awaits(id) => {
+                Some(Output::Cluster(ClusterOutput::Request { id, .. }))
+                    if !broker.is_peer_request_in_flight(id) =>
+                {
                     continue;
                 }
                 Some(output) => return Some(output),
                 None => {}
             }
             if let Some(output) = broker.poll_output(now) {
-                self.broker_says(broker, now, output);
+                self.on_broker_output(broker, now, output);
                 continue;
             }
-            self.changed = None;
+            self.own_change_end = None;
             while let Some((id, records)) = broker.poll_proposal() {
                 self.membership.propose(id, records);
             }
-            let node = NodeState {
+            let node = BrokerView {
                 open: &broker.partitions,
-                has_more: broker.has_turns_to_come(),
-                is_importing: broker.imports_wait(),
+                has_more: broker.has_unsubmitted_turns(),
+                is_loading_logs: broker.has_pending_leader_loads(),
             };
-            if let Some(said) = self.membership.poll(now.at, node) {
-                if let Some(output) = self.membership_says(broker, now, said) {
+            if let Some(membership_output) = self.membership.poll(now.at, node) {
+                if let Some(output) = self.on_membership_output(broker, now, membership_output) {
                     return Some(output);
                 }
                 broker.end_input();
                 continue;
             }
-            self.gate.release(now.at, broker, &self.membership);
+            self.barrier.release(now.at, broker, &self.membership);
             if self.membership.is_cut_off(now.at) {
-                self.gate.dismiss_all();
+                self.barrier.disconnect_all();
             }
-            if self.gate.is_drained() {
+            if self.barrier.is_drained() {
                 if !(self.stopping && self.membership.has_left()) {
                     return None;
                 }
@@ -123,55 +137,60 @@ impl Shared {
         }
     }
 
-    fn broker_says(&mut self, broker: &Broker, now: Now, output: Output) {
+    fn on_broker_output(&mut self, broker: &ApiBroker, now: Now, output: Output) {
         let output = match output {
             Output::Cluster(output) => {
-                self.membership.node_says(now.at, output).map(Output::Cluster)
+                self.membership.on_broker_output(now.at, output).map(Output::Cluster)
             }
             Output::File { ticket, op: FileOp::Read { path, position, length } }
-                if self.membership.reads(ticket.0, &path, (position, length)) =>
+                if self.membership.try_read_object(ticket.0, &path, (position, length)) =>
             {
                 None
             }
             output => Some(output),
         };
         if let Some(output) = output {
-            self.gate.take(now.at, output, self.changed, (broker, &self.membership));
+            self.barrier.push(now.at, output, self.own_change_end, (broker, &self.membership));
         }
     }
 
-    fn membership_says(&mut self, broker: &mut Broker, now: Now, said: Said) -> Option<Output> {
-        match said {
-            Said::Op(ticket, op) => {
+    fn on_membership_output(
+        &mut self,
+        broker: &mut ApiBroker,
+        now: Now,
+        membership_output: MembershipOutput,
+    ) -> Option<Output> {
+        match membership_output {
+            MembershipOutput::Op(ticket, op) => {
                 return Some(Output::Cluster(ClusterOutput::Bucket { ticket, op }));
             }
-            Said::Fault(reason) => return Some(Output::Fault { reason }),
-            Said::Job(number, job) => {
-                return Some(Output::Job { ticket: Ticket(OF_MEMBERSHIP + number), job });
+            MembershipOutput::Error(reason) => return Some(Output::Fault { reason }),
+            MembershipOutput::Job(number, job) => {
+                return Some(Output::Job { ticket: Ticket(MEMBERSHIP_ID_BASE + number), job });
             }
-            Said::Greeting(number, to) => {
-                let (id, version) = (PeerRequestId(OF_MEMBERSHIP + number), greeting::VERSION);
+            MembershipOutput::Ping(number, to) => {
+                let (id, version) = (PeerRequestId(MEMBERSHIP_ID_BASE + number), greeting::VERSION);
                 let request =
                     greeting::request(broker.config.node_id, self.membership.metadata_end()).into();
                 return Some(Output::Cluster(ClusterOutput::Request { id, to, version, request }));
             }
-            Said::GreetedBack(id) => {
+            MembershipOutput::PingResponse(id) => {
                 let id = RequestId(id);
                 return Some(Output::Respond { id, response: greeting::response() });
             }
-            Said::Read(ticket, read) => {
+            MembershipOutput::Read(ticket, read) => {
                 let result = read.map(FileOutcome::Bytes).ok_or(FileError::NotFound);
                 broker.store.done(now, Ticket(ticket), result);
             }
-            Said::News(told) => {
-                match told {
-                    Told::Fell => self.gate.fall(),
-                    Told::Metadata { proposal: Some(_), .. } => {
-                        self.changed = Some(self.membership.metadata_end());
+            MembershipOutput::Event(event) => {
+                match event {
+                    MembershipEvent::Sealed => self.barrier.on_sealed(),
+                    MembershipEvent::Metadata { proposal: Some(_), .. } => {
+                        self.own_change_end = Some(self.membership.metadata_end());
                     }
                     _ => {}
                 }
-                broker.hear(told);
+                broker.on_membership_event(event);
             }
         }
         None

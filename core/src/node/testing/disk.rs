@@ -9,12 +9,12 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::io::{FileError, FileOp, FileResult, FileRun, Lane, Ticket};
+use crate::io::{FileError, FileOp, FileRegion, FileResult, IoQueue, Ticket};
 use crate::memory;
 
 /// The class of file operations that fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Failing {
+pub(crate) enum FailingOps {
     /// Writes to the journal.
     Journal,
     /// Every write and allocation outside the journal.
@@ -27,11 +27,11 @@ pub(crate) enum Failing {
 
 /// An in-memory disk that can fail or hold operations.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Files {
-    stored: memory::Files,
+pub(crate) struct TestDisk {
+    stored: memory::InMemoryFiles,
     /// The injected fault: the operations, the error, and the number of failures left (`None`:
     /// until it is cleared).
-    fault: Option<(Failing, FileError, Option<u32>)>,
+    fault: Option<(FailingOps, FileError, Option<u32>)>,
     /// Number of changes to perform before all operations are held.
     changes_left: Option<u32>,
     /// Operations that are held and have not been performed.
@@ -44,33 +44,33 @@ const fn is_change(op: &FileOp) -> bool {
     !matches!(op, FileOp::List { .. } | FileOp::Length { .. } | FileOp::Read { .. })
 }
 
-impl Failing {
-    fn hits(self, op: &FileOp) -> bool {
+impl FailingOps {
+    fn matches(self, op: &FileOp) -> bool {
         match self {
-            Self::Journal => matches!(op, FileOp::Write { lane: Lane::Journal, .. }),
+            Self::Journal => matches!(op, FileOp::Write { lane: IoQueue::Journal, .. }),
             Self::Data => {
-                matches!(op, FileOp::Write { lane: Lane::Data, .. } | FileOp::Allocate { .. })
+                matches!(op, FileOp::Write { lane: IoQueue::Data, .. } | FileOp::Allocate { .. })
             }
-            Self::Syncs => op.lane() == Lane::Sync,
+            Self::Syncs => op.lane() == IoQueue::Sync,
             Self::Reads => matches!(op, FileOp::Read { .. }),
         }
     }
 }
 
-impl Files {
-    /// Makes these operations fail, `times` times or until [`Files::mend`].
-    pub(crate) fn fail(&mut self, what: Failing, error: FileError, times: Option<u32>) {
+impl TestDisk {
+    /// Makes these operations fail, `times` times or until [`Files::clear_fault`].
+    pub(crate) fn fail(&mut self, what: FailingOps, error: FileError, times: Option<u32>) {
         self.fault = Some((what, error, times));
     }
 
     /// Corrupts a file by removing its last byte.
-    pub(crate) fn cut(&mut self, path: &str) {
+    pub(crate) fn truncate_last_byte(&mut self, path: &str) {
         self.stored.0.get_mut(path).expect("the file exists").pop();
     }
 
     /// Removes a directory and its contents.
-    pub(crate) fn remove_folder(&mut self, folder: &str) {
-        self.stored.0.retain(|path, _| !path.starts_with(&alloc::format!("{folder}/")));
+    pub(crate) fn remove_dir(&mut self, dir: &str) {
+        self.stored.0.retain(|path, _| !path.starts_with(&alloc::format!("{dir}/")));
     }
 
     /// Removes all files whose path ends with `end`.
@@ -84,13 +84,13 @@ impl Files {
     }
 
     /// Returns whether a directory contains any file.
-    pub(crate) fn has_folder(&self, folder: &str) -> bool {
-        let prefix = alloc::format!("{folder}/");
+    pub(crate) fn has_dir(&self, dir: &str) -> bool {
+        let prefix = alloc::format!("{dir}/");
         self.stored.0.keys().any(|path| path.starts_with(&prefix))
     }
 
     /// Clears the injected fault.
-    pub(crate) fn mend(&mut self) {
+    pub(crate) fn clear_fault(&mut self) {
         self.fault = None;
     }
 
@@ -101,7 +101,7 @@ impl Files {
 
     /// Simulates a torn write: persists the first `bytes` bytes of the first held journal write.
     pub(crate) fn tear(&mut self, bytes: usize) {
-        let held = self.held.iter().find(|(_, op)| Failing::Journal.hits(op));
+        let held = self.held.iter().find(|(_, op)| FailingOps::Journal.matches(op));
         if let Some((_, FileOp::Write { path, position, data, sync, lane })) = held.cloned() {
             let mut all: Vec<u8> = data.concat();
             all.truncate(bytes);
@@ -111,7 +111,7 @@ impl Files {
     }
 
     /// Simulates power loss: drops the held operations and clears the injected fault.
-    pub(super) fn switched_off(mut self) -> Self {
+    pub(super) fn after_power_loss(mut self) -> Self {
         self.held.clear();
         self.changes_left = None;
         self.fault = None;
@@ -126,7 +126,7 @@ impl Files {
     }
 
     /// Reads a file region of a response.
-    pub(super) fn read_run(&self, run: &FileRun) -> Option<Bytes> {
+    pub(super) fn read_region(&self, run: &FileRegion) -> Option<Bytes> {
         self.stored.read(run)
     }
 
@@ -136,7 +136,8 @@ impl Files {
             self.held.push_back((ticket, op));
             return None;
         }
-        if let Some((_, error, times)) = self.fault.as_mut().filter(|(what, ..)| what.hits(&op)) {
+        if let Some((_, error, times)) = self.fault.as_mut().filter(|(what, ..)| what.matches(&op))
+        {
             let error = *error;
             match times {
                 Some(0) => self.fault = None,

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use bytes::BytesMut;
 
-pub(crate) use self::disk::{Failing, Files};
+pub(crate) use self::disk::{FailingOps, TestDisk};
 use super::Node;
 use crate::cluster::ClusterOutput;
 use crate::config::BrokerConfig;
@@ -18,53 +18,53 @@ use crate::time::{Now, Timestamp};
 use crate::wire::{Request, Response, encode_response};
 
 /// The maximum virtual time that a test waits for a response.
-const PATIENCE_MS: u64 = 40_000;
+const RESPONSE_TIMEOUT_MS: u64 = 40_000;
 
 /// A node with its files and clock.
 #[derive(Clone, Debug)]
-pub(crate) struct Bench {
-    pub(crate) node: Node,
-    pub(crate) files: Files,
+pub(crate) struct TestNode {
+    pub(crate) inner: Node,
+    pub(crate) files: TestDisk,
     pub(crate) now: Now,
     config: BrokerConfig,
-    answers: BTreeMap<RequestId, Response>,
+    responses: BTreeMap<RequestId, Response>,
     versions: BTreeMap<RequestId, i16>,
     silent: BTreeSet<RequestId>,
-    dismissed: BTreeSet<RequestId>,
+    disconnected: BTreeSet<RequestId>,
     /// Number of responses that contained file regions.
-    pub(crate) left_in_files: usize,
+    pub(crate) zero_copy_responses: usize,
     pub(crate) faults: Vec<String>,
     pub(crate) ready: bool,
     pub(crate) stopped: bool,
     /// Cluster outputs that the test has not handled yet.
-    pub(crate) wanted: Vec<ClusterOutput>,
+    pub(crate) cluster_outputs: Vec<ClusterOutput>,
     next_request: u64,
 }
 
-impl Bench {
+impl TestNode {
     /// Starts a standalone node with no data.
     pub(crate) fn start() -> Self {
         Self::with(|_| {})
     }
 
-    /// Like [`Bench::start`], with changes to the default test config.
+    /// Like [`TestNode::start`], with changes to the default test config.
     pub(crate) fn with(change: impl FnOnce(&mut BrokerConfig)) -> Self {
         let mut config = crate::memory::small();
         change(&mut config);
         let now = Now { at: Timestamp(1), wall_ms: 1_000_000 };
-        Self::start_on(config, Files::default(), now)
+        Self::start_on(config, TestDisk::default(), now)
     }
 
-    /// Like [`Bench::start`], but first applies `change` to the empty disk.
-    pub(crate) fn on_files(change: impl FnOnce(&mut Files)) -> Self {
+    /// Like [`TestNode::start`], but first applies `change` to the empty disk.
+    pub(crate) fn on_files(change: impl FnOnce(&mut TestDisk)) -> Self {
         let Self { config, now, .. } = Self::start();
-        let mut files = Files::default();
+        let mut files = TestDisk::default();
         change(&mut files);
         Self::start_on(config, files, now)
     }
 
     /// Starts a clustered node that leads no partitions yet.
-    pub(crate) fn member(node_id: i32, change: impl FnOnce(&mut BrokerConfig)) -> Self {
+    pub(crate) fn clustered(node_id: i32, change: impl FnOnce(&mut BrokerConfig)) -> Self {
         let mut config = BrokerConfig {
             node_id,
             advertised_host: alloc::format!("b{node_id}"),
@@ -76,7 +76,7 @@ impl Bench {
         };
         change(&mut config);
         let now = Now { at: Timestamp(1), wall_ms: 1_000_000 };
-        Self::start_node(Node::member(config.clone()), config, Files::default(), now)
+        Self::start_node(Node::member(config.clone()), config, TestDisk::default(), now)
     }
 
     /// Starts a clustered node that stores its logs in a bucket.
@@ -96,54 +96,54 @@ impl Bench {
             ..BrokerConfig::default()
         };
         change(&mut config);
-        Self::start_node(Node::in_bucket(config.clone()), config, Files::default(), now)
+        Self::start_node(Node::in_bucket(config.clone()), config, TestDisk::default(), now)
     }
 
-    fn start_on(config: BrokerConfig, files: Files, now: Now) -> Self {
+    fn start_on(config: BrokerConfig, files: TestDisk, now: Now) -> Self {
         Self::start_node(Node::new(config.clone()), config, files, now)
     }
 
-    fn start_node(node: Node, config: BrokerConfig, files: Files, now: Now) -> Self {
-        let mut bench = Self {
-            node,
+    fn start_node(node: Node, config: BrokerConfig, files: TestDisk, now: Now) -> Self {
+        let mut test_node = Self {
+            inner: node,
             files,
             now,
             config,
-            answers: BTreeMap::new(),
+            responses: BTreeMap::new(),
             versions: BTreeMap::new(),
             silent: BTreeSet::new(),
-            dismissed: BTreeSet::new(),
-            left_in_files: 0,
+            disconnected: BTreeSet::new(),
+            zero_copy_responses: 0,
             faults: Vec::new(),
             ready: false,
             stopped: false,
-            wanted: Vec::new(),
+            cluster_outputs: Vec::new(),
             next_request: 0,
         };
-        bench.input(Input::Start);
-        bench
+        test_node.input(Input::Start);
+        test_node
     }
 
     /// Starts a new node on the same files, as after `kill -9`.
     pub(crate) fn crash(self) -> Self {
-        Self::start_on(self.config, self.files.switched_off(), self.now)
+        Self::start_on(self.config, self.files.after_power_loss(), self.now)
     }
 
-    /// Like [`Bench::crash`], but crashes again after recovery has made `changes` disk changes.
+    /// Like [`TestNode::crash`], but crashes again after recovery has made `changes` disk changes.
     pub(crate) fn crash_twice(self, changes: u32) -> Self {
         self.crash_and_hold(changes).crash()
     }
 
-    /// Like [`Bench::crash`], but file operations block after recovery has made `changes` disk
+    /// Like [`TestNode::crash`], but file operations block after recovery has made `changes` disk
     /// changes.
     pub(crate) fn crash_and_hold(self, changes: u32) -> Self {
-        let mut files = self.files.switched_off();
+        let mut files = self.files.after_power_loss();
         files.hold_after(changes);
         Self::start_on(self.config, files, self.now)
     }
 
     /// Stops the node cleanly, applies `change` to the files and starts a new node.
-    pub(crate) fn restart_after(mut self, change: impl FnOnce(&mut Files)) -> Self {
+    pub(crate) fn restart_after(mut self, change: impl FnOnce(&mut TestDisk)) -> Self {
         self.input(Input::Stop);
         assert!(self.stopped, "{:?}", self.faults);
         change(&mut self.files);
@@ -162,16 +162,16 @@ impl Bench {
 
     /// Handles an input and everything it causes, including file operations.
     pub(crate) fn input(&mut self, input: Input) {
-        self.work_off(VecDeque::from([input]));
+        self.run_until_idle(VecDeque::from([input]));
     }
 
-    fn work_off(&mut self, mut inputs: VecDeque<Input>) {
+    fn run_until_idle(&mut self, mut inputs: VecDeque<Input>) {
         let mut steps = 0;
         while let Some(input) = inputs.pop_front() {
             steps += 1;
             assert!(steps < 100_000, "the node never becomes idle");
-            self.node.handle(self.now, input);
-            while let Some(output) = self.node.poll_output(self.now) {
+            self.inner.handle(self.now, input);
+            while let Some(output) = self.inner.poll_output(self.now) {
                 match output {
                     Output::File { ticket, op } => {
                         if let Some(result) = self.files.submit(ticket, op) {
@@ -182,8 +182,8 @@ impl Bench {
                         inputs.push_back(Input::JobDone { ticket, done: job.run() });
                     }
                     Output::Respond { id, mut response } => {
-                        self.left_in_files += usize::from(!response.files().is_empty());
-                        let whole = response.read_files(|run| self.files.read_run(run));
+                        self.zero_copy_responses += usize::from(!response.files().is_empty());
+                        let whole = response.read_files(|run| self.files.read_region(run));
                         assert_eq!(whole, Ok(()), "failed to read a file region of the response");
                         let version = self.versions.remove(&id).expect("the request is in flight");
                         let encoded = encode_response(version, 0, &response, &mut BytesMut::new());
@@ -191,7 +191,10 @@ impl Bench {
                             encoded.is_ok(),
                             "failed to encode at version {version}: {response:?}"
                         );
-                        assert!(self.answers.insert(id, response).is_none(), "duplicate response");
+                        assert!(
+                            self.responses.insert(id, response).is_none(),
+                            "duplicate response"
+                        );
                     }
                     Output::Ready => self.ready = true,
                     Output::Stopped => self.stopped = true,
@@ -200,9 +203,9 @@ impl Bench {
                         self.silent.insert(id);
                     }
                     Output::Disconnect { id, .. } => {
-                        self.dismissed.insert(id);
+                        self.disconnected.insert(id);
                     }
-                    Output::Cluster(output) => self.wanted.push(output),
+                    Output::Cluster(output) => self.cluster_outputs.push(output),
                 }
             }
         }
@@ -216,7 +219,7 @@ impl Bench {
                 self.files.submit(ticket, op).expect("no operation is held after the release");
             inputs.push_back(Input::FileDone { ticket, result });
         }
-        self.work_off(inputs);
+        self.run_until_idle(inputs);
     }
 
     /// Returns the wall-clock time in milliseconds.
@@ -226,14 +229,14 @@ impl Bench {
 
     /// Returns the size in bytes of the segments of a topic's first partition.
     pub(crate) fn log_bytes(&self, topic: &str) -> u64 {
-        let topic_id = self.node.broker.meta.topic(topic).expect("the topic exists").id;
-        self.node.broker.store.log_bytes(crate::types::PartitionId { topic_id, partition: 0 })
+        let topic_id = self.inner.broker.meta.topic(topic).expect("the topic exists").id;
+        self.inner.broker.store.log_bytes(crate::types::PartitionId { topic_id, partition: 0 })
     }
 
     /// Advances the clock and delivers the ticks that become due.
     pub(crate) fn pass_ms(&mut self, ms: u64) {
         let end = self.now.at.after_ms(ms);
-        while let Some(at) = self.node.next_timeout().filter(|at| *at <= end) {
+        while let Some(at) = self.inner.next_timeout().filter(|at| *at <= end) {
             self.tick_at(at);
         }
         self.advance_to(self.now.at.max(end));
@@ -255,9 +258,9 @@ impl Bench {
         self.send_over(1, version, request)
     }
 
-    /// Like [`Bench::send`], on the given connection.
+    /// Like [`TestNode::send`], on the given connection.
     pub(crate) fn send_over(&mut self, conn: u64, version: i16, request: Request) -> RequestId {
-        let (id, input) = self.numbered(conn, version, request);
+        let (id, input) = self.request_input(conn, version, request);
         self.input(input);
         id
     }
@@ -266,13 +269,13 @@ impl Bench {
     pub(crate) fn send_at_once(&mut self, requests: Vec<(i16, Request)>) -> Vec<RequestId> {
         let (ids, inputs): (Vec<_>, VecDeque<_>) = requests
             .into_iter()
-            .map(|(version, request)| self.numbered(1, version, request))
+            .map(|(version, request)| self.request_input(1, version, request))
             .unzip();
-        self.work_off(inputs);
+        self.run_until_idle(inputs);
         ids
     }
 
-    fn numbered(&mut self, conn: u64, version: i16, request: Request) -> (RequestId, Input) {
+    fn request_input(&mut self, conn: u64, version: i16, request: Request) -> (RequestId, Input) {
         self.next_request += 1;
         let id = RequestId(self.next_request);
         let client_id: Arc<str> = Arc::from("test");
@@ -282,7 +285,7 @@ impl Bench {
 
     /// Takes the response, if it has arrived.
     pub(crate) fn take(&mut self, id: RequestId) -> Option<Response> {
-        self.answers.remove(&id)
+        self.responses.remove(&id)
     }
 
     /// Returns whether the request completed without a response, as with `acks=0`.
@@ -291,25 +294,25 @@ impl Bench {
     }
 
     /// Returns whether the node closed the connection instead of responding.
-    pub(crate) fn was_dismissed(&self, id: RequestId) -> bool {
-        self.dismissed.contains(&id)
+    pub(crate) fn was_disconnected(&self, id: RequestId) -> bool {
+        self.disconnected.contains(&id)
     }
 
     /// Advances the clock until the response arrives, and returns it.
-    pub(crate) fn await_answer(&mut self, id: RequestId) -> Response {
-        let end = self.now.at.after_ms(PATIENCE_MS);
+    pub(crate) fn await_response(&mut self, id: RequestId) -> Response {
+        let end = self.now.at.after_ms(RESPONSE_TIMEOUT_MS);
         loop {
-            if let Some(answer) = self.take(id) {
-                return answer;
+            if let Some(response) = self.take(id) {
+                return response;
             }
-            let next = self.node.next_timeout().filter(|at| *at <= end);
+            let next = self.inner.next_timeout().filter(|at| *at <= end);
             self.tick_at(next.expect("timed out waiting for the response"));
         }
     }
 
     /// Sends a request and waits for its response.
-    pub(crate) fn ask(&mut self, version: i16, request: Request) -> Response {
+    pub(crate) fn call(&mut self, version: i16, request: Request) -> Response {
         let id = self.send(version, request);
-        self.await_answer(id)
+        self.await_response(id)
     }
 }

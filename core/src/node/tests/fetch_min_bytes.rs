@@ -2,28 +2,32 @@
 
 use super::looks::{COMMITTED, fetch_request, fetched};
 use super::verbs::{produce, produced};
-use crate::batch::{BatchBuilder, Screened};
-use crate::node::testing::Bench;
+use crate::batch::{BatchBuilder, ValidatedRecords};
+use crate::node::testing::TestNode;
 use crate::wire::Request;
 
 /// The size limits of a Fetch.
-struct Limits {
+struct FetchLimits {
     min_bytes: i32,
     max_bytes: i32,
     of_partition: i32,
 }
 
-impl Bench {
+impl TestNode {
     /// Produces one record with a value of `bytes` bytes.
-    fn of_size(&mut self, to: &str, bytes: usize) {
+    fn produce_sized(&mut self, to: &str, bytes: usize) {
         let mut batch = BatchBuilder::new(self.wall_ms());
         batch.push(Some(b"k"), Some(&alloc::vec![b'v'; bytes]), &[]);
-        let request = produce(11, None, to, Screened::Batch(batch.build()));
-        produced(self.ask(11, request)).expect("the write succeeds");
+        let request = produce(11, None, to, ValidatedRecords::Batch(batch.build()));
+        produced(self.call(11, request)).expect("the write succeeds");
     }
 
     /// Returns the number of records if the Fetch completes before `max_wait_ms`, otherwise `None`.
-    fn is_answered(&mut self, from: &[(&str, i64)], limits: &Limits) -> Option<usize> {
+    fn fetch_before_deadline(
+        &mut self,
+        from: &[(&str, i64)],
+        limits: &FetchLimits,
+    ) -> Option<usize> {
         let mut request = fetch_request(COMMITTED, from);
         request.max_wait_ms = 10_000;
         (request.min_bytes, request.max_bytes) = (limits.min_bytes, limits.max_bytes);
@@ -32,21 +36,21 @@ impl Bench {
         }
         let id = self.send(12, Request::Fetch(request));
         self.pass_ms(1_000);
-        let answer = self.take(id);
-        if answer.is_none() {
+        let response = self.take(id);
+        if response.is_none() {
             self.pass_ms(10_000);
             self.take(id).expect("max_wait_ms has passed");
         }
-        answer.map(|answer| fetched(answer).iter().map(|part| part.records.len()).sum())
+        response.map(|response| fetched(response).iter().map(|part| part.records.len()).sum())
     }
 }
 
 #[test]
 fn partition_counts_toward_min_bytes_up_to_its_limit() {
-    let mut bench = Bench::open();
-    bench.topic("t", 2);
+    let mut node = TestNode::open();
+    node.topic("t", 2);
     for _ in 0..5 {
-        bench.of_size("t-0", 300);
+        node.produce_sized("t-0", 300);
     }
     const ALL: i32 = 1 << 20;
     for (min_bytes, max_bytes, of_partition, expected) in [
@@ -61,8 +65,8 @@ fn partition_counts_toward_min_bytes_up_to_its_limit() {
         (3_000, ALL, ALL, None),
         (1, ALL, ALL, Some(5)),
     ] {
-        let limits = Limits { min_bytes, max_bytes, of_partition };
-        let seen = bench.is_answered(&[("t-0", 0)], &limits);
+        let limits = FetchLimits { min_bytes, max_bytes, of_partition };
+        let seen = node.fetch_before_deadline(&[("t-0", 0)], &limits);
         assert_eq!(
             seen, expected,
             "min_bytes {min_bytes}, max_bytes {max_bytes}, partition limit {of_partition}"
@@ -72,43 +76,47 @@ fn partition_counts_toward_min_bytes_up_to_its_limit() {
 
 #[test]
 fn fetch_from_an_older_segment_completes_immediately() {
-    let mut bench = Bench::open();
-    bench.topic_with("t", 1, &[("segment.ms", "1000")]);
-    bench.of_size("t-0", 100);
-    bench.pass_ms(5_000);
-    let limits = Limits { min_bytes: 1 << 20, max_bytes: 2 << 20, of_partition: 1 << 20 };
-    assert_eq!(bench.is_answered(&[("t-0", 0)], &limits), None);
-    bench.of_size("t-0", 100);
-    assert_eq!(bench.is_answered(&[("t-0", 0)], &limits), Some(1), "there is a newer segment");
-    assert_eq!(bench.is_answered(&[("t-0", 1)], &limits), None);
+    let mut node = TestNode::open();
+    node.topic_with("t", 1, &[("segment.ms", "1000")]);
+    node.produce_sized("t-0", 100);
+    node.pass_ms(5_000);
+    let limits = FetchLimits { min_bytes: 1 << 20, max_bytes: 2 << 20, of_partition: 1 << 20 };
+    assert_eq!(node.fetch_before_deadline(&[("t-0", 0)], &limits), None);
+    node.produce_sized("t-0", 100);
+    assert_eq!(
+        node.fetch_before_deadline(&[("t-0", 0)], &limits),
+        Some(1),
+        "there is a newer segment"
+    );
+    assert_eq!(node.fetch_before_deadline(&[("t-0", 1)], &limits), None);
 }
 
 #[test]
 fn delayed_fetch_applies_the_same_partition_limits() {
-    let mut bench = Bench::open();
-    bench.topic("t", 2);
+    let mut node = TestNode::open();
+    node.topic("t", 2);
     let mut request = fetch_request(COMMITTED, &[("t-0", 0), ("t-1", 0)]);
     (request.max_wait_ms, request.min_bytes, request.max_bytes) = (60_000, 1_000, 1 << 20);
     for topic in &mut request.topics {
         topic.partitions[0].partition_max_bytes = 500;
     }
-    let id = bench.send(12, Request::Fetch(request));
+    let id = node.send(12, Request::Fetch(request));
     for _ in 0..3 {
-        bench.of_size("t-0", 300);
-        assert!(bench.take(id).is_none(), "one partition counts for at most 500 bytes");
+        node.produce_sized("t-0", 300);
+        assert!(node.take(id).is_none(), "one partition counts for at most 500 bytes");
     }
-    bench.of_size("t-1", 300);
-    assert!(bench.take(id).is_none());
-    bench.of_size("t-1", 300);
-    assert_eq!(fetched(bench.take(id).expect("both partitions have reached their limit")).len(), 2);
+    node.produce_sized("t-1", 300);
+    assert!(node.take(id).is_none());
+    node.produce_sized("t-1", 300);
+    assert_eq!(fetched(node.take(id).expect("both partitions have reached their limit")).len(), 2);
 }
 
 #[test]
 fn truncated_batch_counts_against_max_bytes_for_later_partitions() {
-    let mut bench = Bench::open();
-    bench.topic("t", 3);
+    let mut node = TestNode::open();
+    node.topic("t", 3);
     for (to, bytes) in [("t-0", 300), ("t-0", 300), ("t-1", 20), ("t-2", 300)] {
-        bench.of_size(to, bytes);
+        node.produce_sized(to, bytes);
     }
     let none = Some(alloc::vec![]);
     for (next, of_partition, expected) in [
@@ -122,30 +130,30 @@ fn truncated_batch_counts_against_max_bytes_for_later_partitions() {
         let mut request = fetch_request(COMMITTED, &[("t-0", 0), (next, 0)]);
         request.max_bytes = 600;
         request.topics[0].partitions[0].partition_max_bytes = of_partition;
-        let answer = fetched(bench.ask(12, Request::Fetch(request)));
-        assert_eq!(answer[0].records.len(), 1);
-        let second = (answer[1].records.len(), answer[1].aborted.clone());
+        let response = fetched(node.call(12, Request::Fetch(request)));
+        assert_eq!(response[0].records.len(), 1);
+        let second = (response[1].records.len(), response[1].aborted.clone());
         assert_eq!(second, expected, "{next} after a partition limit of {of_partition} bytes");
     }
 }
 
 #[test]
 fn negative_fetch_limit_is_an_invalid_request() {
-    let mut bench = Bench::open();
-    bench.topic("t", 2);
+    let mut node = TestNode::open();
+    node.topic("t", 2);
     for to in ["t-0", "t-1"] {
-        bench.of_size(to, 20);
+        node.produce_sized(to, 20);
     }
     let invalid = crate::error::ErrorCode::InvalidRequest.code();
-    for (of_answer, of_partition, expected) in
+    for (max_bytes, of_partition, expected) in
         [(1_000, -1, [(invalid, 0), (0, 1)]), (-1, 1_000, [(invalid, 0), (0, 1)])]
     {
         let mut request = fetch_request(COMMITTED, &[("t-0", 0), ("t-1", 0)]);
-        request.max_bytes = of_answer;
+        request.max_bytes = max_bytes;
         request.topics[0].partitions[0].partition_max_bytes = of_partition;
-        let answer = fetched(bench.ask(12, Request::Fetch(request)));
+        let response = fetched(node.call(12, Request::Fetch(request)));
         let seen: alloc::vec::Vec<_> =
-            answer.iter().map(|part| (part.code, part.records.len())).collect();
-        assert_eq!(seen, expected, "partition limit {of_partition}, max_bytes {of_answer}");
+            response.iter().map(|part| (part.code, part.records.len())).collect();
+        assert_eq!(seen, expected, "partition limit {of_partition}, max_bytes {max_bytes}");
     }
 }

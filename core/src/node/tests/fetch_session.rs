@@ -8,7 +8,7 @@ use kacrab_protocol::generated::fetch_request::{FetchPartition, FetchTopic, Forg
 
 use super::verbs::{split, text};
 use crate::error::ErrorCode;
-use crate::node::testing::Bench;
+use crate::node::testing::TestNode;
 use crate::wire::{FetchResponse, Request, Response};
 
 fn request(session_id: i32, session_epoch: i32, from: &[(&str, i64)]) -> FetchRequestData {
@@ -34,8 +34,8 @@ fn request(session_id: i32, session_epoch: i32, from: &[(&str, i64)]) -> FetchRe
     }
 }
 
-fn told(answer: &FetchResponse) -> Vec<(i32, usize)> {
-    let topics = answer.data.responses.iter().zip(&answer.records);
+fn partition_sizes(response: &FetchResponse) -> Vec<(i32, usize)> {
+    let topics = response.data.responses.iter().zip(&response.records);
     topics
         .flat_map(|(topic, records)| {
             let sizes = records.iter().map(|parts| parts.iter().map(bytes::Bytes::len).sum());
@@ -44,73 +44,73 @@ fn told(answer: &FetchResponse) -> Vec<(i32, usize)> {
         .collect()
 }
 
-impl Bench {
+impl TestNode {
     fn poll(&mut self, request: FetchRequestData) -> FetchResponse {
-        let Response::Fetch(answer) = self.ask(12, Request::Fetch(request)) else {
+        let Response::Fetch(response) = self.call(12, Request::Fetch(request)) else {
             panic!("expected a Fetch response")
         };
-        answer
+        response
     }
 }
 
 #[test]
 fn incremental_fetch_returns_only_changed_partitions() {
-    let mut bench = Bench::open();
-    bench.topic("t", 3);
-    let first = bench.poll(request(0, 0, &[("t-0", 0), ("t-1", 0), ("t-2", 0)]));
+    let mut node = TestNode::open();
+    node.topic("t", 3);
+    let first = node.poll(request(0, 0, &[("t-0", 0), ("t-1", 0), ("t-2", 0)]));
     let id = first.data.session_id;
     assert!(id > 0);
-    assert_eq!(told(&first), [(0, 0), (1, 0), (2, 0)]);
-    assert_eq!(told(&bench.poll(request(id, 1, &[]))), []);
-    bench.plain("t-1", 2);
-    let news = bench.poll(request(id, 2, &[]));
-    assert_eq!((news.data.session_id, news.data.responses.len()), (id, 1));
-    assert!(matches!(told(&news)[..], [(1, size)] if size > 0));
+    assert_eq!(partition_sizes(&first), [(0, 0), (1, 0), (2, 0)]);
+    assert_eq!(partition_sizes(&node.poll(request(id, 1, &[]))), []);
+    node.plain("t-1", 2);
+    let update = node.poll(request(id, 2, &[]));
+    assert_eq!((update.data.session_id, update.data.responses.len()), (id, 1));
+    assert!(matches!(partition_sizes(&update)[..], [(1, size)] if size > 0));
     // The consumer advances its offset. Otherwise the session would fetch the old offset again.
-    assert_eq!(told(&bench.poll(request(id, 3, &[("t-1", 2)]))), []);
+    assert_eq!(partition_sizes(&node.poll(request(id, 3, &[("t-1", 2)]))), []);
 }
 
 #[test]
 fn forgotten_partition_is_not_returned() {
-    let mut bench = Bench::open();
-    bench.topic("t", 2);
-    let id = bench.poll(request(0, 0, &[("t-0", 0), ("t-1", 0)])).data.session_id;
+    let mut node = TestNode::open();
+    node.topic("t", 2);
+    let id = node.poll(request(0, 0, &[("t-0", 0), ("t-1", 0)])).data.session_id;
     let forgotten = ForgottenTopic { topic: text("t"), partitions: vec![1], ..Default::default() };
     let forgetting =
         FetchRequestData { forgotten_topics_data: vec![forgotten], ..request(id, 1, &[]) };
-    bench.poll(forgetting);
-    bench.plain("t-1", 2);
-    assert_eq!(told(&bench.poll(request(id, 2, &[]))), []);
+    node.poll(forgetting);
+    node.plain("t-1", 2);
+    assert_eq!(partition_sizes(&node.poll(request(id, 2, &[]))), []);
 }
 
 #[test]
 fn stale_session_epoch_and_unknown_session_are_rejected() {
-    let mut bench = Bench::open();
-    bench.topic("t", 1);
-    let id = bench.poll(request(0, 0, &[("t-0", 0)])).data.session_id;
-    let mut code = |id, epoch| bench.poll(request(id, epoch, &[])).data.error_code;
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    let id = node.poll(request(0, 0, &[("t-0", 0)])).data.session_id;
+    let mut code = |id, epoch| node.poll(request(id, epoch, &[])).data.error_code;
     assert_eq!(code(id, 1), 0);
     assert_eq!(code(id, 1), ErrorCode::InvalidFetchSessionEpoch.code());
     assert_eq!(code(id ^ 1, 1), ErrorCode::FetchSessionIdNotFound.code());
     assert_eq!(code(0, 5), ErrorCode::FetchSessionIdNotFound.code());
     assert_eq!(code(id, 2), 0);
     // A full fetch with epoch -1 closes the session.
-    let last = bench.poll(request(id, -1, &[("t-0", 0)]));
+    let last = node.poll(request(id, -1, &[("t-0", 0)]));
     assert_eq!((last.data.session_id, last.data.error_code), (0, 0));
-    let after = bench.poll(request(id, 3, &[])).data.error_code;
+    let after = node.poll(request(id, 3, &[])).data.error_code;
     assert_eq!(after, ErrorCode::FetchSessionIdNotFound.code());
 }
 
 #[test]
 fn deleted_topic_returns_an_error_on_every_incremental_fetch() {
-    let mut bench = Bench::open();
-    bench.topic("t", 1);
-    bench.topic("u", 1);
-    let id = bench.poll(request(0, 0, &[("t-0", 0), ("u-0", 0)])).data.session_id;
-    bench.delete_topic("u");
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    node.topic("u", 1);
+    let id = node.poll(request(0, 0, &[("t-0", 0), ("u-0", 0)])).data.session_id;
+    node.delete_topic("u");
     for epoch in [1, 2] {
-        let answer = bench.poll(request(id, epoch, &[]));
-        let [topic] = &answer.data.responses[..] else {
+        let response = node.poll(request(id, epoch, &[]));
+        let [topic] = &response.data.responses[..] else {
             panic!("expected one topic in the response")
         };
         assert_eq!(topic.partitions[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
@@ -119,29 +119,30 @@ fn deleted_topic_returns_an_error_on_every_incremental_fetch() {
 
 #[test]
 fn session_remembers_the_name_of_a_deleted_topic() {
-    let mut bench = Bench::open();
-    bench.topic("t", 1);
-    let topic_id = bench.node.broker.meta.topic("t").unwrap().id.to_kafka();
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    let topic_id = node.inner.broker.meta.topic("t").unwrap().id.to_kafka();
     let mut by_id = request(0, 0, &[("t-0", 0)]);
     by_id.topics[0].topic = text("");
     by_id.topics[0].topic_id = topic_id;
-    let ask = |bench: &mut Bench, request| {
-        let Response::Fetch(answer) = bench.ask(13, Request::Fetch(request)) else {
+    let fetch = |node: &mut TestNode, request| {
+        let Response::Fetch(response) = node.call(13, Request::Fetch(request)) else {
             panic!("expected a Fetch response")
         };
-        (answer.data.session_id, answer.data.responses[0].partitions[0].error_code)
+        (response.data.session_id, response.data.responses[0].partitions[0].error_code)
     };
-    let (id, code) = ask(&mut bench, by_id.clone());
+    let (id, code) = fetch(&mut node, by_id.clone());
     assert_eq!(code, 0);
-    bench.delete_topic("t");
+    node.delete_topic("t");
     let unknown = ErrorCode::UnknownTopicOrPartition.code();
-    assert_eq!(ask(&mut bench, request(id, 1, &[])).1, unknown);
-    assert_eq!(ask(&mut bench, by_id).1, ErrorCode::UnknownTopicId.code());
+    assert_eq!(fetch(&mut node, request(id, 1, &[])).1, unknown);
+    assert_eq!(fetch(&mut node, by_id).1, ErrorCode::UnknownTopicId.code());
 }
 
 #[test]
 fn no_session_is_created_without_cache_slots() {
-    let mut bench = Bench::open_with(|config| config.max_incremental_fetch_session_cache_slots = 0);
-    bench.topic("t", 1);
-    assert_eq!(bench.poll(request(0, 0, &[("t-0", 0)])).data.session_id, 0);
+    let mut node =
+        TestNode::open_with(|config| config.max_incremental_fetch_session_cache_slots = 0);
+    node.topic("t", 1);
+    assert_eq!(node.poll(request(0, 0, &[("t-0", 0)])).data.session_id, 0);
 }

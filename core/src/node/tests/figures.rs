@@ -9,21 +9,24 @@ use kacrab_protocol::generated::offset_commit_request::{
 };
 
 use super::verbs::{COMMIT, TV2, text};
-use crate::node::testing::Bench;
-use crate::node::{CommittedOffset, Figures, Survey};
+use crate::node::testing::TestNode;
+use crate::node::{BrokerMetrics, CommittedOffset, MetricsScan};
 use crate::txn::TxnState;
 use crate::types::TopicPartition;
 use crate::wire::{Request, Response};
 
-impl Bench {
+impl TestNode {
     /// Runs a scan, calling `between` between steps. Returns the metrics and the number of steps.
-    fn survey(&mut self, mut between: impl FnMut(&mut Self, usize)) -> (Figures, usize) {
-        let (mut survey, mut steps) = (Survey::default(), 1);
-        while !self.node.view().look(&mut survey) {
+    fn scan_metrics(
+        &mut self,
+        mut between: impl FnMut(&mut Self, usize),
+    ) -> (BrokerMetrics, usize) {
+        let (mut scan, mut steps) = (MetricsScan::default(), 1);
+        while !self.inner.view().scan_step(&mut scan) {
             between(self, steps);
             steps += 1;
         }
-        (survey.into_figures(), steps)
+        (scan.into_metrics(), steps)
     }
 }
 
@@ -44,81 +47,81 @@ fn commit(group: &str, topic: &str, offsets: &[(i32, i64)]) -> Request {
 
 #[test]
 fn scan_of_many_partitions_takes_many_steps() {
-    let mut bench = Bench::open();
-    bench.topic("t", 2_000);
-    bench.topic("u", 3);
-    let (figures, steps) = bench.survey(|_, _| {});
+    let mut node = TestNode::open();
+    node.topic("t", 2_000);
+    node.topic("u", 3);
+    let (metrics, steps) = node.scan_metrics(|_, _| {});
     assert!(steps > 7, "{steps} steps");
-    assert_eq!(figures, bench.node.view().figures());
-    let counts: Vec<usize> = figures.topics.iter().map(|topic| topic.partitions.len()).collect();
+    assert_eq!(metrics, node.inner.view().metrics());
+    let counts: Vec<usize> = metrics.topics.iter().map(|topic| topic.partitions.len()).collect();
     assert_eq!(counts[counts.len() - 2..], [2_000, 3]);
 }
 
 #[test]
 fn scan_continues_when_the_current_topic_is_deleted() {
-    let mut bench = Bench::open();
-    bench.topic("t", 1_000);
-    bench.topic("u", 3);
-    let (figures, _) = bench.survey(|bench, step| {
+    let mut node = TestNode::open();
+    node.topic("t", 1_000);
+    node.topic("u", 3);
+    let (metrics, _) = node.scan_metrics(|node, step| {
         if step == 2 {
-            assert_eq!(bench.delete_topic("t"), 0);
+            assert_eq!(node.delete_topic("t"), 0);
         }
     });
-    let last = figures.topics.last().expect("there are topics");
+    let last = metrics.topics.last().expect("there are topics");
     assert_eq!((last.name.as_str(), last.partitions.len()), ("u", 3));
 }
 
 #[test]
 fn scan_reports_the_producer_that_blocks_the_last_stable_offset() {
-    let mut bench = Bench::open();
-    bench.topic("t", 2);
-    bench.plain("t-1", 2);
-    let first = bench.init("first").unwrap();
-    let second = bench.init("second").unwrap();
-    bench.write_as(TV2, "first", "t-1", first, 0, 3).unwrap();
-    bench.write_as(TV2, "second", "t-1", second, 0, 1).unwrap();
-    let figures = bench.node.view().figures();
-    let [held] = &figures.held[..] else { panic!("{:?}", figures.held) };
+    let mut node = TestNode::open();
+    node.topic("t", 2);
+    node.plain("t-1", 2);
+    let first = node.init("first").unwrap();
+    let second = node.init("second").unwrap();
+    node.write_as(TV2, "first", "t-1", first, 0, 3).unwrap();
+    node.write_as(TV2, "second", "t-1", second, 0, 1).unwrap();
+    let metrics = node.inner.view().metrics();
+    let [held] = &metrics.held[..] else { panic!("{:?}", metrics.held) };
     assert_eq!((held.partition.to_string().as_str(), held.hidden), ("t-1", 4));
     assert_eq!((held.producer.producer_id, held.producer.current_txn_start_offset), (first.0, 2));
-    assert_eq!((figures.transactional_ids, figures.knows_transactions), (2, true));
-    let open: Vec<&str> = figures.transactions.iter().map(|open| &*open.transactional_id).collect();
+    assert_eq!((metrics.transactional_ids, metrics.knows_transactions), (2, true));
+    let open: Vec<&str> = metrics.transactions.iter().map(|open| &*open.transactional_id).collect();
     assert_eq!(open, ["first", "second"]);
-    assert_eq!(figures.transactions[0].state, TxnState::Ongoing);
-    assert!(figures.transactions[0].timeout_ms.is_some());
+    assert_eq!(metrics.transactions[0].state, TxnState::Ongoing);
+    assert!(metrics.transactions[0].timeout_ms.is_some());
 
-    bench.end_until(TV2.end, "first", first, COMMIT).unwrap();
-    let figures = bench.node.view().figures();
-    assert_eq!(figures.held.len(), 1, "the second transaction now blocks the partition");
-    assert_eq!(figures.held[0].producer.producer_id, second.0);
-    bench.end_until(TV2.end, "second", second, COMMIT).unwrap();
-    let figures = bench.node.view().figures();
-    assert_eq!((figures.held.len(), figures.transactions.len()), (0, 0));
+    node.end_with_retries(TV2.end, "first", first, COMMIT).unwrap();
+    let metrics = node.inner.view().metrics();
+    assert_eq!(metrics.held.len(), 1, "the second transaction now blocks the partition");
+    assert_eq!(metrics.held[0].producer.producer_id, second.0);
+    node.end_with_retries(TV2.end, "second", second, COMMIT).unwrap();
+    let metrics = node.inner.view().metrics();
+    assert_eq!((metrics.held.len(), metrics.transactions.len()), (0, 0));
 }
 
 #[test]
 fn consumer_lag_is_measured_to_the_high_watermark() {
-    let mut bench = Bench::open();
-    bench.topic("t", 400);
-    bench.plain("t-7", 5);
+    let mut node = TestNode::open();
+    node.topic("t", 400);
+    node.plain("t-7", 5);
     let before =
         CommittedOffset { partition: TopicPartition::new("t", 0), offset: i64::MIN, end: 5 };
     assert_eq!(before.lag(), 5, "a client may commit any offset");
     assert_eq!(CommittedOffset { offset: i64::MAX, ..before }.lag(), 0);
     let offsets: Vec<_> =
         (0..400).map(|partition| (partition, i64::from(partition == 7))).collect();
-    let answer = bench.ask(8, commit("readers", "t", &offsets));
-    assert!(matches!(answer, Response::OffsetCommit(_)), "{answer:?}");
-    let figures = bench.node.view().figures();
-    let [group] = &figures.group_figures[..] else { panic!("{:?}", figures.group_figures) };
+    let response = node.call(8, commit("readers", "t", &offsets));
+    assert!(matches!(response, Response::OffsetCommit(_)), "{response:?}");
+    let metrics = node.inner.view().metrics();
+    let [group] = &metrics.group_figures[..] else { panic!("{:?}", metrics.group_figures) };
     assert_eq!((&*group.group.id, group.group.state, group.is_cut), ("readers", "Empty", false));
-    assert_eq!((figures.groups, group.offsets.len()), (1, 400));
-    assert!(figures.knows_groups);
+    assert_eq!((metrics.groups, group.offsets.len()), (1, 400));
+    assert!(metrics.knows_groups);
     let lags: Vec<u64> =
         group.offsets.iter().map(CommittedOffset::lag).filter(|lag| *lag > 0).collect();
     assert_eq!(lags, [4]);
-    assert_eq!(bench.delete_topic("t"), 0);
-    bench.topic("t", 1);
-    let offsets = &bench.node.view().figures().group_figures;
+    assert_eq!(node.delete_topic("t"), 0);
+    node.topic("t", 1);
+    let offsets = &node.inner.view().metrics().group_figures;
     assert!(offsets.iter().all(|group| group.offsets.is_empty()), "{offsets:?}");
 }

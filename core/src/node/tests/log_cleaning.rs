@@ -5,14 +5,14 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use super::looks::{COMMITTED, UNCOMMITTED};
-use super::verbs::{ABORT, COMMIT, TV2, Who, produce, produced};
-use crate::batch::{self, BatchBuilder, BatchHeader, Screened};
+use super::verbs::{ABORT, COMMIT, TV2, TestProducer, produce, produced};
+use crate::batch::{self, BatchBuilder, BatchHeader, ValidatedRecords};
 use crate::config::BrokerConfig;
-use crate::node::testing::Bench;
+use crate::node::testing::TestNode;
 use crate::types::{PartitionId, TopicPartition};
 
 /// Configures small segments and frequent cleaner and retention runs.
-fn tidy(config: &mut BrokerConfig) {
+fn frequent_cleaning(config: &mut BrokerConfig) {
     config.segment_bytes_max = 600;
     config.log_cleaner_backoff_ms = 1_000;
     config.log_cleaner_min_cleanable_ratio.ppm = 0;
@@ -22,10 +22,10 @@ fn tidy(config: &mut BrokerConfig) {
 
 const COMPACT: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("delete.retention.ms", "0")];
 
-impl Bench {
+impl TestNode {
     fn partition(&self, to: &str) -> PartitionId {
         let (topic, partition) = super::verbs::split(to);
-        self.node.broker.meta.partition_id(&TopicPartition::new(topic, partition)).unwrap()
+        self.inner.broker.meta.partition_id(&TopicPartition::new(topic, partition)).unwrap()
     }
 
     /// Returns the offset and value of every record that is visible at this isolation level.
@@ -53,8 +53,8 @@ impl Bench {
                 Some(alloc::format!("{key}{value}").into()),
                 &[],
             );
-            let batch = Screened::Batch(batch.build());
-            produced(self.ask(9, produce(9, None, to, batch))).unwrap();
+            let batch = ValidatedRecords::Batch(batch.build());
+            produced(self.call(9, produce(9, None, to, batch))).unwrap();
         }
     }
 }
@@ -62,36 +62,36 @@ impl Bench {
 #[test]
 fn compaction_keeps_the_last_committed_value_of_every_key() {
     for crash in [false, true] {
-        let mut bench = Bench::open_with(tidy);
-        bench.topic_with("t", 1, &COMPACT);
-        bench.fill("t-0", "a", 0..20);
-        let mut p = bench.init("p").unwrap();
-        bench.write_as(TV2, "p", "t-0", p, 0, 1).unwrap();
-        p = bench.end(5, "p", p, COMMIT).unwrap();
-        let committed = bench.contents(COMMITTED, "t-0").last().cloned().unwrap();
+        let mut node = TestNode::open_with(frequent_cleaning);
+        node.topic_with("t", 1, &COMPACT);
+        node.fill("t-0", "a", 0..20);
+        let mut p = node.init("p").unwrap();
+        node.write_as(TV2, "p", "t-0", p, 0, 1).unwrap();
+        p = node.end(5, "p", p, COMMIT).unwrap();
+        let committed = node.contents(COMMITTED, "t-0").last().cloned().unwrap();
         for _ in 0..6 {
-            bench.write_as(TV2, "p", "t-0", p, 0, 2).unwrap();
-            p = bench.end(5, "p", p, ABORT).unwrap();
+            node.write_as(TV2, "p", "t-0", p, 0, 2).unwrap();
+            p = node.end(5, "p", p, ABORT).unwrap();
         }
-        bench.fill("t-0", "b", 0..20);
-        let before = bench.node.broker.store.log_bytes(bench.partition("t-0"));
-        bench.pass_ms(20_000);
+        node.fill("t-0", "b", 0..20);
+        let before = node.inner.broker.store.log_bytes(node.partition("t-0"));
+        node.pass_ms(20_000);
         if crash {
-            bench = bench.crash();
-            bench.pass_ms(20_000);
+            node = node.crash();
+            node.pass_ms(20_000);
         }
         for isolation in [COMMITTED, UNCOMMITTED] {
-            let seen = bench.contents(isolation, "t-0");
+            let seen = node.contents(isolation, "t-0");
             let has = |value: &str| seen.iter().any(|(_, seen)| seen == value);
             assert!(has("a19") && has("b19") && seen.contains(&committed), "{seen:?}");
             assert!(!has("a0") && !has("a18"), "{seen:?}");
         }
-        let after = bench.node.broker.store.log_bytes(bench.partition("t-0"));
+        let after = node.inner.broker.store.log_bytes(node.partition("t-0"));
         assert!(after < before / 2, "{after} bytes after, {before} before");
-        assert_eq!(bench.faults, [""; 0]);
-        bench.write_as(TV2, "p", "t-0", p, 0, 1).unwrap();
-        bench.end(5, "p", p, COMMIT).unwrap();
-        assert!(bench.contents(COMMITTED, "t-0").last().unwrap().1.ends_with("/0"));
+        assert_eq!(node.faults, [""; 0]);
+        node.write_as(TV2, "p", "t-0", p, 0, 1).unwrap();
+        node.end(5, "p", p, COMMIT).unwrap();
+        assert!(node.contents(COMMITTED, "t-0").last().unwrap().1.ends_with("/0"));
     }
 }
 
@@ -99,135 +99,135 @@ fn compaction_keeps_the_last_committed_value_of_every_key() {
 /// consumer would never see it end, and would drop the producer's later records.
 #[test]
 fn committed_records_stay_visible_after_an_earlier_abort_marker_is_cleaned() {
-    let mut bench = Bench::open_with(tidy);
-    bench.topic_with("t", 1, &COMPACT);
-    let mut p = bench.init("p").unwrap();
+    let mut node = TestNode::open_with(frequent_cleaning);
+    node.topic_with("t", 1, &COMPACT);
+    let mut p = node.init("p").unwrap();
     for decision in [ABORT, COMMIT] {
-        bench.write_as(TV2, "p", "t-0", p, 0, 2).unwrap();
-        p = bench.end(5, "p", p, decision).unwrap();
+        node.write_as(TV2, "p", "t-0", p, 0, 2).unwrap();
+        p = node.end(5, "p", p, decision).unwrap();
     }
-    let committed = bench.contents(COMMITTED, "t-0");
+    let committed = node.contents(COMMITTED, "t-0");
     assert!(!committed.is_empty());
-    let id = bench.partition("t-0");
+    let id = node.partition("t-0");
     let aborted =
-        |bench: &Bench| bench.node.broker.partitions.get(&id).unwrap().aborted_in(0, 1 << 40);
-    assert_eq!(aborted(&bench).len(), 1);
+        |node: &TestNode| node.inner.broker.partitions.get(&id).unwrap().aborted_in(0, 1 << 40);
+    assert_eq!(aborted(&node).len(), 1);
     for round in 0..4 {
-        bench.fill("t-0", "b", 20 * round..20 * (round + 1));
-        bench.pass_ms(20_000);
+        node.fill("t-0", "b", 20 * round..20 * (round + 1));
+        node.pass_ms(20_000);
     }
-    assert_eq!(aborted(&bench), [], "the abort marker was cleaned");
-    let seen = bench.contents(COMMITTED, "t-0");
+    assert_eq!(aborted(&node), [], "the abort marker was cleaned");
+    let seen = node.contents(COMMITTED, "t-0");
     let left: Vec<_> = committed.iter().filter(|one| seen.contains(one)).collect();
     assert!(!left.is_empty(), "{seen:?}");
 }
 
 #[test]
 fn compaction_stops_at_the_last_stable_offset() {
-    let mut bench = Bench::open_with(tidy);
-    bench.topic_with("t", 1, &COMPACT);
-    let p = bench.init("p").unwrap();
-    bench.write_as(TV2, "p", "t-0", p, 0, 1).unwrap();
-    bench.fill("t-0", "a", 0..30);
-    bench.pass_ms(20_000);
-    assert_eq!(bench.contents(UNCOMMITTED, "t-0").len(), 31);
-    bench.end(5, "p", p, COMMIT).unwrap();
-    bench.fill("t-0", "a", 30..31);
-    bench.pass_ms(20_000);
-    assert!(bench.contents(UNCOMMITTED, "t-0").len() < 12);
+    let mut node = TestNode::open_with(frequent_cleaning);
+    node.topic_with("t", 1, &COMPACT);
+    let p = node.init("p").unwrap();
+    node.write_as(TV2, "p", "t-0", p, 0, 1).unwrap();
+    node.fill("t-0", "a", 0..30);
+    node.pass_ms(20_000);
+    assert_eq!(node.contents(UNCOMMITTED, "t-0").len(), 31);
+    node.end(5, "p", p, COMMIT).unwrap();
+    node.fill("t-0", "a", 30..31);
+    node.pass_ms(20_000);
+    assert!(node.contents(UNCOMMITTED, "t-0").len() < 12);
 }
 
 #[test]
 fn retry_is_deduplicated_after_its_record_is_compacted() {
-    let mut bench = Bench::open_with(tidy);
-    bench.topic_with("t", 1, &COMPACT);
-    let p = bench.idempotent();
+    let mut node = TestNode::open_with(frequent_cleaning);
+    node.topic_with("t", 1, &COMPACT);
+    let p = node.idempotent();
     for sequence in 0..5 {
-        assert_eq!(bench.write("t-0", p, sequence, 1), Ok(i64::from(sequence)));
+        assert_eq!(node.write("t-0", p, sequence, 1), Ok(i64::from(sequence)));
     }
-    bench.fill("t-0", "k", 0..30);
-    bench.pass_ms(20_000);
-    assert!(bench.contents(UNCOMMITTED, "t-0").iter().all(|(offset, _)| *offset > 4));
+    node.fill("t-0", "k", 0..30);
+    node.pass_ms(20_000);
+    assert!(node.contents(UNCOMMITTED, "t-0").iter().all(|(offset, _)| *offset > 4));
     // Without the snapshot, the producer state must be rebuilt from the log.
-    let mut bench = bench.restart_after(|files| files.remove_all(".snapshot"));
+    let mut node = node.restart_after(|files| files.remove_all(".snapshot"));
     for sequence in [0, 2, 4] {
-        assert_eq!(bench.write("t-0", p, sequence, 1), Ok(i64::from(sequence)), "{sequence}");
+        assert_eq!(node.write("t-0", p, sequence, 1), Ok(i64::from(sequence)), "{sequence}");
     }
-    assert_eq!(bench.write("t-0", p, 6, 1), Err(45));
-    assert_eq!(bench.write("t-0", p, 5, 1), Ok(35));
+    assert_eq!(node.write("t-0", p, 6, 1), Err(45));
+    assert_eq!(node.write("t-0", p, 5, 1), Ok(35));
 }
 
 #[test]
 fn compaction_shrinks_coordinator_logs_and_preserves_their_state() {
-    let mut bench = Bench::open_with(tidy);
-    bench.topic("t", 1);
-    let mut p = bench.init("p").unwrap();
+    let mut node = TestNode::open_with(frequent_cleaning);
+    node.topic("t", 1);
+    let mut p = node.init("p").unwrap();
     for offset in 0..60 {
-        assert_eq!(bench.stage(TV2, "p", p, "g", "t-0", offset), 0);
-        p = bench.end(5, "p", p, if offset % 3 == 2 { ABORT } else { COMMIT }).unwrap();
+        assert_eq!(node.commit_txn_offset(TV2, "p", p, "g", "t-0", offset), 0);
+        p = node.end(5, "p", p, if offset % 3 == 2 { ABORT } else { COMMIT }).unwrap();
     }
-    let sizes = |bench: &Bench| -> Vec<u64> {
+    let sizes = |node: &TestNode| -> Vec<u64> {
         [
             "__consumer_offsets-0",
             "__consumer_offsets-1",
             "__transaction_state-0",
             "__transaction_state-1",
         ]
-        .map(|to| bench.node.broker.store.log_bytes(bench.partition(to)))
+        .map(|to| node.inner.broker.store.log_bytes(node.partition(to)))
         .to_vec()
     };
-    let before: u64 = sizes(&bench).iter().sum();
-    bench.pass_ms(60_000);
-    let after: u64 = sizes(&bench).iter().sum();
+    let before: u64 = sizes(&node).iter().sum();
+    node.pass_ms(60_000);
+    let after: u64 = sizes(&node).iter().sum();
     assert!(after < before / 3, "{after} bytes after, {before} before");
-    let mut bench = bench.crash();
-    bench.pass_ms(1_000);
-    assert_eq!(bench.group_offset("g", "t-0", true), Ok(58));
-    assert_eq!(bench.describe("p").unwrap().1, Who(p.0, p.1));
-    assert_eq!(bench.stage(TV2, "p", p, "g", "t-0", 99), 0);
-    bench.end(5, "p", p, COMMIT).unwrap();
-    assert_eq!(bench.group_offset("g", "t-0", true), Ok(99));
+    let mut node = node.crash();
+    node.pass_ms(1_000);
+    assert_eq!(node.group_offset("g", "t-0", true), Ok(58));
+    assert_eq!(node.describe("p").unwrap().1, TestProducer(p.0, p.1));
+    assert_eq!(node.commit_txn_offset(TV2, "p", p, "g", "t-0", 99), 0);
+    node.end(5, "p", p, COMMIT).unwrap();
+    assert_eq!(node.group_offset("g", "t-0", true), Ok(99));
 }
 
 #[test]
 fn retention_deletes_segments_by_time_and_size() {
-    let mut bench = Bench::open_with(tidy);
-    bench.topic_with("old", 1, &[("retention.ms", "5000")]);
-    bench.topic_with("big", 1, &[("retention.bytes", "1500")]);
-    bench.topic_with("kept", 1, &[("retention.ms", "-1")]);
+    let mut node = TestNode::open_with(frequent_cleaning);
+    node.topic_with("old", 1, &[("retention.ms", "5000")]);
+    node.topic_with("big", 1, &[("retention.bytes", "1500")]);
+    node.topic_with("kept", 1, &[("retention.ms", "-1")]);
     for to in ["old-0", "big-0", "kept-0"] {
-        bench.fill(to, "k", 0..30);
+        node.fill(to, "k", 0..30);
     }
-    bench.pass_ms(2_000);
-    assert_eq!(bench.list_offset(COMMITTED, "old-0", -2), Ok((0, -1)));
-    let size = bench.node.broker.store.log_bytes(bench.partition("big-0"));
+    node.pass_ms(2_000);
+    assert_eq!(node.list_offset(COMMITTED, "old-0", -2), Ok((0, -1)));
+    let size = node.inner.broker.store.log_bytes(node.partition("big-0"));
     assert!((1_500..2_100).contains(&size), "{size}");
-    bench.fill("old-0", "k", 30..31);
-    bench.pass_ms(8_000);
-    let bench = &mut bench.crash();
+    node.fill("old-0", "k", 30..31);
+    node.pass_ms(8_000);
+    let node = &mut node.crash();
     assert_eq!(
-        bench.list_offset(COMMITTED, "old-0", -2),
+        node.list_offset(COMMITTED, "old-0", -2),
         Ok((31, -1)),
         "the active segment is deleted too"
     );
-    assert_eq!(bench.node.broker.store.log_bytes(bench.partition("old-0")), 0);
-    assert_eq!(bench.list_offset(COMMITTED, "kept-0", -2), Ok((0, -1)));
-    bench.fill("old-0", "k", 31..32);
-    assert_eq!(bench.contents(COMMITTED, "old-0"), [(31, "k31".into())]);
+    assert_eq!(node.inner.broker.store.log_bytes(node.partition("old-0")), 0);
+    assert_eq!(node.list_offset(COMMITTED, "kept-0", -2), Ok((0, -1)));
+    node.fill("old-0", "k", 31..32);
+    assert_eq!(node.contents(COMMITTED, "old-0"), [(31, "k31".into())]);
 }
 
 #[test]
 fn segment_rolls_after_segment_ms() {
-    let mut bench = Bench::open_with(|config| {
-        tidy(config);
+    let mut node = TestNode::open_with(|config| {
+        frequent_cleaning(config);
         config.segment_bytes_max = 0;
     });
-    bench.topic_with("t", 1, &[("segment.ms", "1000")]);
-    bench.fill("t-0", "k", 0..3);
-    bench.now.wall_ms += 1_001;
-    bench.fill("t-0", "k", 3..4);
+    node.topic_with("t", 1, &[("segment.ms", "1000")]);
+    node.fill("t-0", "k", 0..3);
+    node.now.wall_ms += 1_001;
+    node.fill("t-0", "k", 3..4);
     // Segments are written asynchronously, at the latest by the next checkpoint.
-    bench.pass_ms(120_000);
+    node.pass_ms(120_000);
     let path = "t-0/00000000000000000003.log";
-    assert!(bench.files.length(path) > 0);
+    assert!(node.files.length(path) > 0);
 }

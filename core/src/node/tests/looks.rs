@@ -18,10 +18,10 @@ use kacrab_protocol::generated::{
     ListOffsetsRequestData, OffsetFetchRequestData,
 };
 
-use super::verbs::{Who, ok, split, text};
+use super::verbs::{TestProducer, ok, split, text};
 use crate::batch::{self, CheckedBatch, parse_marker};
-use crate::node::testing::Bench;
-use crate::types::Decision;
+use crate::node::testing::TestNode;
+use crate::types::TxnDecision;
 use crate::wire::{Request, Response};
 
 pub(super) const UNCOMMITTED: i8 = 0;
@@ -29,15 +29,15 @@ pub(super) const COMMITTED: i8 = 1;
 
 /// A transaction marker in a Fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Seen {
+pub(super) struct FetchedMarker {
     pub(super) offset: i64,
-    pub(super) who: Who,
-    pub(super) decision: Decision,
+    pub(super) producer: TestProducer,
+    pub(super) decision: TxnDecision,
 }
 
 /// One partition of a Fetch response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Fetched {
+pub(super) struct PartitionFetchResult {
     pub(super) code: i16,
     /// Offsets of all data records in the response.
     pub(super) records: Vec<i64>,
@@ -45,7 +45,7 @@ pub(super) struct Fetched {
     pub(super) visible: Vec<i64>,
     /// Values of the visible records.
     pub(super) values: Vec<String>,
-    pub(super) markers: Vec<Seen>,
+    pub(super) markers: Vec<FetchedMarker>,
     /// The aborted transactions, as (producer id, first offset). `None` if the list is null.
     pub(super) aborted: Option<Vec<(i64, i64)>>,
     pub(super) lso: i64,
@@ -85,13 +85,13 @@ pub(super) fn fetch_request(isolation: i8, from: &[(&str, i64)]) -> FetchRequest
 }
 
 /// Returns every partition of a Fetch response, in order.
-pub(super) fn fetched(response: Response) -> Vec<Fetched> {
+pub(super) fn fetched(response: Response) -> Vec<PartitionFetchResult> {
     let Response::Fetch(answer) = response else { panic!("{response:?}") };
     assert_eq!(answer.data.error_code, 0);
     let mut all = Vec::new();
     for (topic, records) in answer.data.responses.iter().zip(&answer.records) {
         for (part, records) in topic.partitions.iter().zip(records) {
-            let mut seen = Fetched {
+            let mut fetch_result = PartitionFetchResult {
                 code: part.error_code,
                 aborted: part.aborted_transactions.as_ref().map(|list| {
                     list.iter().map(|txn| (txn.producer_id, txn.first_offset)).collect()
@@ -102,14 +102,14 @@ pub(super) fn fetched(response: Response) -> Vec<Fetched> {
                 bytes: batch::join(records),
                 ..Default::default()
             };
-            seen.read();
-            all.push(seen);
+            fetch_result.read();
+            all.push(fetch_result);
         }
     }
     all
 }
 
-impl Fetched {
+impl PartitionFetchResult {
     /// Decodes the batches and filters aborted transactions as a client does.
     fn read(&mut self) {
         let mut pending = self.aborted.clone().unwrap_or_default();
@@ -122,11 +122,11 @@ impl Fetched {
                 aborted.insert(pending.remove(0).0);
             }
             if let Some((decision, _)) = parse_marker(&batch) {
-                if decision == Decision::Abort {
+                if decision == TxnDecision::Abort {
                     aborted.remove(&header.producer_id);
                 }
-                let who = Who(header.producer_id, header.producer_epoch);
-                self.markers.push(Seen { offset: header.base_offset, who, decision });
+                let producer = TestProducer(header.producer_id, header.producer_epoch);
+                self.markers.push(FetchedMarker { offset: header.base_offset, producer, decision });
             } else {
                 let hidden = header.is_transactional() && aborted.contains(&header.producer_id);
                 self.read_records(&batch, !hidden);
@@ -153,23 +153,28 @@ impl Fetched {
     }
 }
 
-impl Bench {
+impl TestNode {
     pub(super) fn fetch_all(
         &mut self,
         version: i16,
         isolation: i8,
         from: &[(&str, i64)],
-    ) -> Vec<Fetched> {
+    ) -> Vec<PartitionFetchResult> {
         let request = Request::Fetch(fetch_request(isolation, from));
-        fetched(self.ask(version, request))
+        fetched(self.call(version, request))
     }
 
-    pub(super) fn fetch(&mut self, isolation: i8, to: &str, from: i64) -> Fetched {
+    pub(super) fn fetch(&mut self, isolation: i8, to: &str, from: i64) -> PartitionFetchResult {
         self.fetch_all(12, isolation, &[(to, from)]).remove(0)
     }
 
     /// Fetches repeatedly until no records are left, because a response ends at a segment boundary.
-    pub(super) fn fetch_to_end(&mut self, isolation: i8, to: &str, from: i64) -> Fetched {
+    pub(super) fn fetch_to_end(
+        &mut self,
+        isolation: i8,
+        to: &str,
+        from: i64,
+    ) -> PartitionFetchResult {
         let mut all = self.fetch(isolation, to, from);
         loop {
             let last = all.records.iter().chain(&all.marker_offsets()).max().copied();
@@ -190,11 +195,12 @@ impl Bench {
         let mut all = Vec::new();
         let mut next = self.list_offset(COMMITTED, to, -2).unwrap().0;
         loop {
-            let seen = self.fetch(COMMITTED, to, next);
-            assert_eq!(seen.code, 0);
-            let last = seen.records.iter().chain(&seen.marker_offsets()).max().copied();
+            let fetch_result = self.fetch(COMMITTED, to, next);
+            assert_eq!(fetch_result.code, 0);
+            let last =
+                fetch_result.records.iter().chain(&fetch_result.marker_offsets()).max().copied();
             let Some(last) = last else { return all };
-            all.extend(seen.visible.iter().filter(|offset| **offset >= next));
+            all.extend(fetch_result.visible.iter().filter(|offset| **offset >= next));
             next = last + 1;
         }
     }
@@ -230,8 +236,8 @@ impl Bench {
             }],
             ..Default::default()
         });
-        let Response::ListOffsets(answer) = self.ask(8, request) else { panic!() };
-        let part = &answer.topics[0].partitions[0];
+        let Response::ListOffsets(response) = self.call(8, request) else { panic!() };
+        let part = &response.topics[0].partitions[0];
         ok(part.error_code).map(|()| (part.offset, part.timestamp))
     }
 
@@ -258,21 +264,24 @@ impl Bench {
             require_stable,
             ..Default::default()
         });
-        let Response::OffsetFetch(answer) = self.ask(9, request) else { panic!() };
-        let group = &answer.groups[0];
+        let Response::OffsetFetch(response) = self.call(9, request) else { panic!() };
+        let group = &response.groups[0];
         ok(group.error_code)?;
         let part = &group.topics[0].partitions[0];
         ok(part.error_code).map(|()| part.committed_offset)
     }
 
     /// Sends DescribeTransactions and returns the state, producer and partitions.
-    pub(super) fn describe(&mut self, id: &str) -> Result<(String, Who, Vec<String>), i16> {
+    pub(super) fn describe(
+        &mut self,
+        id: &str,
+    ) -> Result<(String, TestProducer, Vec<String>), i16> {
         let request = Request::DescribeTransactions(DescribeTransactionsRequestData {
             transactional_ids: vec![text(id)],
             ..Default::default()
         });
-        let Response::DescribeTransactions(answer) = self.ask(0, request) else { panic!() };
-        let state = &answer.transaction_states[0];
+        let Response::DescribeTransactions(response) = self.call(0, request) else { panic!() };
+        let state = &response.transaction_states[0];
         ok(state.error_code)?;
         let mut partitions = Vec::new();
         for topic in &state.topics {
@@ -280,8 +289,8 @@ impl Bench {
                 partitions.push(alloc::format!("{}-{partition}", topic.topic.as_str()));
             }
         }
-        let who = Who(state.producer_id, state.producer_epoch);
-        Ok((state.transaction_state.as_str().to_string(), who, partitions))
+        let producer = TestProducer(state.producer_id, state.producer_epoch);
+        Ok((state.transaction_state.as_str().to_string(), producer, partitions))
     }
 
     pub(super) fn state(&mut self, id: &str) -> String {
@@ -299,8 +308,8 @@ impl Bench {
             }],
             ..Default::default()
         });
-        let Response::DescribeProducers(answer) = self.ask(0, request) else { panic!() };
-        let part = &answer.topics[0].partitions[0];
+        let Response::DescribeProducers(response) = self.call(0, request) else { panic!() };
+        let part = &response.topics[0].partitions[0];
         assert_eq!(part.error_code, 0);
         part.active_producers.clone()
     }

@@ -40,7 +40,7 @@ use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::create_topics_request::CreatableTopic;
 use kacrab_protocol::generated::{CreateTopicsRequestData, InitProducerIdRequestData};
 
-use super::testing::{Bench, Failing};
+use super::testing::{FailingOps, TestNode};
 use crate::io::{FileError, Input};
 use crate::wire::{Request, Response};
 
@@ -59,61 +59,61 @@ fn create(name: &'static str) -> Request {
 
 #[test]
 fn node_becomes_ready_on_an_empty_directory() {
-    let bench = Bench::start();
-    assert_eq!(bench.faults, [""; 0]);
-    assert!(bench.ready);
+    let node = TestNode::start();
+    assert_eq!(node.faults, [""; 0]);
+    assert!(node.ready);
 }
 
 #[test]
 fn topic_survives_a_crash_and_a_clean_stop() {
-    let mut bench = Bench::start();
-    let Response::CreateTopics(created) = bench.ask(7, create("t")) else { panic!() };
+    let mut node = TestNode::start();
+    let Response::CreateTopics(created) = node.call(7, create("t")) else { panic!() };
     assert_eq!(created.topics[0].error_code, 0, "{created:?}");
-    let mut bench = bench.crash();
-    assert!(bench.ready, "{:?}", bench.faults);
-    assert!(bench.node.broker.meta.topic("t").is_some());
-    bench.input(Input::Stop);
-    assert!(bench.stopped);
-    let bench = bench.crash();
-    assert!(bench.ready, "{:?}", bench.faults);
-    assert!(bench.node.broker.meta.topic("t").is_some());
-    assert_eq!(bench.node.broker.meta.leader_epoch(), 2);
+    let mut node = node.crash();
+    assert!(node.ready, "{:?}", node.faults);
+    assert!(node.inner.broker.meta.topic("t").is_some());
+    node.input(Input::Stop);
+    assert!(node.stopped);
+    let node = node.crash();
+    assert!(node.ready, "{:?}", node.faults);
+    assert!(node.inner.broker.meta.topic("t").is_some());
+    assert_eq!(node.inner.broker.meta.leader_epoch(), 2);
 }
 
 #[test]
 fn producer_ids_are_not_reused_after_crashes() {
     let mut seen = alloc::vec::Vec::new();
-    let mut bench = Bench::start();
+    let mut node = TestNode::start();
     for _ in 0..3 {
         let request = Request::InitProducerId(InitProducerIdRequestData {
             producer_id: -1,
             producer_epoch: -1,
             ..Default::default()
         });
-        let Response::InitProducerId(answer) = bench.ask(5, request) else { panic!() };
-        assert_eq!(answer.error_code, 0);
-        assert!(!seen.contains(&answer.producer_id));
-        seen.push(answer.producer_id);
-        bench = bench.crash();
+        let Response::InitProducerId(response) = node.call(5, request) else { panic!() };
+        assert_eq!(response.error_code, 0);
+        assert!(!seen.contains(&response.producer_id));
+        seen.push(response.producer_id);
+        node = node.crash();
     }
 }
 
 #[test]
 fn corrupt_metadata_log_is_not_treated_as_an_empty_directory() {
-    let mut bench = Bench::start();
-    bench.ask(7, create("t"));
-    bench.input(Input::Stop);
-    bench.files.cut("__cluster_metadata-0/00000000000000000000.log");
-    let mut bench = bench.crash();
-    bench.pass_ms(60_000);
-    assert!(!bench.ready && !bench.faults.is_empty(), "{:?}", bench.faults);
-    assert!(bench.files.has_folder("t-0"), "topic directories must not be deleted as strays");
+    let mut node = TestNode::start();
+    node.call(7, create("t"));
+    node.input(Input::Stop);
+    node.files.truncate_last_byte("__cluster_metadata-0/00000000000000000000.log");
+    let mut node = node.crash();
+    node.pass_ms(60_000);
+    assert!(!node.ready && !node.faults.is_empty(), "{:?}", node.faults);
+    assert!(node.files.has_dir("t-0"), "topic directories must not be deleted as strays");
 }
 
 #[test]
 fn corrupt_transaction_log_is_not_recreated() {
-    let mut bench = Bench::start();
-    bench.ask(7, create("t"));
+    let mut node = TestNode::start();
+    node.call(7, create("t"));
     let request = Request::InitProducerId(InitProducerIdRequestData {
         transactional_id: Some(KafkaString::from_static("id")),
         transaction_timeout_ms: 1_000,
@@ -127,20 +127,20 @@ fn corrupt_transaction_log_is_not_recreated() {
             coordinator_keys: alloc::vec![KafkaString::from_static("id")],
             ..Default::default()
         };
-        bench.ask(4, Request::FindCoordinator(find));
+        node.call(4, Request::FindCoordinator(find));
     }
-    let Response::InitProducerId(first) = bench.ask(4, request.clone()) else { panic!() };
+    let Response::InitProducerId(first) = node.call(4, request.clone()) else { panic!() };
     assert_eq!(first.error_code, 0);
-    bench.input(Input::Stop);
+    node.input(Input::Stop);
     let log = (0..2)
         .map(|index| alloc::format!("__transaction_state-{index}/00000000000000000000.log"))
-        .find(|path| bench.files.length(path) > 0)
+        .find(|path| node.files.length(path) > 0)
         .expect("one partition contains the transactional id");
-    bench.files.cut(&log);
-    let mut bench = bench.crash();
-    bench.pass_ms(60_000);
-    assert!(!bench.faults.is_empty());
-    let Response::InitProducerId(again) = bench.ask(4, request) else { panic!() };
+    node.files.truncate_last_byte(&log);
+    let mut node = node.crash();
+    node.pass_ms(60_000);
+    assert!(!node.faults.is_empty());
+    let Response::InitProducerId(again) = node.call(4, request) else { panic!() };
     assert_ne!(
         again.error_code, 0,
         "a transactional id that may exist must not get a new producer id"
@@ -149,17 +149,17 @@ fn corrupt_transaction_log_is_not_recreated() {
 
 #[test]
 fn first_start_on_a_full_disk_retries_creating_the_metadata_log() {
-    let mut bench =
-        Bench::on_files(|files| files.fail(Failing::Journal, FileError::NoSpace, Some(1)));
-    assert!(!bench.ready);
-    bench.pass_ms(2_000);
-    assert!(bench.ready, "{:?}", bench.faults);
-    let Response::CreateTopics(created) = bench.ask(7, create("t")) else { panic!() };
+    let mut node =
+        TestNode::on_files(|files| files.fail(FailingOps::Journal, FileError::NoSpace, Some(1)));
+    assert!(!node.ready);
+    node.pass_ms(2_000);
+    assert!(node.ready, "{:?}", node.faults);
+    let Response::CreateTopics(created) = node.call(7, create("t")) else { panic!() };
     assert_eq!(created.topics[0].error_code, 0);
-    let bench = bench.crash();
-    assert!(bench.ready, "{:?}", bench.faults);
+    let node = node.crash();
+    assert!(node.ready, "{:?}", node.faults);
     assert!(
-        bench.node.broker.meta.topic("t").is_some(),
+        node.inner.broker.meta.topic("t").is_some(),
         "an acknowledged topic survives the crash"
     );
 }

@@ -27,30 +27,30 @@ use kacrab_protocol::generated::{
 use super::looks::{UNCOMMITTED, fetch_request, fetched};
 use super::verbs::{add, added, create_topics, text};
 use crate::error::ErrorCode;
-use crate::node::testing::Bench;
+use crate::node::testing::TestNode;
 use crate::types::{TopicId, TopicName};
 use crate::wire::{ProduceRequest, ProduceTopic, Request, Response};
 
-fn one_node() -> Bench {
-    let mut bench = Bench::open();
-    bench.topic("t", 2);
-    bench.plain("t-0", 3);
-    bench
+fn one_node() -> TestNode {
+    let mut node = TestNode::open();
+    node.topic("t", 2);
+    node.plain("t-0", 3);
+    node
 }
 
 #[test]
 fn fetch_uses_the_last_entry_of_a_duplicate_partition() {
-    let mut bench = one_node();
+    let mut node = one_node();
     let mut request = fetch_request(UNCOMMITTED, &[("t-0", 9), ("t-1", 0), ("t-0", 3)]);
     request.topics.push(Default::default());
-    let found = fetched(bench.ask(12, Request::Fetch(request)));
-    let told: Vec<_> = found.iter().map(|one| (one.code, one.high_watermark)).collect();
-    assert_eq!(told, [(0, 3), (0, 0)]);
+    let found = fetched(node.call(12, Request::Fetch(request)));
+    let results: Vec<_> = found.iter().map(|one| (one.code, one.high_watermark)).collect();
+    assert_eq!(results, [(0, 3), (0, 0)]);
 }
 
 #[test]
 fn list_offsets_rejects_a_duplicate_partition_once() {
-    let mut bench = one_node();
+    let mut node = one_node();
     let part = |partition_index| ListOffsetsPartition {
         partition_index,
         current_leader_epoch: -1,
@@ -68,17 +68,17 @@ fn list_offsets_rejects_a_duplicate_partition_once() {
         ],
         ..Default::default()
     };
-    let Response::ListOffsets(answer) = bench.ask(9, Request::ListOffsets(request)) else {
+    let Response::ListOffsets(response) = node.call(9, Request::ListOffsets(request)) else {
         panic!("expected a ListOffsets response")
     };
-    let parts = answer.topics.iter().flat_map(|topic| &topic.partitions);
-    let told: Vec<_> = parts.map(|one| (one.partition_index, one.error_code)).collect();
-    assert_eq!(told, [(0, 0), (1, ErrorCode::InvalidRequest.code())]);
+    let parts = response.topics.iter().flat_map(|topic| &topic.partitions);
+    let results: Vec<_> = parts.map(|one| (one.partition_index, one.error_code)).collect();
+    assert_eq!(results, [(0, 0), (1, ErrorCode::InvalidRequest.code())]);
 }
 
 #[test]
 fn delete_records_uses_the_last_entry_of_a_duplicate_partition() {
-    let mut bench = one_node();
+    let mut node = one_node();
     let to = |offset| DeleteRecordsPartition { partition_index: 0, offset, ..Default::default() };
     let topic = |name, partitions| DeleteRecordsTopic {
         name: text(name),
@@ -90,41 +90,41 @@ fn delete_records_uses_the_last_entry_of_a_duplicate_partition() {
         timeout_ms: 1_000,
         ..Default::default()
     };
-    let Response::DeleteRecords(answer) = bench.ask(2, Request::DeleteRecords(request)) else {
+    let Response::DeleteRecords(response) = node.call(2, Request::DeleteRecords(request)) else {
         panic!("expected a DeleteRecords response")
     };
-    let [topic] = &answer.topics[..] else { panic!("{answer:?}") };
-    let [part] = &topic.partitions[..] else { panic!("{answer:?}") };
+    let [topic] = &response.topics[..] else { panic!("{response:?}") };
+    let [part] = &topic.partitions[..] else { panic!("{response:?}") };
     assert_eq!((part.error_code, part.low_watermark), (0, 1));
-    assert_eq!(bench.fetch(UNCOMMITTED, "t-0", 1).log_start, 1);
+    assert_eq!(node.fetch(UNCOMMITTED, "t-0", 1).log_start, 1);
 }
 
 #[test]
 fn add_partitions_to_txn_reports_a_duplicate_unknown_partition_once() {
-    let mut bench = one_node();
-    let p = bench.init("a").unwrap();
-    let codes = added(bench.ask(3, add("a", p, &["t-0", "t-1", "t-0"])));
+    let mut node = one_node();
+    let p = node.init("a").unwrap();
+    let codes = added(node.call(3, add("a", p, &["t-0", "t-1", "t-0"])));
     assert_eq!(codes, [0, 0, 0], "the coordinator's result is repeated for every requested entry");
-    assert_eq!(added(bench.ask(3, add("a", p, &["t-9", "t-9"]))), [3]);
+    assert_eq!(added(node.call(3, add("a", p, &["t-9", "t-9"]))), [3]);
 }
 
 #[test]
 fn duplicate_topic_gets_one_response_entry() {
-    let mut bench = one_node();
-    let asked = || MetadataRequestTopic { name: Some(text("t")), ..Default::default() };
-    let topics = Some(vec![asked(), asked()]);
+    let mut node = one_node();
+    let requested = || MetadataRequestTopic { name: Some(text("t")), ..Default::default() };
+    let topics = Some(vec![requested(), requested()]);
     let request = Request::Metadata(MetadataRequestData { topics, ..Default::default() });
-    let Response::Metadata(answer) = bench.ask(9, request) else {
+    let Response::Metadata(response) = node.call(9, request) else {
         panic!("expected a Metadata response")
     };
-    assert_eq!(answer.topics.len(), 1);
+    assert_eq!(response.topics.len(), 1);
 
     let Request::CreateTopics(mut request) = create_topics("new", 1, &[]) else { panic!() };
     request.topics.push(request.topics[0].clone());
-    let Response::CreateTopics(answer) = bench.ask(7, Request::CreateTopics(request)) else {
+    let Response::CreateTopics(response) = node.call(7, Request::CreateTopics(request)) else {
         panic!("expected a CreateTopics response")
     };
-    let codes: Vec<_> = answer.topics.iter().map(|one| one.error_code).collect();
+    let codes: Vec<_> = response.topics.iter().map(|one| one.error_code).collect();
     assert_eq!(codes, [ErrorCode::InvalidRequest.code()]);
 
     let more = || CreatePartitionsTopic { name: text("t"), count: 3, ..Default::default() };
@@ -133,41 +133,41 @@ fn duplicate_topic_gets_one_response_entry() {
         timeout_ms: 1_000,
         ..Default::default()
     };
-    let Response::CreatePartitions(answer) = bench.ask(3, Request::CreatePartitions(request))
+    let Response::CreatePartitions(response) = node.call(3, Request::CreatePartitions(request))
     else {
         panic!("expected a CreatePartitions response")
     };
-    let codes: Vec<_> = answer.results.iter().map(|one| one.error_code).collect();
+    let codes: Vec<_> = response.results.iter().map(|one| one.error_code).collect();
     assert_eq!(codes, [ErrorCode::InvalidRequest.code()]);
 }
 
 #[test]
 fn partition_limit_error_takes_precedence_over_other_errors() {
-    let mut bench = one_node();
+    let mut node = one_node();
     let too_many = ErrorCode::PolicyViolation.code();
     let Request::CreateTopics(request) = create_topics("t", 10_001, &[]) else { panic!() };
-    let Response::CreateTopics(answer) = bench.ask(7, Request::CreateTopics(request)) else {
+    let Response::CreateTopics(response) = node.call(7, Request::CreateTopics(request)) else {
         panic!("expected a CreateTopics response")
     };
-    assert_eq!(answer.topics[0].error_code, too_many);
-    let wish =
+    assert_eq!(response.topics[0].error_code, too_many);
+    let entry =
         |name, count| CreatePartitionsTopic { name: text(name), count, ..Default::default() };
     let request = CreatePartitionsRequestData {
-        topics: vec![wish("t", 10_003), wish("nope", 1)],
+        topics: vec![entry("t", 10_003), entry("nope", 1)],
         timeout_ms: 1_000,
         ..Default::default()
     };
-    let Response::CreatePartitions(answer) = bench.ask(3, Request::CreatePartitions(request))
+    let Response::CreatePartitions(response) = node.call(3, Request::CreatePartitions(request))
     else {
         panic!("expected a CreatePartitions response")
     };
-    let codes: Vec<_> = answer.results.iter().map(|one| one.error_code).collect();
+    let codes: Vec<_> = response.results.iter().map(|one| one.error_code).collect();
     assert_eq!(codes, [too_many; 2]);
 }
 
 #[test]
 fn duplicate_markers_get_one_response_entry() {
-    let mut bench = one_node();
+    let mut node = one_node();
     let marker = |topic| WritableTxnMarker {
         producer_id: 7,
         topics: vec![WritableTxnMarkerTopic {
@@ -177,31 +177,33 @@ fn duplicate_markers_get_one_response_entry() {
         }],
         ..Default::default()
     };
-    let for_nothing = WritableTxnMarker { producer_id: 8, ..Default::default() };
-    let markers = vec![marker("t"), marker("t"), for_nothing];
+    let without_topics = WritableTxnMarker { producer_id: 8, ..Default::default() };
+    let markers = vec![marker("t"), marker("t"), without_topics];
     let request = WriteTxnMarkersRequestData { markers, ..Default::default() };
-    let Response::WriteTxnMarkers(answer) = bench.ask(1, Request::WriteTxnMarkers(request)) else {
+    let Response::WriteTxnMarkers(response) = node.call(1, Request::WriteTxnMarkers(request))
+    else {
         panic!("expected a WriteTxnMarkers response")
     };
-    let [marker] = &answer.markers[..] else { panic!("{answer:?}") };
+    let [marker] = &response.markers[..] else { panic!("{response:?}") };
     let codes: Vec<_> = marker.topics[0].partitions.iter().map(|one| one.error_code).collect();
     assert_eq!(codes, [ErrorCode::UnknownTopicOrPartition.code()]);
 }
 
 #[test]
 fn topic_without_partitions_is_returned_only_if_unknown() {
-    let mut bench = one_node();
+    let mut node = one_node();
     let topic = |name| OffsetCommitRequestTopic { name: text(name), ..Default::default() };
     let request = OffsetCommitRequestData {
         group_id: text("g"),
         topics: vec![topic("t"), topic("nope")],
         ..Default::default()
     };
-    let Response::OffsetCommit(answer) = bench.ask(8, Request::OffsetCommit(request)) else {
+    let Response::OffsetCommit(response) = node.call(8, Request::OffsetCommit(request)) else {
         panic!("expected an OffsetCommit response")
     };
-    let told: Vec<String> = answer.topics.iter().map(|one| one.name.as_str().to_string()).collect();
-    assert_eq!(told, ["nope"]);
+    let results: Vec<String> =
+        response.topics.iter().map(|one| one.name.as_str().to_string()).collect();
+    assert_eq!(results, ["nope"]);
 
     let topic = |name| ProduceTopic {
         name: TopicName::from(name),
@@ -214,15 +216,15 @@ fn topic_without_partitions_is_returned_only_if_unknown() {
         timeout_ms: 1_000,
         topics: vec![topic("t"), topic("nope")],
     });
-    let Response::Produce(answer) = bench.ask(9, request) else {
+    let Response::Produce(response) = node.call(9, request) else {
         panic!("expected a Produce response")
     };
-    assert_eq!(answer.responses.len(), 0);
+    assert_eq!(response.responses.len(), 0);
 }
 
 #[test]
 fn describe_quorum_accepts_only_the_single_metadata_partition() {
-    let mut bench = one_node();
+    let mut node = one_node();
     let mut codes = |topic: &str, indexes: &[i32]| -> Vec<i16> {
         let part =
             |&partition_index: &i32| QuorumPartition { partition_index, ..Default::default() };
@@ -232,11 +234,11 @@ fn describe_quorum_accepts_only_the_single_metadata_partition() {
             ..Default::default()
         };
         let request = DescribeQuorumRequestData { topics: vec![topic], ..Default::default() };
-        let Response::DescribeQuorum(answer) = bench.ask(2, Request::DescribeQuorum(request))
+        let Response::DescribeQuorum(response) = node.call(2, Request::DescribeQuorum(request))
         else {
             panic!("expected a DescribeQuorum response")
         };
-        answer.topics[0].partitions.iter().map(|one| one.error_code).collect()
+        response.topics[0].partitions.iter().map(|one| one.error_code).collect()
     };
     assert_eq!(codes("__cluster_metadata", &[0]), [0]);
     assert_eq!(codes("__cluster_metadata", &[0, 0]), [3, 3]);
@@ -246,28 +248,28 @@ fn describe_quorum_accepts_only_the_single_metadata_partition() {
 
 #[test]
 fn create_topics_with_a_non_positive_timeout_creates_nothing() {
-    let mut bench = one_node();
+    let mut node = one_node();
     for timeout_ms in [0, -1] {
         let Request::CreateTopics(request) = create_topics("new", 1, &[]) else { panic!() };
         let request = CreateTopicsRequestData { timeout_ms, ..request };
-        let Response::CreateTopics(answer) = bench.ask(7, Request::CreateTopics(request)) else {
+        let Response::CreateTopics(response) = node.call(7, Request::CreateTopics(request)) else {
             panic!("expected a CreateTopics response")
         };
-        assert_eq!(answer.topics[0].error_code, ErrorCode::RequestTimedOut.code());
-        assert!(bench.node.broker.meta.topic("new").is_none());
+        assert_eq!(response.topics[0].error_code, ErrorCode::RequestTimedOut.code());
+        assert!(node.inner.broker.meta.topic("new").is_none());
     }
 }
 
 #[test]
 fn validate_only_create_topics_returns_an_unused_topic_id() {
-    let mut bench = one_node();
+    let mut node = one_node();
     let Request::CreateTopics(request) = create_topics("new", 1, &[]) else { panic!() };
     let request = CreateTopicsRequestData { validate_only: true, ..request };
-    let Response::CreateTopics(answer) = bench.ask(7, Request::CreateTopics(request)) else {
+    let Response::CreateTopics(response) = node.call(7, Request::CreateTopics(request)) else {
         panic!("expected a CreateTopics response")
     };
-    let id = TopicId::from(answer.topics[0].topic_id);
-    assert!(answer.topics[0].error_code == 0 && !id.is_zero());
-    assert!(bench.node.broker.meta.topic_by_id(id).is_none());
-    assert!(bench.node.broker.meta.topic("new").is_none());
+    let id = TopicId::from(response.topics[0].topic_id);
+    assert!(response.topics[0].error_code == 0 && !id.is_zero());
+    assert!(node.inner.broker.meta.topic_by_id(id).is_none());
+    assert!(node.inner.broker.meta.topic("new").is_none());
 }

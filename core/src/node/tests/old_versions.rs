@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use super::verbs::find_coordinator;
 use crate::error::ErrorCode;
-use crate::node::testing::Bench;
+use crate::node::testing::TestNode;
 use crate::wire::tests::{decoded_errors, every_version, populated_request};
 use crate::wire::{Response, code_of};
 
@@ -15,7 +15,7 @@ const OFFSET_FETCH: i16 = 9;
 fn coordinator_error_reaches_the_client_in_every_version() {
     // A new broker has no coordinators yet.
     let errors = |key: i16, version: i16| {
-        decoded_errors(version, &Bench::start().ask(version, populated_request(key, version)))
+        decoded_errors(version, &TestNode::start().call(version, populated_request(key, version)))
     };
     let not_coordinator = ErrorCode::NotCoordinator.code();
     let affected: BTreeSet<i16> = every_version()
@@ -34,14 +34,14 @@ fn coordinator_error_reaches_the_client_in_every_version() {
 
 #[test]
 fn offset_fetch_v1_repeats_the_group_error_in_each_partition() {
-    let mut bench = Bench::start();
-    let response = bench.ask(1, populated_request(OFFSET_FETCH, 1));
+    let mut node = TestNode::start();
+    let response = node.call(1, populated_request(OFFSET_FETCH, 1));
     let Response::OffsetFetch(data) = &response else { panic!("unexpected {response:?}") };
     let partitions = data.topics.iter().flat_map(|topic| &topic.partitions);
     let results: Vec<_> = partitions.map(|p| (p.error_code, p.committed_offset)).collect();
     assert_eq!(results, [(ErrorCode::NotCoordinator.code(), -1)]);
 
-    bench.ask(4, find_coordinator("g", 0));
-    bench.pass_ms(1_000);
-    assert_eq!(code_of(&bench.ask(1, populated_request(OFFSET_FETCH, 1))), 0);
+    node.call(4, find_coordinator("g", 0));
+    node.pass_ms(1_000);
+    assert_eq!(code_of(&node.call(1, populated_request(OFFSET_FETCH, 1))), 0);
 }

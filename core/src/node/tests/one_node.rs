@@ -27,14 +27,14 @@ use kacrab_protocol::generated::{
 
 use super::verbs::text;
 use crate::error::ErrorCode;
-use crate::node::testing::Bench;
+use crate::node::testing::TestNode;
 use crate::wire::{Request, Response};
 
 #[test]
 fn elect_leaders_returns_election_not_needed() {
-    let mut bench = Bench::open();
-    bench.topic("t", 1);
-    let asked = |topic: &str, id| TopicPartitions {
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    let requested = |topic: &str, id| TopicPartitions {
         topic: text(topic),
         partitions: vec![id],
         ..Default::default()
@@ -42,22 +42,22 @@ fn elect_leaders_returns_election_not_needed() {
     let mut elect = |election_type, topic_partitions| {
         let data =
             ElectLeadersRequestData { election_type, topic_partitions, ..Default::default() };
-        let Response::ElectLeaders(answer) = bench.ask(2, Request::ElectLeaders(data)) else {
+        let Response::ElectLeaders(response) = node.call(2, Request::ElectLeaders(data)) else {
             panic!("expected an ElectLeaders response")
         };
-        let results = answer.replica_election_results;
+        let results = response.replica_election_results;
         let codes: Vec<i16> = results
             .iter()
             .flat_map(|one| &one.partition_result)
             .map(|one| one.error_code)
             .collect();
-        (answer.error_code, codes)
+        (response.error_code, codes)
     };
-    let all = Some(vec![asked("t", 0), asked("t", 7), asked("nope", 0)]);
+    let all = Some(vec![requested("t", 0), requested("t", 7), requested("nope", 0)]);
     let codes = [ErrorCode::ElectionNotNeeded, ErrorCode::UnknownTopicOrPartition];
-    let [fine, unknown] = codes.map(|code| code.code());
+    let [not_needed, unknown] = codes.map(|code| code.code());
     for kind in [0, 1] {
-        assert_eq!(elect(kind, all.clone()), (0, vec![fine, unknown, unknown]));
+        assert_eq!(elect(kind, all.clone()), (0, vec![not_needed, unknown, unknown]));
     }
     assert_eq!(elect(0, None), (0, vec![]));
     let invalid = ErrorCode::InvalidRequest.code();
@@ -66,8 +66,8 @@ fn elect_leaders_returns_election_not_needed() {
 
 #[test]
 fn reassignment_accepts_only_the_single_broker() {
-    let mut bench = Bench::open();
-    bench.topic("t", 1);
+    let mut node = TestNode::open();
+    node.topic("t", 1);
     let mut reassign = |topic: &str, partition_index, replicas: Option<&[i32]>| {
         let replicas = replicas.map(<[i32]>::to_vec);
         let partition = ReassignablePartition { partition_index, replicas, ..Default::default() };
@@ -79,10 +79,10 @@ fn reassignment_accepts_only_the_single_broker() {
         let data =
             AlterPartitionReassignmentsRequestData { topics: vec![topic], ..Default::default() };
         let request = Request::AlterPartitionReassignments(data);
-        let Response::AlterPartitionReassignments(answer) = bench.ask(1, request) else {
+        let Response::AlterPartitionReassignments(response) = node.call(1, request) else {
             panic!("expected an AlterPartitionReassignments response")
         };
-        answer.responses[0].partitions[0].error_code
+        response.responses[0].partitions[0].error_code
     };
     let invalid = ErrorCode::InvalidReplicaAssignment.code();
     assert_eq!(reassign("t", 0, Some(&[1])), 0);
@@ -97,9 +97,9 @@ fn reassignment_accepts_only_the_single_broker() {
 
 #[test]
 fn describe_topic_partitions_paginates_by_topic_name() {
-    let mut bench = Bench::start();
+    let mut node = TestNode::start();
     for (name, partitions) in [("c", 1), ("a", 3), ("b", 2)] {
-        bench.topic(name, partitions);
+        node.topic(name, partitions);
     }
     let mut page = |names: &[&str], limit, from: Option<(&str, i32)>| {
         let topics =
@@ -114,10 +114,10 @@ fn describe_topic_partitions_paginates_by_topic_name() {
             ..Default::default()
         };
         let request = Request::DescribeTopicPartitions(data);
-        let Response::DescribeTopicPartitions(answer) = bench.ask(0, request) else {
+        let Response::DescribeTopicPartitions(response) = node.call(0, request) else {
             panic!("expected a DescribeTopicPartitions response")
         };
-        shown(&answer)
+        page_of(&response)
     };
     let name = |name: &str| alloc::string::String::from(name);
     let unknown = ErrorCode::UnknownTopicOrPartition.code();
@@ -128,8 +128,8 @@ fn describe_topic_partitions_paginates_by_topic_name() {
     assert_eq!(next, Some((name("b"), 1)));
     let rest = vec![(name("b"), 0, 1), (name("c"), 0, 1)];
     assert_eq!(page(&[], 100, Some(("b", 1))), (rest, None));
-    let asked = vec![(name("c"), 0, 1), (name("x"), unknown, 0)];
-    assert_eq!(page(&["x", "c", "c"], 100, None), (asked, None));
+    let requested = vec![(name("c"), 0, 1), (name("x"), unknown, 0)];
+    assert_eq!(page(&["x", "c", "c"], 100, None), (requested, None));
     assert_eq!(
         page(&[], 100, Some(("a", 99))).0[0],
         (name("a"), 0, 0),
@@ -143,23 +143,23 @@ fn describe_topic_partitions_paginates_by_topic_name() {
 
 type Page = (Vec<(alloc::string::String, i16, usize)>, Option<(alloc::string::String, i32)>);
 
-fn shown(answer: &DescribeTopicPartitionsResponseData) -> Page {
+fn page_of(response: &DescribeTopicPartitionsResponseData) -> Page {
     let owned = |name: &KafkaString| alloc::string::String::from(name.as_str());
-    let topics = answer.topics.iter().map(|topic| {
+    let topics = response.topics.iter().map(|topic| {
         let name = topic.name.as_ref().map(owned).unwrap_or_default();
         (name, topic.error_code, topic.partitions.len())
     });
-    let next = answer.next_cursor.as_ref();
+    let next = response.next_cursor.as_ref();
     (topics.collect(), next.map(|cursor| (owned(&cursor.topic_name), cursor.partition_index)))
 }
 
 #[test]
 fn leader_epoch_ends_where_the_next_epoch_starts() {
-    let mut bench = Bench::open();
-    bench.topic("t", 1);
-    bench.plain("t-0", 3);
-    let mut bench = bench.crash();
-    bench.plain("t-0", 2);
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    node.plain("t-0", 3);
+    let mut node = node.crash();
+    node.plain("t-0", 2);
     let mut end_of = |topic: &str, current_leader_epoch, leader_epoch| {
         let partition = OffsetForLeaderPartition {
             partition: 0,
@@ -174,10 +174,10 @@ fn leader_epoch_ends_where_the_next_epoch_starts() {
         };
         let data = OffsetForLeaderEpochRequestData { topics: vec![topic], ..Default::default() };
         let request = Request::OffsetForLeaderEpoch(data);
-        let Response::OffsetForLeaderEpoch(answer) = bench.ask(4, request) else {
+        let Response::OffsetForLeaderEpoch(response) = node.call(4, request) else {
             panic!("expected an OffsetForLeaderEpoch response")
         };
-        let part = &answer.topics[0].partitions[0];
+        let part = &response.topics[0].partitions[0];
         (part.error_code, part.leader_epoch, part.end_offset)
     };
     assert_eq!(end_of("t", -1, 0), (0, 0, 3));
@@ -190,7 +190,7 @@ fn leader_epoch_ends_where_the_next_epoch_starts() {
 
 #[test]
 fn describe_quorum_reports_the_node_as_the_only_voter() {
-    let mut bench = Bench::open();
+    let mut node = TestNode::open();
     let mut describe = |topic: &str, partition_index| {
         let partition =
             describe_quorum_request::PartitionData { partition_index, ..Default::default() };
@@ -200,11 +200,11 @@ fn describe_quorum_reports_the_node_as_the_only_voter() {
             ..Default::default()
         };
         let data = DescribeQuorumRequestData { topics: vec![topic], ..Default::default() };
-        let Response::DescribeQuorum(answer) = bench.ask(2, Request::DescribeQuorum(data)) else {
+        let Response::DescribeQuorum(response) = node.call(2, Request::DescribeQuorum(data)) else {
             panic!("expected a DescribeQuorum response")
         };
-        let part = &answer.topics[0].partitions[0];
-        (part.error_code, part.leader_id, part.current_voters.len(), answer.nodes.len())
+        let part = &response.topics[0].partitions[0];
+        (part.error_code, part.leader_id, part.current_voters.len(), response.nodes.len())
     };
     let unknown = ErrorCode::UnknownTopicOrPartition.code();
     assert_eq!(describe("__cluster_metadata", 0), (0, 1, 1, 1));
@@ -214,40 +214,40 @@ fn describe_quorum_reports_the_node_as_the_only_voter() {
 
 #[test]
 fn security_is_disabled_and_no_quotas_or_credentials_exist() {
-    let mut bench = Bench::open();
+    let mut node = TestNode::open();
     let request = Request::DescribeAcls(DescribeAclsRequestData::default());
-    let Response::DescribeAcls(answer) = bench.ask(3, request) else { panic!() };
-    assert_eq!(answer.error_code, ErrorCode::SecurityDisabled.code());
+    let Response::DescribeAcls(response) = node.call(3, request) else { panic!() };
+    assert_eq!(response.error_code, ErrorCode::SecurityDisabled.code());
     let request = Request::DescribeClientQuotas(DescribeClientQuotasRequestData::default());
-    let Response::DescribeClientQuotas(answer) = bench.ask(1, request) else { panic!() };
-    assert_eq!((answer.error_code, answer.entries), (0, Some(vec![])));
+    let Response::DescribeClientQuotas(response) = node.call(1, request) else { panic!() };
+    assert_eq!((response.error_code, response.entries), (0, Some(vec![])));
     let mut scram = |users: Option<&[&str]>| {
         let user = |name: &&str| UserName { name: text(name), ..Default::default() };
         let users = users.map(|names| names.iter().map(user).collect());
         let data = DescribeUserScramCredentialsRequestData { users, ..Default::default() };
         let request = Request::DescribeUserScramCredentials(data);
-        let Response::DescribeUserScramCredentials(answer) = bench.ask(0, request) else {
+        let Response::DescribeUserScramCredentials(response) = node.call(0, request) else {
             panic!()
         };
-        answer.results.iter().map(|one| one.error_code).collect::<Vec<_>>()
+        response.results.iter().map(|one| one.error_code).collect::<Vec<_>>()
     };
     assert_eq!(scram(None), []);
-    let (missing, twice) = (ErrorCode::ResourceNotFound, ErrorCode::DuplicateResource);
-    assert_eq!(scram(Some(&["b", "a", "b"])), [missing.code(), twice.code()]);
+    let (missing, duplicate) = (ErrorCode::ResourceNotFound, ErrorCode::DuplicateResource);
+    assert_eq!(scram(Some(&["b", "a", "b"])), [missing.code(), duplicate.code()]);
 }
 
 #[test]
 fn describe_log_dirs_reports_the_size_of_every_partition() {
-    let mut bench = Bench::open();
-    bench.topic("t", 2);
-    bench.plain("t-1", 3);
-    let size = bench.log_bytes("t");
+    let mut node = TestNode::open();
+    node.topic("t", 2);
+    node.plain("t-1", 3);
+    let size = node.log_bytes("t");
     assert_eq!(size, 0);
     let data = DescribeLogDirsRequestData { topics: None, ..Default::default() };
-    let Response::DescribeLogDirs(answer) = bench.ask(5, Request::DescribeLogDirs(data)) else {
+    let Response::DescribeLogDirs(response) = node.call(5, Request::DescribeLogDirs(data)) else {
         panic!("expected a DescribeLogDirs response")
     };
-    let [dir] = &answer.results[..] else { panic!("expected one log directory") };
+    let [dir] = &response.results[..] else { panic!("expected one log directory") };
     let topic = dir.topics.iter().find(|topic| topic.name.as_str() == "t").unwrap();
     let sizes: Vec<i64> = topic.partitions.iter().map(|part| part.partition_size).collect();
     assert!(sizes[0] == 0 && sizes[1] > 0, "{sizes:?}");
@@ -255,18 +255,18 @@ fn describe_log_dirs_reports_the_size_of_every_partition() {
 
 #[test]
 fn list_config_resources_filters_by_resource_type() {
-    let mut bench = Bench::start();
-    bench.topic("t", 1);
+    let mut node = TestNode::start();
+    node.topic("t", 1);
     let mut list = |version, resource_types: &[i8]| {
         let resource_types = resource_types.to_vec();
         let data = ListConfigResourcesRequestData { resource_types, ..Default::default() };
-        let Response::ListConfigResources(answer) =
-            bench.ask(version, Request::ListConfigResources(data))
+        let Response::ListConfigResources(response) =
+            node.call(version, Request::ListConfigResources(data))
         else {
             panic!("expected a ListConfigResources response")
         };
-        let kinds = answer.config_resources.iter().map(|one| one.resource_type);
-        (answer.error_code, kinds.collect::<Vec<_>>())
+        let kinds = response.config_resources.iter().map(|one| one.resource_type);
+        (response.error_code, kinds.collect::<Vec<_>>())
     };
     assert_eq!(list(0, &[]), (0, vec![]));
     assert_eq!(list(1, &[]), (0, vec![2, 4, 8]));
@@ -277,32 +277,33 @@ fn list_config_resources_filters_by_resource_type() {
 
 #[test]
 fn authorized_operations_are_returned_only_on_request() {
-    let mut bench = Bench::open();
-    bench.topic("t", 1);
-    for (asked, topic, cluster) in [(true, 3_576, 8_096), (false, i32::MIN, i32::MIN)] {
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    for (requested, topic, cluster) in [(true, 3_576, 8_096), (false, i32::MIN, i32::MIN)] {
         let topics = ["t", "none"]
             .map(|name| MetadataRequestTopic { name: Some(text(name)), ..Default::default() });
         let data = MetadataRequestData {
             topics: Some(topics.into()),
-            include_topic_authorized_operations: asked,
-            include_cluster_authorized_operations: asked,
+            include_topic_authorized_operations: requested,
+            include_cluster_authorized_operations: requested,
             ..Default::default()
         };
-        let Response::Metadata(answer) = bench.ask(10, Request::Metadata(data)) else {
+        let Response::Metadata(response) = node.call(10, Request::Metadata(data)) else {
             panic!("expected a Metadata response")
         };
         let of_topics: Vec<i32> =
-            answer.topics.iter().map(|topic| topic.topic_authorized_operations).collect();
+            response.topics.iter().map(|topic| topic.topic_authorized_operations).collect();
         assert_eq!(of_topics, [topic, topic]);
-        assert_eq!(answer.cluster_authorized_operations, cluster);
+        assert_eq!(response.cluster_authorized_operations, cluster);
         let data = DescribeClusterRequestData {
-            include_cluster_authorized_operations: asked,
+            include_cluster_authorized_operations: requested,
             endpoint_type: 1,
             ..Default::default()
         };
-        let Response::DescribeCluster(answer) = bench.ask(1, Request::DescribeCluster(data)) else {
+        let Response::DescribeCluster(response) = node.call(1, Request::DescribeCluster(data))
+        else {
             panic!("expected a DescribeCluster response")
         };
-        assert_eq!(answer.cluster_authorized_operations, cluster);
+        assert_eq!(response.cluster_authorized_operations, cluster);
     }
 }

@@ -8,24 +8,24 @@ use kacrab_protocol::generated::offset_commit_request::{
 };
 use kacrab_protocol::generated::{ListGroupsRequestData, OffsetCommitRequestData};
 
-use super::settings_change::steps_for_each;
+use super::settings_change::alter_request_for_each;
 use super::verbs::{CLASSIC, find_coordinator, name, split, text};
-use crate::node::testing::Bench;
-use crate::types::Decision;
+use crate::node::testing::TestNode;
+use crate::types::TxnDecision;
 use crate::wire::{Request, Response};
 
 const TOPIC: i8 = 2;
 
 /// Starts a node whose offsets expire after a minute, with an expiry check every second.
-fn forgetful(change: impl FnOnce(&mut crate::config::BrokerConfig)) -> Bench {
-    Bench::open_with(|config| {
+fn with_short_offset_retention(change: impl FnOnce(&mut crate::config::BrokerConfig)) -> TestNode {
+    TestNode::open_with(|config| {
         config.offsets_retention_minutes = 1;
         config.offsets_retention_check_interval_ms = 1_000;
         change(config);
     })
 }
 
-impl Bench {
+impl TestNode {
     fn commit(&mut self, group: &str, to: &str, offset: i64) -> i16 {
         let (topic, partition_index) = split(to);
         let partition = OffsetCommitRequestPartition {
@@ -42,139 +42,139 @@ impl Bench {
             topics: alloc::vec![topic],
             ..Default::default()
         };
-        let Response::OffsetCommit(answer) = self.ask(8, Request::OffsetCommit(request)) else {
+        let Response::OffsetCommit(response) = self.call(8, Request::OffsetCommit(request)) else {
             panic!("expected an OffsetCommit response")
         };
-        answer.topics[0].partitions[0].error_code
+        response.topics[0].partitions[0].error_code
     }
 
     fn groups(&mut self) -> usize {
         let request = Request::ListGroups(ListGroupsRequestData::default());
-        let Response::ListGroups(answer) = self.ask(4, request) else {
+        let Response::ListGroups(response) = self.call(4, request) else {
             panic!("expected a ListGroups response")
         };
-        answer.groups.len()
+        response.groups.len()
     }
 }
 
 #[test]
 fn offset_expiry_splits_tombstones_into_several_batches() {
-    for of_topic in [false, true] {
-        let mut bench = forgetful(|config| {
-            config.message_max_bytes = if of_topic { 1_048_588 } else { 300 };
+    for topic_limit in [false, true] {
+        let mut node = with_short_offset_retention(|config| {
+            config.message_max_bytes = if topic_limit { 1_048_588 } else { 300 };
         });
-        bench.topic("t", 1);
-        if of_topic {
-            let own = [("max.message.bytes", 0, Some("300"))];
-            assert_eq!(bench.alter(TOPIC, "__consumer_offsets", &own), 0);
+        node.topic("t", 1);
+        if topic_limit {
+            let overrides = [("max.message.bytes", 0, Some("300"))];
+            assert_eq!(node.alter(TOPIC, "__consumer_offsets", &overrides), 0);
         }
         for n in 0..50 {
-            assert_eq!(bench.commit(&name("group", n), "t-0", 1), 0);
+            assert_eq!(node.commit(&name("group", n), "t-0", 1), 0);
         }
-        assert_eq!(bench.groups(), 50);
-        bench.pass_ms(65_000);
-        assert_eq!(bench.groups(), 0, "{of_topic}");
-        assert_eq!(bench.crash().groups(), 0);
+        assert_eq!(node.groups(), 50);
+        node.pass_ms(65_000);
+        assert_eq!(node.groups(), 0, "{topic_limit}");
+        assert_eq!(node.crash().groups(), 0);
     }
 }
 
 #[test]
 fn topic_deletion_splits_offset_tombstones_into_several_batches() {
-    let mut bench = forgetful(|config| config.message_max_bytes = 300);
-    bench.topic("t", 1);
-    bench.topic("u", 1);
+    let mut node = with_short_offset_retention(|config| config.message_max_bytes = 300);
+    node.topic("t", 1);
+    node.topic("u", 1);
     for n in 0..50 {
         for to in ["t-0", "u-0"] {
-            assert_eq!(bench.commit(&name("group", n), to, 1), 0);
+            assert_eq!(node.commit(&name("group", n), to, 1), 0);
         }
     }
-    assert_eq!(bench.delete_topic("t"), 0);
-    let mut bench = bench.crash();
+    assert_eq!(node.delete_topic("t"), 0);
+    let mut node = node.crash();
     for n in 0..50 {
-        assert_eq!(bench.group_offset(&name("group", n), "t-0", false), Ok(-1));
-        assert_eq!(bench.group_offset(&name("group", n), "u-0", false), Ok(1));
+        assert_eq!(node.group_offset(&name("group", n), "t-0", false), Ok(-1));
+        assert_eq!(node.group_offset(&name("group", n), "u-0", false), Ok(1));
     }
 }
 
 #[test]
 fn transactional_id_expiry_respects_the_topic_max_message_bytes() {
-    let mut bench = Bench::open_with(|config| {
+    let mut node = TestNode::open_with(|config| {
         config.transactional_id_expiration_ms = 10_000;
         config.transaction_remove_expired_transaction_cleanup_interval_ms = 1_000;
     });
-    let own = [("max.message.bytes", 0, Some("250"))];
-    assert_eq!(bench.alter(TOPIC, "__transaction_state", &own), 0);
+    let overrides = [("max.message.bytes", 0, Some("250"))];
+    assert_eq!(node.alter(TOPIC, "__transaction_state", &overrides), 0);
     for n in 0..30 {
-        bench.init(&name("id", n)).unwrap();
+        node.init(&name("id", n)).unwrap();
     }
-    bench.pass_ms(20_000);
+    node.pass_ms(20_000);
     for n in 0..30 {
-        assert_eq!(bench.describe(&name("id", n)), Err(105), "the id has expired");
+        assert_eq!(node.describe(&name("id", n)), Err(105), "the id has expired");
     }
 }
 
 #[test]
 fn metadata_change_may_exceed_the_client_batch_size_limit() {
-    let mut bench = Bench::open_with(|config| config.verdict_journal_bytes = 16 << 20);
+    let mut node = TestNode::open_with(|config| config.verdict_journal_bytes = 16 << 20);
     let names: Vec<_> = (0..40).map(|n| name("topic", n)).collect();
     for name in &names {
-        bench.topic(name, 1);
+        node.topic(name, 1);
     }
     let nodes = alloc::vec!["1:1"; 9_000].join(",");
     let change = [("leader.replication.throttled.replicas", 0, Some(nodes.as_str()))];
-    let request = steps_for_each(TOPIC, &names, &change);
-    let Response::IncrementalAlterConfigs(answer) = bench.ask(1, request) else {
+    let request = alter_request_for_each(TOPIC, &names, &change);
+    let Response::IncrementalAlterConfigs(response) = node.call(1, request) else {
         panic!("expected an IncrementalAlterConfigs response")
     };
     assert!(
-        answer.responses.iter().all(|one| one.error_code == 0),
+        response.responses.iter().all(|one| one.error_code == 0),
         "1.4 MB of records are accepted"
     );
     let many = alloc::vec!["1:1"; 80_000].join(",");
     let change = [("leader.replication.throttled.replicas", 0, Some(many.as_str()))];
-    let Response::IncrementalAlterConfigs(answer) =
-        bench.ask(1, steps_for_each(TOPIC, &names, &change))
+    let Response::IncrementalAlterConfigs(response) =
+        node.call(1, alter_request_for_each(TOPIC, &names, &change))
     else {
         panic!("expected an IncrementalAlterConfigs response")
     };
     let code = crate::error::ErrorCode::PolicyViolation.code();
     assert!(
-        answer.responses.iter().all(|one| one.error_code == code),
+        response.responses.iter().all(|one| one.error_code == code),
         "12 MB of records are rejected"
     );
-    let mut bench = bench.crash();
+    let mut node = node.crash();
     let again = [("retention.ms", 0, Some("5"))];
-    assert_eq!(bench.alter(TOPIC, &names[39], &again), 0, "the metadata was recovered");
+    assert_eq!(node.alter(TOPIC, &names[39], &again), 0, "the metadata was recovered");
 }
 
 #[test]
 fn coordinator_lookup_ignores_later_changes_to_partition_count_configs() {
-    let mut bench = Bench::open();
-    bench.topic("t", 1);
+    let mut node = TestNode::open();
+    node.topic("t", 1);
     let ids: Vec<_> = (0..8).map(|n| name("id", n)).collect();
     for id in &ids {
-        assert_eq!(bench.commit(id, "t-0", 7), 0);
-        bench.init(id).unwrap();
+        assert_eq!(node.commit(id, "t-0", 7), 0);
+        node.init(id).unwrap();
     }
     for partitions in [1, 7] {
-        bench.configure(|config| {
+        node.configure(|config| {
             config.offsets_topic_num_partitions = partitions;
             config.transaction_state_log_num_partitions = partitions;
         });
-        bench = bench.restart();
+        node = node.restart();
         for id in &ids {
             for key_type in [0, 1] {
                 let request = find_coordinator(id, key_type);
-                let Response::FindCoordinator(found) = bench.ask(4, request) else { panic!() };
+                let Response::FindCoordinator(found) = node.call(4, request) else { panic!() };
                 assert_eq!(found.coordinators[0].error_code, 0);
             }
-            assert_eq!(bench.group_offset(id, "t-0", false), Ok(7), "{partitions} partitions");
-            let p = bench.init_until(id);
-            bench.write_as(CLASSIC, id, "t-0", p, 0, 1).unwrap();
-            assert_eq!(bench.stage(CLASSIC, id, p, id, "t-0", 9), 0);
-            bench.end(CLASSIC.end, id, p, Decision::Commit).unwrap();
-            assert_eq!(bench.group_offset(id, "t-0", true), Ok(9), "{partitions} partitions");
-            assert_eq!(bench.commit(id, "t-0", 7), 0);
+            assert_eq!(node.group_offset(id, "t-0", false), Ok(7), "{partitions} partitions");
+            let p = node.init_with_retries(id);
+            node.write_as(CLASSIC, id, "t-0", p, 0, 1).unwrap();
+            assert_eq!(node.commit_txn_offset(CLASSIC, id, p, id, "t-0", 9), 0);
+            node.end(CLASSIC.end, id, p, TxnDecision::Commit).unwrap();
+            assert_eq!(node.group_offset(id, "t-0", true), Ok(9), "{partitions} partitions");
+            assert_eq!(node.commit(id, "t-0", 7), 0);
         }
     }
 }

@@ -17,42 +17,42 @@ use kacrab_protocol::generated::{
 };
 
 use super::looks::{COMMITTED, fetch_request, fetched};
-use super::verbs::{Who, batch, create_topics, delete_topics, produce, text};
+use super::verbs::{TestProducer, batch, create_topics, delete_topics, produce, text};
 use crate::access::{Operation, Principal, ScramCredential, ScramMechanism};
 use crate::error::ErrorCode;
 use crate::io::{ConnId, Input};
-use crate::node::testing::Bench;
+use crate::node::testing::TestNode;
 use crate::wire::{Request, Response};
 
 const BOB: u64 = 7;
 const ANY: i8 = 1;
-const REFUSED: i16 = 29; // TOPIC_AUTHORIZATION_FAILED
+const NOT_AUTHORIZED: i16 = 29; // TOPIC_AUTHORIZATION_FAILED
 const UNKNOWN: i16 = 3; // UNKNOWN_TOPIC_OR_PARTITION
 
 /// Starts a node with an authorizer. Unauthenticated clients are super users, and bob is subject to
 /// ACLs.
-fn guarded() -> Bench {
-    let mut bench = Bench::open_with(|config| {
+fn with_authorizer() -> TestNode {
+    let mut node = TestNode::open_with(|config| {
         let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
         config.set("authorizer.class.name", class).expect("the authorizer class is supported");
         config.set("super.users", "User:ANONYMOUS").expect("the principal is valid");
     });
-    bench.topic("orders", 1);
-    bench.topic("others", 1);
-    bench.plain("orders-0", 3);
-    bench.log_in();
-    bench
+    node.topic("orders", 1);
+    node.topic("others", 1);
+    node.plain("orders-0", 3);
+    node.authenticate_bob();
+    node
 }
 
-impl Bench {
-    fn log_in(&mut self) {
+impl TestNode {
+    fn authenticate_bob(&mut self) {
         let principal = Principal::user("bob");
         self.input(Input::LoggedIn { conn: ConnId(BOB), principal });
     }
 
     fn as_bob(&mut self, version: i16, request: Request) -> Response {
         let id = self.send_over(BOB, version, request);
-        self.await_answer(id)
+        self.await_response(id)
     }
 
     /// Creates an ACL that allows bob an operation on a topic.
@@ -68,12 +68,12 @@ impl Bench {
             ..Default::default()
         };
         let data = CreateAclsRequestData { creations: vec![creation], ..Default::default() };
-        let Response::CreateAcls(answer) = self.ask(3, Request::CreateAcls(data)) else { panic!() };
-        assert_eq!(answer.results[0].error_code, 0);
+        let Response::CreateAcls(reply) = self.call(3, Request::CreateAcls(data)) else { panic!() };
+        assert_eq!(reply.results[0].error_code, 0);
     }
 
     /// Deletes all of bob's ACLs and returns how many there were.
-    fn forbid(&mut self) -> usize {
+    fn delete_acls(&mut self) -> usize {
         let filter = DeleteAclsFilter {
             resource_type_filter: ANY,
             pattern_type_filter: ANY,
@@ -83,11 +83,11 @@ impl Bench {
             ..Default::default()
         };
         let data = DeleteAclsRequestData { filters: vec![filter], ..Default::default() };
-        let Response::DeleteAcls(answer) = self.ask(3, Request::DeleteAcls(data)) else { panic!() };
-        answer.filter_results[0].matching_acls.len()
+        let Response::DeleteAcls(reply) = self.call(3, Request::DeleteAcls(data)) else { panic!() };
+        reply.filter_results[0].matching_acls.len()
     }
 
-    fn entries(&mut self) -> usize {
+    fn acl_count(&mut self) -> usize {
         let data = DescribeAclsRequestData {
             resource_type_filter: ANY,
             pattern_type_filter: ANY,
@@ -96,124 +96,127 @@ impl Bench {
             ..Default::default()
         };
         let request = Request::DescribeAcls(data);
-        let Response::DescribeAcls(answer) = self.ask(3, request) else { panic!() };
-        assert_eq!(answer.error_code, 0);
-        answer.resources.iter().map(|resource| resource.acls.len()).sum()
+        let Response::DescribeAcls(reply) = self.call(3, request) else { panic!() };
+        assert_eq!(reply.error_code, 0);
+        reply.resources.iter().map(|resource| resource.acls.len()).sum()
     }
 
     /// Sends Metadata as bob for the given topics, or for all. Returns each topic's name and error
     /// code.
-    fn told_to_bob(&mut self, topics: Option<&[&str]>) -> Vec<(String, i16)> {
+    fn metadata_as_bob(&mut self, topics: Option<&[&str]>) -> Vec<(String, i16)> {
         let topic =
             |name: &&str| MetadataRequestTopic { name: Some(text(name)), ..Default::default() };
         let topics = topics.map(|topics| topics.iter().map(topic).collect());
         let data =
             MetadataRequestData { topics, allow_auto_topic_creation: true, ..Default::default() };
-        let Response::Metadata(answer) = self.as_bob(9, Request::Metadata(data)) else { panic!() };
-        let told = answer.topics.iter().map(|topic| {
+        let Response::Metadata(reply) = self.as_bob(9, Request::Metadata(data)) else { panic!() };
+        let topic_codes = reply.topics.iter().map(|topic| {
             let name = topic.name.as_ref().expect("the topic was requested by name");
             (String::from(name.as_str()), topic.error_code)
         });
-        told.collect()
+        topic_codes.collect()
     }
 
-    fn written_by_bob(&mut self, to: &str) -> i16 {
-        let request = produce(11, None, to, batch(Who::NOBODY, -1, 1, false));
-        let Response::Produce(answer) = self.as_bob(11, request) else { panic!() };
-        answer.responses[0].partition_responses[0].error_code
+    fn produce_as_bob(&mut self, to: &str) -> i16 {
+        let request = produce(11, None, to, batch(TestProducer::NONE, -1, 1, false));
+        let Response::Produce(reply) = self.as_bob(11, request) else { panic!() };
+        reply.responses[0].partition_responses[0].error_code
     }
 }
 
 #[test]
 fn produce_requires_a_write_acl_that_survives_a_crash() {
-    let mut bench = guarded();
-    assert_eq!(bench.written_by_bob("orders-0"), REFUSED);
-    bench.allow(Operation::Write, "orders");
+    let mut node = with_authorizer();
+    assert_eq!(node.produce_as_bob("orders-0"), NOT_AUTHORIZED);
+    node.allow(Operation::Write, "orders");
     for _ in 0..2 {
-        assert_eq!(bench.written_by_bob("orders-0"), 0);
-        assert_eq!(bench.written_by_bob("others-0"), REFUSED);
-        bench = bench.crash();
-        bench.log_in();
+        assert_eq!(node.produce_as_bob("orders-0"), 0);
+        assert_eq!(node.produce_as_bob("others-0"), NOT_AUTHORIZED);
+        node = node.crash();
+        node.authenticate_bob();
     }
-    assert_eq!(bench.entries(), 1);
-    assert_eq!(bench.forbid(), 1);
-    assert_eq!(bench.written_by_bob("orders-0"), REFUSED);
+    assert_eq!(node.acl_count(), 1);
+    assert_eq!(node.delete_acls(), 1);
+    assert_eq!(node.produce_as_bob("orders-0"), NOT_AUTHORIZED);
 }
 
 #[test]
 fn delayed_fetch_is_rejected_after_its_acl_is_deleted() {
-    let mut bench = guarded();
-    bench.allow(Operation::Read, "orders");
+    let mut node = with_authorizer();
+    node.allow(Operation::Read, "orders");
     let mut request = fetch_request(COMMITTED, &[("orders-0", 3)]);
     (request.max_wait_ms, request.min_bytes) = (10_000, 1);
-    let waits = bench.send_over(BOB, 12, Request::Fetch(request.clone()));
-    assert!(bench.take(waits).is_none(), "no records are available yet");
-    assert_eq!(bench.forbid(), 1);
-    bench.plain("orders-0", 1);
-    let parts = fetched(bench.await_answer(waits));
-    assert_eq!((parts[0].code, parts[0].records.len()), (REFUSED, 0));
-    let again = bench.send_over(BOB, 12, Request::Fetch(request));
-    let parts = fetched(bench.take(again).expect("an unauthorized fetch completes immediately"));
-    assert_eq!(parts[0].code, REFUSED);
+    let pending = node.send_over(BOB, 12, Request::Fetch(request.clone()));
+    assert!(node.take(pending).is_none(), "no records are available yet");
+    assert_eq!(node.delete_acls(), 1);
+    node.plain("orders-0", 1);
+    let parts = fetched(node.await_response(pending));
+    assert_eq!((parts[0].code, parts[0].records.len()), (NOT_AUTHORIZED, 0));
+    let again = node.send_over(BOB, 12, Request::Fetch(request));
+    let parts = fetched(node.take(again).expect("an unauthorized fetch completes immediately"));
+    assert_eq!(parts[0].code, NOT_AUTHORIZED);
 }
 
 #[test]
 fn metadata_lists_only_topics_with_describe_permission() {
-    let mut bench = guarded();
-    assert_eq!(bench.told_to_bob(None), []);
-    bench.allow(Operation::Describe, "orders");
-    assert_eq!(bench.told_to_bob(None), [(String::from("orders"), 0)]);
-    let told = bench.told_to_bob(Some(&["orders", "others"]));
-    assert_eq!(told, [(String::from("orders"), 0), (String::from("others"), REFUSED)]);
+    let mut node = with_authorizer();
+    assert_eq!(node.metadata_as_bob(None), []);
+    node.allow(Operation::Describe, "orders");
+    assert_eq!(node.metadata_as_bob(None), [(String::from("orders"), 0)]);
+    let topic_codes = node.metadata_as_bob(Some(&["orders", "others"]));
+    assert_eq!(
+        topic_codes,
+        [(String::from("orders"), 0), (String::from("others"), NOT_AUTHORIZED)]
+    );
 }
 
 #[test]
 fn topic_auto_creation_requires_create_permission() {
-    let mut bench = guarded();
-    bench.allow(Operation::Describe, "new");
-    assert_eq!(bench.told_to_bob(Some(&["new"])), [(String::from("new"), REFUSED)]);
-    assert!(bench.node.broker.meta.topic("new").is_none());
-    bench.allow(Operation::Create, "new");
-    assert_eq!(bench.told_to_bob(Some(&["new"])), [(String::from("new"), 0)]);
+    let mut node = with_authorizer();
+    node.allow(Operation::Describe, "new");
+    assert_eq!(node.metadata_as_bob(Some(&["new"])), [(String::from("new"), NOT_AUTHORIZED)]);
+    assert!(node.inner.broker.meta.topic("new").is_none());
+    node.allow(Operation::Create, "new");
+    assert_eq!(node.metadata_as_bob(Some(&["new"])), [(String::from("new"), 0)]);
 }
 
 #[test]
 fn create_and_delete_topics_require_acls() {
-    let mut bench = guarded();
+    let mut node = with_authorizer();
     let code = |response| match response {
-        Response::CreateTopics(answer) => answer.topics[0].error_code,
-        Response::DeleteTopics(answer) => answer.responses[0].error_code,
+        Response::CreateTopics(reply) => reply.topics[0].error_code,
+        Response::DeleteTopics(reply) => reply.responses[0].error_code,
         _ => panic!(),
     };
-    assert_eq!(code(bench.as_bob(7, create_topics("new", 1, &[]))), REFUSED);
-    assert_eq!(code(bench.as_bob(5, delete_topics("orders"))), REFUSED);
+    assert_eq!(code(node.as_bob(7, create_topics("new", 1, &[]))), NOT_AUTHORIZED);
+    assert_eq!(code(node.as_bob(5, delete_topics("orders"))), NOT_AUTHORIZED);
     assert_eq!(
-        code(bench.as_bob(5, delete_topics("nothing"))),
-        REFUSED,
+        code(node.as_bob(5, delete_topics("nothing"))),
+        NOT_AUTHORIZED,
         "the error must not reveal whether the topic exists"
     );
-    bench.allow(Operation::Describe, "nothing");
-    assert_eq!(code(bench.as_bob(5, delete_topics("nothing"))), UNKNOWN);
-    bench.allow(Operation::Delete, "orders");
-    assert_eq!(code(bench.as_bob(5, delete_topics("orders"))), 0);
+    node.allow(Operation::Describe, "nothing");
+    assert_eq!(code(node.as_bob(5, delete_topics("nothing"))), UNKNOWN);
+    node.allow(Operation::Delete, "orders");
+    assert_eq!(code(node.as_bob(5, delete_topics("orders"))), 0);
 }
 
 #[test]
 fn unauthorized_acks_0_produce_closes_the_connection() {
-    let mut bench = guarded();
-    bench.allow(Operation::Write, "orders");
+    let mut node = with_authorizer();
+    node.allow(Operation::Write, "orders");
     for (to, is_silent) in [("orders-0", true), ("others-0", false)] {
-        let mut request = produce(11, None, to, batch(Who::NOBODY, -1, 1, false));
+        let mut request = produce(11, None, to, batch(TestProducer::NONE, -1, 1, false));
         let Request::Produce(produce) = &mut request else { unreachable!() };
         produce.acks = 0;
-        let id = bench.send_over(BOB, 11, request);
-        assert_eq!(bench.was_silent(id), is_silent, "{to}");
+        let id = node.send_over(BOB, 11, request);
+        assert_eq!(node.was_silent(id), is_silent, "{to}");
     }
 }
 
 #[test]
 fn scram_credential_is_persisted_without_the_salted_password() {
-    let mut bench = Bench::open();
+    let mut node = TestNode::open();
     let upsertion = ScramCredentialUpsertion {
         name: text("bob"),
         mechanism: 1,
@@ -224,8 +227,8 @@ fn scram_credential_is_persisted_without_the_salted_password() {
     };
     let mut alter = |data| {
         let request = Request::AlterUserScramCredentials(data);
-        let Response::AlterUserScramCredentials(answer) = bench.ask(0, request) else { panic!() };
-        answer.results.iter().map(|one| one.error_code).collect::<Vec<_>>()
+        let Response::AlterUserScramCredentials(reply) = node.call(0, request) else { panic!() };
+        reply.results.iter().map(|one| one.error_code).collect::<Vec<_>>()
     };
     let few = ScramCredentialUpsertion { iterations: 4095, ..upsertion.clone() };
     for (upsertions, codes) in [
@@ -236,17 +239,17 @@ fn scram_credential_is_persisted_without_the_salted_password() {
         let data = AlterUserScramCredentialsRequestData { upsertions, ..Default::default() };
         assert_eq!(alter(data), codes);
     }
-    let bench = bench.crash();
+    let node = node.crash();
     let mechanism = ScramMechanism::Sha256;
-    let kept = bench
-        .node
+    let stored = node
+        .inner
         .view()
         .access()
         .scram("bob", mechanism)
         .expect("the credential was acknowledged")
         .clone();
     let expected = ScramCredential::of_salted(mechanism, b"salt", b"hashed often", 4096);
-    assert_eq!(kept, expected);
+    assert_eq!(stored, expected);
 }
 
 /// Builds a request that sets a quota for bob.
@@ -264,60 +267,59 @@ fn limit(key: &str, value: f64) -> Request {
     })
 }
 
-fn limited(key: &str, value: f64) -> Bench {
-    let mut bench = Bench::open();
-    bench.topic("t", 1);
-    bench.plain("t-0", 5);
-    bench.log_in();
-    let Response::AlterClientQuotas(answer) = bench.ask(1, limit(key, value)) else { panic!() };
-    assert_eq!(answer.entries[0].error_code, 0);
-    bench
+fn limited(key: &str, value: f64) -> TestNode {
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    node.plain("t-0", 5);
+    node.authenticate_bob();
+    let Response::AlterClientQuotas(reply) = node.call(1, limit(key, value)) else { panic!() };
+    assert_eq!(reply.entries[0].error_code, 0);
+    node
 }
 
-impl Bench {
+impl TestNode {
     /// Returns how much longer bob's connection is muted.
     fn bob_is_muted_ms(&self) -> u64 {
-        let until = self.node.view().muted_until(ConnId(BOB));
+        let until = self.inner.view().muted_until(ConnId(BOB));
         until.map_or(0, |until| until.as_ms().saturating_sub(self.now.at.as_ms()))
     }
 }
 
 #[test]
 fn producer_over_its_quota_is_throttled_and_muted() {
-    let mut bench = limited("producer_byte_rate", 1.0);
-    let request = produce(11, None, "t-0", batch(Who::NOBODY, -1, 1, false));
-    let Response::Produce(answer) = bench.as_bob(11, request) else { panic!() };
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0, "the write succeeds");
-    let wait_ms =
-        u64::try_from(answer.throttle_time_ms).expect("the throttle time is not negative");
-    assert!(wait_ms > 1_000 && bench.bob_is_muted_ms().abs_diff(wait_ms) < 50, "{wait_ms}");
-    bench.plain("t-0", 1);
-    assert!(bench.node.view().muted_until(ConnId(1)).is_none(), "other clients have no quota");
-    bench.pass_ms(wait_ms + 1);
-    assert_eq!(bench.bob_is_muted_ms(), 0);
+    let mut node = limited("producer_byte_rate", 1.0);
+    let request = produce(11, None, "t-0", batch(TestProducer::NONE, -1, 1, false));
+    let Response::Produce(reply) = node.as_bob(11, request) else { panic!() };
+    assert_eq!(reply.responses[0].partition_responses[0].error_code, 0, "the write succeeds");
+    let wait_ms = u64::try_from(reply.throttle_time_ms).expect("the throttle time is not negative");
+    assert!(wait_ms > 1_000 && node.bob_is_muted_ms().abs_diff(wait_ms) < 50, "{wait_ms}");
+    node.plain("t-0", 1);
+    assert!(node.inner.view().muted_until(ConnId(1)).is_none(), "other clients have no quota");
+    node.pass_ms(wait_ms + 1);
+    assert_eq!(node.bob_is_muted_ms(), 0);
 }
 
 #[test]
 fn consumer_over_its_quota_is_throttled_on_the_next_fetch() {
-    let mut bench = limited("consumer_byte_rate", 1.0);
+    let mut node = limited("consumer_byte_rate", 1.0);
     let request = Request::Fetch(fetch_request(COMMITTED, &[("t-0", 0)]));
-    let Response::Fetch(first) = bench.as_bob(12, request.clone()) else { panic!() };
+    let Response::Fetch(first) = node.as_bob(12, request.clone()) else { panic!() };
     assert!(first.data.throttle_time_ms > 0, "the response has a throttle time");
     assert_eq!(
         fetched(Response::Fetch(first))[0].records.len(),
         5,
         "the first fetch still returns records"
     );
-    let Response::Fetch(next) = bench.as_bob(12, request.clone()) else { panic!() };
+    let Response::Fetch(next) = node.as_bob(12, request.clone()) else { panic!() };
     assert!(next.data.throttle_time_ms > 0 && next.data.responses.is_empty());
-    bench.pass_ms(12_000);
-    let parts = fetched(bench.as_bob(12, request));
+    node.pass_ms(12_000);
+    let parts = fetched(node.as_bob(12, request));
     assert_eq!(parts[0].records.len(), 5, "withheld records do not count against the quota");
 }
 
 #[test]
 fn queued_request_is_authorized_again_when_it_resumes() {
-    let mut bench = guarded();
+    let mut node = with_authorizer();
     let creation = AclCreation {
         resource_type: 4,
         resource_name: text("kafka-cluster"),
@@ -332,8 +334,8 @@ fn queued_request_is_authorized_again_when_it_resumes() {
         let creations = vec![creation.clone()];
         Request::CreateAcls(CreateAclsRequestData { creations, ..Default::default() })
     };
-    bench.ask(3, create(&creation));
-    bench.files.hold_after(0);
+    node.call(3, create(&creation));
+    node.files.hold_after(0);
     let filter = DeleteAclsFilter {
         resource_type_filter: ANY,
         pattern_type_filter: ANY,
@@ -343,26 +345,26 @@ fn queued_request_is_authorized_again_when_it_resumes() {
     };
     let filters = vec![filter];
     let data = DeleteAclsRequestData { filters, ..Default::default() };
-    let taken = bench.send(3, Request::DeleteAcls(data));
+    let deletion = node.send(3, Request::DeleteAcls(data));
     let other = AclCreation { operation: Operation::All.code(), ..creation };
-    let late = bench.send_over(BOB, 3, create(&other));
+    let late = node.send_over(BOB, 3, create(&other));
     assert!(
-        bench.take(taken).is_none() && bench.take(late).is_none(),
+        node.take(deletion).is_none() && node.take(late).is_none(),
         "the second request is queued behind the first"
     );
-    bench.release();
-    let Response::CreateAcls(answer) = bench.await_answer(late) else { panic!() };
-    assert_eq!(answer.results[0].error_code, ErrorCode::ClusterAuthorizationFailed.code());
-    assert_eq!(bench.entries(), 0);
+    node.release();
+    let Response::CreateAcls(reply) = node.await_response(late) else { panic!() };
+    assert_eq!(reply.results[0].error_code, ErrorCode::ClusterAuthorizationFailed.code());
+    assert_eq!(node.acl_count(), 0);
 }
 
 #[test]
 fn create_topics_over_the_mutation_quota_is_rejected() {
-    let mut bench = limited("controller_mutation_rate", 0.5);
+    let mut node = limited("controller_mutation_rate", 0.5);
     let mut create = |version, name| {
         let request = create_topics(name, 5, &[]);
-        let Response::CreateTopics(answer) = bench.as_bob(version, request) else { panic!() };
-        (answer.topics[0].error_code, answer.throttle_time_ms > 0)
+        let Response::CreateTopics(reply) = node.as_bob(version, request) else { panic!() };
+        (reply.topics[0].error_code, reply.throttle_time_ms > 0)
     };
     assert_eq!(
         [create(7, "a"), create(7, "b")],

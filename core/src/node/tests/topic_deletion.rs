@@ -8,34 +8,37 @@ use kacrab_protocol::generated::delete_topics_request::DeleteTopicState;
 
 use super::verbs::text;
 use crate::error::ErrorCode;
-use crate::node::testing::Bench;
+use crate::node::testing::TestNode;
 use crate::types::TopicId;
 use crate::wire::{Request, Response};
 
-type Named<'a> = (Option<&'a str>, Option<&'a str>);
+type TopicSelector<'a> = (Option<&'a str>, Option<&'a str>);
 
-impl Bench {
+impl TestNode {
     fn id_of(&self, topic: &str) -> TopicId {
-        self.node.broker.meta.topic(topic).map_or(TopicId(99), |topic| topic.id)
+        self.inner.broker.meta.topic(topic).map_or(TopicId(99), |topic| topic.id)
     }
 
     /// Sends DeleteTopics and returns the error codes. Each entry has an optional name and,
     /// optionally, the topic whose id to send.
-    fn delete(&mut self, asked: &[Named<'_>]) -> Vec<i16> {
-        let state = |&(name, id): &Named<'_>| DeleteTopicState {
+    fn delete(&mut self, requested: &[TopicSelector<'_>]) -> Vec<i16> {
+        let state = |&(name, id): &TopicSelector<'_>| DeleteTopicState {
             name: name.map(text),
             topic_id: id.map(|of| self.id_of(of)).unwrap_or_default().to_kafka(),
             ..Default::default()
         };
-        let topics = asked.iter().map(state).collect();
+        let topics = requested.iter().map(state).collect();
         let request = DeleteTopicsRequestData { topics, timeout_ms: 1_000, ..Default::default() };
-        let Response::DeleteTopics(answer) = self.ask(6, Request::DeleteTopics(request)) else {
+        let Response::DeleteTopics(response) = self.call(6, Request::DeleteTopics(request)) else {
             panic!("expected a DeleteTopics response")
         };
         assert!(
-            answer.responses.iter().all(|one| one.error_message.is_some() == (one.error_code != 0))
+            response
+                .responses
+                .iter()
+                .all(|one| one.error_message.is_some() == (one.error_code != 0))
         );
-        answer.responses.iter().map(|one| one.error_code).collect()
+        response.responses.iter().map(|one| one.error_code).collect()
     }
 }
 
@@ -44,7 +47,7 @@ fn ambiguously_identified_topic_is_not_deleted() {
     let invalid = ErrorCode::InvalidRequest.code();
     let (unknown, unknown_id) =
         (ErrorCode::UnknownTopicOrPartition.code(), ErrorCode::UnknownTopicId.code());
-    let table: [(&[Named<'_>], &[i16], bool); 10] = [
+    let table: [(&[TopicSelector<'_>], &[i16], bool); 10] = [
         (&[(Some("t"), Some("u"))], &[invalid], true),
         (&[(Some("t"), Some("t"))], &[invalid], true),
         (&[(Some("t"), None), (Some("t"), None)], &[invalid], true),
@@ -56,12 +59,12 @@ fn ambiguously_identified_topic_is_not_deleted() {
         (&[(Some("t"), None), (Some("nope"), None)], &[0, unknown], false),
         (&[(None, Some("t"))], &[0], false),
     ];
-    for (asked, codes, stays) in table {
-        let mut bench = Bench::start();
-        bench.topic("t", 1);
-        bench.topic("u", 1);
-        assert_eq!(bench.delete(asked), codes, "{asked:?}");
-        assert_eq!(bench.node.broker.meta.topic("t").is_some(), stays, "{asked:?}");
-        assert!(bench.node.broker.meta.topic("u").is_some(), "{asked:?}");
+    for (requested, codes, stays) in table {
+        let mut node = TestNode::start();
+        node.topic("t", 1);
+        node.topic("u", 1);
+        assert_eq!(node.delete(requested), codes, "{requested:?}");
+        assert_eq!(node.inner.broker.meta.topic("t").is_some(), stays, "{requested:?}");
+        assert!(node.inner.broker.meta.topic("u").is_some(), "{requested:?}");
     }
 }

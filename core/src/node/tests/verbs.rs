@@ -22,10 +22,10 @@ use kacrab_protocol::generated::{
     FindCoordinatorRequestData, InitProducerIdRequestData, WriteTxnMarkersRequestData,
 };
 
-use crate::batch::{BatchBuilder, Screened};
+use crate::batch::{BatchBuilder, ValidatedRecords};
 use crate::config::BrokerConfig;
-use crate::node::testing::Bench;
-use crate::types::{Decision, TopicId, TopicName};
+use crate::node::testing::TestNode;
+use crate::types::{TopicId, TopicName, TxnDecision};
 use crate::wire::{
     ProduceRequest, ProduceTopic, Request, Response, TxnOffsetCommitPartition,
     TxnOffsetCommitRequest, TxnOffsetCommitTopic,
@@ -33,10 +33,10 @@ use crate::wire::{
 
 /// A producer id and epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Who(pub(super) i64, pub(super) i16);
+pub(super) struct TestProducer(pub(super) i64, pub(super) i16);
 
-impl Who {
-    pub(super) const NOBODY: Self = Self(-1, -1);
+impl TestProducer {
+    pub(super) const NONE: Self = Self(-1, -1);
 
     pub(super) const fn epoch(self, epoch: i16) -> Self {
         Self(self.0, epoch)
@@ -47,26 +47,26 @@ impl Who {
     }
 }
 
-pub(super) const COMMIT: Decision = Decision::Commit;
-pub(super) const ABORT: Decision = Decision::Abort;
+pub(super) const COMMIT: TxnDecision = TxnDecision::Commit;
+pub(super) const ABORT: TxnDecision = TxnDecision::Abort;
 
 /// The default transaction timeout in tests, in milliseconds.
 pub(super) const LONG_MS: i32 = 60_000;
 
 /// The request versions that one generation of transactional clients sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Flavour {
+pub(super) struct TxnFlavour {
     pub(super) produce: i16,
     pub(super) end: i16,
     pub(super) add: i16,
     pub(super) offsets: i16,
 }
 
-pub(super) const CLASSIC: Flavour = Flavour { produce: 11, end: 4, add: 3, offsets: 4 };
-pub(super) const OLD: Flavour = Flavour { produce: 9, end: 1, add: 0, offsets: 2 };
-pub(super) const TV2: Flavour = Flavour { produce: 12, end: 5, add: 3, offsets: 5 };
+pub(super) const CLASSIC: TxnFlavour = TxnFlavour { produce: 11, end: 4, add: 3, offsets: 4 };
+pub(super) const LEGACY: TxnFlavour = TxnFlavour { produce: 9, end: 1, add: 0, offsets: 2 };
+pub(super) const TV2: TxnFlavour = TxnFlavour { produce: 12, end: 5, add: 3, offsets: 5 };
 
-impl Flavour {
+impl TxnFlavour {
     pub(super) const fn is_tv2(self) -> bool {
         self.end >= 5
     }
@@ -82,19 +82,30 @@ pub(super) fn split(to: &str) -> (&str, i32) {
 }
 
 /// Builds a batch of `count` records.
-pub(super) fn batch(who: Who, sequence: i32, count: i32, transactional: bool) -> Screened {
-    let mut batch = BatchBuilder::new(1_000_000).producer(who.0, who.1, sequence);
+pub(super) fn batch(
+    producer: TestProducer,
+    sequence: i32,
+    count: i32,
+    transactional: bool,
+) -> ValidatedRecords {
+    let mut batch = BatchBuilder::new(1_000_000).producer(producer.0, producer.1, sequence);
     if transactional {
         batch = batch.transactional();
     }
     for i in 0..count {
-        let value = alloc::format!("{}/{}/{}", who.0, who.1, i64::from(sequence) + i64::from(i));
+        let value =
+            alloc::format!("{}/{}/{}", producer.0, producer.1, i64::from(sequence) + i64::from(i));
         batch.push(Some(b"k"), Some(value.as_bytes()), &[]);
     }
-    Screened::Batch(batch.build())
+    ValidatedRecords::Batch(batch.build())
 }
 
-pub(super) fn produce(version: i16, id: Option<&str>, to: &str, batch: Screened) -> Request {
+pub(super) fn produce(
+    version: i16,
+    id: Option<&str>,
+    to: &str,
+    batch: ValidatedRecords,
+) -> Request {
     let (topic, partition) = split(to);
     assert!(version < 13, "this helper identifies topics by name");
     Request::Produce(ProduceRequest {
@@ -109,21 +120,21 @@ pub(super) fn produce(version: i16, id: Option<&str>, to: &str, batch: Screened)
     })
 }
 
-pub(super) fn init(id: Option<&str>, timeout_ms: i32, who: Who) -> Request {
+pub(super) fn init(id: Option<&str>, timeout_ms: i32, producer: TestProducer) -> Request {
     Request::InitProducerId(InitProducerIdRequestData {
         transactional_id: id.map(text),
         transaction_timeout_ms: timeout_ms,
-        producer_id: who.0,
-        producer_epoch: who.1,
+        producer_id: producer.0,
+        producer_epoch: producer.1,
         ..Default::default()
     })
 }
 
-pub(super) fn end(id: &str, who: Who, decision: Decision) -> Request {
+pub(super) fn end(id: &str, producer: TestProducer, decision: TxnDecision) -> Request {
     Request::EndTxn(EndTxnRequestData {
         transactional_id: text(id),
-        producer_id: who.0,
-        producer_epoch: who.1,
+        producer_id: producer.0,
+        producer_epoch: producer.1,
         committed: decision == COMMIT,
         ..Default::default()
     })
@@ -141,11 +152,11 @@ fn topics_of(partitions: &[&str]) -> Vec<AddPartitionsToTxnTopic> {
 }
 
 /// Builds AddPartitionsToTxn as a client sends it.
-pub(super) fn add(id: &str, who: Who, partitions: &[&str]) -> Request {
+pub(super) fn add(id: &str, producer: TestProducer, partitions: &[&str]) -> Request {
     Request::AddPartitionsToTxn(AddPartitionsToTxnRequestData {
         v3_and_below_transactional_id: text(id),
-        v3_and_below_producer_id: who.0,
-        v3_and_below_producer_epoch: who.1,
+        v3_and_below_producer_id: producer.0,
+        v3_and_below_producer_epoch: producer.1,
         v3_and_below_topics: topics_of(partitions),
         ..Default::default()
     })
@@ -154,25 +165,25 @@ pub(super) fn add(id: &str, who: Who, partitions: &[&str]) -> Request {
 /// Builds one transaction of an inter-broker AddPartitionsToTxn.
 pub(super) fn batched(
     id: &str,
-    who: Who,
+    producer: TestProducer,
     verify_only: bool,
     partitions: &[&str],
 ) -> AddPartitionsToTxnTransaction {
     AddPartitionsToTxnTransaction {
         transactional_id: text(id),
-        producer_id: who.0,
-        producer_epoch: who.1,
+        producer_id: producer.0,
+        producer_epoch: producer.1,
         verify_only,
         topics: topics_of(partitions),
         ..Default::default()
     }
 }
 
-pub(super) fn add_offsets(id: &str, who: Who, group: &str) -> Request {
+pub(super) fn add_offsets(id: &str, producer: TestProducer, group: &str) -> Request {
     Request::AddOffsetsToTxn(AddOffsetsToTxnRequestData {
         transactional_id: text(id),
-        producer_id: who.0,
-        producer_epoch: who.1,
+        producer_id: producer.0,
+        producer_epoch: producer.1,
         group_id: text(group),
         ..Default::default()
     })
@@ -180,7 +191,7 @@ pub(super) fn add_offsets(id: &str, who: Who, group: &str) -> Request {
 
 pub(super) fn txn_offset(
     id: &str,
-    who: Who,
+    producer: TestProducer,
     group: &str,
     to: &str,
     offset: i64,
@@ -190,8 +201,8 @@ pub(super) fn txn_offset(
     Request::TxnOffsetCommit(TxnOffsetCommitRequest {
         transactional_id: text(id),
         group_id: text(group),
-        producer_id: who.0,
-        producer_epoch: who.1,
+        producer_id: producer.0,
+        producer_epoch: producer.1,
         generation_id: -1,
         member_id: KafkaString::default(),
         group_instance_id: None,
@@ -232,8 +243,8 @@ pub(super) const fn ok(code: i16) -> Result<(), i16> {
 }
 
 pub(super) fn produced(response: Response) -> Result<i64, i16> {
-    let Response::Produce(answer) = response else { panic!("{response:?}") };
-    let part = &answer.responses[0].partition_responses[0];
+    let Response::Produce(reply) = response else { panic!("{response:?}") };
+    let part = &reply.responses[0].partition_responses[0];
     if part.error_code == 0 {
         return Ok(part.base_offset);
     }
@@ -241,36 +252,36 @@ pub(super) fn produced(response: Response) -> Result<i64, i16> {
     Err(part.error_code)
 }
 
-pub(super) fn inited(response: Response) -> Result<Who, i16> {
-    let Response::InitProducerId(answer) = response else { panic!("{response:?}") };
-    ok(answer.error_code).map(|()| Who(answer.producer_id, answer.producer_epoch))
+pub(super) fn inited(response: Response) -> Result<TestProducer, i16> {
+    let Response::InitProducerId(reply) = response else { panic!("{response:?}") };
+    ok(reply.error_code).map(|()| TestProducer(reply.producer_id, reply.producer_epoch))
 }
 
-pub(super) fn ended(response: Response) -> Result<Who, i16> {
-    let Response::EndTxn(answer) = response else { panic!("{response:?}") };
-    ok(answer.error_code).map(|()| Who(answer.producer_id, answer.producer_epoch))
+pub(super) fn ended(response: Response) -> Result<TestProducer, i16> {
+    let Response::EndTxn(reply) = response else { panic!("{response:?}") };
+    ok(reply.error_code).map(|()| TestProducer(reply.producer_id, reply.producer_epoch))
 }
 
 pub(super) fn added(response: Response) -> Vec<i16> {
-    let Response::AddPartitionsToTxn(answer) = response else { panic!("{response:?}") };
-    assert_eq!(answer.error_code, 0);
-    answer
+    let Response::AddPartitionsToTxn(reply) = response else { panic!("{response:?}") };
+    assert_eq!(reply.error_code, 0);
+    reply
         .results_by_topic_v3_and_below
         .iter()
-        .chain(answer.results_by_transaction.iter().flat_map(|txn| &txn.topic_results))
+        .chain(reply.results_by_transaction.iter().flat_map(|txn| &txn.topic_results))
         .flat_map(|topic| &topic.results_by_partition)
         .map(|part| part.partition_error_code)
         .collect()
 }
 
 pub(super) fn offsets_added(response: Response) -> i16 {
-    let Response::AddOffsetsToTxn(answer) = response else { panic!("{response:?}") };
-    answer.error_code
+    let Response::AddOffsetsToTxn(reply) = response else { panic!("{response:?}") };
+    reply.error_code
 }
 
 pub(super) fn txn_offsets(response: Response) -> i16 {
-    let Response::TxnOffsetCommit(answer) = response else { panic!("{response:?}") };
-    answer.topics[0].partitions[0].1.code()
+    let Response::TxnOffsetCommit(reply) = response else { panic!("{response:?}") };
+    reply.topics[0].partitions[0].1.code()
 }
 
 pub(super) fn create_topics(name: &str, partitions: i32, configs: &[(&str, &str)]) -> Request {
@@ -312,7 +323,7 @@ pub(super) fn find_coordinator(key: &str, key_type: i8) -> Request {
     })
 }
 
-impl Bench {
+impl TestNode {
     /// Starts a node and creates both internal topics with FindCoordinator, as the first client
     /// would.
     pub(super) fn open() -> Self {
@@ -320,11 +331,11 @@ impl Bench {
     }
 
     pub(super) fn open_with(change: impl FnOnce(&mut BrokerConfig)) -> Self {
-        let mut bench = Self::with(change);
+        let mut node = Self::with(change);
         for key_type in [0, 1] {
-            bench.ask(4, find_coordinator("any", key_type));
+            node.call(4, find_coordinator("any", key_type));
         }
-        bench
+        node
     }
 
     /// Creates a topic.
@@ -334,48 +345,53 @@ impl Bench {
 
     pub(super) fn topic_with(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) {
         let request = create_topics(name, partitions, configs);
-        let Response::CreateTopics(answer) = self.ask(7, request) else { panic!() };
-        assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
+        let Response::CreateTopics(reply) = self.call(7, request) else { panic!() };
+        assert_eq!(reply.topics[0].error_code, 0, "{reply:?}");
     }
 
     pub(super) fn delete_topic(&mut self, name: &str) -> i16 {
-        let Response::DeleteTopics(answer) = self.ask(5, delete_topics(name)) else { panic!() };
-        answer.responses[0].error_code
+        let Response::DeleteTopics(reply) = self.call(5, delete_topics(name)) else { panic!() };
+        reply.responses[0].error_code
     }
 
     /// Deletes records up to `offset` (-1 for the high watermark) and returns the new log start
     /// offset.
     pub(super) fn delete_records(&mut self, to: &str, offset: i64) -> Result<i64, i16> {
         let request = delete_records(to, offset);
-        let Response::DeleteRecords(answer) = self.ask(2, request) else { panic!() };
-        let part = &answer.topics[0].partitions[0];
+        let Response::DeleteRecords(reply) = self.call(2, request) else { panic!() };
+        let part = &reply.topics[0].partitions[0];
         ok(part.error_code).map(|()| part.low_watermark)
     }
 
     /// Initializes an idempotent producer, without a transactional id.
-    pub(super) fn idempotent(&mut self) -> Who {
-        inited(self.ask(5, init(None, LONG_MS, Who::NOBODY))).unwrap()
+    pub(super) fn idempotent(&mut self) -> TestProducer {
+        inited(self.call(5, init(None, LONG_MS, TestProducer::NONE))).unwrap()
     }
 
     /// Sends InitProducerId as a new producer instance.
-    pub(super) fn init(&mut self, id: &str) -> Result<Who, i16> {
+    pub(super) fn init(&mut self, id: &str) -> Result<TestProducer, i16> {
         self.init_for(id, LONG_MS)
     }
 
-    pub(super) fn init_for(&mut self, id: &str, timeout_ms: i32) -> Result<Who, i16> {
-        inited(self.ask(5, init(Some(id), timeout_ms, Who::NOBODY)))
+    pub(super) fn init_for(&mut self, id: &str, timeout_ms: i32) -> Result<TestProducer, i16> {
+        inited(self.call(5, init(Some(id), timeout_ms, TestProducer::NONE)))
     }
 
     /// Sends InitProducerId with the current producer id and epoch.
-    pub(super) fn init_as(&mut self, version: i16, id: &str, who: Who) -> Result<Who, i16> {
-        inited(self.ask(version, init(Some(id), LONG_MS, who)))
+    pub(super) fn init_as(
+        &mut self,
+        version: i16,
+        id: &str,
+        producer: TestProducer,
+    ) -> Result<TestProducer, i16> {
+        inited(self.call(version, init(Some(id), LONG_MS, producer)))
     }
 
     /// Sends InitProducerId and, like a client, retries while the previous transaction completes.
-    pub(super) fn init_until(&mut self, id: &str) -> Who {
+    pub(super) fn init_with_retries(&mut self, id: &str) -> TestProducer {
         for _ in 0..100 {
             match self.init(id) {
-                Ok(who) => return who,
+                Ok(producer) => return producer,
                 Err(14 | 15 | 16 | 51) => self.pass_ms(20),
                 Err(code) => panic!("{code}"),
             }
@@ -385,20 +401,20 @@ impl Bench {
 
     /// Produces records without a producer id.
     pub(super) fn plain(&mut self, to: &str, count: i32) -> i64 {
-        let batch = batch(Who::NOBODY, -1, count, false);
-        produced(self.ask(9, produce(9, None, to, batch))).unwrap()
+        let batch = batch(TestProducer::NONE, -1, count, false);
+        produced(self.call(9, produce(9, None, to, batch))).unwrap()
     }
 
     /// Produces an idempotent batch.
     pub(super) fn write(
         &mut self,
         to: &str,
-        who: Who,
+        producer: TestProducer,
         sequence: i32,
         count: i32,
     ) -> Result<i64, i16> {
-        let batch = batch(who, sequence, count, false);
-        produced(self.ask(12, produce(12, None, to, batch)))
+        let batch = batch(producer, sequence, count, false);
+        produced(self.call(12, produce(12, None, to, batch)))
     }
 
     /// Produces a transactional batch.
@@ -407,39 +423,51 @@ impl Bench {
         version: i16,
         id: &str,
         to: &str,
-        who: Who,
+        producer: TestProducer,
         sequence: i32,
         count: i32,
     ) -> Result<i64, i16> {
-        let batch = batch(who, sequence, count, true);
-        produced(self.ask(version, produce(version, Some(id), to, batch)))
+        let batch = batch(producer, sequence, count, true);
+        produced(self.call(version, produce(version, Some(id), to, batch)))
     }
 
     /// Produces a transactional batch, after AddPartitionsToTxn if `flavour` requires it.
     pub(super) fn write_as(
         &mut self,
-        flavour: Flavour,
+        flavour: TxnFlavour,
         id: &str,
         to: &str,
-        who: Who,
+        producer: TestProducer,
         sequence: i32,
         count: i32,
     ) -> Result<i64, i16> {
         if !flavour.is_tv2() {
-            let codes = self.add(flavour.add, id, who, &[to]);
+            let codes = self.add(flavour.add, id, producer, &[to]);
             if codes != [0] {
                 return Err(codes[0]);
             }
         }
-        self.write_in(flavour.produce, id, to, who, sequence, count)
+        self.write_in(flavour.produce, id, to, producer, sequence, count)
     }
 
-    pub(super) fn add(&mut self, version: i16, id: &str, who: Who, to: &[&str]) -> Vec<i16> {
-        added(self.ask(version, add(id, who, to)))
+    pub(super) fn add(
+        &mut self,
+        version: i16,
+        id: &str,
+        producer: TestProducer,
+        to: &[&str],
+    ) -> Vec<i16> {
+        added(self.call(version, add(id, producer, to)))
     }
 
-    pub(super) fn add_offsets(&mut self, version: i16, id: &str, who: Who, group: &str) -> i16 {
-        offsets_added(self.ask(version, add_offsets(id, who, group)))
+    pub(super) fn add_offsets(
+        &mut self,
+        version: i16,
+        id: &str,
+        producer: TestProducer,
+        group: &str,
+    ) -> i16 {
+        offsets_added(self.call(version, add_offsets(id, producer, group)))
     }
 
     /// Sends TxnOffsetCommit without a member id.
@@ -447,31 +475,31 @@ impl Bench {
         &mut self,
         version: i16,
         id: &str,
-        who: Who,
+        producer: TestProducer,
         group: &str,
         to: &str,
         offset: i64,
     ) -> i16 {
-        txn_offsets(self.ask(version, txn_offset(id, who, group, to, offset, "")))
+        txn_offsets(self.call(version, txn_offset(id, producer, group, to, offset, "")))
     }
 
     /// Commits an offset in a transaction, after AddOffsetsToTxn if `flavour` requires it.
-    pub(super) fn stage(
+    pub(super) fn commit_txn_offset(
         &mut self,
-        flavour: Flavour,
+        flavour: TxnFlavour,
         id: &str,
-        who: Who,
+        producer: TestProducer,
         group: &str,
         to: &str,
         offset: i64,
     ) -> i16 {
         if !flavour.is_tv2() {
-            let code = self.add_offsets(3, id, who, group);
+            let code = self.add_offsets(3, id, producer, group);
             if code != 0 {
                 return code;
             }
         }
-        self.txn_offset(flavour.offsets, id, who, group, to, offset)
+        self.txn_offset(flavour.offsets, id, producer, group, to, offset)
     }
 
     /// Sends EndTxn and returns the producer id and epoch to use afterwards.
@@ -479,27 +507,27 @@ impl Bench {
         &mut self,
         version: i16,
         id: &str,
-        who: Who,
-        decision: Decision,
-    ) -> Result<Who, i16> {
-        let after = ended(self.ask(version, end(id, who, decision)))?;
+        producer: TestProducer,
+        decision: TxnDecision,
+    ) -> Result<TestProducer, i16> {
+        let after = ended(self.call(version, end(id, producer, decision)))?;
         if version < 5 {
-            assert_eq!(after, Who::NOBODY);
-            return Ok(who);
+            assert_eq!(after, TestProducer::NONE);
+            return Ok(producer);
         }
         Ok(after)
     }
 
     /// Sends EndTxn and, like a client, retries while the coordinator is loading or busy.
-    pub(super) fn end_until(
+    pub(super) fn end_with_retries(
         &mut self,
         version: i16,
         id: &str,
-        who: Who,
-        decision: Decision,
-    ) -> Result<Who, i16> {
+        producer: TestProducer,
+        decision: TxnDecision,
+    ) -> Result<TestProducer, i16> {
         for _ in 0..100 {
-            match self.end(version, id, who, decision) {
+            match self.end(version, id, producer, decision) {
                 Err(14 | 15 | 16 | 51) => self.pass_ms(20),
                 other => return other,
             }
@@ -511,16 +539,16 @@ impl Bench {
     pub(super) fn marker(
         &mut self,
         version: i16,
-        who: Who,
-        decision: Decision,
+        producer: TestProducer,
+        decision: TxnDecision,
         coordinator_epoch: i32,
         to: &str,
     ) -> i16 {
         let (topic, partition) = split(to);
         let request = Request::WriteTxnMarkers(WriteTxnMarkersRequestData {
             markers: vec![WritableTxnMarker {
-                producer_id: who.0,
-                producer_epoch: who.1,
+                producer_id: producer.0,
+                producer_epoch: producer.1,
                 transaction_result: decision == COMMIT,
                 topics: vec![WritableTxnMarkerTopic {
                     name: text(topic),
@@ -533,9 +561,9 @@ impl Bench {
             }],
             ..Default::default()
         });
-        let Response::WriteTxnMarkers(answer) = self.ask(version, request) else { panic!() };
-        assert_eq!(answer.markers[0].producer_id, who.0);
-        answer.markers[0].topics[0].partitions[0].error_code
+        let Response::WriteTxnMarkers(reply) = self.call(version, request) else { panic!() };
+        assert_eq!(reply.markers[0].producer_id, producer.0);
+        reply.markers[0].topics[0].partitions[0].error_code
     }
 }
 

@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn offset_maps_to_leader_epoch_of_its_append() {
-    let mut log = Log::new();
+    let mut log = TestLog::new();
     log.plain(2);
     log.persist();
     log.partition.lead(3);

@@ -12,18 +12,18 @@ use bytes::Bytes;
 
 use super::*;
 use crate::batch::{BatchBuilder, CheckedBatch, StoredBatch, parse_marker};
-use crate::types::{Decision, Marker, PartitionId, ProducerEpoch, ProducerId};
+use crate::types::{PartitionId, ProducerEpoch, ProducerId, TxnDecision, TxnMarker};
 
 /// A partition and the batches appended to it.
 #[derive(Clone, Debug)]
-struct Log {
+struct TestLog {
     partition: Partition,
     batches: Vec<StoredBatch>,
 }
 
 /// The parameters of a data batch to send.
 #[derive(Clone, Copy, Debug)]
-struct Data {
+struct BatchSpec {
     pid: ProducerId,
     epoch: ProducerEpoch,
     sequence: i32,
@@ -33,16 +33,16 @@ struct Data {
 
 const NOW_MS: i64 = 1_000;
 
-fn data(pid: ProducerId, epoch: ProducerEpoch, sequence: i32, count: i32) -> Data {
-    Data { pid, epoch, sequence, count, transactional: false }
+fn data(pid: ProducerId, epoch: ProducerEpoch, sequence: i32, count: i32) -> BatchSpec {
+    BatchSpec { pid, epoch, sequence, count, transactional: false }
 }
 
-fn txn(pid: ProducerId, epoch: ProducerEpoch, sequence: i32, count: i32) -> Data {
-    Data { transactional: true, ..data(pid, epoch, sequence, count) }
+fn txn(pid: ProducerId, epoch: ProducerEpoch, sequence: i32, count: i32) -> BatchSpec {
+    BatchSpec { transactional: true, ..data(pid, epoch, sequence, count) }
 }
 
-fn marker(pid: ProducerId, epoch: ProducerEpoch, decision: Decision, version: i8) -> Marker {
-    Marker {
+fn marker(pid: ProducerId, epoch: ProducerEpoch, decision: TxnDecision, version: i8) -> TxnMarker {
+    TxnMarker {
         producer_id: pid,
         producer_epoch: epoch,
         decision,
@@ -51,7 +51,7 @@ fn marker(pid: ProducerId, epoch: ProducerEpoch, decision: Decision, version: i8
     }
 }
 
-fn batch(data: Data, timestamp_ms: i64) -> CheckedBatch {
+fn batch(data: BatchSpec, timestamp_ms: i64) -> CheckedBatch {
     let mut builder = BatchBuilder::new(timestamp_ms).producer(data.pid, data.epoch, data.sequence);
     if data.transactional {
         builder = builder.transactional();
@@ -62,7 +62,7 @@ fn batch(data: Data, timestamp_ms: i64) -> CheckedBatch {
     builder.build()
 }
 
-impl Log {
+impl TestLog {
     fn with(config: LogConfig) -> Self {
         let topic = TopicPartition::new("t", 0);
         let partition = Partition::new(PartitionId::METADATA, topic, config, 0);
@@ -74,21 +74,25 @@ impl Log {
         Self::with(LogConfig { verification_enabled: false, ..LogConfig::default() })
     }
 
-    fn append(&mut self, data: Data, guard: Option<Guard>) -> Result<Appended, AppendError> {
+    fn append(
+        &mut self,
+        data: BatchSpec,
+        guard: Option<VerificationGuard>,
+    ) -> Result<AppendOutcome, AppendError> {
         let timestamp_ms = NOW_MS + self.partition.log_end();
         let batch = batch(data, timestamp_ms);
-        let done = self.partition.append(NOW_MS, &batch, Origin::Client, guard)?;
-        if let Appended::New(new) = &done {
+        let done = self.partition.append(NOW_MS, &batch, AppendOrigin::Client, guard)?;
+        if let AppendOutcome::New(new) = &done {
             self.batches.push(new.batch.clone());
         }
         Ok(done)
     }
 
     /// Sends a client batch and returns its base offset, whether it is new or a duplicate.
-    fn send(&mut self, data: Data) -> Result<Offset, AppendError> {
+    fn send(&mut self, data: BatchSpec) -> Result<Offset, AppendError> {
         self.append(data, None).map(|done| match done {
-            Appended::New(new) => new.base_offset,
-            Appended::Duplicate { base_offset, .. } => base_offset,
+            AppendOutcome::New(new) => new.base_offset,
+            AppendOutcome::Duplicate { base_offset, .. } => base_offset,
         })
     }
 
@@ -96,7 +100,7 @@ impl Log {
         self.send(data(-1, -1, -1, count)).expect("a batch without a producer is always accepted")
     }
 
-    fn mark(&mut self, marker: &Marker) -> Result<Offset, AppendError> {
+    fn append_marker(&mut self, marker: &TxnMarker) -> Result<Offset, AppendError> {
         let new = self.partition.append_marker(NOW_MS + self.partition.log_end(), marker)?;
         self.batches.push(new.batch);
         Ok(new.base_offset)

@@ -21,7 +21,7 @@ fn body(bytes: &[u8]) -> String {
 
 #[test]
 fn single_batch_snapshot_matches_kafka_bytes() {
-    let mut log = Log::new();
+    let mut log = TestLog::new();
     log.send(txn(7, 2, 0, 3)).expect("new");
     log.persist();
     let golden = "00000001\
@@ -38,7 +38,7 @@ fn single_batch_snapshot_matches_kafka_bytes() {
 
 #[test]
 fn older_batches_are_stored_after_kafka_entries() {
-    let mut log = Log::new();
+    let mut log = TestLog::new();
     log.send(data(7, 2, 0, 3)).expect("new");
     log.send(data(7, 2, 3, 1)).expect("next");
     log.persist();
@@ -68,12 +68,12 @@ fn older_batches_are_stored_after_kafka_entries() {
 
 #[test]
 fn log_without_producers_has_empty_snapshot() {
-    assert_eq!(body(&Log::new().partition.snapshot()), "00000000");
+    assert_eq!(body(&TestLog::new().partition.snapshot()), "00000000");
 }
 
 #[test]
 fn p28_corrupt_snapshot_is_rejected_and_log_is_replayed() {
-    let mut log = Log::new();
+    let mut log = TestLog::new();
     for n in 0..6 {
         log.send(txn(7, 0, n, 1)).expect("in order");
     }
@@ -101,7 +101,7 @@ fn p28_corrupt_snapshot_is_rejected_and_log_is_replayed() {
 
 #[test]
 fn expired_producers_are_not_loaded() {
-    let mut log = Log::new();
+    let mut log = TestLog::new();
     log.send(data(7, 0, 0, 1)).expect("new");
     log.send(data(8, 0, 0, 1)).expect("new");
     log.persist();
@@ -116,9 +116,9 @@ fn expired_producers_are_not_loaded() {
 
 #[test]
 fn rebuilt_aborted_transaction_is_drained_once() {
-    let mut log = Log::new();
+    let mut log = TestLog::new();
     log.send(txn(7, 0, 0, 1)).expect("new");
-    log.mark(&marker(7, 0, Decision::Abort, 0)).expect("accepted");
+    log.append_marker(&marker(7, 0, TxnDecision::Abort, 0)).expect("accepted");
     log.persist();
     assert_eq!(
         log.restarted(None).drain_new_aborted(),
@@ -134,7 +134,7 @@ fn rebuilt_aborted_transaction_is_drained_once() {
 
 #[test]
 fn restart_starts_new_leader_epoch_at_log_end() {
-    let mut log = Log::new();
+    let mut log = TestLog::new();
     log.plain(3);
     log.persist();
     let again = log.restarted(None);
@@ -147,11 +147,11 @@ proptest! {
     fn snapshot_round_trips_every_entry(
         batches in prop::collection::vec((0..4_i64, 1..4_i32, any::<bool>()), 0..40),
     ) {
-        let mut log = Log::new();
+        let mut log = TestLog::new();
         log.plain(1);
         for (pid, count, transactional) in batches {
-            let sequence = log.partition.producers.get(&pid).map_or(0, ProducerEntry::next_sequence);
-            let _ = log.send(Data { transactional, ..data(pid, 0, sequence, count) });
+            let sequence = log.partition.producers.get(&pid).map_or(0, ProducerStateEntry::next_sequence);
+            let _ = log.send(BatchSpec { transactional, ..data(pid, 0, sequence, count) });
         }
         log.persist();
         let decoded = snapshot::decode(&log.partition.snapshot()).expect("snapshot decodes");

@@ -6,9 +6,9 @@ use proptest::prelude::*;
 use super::*;
 
 #[derive(Clone, Copy, Debug)]
-enum Step {
-    Send(Data),
-    Mark(Marker),
+enum LogStep {
+    Send(BatchSpec),
+    Mark(TxnMarker),
     /// Persists this many quarters of the in-flight appends.
     Persist(i64),
     /// Rolls back this many quarters of the in-flight appends.
@@ -16,39 +16,39 @@ enum Step {
     Snapshot,
 }
 
-fn any_step() -> impl Strategy<Value = Step> {
+fn any_step() -> impl Strategy<Value = LogStep> {
     let next = (0..3_i64, 0..3_i16, 0..6_i32, 1..4_i32, any::<bool>());
     let send = next.prop_map(|(pid, epoch, sequence, count, transactional)| {
-        Step::Send(Data { pid, epoch, sequence, count, transactional })
+        LogStep::Send(BatchSpec { pid, epoch, sequence, count, transactional })
     });
     let mark = (0..3_i64, 0..3_i16, any::<bool>(), 0..3_i32, 0..3_i8);
     let mark = mark.prop_map(|(pid, epoch, commit, coordinator_epoch, version)| {
-        let decision = if commit { Decision::Commit } else { Decision::Abort };
-        Step::Mark(Marker { coordinator_epoch, ..marker(pid, epoch, decision, version) })
+        let decision = if commit { TxnDecision::Commit } else { TxnDecision::Abort };
+        LogStep::Mark(TxnMarker { coordinator_epoch, ..marker(pid, epoch, decision, version) })
     });
     prop_oneof![
         6 => send,
         3 => mark,
-        2 => (1..5_i64).prop_map(Step::Persist),
-        2 => (1..5_i64).prop_map(Step::RollBack),
-        1 => Just(Step::Snapshot),
+        2 => (1..5_i64).prop_map(LogStep::Persist),
+        2 => (1..5_i64).prop_map(LogStep::RollBack),
+        1 => Just(LogStep::Snapshot),
     ]
 }
 
 /// A log and the steps that appended to it, each with its last offset.
-struct Run {
-    log: Log,
-    taken: Vec<(Step, Offset)>,
+struct LogRun {
+    log: TestLog,
+    accepted: Vec<(LogStep, Offset)>,
     snapshot: Option<(Offset, Bytes)>,
 }
 
-fn run(steps: &[Step]) -> Run {
-    let mut run = Run { log: Log::new(), taken: Vec::new(), snapshot: None };
+fn run(steps: &[LogStep]) -> LogRun {
+    let mut run = LogRun { log: TestLog::new(), accepted: Vec::new(), snapshot: None };
     for step in steps {
         let log = &mut run.log;
         let before = log.partition.log_end();
         match step {
-            Step::Send(data) => {
+            LogStep::Send(data) => {
                 // Use the producer's next sequence for multi-record batches, so that many batches
                 // are accepted.
                 let mut data = *data;
@@ -60,30 +60,30 @@ fn run(steps: &[Step]) -> Run {
                 }
                 let _ = log.send(data);
                 if log.partition.log_end() > before {
-                    run.taken.push((Step::Send(data), log.partition.log_end() - 1));
+                    run.accepted.push((LogStep::Send(data), log.partition.log_end() - 1));
                 }
             }
-            Step::Mark(marker) => {
-                if log.mark(marker).is_ok() {
-                    run.taken.push((*step, before));
+            LogStep::Mark(marker) => {
+                if log.append_marker(marker).is_ok() {
+                    run.accepted.push((*step, before));
                 }
             }
-            Step::Persist(quarters) => {
+            LogStep::Persist(quarters) => {
                 let high_watermark = log.partition.high_watermark();
                 let reach = high_watermark + (before - high_watermark) * quarters / 4;
-                let last = run.taken.iter().rev().find(|(_, last)| *last < reach);
+                let last = run.accepted.iter().rev().find(|(_, last)| *last < reach);
                 if let Some((_, last)) = last {
                     log.partition.persisted(*last);
                 }
             }
-            Step::RollBack(quarters) => {
+            LogStep::RollBack(quarters) => {
                 let high_watermark = log.partition.high_watermark();
                 let from = before - (before - high_watermark) * quarters / 4;
                 log.partition.roll_back(from);
-                run.taken.retain(|(_, last)| *last < from);
+                run.accepted.retain(|(_, last)| *last < from);
                 log.batches.retain(|batch| batch.last_offset() < from);
             }
-            Step::Snapshot => {
+            LogStep::Snapshot => {
                 run.snapshot = Some((log.partition.high_watermark(), log.partition.snapshot()));
             }
         }
@@ -91,21 +91,21 @@ fn run(steps: &[Step]) -> Run {
     run
 }
 
-fn replayed(taken: &[(Step, Offset)]) -> Log {
-    let mut log = Log::new();
-    for (step, last) in taken {
+fn replayed(accepted: &[(LogStep, Offset)]) -> TestLog {
+    let mut log = TestLog::new();
+    for (step, last) in accepted {
         match step {
-            Step::Send(data) => {
+            LogStep::Send(data) => {
                 log.send(*data).expect("batch was accepted in the original run");
             }
-            Step::Mark(marker) => {
-                log.mark(marker).expect("marker was accepted in the original run");
+            LogStep::Mark(marker) => {
+                log.append_marker(marker).expect("marker was accepted in the original run");
             }
             _ => {}
         }
         assert_eq!(log.partition.log_end(), last + 1);
     }
-    if !taken.is_empty() {
+    if !accepted.is_empty() {
         log.persist();
     }
     log
@@ -118,8 +118,8 @@ proptest! {
     ) {
         let mut run = run(&steps);
         let high_watermark = run.log.partition.high_watermark();
-        run.taken.retain(|(_, last)| *last < high_watermark);
-        let only_persisted = replayed(&run.taken);
+        run.accepted.retain(|(_, last)| *last < high_watermark);
+        let only_persisted = replayed(&run.accepted);
         prop_assert_eq!(run.log.partition.snapshot(), only_persisted.partition.snapshot());
         run.log.partition.roll_back(0);
         prop_assert_eq!(run.log.partition, only_persisted.partition);

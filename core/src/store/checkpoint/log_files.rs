@@ -4,20 +4,20 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::io::{FileOp, FilePath, Lane};
+use crate::io::{FileOp, FilePath, IoQueue};
 use crate::mark;
 use crate::store::events::LogSnapshot;
 use crate::store::files::checkpoint::{LogImage, SnapshotImage};
 use crate::store::files::index::FileImage;
 use crate::store::files::replace_ops;
-use crate::store::files::{self, Kind};
+use crate::store::files::{self, LogFileKind};
 use crate::store::log::sync_set::SyncSet;
-use crate::store::log::{Folder, Log};
+use crate::store::log::{Log, LogDirState};
 use crate::types::Offset;
 
 /// The state of a log as captured for a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct LogFiles {
+pub(crate) struct CheckpointedLog {
     pub(crate) image: LogImage,
     /// The snapshot to write, and whether a file with its name already exists.
     snapshot: Option<(Bytes, bool)>,
@@ -25,9 +25,9 @@ pub(crate) struct LogFiles {
     leader_epochs: Option<Bytes>,
 }
 
-impl LogFiles {
+impl CheckpointedLog {
     /// Captures the log's current state and updates its entry for the checkpoint file.
-    pub(crate) fn describe(log: &mut Log, snapshot: Option<LogSnapshot>) -> Self {
+    pub(crate) fn capture(log: &mut Log, snapshot: Option<LogSnapshot>) -> Self {
         let end = log.log_end;
         let (mut to_write, mut epochs_text) = (None, None);
         let mut epochs = log.durable.leader_epochs.clone();
@@ -41,11 +41,11 @@ impl LogFiles {
             } else if taken.offset == end {
                 let length = u32::try_from(taken.bytes.len()).unwrap_or(u32::MAX);
                 let file = FileImage { length, crc: crc32c::crc32c(&taken.bytes) };
-                named = Some(SnapshotImage { offset: end, file });
-                let place = log.durable.snapshots.binary_search(&end);
-                to_write = Some((taken.bytes, place.is_ok()));
-                if let Err(place) = place {
-                    log.durable.snapshots.insert(place, end);
+                named = Some(SnapshotImage { offset: end, get_file: file });
+                let index = log.durable.snapshots.binary_search(&end);
+                to_write = Some((taken.bytes, index.is_ok()));
+                if let Err(index) = index {
+                    log.durable.snapshots.insert(index, end);
                 }
             }
             if taken.leader_epochs != epochs || log.durable.entry.is_empty() {
@@ -61,33 +61,32 @@ impl LogFiles {
     /// Returns the writes for the log's files other than the segments, which must already be
     /// written. Adds the files to sync to `set`.
     pub(crate) fn write(&mut self, log: &Log, set: &mut SyncSet) -> Vec<FileOp> {
-        let folder = log.folder.name.as_str();
+        let dir = log.dir.name.as_str();
         let mut ops = Vec::new();
-        if log.folder.state == (Folder::Present { durable: false }) {
-            set.files.push(files::in_folder(folder, files::PARTITION_METADATA));
+        if log.dir.state == (LogDirState::Present { durable: false }) {
+            set.files.push(files::path_in_dir(dir, files::PARTITION_METADATA));
         }
         for segment in &self.image.segments {
-            let Some(place) = log.index_of(segment.base) else { continue };
-            let live = &log.segments[place];
+            let Some(index) = log.index_of(segment.base) else { continue };
+            let live = &log.segments[index];
             if segment.size > live.durable {
-                set.files.push(Kind::Log.path(folder, segment.base));
+                set.files.push(LogFileKind::Log.path(dir, segment.base));
             }
             for (kind, missing) in [
-                (Kind::Index, live.index.lacks(segment.index)),
-                (Kind::TimeIndex, live.time.lacks(segment.time)),
-                (Kind::TxnIndex, live.txn.lacks(segment.txn)),
+                (LogFileKind::Index, live.index.unwritten(segment.index)),
+                (LogFileKind::TimeIndex, live.time.unwritten(segment.time)),
+                (LogFileKind::TxnIndex, live.txn.unwritten(segment.txn)),
             ] {
                 if let Some((position, new)) = missing {
-                    let path = kind.path(folder, segment.base);
+                    let path = kind.path(dir, segment.base);
                     write_index(&path, position, new, &mut ops);
                     set.files.push(path);
                 }
             }
         }
-        if let (Some((bytes, is_there)), Some(image)) = (self.snapshot.take(), self.image.snapshot)
-        {
-            let path = Kind::Snapshot.path(folder, image.offset);
-            if is_there {
+        if let (Some((bytes, exists)), Some(image)) = (self.snapshot.take(), self.image.snapshot) {
+            let path = LogFileKind::Snapshot.path(dir, image.offset);
+            if exists {
                 // The file is from a failed attempt and may be longer. No checkpoint references it.
                 ops.push(FileOp::Remove { path: path.clone() });
             }
@@ -95,31 +94,31 @@ impl LogFiles {
             set.files.push(path);
         }
         if let Some(text) = self.leader_epochs.take() {
-            replace(files::in_folder(folder, files::LEADER_EPOCHS), text, &mut ops, set);
+            replace(files::path_in_dir(dir, files::LEADER_EPOCHS), text, &mut ops, set);
         }
         if self.image.log_start != log.durable.log_start {
-            let text = Bytes::from(files::one_offset(self.image.log_start));
-            replace(files::in_folder(folder, files::LOG_START), text, &mut ops, set);
+            let text = Bytes::from(files::format_offset_file(self.image.log_start));
+            replace(files::path_in_dir(dir, files::LOG_START), text, &mut ops, set);
         }
-        set.folders.push(FilePath::from(folder));
+        set.dirs.push(FilePath::from(dir));
         ops
     }
 
     /// Records that the log's files are durable up to the captured state.
-    pub(crate) fn made_durable(&self, log: &mut Log) {
-        log.folder.state = Folder::Present { durable: true };
+    pub(crate) fn mark_durable(&self, log: &mut Log) {
+        log.dir.state = LogDirState::Present { durable: true };
         log.durable.snapshot = self.image.snapshot;
         log.durable.leader_epochs.clone_from(&self.image.leader_epochs);
         log.durable.log_start = self.image.log_start;
         log.durable.end = self.image.log_end;
         log.durable.base = self.image.segments.last().map(|segment| segment.base);
         for segment in &self.image.segments {
-            let Some(place) = log.index_of(segment.base) else { continue };
-            let live = &mut log.segments[place];
+            let Some(index) = log.index_of(segment.base) else { continue };
+            let live = &mut log.segments[index];
             live.durable = live.durable.max(segment.size);
-            live.index.made_durable(segment.index);
-            live.time.made_durable(segment.time);
-            live.txn.made_durable(segment.txn);
+            live.index.mark_durable(segment.index);
+            live.time.mark_durable(segment.time);
+            live.txn.mark_durable(segment.txn);
         }
     }
 }
@@ -128,7 +127,9 @@ impl LogFiles {
 pub(crate) fn segment_of(op: &FileOp) -> Option<Offset> {
     let (FileOp::Write { path, .. } | FileOp::Remove { path }) = op else { return None };
     let (_, name) = path.as_str().rsplit_once('/')?;
-    Kind::parse(name).filter(|(kind, _)| *kind != Kind::Snapshot).map(|(_, base)| base)
+    LogFileKind::parse(name)
+        .filter(|(kind, _)| *kind != LogFileKind::Snapshot)
+        .map(|(_, base)| base)
 }
 
 fn write_index(path: &FilePath, position: u64, new: Bytes, ops: &mut Vec<FileOp>) {
@@ -141,11 +142,11 @@ fn write_index(path: &FilePath, position: u64, new: Bytes, ops: &mut Vec<FileOp>
 
 /// Replaces a file by rename and adds it to the files to sync.
 fn replace(path: FilePath, text: Bytes, ops: &mut Vec<FileOp>, set: &mut SyncSet) {
-    ops.extend(replace_ops(path.clone(), text, false, Lane::Data));
+    ops.extend(replace_ops(path.clone(), text, false, IoQueue::Data));
     set.files.push(path);
 }
 
 fn write(path: FilePath, position: u64, bytes: Bytes) -> FileOp {
     let data = alloc::vec![bytes];
-    FileOp::Write { path, position, data, sync: false, lane: Lane::Data }
+    FileOp::Write { path, position, data, sync: false, lane: IoQueue::Data }
 }

@@ -1,7 +1,7 @@
 //! Checkpoints make segments, indexes and snapshots durable so that journal files can be reused.
 //!
 //! 1. The last persisted turn is recorded. Recovery replays the journal after it.
-//! 2. For each dirty log, [`LOGS_IN_WORK_MAX`] at a time: the node provides a snapshot, the log's
+//! 2. For each dirty log, [`LOGS_IN_PROGRESS_MAX`] at a time: the node provides a snapshot, the log's
 //!    current state is captured, and missing data is written to its files. Nothing is synced yet.
 //! 3. One sync makes all files and directories durable. A large checkpoint also syncs after every
 //!    `sync_files_max` files, which shortens the stall of other I/O on the device.
@@ -23,21 +23,21 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use self::log_files::LogFiles;
-use super::{Purpose, Store};
-use crate::io::{FileError, FileOp, FilePath, FileResult, Lane, Ticket};
+use self::log_files::CheckpointedLog;
+use super::{FileOpPurpose, Store};
+use crate::io::{FileError, FileOp, FilePath, FileResult, IoQueue, Ticket};
 use crate::mark;
 use crate::store::config::Durability;
 use crate::store::events::{LogSnapshot, StoreEvent};
 use crate::store::files::checkpoint;
-use crate::store::files::{self, Kind, replace_ops};
+use crate::store::files::{self, LogFileKind, replace_ops};
 use crate::store::log::sync_set::SyncSet;
-use crate::store::log::{Folder, Log};
+use crate::store::log::{Log, LogDirState};
 use crate::time::Timestamp;
 use crate::types::{Offset, PartitionId};
 
 /// Maximum number of logs that are waiting for a snapshot or for a segment write.
-const LOGS_IN_WORK_MAX: usize = 16;
+const LOGS_IN_PROGRESS_MAX: usize = 16;
 /// Maximum number of checkpoint operations in flight. One log's operations may exceed it.
 const OPS_IN_FLIGHT_MAX: usize = 64;
 /// Number of producer snapshots retained per log, as in Apache Kafka.
@@ -45,7 +45,7 @@ const SNAPSHOTS_KEPT: usize = 2;
 
 /// The checkpoint in progress, and the changes that the next one must cover.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Checkpoints {
+pub(crate) struct CheckpointState {
     pub(crate) current: Option<Box<Checkpoint>>,
     /// Logs that have changed since the last checkpoint began.
     pub(crate) dirty: BTreeSet<PartitionId>,
@@ -53,61 +53,61 @@ pub(crate) struct Checkpoints {
     /// at startup.
     pub(crate) root_dirty: bool,
     /// `CheckpointDue` has been emitted.
-    pub(crate) asked: bool,
+    pub(crate) requested: bool,
     /// The last checkpoint failed and must be retried.
-    pub(crate) again: bool,
+    pub(crate) needs_retry: bool,
     /// When the last checkpoint became durable.
     pub(crate) last_at: Timestamp,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Stage {
+enum CheckpointStage {
     /// Capturing the dirty logs and writing their files.
     Logs,
     /// The sync of all logs is in flight. Holds the final contents of the checkpoint file.
     Sync(Bytes),
     /// Writing the checkpoint files. Holds the remaining operations, which run sequentially.
-    Root(VecDeque<(RootStep, FileOp)>),
+    Root(VecDeque<(CheckpointFileStep, FileOp)>),
     /// The checkpoint is durable. Old snapshots are being removed, starting at this index in
     /// `logs`.
-    Tidy(usize),
+    Cleanup(usize),
 }
 
 /// A step in replacing the checkpoint files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum RootStep {
+enum CheckpointFileStep {
     /// Removes a temporary file left by an earlier attempt.
     Clear,
     /// Writes and syncs a temporary file.
     Write,
     /// Renames the first file into place.
-    FirstName,
+    FirstRename,
     /// Renames the copy into place, or syncs the directory.
-    LaterName,
+    AfterFirstRename,
 }
 
-impl RootStep {
+impl CheckpointFileStep {
     /// Returns whether a failure of this step is fatal. A combined write and sync does not report
     /// which part failed, so a failed sync is assumed. After the first rename, a retry could
     /// overwrite files that the new checkpoint references.
-    fn is_final(self, error: FileError) -> bool {
+    fn is_fatal(self, error: FileError) -> bool {
         match self {
-            Self::Clear | Self::FirstName => false,
+            Self::Clear | Self::FirstRename => false,
             Self::Write => error != FileError::NoSpace,
-            Self::LaterName => true,
+            Self::AfterFirstRename => true,
         }
     }
 }
 
 /// The target of an in-flight checkpoint operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Part {
+enum CheckpointOpTarget {
     /// A file of a log, with the segment's base offset if it is a segment file.
     Log(PartitionId, Option<Offset>),
     /// A sync of the files written so far.
     Sync,
     /// The checkpoint files.
-    Root(RootStep),
+    Root(CheckpointFileStep),
 }
 
 /// A checkpoint in progress.
@@ -115,21 +115,21 @@ enum Part {
 pub(crate) struct Checkpoint {
     generation: u64,
     sequence: u64,
-    stage: Stage,
+    stage: CheckpointStage,
     /// Dirty logs whose snapshot has not been requested yet.
-    to_do: VecDeque<PartitionId>,
+    remaining: VecDeque<PartitionId>,
     /// Logs whose snapshot has been requested.
-    asked: BTreeSet<PartitionId>,
+    awaiting_snapshot: BTreeSet<PartitionId>,
     /// Captured logs that are waiting for a segment write, with their index in `logs`.
     waiting: BTreeMap<PartitionId, usize>,
     /// Captured logs.
-    logs: Vec<LogFiles>,
+    logs: Vec<CheckpointedLog>,
     /// Operations in flight.
-    in_flight: BTreeMap<Ticket, Part>,
+    in_flight: BTreeMap<Ticket, CheckpointOpTarget>,
     set: SyncSet,
     sync_files_max: usize,
     /// Whether this is the final checkpoint of a shutdown.
-    last: bool,
+    is_final: bool,
 }
 
 impl Checkpoint {
@@ -139,8 +139,8 @@ impl Checkpoint {
     }
 
     /// Returns whether any dirty logs have not been started yet.
-    pub(crate) fn has_logs_to_come(&self) -> bool {
-        !self.to_do.is_empty()
+    pub(crate) fn has_remaining_logs(&self) -> bool {
+        !self.remaining.is_empty()
     }
 
     /// Returns whether enough files have been written to require an intermediate sync.
@@ -150,7 +150,7 @@ impl Checkpoint {
 
     /// Stops waiting for a log that was deleted.
     pub(crate) fn forget(&mut self, id: PartitionId) {
-        self.asked.remove(&id);
+        self.awaiting_snapshot.remove(&id);
         self.waiting.remove(&id);
     }
 }
@@ -162,22 +162,22 @@ impl Store {
         if self.checkpoints.current.is_some() || self.faulted {
             return;
         }
-        self.checkpoints.asked = false;
-        self.checkpoints.again = false;
+        self.checkpoints.requested = false;
+        self.checkpoints.needs_retry = false;
         self.checkpoints.root_dirty = false;
-        self.writing.referred_bytes = 0;
+        self.writing.direct_write_bytes = 0;
         self.checkpoints.current = Some(Box::new(Checkpoint {
             generation: self.journal.generation(),
             sequence: self.journal.persisted(),
-            stage: Stage::Logs,
-            to_do: core::mem::take(&mut self.checkpoints.dirty).into_iter().collect(),
-            asked: BTreeSet::new(),
+            stage: CheckpointStage::Logs,
+            remaining: core::mem::take(&mut self.checkpoints.dirty).into_iter().collect(),
+            awaiting_snapshot: BTreeSet::new(),
             waiting: BTreeMap::new(),
             logs: Vec::new(),
             in_flight: BTreeMap::new(),
             set: SyncSet::default(),
             sync_files_max: self.config.sync_files_max,
-            last: self.stopping && !self.journal.is_busy(),
+            is_final: self.stopping && !self.journal.is_busy(),
         }));
         self.pump();
     }
@@ -187,11 +187,11 @@ impl Store {
     pub fn snapshot_taken(&mut self, id: PartitionId, snapshot: Option<LogSnapshot>) {
         let Some(checkpoint) = self.checkpoints.current.as_mut() else { return };
         let Some(log) = self.logs.by_id.get_mut(&id) else { return };
-        if !checkpoint.asked.remove(&id) {
+        if !checkpoint.awaiting_snapshot.remove(&id) {
             return;
         }
         self.checkpoints.dirty.remove(&id);
-        let files = LogFiles::describe(log, snapshot);
+        let files = CheckpointedLog::capture(log, snapshot);
         checkpoint.waiting.insert(id, checkpoint.logs.len());
         checkpoint.logs.push(files);
         if is_behind(log, log.log_end) {
@@ -215,14 +215,14 @@ impl Store {
         checkpoint.waiting.remove(&id);
         let ops = files.write(log, &mut checkpoint.set);
         for op in ops {
-            self.emit_for_checkpoint(Part::Log(id, log_files::segment_of(&op)), op);
+            self.emit_for_checkpoint(CheckpointOpTarget::Log(id, log_files::segment_of(&op)), op);
         }
     }
 
-    fn emit_for_checkpoint(&mut self, part: Part, op: FileOp) {
-        let ticket = self.emit(Purpose::Checkpoint, op);
+    fn emit_for_checkpoint(&mut self, target: CheckpointOpTarget, op: FileOp) {
+        let ticket = self.emit(FileOpPurpose::Checkpoint, op);
         if let Some(checkpoint) = self.checkpoints.current.as_mut() {
-            checkpoint.in_flight.insert(ticket, part);
+            checkpoint.in_flight.insert(ticket, target);
         }
     }
 
@@ -230,32 +230,32 @@ impl Store {
     pub(crate) fn run_checkpoint(&mut self) {
         let Some(checkpoint) = self.checkpoints.current.as_mut() else { return };
         match &mut checkpoint.stage {
-            Stage::Logs => {
-                self.ask_for_snapshots();
+            CheckpointStage::Logs => {
+                self.request_snapshots();
                 self.sync_logs();
             }
-            Stage::Root(queue) if checkpoint.in_flight.is_empty() => {
+            CheckpointStage::Root(queue) if checkpoint.in_flight.is_empty() => {
                 if let Some((step, op)) = queue.pop_front() {
-                    self.emit_for_checkpoint(Part::Root(step), op);
+                    self.emit_for_checkpoint(CheckpointOpTarget::Root(step), op);
                 }
             }
-            Stage::Sync(_) | Stage::Root(_) => {}
-            Stage::Tidy(_) => self.tidy_snapshots(),
+            CheckpointStage::Sync(_) | CheckpointStage::Root(_) => {}
+            CheckpointStage::Cleanup(_) => self.remove_old_snapshots(),
         }
     }
 
-    fn ask_for_snapshots(&mut self) {
+    fn request_snapshots(&mut self) {
         let Some(checkpoint) = self.checkpoints.current.as_mut() else { return };
         // With a small journal, capture logs one after another, as happens when there are many
         // logs.
-        let in_work_max = LOGS_IN_WORK_MAX.min(checkpoint.sync_files_max);
-        while checkpoint.asked.len() + checkpoint.waiting.len() < in_work_max
+        let in_progress_max = LOGS_IN_PROGRESS_MAX.min(checkpoint.sync_files_max);
+        while checkpoint.awaiting_snapshot.len() + checkpoint.waiting.len() < in_progress_max
             && checkpoint.in_flight.len() < OPS_IN_FLIGHT_MAX
             && !checkpoint.must_sync()
         {
-            let Some(id) = checkpoint.to_do.pop_front() else { return };
+            let Some(id) = checkpoint.remaining.pop_front() else { return };
             if self.logs.by_id.contains_key(&id) {
-                checkpoint.asked.insert(id);
+                checkpoint.awaiting_snapshot.insert(id);
                 self.out.events.push_back(StoreEvent::SnapshotWanted { id });
             }
         }
@@ -266,19 +266,19 @@ impl Store {
     /// deletion follows in the journal.
     fn sync_logs(&mut self) {
         let Some(checkpoint) = self.checkpoints.current.as_mut() else { return };
-        let busy = !checkpoint.asked.is_empty()
+        let busy = !checkpoint.awaiting_snapshot.is_empty()
             || !checkpoint.waiting.is_empty()
             || !checkpoint.in_flight.is_empty();
-        let all = checkpoint.to_do.is_empty();
+        let all = checkpoint.remaining.is_empty();
         if busy || !(all || checkpoint.must_sync()) {
             return;
         }
         let mut set = core::mem::take(&mut checkpoint.set);
         if !all {
-            return self.emit_for_checkpoint(Part::Sync, set.into_op());
+            return self.emit_for_checkpoint(CheckpointOpTarget::Sync, set.into_op());
         }
         // Sync the data directory to persist new and removed partition directories.
-        set.folders.push(FilePath::from(""));
+        set.dirs.push(FilePath::from(""));
         if self.config.durability == Durability::Os {
             // One log's data must not survive a power loss without the same turns' changes to other
             // logs.
@@ -286,14 +286,15 @@ impl Store {
         }
         let entries = self.logs.by_id.values().map(|log| &log.durable.entry);
         let removed: Vec<_> =
-            self.removals.queue.iter().filter_map(|removal| removal.folder.clone()).collect();
+            self.removals.queue.iter().filter_map(|removal| removal.dir.clone()).collect();
         let (generation, sequence) = (checkpoint.generation, checkpoint.sequence);
         // No turns follow the final checkpoint.
-        let follow = if checkpoint.last { Durability::Fsync } else { self.config.durability };
-        let follow = self.strangers.durability_to_come(follow);
-        let file = checkpoint::encode(generation, sequence, entries, &removed, follow);
-        checkpoint.stage = Stage::Sync(file);
-        self.emit_for_checkpoint(Part::Sync, set.into_op());
+        let next_durability =
+            if checkpoint.is_final { Durability::Fsync } else { self.config.durability };
+        let next_durability = self.unknown_dirs.next_durability(next_durability);
+        let file = checkpoint::encode(generation, sequence, entries, &removed, next_durability);
+        checkpoint.stage = CheckpointStage::Sync(file);
+        self.emit_for_checkpoint(CheckpointOpTarget::Sync, set.into_op());
     }
 
     /// Handles the result of a checkpoint operation.
@@ -304,44 +305,46 @@ impl Store {
         result: &FileResult,
     ) {
         let Some(checkpoint) = self.checkpoints.current.as_mut() else { return };
-        let Some(part) = checkpoint.in_flight.remove(&ticket) else { return };
-        let gone = match part {
-            Part::Log(id, segment) => self.logs.by_id.get(&id).is_none_or(|log| {
+        let Some(target) = checkpoint.in_flight.remove(&ticket) else { return };
+        let deleted = match target {
+            CheckpointOpTarget::Log(id, segment) => self.logs.by_id.get(&id).is_none_or(|log| {
                 // The log was deleted, or the segment is now below the log start offset.
                 segment.is_some_and(|base| base < log.segments[0].base)
             }),
-            Part::Sync | Part::Root(_) => false,
+            CheckpointOpTarget::Sync | CheckpointOpTarget::Root(_) => false,
         };
         match (result, &mut checkpoint.stage) {
-            (_, Stage::Tidy(_)) => {}
-            (Err(FileError::NotFound), _) if gone => {}
-            (Err(error), _) => self.checkpoint_failed(now, part, *error),
-            (Ok(_), Stage::Sync(file)) => {
-                checkpoint.stage = Stage::Root(root_ops(file));
+            (_, CheckpointStage::Cleanup(_)) => {}
+            (Err(FileError::NotFound), _) if deleted => {}
+            (Err(error), _) => self.checkpoint_failed(now, target, *error),
+            (Ok(_), CheckpointStage::Sync(file)) => {
+                checkpoint.stage = CheckpointStage::Root(checkpoint_file_ops(file));
             }
-            (Ok(_), Stage::Root(queue)) if queue.is_empty() => self.checkpoint_durable(now),
+            (Ok(_), CheckpointStage::Root(queue)) if queue.is_empty() => {
+                self.checkpoint_durable(now)
+            }
             (Ok(_), _) => {}
         }
     }
 
-    fn checkpoint_failed(&mut self, now: Timestamp, part: Part, error: FileError) {
+    fn checkpoint_failed(&mut self, now: Timestamp, target: CheckpointOpTarget, error: FileError) {
         let Some(checkpoint) = self.checkpoints.current.take() else { return };
         // After a failed sync, data may be lost although its pages are marked clean. Only replaying
         // the journal after a restart restores it.
-        let is_final = match part {
-            Part::Log(..) => false,
-            Part::Sync => true,
-            Part::Root(step) => step.is_final(error),
+        let is_fatal = match target {
+            CheckpointOpTarget::Log(..) => false,
+            CheckpointOpTarget::Sync => true,
+            CheckpointOpTarget::Root(step) => step.is_fatal(error),
         };
-        if is_final {
-            return self.fault(format!("sync failed during a checkpoint: {error}"));
+        if is_fatal {
+            return self.fail_fatally(format!("sync failed during a checkpoint: {error}"));
         }
         mark!(CheckpointRetried);
-        let described = checkpoint.logs.iter().map(|files| files.image.id);
-        let again = described.chain(checkpoint.to_do).chain(checkpoint.asked);
+        let captured = checkpoint.logs.iter().map(|files| files.image.id);
+        let again = captured.chain(checkpoint.remaining).chain(checkpoint.awaiting_snapshot);
         self.checkpoints.dirty.extend(again.filter(|id| self.logs.by_id.contains_key(id)));
         self.checkpoints.root_dirty = true;
-        self.checkpoints.again = true;
+        self.checkpoints.needs_retry = true;
         self.retry_later(now, error);
     }
 
@@ -350,15 +353,15 @@ impl Store {
         mark!(CheckpointDone);
         self.checkpoints.last_at = now;
         self.journal.checkpointed(checkpoint.sequence);
-        checkpoint.stage = Stage::Tidy(0);
+        checkpoint.stage = CheckpointStage::Cleanup(0);
         self.cleaning_checkpointed();
     }
 
     /// Marks the logs' files as durable and removes snapshots that no checkpoint references.
-    fn tidy_snapshots(&mut self) {
+    fn remove_old_snapshots(&mut self) {
         loop {
             let Some(checkpoint) = self.checkpoints.current.as_mut() else { return };
-            let Stage::Tidy(at) = &mut checkpoint.stage else { return };
+            let CheckpointStage::Cleanup(at) = &mut checkpoint.stage else { return };
             if checkpoint.in_flight.len() >= OPS_IN_FLIGHT_MAX {
                 return;
             }
@@ -371,13 +374,16 @@ impl Store {
             *at += 1;
             let id = files.image.id;
             let Some(log) = self.logs.by_id.get_mut(&id) else { continue };
-            files.made_durable(log);
+            files.mark_durable(log);
             let old = log.durable.snapshots.len().saturating_sub(SNAPSHOTS_KEPT);
             let old: Vec<Offset> = log.durable.snapshots.drain(..old).collect();
-            let folder = log.folder.name.clone();
+            let dir = log.dir.name.clone();
             for offset in old {
-                let path = Kind::Snapshot.path(&folder, offset);
-                self.emit_for_checkpoint(Part::Log(id, None), FileOp::Remove { path });
+                let path = LogFileKind::Snapshot.path(&dir, offset);
+                self.emit_for_checkpoint(
+                    CheckpointOpTarget::Log(id, None),
+                    FileOp::Remove { path },
+                );
             }
         }
     }
@@ -390,7 +396,7 @@ impl Store {
         if !self.stopping {
             return;
         }
-        let last = checkpoint.last && self.cleanings.current.is_none();
+        let last = checkpoint.is_final && self.cleanings.current.is_none();
         if last && !self.has_changes() && !self.journal.is_busy() {
             self.out.events.push_back(StoreEvent::Stopped);
             self.stopping = false;
@@ -402,22 +408,26 @@ impl Store {
 
 /// Returns whether the log's directory is missing or its segments are not written up to `end`.
 fn is_behind(log: &Log, end: Offset) -> bool {
-    log.written_end() < end || !matches!(log.folder.state, Folder::Present { .. })
+    log.written_end() < end || !matches!(log.dir.state, LogDirState::Present { .. })
 }
 
 /// Returns the operations that replace the checkpoint files. Both are written before either is
 /// renamed, so that until then nothing references the files of a failed attempt.
-fn root_ops(file: &Bytes) -> VecDeque<(RootStep, FileOp)> {
+fn checkpoint_file_ops(file: &Bytes) -> VecDeque<(CheckpointFileStep, FileOp)> {
     let (mut ops, mut names) = (VecDeque::new(), Vec::new());
-    for (name, step) in
-        files::CHECKPOINTS.into_iter().zip([RootStep::FirstName, RootStep::LaterName])
+    for (name, step) in files::CHECKPOINTS
+        .into_iter()
+        .zip([CheckpointFileStep::FirstRename, CheckpointFileStep::AfterFirstRename])
     {
         let path = FilePath::from(name);
-        let [removal, write, rename] = replace_ops(path, file.clone(), true, Lane::Sync);
-        ops.extend([(RootStep::Clear, removal), (RootStep::Write, write)]);
+        let [removal, write, rename] = replace_ops(path, file.clone(), true, IoQueue::Sync);
+        ops.extend([(CheckpointFileStep::Clear, removal), (CheckpointFileStep::Write, write)]);
         names.push((step, rename));
     }
-    names.push((RootStep::LaterName, FileOp::SyncFolder { folder: FilePath::from("") }));
+    names.push((
+        CheckpointFileStep::AfterFirstRename,
+        FileOp::SyncFolder { folder: FilePath::from("") },
+    ));
     ops.extend(names);
     ops
 }

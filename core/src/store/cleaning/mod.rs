@@ -21,13 +21,13 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{Purpose, Store};
-use crate::clean::{CleanPlan, Cleaner, Job, JobDone};
+use super::{FileOpPurpose, Store};
+use crate::clean::{CleanPlan, Cleaner, CleanerJob, CleanerJobResult};
 use crate::io::{FileError, FileOp, FileOutcome, FilePath, FileResult, Ticket};
 use crate::mark;
 use crate::partition::AbortedTxn;
 use crate::store::events::StoreEvent;
-use crate::store::files::Kind;
+use crate::store::files::LogFileKind;
 use crate::store::files::SEGMENT_KINDS;
 use crate::store::log::Log;
 use crate::store::log::segment::Segment;
@@ -36,19 +36,19 @@ use crate::types::{Offset, PartitionId};
 
 /// The cleaning run in progress and its queued jobs.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Cleanings {
-    pub(crate) current: Option<Box<Cleaning>>,
+pub(crate) struct CleaningState {
+    pub(crate) current: Option<Box<CleaningRun>>,
     /// Number of runs begun since startup.
     pub(crate) begun: u64,
     /// Set once a checkpoint is durable after startup, so that no checkpoint refers to a run from
     /// before the restart.
     pub(crate) allowed: bool,
-    pub(crate) jobs: VecDeque<(Ticket, Job)>,
+    pub(crate) jobs: VecDeque<(Ticket, CleanerJob)>,
 }
 
 /// The cleanable range of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cleanable {
+pub struct CleanableRange {
     /// Base offset of the first segment.
     pub start: Offset,
     /// Upper bound of the offset gaps left by earlier cleaning runs.
@@ -66,7 +66,7 @@ pub struct Cleanable {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum Stage {
+enum CleaningStage {
     /// First pass: building the offset map from the dirty segments.
     Collect,
     /// Second pass: copying the retained batches of all segments.
@@ -79,23 +79,23 @@ enum Stage {
     Rename,
     /// Waiting for a checkpoint that records the rename. Until it is durable, recovery would
     /// mistake the files of the log's next cleaning run for those of this one.
-    Settle,
+    AwaitFinalCheckpoint,
 }
 
 /// An input segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Source {
+struct SourceSegment {
     base: Offset,
     size: u64,
 }
 
 /// A cleaning run in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Cleaning {
+pub(crate) struct CleaningRun {
     /// Distinguishes this run's operations from those of an earlier run.
     number: u64,
     id: PartitionId,
-    folder: String,
+    dir: String,
     segment_bytes: u32,
     end: Offset,
     clean_end: Offset,
@@ -103,10 +103,10 @@ pub(crate) struct Cleaning {
     cleaned_to: (Offset, bool),
     /// `None` while a job owns the cleaner.
     cleaner: Option<Box<Cleaner>>,
-    sources: Vec<Source>,
-    stage: Stage,
+    sources: Vec<SourceSegment>,
+    stage: CleaningStage,
     /// Index of the source being read. `position` is the byte position in it.
-    at: usize,
+    source_index: usize,
     position: u64,
     needed: u64,
     /// The new segment that is being written.
@@ -123,15 +123,15 @@ impl Store {
     /// Returns the cleanable range of a log, or `None` if it is empty. All transactions below
     /// `bound` must be decided. Segments with a timestamp after `old_ms` are excluded.
     #[must_use]
-    pub fn cleanable(&self, id: PartitionId, bound: Offset, old_ms: i64) -> Option<Cleanable> {
+    pub fn cleanable(&self, id: PartitionId, bound: Offset, old_ms: i64) -> Option<CleanableRange> {
         let log = self.logs.by_id.get(&id)?;
-        if log.offline || log.cleaned.impossible {
+        if log.offline || log.cleaned.uncleanable {
             return None;
         }
         let count = cleanable_segments(log, bound, old_ms);
         let end = log.segments.get(count)?.base;
         let first_dirty = log.cleaned.end.max(log.log_start).min(end);
-        let mut found = Cleanable {
+        let mut found = CleanableRange {
             start: log.segments.first()?.base,
             holes_end: log.cleaned.holes_end,
             first_dirty,
@@ -170,27 +170,27 @@ impl Store {
         {
             return;
         }
-        let sources: Vec<Source> = log
+        let sources: Vec<SourceSegment> = log
             .segments
             .iter()
             .take_while(|segment| segment.base < plan.end)
-            .map(|segment| Source { base: segment.base, size: segment.size })
+            .map(|segment| SourceSegment { base: segment.base, size: segment.size })
             .collect();
         let (end, first_dirty) = (plan.end, plan.first_dirty);
         let dirty = sources.iter().skip(1).filter(|source| source.base <= first_dirty).count();
         self.cleanings.begun += 1;
-        self.cleanings.current = Some(Box::new(Cleaning {
+        self.cleanings.current = Some(Box::new(CleaningRun {
             number: self.cleanings.begun,
             id,
-            folder: log.folder.name.clone(),
+            dir: log.dir.name.clone(),
             segment_bytes: log.limits.segment_bytes,
             end,
             clean_end: first_dirty,
             cleaned_to: (log.cleaned.holes_end.max(end), log.cleaned.holes_end >= end),
             cleaner: Some(Box::new(Cleaner::new(plan))),
-            at: if first_dirty >= end { sources.len() } else { dirty },
+            source_index: if first_dirty >= end { sources.len() } else { dirty },
             sources,
-            stage: Stage::Collect,
+            stage: CleaningStage::Collect,
             position: 0,
             needed: 0,
             output: None,
@@ -205,25 +205,25 @@ impl Store {
     }
 
     /// Returns the next job to run.
-    pub fn poll_job(&mut self) -> Option<(Ticket, Job)> {
+    pub fn poll_job(&mut self) -> Option<(Ticket, CleanerJob)> {
         self.cleanings.jobs.pop_front()
     }
 
     /// Handles the result of a job.
-    pub fn job_done(&mut self, ticket: Ticket, done: JobDone) {
+    pub fn job_done(&mut self, ticket: Ticket, done: CleanerJobResult) {
         if let Some(mut cleaning) = self.cleanings.current.take_if(|it| it.job == Some(ticket)) {
             cleaning.job = None;
             cleaning.cleaner = Some(done.cleaner);
             let taken = done
                 .piece
                 .map_err(|_| ())
-                .and_then(|piece| cleaning.take_piece(piece, self.config.index_interval_bytes));
+                .and_then(|chunk| cleaning.on_chunk_done(chunk, self.config.index_interval_bytes));
             let id = cleaning.id;
             self.cleanings.current = Some(cleaning);
             if taken.is_err() {
                 mark!(CleaningFoundDamage);
                 if let Some(log) = self.logs.by_id.get_mut(&id) {
-                    log.cleaned.impossible = true;
+                    log.cleaned.uncleanable = true;
                 }
                 self.abandon_cleaning();
             }
@@ -234,7 +234,7 @@ impl Store {
     /// Advances the cleaning run as far as possible.
     pub(crate) fn run_cleaning(&mut self) {
         if self.stopping
-            && self.cleanings.current.as_ref().is_some_and(|it| it.stage < Stage::Commit)
+            && self.cleanings.current.as_ref().is_some_and(|it| it.stage < CleaningStage::Commit)
         {
             self.abandon_cleaning();
         }
@@ -245,37 +245,37 @@ impl Store {
             }
             if let Some(op) = cleaning.queue.front() {
                 let op = op.clone();
-                if cleaning.stage == Stage::Rename {
-                    self.readers_follow(&cleaning, &op);
+                if cleaning.stage == CleaningStage::Rename {
+                    self.read_from_final_path(&cleaning, &op);
                 }
                 cleaning.busy = true;
                 let number = cleaning.number;
                 self.cleanings.current = Some(cleaning);
-                self.emit(Purpose::Cleaning(number), op);
+                self.emit(FileOpPurpose::Cleaning(number), op);
                 return;
             }
             let waits = match cleaning.stage {
-                Stage::Collect | Stage::Filter => {
-                    cleaning.next_piece(self.config.scan_chunk_bytes);
+                CleaningStage::Collect | CleaningStage::Filter => {
+                    cleaning.next_chunk(self.config.scan_chunk_bytes);
                     false
                 }
-                Stage::Install if self.checkpoints.current.is_some() => true,
-                Stage::Install => {
+                CleaningStage::Install if self.checkpoints.current.is_some() => true,
+                CleaningStage::Install => {
                     if !self.install(&mut cleaning) {
                         self.cleanings.current = Some(cleaning);
                         return self.abandon_cleaning();
                     }
-                    cleaning.stage = Stage::Commit;
+                    cleaning.stage = CleaningStage::Commit;
                     true
                 }
-                Stage::Commit => true,
-                Stage::Rename if self.checkpoints.current.is_some() => true,
-                Stage::Rename => {
+                CleaningStage::Commit => true,
+                CleaningStage::Rename if self.checkpoints.current.is_some() => true,
+                CleaningStage::Rename => {
                     self.files_renamed(cleaning.id);
-                    cleaning.stage = Stage::Settle;
+                    cleaning.stage = CleaningStage::AwaitFinalCheckpoint;
                     true
                 }
-                Stage::Settle => true,
+                CleaningStage::AwaitFinalCheckpoint => true,
             };
             self.cleanings.current = Some(cleaning);
             if waits {
@@ -293,16 +293,18 @@ impl Store {
         cleaning.busy = false;
         let Some(op) = cleaning.queue.pop_front() else { return };
         match (result, cleaning.stage) {
-            (Ok(FileOutcome::Bytes(bytes)), Stage::Collect | Stage::Filter) => self.emit_job(bytes),
+            (Ok(FileOutcome::Bytes(bytes)), CleaningStage::Collect | CleaningStage::Filter) => {
+                self.emit_job(bytes)
+            }
             // `NotFound` means that an earlier attempt was reported as failed but did rename the
             // file.
-            (Ok(_), _) | (Err(FileError::NotFound), Stage::Rename) => {}
-            (Err(_), Stage::Rename) if matches!(op, FileOp::SyncFolder { .. }) => {
-                self.fault(alloc::format!("sync failed after log cleaning: {op:.80?}"));
+            (Ok(_), _) | (Err(FileError::NotFound), CleaningStage::Rename) => {}
+            (Err(_), CleaningStage::Rename) if matches!(op, FileOp::SyncFolder { .. }) => {
+                self.fail_fatally(alloc::format!("sync failed after log cleaning: {op:.80?}"));
             }
-            (Err(error), Stage::Rename) => {
+            (Err(error), CleaningStage::Rename) => {
                 mark!(CleaningRenameRetried);
-                self.readers_stay(&op);
+                self.read_from_cleaned_path(&op);
                 if let Some(cleaning) = &mut self.cleanings.current {
                     cleaning.queue.push_front(op);
                 }
@@ -316,8 +318,8 @@ impl Store {
         let Some(cleaning) = self.cleanings.current.as_mut() else { return };
         let Some(cleaner) = cleaning.cleaner.take() else { return };
         let job = match cleaning.stage {
-            Stage::Collect => Job::collect(cleaner, bytes),
-            _ => Job::filter(cleaner, bytes),
+            CleaningStage::Collect => CleanerJob::collect(cleaner, bytes),
+            _ => CleanerJob::filter(cleaner, bytes),
         };
         let ticket = Ticket(self.out.next_ticket);
         self.out.next_ticket += 1;
@@ -332,15 +334,15 @@ impl Store {
         let written = cleaning.outputs.iter().chain(cleaning.output.as_ref());
         for base in written.map(|segment| segment.base).collect::<Vec<_>>() {
             for kind in SEGMENT_KINDS {
-                let path = kind.cleaned_path(&cleaning.folder, base);
-                self.emit(Purpose::Tidy, FileOp::Remove { path });
+                let path = kind.cleaned_path(&cleaning.dir, base);
+                self.emit(FileOpPurpose::Cleanup, FileOp::Remove { path });
             }
         }
         self.out.events.push_back(StoreEvent::CleaningEnded { id: cleaning.id, done: false });
     }
 
     /// Ends the run if its log was deleted. Results of operations in flight are ignored.
-    pub(crate) fn cleaning_lost_log(&mut self, id: PartitionId) {
+    pub(crate) fn cancel_cleaning(&mut self, id: PartitionId) {
         if self.cleanings.current.take_if(|cleaning| cleaning.id == id).is_some() {
             self.out.events.push_back(StoreEvent::CleaningEnded { id, done: false });
         }
@@ -349,14 +351,15 @@ impl Store {
     /// Returns the segment files that a cleaning has replaced in memory but not yet in a durable
     /// checkpoint. Recovery still resolves the journal's references against them.
     pub(crate) fn replaced_segments(&self) -> impl Iterator<Item = FilePath> {
-        let installed = self.cleanings.current.iter().filter(|it| it.stage == Stage::Commit);
+        let installed =
+            self.cleanings.current.iter().filter(|it| it.stage == CleaningStage::Commit);
         installed.flat_map(|cleaning| {
-            cleaning.sources.iter().map(|source| Kind::Log.path(&cleaning.folder, source.base))
+            cleaning.sources.iter().map(|source| LogFileKind::Log.path(&cleaning.dir, source.base))
         })
     }
 
     /// Installs the new segments. Returns `false` if the source segments have changed meanwhile.
-    fn install(&mut self, cleaning: &mut Cleaning) -> bool {
+    fn install(&mut self, cleaning: &mut CleaningRun) -> bool {
         let Some(log) = self.logs.by_id.get_mut(&cleaning.id) else { return false };
         let count = cleaning.sources.len();
         let same = log.segments.len() > count
@@ -385,7 +388,7 @@ impl Store {
             end: cleaning.end,
             aborted: core::mem::take(&mut cleaning.aborted),
         });
-        self.ask_for_checkpoint();
+        self.request_checkpoint();
         true
     }
 
@@ -393,24 +396,27 @@ impl Store {
     /// records the rename, ends the run.
     pub(crate) fn cleaning_checkpointed(&mut self) {
         self.cleanings.allowed = true;
-        if let Some(cleaning) = self.cleanings.current.take_if(|it| it.stage == Stage::Settle) {
+        if let Some(cleaning) =
+            self.cleanings.current.take_if(|it| it.stage == CleaningStage::AwaitFinalCheckpoint)
+        {
             mark!(CleaningDone);
             self.out.events.push_back(StoreEvent::CleaningEnded { id: cleaning.id, done: true });
         }
-        let Some(cleaning) = self.cleanings.current.as_mut().filter(|it| it.stage == Stage::Commit)
+        let Some(cleaning) =
+            self.cleanings.current.as_mut().filter(|it| it.stage == CleaningStage::Commit)
         else {
             return;
         };
-        cleaning.stage = Stage::Rename;
-        let folder = &cleaning.folder;
+        cleaning.stage = CleaningStage::Rename;
+        let dir = &cleaning.dir;
         for segment in &cleaning.outputs {
             for kind in SEGMENT_KINDS {
-                let target = kind.path(folder, segment.base);
+                let target = kind.path(dir, segment.base);
                 cleaning.queue.push_back(
-                    if kind == Kind::TxnIndex && segment.txn.last().is_none() {
+                    if kind == LogFileKind::TxnIndex && segment.txn.last().is_none() {
                         FileOp::Remove { path: target }
                     } else {
-                        let source = kind.cleaned_path(folder, segment.base);
+                        let source = kind.cleaned_path(dir, segment.base);
                         FileOp::Rename { source, target }
                     },
                 );
@@ -419,42 +425,42 @@ impl Store {
         // Unsynced changes can be lost in any order. Sync the renames before the removals, or
         // recovery without a checkpoint could not detect that a source is gone and its replacement
         // is missing.
-        let folder_now = FilePath::from(folder.as_str());
-        cleaning.queue.push_back(FileOp::SyncFolder { folder: folder_now });
+        let dir_path = FilePath::from(dir.as_str());
+        cleaning.queue.push_back(FileOp::SyncFolder { folder: dir_path });
         for source in &cleaning.sources {
             if cleaning.outputs.iter().all(|segment| segment.base != source.base) {
                 for kind in SEGMENT_KINDS {
-                    let path = kind.path(folder, source.base);
+                    let path = kind.path(dir, source.base);
                     cleaning.queue.push_back(FileOp::Remove { path });
                 }
             }
         }
-        let folder = FilePath::from(folder.as_str());
-        cleaning.queue.push_back(FileOp::SyncFolder { folder });
+        let dir = FilePath::from(dir.as_str());
+        cleaning.queue.push_back(FileOp::SyncFolder { folder: dir });
     }
 
     /// Switches reads to the final file name. Operations in one I/O queue are ordered, so later
     /// reads run after the rename. Reads in flight are restarted if the rename fails.
-    fn readers_follow(&mut self, cleaning: &Cleaning, op: &FileOp) {
+    fn read_from_final_path(&mut self, cleaning: &CleaningRun, op: &FileOp) {
         let FileOp::Rename { source, .. } = op else { return };
         let Some(log) = self.logs.by_id.get_mut(&cleaning.id) else { return };
         for segment in &mut log.segments {
-            if *source == Kind::Log.cleaned_path(&cleaning.folder, segment.base) {
-                segment.aside = false;
+            if *source == LogFileKind::Log.cleaned_path(&cleaning.dir, segment.base) {
+                segment.uses_cleaned_path = false;
                 log.cleaned.replaced = log.cleaned.replaced.wrapping_add(1);
             }
         }
     }
 
     /// Switches reads back to the `.cleaned` name after a failed rename.
-    fn readers_stay(&mut self, op: &FileOp) {
+    fn read_from_cleaned_path(&mut self, op: &FileOp) {
         let (FileOp::Rename { source, .. }, Some(cleaning)) = (op, &self.cleanings.current) else {
             return;
         };
         let Some(log) = self.logs.by_id.get_mut(&cleaning.id) else { return };
         for segment in &mut log.segments {
-            if *source == Kind::Log.cleaned_path(&cleaning.folder, segment.base) {
-                segment.aside = true;
+            if *source == LogFileKind::Log.cleaned_path(&cleaning.dir, segment.base) {
+                segment.uses_cleaned_path = true;
                 log.cleaned.replaced = log.cleaned.replaced.wrapping_add(1);
             }
         }
@@ -465,11 +471,11 @@ impl Store {
         if let Some(log) = self.logs.by_id.get_mut(&id) {
             for segment in &mut log.segments {
                 segment.cleaned = false;
-                segment.aside = false;
+                segment.uses_cleaned_path = false;
             }
             self.checkpoints.dirty.insert(id);
         }
-        self.ask_for_checkpoint();
+        self.request_checkpoint();
     }
 }
 

@@ -2,8 +2,8 @@
 //! segments.
 //!
 //! Binary, big endian: magic "VDCP", version u16 = 2, CRC-32C u32 of everything after it, then the
-//! fields in the order of [`Image`]. The file is replaced atomically by rename. Version 5 has the
-//! same layout and indicates that later turns are not synced ([`Image::durability`]).
+//! fields in the order of [`CheckpointImage`]. The file is replaced atomically by rename. Version 5 has the
+//! same layout and indicates that later turns are not synced ([`CheckpointImage::durability`]).
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -31,7 +31,7 @@ const SEGMENT_BYTES: usize = 65;
 
 /// The contents of a checkpoint file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Image {
+pub(crate) struct CheckpointImage {
     /// Highest generation of the journal files.
     pub(crate) generation: u64,
     /// The last turn whose entries are in the segments; the journal is replayed from the next.
@@ -68,7 +68,7 @@ pub(crate) struct LogImage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct SnapshotImage {
     pub(crate) offset: Offset,
-    pub(crate) file: FileImage,
+    pub(crate) get_file: FileImage,
 }
 
 /// The checkpoint entry of one segment.
@@ -112,16 +112,16 @@ pub(crate) fn encode<'a>(
         out.put_slice(entry);
     }
     put_count(&mut out, removed.len());
-    for (topic_id, folder) in removed {
+    for (topic_id, dir) in removed {
         out.put_u128(topic_id.0);
-        put_text(&mut out, folder);
+        put_text(&mut out, dir);
     }
     let crc = crc32c::crc32c(&out[HEADER_BYTES..]);
     out[HEADER_BYTES - 4..HEADER_BYTES].copy_from_slice(&crc.to_be_bytes());
     out.freeze()
 }
 
-impl Image {
+impl CheckpointImage {
     /// Encodes the checkpoint file.
     pub(crate) fn encode(&self) -> Bytes {
         let entries: Vec<Bytes> = self.logs.iter().map(LogImage::entry).collect();
@@ -141,9 +141,9 @@ impl Image {
         let image = Self {
             generation: input.try_get_u64().ok()?,
             sequence: input.try_get_u64().ok()?,
-            logs: list(input, |input| LogImage::decode(input, version))?,
-            removed: list(input, |input| {
-                Some((TopicId(input.try_get_u128().ok()?), String::from(text(input)?)))
+            logs: get_list(input, |input| LogImage::decode(input, version))?,
+            removed: get_list(input, |input| {
+                Some((TopicId(input.try_get_u128().ok()?), String::from(get_text(input)?)))
             })?,
             durability: match version {
                 VERSION_UNSYNCED => Durability::Os,
@@ -189,7 +189,7 @@ impl LogImage {
         out.put_i64(self.log_end);
         out.put_u8(u8::from(self.offline));
         out.put_i64(self.snapshot.map_or(-1, |snapshot| snapshot.offset));
-        put_file(out, self.snapshot.map(|snapshot| snapshot.file).unwrap_or_default());
+        put_file(out, self.snapshot.map(|snapshot| snapshot.get_file).unwrap_or_default());
         put_count(out, self.leader_epochs.len());
         for (epoch, offset) in &self.leader_epochs {
             out.put_i32(*epoch);
@@ -214,17 +214,17 @@ impl LogImage {
     fn decode(input: &mut &[u8], version: u16) -> Option<Self> {
         let topic_id = TopicId(input.try_get_u128().ok()?);
         let id = PartitionId { topic_id, partition: input.try_get_i32().ok()? };
-        let topic = TopicName::from(text(input)?);
+        let topic = TopicName::from(get_text(input)?);
         let segment_bytes = input.try_get_u32().ok()?;
         let log_start = input.try_get_i64().ok()?;
         let log_end = input.try_get_i64().ok()?;
         let offline = input.try_get_u8().ok()? != 0;
         let offset = input.try_get_i64().ok()?;
-        let file = file(input)?;
-        let snapshot = (offset >= 0).then_some(SnapshotImage { offset, file });
+        let file = get_file(input)?;
+        let snapshot = (offset >= 0).then_some(SnapshotImage { offset, get_file: file });
         let leader_epochs =
-            list(input, |input| Some((input.try_get_i32().ok()?, input.try_get_i64().ok()?)))?;
-        let segments = list(input, |input| SegmentImage::decode(input, version))?;
+            get_list(input, |input| Some((input.try_get_i32().ok()?, input.try_get_i64().ok()?)))?;
+        let segments = get_list(input, |input| SegmentImage::decode(input, version))?;
         if segments.is_empty() {
             return None;
         }
@@ -268,9 +268,9 @@ impl SegmentImage {
             size: input.try_get_u64().ok()?,
             max_timestamp: input.try_get_i64().ok()?,
             max_timestamp_offset: input.try_get_i64().ok()?,
-            index: file(input)?,
-            time: file(input)?,
-            txn: file(input)?,
+            index: get_file(input)?,
+            time: get_file(input)?,
+            txn: get_file(input)?,
             first_timestamp: -1,
             cleaned: false,
         };
@@ -296,7 +296,7 @@ fn put_file(out: &mut impl BufMut, file: FileImage) {
     out.put_u32(file.crc);
 }
 
-fn list<T>(input: &mut &[u8], mut item: impl FnMut(&mut &[u8]) -> Option<T>) -> Option<Vec<T>> {
+fn get_list<T>(input: &mut &[u8], mut item: impl FnMut(&mut &[u8]) -> Option<T>) -> Option<Vec<T>> {
     let count = input.try_get_u32().ok()?;
     // Do not preallocate: `count` is untrusted.
     let mut items = Vec::new();
@@ -306,14 +306,14 @@ fn list<T>(input: &mut &[u8], mut item: impl FnMut(&mut &[u8]) -> Option<T>) -> 
     Some(items)
 }
 
-fn text<'a>(input: &mut &'a [u8]) -> Option<&'a str> {
+fn get_text<'a>(input: &mut &'a [u8]) -> Option<&'a str> {
     let length = usize::from(input.try_get_u16().ok()?);
     let (text, rest) = input.split_at_checked(length)?;
     *input = rest;
     core::str::from_utf8(text).ok()
 }
 
-fn file(input: &mut &[u8]) -> Option<FileImage> {
+fn get_file(input: &mut &[u8]) -> Option<FileImage> {
     Some(FileImage { length: input.try_get_u32().ok()?, crc: input.try_get_u32().ok()? })
 }
 
@@ -321,9 +321,9 @@ fn file(input: &mut &[u8]) -> Option<FileImage> {
 mod tests {
     use super::*;
 
-    fn image() -> Image {
+    fn image() -> CheckpointImage {
         let file = |length| FileImage { length, crc: 0xc0de };
-        Image {
+        CheckpointImage {
             generation: 3,
             sequence: 77,
             logs: alloc::vec![LogImage {
@@ -333,7 +333,7 @@ mod tests {
                 log_start: 1,
                 log_end: 9,
                 offline: false,
-                snapshot: Some(SnapshotImage { offset: 9, file: file(48) }),
+                snapshot: Some(SnapshotImage { offset: 9, get_file: file(48) }),
                 leader_epochs: alloc::vec![(4, 0)],
                 segments: alloc::vec![SegmentImage {
                     base: 0,
@@ -371,8 +371,9 @@ mod tests {
         let mut image = image();
         image.logs[0].snapshot = None;
         image.logs[0].segments = alloc::vec![SegmentImage::empty(9)];
-        let segment = Image::decode(&image.encode()).map(|image| image.logs[0].segments[0]);
-        assert_eq!(Image::decode(&image.encode()), Some(image));
+        let segment =
+            CheckpointImage::decode(&image.encode()).map(|image| image.logs[0].segments[0]);
+        assert_eq!(CheckpointImage::decode(&image.encode()), Some(image));
         let segment = segment.expect("an encoded checkpoint decodes");
         assert_eq!((segment.max_timestamp, segment.max_timestamp_offset), (-1, -1));
         assert_eq!((segment.base, segment.size, segment.first_timestamp), (9, 0, -1));
@@ -380,8 +381,9 @@ mod tests {
 
     #[test]
     fn version_records_durability_of_later_turns() {
-        let (synced, unsynced) = (image(), Image { durability: Durability::Os, ..image() });
-        assert_eq!(Image::decode(&unsynced.encode()), Some(unsynced.clone()));
+        let (synced, unsynced) =
+            (image(), CheckpointImage { durability: Durability::Os, ..image() });
+        assert_eq!(CheckpointImage::decode(&unsynced.encode()), Some(unsynced.clone()));
         assert_eq!(synced.encode()[HEADER_BYTES..], unsynced.encode()[HEADER_BYTES..]);
     }
 
@@ -401,19 +403,22 @@ mod tests {
         let log = &mut expected.logs[0];
         (log.clean_end, log.cleaned_to) = (0, 0);
         (log.segments[0].first_timestamp, log.segments[0].cleaned) = (-1, false);
-        assert_eq!(Image::decode(&old), Some(expected));
+        assert_eq!(CheckpointImage::decode(&old), Some(expected));
     }
 
     #[test]
     fn checkpoint_round_trips_and_detects_any_corruption() {
         let bytes = image().encode();
-        assert_eq!(Image::decode(&bytes), Some(image()));
-        assert_eq!(Image::decode(&Image::default().encode()), Some(Image::default()));
+        assert_eq!(CheckpointImage::decode(&bytes), Some(image()));
+        assert_eq!(
+            CheckpointImage::decode(&CheckpointImage::default().encode()),
+            Some(CheckpointImage::default())
+        );
         for at in 0..bytes.len() {
-            let mut damaged = bytes.to_vec();
-            damaged[at] ^= 4;
-            assert_eq!(Image::decode(&damaged), None, "byte {at}");
-            assert_eq!(Image::decode(&bytes[..at]), None, "truncated at {at}");
+            let mut corrupt = bytes.to_vec();
+            corrupt[at] ^= 4;
+            assert_eq!(CheckpointImage::decode(&corrupt), None, "byte {at}");
+            assert_eq!(CheckpointImage::decode(&bytes[..at]), None, "truncated at {at}");
         }
     }
 }

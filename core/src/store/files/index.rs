@@ -23,7 +23,7 @@ pub(crate) const SPARSE: usize = 16;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct IndexFile<const ENTRY: usize, const ONE_IN: usize> {
     /// The sample of the durable entries, in ascending order.
-    kept: Vec<[u8; ENTRY]>,
+    sampled: Vec<[u8; ENTRY]>,
     /// Number of durable entries.
     durable: usize,
     /// All entries after the durable ones.
@@ -35,7 +35,7 @@ pub(crate) struct IndexFile<const ENTRY: usize, const ONE_IN: usize> {
 
 impl<const ENTRY: usize, const ONE_IN: usize> Default for IndexFile<ENTRY, ONE_IN> {
     fn default() -> Self {
-        Self { kept: Vec::new(), durable: 0, new: Vec::new(), last: None, crc: 0 }
+        Self { sampled: Vec::new(), durable: 0, new: Vec::new(), last: None, crc: 0 }
     }
 }
 
@@ -49,7 +49,7 @@ impl<const ENTRY: usize, const ONE_IN: usize> IndexFile<ENTRY, ONE_IN> {
             crc: crc32c::crc32c(bytes),
             ..Self::default()
         };
-        file.made_durable(file.image());
+        file.mark_durable(file.image());
         file
     }
 
@@ -67,16 +67,19 @@ impl<const ENTRY: usize, const ONE_IN: usize> IndexFile<ENTRY, ONE_IN> {
 
     /// Returns the in-memory entries in ascending order.
     pub(crate) fn entries(&self) -> impl Iterator<Item = &[u8; ENTRY]> {
-        self.kept.iter().chain(&self.new)
+        self.sampled.iter().chain(&self.new)
     }
 
     /// Returns the last in-memory entry that satisfies the predicate. The entries that satisfy it
     /// must form a prefix.
-    pub(crate) fn last_of(&self, holds: impl Fn(&[u8; ENTRY]) -> bool) -> Option<&[u8; ENTRY]> {
-        let last = |entries: &[[u8; ENTRY]]| entries.partition_point(&holds).checked_sub(1);
+    pub(crate) fn last_matching(
+        &self,
+        predicate: impl Fn(&[u8; ENTRY]) -> bool,
+    ) -> Option<&[u8; ENTRY]> {
+        let last = |entries: &[[u8; ENTRY]]| entries.partition_point(&predicate).checked_sub(1);
         match last(&self.new) {
             Some(at) => self.new.get(at),
-            None => self.kept.get(last(&self.kept)?),
+            None => self.sampled.get(last(&self.sampled)?),
         }
     }
 
@@ -88,24 +91,24 @@ impl<const ENTRY: usize, const ONE_IN: usize> IndexFile<ENTRY, ONE_IN> {
 
     /// Returns the file position and the bytes that must be written for the file to match `image`,
     /// or `None` if it already does.
-    pub(crate) fn lacks(&self, image: FileImage) -> Option<(u64, Bytes)> {
-        let missing = self.new.get(..self.entries_behind(image))?;
+    pub(crate) fn unwritten(&self, image: FileImage) -> Option<(u64, Bytes)> {
+        let missing = self.new.get(..self.non_durable_entries(image))?;
         let position = self.durable as u64 * ENTRY as u64;
         (!missing.is_empty()).then(|| (position, Bytes::copy_from_slice(missing.as_flattened())))
     }
 
     /// Marks the entries in `image` as durable and keeps only a sample of them in memory.
-    pub(crate) fn made_durable(&mut self, image: FileImage) {
-        let count = self.entries_behind(image).min(self.new.len());
+    pub(crate) fn mark_durable(&mut self, image: FileImage) {
+        let count = self.non_durable_entries(image).min(self.new.len());
         let rest = self.new.split_off(count);
         let durable = core::mem::replace(&mut self.new, rest);
-        let kept = (self.durable..).zip(durable).filter(|(number, _)| number % ONE_IN == 0);
-        self.kept.extend(kept.map(|(_, entry)| entry));
+        let sampled = (self.durable..).zip(durable).filter(|(number, _)| number % ONE_IN == 0);
+        self.sampled.extend(sampled.map(|(_, entry)| entry));
         self.durable += count;
     }
 
     /// Returns the number of entries in `image` that are not known to be durable.
-    const fn entries_behind(&self, image: FileImage) -> usize {
+    const fn non_durable_entries(&self, image: FileImage) -> usize {
         (image.length as usize / ENTRY).saturating_sub(self.durable)
     }
 }
@@ -138,7 +141,7 @@ mod tests {
     }
 
     fn last_below(file: &File, limit: u8) -> Option<u8> {
-        file.last_of(|entry| entry[0] < limit).map(|entry| entry[0])
+        file.last_matching(|entry| entry[0] < limit).map(|entry| entry[0])
     }
 
     #[test]
@@ -146,21 +149,21 @@ mod tests {
         let mut file = file(0..10);
         let image = file.image();
         (10..13).for_each(|entry| file.put([entry, 0]));
-        assert_eq!(file.lacks(image).map(|(at, bytes)| (at, bytes.len())), Some((0, 20)));
-        file.made_durable(image);
-        let kept: Vec<u8> = file.entries().map(|entry| entry[0]).collect();
-        assert_eq!(kept, [0, 4, 8, 10, 11, 12]);
+        assert_eq!(file.unwritten(image).map(|(at, bytes)| (at, bytes.len())), Some((0, 20)));
+        file.mark_durable(image);
+        let sampled: Vec<u8> = file.entries().map(|entry| entry[0]).collect();
+        assert_eq!(sampled, [0, 4, 8, 10, 11, 12]);
         assert_eq!(file.last(), Some(&[12, 0]));
-        assert_eq!(file.lacks(image), None);
-        let rest = file.lacks(file.image()).expect("three entries are new");
+        assert_eq!(file.unwritten(image), None);
+        let rest = file.unwritten(file.image()).expect("three entries are new");
         assert_eq!((rest.0, &rest.1[..]), (20, &[10, 0, 11, 0, 12, 0][..]));
     }
 
     #[test]
     fn index_loaded_from_file_equals_the_written_index() {
         let mut written = file(0..10);
-        let (_, bytes) = written.lacks(written.image()).expect("nothing is durable");
-        written.made_durable(written.image());
+        let (_, bytes) = written.unwritten(written.image()).expect("nothing is durable");
+        written.mark_durable(written.image());
         let mut read = File::read(&bytes);
         assert_eq!(read, written);
         for file in [&mut read, &mut written] {
@@ -172,7 +175,7 @@ mod tests {
     #[test]
     fn lookup_returns_nearest_in_memory_entry_below_limit() {
         let mut file = file(1..10);
-        file.made_durable(file.image());
+        file.mark_durable(file.image());
         file.put([10, 0]);
         file.put([11, 0]);
         for (limit, found) in [(1, None), (2, Some(1)), (5, Some(1)), (6, Some(5)), (9, Some(5))] {

@@ -10,7 +10,7 @@ use core::fmt::Write;
 
 use bytes::Bytes;
 
-use crate::io::{FileOp, FilePath, Lane};
+use crate::io::{FileOp, FilePath, IoQueue};
 use crate::types::{Offset, TopicId, TopicPartition};
 
 /// The two journal files, used alternately.
@@ -29,7 +29,7 @@ pub(crate) const LOG_START: &str = "verdict-log-start";
 /// directory for the remains of a lost turn.
 pub(crate) const DAMAGED: &str = "verdict-damaged";
 /// Flag file for a log whose records are in another data directory that was not imported.
-pub(crate) const ELSEWHERE: &str = "verdict-elsewhere";
+pub(crate) const NOT_IMPORTED: &str = "verdict-elsewhere";
 /// Per-partition file with the topic id.
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 
@@ -37,12 +37,12 @@ pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 const CLEANED: &str = ".cleaned";
 
 /// Returns the name of a partition's directory.
-pub(crate) fn folder(topic: &TopicPartition) -> String {
+pub(crate) fn dir_name(topic: &TopicPartition) -> String {
     topic.to_string()
 }
 
 /// Parses a directory name of the form `<topic>-<partition>`.
-pub(crate) fn parse_folder(name: &str) -> Option<TopicPartition> {
+pub(crate) fn parse_dir_name(name: &str) -> Option<TopicPartition> {
     let (topic, partition) = name.rsplit_once('-')?;
     let digits = !partition.is_empty() && partition.bytes().all(|b| b.is_ascii_digit());
     if topic.is_empty() || !digits {
@@ -52,13 +52,13 @@ pub(crate) fn parse_folder(name: &str) -> Option<TopicPartition> {
 }
 
 /// Returns the path of a file in a partition's directory.
-pub(crate) fn in_folder(folder: &str, name: &str) -> FilePath {
-    FilePath::from(format!("{folder}/{name}"))
+pub(crate) fn path_in_dir(dir: &str, name: &str) -> FilePath {
+    FilePath::from(format!("{dir}/{name}"))
 }
 
 /// The kinds of file that are named after an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) enum Kind {
+pub(crate) enum LogFileKind {
     Log,
     Index,
     TimeIndex,
@@ -66,7 +66,7 @@ pub(crate) enum Kind {
     Snapshot,
 }
 
-impl Kind {
+impl LogFileKind {
     const ALL: [Self; 5] =
         [Self::Log, Self::Index, Self::TimeIndex, Self::TxnIndex, Self::Snapshot];
 
@@ -81,10 +81,10 @@ impl Kind {
     }
 
     /// Returns the path of this kind of file for `offset`, zero-padded to twenty digits.
-    pub(crate) fn path(self, folder: &str, offset: Offset) -> FilePath {
+    pub(crate) fn path(self, dir: &str, offset: Offset) -> FilePath {
         let suffix = self.suffix();
-        let mut path = String::with_capacity(folder.len() + 21 + suffix.len());
-        path.push_str(folder);
+        let mut path = String::with_capacity(dir.len() + 21 + suffix.len());
+        path.push_str(dir);
         path.push('/');
         push_digits(&mut path, offset);
         path.push_str(suffix);
@@ -92,11 +92,11 @@ impl Kind {
     }
 
     /// Returns the temporary path that this kind of file has until log cleaning renames it.
-    pub(crate) fn cleaned_path(self, folder: &str, offset: Offset) -> FilePath {
-        FilePath::from(format!("{folder}/{offset:020}{}{CLEANED}", self.suffix()))
+    pub(crate) fn cleaned_path(self, dir: &str, offset: Offset) -> FilePath {
+        FilePath::from(format!("{dir}/{offset:020}{}{CLEANED}", self.suffix()))
     }
 
-    /// Parses the file name of a [`Kind::cleaned_path`] into kind and offset.
+    /// Parses the file name of a [`LogFileKind::cleaned_path`] into kind and offset.
     pub(crate) fn parse_cleaned(name: &str) -> Option<(Self, Offset)> {
         Self::parse(name.strip_suffix(CLEANED)?)
     }
@@ -128,12 +128,12 @@ fn push_digits(text: &mut String, offset: Offset) {
 }
 
 /// The files that make up a segment.
-pub(crate) const SEGMENT_KINDS: [Kind; 4] =
-    [Kind::Log, Kind::Index, Kind::TimeIndex, Kind::TxnIndex];
+pub(crate) const SEGMENT_KINDS: [LogFileKind; 4] =
+    [LogFileKind::Log, LogFileKind::Index, LogFileKind::TimeIndex, LogFileKind::TxnIndex];
 
 /// Returns the operations that replace a small file: remove the temporary file of an earlier
 /// attempt (it may be longer), write a new one with or without a sync, and rename it.
-pub(crate) fn replace_ops(path: FilePath, bytes: Bytes, sync: bool, lane: Lane) -> [FileOp; 3] {
+pub(crate) fn replace_ops(path: FilePath, bytes: Bytes, sync: bool, lane: IoQueue) -> [FileOp; 3] {
     let source = FilePath::from(format!("{path}.tmp"));
     let data = alloc::vec![bytes];
     [
@@ -177,16 +177,16 @@ pub(crate) fn parse_partition_metadata(text: &[u8]) -> Option<TopicId> {
 
 /// Formats the contents of [`CLEANED_TO`] or [`LOG_START`]: version, offset, and the CRC-32C of
 /// both lines.
-pub(crate) fn one_offset(offset: Offset) -> String {
+pub(crate) fn format_offset_file(offset: Offset) -> String {
     let lines = format!("0\n{offset}\n");
     let crc = crc32c::crc32c(lines.as_bytes());
     format!("{lines}{crc:08x}\n")
 }
 
 /// Parses [`CLEANED_TO`] or [`LOG_START`]. Returns `None` if the file is corrupt.
-pub(crate) fn parse_one_offset(text: &[u8]) -> Option<Offset> {
+pub(crate) fn parse_offset_file(text: &[u8]) -> Option<Offset> {
     let offset = core::str::from_utf8(text).ok()?.lines().nth(1)?.parse().ok()?;
-    (one_offset(offset).as_bytes() == text).then_some(offset)
+    (format_offset_file(offset).as_bytes() == text).then_some(offset)
 }
 
 /// Formats the contents of [`LEADER_EPOCHS`].
@@ -221,31 +221,37 @@ mod tests {
     #[test]
     fn offset_in_path_is_padded_to_twenty_digits() {
         for offset in [0, 7, 1_234_567, i64::MAX] {
-            let path = Kind::TimeIndex.path("t-0", offset);
+            let path = LogFileKind::TimeIndex.path("t-0", offset);
             assert_eq!(path.as_str(), format!("t-0/{offset:020}.timeindex"));
         }
     }
 
     #[test]
     fn file_names_round_trip() {
-        assert_eq!(Kind::Log.path("t-0", 42).as_str(), "t-0/00000000000000000042.log");
-        assert_eq!(Kind::parse("00000000000000000042.timeindex"), Some((Kind::TimeIndex, 42)));
+        assert_eq!(LogFileKind::Log.path("t-0", 42).as_str(), "t-0/00000000000000000042.log");
         assert_eq!(
-            Kind::Log.cleaned_path("t-0", 42).as_str(),
+            LogFileKind::parse("00000000000000000042.timeindex"),
+            Some((LogFileKind::TimeIndex, 42))
+        );
+        assert_eq!(
+            LogFileKind::Log.cleaned_path("t-0", 42).as_str(),
             "t-0/00000000000000000042.log.cleaned"
         );
-        assert_eq!(Kind::parse_cleaned("00000000000000000042.log.cleaned"), Some((Kind::Log, 42)));
-        assert_eq!(Kind::parse_cleaned("00000000000000000042.log"), None);
+        assert_eq!(
+            LogFileKind::parse_cleaned("00000000000000000042.log.cleaned"),
+            Some((LogFileKind::Log, 42))
+        );
+        assert_eq!(LogFileKind::parse_cleaned("00000000000000000042.log"), None);
         for other in ["42.log", "0000000000000000004x.log", PARTITION_METADATA, ""] {
-            assert_eq!(Kind::parse(other), None, "{other}");
+            assert_eq!(LogFileKind::parse(other), None, "{other}");
         }
     }
 
     #[test]
     fn directory_name_splits_at_last_dash() {
-        assert_eq!(parse_folder("a-b-12"), Some(TopicPartition::new("a-b", 12)));
+        assert_eq!(parse_dir_name("a-b-12"), Some(TopicPartition::new("a-b", 12)));
         for other in ["a", "-1", "a-", "a-x", "a-99999999999", "journal"] {
-            assert_eq!(parse_folder(other), None, "{other}");
+            assert_eq!(parse_dir_name(other), None, "{other}");
         }
     }
 
@@ -261,11 +267,11 @@ mod tests {
 
     #[test]
     fn offset_file_is_rejected_if_modified() {
-        let text = one_offset(83);
+        let text = format_offset_file(83);
         assert_eq!(text, "0\n83\n2e27c8af\n");
-        assert_eq!(parse_one_offset(text.as_bytes()), Some(83));
-        for damaged in ["", "0\n83\n", "0\n93\n2e27c8af\n", "1\n83\n2e27c8af\n"] {
-            assert_eq!(parse_one_offset(damaged.as_bytes()), None, "{damaged:?}");
+        assert_eq!(parse_offset_file(text.as_bytes()), Some(83));
+        for corrupt in ["", "0\n83\n", "0\n93\n2e27c8af\n", "1\n83\n2e27c8af\n"] {
+            assert_eq!(parse_offset_file(corrupt.as_bytes()), None, "{corrupt:?}");
         }
     }
 
@@ -274,8 +280,8 @@ mod tests {
         let epochs = [(0, 0), (3, 17)];
         assert_eq!(leader_epochs(&epochs), "0\n2\n0 0\n3 17\n");
         assert_eq!(parse_leader_epochs(b"0\n2\n0 0\n3 17\n").as_deref(), Some(&epochs[..]));
-        for damaged in [&b"1\n0\n"[..], b"0\n2\n0 0\n", b"0\n1\n0 x\n", b"", b"\xff"] {
-            assert_eq!(parse_leader_epochs(damaged), None);
+        for corrupt in [&b"1\n0\n"[..], b"0\n2\n0 0\n", b"0\n1\n0 x\n", b"", b"\xff"] {
+            assert_eq!(parse_leader_epochs(corrupt), None);
         }
     }
 }

@@ -6,16 +6,16 @@ use alloc::vec::Vec;
 
 use bytes::{Bytes, BytesMut};
 
-use super::producers::Producers;
+use super::producers::ProducerStateBuilder;
 use super::segment::{INDEX_INTERVAL_BYTES, name};
 use super::{
-    ImportedLog, ImportedSegment, KafkaLog, Parts, SEGMENT_BYTES, assemble, index_files,
+    ImportedLog, ImportedLogParts, ImportedSegment, KafkaLog, SEGMENT_BYTES, assemble, index_files,
     segment_image,
 };
 use crate::store::files::checkpoint::SegmentImage;
-use crate::store::files::{Kind, SEGMENT_KINDS};
-use crate::store::log::block::Block;
-use crate::store::log::segment::{Limits, Segment};
+use crate::store::files::{LogFileKind, SEGMENT_KINDS};
+use crate::store::log::block::LogBatch;
+use crate::store::log::segment::{RollPolicy, Segment};
 use crate::types::Offset;
 
 /// Kafka's default `log.roll.hours`. Time-based rolling matters because retention deletes whole
@@ -39,7 +39,7 @@ pub struct CopiedLog {
     log: KafkaLog,
     closed: Vec<SegmentImage>,
     active: Option<Segment>,
-    producers: Producers,
+    producers: ProducerStateBuilder,
     log_end: Offset,
 }
 
@@ -47,7 +47,7 @@ impl CopiedLog {
     /// Creates an empty log whose first record will be at or after `begin`.
     #[must_use]
     pub fn new(log: &KafkaLog, begin: Offset) -> Self {
-        let producers = Producers::new(log, Vec::new(), begin);
+        let producers = ProducerStateBuilder::new(log, Vec::new(), begin);
         let (closed, active) = (Vec::new(), None);
         Self { log: log.clone(), closed, active, producers, log_end: begin }
     }
@@ -56,10 +56,10 @@ impl CopiedLog {
     #[must_use]
     pub fn resume(log: &KafkaLog, before: ImportedLog) -> Self {
         let ImportedLog { log_end, written, image, .. } = before;
-        let mut producers = Producers::new(log, image.leader_epochs, log_end);
-        let snapshot = name(Kind::Snapshot, log_end);
+        let mut producers = ProducerStateBuilder::new(log, image.leader_epochs, log_end);
+        let snapshot = name(LogFileKind::Snapshot, log_end);
         if let Some((_, bytes)) = written.into_iter().find(|(name, _)| *name == snapshot) {
-            producers.go_on(log_end, bytes);
+            producers.resume_from(log_end, bytes);
         }
         let closed = image.segments.into_iter().filter(|segment| segment.size > 0).collect();
         Self { log: log.clone(), closed, active: None, producers, log_end }
@@ -89,14 +89,14 @@ impl CopiedLog {
     /// ignored.
     pub fn append(&mut self, mut fetched: Bytes) -> Vec<FileChange> {
         let mut changes = Vec::new();
-        let mut gathered = BytesMut::new();
-        while let Ok(block) = Block::split_from(&mut fetched) {
+        let mut buffered = BytesMut::new();
+        while let Ok(block) = LogBatch::split_from(&mut fetched) {
             if block.end() <= self.log_end {
                 continue;
             }
             let header = &block.header;
             let (segment_bytes, segment_ms) = (SEGMENT_BYTES, SEGMENT_MS);
-            let mut limits = Limits { segment_bytes, segment_ms, roll_next: false };
+            let mut limits = RollPolicy { segment_bytes, segment_ms, roll_next: false };
             let next = match &self.active {
                 Some(active) => limits.roll(active, header, block.size()),
                 // Offsets compacted away before the first batch belong to the log too, and a log
@@ -109,41 +109,41 @@ impl CopiedLog {
                 None => Some(Segment::new(header.base_offset)),
             };
             if let Some(next) = next {
-                self.flush(&mut gathered, &mut changes);
+                self.flush(&mut buffered, &mut changes);
                 self.close(&mut changes);
                 self.active = Some(next);
             }
             if let Some(active) = &mut self.active {
                 active.add(header, block.size(), INDEX_INTERVAL_BYTES);
             }
-            block.bytes().for_each(|part| gathered.extend_from_slice(part));
+            block.bytes().for_each(|part| buffered.extend_from_slice(part));
             self.producers.add(&block);
             self.log_end = block.end();
         }
-        self.flush(&mut gathered, &mut changes);
+        self.flush(&mut buffered, &mut changes);
         changes
     }
 
-    fn flush(&self, gathered: &mut BytesMut, changes: &mut Vec<FileChange>) {
-        if let Some(active) = self.active.as_ref().filter(|_| !gathered.is_empty()) {
-            let bytes = core::mem::take(gathered).freeze();
-            changes.push(FileChange::Append(name(Kind::Log, active.base), bytes));
+    fn flush(&self, buffered: &mut BytesMut, changes: &mut Vec<FileChange>) {
+        if let Some(active) = self.active.as_ref().filter(|_| !buffered.is_empty()) {
+            let bytes = core::mem::take(buffered).freeze();
+            changes.push(FileChange::Append(name(LogFileKind::Log, active.base), bytes));
         }
     }
 
     /// Sets the producer snapshot as of the current end offset. It may include producers whose
     /// batches were deleted.
     pub fn remember(&mut self, snapshot: Bytes) {
-        self.producers.take_batches();
+        self.producers.apply_batches();
         if !snapshot.is_empty() {
-            self.producers.go_on(self.log_end, snapshot);
+            self.producers.resume_from(self.log_end, snapshot);
         }
     }
 
     /// Closes the active segment.
     fn close(&mut self, changes: &mut Vec<FileChange>) {
         let Some(mut segment) = self.active.take() else { return };
-        self.producers.take_batches();
+        self.producers.apply_batches();
         for aborted in self.producers.aborted_in(segment.base, Offset::MAX) {
             segment.add_aborted(aborted);
         }
@@ -170,7 +170,7 @@ impl CopiedLog {
         let segments = segments.collect();
         let (images, log_end) = (self.closed, self.log_end);
         let (copied, written) = (Vec::new(), Vec::new());
-        let parts = Parts { images, segments, copied, written, log_end };
+        let parts = ImportedLogParts { images, segments, copied, written, log_end };
         (changes, assemble(&log, parts, &self.producers))
     }
 }

@@ -23,12 +23,12 @@ use bytes::Bytes;
 
 pub use self::copied::{CopiedLog, FileChange};
 pub use self::parts::{ImportError, ImportedLog, ImportedSegment, KafkaLog, LogFolder};
-use self::producers::Producers;
-use self::segment::{Read, Trust, name, read_closed, read_from};
+use self::producers::ProducerStateBuilder;
+use self::segment::{IndexTrust, KafkaSegment, name, read_closed, scan_segment};
 use crate::store::config::Durability;
 use crate::store::files::checkpoint::{self, LogImage, SegmentImage, SnapshotImage};
 use crate::store::files::index::FileImage;
-use crate::store::files::{self, Kind};
+use crate::store::files::{self, LogFileKind};
 use crate::store::log::segment::Segment;
 use crate::types::{Offset, PartitionId, TopicId, TopicPartition};
 
@@ -40,13 +40,13 @@ const SWAP: &str = ".swap";
 /// Returns the name of a partition's directory.
 #[must_use]
 pub fn folder_name(topic: &TopicPartition) -> String {
-    files::folder(topic)
+    files::dir_name(topic)
 }
 
 /// Parses the partition from a directory name.
 #[must_use]
-pub fn partition_of(folder: &str) -> Option<TopicPartition> {
-    files::parse_folder(folder)
+pub fn partition_of(dir: &str) -> Option<TopicPartition> {
+    files::parse_dir_name(dir)
 }
 
 /// Parses the topic id from the contents of `partition.metadata`.
@@ -58,7 +58,7 @@ pub fn topic_id_of(text: &[u8]) -> Option<TopicId> {
 /// Returns the name of a segment's `.log` file.
 #[must_use]
 pub fn log_name(base: Offset) -> String {
-    name(Kind::Log, base)
+    name(LogFileKind::Log, base)
 }
 
 /// Encodes the checkpoint of a data directory with these logs. Both checkpoint files get these
@@ -87,7 +87,7 @@ pub fn missing(id: PartitionId, topic: TopicPartition) -> ImportedLog {
         copied: Vec::new(),
         written: alloc::vec![
             (files::PARTITION_METADATA.to_string(), metadata),
-            (files::ELSEWHERE.to_string(), Bytes::new()),
+            (files::NOT_IMPORTED.to_string(), Bytes::new()),
         ],
         leader_epoch: -1,
         image,
@@ -105,16 +105,16 @@ pub fn empty(id: PartitionId, topic: TopicPartition) -> ImportedLog {
 ///
 /// # Errors
 /// [`ImportError`] if the log cannot be imported completely.
-pub fn describe<F: LogFolder>(log: &KafkaLog, folder: &F) -> Result<ImportedLog, ImportError> {
-    let names = folder.names().map_err(|error| file_error("the partition directory", &error))?;
+pub fn describe<F: LogFolder>(log: &KafkaLog, dir: &F) -> Result<ImportedLog, ImportError> {
+    let names = dir.names().map_err(|error| file_error("the partition directory", &error))?;
     if names.iter().any(|name| name.ends_with(SWAP)) {
         return Err(ImportError::Unfinished);
     }
-    let mut bases = offsets(&names, Kind::Log);
+    let mut bases = offsets(&names, LogFileKind::Log);
     let below = bases.windows(2).take_while(|pair| pair[1] <= log.log_start).count();
     bases.drain(..below);
-    let segments = read_segments(log, folder, &names, &bases)?;
-    let Segments { mut read, mut log_end, mut first_torn } = segments;
+    let segments = read_segments(log, dir, &names, &bases)?;
+    let SourceSegments { mut read, mut log_end, mut first_torn } = segments;
     if log_end < log.log_start {
         // A crash truncated the log to below its start offset. Offsets must never be reused, so the
         // log restarts empty at the log start offset (`LogLoader.recoverLog`).
@@ -122,32 +122,34 @@ pub fn describe<F: LogFolder>(log: &KafkaLog, folder: &F) -> Result<ImportedLog,
     }
 
     let epochs = match names.iter().any(|name| name == files::LEADER_EPOCHS) {
-        true => files::parse_leader_epochs(&segment::whole(folder, files::LEADER_EPOCHS)?),
+        true => files::parse_leader_epochs(&segment::read_file(dir, files::LEADER_EPOCHS)?),
         false => None,
     };
-    let mut producers = Producers::new(log, epochs.unwrap_or_default(), log_end);
+    let mut producers = ProducerStateBuilder::new(log, epochs.unwrap_or_default(), log_end);
     let limit = first_torn.map_or(log_end, |at| read[at].segment.base);
-    let taken = producers.begin(folder, &offsets(&names, Kind::Snapshot), limit)?;
-    if taken < log_end {
-        producers.replay(folder, &read, taken)?;
+    let snapshot_offset =
+        producers.load_snapshot(dir, &offsets(&names, LogFileKind::Snapshot), limit)?;
+    if snapshot_offset < log_end {
+        producers.replay(dir, &read, snapshot_offset)?;
     }
 
     let (mut copied, mut written) = (Vec::new(), Vec::new());
     let (mut images, mut imported) = (Vec::new(), Vec::new());
     let ends: Vec<Offset> =
         read.iter().skip(1).map(|read| read.segment.base).chain([Offset::MAX]).collect();
-    for (Read { mut segment, size, trust, files: [index, time, txn] }, end) in
+    for (KafkaSegment { mut segment, size, trust, files: [index, time, txn] }, end) in
         read.into_iter().zip(ends)
     {
         let base = segment.base;
-        let believed: &[Kind] = match trust {
-            Trust::Indexes => &[Kind::Index, Kind::TimeIndex, Kind::TxnIndex],
-            Trust::Aborted => &[Kind::TxnIndex],
-            Trust::Nothing => &[],
+        let trusted: &[LogFileKind] = match trust {
+            IndexTrust::SegmentIndexFiles => {
+                &[LogFileKind::Index, LogFileKind::TimeIndex, LogFileKind::TxnIndex]
+            }
+            IndexTrust::Aborted => &[LogFileKind::TxnIndex],
+            IndexTrust::Nothing => &[],
         };
-        copied
-            .extend(believed.iter().map(|kind| name(*kind, base)).filter(|it| names.contains(it)));
-        let image = if trust == Trust::Indexes {
+        copied.extend(trusted.iter().map(|kind| name(*kind, base)).filter(|it| names.contains(it)));
+        let image = if trust == IndexTrust::SegmentIndexFiles {
             SegmentImage { index, time, txn, ..segment_image(&segment, size) }
         } else {
             for aborted in producers.aborted_in(base, end) {
@@ -155,18 +157,22 @@ pub fn describe<F: LogFolder>(log: &KafkaLog, folder: &F) -> Result<ImportedLog,
             }
             segment.index_time();
             let image = segment_image(&segment, size);
-            let is_new = |kind| kind != Kind::TxnIndex || trust == Trust::Nothing;
+            let is_new = |kind| kind != LogFileKind::TxnIndex || trust == IndexTrust::Nothing;
             written.extend(index_files(&segment, is_new));
             image
         };
         images.push(image);
         imported.push(ImportedSegment { base, size, is_closed: end < Offset::MAX });
     }
-    Ok(assemble(log, Parts { images, segments: imported, copied, written, log_end }, &producers))
+    Ok(assemble(
+        log,
+        ImportedLogParts { images, segments: imported, copied, written, log_end },
+        &producers,
+    ))
 }
 
 /// The information collected from a log's segments.
-struct Parts {
+struct ImportedLogParts {
     images: Vec<SegmentImage>,
     segments: Vec<ImportedSegment>,
     copied: Vec<String>,
@@ -175,8 +181,12 @@ struct Parts {
 }
 
 /// Completes an `ImportedLog` with the files to write besides the segments.
-fn assemble(log: &KafkaLog, parts: Parts, producers: &Producers) -> ImportedLog {
-    let Parts { mut images, segments, copied, mut written, log_end } = parts;
+fn assemble(
+    log: &KafkaLog,
+    parts: ImportedLogParts,
+    producers: &ProducerStateBuilder,
+) -> ImportedLog {
+    let ImportedLogParts { mut images, segments, copied, mut written, log_end } = parts;
     // Offset gaps may be anywhere: Apache Kafka does not record that a topic was compacted once its
     // policy changes, and a follower has its leader's gaps even in the active segment. Start a new
     // active segment after all of them.
@@ -189,7 +199,7 @@ fn assemble(log: &KafkaLog, parts: Parts, producers: &Producers) -> ImportedLog 
         length: u32::try_from(snapshot.len()).unwrap_or(u32::MAX),
         crc: crc32c::crc32c(&snapshot),
     };
-    written.push((name(Kind::Snapshot, log_end), snapshot));
+    written.push((name(LogFileKind::Snapshot, log_end), snapshot));
     let leader_epochs = producers.leader_epochs();
     written.push((files::LEADER_EPOCHS.to_string(), files::leader_epochs(&leader_epochs).into()));
     written.push((
@@ -198,11 +208,11 @@ fn assemble(log: &KafkaLog, parts: Parts, producers: &Producers) -> ImportedLog 
     ));
     let log_start = log.log_start.max(images[0].base.min(log_end)).min(log_end);
     if log_start > 0 {
-        written.push((files::LOG_START.to_string(), files::one_offset(log_start).into()));
+        written.push((files::LOG_START.to_string(), files::format_offset_file(log_start).into()));
     }
     let cleaned_to = last_base;
     if cleaned_to > 0 {
-        written.push((files::CLEANED_TO.to_string(), files::one_offset(cleaned_to).into()));
+        written.push((files::CLEANED_TO.to_string(), files::format_offset_file(cleaned_to).into()));
     }
     let clean_end = log.clean_end.unwrap_or(0).min(cleaned_to);
     let leader_epoch = leader_epochs.last().map_or(-1, |(epoch, _)| *epoch);
@@ -213,7 +223,7 @@ fn assemble(log: &KafkaLog, parts: Parts, producers: &Producers) -> ImportedLog 
         log_start,
         log_end,
         offline: false,
-        snapshot: Some(SnapshotImage { offset: log_end, file }),
+        snapshot: Some(SnapshotImage { offset: log_end, get_file: file }),
         leader_epochs,
         segments: images,
         clean_end,
@@ -224,8 +234,8 @@ fn assemble(log: &KafkaLog, parts: Parts, producers: &Producers) -> ImportedLog 
 }
 
 /// The segments of a log, as read from disk.
-struct Segments {
-    read: Vec<Read>,
+struct SourceSegments {
+    read: Vec<KafkaSegment>,
     log_end: Offset,
     /// Index of the first segment whose index files are not trusted.
     first_torn: Option<usize>,
@@ -233,49 +243,49 @@ struct Segments {
 
 fn read_segments<F: LogFolder>(
     log: &KafkaLog,
-    folder: &F,
+    dir: &F,
     names: &[String],
     bases: &[Offset],
-) -> Result<Segments, ImportError> {
-    let mut read: Vec<Read> = Vec::new();
+) -> Result<SourceSegments, ImportError> {
+    let mut read: Vec<KafkaSegment> = Vec::new();
     let (mut first_torn, mut log_end) = (None, log.log_start);
     for (at, base) in bases.iter().copied().enumerate() {
         let next = bases.get(at + 1).copied();
         let is_torn = log.recovery_point.is_some_and(|point| next.is_none_or(|next| next > point));
         if let Some(next) = next.filter(|_| !is_torn)
-            && let Some(closed) = read_closed(folder, names, base)?
+            && let Some(closed) = read_closed(dir, names, base)?
         {
             log_end = next;
             read.push(closed);
             continue;
         }
-        let trust = if is_torn { Trust::Nothing } else { Trust::Indexes };
-        let scanned = read_from(folder, names, base, trust, is_torn)?;
+        let trust = if is_torn { IndexTrust::Nothing } else { IndexTrust::SegmentIndexFiles };
+        let scanned = scan_segment(dir, names, base, trust, is_torn)?;
         log_end = scanned.end.unwrap_or(base);
         if is_torn {
             first_torn.get_or_insert(at);
         }
         read.push(scanned.read);
-        if scanned.is_cut {
+        if scanned.is_truncated {
             break;
         }
     }
-    Ok(Segments { read, log_end, first_torn })
+    Ok(SourceSegments { read, log_end, first_torn })
 }
 
 /// Returns the names and contents of the selected index files. The time index comes last, so its
 /// presence shows that all of them were written.
 fn index_files(
     segment: &Segment,
-    wanted: impl Fn(Kind) -> bool,
+    include: impl Fn(LogFileKind) -> bool,
 ) -> impl Iterator<Item = (String, Bytes)> {
     let files = [
-        (Kind::TxnIndex, segment.txn.lacks(segment.txn.image())),
-        (Kind::Index, segment.index.lacks(segment.index.image())),
-        (Kind::TimeIndex, segment.time.lacks(segment.time.image())),
+        (LogFileKind::TxnIndex, segment.txn.unwritten(segment.txn.image())),
+        (LogFileKind::Index, segment.index.unwritten(segment.index.image())),
+        (LogFileKind::TimeIndex, segment.time.unwritten(segment.time.image())),
     ];
     let base = segment.base;
-    let files = files.into_iter().filter(move |(kind, _)| wanted(*kind));
+    let files = files.into_iter().filter(move |(kind, _)| include(*kind));
     files.filter_map(move |(kind, new)| new.map(|(_, bytes)| (name(kind, base), bytes)))
 }
 
@@ -293,8 +303,8 @@ fn segment_image(segment: &Segment, size: u64) -> SegmentImage {
 }
 
 /// Returns the offsets in the names of all files of a kind, in ascending order.
-fn offsets(names: &[String], kind: Kind) -> Vec<Offset> {
-    let of_kind = names.iter().filter_map(|name| Kind::parse(name));
+fn offsets(names: &[String], kind: LogFileKind) -> Vec<Offset> {
+    let of_kind = names.iter().filter_map(|name| LogFileKind::parse(name));
     let mut offsets: Vec<Offset> =
         of_kind.filter(|(found, _)| *found == kind).map(|(_, offset)| offset).collect();
     offsets.sort_unstable();

@@ -5,13 +5,13 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::segment::{Read, name, walk, whole};
+use super::segment::{KafkaSegment, for_each_batch, name, read_file};
 use super::{ImportError, KafkaLog, LogFolder};
 use crate::partition::{
     AbortedTxn, BatchSummary, LogConfig, Partition, RecoveredLog, snapshot as snapshots,
 };
-use crate::store::files::Kind;
-use crate::store::log::block::Block;
+use crate::store::files::LogFileKind;
+use crate::store::log::block::LogBatch;
 use crate::types::Offset;
 
 /// Maximum number of batches buffered before they are applied to the producer state. The limit is
@@ -20,17 +20,17 @@ const BATCHES_MAX: usize = 4_096;
 
 /// Builds producer state, leader epochs and aborted transactions from batches.
 #[derive(Clone, Debug)]
-pub(super) struct Producers {
+pub(super) struct ProducerStateBuilder {
     log: KafkaLog,
     leader_epochs: Vec<(i32, Offset)>,
     /// The offset of `snapshot`.
-    at: Offset,
+    snapshot_offset: Offset,
     snapshot: Option<Bytes>,
     batches: Vec<BatchSummary>,
     aborted: Vec<AbortedTxn>,
 }
 
-impl Producers {
+impl ProducerStateBuilder {
     pub(super) fn new(
         log: &KafkaLog,
         mut leader_epochs: Vec<(i32, Offset)>,
@@ -38,21 +38,21 @@ impl Producers {
     ) -> Self {
         leader_epochs.retain(|(_, start)| *start <= log_end);
         let (snapshot, batches, aborted) = (None, Vec::new(), Vec::new());
-        Self { log: log.clone(), leader_epochs, at: 0, snapshot, batches, aborted }
+        Self { log: log.clone(), leader_epochs, snapshot_offset: 0, snapshot, batches, aborted }
     }
 
     /// Loads the latest valid snapshot at or below `limit`. Returns its offset, or 0 if there is
     /// none.
-    pub(super) fn begin<F: LogFolder>(
+    pub(super) fn load_snapshot<F: LogFolder>(
         &mut self,
-        folder: &F,
-        snapshots_there: &[Offset],
+        dir: &F,
+        snapshot_offsets: &[Offset],
         limit: Offset,
     ) -> Result<Offset, ImportError> {
-        for offset in snapshots_there.iter().copied().rev().filter(|offset| *offset <= limit) {
-            let bytes = whole(folder, &name(Kind::Snapshot, offset))?;
+        for offset in snapshot_offsets.iter().copied().rev().filter(|offset| *offset <= limit) {
+            let bytes = read_file(dir, &name(LogFileKind::Snapshot, offset))?;
             if snapshots::decode(&bytes).is_ok() {
-                (self.at, self.snapshot) = (offset, Some(bytes));
+                (self.snapshot_offset, self.snapshot) = (offset, Some(bytes));
                 return Ok(offset);
             }
         }
@@ -62,37 +62,37 @@ impl Producers {
     /// Replays the batches in `segments` from offset `begin`.
     pub(super) fn replay<F: LogFolder>(
         &mut self,
-        folder: &F,
-        segments: &[Read],
+        dir: &F,
+        segments: &[KafkaSegment],
         begin: Offset,
     ) -> Result<(), ImportError> {
         let below = segments.partition_point(|read| read.segment.base <= begin).saturating_sub(1);
         for read in &segments[below..] {
-            walk(folder, read.segment.base, 0, read.size, |block| {
+            for_each_batch(dir, read.segment.base, 0, read.size, |block| {
                 if block.header.last_offset() >= begin {
                     self.add(block);
                 }
             })?;
         }
-        self.take_batches();
+        self.apply_batches();
         Ok(())
     }
 
     /// Continues from a snapshot.
-    pub(super) fn go_on(&mut self, at: Offset, snapshot: Bytes) {
-        (self.at, self.snapshot) = (at, Some(snapshot));
+    pub(super) fn resume_from(&mut self, at: Offset, snapshot: Bytes) {
+        (self.snapshot_offset, self.snapshot) = (at, Some(snapshot));
     }
 
     /// Adds the next batch of the log.
-    pub(super) fn add(&mut self, block: &Block) {
+    pub(super) fn add(&mut self, block: &LogBatch) {
         self.batches.push(BatchSummary::from(block));
         if self.batches.len() >= BATCHES_MAX {
-            self.take_batches();
+            self.apply_batches();
         }
     }
 
     /// Applies the buffered batches.
-    pub(super) fn take_batches(&mut self) {
+    pub(super) fn apply_batches(&mut self) {
         let tail = core::mem::take(&mut self.batches);
         let Some(last) = tail.last() else { return };
         let log_end = last.header.last_offset().saturating_add(1);
@@ -102,7 +102,7 @@ impl Producers {
             topic: self.log.topic.clone(),
             log_start: self.log.log_start.min(log_end),
             log_end,
-            snapshot: self.snapshot.take().map(|bytes| (self.at, bytes)),
+            snapshot: self.snapshot.take().map(|bytes| (self.snapshot_offset, bytes)),
             tail,
             aborted: Vec::new(),
             leader_epochs: core::mem::take(&mut self.leader_epochs),
@@ -114,7 +114,7 @@ impl Producers {
             Partition::recover(id, topic, LogConfig::default(), newest, &recovered, 0);
         self.aborted.extend(partition.drain_new_aborted());
         self.leader_epochs = partition.leader_epochs().to_vec();
-        (self.at, self.snapshot) = (log_end, Some(partition.snapshot()));
+        (self.snapshot_offset, self.snapshot) = (log_end, Some(partition.snapshot()));
     }
 
     /// Returns the aborted transactions with a marker in `base..end`, among the batches that were

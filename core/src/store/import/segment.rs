@@ -6,9 +6,9 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use super::{ImportError, LogFolder, file_error};
 use crate::batch::BatchHeader;
-use crate::store::files::Kind;
+use crate::store::files::LogFileKind;
 use crate::store::files::index::{FileImage, TxnIndex};
-use crate::store::log::block::{Block, Unreadable};
+use crate::store::log::block::{BatchDecodeError, LogBatch};
 use crate::store::log::segment::Segment;
 use crate::types::Offset;
 
@@ -23,9 +23,9 @@ const OLD_RECORD_BYTES: i32 = 14;
 
 /// Which of a segment's index files are trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Trust {
+pub(super) enum IndexTrust {
     /// All indexes, provided that they pass the sanity check.
-    Indexes,
+    SegmentIndexFiles,
     /// Only the transaction index. The others are rebuilt from the batches.
     Aborted,
     /// None, because the files may be torn.
@@ -33,88 +33,93 @@ pub(super) enum Trust {
 }
 
 /// A segment as read from disk.
-pub(super) struct Read {
+pub(super) struct KafkaSegment {
     /// The in-memory segment. It contains only the indexes that were rebuilt.
     pub(super) segment: Segment,
     /// The number of valid bytes.
     pub(super) size: u64,
     /// Which index files are trusted.
-    pub(super) trust: Trust,
+    pub(super) trust: IndexTrust,
     /// Length and checksum of the existing offset, time and transaction index files.
     pub(super) files: [FileImage; 3],
 }
 
 /// A segment whose batches were scanned.
-pub(super) struct Scanned {
-    pub(super) read: Read,
+pub(super) struct ScannedSegment {
+    pub(super) read: KafkaSegment,
     /// The offset after the last record, or `None` if there are no records.
     pub(super) end: Option<Offset>,
     /// The scan stopped at a torn batch. Everything after it is discarded.
-    pub(super) is_cut: bool,
+    pub(super) is_truncated: bool,
 }
 
 /// Reads a closed segment from its indexes. Returns `None` if they are insufficient and the batches
 /// must be scanned.
 pub(super) fn read_closed<F: LogFolder>(
-    folder: &F,
+    dir: &F,
     names: &[String],
     base: Offset,
-) -> Result<Option<Read>, ImportError> {
-    let log = name(Kind::Log, base);
-    let size = length(folder, &log)?;
-    let first = read(folder, &log, 0, BatchHeader::LENGTH as u32)?;
+) -> Result<Option<KafkaSegment>, ImportError> {
+    let log = name(LogFileKind::Log, base);
+    let size = length(dir, &log)?;
+    let first = read(dir, &log, 0, BatchHeader::LENGTH as u32)?;
     if let Some(old) = old_format(&log, &first) {
         return Err(old);
     }
     let Some(first) = BatchHeader::decode(&first).filter(|first| first.magic == MAGIC) else {
         return Ok(None);
     };
-    let indexes = Indexes::read(folder, names, base)?;
-    if !indexes.fit(size) || (indexes.max_timestamp().0 < 0 && first.max_timestamp >= 0) {
+    let indexes = SegmentIndexFiles::read(dir, names, base)?;
+    if !indexes.are_valid_for(size) || (indexes.max_timestamp().0 < 0 && first.max_timestamp >= 0) {
         return Ok(None);
     }
     let mut segment = Segment::new(base);
     segment.first_timestamp = first.max_timestamp;
     (segment.max_timestamp, segment.max_timestamp_offset) = indexes.max_timestamp_of(base);
-    Ok(Some(Read { segment, size, trust: Trust::Indexes, files: indexes.images() }))
+    Ok(Some(KafkaSegment {
+        segment,
+        size,
+        trust: IndexTrust::SegmentIndexFiles,
+        files: indexes.images(),
+    }))
 }
 
 /// Scans a segment, from the last index entry if the indexes are trusted and otherwise from the
 /// start. If `may_end` is set, an invalid batch ends the log. Otherwise it is reported as
 /// corruption.
-pub(super) fn read_from<F: LogFolder>(
-    folder: &F,
+pub(super) fn scan_segment<F: LogFolder>(
+    dir: &F,
     names: &[String],
     base: Offset,
-    trust: Trust,
+    trust: IndexTrust,
     may_end: bool,
-) -> Result<Scanned, ImportError> {
-    let log = name(Kind::Log, base);
-    let length = length(folder, &log)?;
+) -> Result<ScannedSegment, ImportError> {
+    let log = name(LogFileKind::Log, base);
+    let length = length(dir, &log)?;
     let mut segment = Segment::new(base);
     let mut position = 0;
     let indexes = match trust {
-        Trust::Nothing => Indexes::default(),
-        _ => Indexes::read(folder, names, base)?,
+        IndexTrust::Nothing => SegmentIndexFiles::default(),
+        _ => SegmentIndexFiles::read(dir, names, base)?,
     };
-    let first = BatchHeader::decode(&read(folder, &log, 0, BatchHeader::LENGTH as u32)?);
+    let first = BatchHeader::decode(&read(dir, &log, 0, BatchHeader::LENGTH as u32)?);
     let trust = match first {
-        Some(first) if trust == Trust::Indexes && indexes.fit(length) => {
+        Some(first) if trust == IndexTrust::SegmentIndexFiles && indexes.are_valid_for(length) => {
             segment.first_timestamp = first.max_timestamp;
             (segment.max_timestamp, segment.max_timestamp_offset) = indexes.max_timestamp_of(base);
             position = indexes.last_position();
-            Trust::Indexes
+            IndexTrust::SegmentIndexFiles
         }
-        _ if trust == Trust::Nothing => Trust::Nothing,
+        _ if trust == IndexTrust::Nothing => IndexTrust::Nothing,
         _ => {
             segment.txn = indexes.aborted();
-            Trust::Aborted
+            IndexTrust::Aborted
         }
     };
     let (mut end, mut is_behind) = (None, false);
-    let stop = walk(folder, base, position, length, |block| {
+    let stop = for_each_batch(dir, base, position, length, |block| {
         end = Some(block.end());
-        if trust == Trust::Indexes {
+        if trust == IndexTrust::SegmentIndexFiles {
             is_behind |= block.header.max_timestamp > segment.max_timestamp;
         } else {
             segment.add(&block.header, block.size(), INDEX_INTERVAL_BYTES);
@@ -122,49 +127,49 @@ pub(super) fn read_from<F: LogFolder>(
     })?;
     if is_behind {
         // The time index lacks the final entry that a clean shutdown appends.
-        return read_from(folder, names, base, Trust::Aborted, may_end);
+        return scan_segment(dir, names, base, IndexTrust::Aborted, may_end);
     }
-    let is_cut = stop < length;
-    if is_cut && !may_end {
+    let is_truncated = stop < length;
+    if is_truncated && !may_end {
         return Err(ImportError::Damaged { name: log, position: stop });
     }
-    let read = Read { segment, size: stop, trust, files: indexes.images() };
-    Ok(Scanned { read, end, is_cut })
+    let read = KafkaSegment { segment, size: stop, trust, files: indexes.images() };
+    Ok(ScannedSegment { read, end, is_truncated })
 }
 
 /// Calls `take` for every batch from `position` on. Returns the position after the last valid
 /// batch.
-pub(super) fn walk<F: LogFolder>(
-    folder: &F,
+pub(super) fn for_each_batch<F: LogFolder>(
+    dir: &F,
     base: Offset,
     mut position: u64,
     length: u64,
-    mut take: impl FnMut(&Block),
+    mut take: impl FnMut(&LogBatch),
 ) -> Result<u64, ImportError> {
-    let log = name(Kind::Log, base);
+    let log = name(LogFileKind::Log, base);
     let mut bytes = Bytes::new();
     let mut lowest = base;
     while position < length {
-        match Block::split_from(&mut bytes) {
+        match LogBatch::split_from(&mut bytes) {
             Ok(block) if block.header.base_offset >= lowest => {
                 lowest = block.end();
                 position += block.size();
                 take(&block);
             }
             Ok(_) => return Ok(position),
-            Err(Unreadable::Short(size)) => {
-                let wanted = size.unwrap_or(0).max(BatchHeader::LENGTH) as u64;
-                if wanted > length - position {
+            Err(BatchDecodeError::Incomplete(size)) => {
+                let needed = size.unwrap_or(0).max(BatchHeader::LENGTH) as u64;
+                if needed > length - position {
                     return old_format(&log, &bytes).map_or(Ok(position), Err);
                 }
-                let wanted = u32::try_from(wanted).unwrap_or(u32::MAX).max(CHUNK_BYTES);
-                let more = read(folder, &log, position, wanted)?;
+                let needed = u32::try_from(needed).unwrap_or(u32::MAX).max(CHUNK_BYTES);
+                let more = read(dir, &log, position, needed)?;
                 if more.len() <= bytes.len() {
                     return Ok(position);
                 }
                 bytes = more;
             }
-            Err(Unreadable::Damaged) => {
+            Err(BatchDecodeError::Corrupt) => {
                 return old_format(&log, &bytes).map_or(Ok(position), Err);
             }
         }
@@ -183,19 +188,21 @@ fn old_format(log: &str, bytes: &[u8]) -> Option<ImportError> {
 
 /// The index files of a segment.
 #[derive(Default)]
-struct Indexes {
+struct SegmentIndexFiles {
     files: [Bytes; 3],
 }
 
-impl Indexes {
-    fn read<F: LogFolder>(folder: &F, names: &[String], base: Offset) -> Result<Self, ImportError> {
+impl SegmentIndexFiles {
+    fn read<F: LogFolder>(dir: &F, names: &[String], base: Offset) -> Result<Self, ImportError> {
         let mut indexes = Self::default();
-        for (file, kind) in
-            indexes.files.iter_mut().zip([Kind::Index, Kind::TimeIndex, Kind::TxnIndex])
-        {
+        for (file, kind) in indexes.files.iter_mut().zip([
+            LogFileKind::Index,
+            LogFileKind::TimeIndex,
+            LogFileKind::TxnIndex,
+        ]) {
             let name = name(kind, base);
             if names.contains(&name) {
-                *file = whole(folder, &name)?;
+                *file = read_file(dir, &name)?;
             }
         }
         Ok(indexes)
@@ -207,7 +214,7 @@ impl Indexes {
 
     /// Returns whether the indexes consist of whole entries that point into a segment of this size.
     /// The index files of a crashed broker end in zeros.
-    fn fit(&self, size: u64) -> bool {
+    fn are_valid_for(&self, size: u64) -> bool {
         let [index, time, txn] = &self.files;
         let whole = index.len() % 8 == 0 && time.len() % 12 == 0 && txn.len() % 34 == 0;
         let positions = index.as_chunks::<8>().0.iter().map(|entry| u64::from(position(entry)));
@@ -253,32 +260,32 @@ fn position([_, _, _, _, a, b, c, d]: &[u8; 8]) -> u32 {
     u32::from_be_bytes([*a, *b, *c, *d])
 }
 
-pub(super) fn name(kind: Kind, base: Offset) -> String {
+pub(super) fn name(kind: LogFileKind, base: Offset) -> String {
     kind.path("", base).name().to_string()
 }
 
-pub(super) fn length<F: LogFolder>(folder: &F, name: &str) -> Result<u64, ImportError> {
-    folder.length(name).map_err(|error| file_error(name, &error))
+pub(super) fn length<F: LogFolder>(dir: &F, name: &str) -> Result<u64, ImportError> {
+    dir.length(name).map_err(|error| file_error(name, &error))
 }
 
 fn read<F: LogFolder>(
-    folder: &F,
+    dir: &F,
     name: &str,
     position: u64,
     length: u32,
 ) -> Result<Bytes, ImportError> {
-    folder.read(name, position, length).map_err(|error| file_error(name, &error))
+    dir.read(name, position, length).map_err(|error| file_error(name, &error))
 }
 
 /// Reads a small file in full.
-pub(super) fn whole<F: LogFolder>(folder: &F, name: &str) -> Result<Bytes, ImportError> {
-    let first = read(folder, name, 0, CHUNK_BYTES)?;
+pub(super) fn read_file<F: LogFolder>(dir: &F, name: &str) -> Result<Bytes, ImportError> {
+    let first = read(dir, name, 0, CHUNK_BYTES)?;
     if first.len() < CHUNK_BYTES as usize {
         return Ok(first);
     }
     let mut all = BytesMut::from(&first[..]);
     loop {
-        let part = read(folder, name, all.len() as u64, CHUNK_BYTES)?;
+        let part = read(dir, name, all.len() as u64, CHUNK_BYTES)?;
         if part.is_empty() {
             return Ok(all.freeze());
         }

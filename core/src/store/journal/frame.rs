@@ -29,8 +29,8 @@ use alloc::vec::Vec;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::store::log::Location;
-use crate::store::log::block::Block;
+use crate::store::log::SegmentLocation;
+use crate::store::log::block::LogBatch;
 use crate::types::{Offset, PartitionId, TopicId, TopicName};
 
 /// "VJF1".
@@ -52,10 +52,10 @@ const KIND_REFER: u8 = 5;
 
 /// A reference to a batch that was written directly to its segment.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Reference {
+pub(crate) struct BatchReference {
     /// Identifies the directory even if neither a checkpoint nor another journal entry does.
     pub(crate) topic: TopicName,
-    pub(crate) location: Location,
+    pub(crate) location: SegmentLocation,
     pub(crate) base_offset: Offset,
     /// The offset after the last record.
     pub(crate) end: Offset,
@@ -68,12 +68,12 @@ pub(crate) struct Reference {
 
 /// One change to a log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Entry {
+pub(crate) enum JournalEntry {
     /// Appends a batch.
-    Append { id: PartitionId, block: Block },
+    Append { id: PartitionId, block: LogBatch },
     /// Appends a batch that is already in its segment. `block` is set only until the turn is
     /// persisted.
-    Refer { id: PartitionId, at: Reference, block: Option<Block> },
+    Refer { id: PartitionId, at: BatchReference, block: Option<LogBatch> },
     /// Creates an empty log.
     Create { id: PartitionId, topic: TopicName, segment_bytes: u32 },
     /// Deletes a log and its files.
@@ -82,7 +82,7 @@ pub(crate) enum Entry {
     LogStart { id: PartitionId, offset: Offset },
 }
 
-impl Entry {
+impl JournalEntry {
     /// Returns the log that the entry changes.
     pub(crate) const fn id(&self) -> PartitionId {
         match self {
@@ -172,7 +172,7 @@ impl Entry {
                     return None;
                 }
                 let mut bytes = body.split_to(length);
-                let block = Block::split_from(&mut bytes).ok()?;
+                let block = LogBatch::split_from(&mut bytes).ok()?;
                 (bytes.is_empty() && block.header.base_offset == base_offset)
                     .then_some(Self::Append { id, block })
             }
@@ -185,9 +185,15 @@ impl Entry {
                 let (base_offset, end) = (body.try_get_i64().ok()?, body.try_get_i64().ok()?);
                 let (segment, position) = (body.try_get_i64().ok()?, body.try_get_u64().ok()?);
                 let (size, crc) = (body.try_get_u64().ok()?, body.try_get_u32().ok()?);
-                let location = Location { segment, position };
-                let at =
-                    Reference { topic: get_name(body)?, location, base_offset, end, size, crc };
+                let location = SegmentLocation { segment, position };
+                let at = BatchReference {
+                    topic: get_name(body)?,
+                    location,
+                    base_offset,
+                    end,
+                    size,
+                    crc,
+                };
                 Some(Self::Refer { id, at, block: None })
             }
             KIND_DELETE => Some(Self::Delete { id }),
@@ -213,7 +219,7 @@ fn get_name(body: &mut Bytes) -> Option<TopicName> {
 
 /// The header fields that place a frame in the journal's order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Stamp {
+pub(crate) struct FrameStamp {
     pub(crate) generation: u64,
     pub(crate) sequence: u64,
     pub(crate) previous: u64,
@@ -221,18 +227,18 @@ pub(crate) struct Stamp {
 
 /// A decoded frame.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Frame {
-    pub(crate) stamp: Stamp,
-    pub(crate) entries: Vec<Entry>,
+pub(crate) struct JournalFrame {
+    pub(crate) stamp: FrameStamp,
+    pub(crate) entries: Vec<JournalEntry>,
 }
 
 /// Appends the buffers of a frame to `out`. Large batches are shared. Everything else is copied
 /// into one buffer, which is cheaper than many small ones.
-pub(crate) fn encode(stamp: Stamp, entries: &[Entry], out: &mut Vec<Bytes>) {
+pub(crate) fn encode(stamp: FrameStamp, entries: &[JournalEntry], out: &mut Vec<Bytes>) {
     let at = out.len();
     out.push(Bytes::new());
     let header_bytes = HEADER_BYTES as usize;
-    let copied: usize = entries.iter().map(Entry::copied_bytes).sum();
+    let copied: usize = entries.iter().map(JournalEntry::copied_bytes).sum();
     let mut head = BytesMut::with_capacity(header_bytes + copied);
     head.put_bytes(0, header_bytes);
     // The header contains the CRC of the body, so it is filled in last.
@@ -248,13 +254,13 @@ pub(crate) fn encode(stamp: Stamp, entries: &[Entry], out: &mut Vec<Bytes>) {
 }
 
 /// Returns the frame header for a body.
-pub(crate) fn seal(stamp: Stamp, body: &[Bytes]) -> Bytes {
+pub(crate) fn encode_header(stamp: FrameStamp, body: &[Bytes]) -> Bytes {
     let mut header = BytesMut::zeroed(HEADER_BYTES as usize);
     write_header(stamp, body, &mut header);
     header.freeze()
 }
 
-fn write_header(stamp: Stamp, body: &[Bytes], mut header: &mut [u8]) {
+fn write_header(stamp: FrameStamp, body: &[Bytes], mut header: &mut [u8]) {
     let length: usize = body.iter().map(Bytes::len).sum();
     let mut tail = [0; HEADER_BYTES as usize - CRC_START];
     let mut fields = &mut tail[..];
@@ -268,11 +274,11 @@ fn write_header(stamp: Stamp, body: &[Bytes], mut header: &mut [u8]) {
     header.put_slice(&tail);
 }
 
-/// The result of [`Scan::next`].
+/// The result of [`FrameScanner::next`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Scanned {
+pub(crate) enum FrameScanResult {
     /// The next turn.
-    Frame(Frame),
+    JournalFrame(JournalFrame),
     /// More bytes of the file are needed.
     More,
     /// The file has no further frame of this generation.
@@ -282,12 +288,12 @@ pub(crate) enum Scanned {
 /// Reads a journal file from the start and stops at the first invalid frame: zeros, a torn frame,
 /// an older generation or a wrong predecessor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Scan {
+pub(crate) struct FrameScanner {
     bytes: Bytes,
-    last: Option<Stamp>,
+    last: Option<FrameStamp>,
 }
 
-impl Scan {
+impl FrameScanner {
     /// Adds the next bytes of the file.
     pub(crate) fn push(&mut self, bytes: Bytes) {
         let left = core::mem::take(&mut self.bytes);
@@ -307,17 +313,17 @@ impl Scan {
     }
 
     /// Returns the next frame.
-    pub(crate) fn next(&mut self) -> Scanned {
+    pub(crate) fn next(&mut self) -> FrameScanResult {
         let mut head = &self.bytes[..];
         if head.len() < HEADER_BYTES as usize {
-            return Scanned::More;
+            return FrameScanResult::More;
         }
         if head.get_u32() != MAGIC {
-            return Scanned::End;
+            return FrameScanResult::End;
         }
         let length = head.get_u32() as usize;
         let crc = head.get_u32();
-        let stamp = Stamp {
+        let stamp = FrameStamp {
             generation: head.get_u64(),
             sequence: head.get_u64(),
             previous: head.get_u64(),
@@ -326,25 +332,27 @@ impl Scan {
             last.generation == stamp.generation && last.sequence == stamp.previous
         });
         if !follows || stamp.sequence <= stamp.previous {
-            return Scanned::End;
+            return FrameScanResult::End;
         }
-        let Some(size) = length.checked_add(HEADER_BYTES as usize) else { return Scanned::End };
+        let Some(size) = length.checked_add(HEADER_BYTES as usize) else {
+            return FrameScanResult::End;
+        };
         if self.bytes.len() < size {
-            return Scanned::More;
+            return FrameScanResult::More;
         }
         if crc32c::crc32c(&self.bytes[CRC_START..size]) != crc {
-            return Scanned::End;
+            return FrameScanResult::End;
         }
         let mut body = self.bytes.split_to(size);
         body.advance(HEADER_BYTES as usize);
         // Most turns have one entry, and recovery keeps all turns in memory.
         let mut entries = Vec::with_capacity(1);
         while !body.is_empty() {
-            let Some(entry) = Entry::decode(&mut body) else { return Scanned::End };
+            let Some(entry) = JournalEntry::decode(&mut body) else { return FrameScanResult::End };
             entries.push(entry);
         }
         self.last = Some(stamp);
-        Scanned::Frame(Frame { stamp, entries })
+        FrameScanResult::JournalFrame(JournalFrame { stamp, entries })
     }
 }
 
@@ -355,46 +363,46 @@ mod tests {
 
     const ID: PartitionId = PartitionId { topic_id: TopicId(0x0a0b), partition: 7 };
 
-    fn stamp(generation: u64, sequence: u64, previous: u64) -> Stamp {
-        Stamp { generation, sequence, previous }
+    fn stamp(generation: u64, sequence: u64, previous: u64) -> FrameStamp {
+        FrameStamp { generation, sequence, previous }
     }
 
-    fn written(stamp: Stamp, entries: &[Entry]) -> Vec<u8> {
+    fn written(stamp: FrameStamp, entries: &[JournalEntry]) -> Vec<u8> {
         let mut out = Vec::new();
         encode(stamp, entries, &mut out);
         out.concat()
     }
 
     fn scan(bytes: &[u8]) -> Vec<u64> {
-        let mut scan = Scan::default();
+        let mut scan = FrameScanner::default();
         scan.push(Bytes::copy_from_slice(bytes));
         let mut found = Vec::new();
-        while let Scanned::Frame(frame) = scan.next() {
+        while let FrameScanResult::JournalFrame(frame) = scan.next() {
             found.push(frame.stamp.sequence);
         }
         found
     }
 
-    fn start(offset: Offset) -> Vec<Entry> {
-        alloc::vec![Entry::LogStart { id: ID, offset }]
+    fn start(offset: Offset) -> Vec<JournalEntry> {
+        alloc::vec![JournalEntry::LogStart { id: ID, offset }]
     }
 
     #[test]
     fn non_zero_bytes_after_last_frame_are_reported_as_torn() {
         let frame = written(stamp(1, 1, 0), &start(3));
         let next = written(stamp(1, 2, 1), &start(4));
-        let damaged = [&next[..40], &[1]].concat();
+        let corrupt = [&next[..40], &[1]].concat();
         for (rest, torn) in [
             (&[][..], false),
             (&[0; 200], false),
             (&next[..1], true),
             (&next[..next.len() - 1], true),
-            (&damaged, true),
+            (&corrupt, true),
         ] {
-            let mut scan = Scan::default();
+            let mut scan = FrameScanner::default();
             scan.push([&frame, rest].concat().into());
-            assert!(matches!(scan.next(), Scanned::Frame(_)));
-            assert!(!matches!(scan.next(), Scanned::Frame(_)));
+            assert!(matches!(scan.next(), FrameScanResult::JournalFrame(_)));
+            assert!(!matches!(scan.next(), FrameScanResult::JournalFrame(_)));
             assert_eq!(scan.is_torn(), torn, "{} bytes", rest.len());
         }
     }
@@ -402,9 +410,9 @@ mod tests {
     #[test]
     fn frame_encoding_matches_golden_bytes() {
         let entries = [
-            Entry::Create { id: ID, topic: TopicName::from("t"), segment_bytes: 1024 },
-            Entry::LogStart { id: ID, offset: 5 },
-            Entry::Delete { id: ID },
+            JournalEntry::Create { id: ID, topic: TopicName::from("t"), segment_bytes: 1024 },
+            JournalEntry::LogStart { id: ID, offset: 5 },
+            JournalEntry::Delete { id: ID },
         ];
         let golden = "564a46310000004efb7b889b00000000000000020000000000000009\
                       00000000000000080200000000000000000000000000000a0b000000\
@@ -414,15 +422,15 @@ mod tests {
         let bytes = written(stamp(2, 9, 8), &entries);
         let hex: std::string::String = bytes.iter().map(|b| std::format!("{b:02x}")).collect();
         assert_eq!(hex, golden);
-        let mut scan = Scan::default();
+        let mut scan = FrameScanner::default();
         scan.push(bytes.into());
-        let frame = Frame { stamp: stamp(2, 9, 8), entries: entries.to_vec() };
-        assert_eq!(scan.next(), Scanned::Frame(frame));
+        let frame = JournalFrame { stamp: stamp(2, 9, 8), entries: entries.to_vec() };
+        assert_eq!(scan.next(), FrameScanResult::JournalFrame(frame));
     }
 
     #[test]
     fn append_entry_is_entry_header_followed_by_batch() {
-        let entry = Entry::Append { id: ID, block: batch(40, 1, b"x") };
+        let entry = JournalEntry::Append { id: ID, block: batch(40, 1, b"x") };
         let (mut bytes, mut shared) = (BytesMut::new(), Vec::new());
         entry.encode(&mut bytes, &mut shared);
         assert!(shared.is_empty(), "a small batch is copied");
@@ -437,12 +445,15 @@ mod tests {
 
     #[test]
     fn batch_round_trips_byte_for_byte() {
-        let entry = Entry::Append { id: ID, block: batch(40, 3, b"hello") };
+        let entry = JournalEntry::Append { id: ID, block: batch(40, 3, b"hello") };
         let mut bytes = Bytes::from(written(stamp(1, 1, 0), core::slice::from_ref(&entry)));
         assert_eq!(bytes.len() as u64, HEADER_BYTES + entry.size());
         bytes.advance(HEADER_BYTES as usize);
-        match (Entry::decode(&mut bytes), &entry) {
-            (Some(Entry::Append { block, .. }), Entry::Append { block: want, .. }) => {
+        match (JournalEntry::decode(&mut bytes), &entry) {
+            (
+                Some(JournalEntry::Append { block, .. }),
+                JournalEntry::Append { block: want, .. },
+            ) => {
                 assert_eq!(block.header, want.header);
                 assert_eq!(
                     block.bytes().cloned().collect::<Vec<_>>().concat(),

@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use self::frame::{Entry, Stamp};
+use self::frame::{FrameStamp, JournalEntry};
 use crate::store::events::{StorageError, TurnId};
 
 /// Maximum number of generations assigned since the last durable checkpoint: one per file. Recovery
@@ -36,9 +36,9 @@ struct JournalFile {
 
 /// A turn that has ended but is not persisted yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Turn {
+pub(crate) struct EndedTurn {
     sequence: u64,
-    pub(crate) entries: Vec<Entry>,
+    pub(crate) entries: Vec<JournalEntry>,
     bytes: u64,
 }
 
@@ -64,33 +64,33 @@ pub(crate) struct Journal {
     ready: bool,
     next_turn: u64,
     persisted: u64,
-    open: Vec<Entry>,
+    open: Vec<JournalEntry>,
     open_bytes: u64,
-    waiting: VecDeque<Turn>,
+    waiting: VecDeque<EndedTurn>,
     waiting_bytes: u64,
-    writing: Option<Vec<Turn>>,
+    writing: Option<Vec<EndedTurn>>,
     writing_end: u64,
     /// The first turn that must fail, and the error. Reported once all earlier turns have
     /// completed.
-    doomed: Option<(u64, StorageError)>,
+    pending_failure: Option<(u64, StorageError)>,
     /// The failure has been reported, but the node has not polled it yet. Until then, new turns
     /// depend on the failed ones and fail too.
-    told: bool,
+    failure_reported: bool,
     /// Whether frames may contain references to batches in segments.
-    refers: bool,
+    allows_references: bool,
     /// The sequence of an empty frame to write next. A failed write may have left complete frames
     /// that reference segment positions. They must be overwritten before those positions are
     /// written again.
-    cover: Option<u64>,
+    filler_sequence: Option<u64>,
     faulted: Option<StorageError>,
 }
 
 impl Journal {
     /// Creates a journal. It cannot be written until the first checkpoint is durable.
-    pub(crate) fn new(file_bytes: u64, refers: bool) -> Self {
+    pub(crate) fn new(file_bytes: u64, allows_references: bool) -> Self {
         Self {
             file_bytes,
-            refers,
+            allows_references,
             files: [JournalFile::default(); 2],
             active: 1,
             generation: 0,
@@ -103,9 +103,9 @@ impl Journal {
             waiting_bytes: 0,
             writing: None,
             writing_end: 0,
-            doomed: None,
-            told: false,
-            cover: None,
+            pending_failure: None,
+            failure_reported: false,
+            filler_sequence: None,
             faulted: None,
         }
     }
@@ -158,7 +158,7 @@ impl Journal {
     }
 
     /// Adds an entry to the open turn.
-    pub(crate) fn push(&mut self, entry: Entry) {
+    pub(crate) fn push(&mut self, entry: JournalEntry) {
         self.open_bytes = self.open_bytes.saturating_add(entry.size());
         self.open.push(entry);
     }
@@ -172,24 +172,24 @@ impl Journal {
         self.next_turn += 1;
         let bytes = core::mem::replace(&mut self.open_bytes, frame::HEADER_BYTES);
         let entries = core::mem::take(&mut self.open);
-        if self.doomed.is_none() {
+        if self.pending_failure.is_none() {
             if let Some(error) = self.faulted {
-                self.doomed = Some((sequence, error));
+                self.pending_failure = Some((sequence, error));
             } else if bytes > self.max_turn_bytes() {
-                self.doomed = Some((sequence, StorageError::TurnTooLarge));
-            } else if self.waiting_bytes.saturating_add(bytes) > self.held_bytes_max() {
-                self.doomed = Some((sequence, StorageError::JournalFull));
+                self.pending_failure = Some((sequence, StorageError::TurnTooLarge));
+            } else if self.waiting_bytes.saturating_add(bytes) > self.queued_bytes_max() {
+                self.pending_failure = Some((sequence, StorageError::JournalFull));
             }
         }
-        if self.doomed.is_none() {
+        if self.pending_failure.is_none() {
             self.waiting_bytes += bytes;
-            self.waiting.push_back(Turn { sequence, entries, bytes });
+            self.waiting.push_back(EndedTurn { sequence, entries, bytes });
         }
         Some(TurnId(sequence))
     }
 
     /// Returns the maximum total size of the queued turns, which is the size of one file.
-    const fn held_bytes_max(&self) -> u64 {
+    const fn queued_bytes_max(&self) -> u64 {
         self.file_bytes
     }
 
@@ -198,26 +198,26 @@ impl Journal {
     pub(crate) fn next_write(
         &mut self,
         max_bytes: u64,
-        refer: impl FnOnce(&mut [Turn]),
+        refer: impl FnOnce(&mut [EndedTurn]),
     ) -> Option<JournalWrite> {
         if !self.ready || self.writing.is_some() || self.faulted.is_some() {
             return None;
         }
         let first = self.waiting.front()?.bytes;
-        let switched = self.make_room(first)?;
+        let switched = self.ensure_space(first)?;
         let (active, mut previous) = (self.files[self.active], self.persisted);
-        let mut turns = match self.cover {
-            Some(sequence) => alloc::vec![Turn { sequence, entries: Vec::new(), bytes: 0 }],
+        let mut turns = match self.filler_sequence {
+            Some(sequence) => alloc::vec![EndedTurn { sequence, entries: Vec::new(), bytes: 0 }],
             None => self.next_group(active.end, max_bytes),
         };
         refer(&mut turns);
         let (mut data, mut end) = (Vec::new(), active.end);
         for turn in &turns {
             let generation = active.generation;
-            let stamp = Stamp { generation, sequence: turn.sequence, previous };
+            let stamp = FrameStamp { generation, sequence: turn.sequence, previous };
             frame::encode(stamp, &turn.entries, &mut data);
             previous = turn.sequence;
-            let bytes: u64 = turn.entries.iter().map(Entry::size).sum();
+            let bytes: u64 = turn.entries.iter().map(JournalEntry::size).sum();
             end = end.saturating_add(frame::HEADER_BYTES + bytes);
         }
         self.writing = Some(turns);
@@ -227,7 +227,7 @@ impl Journal {
 
     /// Dequeues the turns for one write. Sizes are computed as if no batch were replaced by a
     /// reference.
-    fn next_group(&mut self, begin: u64, max_bytes: u64) -> Vec<Turn> {
+    fn next_group(&mut self, begin: u64, max_bytes: u64) -> Vec<EndedTurn> {
         let (mut turns, mut end) = (Vec::new(), begin);
         while let Some(turn) = self.waiting.front() {
             let next = end.saturating_add(turn.bytes);
@@ -245,7 +245,7 @@ impl Journal {
 
     /// Ensures that the active file has space for a frame. Returns whether it switched files, or
     /// `None` if neither file has space.
-    fn make_room(&mut self, bytes: u64) -> Option<bool> {
+    fn ensure_space(&mut self, bytes: u64) -> Option<bool> {
         let active = self.files[self.active];
         let fits = active.end.saturating_add(bytes) <= self.file_bytes;
         // After a checkpoint covers the active file, switch even if it still has space.
@@ -280,7 +280,7 @@ impl Journal {
     }
 
     /// Returns how many bytes can be written before turns must wait for a checkpoint.
-    pub(crate) fn room_bytes(&self) -> u64 {
+    pub(crate) fn free_bytes(&self) -> u64 {
         let other = if self.files[1 - self.active].needed { 0 } else { self.file_bytes };
         self.file_bytes.saturating_sub(self.files[self.active].end).saturating_add(other)
     }
@@ -292,9 +292,9 @@ impl Journal {
     }
 
     /// Completes the in-flight write and returns its entries in order.
-    pub(crate) fn write_done(&mut self) -> Vec<Entry> {
+    pub(crate) fn write_done(&mut self) -> Vec<JournalEntry> {
         let turns = self.writing.take().unwrap_or_default();
-        self.cover = None;
+        self.filler_sequence = None;
         let file = &mut self.files[self.active];
         file.end = self.writing_end;
         if let Some(last) = turns.last() {
@@ -311,23 +311,24 @@ impl Journal {
     /// Fails all unpersisted turns, because the in-flight write failed or there is no space for the
     /// queued turns.
     pub(crate) fn fail(&mut self, error: StorageError) {
-        if self.told {
+        if self.failure_reported {
             // No turn has been queued since the previous failure was reported.
             return;
         }
         let first = self.persisted.saturating_add(1);
-        let any = self.writing.is_some() || !self.waiting.is_empty() || self.doomed.is_some();
+        let any =
+            self.writing.is_some() || !self.waiting.is_empty() || self.pending_failure.is_some();
         self.writing = None;
         self.waiting.clear();
         self.waiting_bytes = 0;
         if any {
             // All unpersisted turns have sequences of at least `first`.
-            self.doomed = Some((first, error));
+            self.pending_failure = Some((first, error));
         }
     }
 
     /// Stops all further writes after a fatal error.
-    pub(crate) fn fault(&mut self, error: StorageError) {
+    pub(crate) fn fail_fatally(&mut self, error: StorageError) {
         self.faulted = Some(error);
         if self.writing.is_none() {
             self.fail(error);
@@ -336,21 +337,21 @@ impl Journal {
 
     /// Returns the first failed turn and its error, once all earlier turns have completed.
     pub(crate) fn take_failed(&mut self) -> Option<(TurnId, StorageError)> {
-        if self.is_busy() || self.told {
+        if self.is_busy() || self.failure_reported {
             return None;
         }
-        let (from, error) = self.doomed?;
-        self.told = true;
+        let (from, error) = self.pending_failure?;
+        self.failure_reported = true;
         Some((TurnId(from), error))
     }
 
     /// Records that the node has seen the failure from [`Journal::take_failed`], so new turns are
     /// accepted again.
-    pub(crate) fn failure_taken_in(&mut self) {
-        self.doomed = None;
-        self.told = false;
-        if self.refers {
-            self.cover = Some(self.next_turn);
+    pub(crate) fn acknowledge_failure(&mut self) {
+        self.pending_failure = None;
+        self.failure_reported = false;
+        if self.allows_references {
+            self.filler_sequence = Some(self.next_turn);
             self.next_turn += 1;
         }
     }
@@ -380,7 +381,7 @@ mod tests {
 
     /// Ends a turn of 65 bytes.
     fn turn(journal: &mut Journal) -> Option<TurnId> {
-        journal.push(Entry::LogStart { id: PartitionId::METADATA, offset: 0 });
+        journal.push(JournalEntry::LogStart { id: PartitionId::METADATA, offset: 0 });
         journal.end_turn()
     }
 
@@ -440,7 +441,7 @@ mod tests {
         assert_eq!(turn(&mut journal), Some(TurnId(2)), "turn 2 depends on turn 1");
         assert_eq!(write(&mut journal), None);
         assert_eq!(journal.take_failed(), None, "the node rolls back turn 2 together with turn 1");
-        journal.failure_taken_in();
+        journal.acknowledge_failure();
         turn(&mut journal);
         assert_eq!(write(&mut journal), Some((0, 0)));
         journal.write_done();
@@ -458,7 +459,7 @@ mod tests {
         turn(&mut journal);
         journal.fail(StorageError::NoSpace);
         assert_eq!(journal.take_failed(), Some((TurnId(2), StorageError::NoSpace)));
-        journal.failure_taken_in();
+        journal.acknowledge_failure();
         assert_eq!(turn(&mut journal), Some(TurnId(4)));
         assert_eq!(write(&mut journal), Some((0, 65)));
     }
@@ -485,9 +486,9 @@ mod tests {
         turn(&mut journal);
         write(&mut journal);
         journal.fail(StorageError::Io);
-        journal.fault(StorageError::Faulted);
+        journal.fail_fatally(StorageError::Faulted);
         assert_eq!(journal.take_failed(), Some((TurnId(1), StorageError::Faulted)));
-        journal.failure_taken_in();
+        journal.acknowledge_failure();
         turn(&mut journal);
         assert_eq!(write(&mut journal), None);
         assert_eq!(journal.take_failed(), Some((TurnId(2), StorageError::Faulted)));

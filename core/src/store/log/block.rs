@@ -5,17 +5,17 @@ use bytes::{Buf, Bytes};
 
 use crate::batch::{BatchHeader, StoredBatch};
 use crate::codec::read_varlong;
-use crate::types::{Decision, Offset};
+use crate::types::{Offset, TxnDecision};
 
 /// A complete batch with its assigned offsets.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Block {
+pub(crate) struct LogBatch {
     pub(crate) header: BatchHeader,
     /// The bytes in order. The second part is empty if the batch is in a single buffer.
     parts: [Bytes; 2],
 }
 
-impl From<StoredBatch> for Block {
+impl From<StoredBatch> for LogBatch {
     fn from(batch: StoredBatch) -> Self {
         Self { header: *batch.header(), parts: batch.parts() }
     }
@@ -23,29 +23,31 @@ impl From<StoredBatch> for Block {
 
 /// The reason why a batch could not be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unreadable {
+pub(crate) enum BatchDecodeError {
     /// The batch is incomplete. Holds its size if the header was available.
-    Short(Option<usize>),
+    Incomplete(Option<usize>),
     /// Bad magic, length, offsets or CRC.
-    Damaged,
+    Corrupt,
 }
 
-impl Block {
+impl LogBatch {
     /// Splits the first batch off `bytes` after checking its length and CRC.
-    pub(crate) fn split_from(bytes: &mut Bytes) -> Result<Self, Unreadable> {
-        let Some(header) = BatchHeader::decode(bytes) else { return Err(Unreadable::Short(None)) };
+    pub(crate) fn split_from(bytes: &mut Bytes) -> Result<Self, BatchDecodeError> {
+        let Some(header) = BatchHeader::decode(bytes) else {
+            return Err(BatchDecodeError::Incomplete(None));
+        };
         let size = header.size();
         if size < BatchHeader::LENGTH || header.magic != 2 || header.last_offset_delta < 0 {
-            return Err(Unreadable::Damaged);
+            return Err(BatchDecodeError::Corrupt);
         }
         if header.base_offset < 0 || header.base_offset.checked_add(1 << 32).is_none() {
-            return Err(Unreadable::Damaged);
+            return Err(BatchDecodeError::Corrupt);
         }
         if bytes.len() < size {
-            return Err(Unreadable::Short(Some(size)));
+            return Err(BatchDecodeError::Incomplete(Some(size)));
         }
         if crc32c::crc32c(&bytes[BatchHeader::CRC_START..size]) != header.crc {
-            return Err(Unreadable::Damaged);
+            return Err(BatchDecodeError::Corrupt);
         }
         Ok(Self { header, parts: [bytes.split_to(size), Bytes::new()] })
     }
@@ -62,7 +64,7 @@ impl Block {
 
     /// Returns the decision and coordinator epoch of a transaction marker, or `None` for any other
     /// batch.
-    pub(crate) fn marker(&self) -> Option<(Decision, i32)> {
+    pub(crate) fn marker(&self) -> Option<(TxnDecision, i32)> {
         if !self.header.is_control() {
             return None;
         }
@@ -80,8 +82,8 @@ impl Block {
         }
         let _version = record.try_get_i16().ok()?;
         let decision = match record.try_get_i16().ok()? {
-            0 => Decision::Abort,
-            1 => Decision::Commit,
+            0 => TxnDecision::Abort,
+            1 => TxnDecision::Commit,
             _ => return None,
         };
         if read_varlong(&mut record)? < 6 {
@@ -114,7 +116,7 @@ mod tests {
 
     #[test]
     fn invalid_header_fields_are_rejected_despite_valid_crc() {
-        assert!(Block::split_from(&mut changed(0, &[])).is_ok());
+        assert!(LogBatch::split_from(&mut changed(0, &[])).is_ok());
         for (what, at, with) in [
             ("negative base offset", 0, &(-1_i64).to_be_bytes()[..]),
             ("base offset too close to overflow", 0, &(i64::MAX - 5).to_be_bytes()),
@@ -123,12 +125,12 @@ mod tests {
             ("negative last offset delta", 23, &(-1_i32).to_be_bytes()),
         ] {
             let mut bytes = changed(at, with);
-            assert_eq!(Block::split_from(&mut bytes), Err(Unreadable::Damaged), "{what}");
+            assert_eq!(LogBatch::split_from(&mut bytes), Err(BatchDecodeError::Corrupt), "{what}");
         }
         let whole = changed(0, &[]);
         let size = Some(whole.len());
         let mut cut = whole.slice(..whole.len() - 1);
-        assert_eq!(Block::split_from(&mut cut), Err(Unreadable::Short(size)));
+        assert_eq!(LogBatch::split_from(&mut cut), Err(BatchDecodeError::Incomplete(size)));
     }
 
     #[test]
@@ -143,12 +145,12 @@ mod tests {
             seal(9, 1, 0x30, 1, &record).marker()
         };
         let (commit, value) = ([0, 0, 0, 1], [0, 0, 0, 0, 0, 7]);
-        assert_eq!(record(&commit, &value), Some((Decision::Commit, 7)));
-        assert_eq!(record(&[0, 0, 0, 0], &value), Some((Decision::Abort, 7)));
+        assert_eq!(record(&commit, &value), Some((TxnDecision::Commit, 7)));
+        assert_eq!(record(&[0, 0, 0, 0], &value), Some((TxnDecision::Abort, 7)));
         assert_eq!(record(&[0, 0, 0, 2], &value), None, "not a transaction marker");
         assert_eq!(record(&[0, 0, 0], &value), None);
         assert_eq!(record(&commit, &value[..5]), None);
-        assert_eq!(record(&commit, &[0, 0, 0, 0, 0, 7, 0, 0]), Some((Decision::Commit, 7)));
+        assert_eq!(record(&commit, &[0, 0, 0, 0, 0, 7, 0, 0]), Some((TxnDecision::Commit, 7)));
     }
 
     #[test]

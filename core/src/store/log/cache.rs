@@ -7,25 +7,25 @@
 use alloc::collections::{BTreeMap, VecDeque};
 
 use crate::store::log::Log;
-use crate::store::log::block::Block;
+use crate::store::log::block::LogBatch;
 use crate::types::{Offset, PartitionId};
 
 /// Memory overhead per batch for headers, references and list entries, rounded up.
-const AROUND_A_BATCH_BYTES: u64 = 512;
+const BATCH_OVERHEAD_BYTES: u64 = 512;
 
 /// Capacity, in batches, below which a log's queue is not shrunk.
-const ROOM_KEPT: usize = 64;
+const SHRINK_THRESHOLD: usize = 64;
 
 /// The total size of the cached batches and the order in which they were persisted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Cache {
+pub(crate) struct BatchCache {
     max_bytes: u64,
     bytes: u64,
     /// Log and base offset of each batch. Eviction skips entries of deleted logs.
     order: VecDeque<(PartitionId, Offset)>,
 }
 
-impl Cache {
+impl BatchCache {
     /// Creates an empty cache.
     pub(crate) const fn new(max_bytes: u64) -> Self {
         Self { max_bytes, bytes: 0, order: VecDeque::new() }
@@ -37,13 +37,13 @@ impl Cache {
     }
 
     /// Accounts for a batch that is added to its log.
-    pub(crate) fn added(&mut self, id: PartitionId, block: &Block) {
+    pub(crate) fn added(&mut self, id: PartitionId, block: &LogBatch) {
         self.bytes = self.bytes.saturating_add(cost(block));
         self.order.push_back((id, block.header.base_offset));
     }
 
     /// Accounts for a batch that was removed from its log.
-    pub(crate) fn removed(&mut self, block: &Block) {
+    pub(crate) fn removed(&mut self, block: &LogBatch) {
         self.bytes = self.bytes.saturating_sub(cost(block));
     }
 
@@ -67,7 +67,7 @@ impl Cache {
                 }
                 self.bytes = self.bytes.saturating_sub(cost(&oldest.block));
                 log.recent.batches.pop_front();
-                give_back_room(log);
+                shrink_capacity(log);
             }
             self.order.pop_front();
         }
@@ -77,16 +77,16 @@ impl Cache {
 
 /// Shrinks a log's batch queue. Otherwise a log that was busy once would keep megabytes of capacity
 /// forever.
-fn give_back_room(log: &mut Log) {
-    let (count, room) = (log.recent.batches.len(), log.recent.batches.capacity());
-    if room > ROOM_KEPT && count < room / 4 {
+fn shrink_capacity(log: &mut Log) {
+    let (count, capacity) = (log.recent.batches.len(), log.recent.batches.capacity());
+    if capacity > SHRINK_THRESHOLD && count < capacity / 4 {
         log.recent.batches.shrink_to(count * 2);
     }
 }
 
 /// Returns the memory that a batch uses, including overhead.
-fn cost(block: &Block) -> u64 {
-    block.size().saturating_add(AROUND_A_BATCH_BYTES)
+fn cost(block: &LogBatch) -> u64 {
+    block.size().saturating_add(BATCH_OVERHEAD_BYTES)
 }
 
 #[cfg(test)]
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn removing_a_batch_releases_its_full_cost() {
-        let mut cache = Cache::new(1_000_000);
+        let mut cache = BatchCache::new(1_000_000);
         let block = batch(0, 3, b"value");
         let id = PartitionId { topic_id: TopicId(1), partition: 0 };
         cache.added(id, &block);
@@ -108,7 +108,7 @@ mod tests {
     #[test]
     fn eviction_shrinks_batch_queue_capacity() {
         let id = PartitionId { topic_id: TopicId(1), partition: 0 };
-        let mut cache = Cache::new(2_000);
+        let mut cache = BatchCache::new(2_000);
         let mut log = Log::new(id, TopicPartition::new("t", 0), 1 << 30);
         for offset in 0..1_000 {
             let block = batch(offset, 1, b"value");
@@ -119,6 +119,6 @@ mod tests {
         let mut logs = BTreeMap::from([(id, log)]);
         assert_eq!(cache.evict(&mut logs), None);
         let left = &logs[&id].recent.batches;
-        assert!(left.len() < 4 && left.capacity() <= ROOM_KEPT, "{}", left.capacity());
+        assert!(left.len() < 4 && left.capacity() <= SHRINK_THRESHOLD, "{}", left.capacity());
     }
 }

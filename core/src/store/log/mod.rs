@@ -19,19 +19,19 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::file::Elsewhere;
+use crate::file::RemoteFile;
 use crate::partition::AbortedTxn;
 use crate::store::files;
 use crate::store::files::checkpoint::{LogImage, SegmentImage, SnapshotImage};
-use crate::store::log::block::Block;
-use crate::store::log::boundaries::Gap;
-use crate::store::log::elsewhere::Away;
-use crate::store::log::segment::{Limits, Segment};
+use crate::store::log::block::LogBatch;
+use crate::store::log::boundaries::BatchBoundary;
+use crate::store::log::elsewhere::RemoteSegments;
+use crate::store::log::segment::{RollPolicy, Segment};
 use crate::types::{Offset, PartitionId, TopicPartition};
 
 /// The progress of creating a log's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Folder {
+pub(crate) enum LogDirState {
     /// The directory must be created before the first write.
     Absent,
     /// The directory exists, but `partition.metadata` is not written yet.
@@ -42,14 +42,14 @@ pub(crate) enum Folder {
 
 /// A log's directory.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct LogFolder {
+pub(crate) struct PartitionDir {
     pub(crate) name: String,
-    pub(crate) state: Folder,
+    pub(crate) state: LogDirState,
 }
 
 /// A byte position in a log's segment files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Location {
+pub(crate) struct SegmentLocation {
     /// The segment's base offset.
     pub(crate) segment: Offset,
     /// The byte position in the segment.
@@ -58,30 +58,30 @@ pub(crate) struct Location {
 
 /// A cached batch and its location.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Cached {
-    pub(crate) block: Block,
+pub(crate) struct CachedBatch {
+    pub(crate) block: LogBatch,
     pub(crate) segment: Offset,
     pub(crate) position: u64,
 }
 
-impl Cached {
+impl CachedBatch {
     /// Returns the boundary at the start of the batch.
-    pub(crate) const fn start(&self) -> Gap {
-        Gap { offset: self.block.header.base_offset, position: self.position }
+    pub(crate) const fn start(&self) -> BatchBoundary {
+        BatchBoundary { offset: self.block.header.base_offset, position: self.position }
     }
 
     /// Returns the boundary at the end of the batch.
-    pub(crate) fn end(&self) -> Gap {
+    pub(crate) fn end(&self) -> BatchBoundary {
         let position = self.position.saturating_add(self.block.size());
-        Gap { offset: self.block.end(), position }
+        BatchBoundary { offset: self.block.end(), position }
     }
 }
 
 /// The most recent batches, and the progress of writing them to the segment files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Recent {
+pub(crate) struct RecentBatches {
     /// A contiguous suffix of the log.
-    pub(crate) batches: VecDeque<Cached>,
+    pub(crate) batches: VecDeque<CachedBatch>,
     /// Number of trailing batches that are not in the segment files yet.
     pub(crate) unwritten: usize,
     /// Total size of the unwritten batches.
@@ -96,7 +96,7 @@ pub(crate) struct Recent {
 
 /// A log's state in the last durable checkpoint, and what else is known to be on disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Durable {
+pub(crate) struct DurableLogState {
     /// The snapshot that the checkpoint references.
     pub(crate) snapshot: Option<SnapshotImage>,
     /// Offsets of the existing snapshot files, in ascending order.
@@ -113,20 +113,20 @@ pub(crate) struct Durable {
     /// The segment whose directory entry was synced for a direct write.
     pub(crate) named_base: Option<Offset>,
     /// End offset of the last batch for which the journal has only a reference.
-    pub(crate) referred_to: Offset,
+    pub(crate) direct_write_end: Offset,
 }
 
 /// A log's cleaning state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Cleaned {
+pub(crate) struct LogCleaningState {
     /// The offset below which the log has been cleaned.
     pub(crate) end: Offset,
-    /// Upper bound of the offset gaps left by cleaning. At least [`Cleaned::end`].
+    /// Upper bound of the offset gaps left by cleaning. At least [`LogCleaningState::end`].
     pub(crate) holes_end: Offset,
     /// Incremented whenever the log's files are replaced. A read that began earlier must restart.
     pub(crate) replaced: u32,
     /// The cleaner found an unreadable batch, so it skips the log until the next restart.
-    pub(crate) impossible: bool,
+    pub(crate) uncleanable: bool,
 }
 
 /// The in-memory state of a log.
@@ -136,17 +136,17 @@ pub(crate) struct Log {
     /// Unique among all logs since startup, including recreated logs with the same id.
     pub(crate) number: u64,
     pub(crate) topic: TopicPartition,
-    pub(crate) folder: LogFolder,
-    pub(crate) limits: Limits,
+    pub(crate) dir: PartitionDir,
+    pub(crate) limits: RollPolicy,
     pub(crate) log_start: Offset,
     pub(crate) log_end: Offset,
     /// In ascending order and never empty. The last is the active segment.
     pub(crate) segments: Vec<Segment>,
     /// The log's remote files, if any.
-    pub(crate) away: Option<Box<Away>>,
-    pub(crate) recent: Recent,
-    pub(crate) durable: Durable,
-    pub(crate) cleaned: Cleaned,
+    pub(crate) remote: Option<Box<RemoteSegments>>,
+    pub(crate) recent: RecentBatches,
+    pub(crate) durable: DurableLogState,
+    pub(crate) cleaned: LogCleaningState,
     /// The log is corrupt on disk and is not served.
     pub(crate) offline: bool,
 }
@@ -157,22 +157,22 @@ impl Log {
         Self {
             id,
             number: 0,
-            folder: LogFolder { name: files::folder(&topic), state: Folder::Absent },
+            dir: PartitionDir { name: files::dir_name(&topic), state: LogDirState::Absent },
             topic,
-            limits: Limits { segment_bytes, segment_ms: i64::MAX, roll_next: false },
+            limits: RollPolicy { segment_bytes, segment_ms: i64::MAX, roll_next: false },
             log_start: 0,
             log_end: 0,
             segments: alloc::vec![Segment::new(0)],
-            away: None,
-            recent: Recent::default(),
-            durable: Durable::default(),
-            cleaned: Cleaned::default(),
+            remote: None,
+            recent: RecentBatches::default(),
+            durable: DurableLogState::default(),
+            cleaned: LogCleaningState::default(),
             offline: false,
         }
     }
 
     /// Appends a persisted batch. Returns whether a segment was rolled.
-    pub(crate) fn append(&mut self, block: Block, interval: u32) -> bool {
+    pub(crate) fn append(&mut self, block: LogBatch, interval: u32) -> bool {
         let size = block.size();
         let mut limits = self.limits;
         let new = limits.roll(self.active(), &block.header, size);
@@ -186,7 +186,12 @@ impl Log {
 
     /// Appends a persisted batch that was written directly to its segment. Returns whether a
     /// segment was rolled.
-    pub(crate) fn append_referred(&mut self, block: Block, at: Location, interval: u32) -> bool {
+    pub(crate) fn append_direct(
+        &mut self,
+        block: LogBatch,
+        at: SegmentLocation,
+        interval: u32,
+    ) -> bool {
         let size = block.size();
         let new = (self.active().base != at.segment).then(|| {
             self.limits.roll_next = false;
@@ -198,14 +203,14 @@ impl Log {
             is_at == at && self.recent.unwritten == 0,
             "a directly written batch must immediately follow the log's written data: {at:?}"
         );
-        self.durable.referred_to = self.log_end;
+        self.durable.direct_write_end = self.log_end;
         let segment = self.active_mut();
         segment.written = segment.written.saturating_add(size);
         rolls
     }
 
     /// Appends a batch, rolling to `new` first if it is set. Returns the batch's location.
-    fn add(&mut self, block: Block, new: Option<Segment>, interval: u32) -> Location {
+    fn add(&mut self, block: LogBatch, new: Option<Segment>, interval: u32) -> SegmentLocation {
         if let Some(new) = new {
             self.active_mut().index_time();
             self.segments.push(new);
@@ -214,23 +219,23 @@ impl Log {
         let active = self.active_mut();
         let position = active.add(&block.header, block.size(), interval);
         let segment = active.base;
-        self.recent.batches.push_back(Cached { block, segment, position });
-        Location { segment, position }
+        self.recent.batches.push_back(CachedBatch { block, segment, position });
+        SegmentLocation { segment, position }
     }
 
     /// Records the start of the latest batch as a boundary, unless another is nearby
     /// ([`crate::store::log::boundaries`]).
-    pub(crate) fn keep_boundary(&mut self, apart: u64) {
+    pub(crate) fn record_boundary(&mut self, spacing: u64) {
         if let Some(newest) = self.recent.batches.back() {
             let start = newest.start();
-            self.active_mut().boundaries.appended(start, apart);
+            self.active_mut().boundaries.appended(start, spacing);
         }
     }
 
     /// Returns whether the log has had direct writes since the last durable checkpoint. If so, all
     /// later batches are written directly too.
-    pub(crate) const fn is_referred(&self) -> bool {
-        self.durable.referred_to > self.durable.end
+    pub(crate) const fn has_direct_writes(&self) -> bool {
+        self.durable.direct_write_end > self.durable.end
     }
 
     /// Advances the log start offset, then removes and returns the segments entirely below it. If
@@ -238,8 +243,8 @@ impl Log {
     pub(crate) fn move_start(&mut self, offset: Offset) -> Vec<Segment> {
         self.log_start = self.log_start.max(offset.min(self.log_end));
         let start = self.log_start;
-        if let Some(away) = &mut self.away {
-            away.forget_below(start);
+        if let Some(remote) = &mut self.remote {
+            remote.forget_below(start);
         }
         if let Some(new) = self.active().closed_at(start, self.log_end) {
             self.active_mut().index_time();
@@ -252,7 +257,7 @@ impl Log {
         }
         // Keep directly written batches until a checkpoint covers them. Recovery needs them to
         // rebuild the producer state.
-        if self.is_referred() {
+        if self.has_direct_writes() {
             let known = self.segments.partition_point(|segment| segment.base <= self.durable.end);
             below = below.min(known.saturating_sub(1));
         }
@@ -276,57 +281,60 @@ impl Log {
         high_watermark: Offset,
     ) -> Option<Offset> {
         let ends = self.segments.iter().skip(1).map(|segment| segment.base);
-        let here = ends.chain([self.log_end]).zip(&self.segments);
+        let local = ends.chain([self.log_end]).zip(&self.segments);
         let first = self.segments[0].base;
-        let elsewhere = self.elsewhere().take_while(|file| file.base.max(self.log_start) < first);
+        let remote_files =
+            self.remote_files().take_while(|file| file.base.max(self.log_start) < first);
         // End offset, size and largest timestamp of each remote file and segment.
-        let all: Vec<(Offset, u64, i64)> = elsewhere
+        let all: Vec<(Offset, u64, i64)> = remote_files
             .map(|file| (file.end.min(first), file.bytes, file.max_timestamp))
-            .chain(here.map(|(end, segment)| (end, segment.size, segment.max_timestamp)))
+            .chain(local.map(|(end, segment)| (end, segment.size, segment.max_timestamp)))
             .collect();
         let mut excess = u64::try_from(retention_bytes).ok().map(|keep| {
             // Do not count a remote file that overlaps the local segments, or too much would be
             // deleted.
-            let before = self.elsewhere().take_while(|file| file.end <= first);
+            let before = self.remote_files().take_while(|file| file.end <= first);
             let sizes = self.segments.iter().map(|segment| segment.size);
             sizes.chain(before.map(|file| file.bytes)).sum::<u64>().saturating_sub(keep)
         });
-        let mut gone = 0_usize;
+        let mut deletable = 0_usize;
         for (at, &(end, size, max_timestamp)) in all.iter().enumerate() {
             // An empty closed segment has no age. It is deleted with a neighbour and never blocks
             // deletion.
             if size == 0 && at + 1 < all.len() && end <= high_watermark {
-                gone += usize::from(gone > 0);
+                deletable += usize::from(deletable > 0);
                 continue;
             }
             let expired = retention_ms >= 0
                 && max_timestamp >= 0
                 && now_ms.saturating_sub(max_timestamp) > retention_ms;
-            let too_much = excess.is_some_and(|excess| excess > 0 && excess >= size);
-            if size == 0 || end > high_watermark || !(expired || too_much) {
+            let over_size = excess.is_some_and(|excess| excess > 0 && excess >= size);
+            if size == 0 || end > high_watermark || !(expired || over_size) {
                 break;
             }
             excess = excess.map(|excess| excess.saturating_sub(size));
-            gone = at + 1;
+            deletable = at + 1;
         }
         // A segment is already below the log start offset, but was kept because of pending writes.
         let left_over = self.segments.get(1).is_some_and(|next| next.base <= self.log_start);
-        let Some(last) = gone.checked_sub(1) else {
+        let Some(last) = deletable.checked_sub(1) else {
             return left_over.then_some(self.log_start);
         };
-        self.limits.roll_next |= gone == all.len();
+        self.limits.roll_next |= deletable == all.len();
         let start = all[last].0.max(self.log_start);
         (start > self.log_start || left_over).then_some(start)
     }
 
     /// Returns the log's remote files in ascending order.
-    pub(crate) fn elsewhere(&self) -> impl DoubleEndedIterator<Item = &Elsewhere> {
-        self.away.iter().flat_map(|away| &away.files)
+    pub(crate) fn remote_files(&self) -> impl DoubleEndedIterator<Item = &RemoteFile> {
+        self.remote.iter().flat_map(|remote| &remote.files)
     }
 
     /// Returns whether an offset must be read from a remote file rather than a local segment.
-    pub(crate) fn is_elsewhere(&self, offset: Offset) -> bool {
-        self.away.as_ref().is_some_and(|away| offset < away.holes_end.max(self.segments[0].base))
+    pub(crate) fn is_remote(&self, offset: Offset) -> bool {
+        self.remote
+            .as_ref()
+            .is_some_and(|remote| offset < remote.holes_end.max(self.segments[0].base))
     }
 
     /// Adds an entry to the transaction index of the segment that holds its marker.
@@ -346,13 +354,13 @@ impl Log {
     }
 
     /// Returns the end of the segment with this index.
-    pub(crate) fn end_of(&self, at: usize) -> Option<Gap> {
+    pub(crate) fn end_of(&self, at: usize) -> Option<BatchBoundary> {
         let offset = self.segments.get(at + 1).map_or(self.log_end, |next| next.base);
-        Some(Gap { offset, position: self.segments.get(at)?.size })
+        Some(BatchBoundary { offset, position: self.segments.get(at)?.size })
     }
 
     /// Returns the first batch that is not in the segment files yet.
-    pub(crate) fn first_unwritten(&self) -> Option<&Cached> {
+    pub(crate) fn first_unwritten(&self) -> Option<&CachedBatch> {
         self.recent.batches.get(self.recent.batches.len() - self.recent.unwritten)
     }
 
@@ -437,7 +445,7 @@ mod tests {
 
     #[test]
     fn segments_entirely_below_log_start_offset_are_removed() {
-        for (start, gone, left) in [
+        for (start, deletable, left) in [
             (0, &[][..], &[0, 2, 4][..]),
             (1, &[], &[0, 2, 4]),
             (2, &[0], &[2, 4]),
@@ -447,7 +455,7 @@ mod tests {
         ] {
             let mut log = log_of(&[1, 2, 3]);
             let below = log.move_start(start);
-            assert_eq!((bases(&below), log.log_start), (gone.to_vec(), start.min(6)));
+            assert_eq!((bases(&below), log.log_start), (deletable.to_vec(), start.min(6)));
             assert_eq!(bases(&log.segments), left);
             assert!(log.move_start(start).is_empty());
             assert_eq!(bases(&log.segments), left, "an empty segment is not rolled");
@@ -459,10 +467,10 @@ mod tests {
         let mut log = log_of(&[1, 2, 3]);
         log.recent.unwritten = 2;
         assert_eq!(bases(&log.move_start(6)), [0]);
-        for (start, gone) in [(2, &[0][..]), (4, &[]), (6, &[])] {
+        for (start, deletable) in [(2, &[0][..]), (4, &[]), (6, &[])] {
             let mut log = log_of(&[1, 2, 3]);
             log.segments[1].cleaned = true;
-            assert_eq!(bases(&log.move_start(start)), gone, "{start}");
+            assert_eq!(bases(&log.move_start(start)), deletable, "{start}");
         }
     }
 

@@ -13,9 +13,9 @@ use crate::batch::BatchHeader;
 use crate::io::FilePath;
 use crate::mark;
 use crate::partition::AbortedTxn;
-use crate::store::files::Kind;
+use crate::store::files::LogFileKind;
 use crate::store::files::index::{OffsetIndex, TimeIndex, TxnIndex};
-use crate::store::log::boundaries::Boundaries;
+use crate::store::log::boundaries::SegmentBoundaries;
 use crate::types::Offset;
 
 /// The in-memory state of a segment.
@@ -40,16 +40,16 @@ pub(crate) struct Segment {
     /// be renamed yet.
     pub(crate) cleaned: bool,
     /// Reads must use the `.cleaned` file name.
-    pub(crate) aside: bool,
+    pub(crate) uses_cleaned_path: bool,
     pub(crate) index: OffsetIndex,
     pub(crate) time: TimeIndex,
     pub(crate) txn: TxnIndex,
-    pub(crate) boundaries: Boundaries,
+    pub(crate) boundaries: SegmentBoundaries,
 }
 
 /// The conditions for rolling a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Limits {
+pub(crate) struct RollPolicy {
     pub(crate) segment_bytes: u32,
     /// Maximum time span of a segment's batches. Not persisted; the node sets it.
     pub(crate) segment_ms: i64,
@@ -57,7 +57,7 @@ pub(crate) struct Limits {
     pub(crate) roll_next: bool,
 }
 
-impl Limits {
+impl RollPolicy {
     /// Returns a new segment if the batch must roll, or `None` if it goes into the active segment.
     pub(crate) fn roll(
         &mut self,
@@ -90,11 +90,11 @@ impl Segment {
             max_timestamp_offset: -1,
             first_timestamp: -1,
             cleaned: false,
-            aside: false,
+            uses_cleaned_path: false,
             index: OffsetIndex::default(),
             time: TimeIndex::default(),
             txn: TxnIndex::default(),
-            boundaries: Boundaries::default(),
+            boundaries: SegmentBoundaries::default(),
         }
     }
 
@@ -105,11 +105,11 @@ impl Segment {
     }
 
     /// Returns the current path of the `.log` file.
-    pub(crate) fn log_path(&self, folder: &str) -> FilePath {
-        if self.aside {
-            Kind::Log.cleaned_path(folder, self.base)
+    pub(crate) fn log_path(&self, dir: &str) -> FilePath {
+        if self.uses_cleaned_path {
+            LogFileKind::Log.cleaned_path(dir, self.base)
         } else {
-            Kind::Log.path(folder, self.base)
+            LogFileKind::Log.path(dir, self.base)
         }
     }
 
@@ -199,9 +199,9 @@ impl Segment {
     /// Returns the position of a batch at or before the one that contains `offset`.
     pub(crate) fn position_for(&self, offset: Offset) -> u64 {
         let target = offset.saturating_sub(self.base);
-        let before = self
-            .index
-            .last_of(|[a, b, c, d, ..]| i64::from(i32::from_be_bytes([*a, *b, *c, *d])) <= target);
+        let before = self.index.last_matching(|[a, b, c, d, ..]| {
+            i64::from(i32::from_be_bytes([*a, *b, *c, *d])) <= target
+        });
         before.map_or(0, position_in)
     }
 
@@ -211,7 +211,7 @@ impl Segment {
         if self.max_timestamp < timestamp {
             return None;
         }
-        let found = self.time.last_of(|entry| self.time_entry(entry).0 <= timestamp);
+        let found = self.time.last_matching(|entry| self.time_entry(entry).0 <= timestamp);
         Some(found.map_or(self.base, |entry| self.time_entry(entry).1))
     }
 
@@ -259,9 +259,9 @@ mod tests {
         let mut segment = segment();
         // Indexed: positions 300, 600, 900, by the last offset of the batch there.
         let index = [0, 0, 0, 7, 0, 0, 1, 44, 0, 0, 0, 13, 0, 0, 2, 88, 0, 0, 0, 19, 0, 0, 3, 132];
-        assert_eq!(segment.index.lacks(segment.index.image()).unwrap().1, index[..]);
+        assert_eq!(segment.index.unwritten(segment.index.image()).unwrap().1, index[..]);
         let time = [0, 0, 0, 0, 0, 0, 4, 6, 0, 0, 0, 7];
-        assert_eq!(segment.time.lacks(segment.time.image()).unwrap().1[..12], time);
+        assert_eq!(segment.time.unwritten(segment.time.image()).unwrap().1[..12], time);
         let before = segment.time.image();
         segment.index_time();
         assert_eq!(segment.time.image(), before, "the last batch was indexed already");
@@ -281,7 +281,7 @@ mod tests {
             &61_i64.to_be_bytes(),
         ]
         .concat();
-        assert_eq!(segment.txn.lacks(segment.txn.image()).unwrap().1, golden);
+        assert_eq!(segment.txn.unwritten(segment.txn.image()).unwrap().1, golden);
         assert_eq!(segment.aborted().collect::<Vec<_>>(), [aborted]);
     }
 

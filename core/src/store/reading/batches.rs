@@ -4,13 +4,13 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::store::log::Cached;
+use crate::store::log::CachedBatch;
 use crate::types::Offset;
 
 /// A request for whole batches of a log, starting with the batch that contains `offset` or else the
 /// next one. The first batch may begin before `offset`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Wanted {
+pub struct ReadRequest {
     /// The first offset to read.
     pub offset: Offset,
     /// Exclusive upper bound on the offsets of the returned batches.
@@ -24,7 +24,7 @@ pub struct Wanted {
     pub may_be_unread: bool,
 }
 
-impl Wanted {
+impl ReadRequest {
     /// Creates a request for a caller that decodes everything below `bound`, `max_bytes` at a time.
     #[must_use]
     pub const fn all(offset: Offset, bound: Offset, max_bytes: u32) -> Self {
@@ -34,9 +34,9 @@ impl Wanted {
 
 /// The result of a read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Batches {
+pub struct ReadBatches {
     /// The location of the leading batches, if they were left in their file for zero-copy transfer.
-    pub unread: Option<Place>,
+    pub unread: Option<SegmentRange>,
     /// The remaining batches. The concatenated buffers form whole batches.
     pub parts: Vec<Bytes>,
     /// The offset after the last batch, or 0 if there are none.
@@ -45,7 +45,7 @@ pub struct Batches {
 
 /// A contiguous byte range in one segment of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Place {
+pub struct SegmentRange {
     /// [`Log::number`](crate::store::log::Log::number), because a recreated log with the same id
     /// may have the same range in a segment with the same base offset.
     pub(super) log: u64,
@@ -54,16 +54,16 @@ pub struct Place {
     pub(in crate::store) length: u64,
 }
 
-impl Batches {
+impl ReadBatches {
     /// Returns the total size of the batches.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        let unread = self.unread.map_or(0, |place| place.length);
+        let unread = self.unread.map_or(0, |range| range.length);
         let read = self.parts.iter().map(Bytes::len).sum::<usize>();
         usize::try_from(unread).unwrap_or(usize::MAX).saturating_add(read)
     }
 
-    pub(crate) fn add_cached(&mut self, batch: &Cached) {
+    pub(crate) fn add_cached(&mut self, batch: &CachedBatch) {
         self.parts.extend(batch.block.bytes().cloned());
         self.end = batch.block.end();
     }

@@ -2,81 +2,92 @@
 
 use bytes::Bytes;
 
-use super::batches::{Batches, Wanted};
-use super::{Cut, PendingRead, READ_BYTES_MAX, cut};
-use crate::batch::Order;
+use super::batches::{ReadBatches, ReadRequest};
+use super::{ExtractOutcome, PendingRead, READ_BYTES_MAX, extract_batches};
+use crate::batch::ContinuityCheck;
 use crate::io::FileOp;
 use crate::mark;
 use crate::store::events::{ReadId, ReadOutcome, StorageError};
-use crate::store::log::boundaries::Boundaries;
-use crate::store::{Purpose, Store};
+use crate::store::log::boundaries::SegmentBoundaries;
+use crate::store::{FileOpPurpose, Store};
 use crate::types::PartitionId;
 
 impl Store {
     /// Begins a read from a remote file.
-    pub(super) fn read_elsewhere(
+    pub(super) fn read_remote(
         &mut self,
         read_id: ReadId,
         id: PartitionId,
-        wanted: Wanted,
+        request: ReadRequest,
     ) -> ReadOutcome {
         let log = self.logs.by_id.get(&id);
-        let away = log.and_then(|log| log.away.as_deref());
-        let file = away.and_then(|away| away.file_of(wanted.offset));
-        let (Some(log), Some(away), Some(file)) = (log, away, file) else {
+        let remote = log.and_then(|log| log.remote.as_deref());
+        let file = remote.and_then(|remote| remote.file_of(request.offset));
+        let (Some(log), Some(remote), Some(file)) = (log, remote, file) else {
             // A log imported from Apache Kafka may end in an offset gap.
-            let offset = away.map_or(wanted.bound, |away| away.end);
-            return self.read_as(read_id, id, Wanted { offset, ..wanted });
+            let offset = remote.map_or(request.bound, |remote| remote.end);
+            return self.read_as(read_id, id, ReadRequest { offset, ..request });
         };
         mark!(ReadFromElsewhere);
         let read = PendingRead {
             id,
-            wanted,
+            request,
             segment: file.base,
-            position: away.position_for(file.base, wanted.offset),
-            length: u64::from(wanted.max_bytes).clamp(1, READ_BYTES_MAX),
+            position: remote.position_for(file.base, request.offset),
+            length: u64::from(request.max_bytes).clamp(1, READ_BYTES_MAX),
             end: file.bytes,
             replaced: log.cleaned.replaced,
-            elsewhere: Some(file.path.clone()),
+            remote_path: Some(file.path.clone()),
         };
-        self.emit_elsewhere(read_id, read);
+        self.emit_remote_read(read_id, read);
         ReadOutcome::Pending(read_id)
     }
 
-    fn emit_elsewhere(&mut self, read_id: ReadId, read: PendingRead) {
-        let path = read.elsewhere.clone().expect("a remote read has a path");
+    fn emit_remote_read(&mut self, read_id: ReadId, read: PendingRead) {
+        let path = read.remote_path.clone().expect("a remote read has a path");
         let length = u32::try_from(read.length).unwrap_or(u32::MAX);
-        self.emit(Purpose::Read(read_id), FileOp::Read { path, position: read.position, length });
+        self.emit(
+            FileOpPurpose::Read(read_id),
+            FileOp::Read { path, position: read.position, length },
+        );
         self.reads.pending.insert(read_id, read);
     }
 
     /// Verifies the bytes that were read, then completes the read or continues it.
-    pub(super) fn take_in_elsewhere(
+    pub(super) fn on_remote_bytes_read(
         &mut self,
         read_id: ReadId,
         mut read: PendingRead,
         bytes: Bytes,
     ) {
-        let away = self.logs.by_id.get_mut(&read.id).and_then(|log| log.away.as_deref_mut());
-        let end = away.as_ref().and_then(|away| away.file_of(read.segment)).map(|file| file.end);
-        let (Some(away), Some(end)) = (away, end) else {
+        let remote = self.logs.by_id.get_mut(&read.id).and_then(|log| log.remote.as_deref_mut());
+        let end =
+            remote.as_ref().and_then(|remote| remote.file_of(read.segment)).map(|file| file.end);
+        let (Some(remote), Some(end)) = (remote, end) else {
             return self.end_read(read_id, Err(StorageError::UnknownLog));
         };
         let available = read.end.saturating_sub(read.position);
-        let is_whole = bytes.len() as u64 == read.length.min(available);
-        let order = Order::new(read.segment, read.position == 0, away.holes_end, end);
-        let found = match cut(bytes, &read, order, &mut Boundaries::default().walk(u64::MAX)) {
-            Cut::Found { bytes, .. } if bytes.is_empty() => Ok(Batches::default()),
-            Cut::Found { bytes, end, .. } => {
-                away.remember(read.segment, end.offset, end.position);
-                Ok(Batches { parts: alloc::vec![bytes], end: end.offset, unread: None })
+        let is_complete = bytes.len() as u64 == read.length.min(available);
+        let order = ContinuityCheck::new(read.segment, read.position == 0, remote.holes_end, end);
+        let found = match extract_batches(
+            bytes,
+            &read,
+            order,
+            &mut SegmentBoundaries::default().walk(u64::MAX),
+        ) {
+            ExtractOutcome::Found { bytes, .. } if bytes.is_empty() => Ok(ReadBatches::default()),
+            ExtractOutcome::Found { bytes, end, .. } => {
+                remote.remember(read.segment, end.offset, end.position);
+                Ok(ReadBatches { parts: alloc::vec![bytes], end: end.offset, unread: None })
             }
-            Cut::Further { skipped, size } if is_whole && skipped + size <= available => {
+            ExtractOutcome::NeedMore { skipped, size }
+                if is_complete && skipped + size <= available =>
+            {
                 read.position += skipped;
                 read.length = (2 * read.length).min(READ_BYTES_MAX).max(size);
-                return self.emit_elsewhere(read_id, read);
+                return self.emit_remote_read(read_id, read);
             }
-            Cut::Further { .. } | Cut::Damaged => {
+            ExtractOutcome::NeedMore { .. } | ExtractOutcome::Corrupt => {
                 mark!(ReadCorrupt);
                 Err(StorageError::Corrupt)
             }

@@ -14,17 +14,17 @@ use alloc::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use self::batches::{Batches, Wanted};
-use super::{Purpose, Store};
-use crate::batch::{BatchHeader, Order};
+use self::batches::{ReadBatches, ReadRequest};
+use super::{FileOpPurpose, Store};
+use crate::batch::{BatchHeader, ContinuityCheck};
 use crate::io::{FileOp, FileOutcome, FilePath, FileResult};
 use crate::mark;
 use crate::store::events::{ReadId, ReadOutcome, StorageError, StoreEvent};
-use crate::store::files::Kind;
+use crate::store::files::LogFileKind;
 use crate::store::files::index;
-use crate::store::log::block::{Block, Unreadable};
-use crate::store::log::boundaries::{Gap, Walk};
-use crate::store::log::{Cached, Log};
+use crate::store::log::block::{BatchDecodeError, LogBatch};
+use crate::store::log::boundaries::{BatchBoundary, BoundaryVerifier};
+use crate::store::log::{CachedBatch, Log};
 use crate::types::{Offset, PartitionId};
 
 /// Maximum size of one file read, unless a single batch is larger.
@@ -32,26 +32,26 @@ const READ_BYTES_MAX: u64 = 4 << 20;
 
 /// The reads that are waiting for file I/O.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Reads {
+pub(crate) struct PendingReads {
     pub(crate) pending: BTreeMap<ReadId, PendingRead>,
     /// The last read id assigned.
-    last: u64,
+    last_id: u64,
 }
 
 /// A read that is waiting for file I/O.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct PendingRead {
     id: PartitionId,
-    wanted: Wanted,
+    request: ReadRequest,
     segment: Offset,
     position: u64,
     length: u64,
     /// Number of bytes known to be in the file when the read was emitted.
     end: u64,
-    /// [`Cleaned::replaced`](crate::store::log::Cleaned::replaced) when the read was emitted.
+    /// [`LogCleaningState::replaced`](crate::store::log::LogCleaningState::replaced) when the read was emitted.
     replaced: u32,
     /// The path of the file, if it is remote.
-    elsewhere: Option<FilePath>,
+    remote_path: Option<FilePath>,
 }
 
 impl PendingRead {
@@ -63,41 +63,41 @@ impl PendingRead {
 
 impl Store {
     /// Reads batches of a log. A read never crosses a segment boundary.
-    pub fn read(&mut self, id: PartitionId, wanted: Wanted) -> ReadOutcome {
-        self.reads.last += 1;
-        self.read_as(ReadId(self.reads.last), id, wanted)
+    pub fn read(&mut self, id: PartitionId, request: ReadRequest) -> ReadOutcome {
+        self.reads.last_id += 1;
+        self.read_as(ReadId(self.reads.last_id), id, request)
     }
 
-    fn read_as(&mut self, read_id: ReadId, id: PartitionId, wanted: Wanted) -> ReadOutcome {
+    fn read_as(&mut self, read_id: ReadId, id: PartitionId, request: ReadRequest) -> ReadOutcome {
         let Some(log) = self.logs.by_id.get(&id) else {
             return ReadOutcome::Error(StorageError::UnknownLog);
         };
         if log.offline {
             return ReadOutcome::Error(StorageError::Corrupt);
         }
-        let wanted = Wanted { bound: wanted.bound.min(log.log_end), ..wanted };
-        let Wanted { offset, max_bytes, .. } = wanted;
-        if offset >= wanted.bound {
-            return ReadOutcome::Ready(Batches::default());
+        let request = ReadRequest { bound: request.bound.min(log.log_end), ..request };
+        let ReadRequest { offset, max_bytes, .. } = request;
+        if offset >= request.bound {
+            return ReadOutcome::Ready(ReadBatches::default());
         }
         if offset < log.log_start {
             mark!(ReadBelowLogStart);
             return ReadOutcome::Error(StorageError::BelowLogStart);
         }
-        if max_bytes == 0 && !wanted.at_least_one {
-            return ReadOutcome::Ready(Batches::default());
+        if max_bytes == 0 && !request.at_least_one {
+            return ReadOutcome::Ready(ReadBatches::default());
         }
-        if log.is_elsewhere(offset) {
-            return self.read_elsewhere(read_id, id, wanted);
+        if log.is_remote(offset) {
+            return self.read_remote(read_id, id, request);
         }
-        if let Some(found) = log.unread(wanted, self.config.unread_bytes_min) {
+        if let Some(found) = log.try_zero_copy(request, self.config.unread_bytes_min) {
             return ReadOutcome::Ready(found);
         }
         if let Some(from) = log.cached_from(offset) {
-            return ReadOutcome::Ready(from_memory(&log.recent.batches, from, wanted));
+            return ReadOutcome::Ready(read_from_cache(&log.recent.batches, from, request));
         }
-        let Some((segment, position)) = place(log, offset) else {
-            return ReadOutcome::Ready(Batches::default());
+        let Some((segment, position)) = locate(log, offset) else {
+            return ReadOutcome::Ready(ReadBatches::default());
         };
         // The maximum distance between an in-memory index entry and the requested batch.
         let interval = u64::from(self.config.index_interval_bytes) * index::SPARSE as u64;
@@ -105,13 +105,13 @@ impl Store {
         mark!(ReadFromFile);
         let read = PendingRead {
             id,
-            wanted,
+            request,
             segment,
             position,
             length,
             end: 0,
             replaced: 0,
-            elsewhere: None,
+            remote_path: None,
         };
         self.emit_read(read_id, read);
         ReadOutcome::Pending(read_id)
@@ -142,8 +142,8 @@ impl Store {
     #[must_use]
     pub fn offset_for_timestamp(&self, id: PartitionId, timestamp: i64) -> Option<Offset> {
         let log = self.logs.by_id.get(&id)?;
-        let mut elsewhere = log.elsewhere().take_while(|file| log.is_elsewhere(file.base));
-        let found = match elsewhere.find(|file| file.max_timestamp >= timestamp) {
+        let mut remote = log.remote_files().take_while(|file| log.is_remote(file.base));
+        let found = match remote.find(|file| file.max_timestamp >= timestamp) {
             Some(file) => file.base,
             None => log.segments.iter().find_map(|s| s.offset_for_timestamp(timestamp))?,
         };
@@ -154,12 +154,12 @@ impl Store {
     #[must_use]
     pub fn max_timestamp(&self, id: PartitionId) -> Option<(i64, Offset)> {
         let log = self.logs.by_id.get(&id)?;
-        let elsewhere = log.elsewhere().map(|file| (file.max_timestamp, file.max_timestamp_offset));
-        let here = log.segments.iter().map(|s| (s.max_timestamp, s.max_timestamp_offset));
+        let remote = log.remote_files().map(|file| (file.max_timestamp, file.max_timestamp_offset));
+        let local = log.segments.iter().map(|s| (s.max_timestamp, s.max_timestamp_offset));
         // A remote file may still contain records below the log start offset.
-        let elsewhere = elsewhere.filter(|(_, offset)| *offset >= log.log_start);
-        let here = here.filter(|(_, offset)| *offset >= 0 && !log.is_elsewhere(*offset));
-        elsewhere.chain(here).rev().max_by_key(|(timestamp, _)| *timestamp)
+        let remote = remote.filter(|(_, offset)| *offset >= log.log_start);
+        let local = local.filter(|(_, offset)| *offset >= 0 && !log.is_remote(*offset));
+        remote.chain(local).rev().max_by_key(|(timestamp, _)| *timestamp)
     }
 
     fn emit_read(&mut self, read_id: ReadId, mut read: PendingRead) {
@@ -171,17 +171,17 @@ impl Store {
         read.replaced = log.cleaned.replaced;
         let op = FileOp::Read {
             path: segment.map_or_else(
-                || Kind::Log.path(&log.folder.name, read.segment),
-                |segment| segment.log_path(&log.folder.name),
+                || LogFileKind::Log.path(&log.dir.name, read.segment),
+                |segment| segment.log_path(&log.dir.name),
             ),
             position: read.position,
             length: u32::try_from(read.length).unwrap_or(u32::MAX),
         };
         self.reads.pending.insert(read_id, read);
-        self.emit(Purpose::Read(read_id), op);
+        self.emit(FileOpPurpose::Read(read_id), op);
     }
 
-    fn end_read(&mut self, id: ReadId, result: Result<Batches, StorageError>) {
+    fn end_read(&mut self, id: ReadId, result: Result<ReadBatches, StorageError>) {
         self.out.events.push_back(StoreEvent::ReadDone { id, result });
     }
 
@@ -190,12 +190,12 @@ impl Store {
         let Some(mut read) = self.reads.pending.remove(&read_id) else { return };
         if let Some(log) = self.logs.by_id.get(&read.id)
             && log.cleaned.replaced != read.replaced
-            && let Some((segment, position)) = place(log, read.wanted.offset)
+            && let Some((segment, position)) = locate(log, read.request.offset)
         {
             // The file was replaced during the read, so discard the result and restart.
             mark!(ReadBegunAgain);
-            if log.away.is_some() {
-                return match self.read_as(read_id, read.id, read.wanted) {
+            if log.remote.is_some() {
+                return match self.read_as(read_id, read.id, read.request) {
                     ReadOutcome::Ready(found) => self.end_read(read_id, Ok(found)),
                     ReadOutcome::Error(error) => self.end_read(read_id, Err(error)),
                     ReadOutcome::Pending(_) => {}
@@ -204,7 +204,7 @@ impl Store {
             (read.segment, read.position) = (segment, position);
             return self.emit_read(read_id, read);
         }
-        if self.logs.by_id.get(&read.id).is_some_and(|log| read.wanted.offset < log.log_start) {
+        if self.logs.by_id.get(&read.id).is_some_and(|log| read.request.offset < log.log_start) {
             mark!(ReadBelowLogStart);
             return self.end_read(read_id, Err(StorageError::BelowLogStart));
         }
@@ -213,20 +213,20 @@ impl Store {
             Ok(_) => return self.end_read(read_id, Err(StorageError::Io)),
             Err(error) => return self.end_read(read_id, Err(error.into())),
         };
-        if read.elsewhere.is_some() {
-            return self.take_in_elsewhere(read_id, read, bytes);
+        if read.remote_path.is_some() {
+            return self.on_remote_bytes_read(read_id, read, bytes);
         }
-        self.take_in(read_id, read, bytes);
+        self.on_bytes_read(read_id, read, bytes);
     }
 
     /// Verifies the bytes that were read, then completes the read or continues it.
-    fn take_in(&mut self, read_id: ReadId, mut read: PendingRead, bytes: Bytes) {
+    fn on_bytes_read(&mut self, read_id: ReadId, mut read: PendingRead, bytes: Bytes) {
         let Some(log) = self.logs.by_id.get_mut(&read.id) else {
             return self.end_read(read_id, Err(StorageError::UnknownLog));
         };
         let Some(at) = log.index_of(read.segment) else {
             // The segment was deleted meanwhile. The caller will see the new log start offset.
-            return self.end_read(read_id, Ok(Batches::default()));
+            return self.end_read(read_id, Ok(ReadBatches::default()));
         };
         let available = read.end.saturating_sub(read.position);
         if (bytes.len() as u64) < read.length.min(available) {
@@ -237,23 +237,23 @@ impl Store {
         let is_first = read.position == 0;
         let end = log.end_of(at);
         let end_offset = end.map_or(log.log_end, |end| end.offset);
-        let order = Order::new(read.segment, is_first, log.cleaned.holes_end, end_offset);
-        let mut walk = log.segments[at].boundaries.walk(self.config.unread_bytes_min);
-        let cut = cut(bytes.slice(..usable), &read, order, &mut walk);
-        walk.finish(end);
-        match cut {
-            Cut::Found { bytes, .. } if bytes.is_empty() => {
-                self.end_read(read_id, Ok(Batches::default()));
+        let order = ContinuityCheck::new(read.segment, is_first, log.cleaned.holes_end, end_offset);
+        let mut verifier = log.segments[at].boundaries.walk(self.config.unread_bytes_min);
+        let outcome = extract_batches(bytes.slice(..usable), &read, order, &mut verifier);
+        verifier.finish(end);
+        match outcome {
+            ExtractOutcome::Found { bytes, .. } if bytes.is_empty() => {
+                self.end_read(read_id, Ok(ReadBatches::default()));
             }
-            Cut::Found { from, bytes, end } => {
-                let found = log.checked(at, (from, end), bytes, read.wanted, &self.config);
+            ExtractOutcome::Found { from, bytes, end } => {
+                let found = log.verified_result(at, (from, end), bytes, read.request, &self.config);
                 self.end_read(read_id, Ok(found));
             }
-            Cut::Damaged => {
+            ExtractOutcome::Corrupt => {
                 mark!(ReadCorrupt);
                 self.end_read(read_id, Err(StorageError::Corrupt));
             }
-            Cut::Further { skipped, size } => {
+            ExtractOutcome::NeedMore { skipped, size } => {
                 read.position = read.position.saturating_add(skipped);
                 let left = available.saturating_sub(skipped);
                 if left == 0 && log.segments[at].written <= read.end {
@@ -261,10 +261,10 @@ impl Store {
                     let Some(next) = next else {
                         // The files have no more data, and cleaning left a gap before the unwritten
                         // batches. Continue from the cache.
-                        let offset = read.wanted.offset.max(log.written_end());
+                        let offset = read.request.offset.max(log.written_end());
                         let from = log.cached_from(offset);
-                        let found =
-                            from.map(|from| from_memory(&log.recent.batches, from, read.wanted));
+                        let found = from
+                            .map(|from| read_from_cache(&log.recent.batches, from, read.request));
                         return self.end_read(read_id, Ok(found.unwrap_or_default()));
                     };
                     read.segment = next.base;
@@ -281,102 +281,112 @@ impl Store {
 }
 
 /// Returns the segment and position at which a read of `offset` begins.
-fn place(log: &Log, offset: Offset) -> Option<(Offset, u64)> {
+fn locate(log: &Log, offset: Offset) -> Option<(Offset, u64)> {
     let at = log.segment_of(offset).unwrap_or(0);
     let segment = log.segments.get(at)?;
     Some((segment.base, segment.position_for(offset)))
 }
 
 /// Extends a result with the cached batches that directly follow it in the same segment.
-pub(crate) fn read_on_in_memory(
+pub(crate) fn extend_from_cache(
     log: &Log,
     segment: Offset,
-    end: Gap,
-    wanted: Wanted,
-    found: &mut Batches,
+    end: BatchBoundary,
+    request: ReadRequest,
+    found: &mut ReadBatches,
 ) {
     let Some(from) = log.cached_from(end.offset) else { return };
     let next = log.recent.batches.get(from);
     if next.is_some_and(|next| next.segment == segment && next.start() == end) {
         mark!(ReadOnInMemory);
         let size = u32::try_from(found.bytes()).unwrap_or(u32::MAX);
-        let max_bytes = wanted.max_bytes.saturating_sub(size);
-        let rest = Wanted { offset: end.offset, max_bytes, at_least_one: false, ..wanted };
-        for batch in in_memory(&log.recent.batches, from, rest) {
+        let max_bytes = request.max_bytes.saturating_sub(size);
+        let rest = ReadRequest { offset: end.offset, max_bytes, at_least_one: false, ..request };
+        for batch in cached_batches(&log.recent.batches, from, rest) {
             found.add_cached(batch);
         }
     }
 }
 
-fn from_memory(cached: &VecDeque<Cached>, from: usize, wanted: Wanted) -> Batches {
-    let mut found = Batches::default();
-    for batch in in_memory(cached, from, wanted) {
+fn read_from_cache(
+    cached: &VecDeque<CachedBatch>,
+    from: usize,
+    request: ReadRequest,
+) -> ReadBatches {
+    let mut found = ReadBatches::default();
+    for batch in cached_batches(cached, from, request) {
         found.add_cached(batch);
     }
     found
 }
 
 /// Returns whole cached batches of one segment, starting at index `from`.
-fn in_memory(
-    cached: &VecDeque<Cached>,
+fn cached_batches(
+    cached: &VecDeque<CachedBatch>,
     from: usize,
-    wanted: Wanted,
-) -> impl Iterator<Item = &Cached> {
+    request: ReadRequest,
+) -> impl Iterator<Item = &CachedBatch> {
     let mut total = 0_u64;
     let mut segment = None;
     cached.range(from..).take_while(move |batch| {
         let next = total.saturating_add(batch.block.size());
-        let too_much = next > u64::from(wanted.max_bytes) && !(total == 0 && wanted.at_least_one);
+        let over_limit =
+            next > u64::from(request.max_bytes) && !(total == 0 && request.at_least_one);
         let other_segment = segment.is_some_and(|segment| segment != batch.segment);
         segment = Some(batch.segment);
         total = next;
-        batch.block.end() <= wanted.bound && !too_much && !other_segment
+        batch.block.end() <= request.bound && !over_limit && !other_segment
     })
 }
 
-enum Cut {
+enum ExtractOutcome {
     /// The requested batches, with their start position and end in the segment.
     Found {
         from: u64,
         bytes: Bytes,
-        end: Gap,
+        end: BatchBoundary,
     },
     /// No requested batch yet. Continue after `skipped` bytes, reading at least `size` bytes.
-    Further {
+    NeedMore {
         skipped: u64,
         size: u64,
     },
-    Damaged,
+    Corrupt,
 }
 
 /// Extracts the requested batches from the bytes that were read, verifying each.
-fn cut(mut bytes: Bytes, read: &PendingRead, mut order: Order, walk: &mut Walk<'_>) -> Cut {
-    let PendingRead { wanted, position, .. } = *read;
+fn extract_batches(
+    mut bytes: Bytes,
+    read: &PendingRead,
+    mut order: ContinuityCheck,
+    verifier: &mut BoundaryVerifier<'_>,
+) -> ExtractOutcome {
+    let PendingRead { request, position, .. } = *read;
     let whole = bytes.clone();
-    let at = |offset, place: usize| Gap { offset, position: position + place as u64 };
+    let at = |offset, place: usize| BatchBoundary { offset, position: position + place as u64 };
     let (mut start, mut end) = (None, (0, 0));
     loop {
         let before = whole.len() - bytes.len();
-        let block = match Block::split_from(&mut bytes) {
+        let block = match LogBatch::split_from(&mut bytes) {
             Ok(block) => block,
-            Err(Unreadable::Short(_)) if start.is_some() => break,
-            Err(Unreadable::Short(size)) => {
+            Err(BatchDecodeError::Incomplete(_)) if start.is_some() => break,
+            Err(BatchDecodeError::Incomplete(size)) => {
                 let size = size.unwrap_or(BatchHeader::LENGTH);
-                return Cut::Further { skipped: before as u64, size: size as u64 };
+                return ExtractOutcome::NeedMore { skipped: before as u64, size: size as u64 };
             }
-            Err(Unreadable::Damaged) => return Cut::Damaged,
+            Err(BatchDecodeError::Corrupt) => return ExtractOutcome::Corrupt,
         };
-        if !order.admits(&block.header) {
-            return Cut::Damaged;
+        if !order.accepts(&block.header) {
+            return ExtractOutcome::Corrupt;
         }
         let after = whole.len() - bytes.len();
-        walk.batch(at(block.header.base_offset, before), at(block.end(), after));
-        if block.end() <= wanted.offset {
+        verifier.batch(at(block.header.base_offset, before), at(block.end(), after));
+        if block.end() <= request.offset {
             continue;
         }
         let from = *start.get_or_insert(before);
-        let too_much = (after - from) as u64 > u64::from(wanted.max_bytes);
-        if block.end() > wanted.bound || (too_much && (from < before || !wanted.at_least_one)) {
+        let over_limit = (after - from) as u64 > u64::from(request.max_bytes);
+        if block.end() > request.bound || (over_limit && (from < before || !request.at_least_one)) {
             break;
         }
         end = (block.end(), after);
@@ -385,5 +395,5 @@ fn cut(mut bytes: Bytes, read: &PendingRead, mut order: Order, walk: &mut Walk<'
     let (offset, until) = end;
     let until = until.max(from);
     let (bytes, end) = (whole.slice(from..until), at(offset, until));
-    Cut::Found { from: position + from as u64, bytes, end }
+    ExtractOutcome::Found { from: position + from as u64, bytes, end }
 }

@@ -5,21 +5,21 @@
 use alloc::format;
 use alloc::string::String;
 
-use super::found::{Found, epochs_that_fit};
-use super::log::{REFERENCE_DAMAGED, StartLog, Step, end_of};
-use super::script::{Script, Stop};
+use super::found::{ScannedLog, reconcile_leader_epochs};
+use super::log::{LogRecovery, LogRecoveryStep, REFERENCED_BATCH_MISSING, end_of};
+use super::script::{StepInterrupt, StepResults};
 use crate::batch::BatchHeader;
 use crate::io::FileOp;
 use crate::mark;
-use crate::store::files::{Kind, SEGMENT_KINDS};
-use crate::store::journal::frame::Entry;
+use crate::store::files::{LogFileKind, SEGMENT_KINDS};
+use crate::store::journal::frame::JournalEntry;
 use crate::store::log::segment::Segment;
 use crate::types::Offset;
 
-impl StartLog {
+impl LogRecovery {
     /// Initializes the log from the scan of its directory.
-    pub(super) fn take_found(&mut self, found: Found) {
-        let Found { segments, begin, leader_epochs, cleaned_to, log_start } = found;
+    pub(super) fn init_from_scan(&mut self, found: ScannedLog) {
+        let ScannedLog { segments, begin, leader_epochs, cleaned_to, log_start } = found;
         self.log.durable.leader_epochs = leader_epochs;
         self.log.cleaned.holes_end = cleaned_to;
         self.log.durable.log_start = log_start;
@@ -35,7 +35,7 @@ impl StartLog {
 
     /// Returns whether the log may be truncated at an invalid batch: the journal must continue from
     /// there, or the batch must be in the last segment. Anything else is corruption.
-    pub(super) fn may_cut(&self, at: usize, position: u64) -> bool {
+    pub(super) fn may_truncate(&self, at: usize, position: u64) -> bool {
         let base = self.log.segments[at].base;
         let end = end_of(&self.tail).unwrap_or(base);
         // Unsynced segments can be lost in any order, so later ones may exist. The journal has all
@@ -44,39 +44,40 @@ impl StartLog {
         let continued = self.journal_begins().is_some_and(|offset| offset <= needed);
         let is_last = at + 1 == self.log.segments.len() && (position > 0 || base == end);
         // Directly written batches exist only in the segments.
-        let may = !self.unsure && self.referred_end() <= needed && (continued || is_last);
-        if may && !is_last {
+        let allowed =
+            !self.is_ambiguous && self.referenced_end() <= needed && (continued || is_last);
+        if allowed && !is_last {
             mark!(RecoveryHoleRefilled);
         }
-        may
+        allowed
     }
 
     /// Returns the end offset of the last batch that the journal only references, or 0 if there is
     /// none.
-    pub(super) fn referred_end(&self) -> Offset {
+    pub(super) fn referenced_end(&self) -> Offset {
         self.plan.references.blocks.last().map_or(0, |block| block.at.end)
     }
 
     /// Truncates the log at `position` in segment `at`.
-    pub(super) fn cut(
+    pub(super) fn truncate(
         &mut self,
-        script: &mut Script,
+        steps: &mut StepResults,
         at: usize,
         position: u64,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), StepInterrupt> {
         let keeps = at == 0 || position > 0;
         let kept = at + usize::from(keeps);
-        let (folder, segments) = (self.folder.as_str(), &self.log.segments);
-        script.run(|script| {
+        let (dir, segments) = (self.dir.as_str(), &self.log.segments);
+        steps.run(|steps| {
             // Delete from the end, so that a crash does not create a new gap.
             for segment in segments[kept..].iter().rev() {
                 for kind in SEGMENT_KINDS {
-                    script.ask(FileOp::Remove { path: kind.path(folder, segment.base) })?;
+                    steps.perform(FileOp::Remove { path: kind.path(dir, segment.base) })?;
                 }
             }
             if keeps {
-                let path = Kind::Log.path(folder, segments[at].base);
-                script.ask(FileOp::Truncate { path, length: position })?;
+                let path = LogFileKind::Log.path(dir, segments[at].base);
+                steps.perform(FileOp::Truncate { path, length: position })?;
             }
             Ok(())
         })?;
@@ -86,12 +87,12 @@ impl StartLog {
         if let Some(size) = self.sizes.get_mut(at) {
             *size = position;
         }
-        self.step = Step::Scan { segment: at, position, need: 0 };
+        self.step = LogRecoveryStep::Scan { segment: at, position, need: 0 };
         Ok(())
     }
 
     /// Builds a checkpoint entry from what was scanned.
-    pub(super) fn describe_found(&mut self) {
+    pub(super) fn build_image_from_scan(&mut self) {
         self.log.log_end = end_of(&self.tail).unwrap_or(self.log.log_end);
         self.log.durable.leader_epochs = self.epochs_of_batches(&self.log.durable.leader_epochs);
         let start = self.log.durable.log_start.max(self.start_offset());
@@ -106,19 +107,21 @@ impl StartLog {
         self.log.log_start = start.max(self.log.log_start).min(log_end);
         if start > self.log.log_start {
             // Advance the log start offset after the journal's batches have been appended.
-            self.plan.entries.push(Entry::LogStart { id: self.plan.id, offset: start });
+            self.plan.entries.push(JournalEntry::LogStart { id: self.plan.id, offset: start });
         }
-        if self.referred_end() > log_end {
-            self.damage.get_or_insert_with(|| String::from(REFERENCE_DAMAGED));
+        if self.referenced_end() > log_end {
+            self.corruption.get_or_insert_with(|| String::from(REFERENCED_BATCH_MISSING));
         }
         let end = log_end.max(self.journal_ends(log_end));
-        if let Some(taken) = self.log.durable.snapshots.last().filter(|taken| **taken > end) {
+        if let Some(snapshot_offset) =
+            self.log.durable.snapshots.last().filter(|snapshot_offset| **snapshot_offset > end)
+        {
             let reason = || {
                 format!(
-                    "the log ends at offset {end}, but has a producer snapshot at offset {taken}"
+                    "the log ends at offset {end}, but has a producer snapshot at offset {snapshot_offset}"
                 )
             };
-            self.damage.get_or_insert_with(reason);
+            self.corruption.get_or_insert_with(reason);
         }
         self.plan.image = self.log.image(None, self.log.durable.leader_epochs.clone());
     }
@@ -152,14 +155,14 @@ impl StartLog {
     /// Returns the leader epochs according to the batches, including those in the journal.
     fn epochs_of_batches(&self, file: &[(i32, Offset)]) -> alloc::vec::Vec<(i32, Offset)> {
         let appended = self.plan.entries.iter().filter_map(|entry| match entry {
-            Entry::Append { block, .. } => Some(&block.header),
+            JournalEntry::Append { block, .. } => Some(&block.header),
             _ => None,
         });
         let headers = self.tail.iter().map(|batch| &batch.header).chain(appended);
         let batch = |header: &BatchHeader| {
-            let behind = header.last_offset().saturating_add(1);
-            (header.partition_leader_epoch, header.base_offset, behind)
+            let end_offset = header.last_offset().saturating_add(1);
+            (header.partition_leader_epoch, header.base_offset, end_offset)
         };
-        epochs_that_fit(file, headers.map(batch))
+        reconcile_leader_epochs(file, headers.map(batch))
     }
 }

@@ -11,53 +11,53 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::found::{Found, Holes, InJournal};
-use super::plan::{LogPlan, Origin};
+use super::found::{GapPolicy, JournalBatches, ScannedLog};
+use super::plan::{LogOrigin, LogRecoveryPlan};
 use super::recovered::{BatchSummary, RecoveredLog};
-use super::references::{self, Stretch};
-use super::script::{Script, Stop};
-use super::segments::{end_cleaning, live_segments, load_segment, restore};
+use super::references::{self, LogSuffix};
+use super::script::{StepInterrupt, StepResults};
+use super::segments::{finish_interrupted_cleaning, live_segments, load_segment, restore};
 use crate::batch::BatchHeader;
 use crate::io::{FileOp, FilePath};
 use crate::mark;
 use crate::store::config::StoreConfig;
-use crate::store::files::{self, Kind};
-use crate::store::journal::frame::Entry;
-use crate::store::log::block::{Block, Unreadable};
+use crate::store::files::{self, LogFileKind};
+use crate::store::journal::frame::JournalEntry;
+use crate::store::log::block::{BatchDecodeError, LogBatch};
 use crate::store::log::segment::Segment;
-use crate::store::log::{Folder, Log};
+use crate::store::log::{Log, LogDirState};
 use crate::types::Offset;
 
-pub(super) const REFERENCE_DAMAGED: &str =
+pub(super) const REFERENCED_BATCH_MISSING: &str =
     "a batch that the journal references is missing from its segment";
 
 /// The result of recovering a log.
 #[derive(Clone, Debug)]
-pub(crate) struct Started {
+pub(crate) struct LogRecoveryResult {
     /// The log before the journal's tail is replayed, or `None` if it is unusable.
     pub(crate) log: Option<Log>,
     /// The state to report to the node, before the journal's tail is replayed.
     pub(crate) recovered: RecoveredLog,
-    pub(crate) entries: Vec<Entry>,
+    pub(crate) entries: Vec<JournalEntry>,
     /// The corruption that keeps the log offline, if any.
-    pub(crate) damage: Option<String>,
+    pub(crate) corruption: Option<String>,
     /// Whether the next checkpoint has to write its files.
     pub(crate) changed: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Step {
+pub(super) enum LogRecoveryStep {
     Open,
     Segment(usize),
     /// Rewriting the journal's batches that precede the referenced batches to their segment.
-    Stretch,
+    RewriteSuffix,
     Snapshot,
     Scan {
         segment: usize,
         position: u64,
         need: u64,
     },
-    Cut {
+    Truncate {
         segment: usize,
         position: u64,
     },
@@ -66,62 +66,63 @@ pub(super) enum Step {
 
 /// The recovery state of one log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct StartLog {
-    pub(super) plan: LogPlan,
-    pub(super) folder: String,
-    pub(super) step: Step,
+pub(crate) struct LogRecovery {
+    pub(super) plan: LogRecoveryPlan,
+    pub(super) dir: String,
+    pub(super) step: LogRecoveryStep,
     pub(super) log: Log,
     /// The required size of each segment. Without a checkpoint, the file lengths.
     pub(super) sizes: Vec<u64>,
     /// Whether the snapshot and the transaction indexes can be trusted.
     trusted: bool,
-    scan_wanted: bool,
+    needs_scan: bool,
     snapshot: Option<(Offset, Bytes)>,
     pub(super) tail: Vec<BatchSummary>,
-    pub(super) damage: Option<String>,
+    pub(super) corruption: Option<String>,
     /// The offset range of the log's batches in the journal.
     pub(super) journal: Option<(Offset, Offset)>,
     /// The scan found a batch of a failed turn with more data after it, so the log must not be
     /// truncated.
-    pub(super) unsure: bool,
+    pub(super) is_ambiguous: bool,
     /// The log's batches in the journal, whether stored or referenced.
-    appended: InJournal,
+    appended: JournalBatches,
     /// The whole log is in the journal, so its directory is wiped.
     is_wiped: bool,
     /// The batches in the segment files after the end of the image.
-    stretch: Stretch,
+    suffix: LogSuffix,
     /// The image's log end offset, excluding those batches.
     image_end: Offset,
     /// The file names in the log's directory.
     names: BTreeSet<String>,
 }
 
-impl StartLog {
-    pub(crate) fn new(mut plan: LogPlan) -> Self {
+impl LogRecovery {
+    pub(crate) fn new(mut plan: LogRecoveryPlan) -> Self {
         let image = &mut plan.image;
         let mut log = Log::new(plan.id, plan.topic.clone(), image.segment_bytes);
         let image_end = image.log_end;
         log.durable.end = image_end;
-        if plan.origin != Origin::Files {
+        if plan.origin != LogOrigin::Files {
             log.durable.base = image.segments.last().map(|segment| segment.base);
         }
-        let mut stretch = Stretch::default();
-        let refers = !plan.references.blocks.is_empty();
-        let is_new = plan.origin == Origin::Journal;
-        if is_new && refers {
+        let mut suffix = LogSuffix::default();
+        let has_references = !plan.references.blocks.is_empty();
+        let is_new = plan.origin == LogOrigin::Journal;
+        if is_new && has_references {
             mark!(RecoveryPlacedSinceCreated);
         }
-        if plan.origin != Origin::Files {
-            match Stretch::of(image, &plan.entries, core::mem::take(&mut plan.references.blocks)) {
-                Some(found) => stretch = found,
-                None => plan.references.damaged = true,
+        if plan.origin != LogOrigin::Files {
+            match LogSuffix::of(image, &plan.entries, core::mem::take(&mut plan.references.blocks))
+            {
+                Some(found) => suffix = found,
+                None => plan.references.is_corrupt = true,
             }
         }
-        if let Some(end) = stretch.end() {
+        if let Some(end) = suffix.end() {
             mark!(RecoveryPlaced);
-            stretch.extend(&mut image.segments);
+            suffix.extend(&mut image.segments);
             image.log_end = end;
-            log.durable.referred_to = end;
+            log.durable.direct_write_end = end;
         }
         log.log_start = image.log_start;
         log.log_end = image.log_end;
@@ -129,21 +130,21 @@ impl StartLog {
         log.cleaned.holes_end = image.cleaned_to;
         log.durable.leader_epochs.clone_from(&image.leader_epochs);
         Self {
-            folder: files::folder(&plan.topic),
-            step: Step::Open,
+            dir: files::dir_name(&plan.topic),
+            step: LogRecoveryStep::Open,
             log,
             sizes: Vec::new(),
-            trusted: plan.origin != Origin::Files && !image.offline,
-            scan_wanted: false,
+            trusted: plan.origin != LogOrigin::Files && !image.offline,
+            needs_scan: false,
             snapshot: None,
             tail: Vec::new(),
-            damage: plan.references.damaged.then(|| String::from(REFERENCE_DAMAGED)),
-            journal: in_journal(&plan.entries),
+            corruption: plan.references.is_corrupt.then(|| String::from(REFERENCED_BATCH_MISSING)),
+            journal: journal_range(&plan.entries),
             names: BTreeSet::new(),
-            unsure: false,
-            appended: InJournal::of(&plan.entries),
-            is_wiped: is_new && !refers,
-            stretch,
+            is_ambiguous: false,
+            appended: JournalBatches::of(&plan.entries),
+            is_wiped: is_new && !has_references,
+            suffix,
             image_end,
             plan,
         }
@@ -152,91 +153,95 @@ impl StartLog {
     /// Runs one step. Returns the result if it was the last.
     pub(crate) fn step(
         &mut self,
-        script: &mut Script,
+        steps: &mut StepResults,
         config: &StoreConfig,
-    ) -> Result<Option<Started>, Stop> {
+    ) -> Result<Option<LogRecoveryResult>, StepInterrupt> {
         match self.step {
-            Step::Open if self.is_wiped => {
-                let folder = FilePath::from(self.folder.as_str());
-                script.run(|script| script.ask(FileOp::RemoveFolder { folder }))?;
-                self.step = Step::End;
+            LogRecoveryStep::Open if self.is_wiped => {
+                let dir = FilePath::from(self.dir.as_str());
+                steps.run(|steps| steps.perform(FileOp::RemoveFolder { folder: dir }))?;
+                self.step = LogRecoveryStep::End;
             }
-            Step::Open => self.open(script)?,
-            Step::Segment(at) => self.load_segment(script, at)?,
-            Step::Stretch => self.write_stretch(script)?,
-            Step::Snapshot => self.load_snapshot(script, config.index_interval_bytes)?,
-            Step::Scan { segment, position, need } => {
-                self.scan(script, config, segment, position, need)?;
+            LogRecoveryStep::Open => self.open(steps)?,
+            LogRecoveryStep::Segment(at) => self.load_segment(steps, at)?,
+            LogRecoveryStep::RewriteSuffix => self.rewrite_suffix(steps)?,
+            LogRecoveryStep::Snapshot => self.load_snapshot(steps, config.index_interval_bytes)?,
+            LogRecoveryStep::Scan { segment, position, need } => {
+                self.scan(steps, config, segment, position, need)?;
             }
-            Step::Cut { segment, position } => self.cut(script, segment, position)?,
-            Step::End => return Ok(Some(self.end())),
+            LogRecoveryStep::Truncate { segment, position } => {
+                self.truncate(steps, segment, position)?
+            }
+            LogRecoveryStep::End => return Ok(Some(self.end())),
         }
         Ok(None)
     }
 
     /// Lists the directory, removes the files that the image does not include, and finds the
     /// segments.
-    fn open(&mut self, script: &mut Script) -> Result<(), Stop> {
+    fn open(&mut self, steps: &mut StepResults) -> Result<(), StepInterrupt> {
         let (origin, start) = (self.plan.origin, self.start_offset());
-        let is_found = origin == Origin::Files;
+        let is_from_files = origin == LogOrigin::Files;
         let images = match origin {
-            Origin::Files => Vec::new(),
-            _ => live_segments(&self.plan.image, &self.stretch, start),
+            LogOrigin::Files => Vec::new(),
+            _ => live_segments(&self.plan.image, &self.suffix, start),
         };
-        let end = if is_found { Offset::MAX } else { self.image_end };
-        let (folder, journal) = (self.folder.as_str(), self.journal_begins());
-        let referred = self.referred_end();
-        let (names, snapshots, found) = script.run(|script| {
+        let end = if is_from_files { Offset::MAX } else { self.image_end };
+        let (dir, journal) = (self.dir.as_str(), self.journal_begins());
+        let referred = self.referenced_end();
+        let (names, snapshots, found) = steps.run(|steps| {
             let mut bases = Vec::new();
             let mut snapshots = Vec::new();
-            if origin == Origin::Journal {
-                references::keep_segments(script, folder, &images)?;
+            if origin == LogOrigin::Journal {
+                references::remove_all_but_segments(steps, dir, &images)?;
             }
-            let names = end_cleaning(script, folder, &images)?;
+            let names = finish_interrupted_cleaning(steps, dir, &images)?;
             for name in &names {
-                let Some((kind, offset)) = Kind::parse(name) else { continue };
+                let Some((kind, offset)) = LogFileKind::parse(name) else { continue };
                 let is_known = match kind {
-                    Kind::Snapshot => offset <= end,
-                    _ => is_found || images.iter().any(|image| image.base == offset),
+                    LogFileKind::Snapshot => offset <= end,
+                    _ => is_from_files || images.iter().any(|image| image.base == offset),
                 };
                 if !is_known {
-                    script.ask(FileOp::Remove { path: kind.path(folder, offset) })?;
-                } else if kind == Kind::Snapshot {
+                    steps.perform(FileOp::Remove { path: kind.path(dir, offset) })?;
+                } else if kind == LogFileKind::Snapshot {
                     snapshots.push(offset);
-                } else if kind == Kind::Log {
+                } else if kind == LogFileKind::Log {
                     bases.push(offset);
                 }
             }
-            let found = is_found
-                .then(|| Found::read(script, folder, bases, start, journal, referred))
+            let found = is_from_files
+                .then(|| ScannedLog::read(steps, dir, bases, start, journal, referred))
                 .transpose()?;
             Ok((names, snapshots, found))
         })?;
-        if names.contains(files::ELSEWHERE) {
+        if names.contains(files::NOT_IMPORTED) {
             let reason = "the log's records are in a directory that was not imported";
-            self.damage.get_or_insert_with(|| String::from(reason));
+            self.corruption.get_or_insert_with(|| String::from(reason));
         }
         self.names = names;
         self.log.durable.snapshots = snapshots;
         self.log.durable.snapshots.sort_unstable();
-        self.log.folder.state = match origin {
-            Origin::Journal => Folder::Bare,
+        self.log.dir.state = match origin {
+            LogOrigin::Journal => LogDirState::Bare,
             // Without a checkpoint, none of the log's files is known to be durable.
-            Origin::Checkpoint | Origin::Files => Folder::Present { durable: !is_found },
+            LogOrigin::Checkpoint | LogOrigin::Files => {
+                LogDirState::Present { durable: !is_from_files }
+            }
         };
         if self.names.contains(files::LOG_START) {
             self.log.durable.log_start = self.log.log_start;
         }
         if let Some(found) = found {
-            self.take_found(found);
+            self.init_from_scan(found);
             self.begin_scan();
             return Ok(());
         }
-        let stretch = &self.stretch;
-        self.sizes = images.iter().map(|image| stretch.size_of(image.base, image.size)).collect();
+        let suffix = &self.suffix;
+        self.sizes = images.iter().map(|image| suffix.size_of(image.base, image.size)).collect();
         self.log.segments = Vec::new();
         self.plan.image.segments = images;
-        self.step = Step::Segment(0);
+        self.step = LogRecoveryStep::Segment(0);
         Ok(())
     }
 
@@ -247,56 +252,56 @@ impl StartLog {
     }
 
     /// Returns the policy for offset gaps in this log.
-    fn holes(&self) -> Holes {
-        let known = self.plan.origin != Origin::Files;
-        Holes { known, cleaned_to: self.log.cleaned.holes_end, journal: self.journal }
+    fn gap_policy(&self) -> GapPolicy {
+        let known = self.plan.origin != LogOrigin::Files;
+        GapPolicy { known, cleaned_to: self.log.cleaned.holes_end, journal: self.journal }
     }
 
     /// Returns the log start offset after the journal's tail has been replayed.
     pub(super) fn start_offset(&self) -> Offset {
         let moves = self.plan.entries.iter().filter_map(|entry| match entry {
-            Entry::LogStart { offset, .. } => Some(*offset),
+            JournalEntry::LogStart { offset, .. } => Some(*offset),
             _ => None,
         });
         moves.fold(self.plan.image.log_start, Offset::max)
     }
 
-    fn load_segment(&mut self, script: &mut Script, at: usize) -> Result<(), Stop> {
+    fn load_segment(&mut self, steps: &mut StepResults, at: usize) -> Result<(), StepInterrupt> {
         let Some(image) = self.plan.image.segments.get(at).copied() else {
-            self.step = Step::Stretch;
+            self.step = LogRecoveryStep::RewriteSuffix;
             return Ok(());
         };
-        let folder = self.folder.as_str();
+        let dir = self.dir.as_str();
         let (names, kept) = (&self.names, self.sizes[at]);
-        let loaded = script.run(|script| load_segment(script, folder, names, &image, kept))?;
+        let loaded = steps.run(|steps| load_segment(steps, dir, names, &image, kept))?;
         if loaded.length < image.size {
-            self.damage.get_or_insert_with(|| {
+            self.corruption.get_or_insert_with(|| {
                 format!(
                     "segment {} is truncated: it has {} of {} durable bytes",
                     image.base, loaded.length, image.size
                 )
             });
         }
-        self.scan_wanted |= !loaded.indexed;
+        self.needs_scan |= !loaded.indexed;
         self.trusted &= loaded.txn_good;
         self.log.segments.push(loaded.segment);
-        self.step = Step::Segment(at + 1);
+        self.step = LogRecoveryStep::Segment(at + 1);
         Ok(())
     }
 
-    fn write_stretch(&mut self, script: &mut Script) -> Result<(), Stop> {
-        if self.damage.is_none() {
-            let (folder, stretch) = (self.folder.as_str(), &self.stretch);
+    fn rewrite_suffix(&mut self, steps: &mut StepResults) -> Result<(), StepInterrupt> {
+        if self.corruption.is_none() {
+            let (dir, suffix) = (self.dir.as_str(), &self.suffix);
             let segments = &self.plan.image.segments;
-            script.run(|script| stretch.write(script, folder, segments))?;
+            steps.run(|steps| suffix.write(steps, dir, segments))?;
         }
-        self.step = Step::Snapshot;
+        self.step = LogRecoveryStep::Snapshot;
         Ok(())
     }
 
     /// Indexes the batches after the end of the image. Not needed if the whole log is scanned.
-    fn take_stretch(&mut self, interval: u32) {
-        for (base, size, summary) in self.stretch.batches() {
+    fn index_suffix(&mut self, interval: u32) {
+        for (base, size, summary) in self.suffix.batches() {
             // The segment may have been deleted, if it is entirely below the log start offset.
             if let Some(at) = self.log.index_of(base) {
                 self.log.segments[at].add(&summary.header, size, interval);
@@ -308,22 +313,26 @@ impl StartLog {
             segment.written = segment.size;
             // This includes a segment that has not grown, because the new batches may begin in the
             // next one.
-            if at + 1 < count && !self.stretch.is_empty() {
+            if at + 1 < count && !self.suffix.is_empty() {
                 segment.index_time();
             }
         }
     }
 
-    fn load_snapshot(&mut self, script: &mut Script, interval: u32) -> Result<(), Stop> {
+    fn load_snapshot(
+        &mut self,
+        steps: &mut StepResults,
+        interval: u32,
+    ) -> Result<(), StepInterrupt> {
         let image = &self.plan.image;
         let empty = image.segments.iter().all(|known| known.size == 0);
         if let Some(image) = image.snapshot {
-            let path = Kind::Snapshot.path(&self.folder, image.offset);
+            let path = LogFileKind::Snapshot.path(&self.dir, image.offset);
             // Read one extra byte to detect a file that is too long.
-            let length = image.file.length.saturating_add(1);
-            let bytes = script.run(|script| script.read(&path, 0, length))?;
-            let whole = bytes.len() == image.file.length as usize;
-            match image.file.matching(&bytes).filter(|_| whole) {
+            let length = image.get_file.length.saturating_add(1);
+            let bytes = steps.run(|steps| steps.read(&path, 0, length))?;
+            let whole = bytes.len() == image.get_file.length as usize;
+            match image.get_file.matching(&bytes).filter(|_| whole) {
                 Some(_) if image.offset == self.image_end => {
                     self.log.durable.snapshot = Some(image);
                     self.snapshot = Some((image.offset, bytes));
@@ -332,11 +341,11 @@ impl StartLog {
             }
         }
         self.trusted &= self.snapshot.is_some() || empty;
-        if self.damage.is_some() {
-            self.step = Step::End;
-        } else if self.trusted && !self.scan_wanted {
-            self.take_stretch(interval);
-            self.step = Step::End;
+        if self.corruption.is_some() {
+            self.step = LogRecoveryStep::End;
+        } else if self.trusted && !self.needs_scan {
+            self.index_suffix(interval);
+            self.step = LogRecoveryStep::End;
         } else {
             self.begin_scan();
         }
@@ -356,82 +365,82 @@ impl StartLog {
                 segment.txn = txn;
             }
         }
-        self.step = Step::Scan { segment: 0, position: 0, need: 0 };
+        self.step = LogRecoveryStep::Scan { segment: 0, position: 0, need: 0 };
     }
 
     /// Reads and verifies the next chunk of a segment, and rebuilds its indexes.
     fn scan(
         &mut self,
-        script: &mut Script,
+        steps: &mut StepResults,
         config: &StoreConfig,
         at: usize,
         position: u64,
         need: u64,
-    ) -> Result<(), Stop> {
-        let (holes, appended) = (self.holes(), &self.appended);
+    ) -> Result<(), StepInterrupt> {
+        let (gaps, appended) = (self.gap_policy(), &self.appended);
         let next_base = self.log.segments.get(at + 1).map(|next| next.base);
         let Some(segment) = self.log.segments.get_mut(at) else {
-            self.step = Step::End;
+            self.step = LogRecoveryStep::End;
             return Ok(());
         };
         let left = self.sizes[at].saturating_sub(position);
-        let path = Kind::Log.path(&self.folder, segment.base);
-        let first = if holes.known { segment.base } else { self.log.log_end };
+        let path = LogFileKind::Log.path(&self.dir, segment.base);
+        let first = if gaps.known { segment.base } else { self.log.log_end };
         let mut lowest = end_of(&self.tail).unwrap_or(first);
         // An empty segment has no batch to reveal a gap, so check its base offset.
-        if position == 0 && left == 0 && !holes.admit_empty(segment.base, lowest) {
+        if position == 0 && left == 0 && !gaps.admit_empty(segment.base, lowest) {
             self.bad_batch(at, 0);
             return Ok(());
         }
         if left == 0 {
             segment.written = segment.size;
             // A log known only from its files has an empty image.
-            let durable = self.plan.image.segments.get(at).filter(|_| holes.known);
+            let durable = self.plan.image.segments.get(at).filter(|_| gaps.known);
             segment.durable = durable.map_or(0, |image| image.size);
             if at + 1 < self.sizes.len() {
                 segment.index_time();
             }
-            self.step = Step::Scan { segment: at + 1, position: 0, need: 0 };
+            self.step = LogRecoveryStep::Scan { segment: at + 1, position: 0, need: 0 };
             return Ok(());
         }
         let length = need.max(u64::from(config.scan_chunk_bytes)).min(left);
         let length = u32::try_from(length).unwrap_or(u32::MAX);
-        let mut bytes = script.run(|script| script.read(&path, position, length))?;
+        let mut bytes = steps.run(|steps| steps.read(&path, position, length))?;
         let whole = bytes.len() as u64 >= u64::from(length);
         let mut next = position;
         let stop = loop {
-            match Block::split_from(&mut bytes) {
+            match LogBatch::split_from(&mut bytes) {
                 Ok(block)
-                    if !holes.known
-                        && holes.admit(block.header.base_offset, lowest)
-                        && (appended.replace(&block, holes.cleaned_to)
+                    if !gaps.known
+                        && gaps.admit(block.header.base_offset, lowest)
+                        && (appended.supersedes(&block, gaps.cleaned_to)
                             || next_base.is_some_and(|next| block.end() > next)) =>
                 {
                     // This batch is from a failed turn. If the journal's references or another
                     // segment continue in its place, it is unclear which files belong to the log.
-                    self.unsure = next_base.is_some() || appended.refers;
-                    break Unreadable::Damaged;
+                    self.is_ambiguous = next_base.is_some() || appended.has_references;
+                    break BatchDecodeError::Corrupt;
                 }
-                Ok(block) if holes.admit(block.header.base_offset, lowest) => {
+                Ok(block) if gaps.admit(block.header.base_offset, lowest) => {
                     lowest = block.end();
                     segment.add(&block.header, block.size(), config.index_interval_bytes);
                     self.tail.push(BatchSummary::from(&block));
                     next += block.size();
                 }
-                Ok(_) => break Unreadable::Damaged,
+                Ok(_) => break BatchDecodeError::Corrupt,
                 Err(stop) => break stop,
             }
         };
         let end = position.saturating_add(u64::from(length));
         let need = match stop {
-            Unreadable::Short(size) => size.unwrap_or(BatchHeader::LENGTH) as u64,
-            Unreadable::Damaged => u64::MAX,
+            BatchDecodeError::Incomplete(size) => size.unwrap_or(BatchHeader::LENGTH) as u64,
+            BatchDecodeError::Corrupt => u64::MAX,
         };
         let more = next == end || need <= self.sizes[at] - next;
         if whole && more && need != u64::MAX {
-            self.step = Step::Scan { segment: at, position: next, need };
+            self.step = LogRecoveryStep::Scan { segment: at, position: next, need };
         } else if next == self.sizes[at] {
-            self.step = Step::Scan { segment: at, position: next, need: 0 };
+            self.step = LogRecoveryStep::Scan { segment: at, position: next, need: 0 };
         } else {
             self.bad_batch(at, next);
         }
@@ -440,32 +449,32 @@ impl StartLog {
 
     /// Handles an invalid batch by truncating the log or marking it corrupt.
     fn bad_batch(&mut self, at: usize, position: u64) {
-        self.step = if self.plan.origin == Origin::Files && self.may_cut(at, position) {
-            Step::Cut { segment: at, position }
+        self.step = if self.plan.origin == LogOrigin::Files && self.may_truncate(at, position) {
+            LogRecoveryStep::Truncate { segment: at, position }
         } else {
             let base = self.log.segments[at].base;
-            self.damage = Some(format!("segment {base} is corrupt at byte {position}"));
-            Step::End
+            self.corruption = Some(format!("segment {base} is corrupt at byte {position}"));
+            LogRecoveryStep::End
         };
     }
 
-    fn end(&mut self) -> Started {
-        let is_found = self.plan.origin == Origin::Files;
-        if is_found {
-            self.describe_found();
+    fn end(&mut self) -> LogRecoveryResult {
+        let is_from_files = self.plan.origin == LogOrigin::Files;
+        if is_from_files {
+            self.build_image_from_scan();
         }
         let image = &self.plan.image;
         let end = end_of(&self.tail);
-        if self.damage.is_none() && end.is_some_and(|end| end != image.log_end) {
-            self.damage = Some(String::from(
+        if self.corruption.is_none() && end.is_some_and(|end| end != image.log_end) {
+            self.corruption = Some(String::from(
                 "the last batch does not end at the checkpoint's log end offset",
             ));
         }
         let mut log = self.log.clone();
-        if self.damage.is_some() && !is_found {
+        if self.corruption.is_some() && !is_from_files {
             restore(&mut log, image, &self.sizes);
         }
-        log.offline = self.damage.is_some();
+        log.offline = self.corruption.is_some();
         let aborted = log.segments.iter().flat_map(Segment::aborted).collect();
         let mut tail = core::mem::take(&mut self.tail);
         tail.retain(|batch| !self.trusted || batch.header.base_offset >= self.image_end);
@@ -479,22 +488,22 @@ impl StartLog {
             aborted,
             leader_epochs: log.durable.leader_epochs.clone(),
         };
-        let usable = !(is_found && self.damage.is_some());
-        let is_new = self.plan.origin == Origin::Journal;
-        Started {
-            changed: is_new || !self.trusted || self.scan_wanted || !self.stretch.is_empty(),
+        let usable = !(is_from_files && self.corruption.is_some());
+        let is_new = self.plan.origin == LogOrigin::Journal;
+        LogRecoveryResult {
+            changed: is_new || !self.trusted || self.needs_scan || !self.suffix.is_empty(),
             log: usable.then_some(log),
             recovered,
             entries: core::mem::take(&mut self.plan.entries),
-            damage: self.damage.take(),
+            corruption: self.corruption.take(),
         }
     }
 }
 
 /// Returns the offset range of a log's batches in the journal's tail.
-fn in_journal(entries: &[Entry]) -> Option<(Offset, Offset)> {
+fn journal_range(entries: &[JournalEntry]) -> Option<(Offset, Offset)> {
     let blocks = entries.iter().filter_map(|entry| match entry {
-        Entry::Append { block, .. } => Some(block),
+        JournalEntry::Append { block, .. } => Some(block),
         _ => None,
     });
     blocks.fold(None, |known, block| match known {

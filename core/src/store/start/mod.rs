@@ -38,65 +38,65 @@ use alloc::string::String;
 
 use bytes::Bytes;
 
-use self::log::Started;
+use self::log::LogRecoveryResult;
 use self::recovered::BatchSummary;
-pub(crate) use self::recovery::Recovery;
-use self::recovery::Step;
-use self::script::{Script, Stop};
-use super::{Purpose, Store};
-use crate::io::{FileOp, FilePath, FileResult, Lane};
+pub(crate) use self::recovery::RecoveryState;
+use self::recovery::RecoveryStep;
+use self::script::{StepInterrupt, StepResults};
+use super::{FileOpPurpose, Store};
+use crate::io::{FileOp, FilePath, FileResult, IoQueue};
 use crate::mark;
 use crate::store::config::Durability;
 use crate::store::events::{StorageError, StoreEvent};
 use crate::store::files;
-use crate::store::journal::frame::Entry;
+use crate::store::journal::frame::JournalEntry;
 use crate::time::Timestamp;
 use crate::types::TopicPartition;
 
 /// The lifecycle phase of the store.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Phase {
+pub(crate) enum StorePhase {
     New,
-    Recovering(Box<Recovery>),
+    Recovering(Box<RecoveryState>),
     Running,
     /// Recovery failed.
-    Dead,
+    Failed,
 }
 
 impl Store {
     /// Returns whether recovery has completed. The state that it read is durable.
     pub(super) fn is_running(&self) -> bool {
-        self.phase == Phase::Running
+        self.phase == StorePhase::Running
     }
 
     /// Advances recovery until it needs the result of a file operation.
     pub(crate) fn recover(&mut self) {
-        while matches!(self.phase, Phase::Recovering(_)) {
-            let phase = core::mem::replace(&mut self.phase, Phase::New);
-            let Phase::Recovering(mut recovery) = phase else { return };
+        while matches!(self.phase, StorePhase::Recovering(_)) {
+            let phase = core::mem::replace(&mut self.phase, StorePhase::New);
+            let StorePhase::Recovering(mut recovery) = phase else { return };
             match self.recovery_step(&mut recovery) {
                 Ok(true) => {
-                    self.phase = Phase::Running;
-                    self.removals.explained = self.removals.queue.len();
+                    self.phase = StorePhase::Running;
+                    self.removals.durable_count = self.removals.queue.len();
                     self.checkpoints.root_dirty = true;
                     self.out.events.push_back(StoreEvent::Recovered);
-                    self.ask_for_checkpoint();
+                    self.request_checkpoint();
                     return;
                 }
-                Ok(false) => self.phase = Phase::Recovering(recovery),
-                Err(Stop::Ask(op)) => {
-                    self.phase = Phase::Recovering(recovery);
-                    self.emit(Purpose::Start, op);
+                Ok(false) => self.phase = StorePhase::Recovering(recovery),
+                Err(StepInterrupt::NeedsIo(op)) => {
+                    self.phase = StorePhase::Recovering(recovery);
+                    self.emit(FileOpPurpose::Recovery, op);
                     return;
                 }
-                Err(Stop::Judgement) => {
-                    self.phase = Phase::Recovering(recovery);
+                Err(StepInterrupt::AwaitOwnership) => {
+                    self.phase = StorePhase::Recovering(recovery);
                     return;
                 }
-                Err(Stop::Failed(op, error)) => {
+                Err(StepInterrupt::Failed(op, error)) => {
                     return self.recovery_failed(format!("{op:.120?} failed: {error}"));
                 }
-                Err(Stop::Damaged(reason)) => {
+                Err(StepInterrupt::Corrupt(reason)) => {
                     mark!(RecoveryDamageFound);
                     return self.recovery_failed(reason);
                 }
@@ -105,17 +105,17 @@ impl Store {
     }
 
     /// Handles the result of a file operation of recovery.
-    pub(crate) fn start_answered(&mut self, now: Timestamp, result: FileResult) {
+    pub(crate) fn recovery_op_done(&mut self, now: Timestamp, result: FileResult) {
         self.checkpoints.last_at = now;
-        if let Phase::Recovering(recovery) = &mut self.phase {
-            recovery.script.answer(result);
+        if let StorePhase::Recovering(recovery) = &mut self.phase {
+            recovery.results.push_result(result);
             self.recover();
         }
     }
 
     fn recovery_failed(&mut self, reason: String) {
-        self.phase = Phase::Dead;
-        self.journal.fault(StorageError::Faulted);
+        self.phase = StorePhase::Failed;
+        self.journal.fail_fatally(StorageError::Faulted);
         self.faulted = true;
         self.report_failed_turns();
         self.out.events.push_back(StoreEvent::Fault(reason));
@@ -125,51 +125,51 @@ impl Store {
     }
 
     /// Runs one step. Returns `true` if it was the last.
-    fn recovery_step(&mut self, recovery: &mut Recovery) -> Result<bool, Stop> {
+    fn recovery_step(&mut self, recovery: &mut RecoveryState) -> Result<bool, StepInterrupt> {
         match &mut recovery.step {
-            Step::Root => recovery.read_root()?,
-            Step::Checkpoint(file) => {
+            RecoveryStep::Root => recovery.read_root()?,
+            RecoveryStep::Checkpoint(file) => {
                 let file = *file;
                 recovery.read_checkpoint(file, self.config.scan_chunk_bytes)?;
             }
-            Step::OtherCheckpoint => recovery.remove_other_checkpoint()?,
-            Step::Journal(file) => {
+            RecoveryStep::OtherCheckpoint => recovery.remove_other_checkpoint()?,
+            RecoveryStep::Journal(file) => {
                 let file = *file;
                 recovery.read_journal(file, self.config.scan_chunk_bytes)?;
             }
-            Step::Frames => {
-                self.strangers.durability = recovery.durability(self.config.durability);
-                recovery.take_tail(self.strangers.durability)?;
-                recovery.step = Step::References;
+            RecoveryStep::Frames => {
+                self.unknown_dirs.durability = recovery.durability(self.config.durability);
+                recovery.take_tail(self.unknown_dirs.durability)?;
+                recovery.step = RecoveryStep::References;
             }
-            Step::References => recovery.check_references(self.strangers.durability)?,
-            Step::Sync => recovery.sync_what_was_read()?,
-            Step::Folders => recovery.find_unknown(),
-            Step::Unknown => recovery.read_unknown()?,
-            Step::Plan => {
+            RecoveryStep::References => recovery.check_references(self.unknown_dirs.durability)?,
+            RecoveryStep::Sync => recovery.sync_what_was_read()?,
+            RecoveryStep::FindUnknownDirs => recovery.find_unknown(),
+            RecoveryStep::ReadUnknownDir => recovery.read_unknown()?,
+            RecoveryStep::Plan => {
                 for removal in recovery.plan() {
-                    self.remove_folder(removal);
+                    self.queue_dir_removal(removal);
                 }
-                self.strangers.unjudged = core::mem::take(&mut recovery.unjudged);
+                self.unknown_dirs.unresolved = core::mem::take(&mut recovery.unresolved);
                 self.journal.recovered(recovery.generation, recovery.last, recovery.next_turn);
                 recovery.next_log();
             }
-            Step::Judgement => {
-                if !core::mem::replace(&mut recovery.asked, true) {
+            RecoveryStep::AwaitOwnership => {
+                if !core::mem::replace(&mut recovery.ownership_requested, true) {
                     self.out.events.push_back(StoreEvent::LogsUnjudged);
                 }
-                return Err(Stop::Judgement);
+                return Err(StepInterrupt::AwaitOwnership);
             }
-            Step::Log(log) => {
-                let end = log.step(&mut recovery.script, &self.config)?;
+            RecoveryStep::Log(log) => {
+                let end = log.step(&mut recovery.results, &self.config)?;
                 if let Some(end) = end {
                     self.log_recovered(end)?;
                     recovery.next_log();
                 }
             }
-            Step::Allocate => {
+            RecoveryStep::Allocate => {
                 let bytes = self.config.journal_bytes;
-                recovery.script.run(|script| allocate(script, bytes))?;
+                recovery.results.run(|steps| allocate(steps, bytes))?;
                 return Ok(true);
             }
         }
@@ -177,43 +177,43 @@ impl Store {
     }
 
     /// Registers a recovered log, replays its part of the journal's tail and notifies the node.
-    fn log_recovered(&mut self, end: Started) -> Result<(), Stop> {
-        let Started { log, mut recovered, entries, damage, changed } = end;
+    fn log_recovered(&mut self, end: LogRecoveryResult) -> Result<(), StepInterrupt> {
+        let LogRecoveryResult { log, mut recovered, entries, corruption: damage, changed } = end;
         let id = recovered.id;
         if let Some(reason) = &damage {
             mark!(RecoveryDamageFound);
-            self.logs.damaged.insert(id);
+            self.logs.corrupt.insert(id);
             self.out.events.push_back(StoreEvent::Fault(format!("{}: {reason}", recovered.topic)));
         }
         let Some(mut log) = log else {
             // The log is unusable, and its batches in the journal must not be dropped.
-            let lost = entries
-                .iter()
-                .any(|entry| matches!(entry, Entry::Append { .. } | Entry::Refer { .. }));
+            let lost = entries.iter().any(|entry| {
+                matches!(entry, JournalEntry::Append { .. } | JournalEntry::Refer { .. })
+            });
             if lost {
                 let reason = format!(
                     "{}: the log is corrupt and the journal has batches that cannot be appended \
                      to it",
                     recovered.topic
                 );
-                return Err(Stop::Damaged(reason));
+                return Err(StepInterrupt::Corrupt(reason));
             }
             if self.config.durability == Durability::Os {
-                self.emit(Purpose::Tidy, mark_damaged(&recovered.topic));
+                self.emit(FileOpPurpose::Cleanup, mark_corrupt(&recovered.topic));
             }
             return Ok(());
         };
         let (known_end, offline) = (log.log_end, log.offline);
         log.durable.entry =
             log.image(log.durable.snapshot, log.durable.leader_epochs.clone()).entry();
-        self.logs.folders.insert(log.folder.name.clone(), id);
+        self.logs.by_dir.insert(log.dir.name.clone(), id);
         self.logs.by_id.insert(id, log);
         if changed {
             self.checkpoints.dirty.insert(id);
-            self.want_write(id);
+            self.maybe_queue_write(id);
         }
         for entry in entries {
-            if let Entry::Append { block, .. } = &entry {
+            if let JournalEntry::Append { block, .. } = &entry {
                 if block.header.base_offset < known_end {
                     continue;
                 }
@@ -233,26 +233,26 @@ impl Store {
 }
 
 /// Returns the operation that writes the `DAMAGED` flag file into a log's directory.
-fn mark_damaged(topic: &TopicPartition) -> FileOp {
+fn mark_corrupt(topic: &TopicPartition) -> FileOp {
     FileOp::Write {
-        path: files::in_folder(&files::folder(topic), files::DAMAGED),
+        path: files::path_in_dir(&files::dir_name(topic), files::DAMAGED),
         position: 0,
         data: alloc::vec![Bytes::from_static(b"not served\n")],
         sync: true,
-        lane: Lane::Data,
+        lane: IoQueue::Data,
     }
 }
 
 /// Preallocates both journal files. Their contents are preserved, because they are needed until the
 /// checkpoint that ends recovery.
-fn allocate(script: &mut Script, bytes: u64) -> Result<(), Stop> {
+fn allocate(steps: &mut StepResults, bytes: u64) -> Result<(), StepInterrupt> {
     for name in files::JOURNAL {
         let path = FilePath::from(name);
-        if script.length(&path)?.is_none_or(|length| length < bytes) {
-            script.ask(FileOp::Allocate { path: path.clone(), length: bytes })?;
-            script.ask(FileOp::Sync { path })?;
+        if steps.length(&path)?.is_none_or(|length| length < bytes) {
+            steps.perform(FileOp::Allocate { path: path.clone(), length: bytes })?;
+            steps.perform(FileOp::Sync { path })?;
         }
     }
-    script.ask(FileOp::SyncFolder { folder: FilePath::from("") })?;
+    steps.perform(FileOp::SyncFolder { folder: FilePath::from("") })?;
     Ok(())
 }

@@ -2,10 +2,10 @@
 
 use crate::batch::StoredBatch;
 pub use crate::partition::{BatchSummary, RecoveredLog};
-use crate::store::log::block::Block;
+use crate::store::log::block::LogBatch;
 
-impl From<&Block> for BatchSummary {
-    fn from(block: &Block) -> Self {
+impl From<&LogBatch> for BatchSummary {
+    fn from(block: &LogBatch) -> Self {
         Self { header: block.header, marker: block.marker() }
     }
 }
@@ -13,5 +13,5 @@ impl From<&Block> for BatchSummary {
 /// Returns the summary of a batch: its header and, for a marker, its decision.
 #[must_use]
 pub fn summary_of(batch: &StoredBatch) -> BatchSummary {
-    BatchSummary::from(&Block::from(batch.clone()))
+    BatchSummary::from(&LogBatch::from(batch.clone()))
 }

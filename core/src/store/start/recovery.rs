@@ -9,25 +9,25 @@ use alloc::vec::Vec;
 
 use bytes::{Bytes, BytesMut};
 
-use super::log::StartLog;
-use super::plan::{self, LogPlan, Origin};
-use super::references::References;
-use super::script::{Script, Stop};
+use super::log::LogRecovery;
+use super::plan::{self, LogOrigin, LogRecoveryPlan};
+use super::references::ReferenceChecker;
+use super::script::{StepInterrupt, StepResults};
 use super::strangers;
 use crate::io::{FileOp, FilePath};
 use crate::mark;
 use crate::store::config::Durability;
 use crate::store::files;
-use crate::store::files::checkpoint::Image;
-use crate::store::journal::frame::{Entry, Frame, Scan, Scanned};
-use crate::store::writing::removals::Removal;
+use crate::store::files::checkpoint::CheckpointImage;
+use crate::store::journal::frame::{FrameScanResult, FrameScanner, JournalEntry, JournalFrame};
+use crate::store::writing::removals::FileRemoval;
 use crate::types::{METADATA_TOPIC, PartitionId, TopicId, TopicPartition};
 
 /// Maximum size of a `partition.metadata` file.
 const METADATA_BYTES_MAX: u32 = 1024;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) enum Step {
+pub(super) enum RecoveryStep {
     /// List the data directory.
     #[default]
     Root,
@@ -44,39 +44,39 @@ pub(super) enum Step {
     /// Sync everything read so far.
     Sync,
     /// Find the directories that neither the checkpoint nor the journal mentions.
-    Folders,
+    FindUnknownDirs,
     /// Read the topic id of each of those directories.
-    Unknown,
+    ReadUnknownDir,
     /// Build the list of logs to recover.
     Plan,
     /// Wait for the node to confirm which logs known only from their files belong to this broker.
     /// Their directories are not modified until then.
-    Judgement,
+    AwaitOwnership,
     /// Recover one log.
-    Log(Box<StartLog>),
+    Log(Box<LogRecovery>),
     /// Preallocate the journal files.
     Allocate,
 }
 
 /// The state of recovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Recovery {
-    pub(super) script: Script,
-    pub(super) step: Step,
+pub(crate) struct RecoveryState {
+    pub(super) results: StepResults,
+    pub(super) step: RecoveryStep,
     names: Vec<String>,
-    checkpoint: Option<Image>,
+    checkpoint: Option<CheckpointImage>,
     checkpoint_bytes: BytesMut,
     /// The contents of the first checkpoint file, kept until the second has been read.
     first_checkpoint: Bytes,
     /// Index of the checkpoint file in use.
     checkpoint_file: usize,
-    scan: Scan,
+    scan: FrameScanner,
     scanned: u64,
     /// The frames of each journal file.
-    frames: [Vec<Frame>; 2],
+    frames: [Vec<JournalFrame>; 2],
     /// The turns after the checkpoint.
-    tail: Vec<Frame>,
-    references: References,
+    tail: Vec<JournalFrame>,
+    references: ReferenceChecker,
     /// Highest generation of a journal file.
     pub(super) generation: u64,
     /// A turn number higher than any that was read.
@@ -85,46 +85,46 @@ pub(crate) struct Recovery {
     pub(super) last: u64,
     unknown: VecDeque<TopicPartition>,
     /// The log of each unknown directory, according to its `partition.metadata`.
-    named: Vec<(TopicPartition, Option<PartitionId>)>,
+    unknown_ids: Vec<(TopicPartition, Option<PartitionId>)>,
     /// The unknown directories that no journal entry or pending removal accounts for.
-    pub(super) unjudged: BTreeMap<String, Option<PartitionId>>,
+    pub(super) unresolved: BTreeMap<String, Option<PartitionId>>,
     /// The logs in unknown directories that are to be recovered.
     found: Vec<(TopicPartition, TopicId)>,
-    logs: VecDeque<LogPlan>,
+    logs: VecDeque<LogRecoveryPlan>,
     /// Whether `LogsUnjudged` has been emitted. The next field is whether the node has responded.
-    pub(super) asked: bool,
-    judged: bool,
+    pub(super) ownership_requested: bool,
+    ownership_resolved: bool,
 }
 
-impl Recovery {
-    pub(super) fn read_root(&mut self) -> Result<(), Stop> {
-        self.names = self.script.run(|script| {
-            script.ask(FileOp::CreateFolder { folder: FilePath::from("") })?;
-            script.list("")
+impl RecoveryState {
+    pub(super) fn read_root(&mut self) -> Result<(), StepInterrupt> {
+        self.names = self.results.run(|steps| {
+            steps.perform(FileOp::CreateFolder { folder: FilePath::from("") })?;
+            steps.list("")
         })?;
-        self.step = Step::Checkpoint(0);
+        self.step = RecoveryStep::Checkpoint(0);
         Ok(())
     }
 
     /// Reads one of the checkpoint files. The newer of the valid ones is used.
-    pub(super) fn read_checkpoint(&mut self, file: usize, chunk: u32) -> Result<(), Stop> {
+    pub(super) fn read_checkpoint(&mut self, file: usize, chunk: u32) -> Result<(), StepInterrupt> {
         let name = files::CHECKPOINTS[file];
-        if self.names.iter().any(|there| there == name) {
+        if self.names.iter().any(|existing| existing == name) {
             let path = FilePath::from(name);
             let position = self.checkpoint_bytes.len() as u64;
-            let part = self.script.run(|script| script.read(&path, position, chunk))?;
+            let part = self.results.run(|steps| steps.read(&path, position, chunk))?;
             self.checkpoint_bytes.extend_from_slice(&part);
             if part.len() as u64 == u64::from(chunk) {
                 return Ok(());
             }
         }
         let bytes = core::mem::take(&mut self.checkpoint_bytes).freeze();
-        let image = Image::decode(&bytes);
+        let image = CheckpointImage::decode(&bytes);
         let is_copy = file > 0;
         if let Some(image) = image {
             // Compare generations too: a recovery may have dropped turns after the same sequence.
-            let age = |image: &Image| (image.sequence, image.generation);
-            let newer = |known: &Image| age(&image) > age(known);
+            let age = |image: &CheckpointImage| (image.sequence, image.generation);
+            let newer = |known: &CheckpointImage| age(&image) > age(known);
             if self.checkpoint.as_ref().is_none_or(newer) {
                 if is_copy {
                     mark!(RecoveryCheckpointCopy);
@@ -137,12 +137,12 @@ impl Recovery {
         }
         self.step = if !is_copy {
             self.first_checkpoint = bytes;
-            Step::Checkpoint(1)
+            RecoveryStep::Checkpoint(1)
         } else if core::mem::take(&mut self.first_checkpoint) == bytes || self.checkpoint.is_none()
         {
-            Step::Journal(0)
+            RecoveryStep::Journal(0)
         } else {
-            Step::OtherCheckpoint
+            RecoveryStep::OtherCheckpoint
         };
         Ok(())
     }
@@ -151,20 +151,20 @@ impl Recovery {
     /// Completing a cleaning run removes files that the older checkpoint references, and that
     /// checkpoint would be used if the newer one were lost. The checkpoint that ends recovery
     /// writes both files. Rewriting it here would fail on a full disk.
-    pub(super) fn remove_other_checkpoint(&mut self) -> Result<(), Stop> {
+    pub(super) fn remove_other_checkpoint(&mut self) -> Result<(), StepInterrupt> {
         let path = FilePath::from(files::CHECKPOINTS[1 - self.checkpoint_file]);
-        self.script.run(|script| {
-            script.ask(FileOp::Remove { path })?;
-            script.ask(FileOp::SyncFolder { folder: FilePath::from("") })
+        self.results.run(|steps| {
+            steps.perform(FileOp::Remove { path })?;
+            steps.perform(FileOp::SyncFolder { folder: FilePath::from("") })
         })?;
-        self.step = Step::Journal(0);
+        self.step = RecoveryStep::Journal(0);
         Ok(())
     }
 
-    pub(super) fn read_journal(&mut self, file: usize, chunk: u32) -> Result<(), Stop> {
+    pub(super) fn read_journal(&mut self, file: usize, chunk: u32) -> Result<(), StepInterrupt> {
         let path = FilePath::from(files::JOURNAL[file]);
         let position = self.scanned;
-        let part = self.script.run(|script| script.read(&path, position, chunk))?;
+        let part = self.results.run(|steps| steps.read(&path, position, chunk))?;
         let bytes = part.len() as u64;
         self.scanned += bytes;
         self.scan.push(part);
@@ -172,20 +172,22 @@ impl Recovery {
         loop {
             match self.scan.next() {
                 // Drop the entries of covered turns, which would keep the read buffers in memory.
-                Scanned::Frame(Frame { stamp, .. }) if stamp.sequence <= covered => {
-                    self.frames[file].push(Frame { stamp, entries: Vec::new() });
+                FrameScanResult::JournalFrame(JournalFrame { stamp, .. })
+                    if stamp.sequence <= covered =>
+                {
+                    self.frames[file].push(JournalFrame { stamp, entries: Vec::new() });
                 }
-                Scanned::Frame(frame) => self.frames[file].push(frame),
-                Scanned::More if bytes == u64::from(chunk) => return Ok(()),
-                Scanned::More | Scanned::End => break,
+                FrameScanResult::JournalFrame(frame) => self.frames[file].push(frame),
+                FrameScanResult::More if bytes == u64::from(chunk) => return Ok(()),
+                FrameScanResult::More | FrameScanResult::End => break,
             }
         }
         if self.scan.is_torn() {
             mark!(JournalTornTail);
         }
-        self.scan = Scan::default();
+        self.scan = FrameScanner::default();
         self.scanned = 0;
-        self.step = if file == 0 { Step::Journal(1) } else { Step::Frames };
+        self.step = if file == 0 { RecoveryStep::Journal(1) } else { RecoveryStep::Frames };
         Ok(())
     }
 
@@ -203,7 +205,7 @@ impl Recovery {
 
     /// Selects the turns after the checkpoint from the journal files, in order, and records the
     /// last one.
-    pub(super) fn take_tail(&mut self, durability: Durability) -> Result<(), Stop> {
+    pub(super) fn take_tail(&mut self, durability: Durability) -> Result<(), StepInterrupt> {
         let covered = self.checkpoint.as_ref().map_or(0, |image| image.sequence);
         let begun = self.checkpoint.as_ref().map_or(0, |image| image.generation);
         let stamps = || self.frames.iter().flatten().map(|frame| frame.stamp);
@@ -216,7 +218,7 @@ impl Recovery {
         for frames in [&mut older, &mut newer] {
             frames.retain(|frame| frame.stamp.generation >= begun);
         }
-        let generation = |frames: &[Frame]| frames.first().map_or(0, |f| f.stamp.generation);
+        let generation = |frames: &[JournalFrame]| frames.first().map_or(0, |f| f.stamp.generation);
         if generation(&older) > generation(&newer) {
             core::mem::swap(&mut older, &mut newer);
         }
@@ -228,7 +230,7 @@ impl Recovery {
         let mut tail = Vec::new();
         let fresh = self.checkpoint.is_none();
         for frame in older.into_iter().chain(newer) {
-            let Frame { stamp, .. } = frame;
+            let JournalFrame { stamp, .. } = frame;
             if stamp.sequence <= last {
                 continue;
             }
@@ -245,7 +247,7 @@ impl Recovery {
                 mark!(RecoveryHoleEndsJournal);
                 break;
             } else if !follows {
-                return Err(Stop::Damaged(format!(
+                return Err(StepInterrupt::Corrupt(format!(
                     "the journal is missing turns {} to {}",
                     last.saturating_add(1),
                     stamp.previous
@@ -260,12 +262,12 @@ impl Recovery {
 
     /// Checks the next batch that the tail references. After the last one, records the last
     /// complete turn.
-    pub(super) fn check_references(&mut self, durability: Durability) -> Result<(), Stop> {
+    pub(super) fn check_references(&mut self, durability: Durability) -> Result<(), StepInterrupt> {
         let checkpoint = self.checkpoint.as_ref();
-        if self.references.step(&mut self.script, &mut self.tail, checkpoint, durability)? {
+        if self.references.step(&mut self.results, &mut self.tail, checkpoint, durability)? {
             let covered = checkpoint.map_or(0, |image| image.sequence);
             self.last = self.tail.last().map_or(covered, |frame| frame.stamp.sequence);
-            self.step = Step::Sync;
+            self.step = RecoveryStep::Sync;
         }
         Ok(())
     }
@@ -273,12 +275,12 @@ impl Recovery {
     /// Syncs what recovery has read. After a process crash, turns and the renames of the checkpoint
     /// files may be only in the page cache. Recovery is about to change and remove files based on
     /// them, so they must survive a power loss.
-    pub(super) fn sync_what_was_read(&mut self) -> Result<(), Stop> {
+    pub(super) fn sync_what_was_read(&mut self) -> Result<(), StepInterrupt> {
         let mut set = self.references.files();
         set.files.extend(files::JOURNAL.map(FilePath::from));
-        set.folders.push(FilePath::from(""));
-        self.script.run(|script| script.ask(set.into_op()))?;
-        self.step = Step::Folders;
+        set.dirs.push(FilePath::from(""));
+        self.results.run(|steps| steps.perform(set.into_op()))?;
+        self.step = RecoveryStep::FindUnknownDirs;
         Ok(())
     }
 
@@ -286,38 +288,38 @@ impl Recovery {
     pub(super) fn find_unknown(&mut self) {
         let logs = self.checkpoint.iter().flat_map(|image| &image.logs);
         let known = logs
-            .map(|log| files::folder(&TopicPartition::new(log.topic.clone(), log.id.partition)));
+            .map(|log| files::dir_name(&TopicPartition::new(log.topic.clone(), log.id.partition)));
         let mut known: BTreeSet<String> = known.collect();
         if self.checkpoint.is_some() {
             // Without a checkpoint the last turns of the journal may be missing, so a log created
             // in the journal may have more data in its directory.
-            known.extend(created_folders(&self.tail));
+            known.extend(created_dirs(&self.tail));
         }
         self.unknown = self
             .names
             .iter()
             .filter(|name| !known.contains(*name))
-            .filter_map(|name| files::parse_folder(name))
+            .filter_map(|name| files::parse_dir_name(name))
             .filter(|topic| !files::JOURNAL.contains(&topic.to_string().as_str()))
             .collect();
-        self.step = Step::Unknown;
+        self.step = RecoveryStep::ReadUnknownDir;
     }
 
     /// Reads the topic id of the next unknown directory. Its log is recovered if there is no
     /// checkpoint, or if an earlier recovery flagged it as corrupt, since nothing else may
     /// reference such a log.
-    pub(super) fn read_unknown(&mut self) -> Result<(), Stop> {
+    pub(super) fn read_unknown(&mut self) -> Result<(), StepInterrupt> {
         let Some(topic) = self.unknown.front().cloned() else {
-            self.step = Step::Plan;
+            self.step = RecoveryStep::Plan;
             return Ok(());
         };
-        let folder = topic.to_string();
+        let dir = topic.to_string();
         let has_checkpoint = self.checkpoint.is_some();
-        let (is_wanted, text) = self.script.run(|script| {
-            let marked = files::in_folder(&folder, files::DAMAGED);
-            let is_wanted = !has_checkpoint || script.length(&marked)?.is_some();
-            let path = files::in_folder(&folder, files::PARTITION_METADATA);
-            Ok((is_wanted, script.read(&path, 0, METADATA_BYTES_MAX)?))
+        let (should_recover, text) = self.results.run(|steps| {
+            let marked = files::path_in_dir(&dir, files::DAMAGED);
+            let should_recover = !has_checkpoint || steps.length(&marked)?.is_some();
+            let path = files::path_in_dir(&dir, files::PARTITION_METADATA);
+            Ok((should_recover, steps.read(&path, 0, METADATA_BYTES_MAX)?))
         })?;
         // There is only one metadata log, regardless of its `partition.metadata`.
         let is_metadata = topic.topic.as_str() == METADATA_TOPIC && topic.partition == 0;
@@ -326,63 +328,64 @@ impl Recovery {
         } else {
             files::parse_partition_metadata(&text)
         };
-        if let Some(topic_id) = topic_id.filter(|_| is_wanted) {
+        if let Some(topic_id) = topic_id.filter(|_| should_recover) {
             self.found.push((topic.clone(), topic_id));
         }
         let partition = topic.partition;
-        self.named.push((topic, topic_id.map(|topic_id| PartitionId { topic_id, partition })));
+        self.unknown_ids
+            .push((topic, topic_id.map(|topic_id| PartitionId { topic_id, partition })));
         self.unknown.pop_front();
         Ok(())
     }
 
     /// Determines the logs to recover. Returns the directories to remove.
-    pub(super) fn plan(&mut self) -> Vec<Removal> {
+    pub(super) fn plan(&mut self) -> Vec<FileRemoval> {
         if !self.tail.is_empty() {
             mark!(RecoveryReplayed);
         }
-        let mut explained: BTreeSet<String> = created_folders(&self.tail).collect();
+        let mut explained: BTreeSet<String> = created_dirs(&self.tail).collect();
         let image = self.checkpoint.take().unwrap_or_default();
         let (found, tail) = (core::mem::take(&mut self.found), core::mem::take(&mut self.tail));
         let (logs, removals) = plan::plan(image, found, tail, &mut self.references);
-        explained.extend(removals.iter().filter_map(|it| Some(it.folder.clone()?.1)));
-        let named = core::mem::take(&mut self.named);
-        self.unjudged = strangers::unjudged(named, |folder| explained.contains(folder));
+        explained.extend(removals.iter().filter_map(|it| Some(it.dir.clone()?.1)));
+        let named = core::mem::take(&mut self.unknown_ids);
+        self.unresolved = strangers::unresolved(named, |dir| explained.contains(dir));
         self.logs = logs;
         removals
     }
 
     pub(super) fn next_log(&mut self) {
-        if !self.judged && self.logs.front().is_some_and(is_unsure) {
-            self.step = Step::Judgement;
+        if !self.ownership_resolved && self.logs.front().is_some_and(needs_ownership_check) {
+            self.step = RecoveryStep::AwaitOwnership;
             return;
         }
         self.step = match self.logs.pop_front() {
-            Some(plan) => Step::Log(Box::new(StartLog::new(plan))),
-            None => Step::Allocate,
+            Some(plan) => RecoveryStep::Log(Box::new(LogRecovery::new(plan))),
+            None => RecoveryStep::Allocate,
         };
     }
 
     /// Continues recovery without the logs that do not belong to this broker.
-    pub(super) fn judge(&mut self, is_ours: impl Fn(PartitionId) -> bool) {
-        self.judged = true;
-        self.logs.retain(|plan| !is_unsure(plan) || is_ours(plan.id));
-        if matches!(self.step, Step::Judgement) {
+    pub(super) fn resolve_ownership(&mut self, is_ours: impl Fn(PartitionId) -> bool) {
+        self.ownership_resolved = true;
+        self.logs.retain(|plan| !needs_ownership_check(plan) || is_ours(plan.id));
+        if matches!(self.step, RecoveryStep::AwaitOwnership) {
             self.next_log();
         }
     }
 }
 
 /// Returns whether only the metadata can confirm that the log belongs to this broker.
-fn is_unsure(plan: &LogPlan) -> bool {
-    plan.origin == Origin::Files && plan.id != PartitionId::METADATA
+fn needs_ownership_check(plan: &LogRecoveryPlan) -> bool {
+    plan.origin == LogOrigin::Files && plan.id != PartitionId::METADATA
 }
 
 /// Returns the directories of the logs created in these turns. Each is wiped of whatever an earlier
 /// log with the same name left.
-fn created_folders(frames: &[Frame]) -> impl Iterator<Item = String> {
+fn created_dirs(frames: &[JournalFrame]) -> impl Iterator<Item = String> {
     frames.iter().flat_map(|frame| &frame.entries).filter_map(|entry| match entry {
-        Entry::Create { id, topic, .. } => {
-            Some(files::folder(&TopicPartition::new(topic.clone(), id.partition)))
+        JournalEntry::Create { id, topic, .. } => {
+            Some(files::dir_name(&TopicPartition::new(topic.clone(), id.partition)))
         }
         _ => None,
     })

@@ -18,66 +18,66 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::io::{FileOp, FilePath, Lane};
+use crate::io::{FileOp, FilePath, IoQueue};
 use crate::mark;
 use crate::store::config::Durability;
-use crate::store::files::checkpoint::{Image, LogImage, SegmentImage};
-use crate::store::files::{self, Kind};
-use crate::store::journal::frame::{Entry, Frame, Reference};
-use crate::store::log::Location;
-use crate::store::log::block::Block;
+use crate::store::files::checkpoint::{CheckpointImage, LogImage, SegmentImage};
+use crate::store::files::{self, LogFileKind};
+use crate::store::journal::frame::{BatchReference, JournalEntry, JournalFrame};
+use crate::store::log::SegmentLocation;
+use crate::store::log::block::LogBatch;
 use crate::store::log::sync_set::SyncSet;
 use crate::store::start::recovered::BatchSummary;
-use crate::store::start::script::{Script, Stop};
+use crate::store::start::script::{StepInterrupt, StepResults};
 use crate::types::{Offset, PartitionId, TopicId, TopicPartition};
 
 /// A reference that has been checked.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct CheckedReference {
-    pub(crate) at: Reference,
+    pub(crate) at: BatchReference,
     /// The batch, or `None` if the log is corrupt.
     found: Option<BatchSummary>,
 }
 
 /// The references in the journal's tail.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct References {
+pub(crate) struct ReferenceChecker {
     /// The references left to check, each with the index of its frame. `None` until they are
     /// collected.
-    to_check: Option<VecDeque<(usize, PartitionId, Reference)>>,
+    to_check: Option<VecDeque<(usize, PartitionId, BatchReference)>>,
     found: BTreeMap<PartitionId, Vec<CheckedReference>>,
     /// Logs in which a referenced batch is missing.
-    damaged: BTreeSet<PartitionId>,
+    corrupt: BTreeSet<PartitionId>,
 }
 
 /// The checked references of one log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct LogReferences {
     pub(crate) blocks: Vec<CheckedReference>,
-    pub(crate) damaged: bool,
+    pub(crate) is_corrupt: bool,
 }
 
-impl References {
+impl ReferenceChecker {
     /// Checks the next reference and truncates the tail to the complete turns. Returns `true` if
     /// none is left.
     pub(crate) fn step(
         &mut self,
-        script: &mut Script,
-        tail: &mut Vec<Frame>,
-        checkpoint: Option<&Image>,
+        steps: &mut StepResults,
+        tail: &mut Vec<JournalFrame>,
+        checkpoint: Option<&CheckpointImage>,
         durability: Durability,
-    ) -> Result<bool, Stop> {
-        let to_check = self.to_check.get_or_insert_with(|| places(tail, checkpoint));
+    ) -> Result<bool, StepInterrupt> {
+        let to_check = self.to_check.get_or_insert_with(|| references_to_check(tail, checkpoint));
         let Some((frame, id, at)) = to_check.front().cloned() else { return Ok(true) };
-        let folder = files::folder(&TopicPartition::new(at.topic.clone(), id.partition));
-        let path = Kind::Log.path(&folder, at.location.segment);
+        let dir = files::dir_name(&TopicPartition::new(at.topic.clone(), id.partition));
+        let path = LogFileKind::Log.path(&dir, at.location.segment);
         let length = u32::try_from(at.size).unwrap_or(u32::MAX);
-        let (found, is_outlived) = script.run(|script| {
-            let found = batch_at(script.read(&path, at.location.position, length)?, &at);
+        let (found, is_obsolete) = steps.run(|steps| {
+            let found = batch_at(steps.read(&path, at.location.position, length)?, &at);
             let may_be = found.is_none() && checkpoint.is_none();
-            Ok((found, may_be && at.end <= outlived_to(script, &folder, id, tail)?))
+            Ok((found, may_be && at.end <= obsolete_below(steps, &dir, id, tail)?))
         })?;
-        if is_outlived {
+        if is_obsolete {
             to_check.pop_front();
             return Ok(false);
         }
@@ -88,7 +88,7 @@ impl References {
                 *self = Self::default();
                 return Ok(false);
             }
-            self.damaged.insert(id);
+            self.corrupt.insert(id);
         }
         to_check.pop_front();
         self.found.entry(id).or_default().push(CheckedReference { at, found });
@@ -97,43 +97,46 @@ impl References {
 
     /// Returns the segments that contain the referenced batches, and their directories.
     pub(crate) fn files(&self) -> SyncSet {
-        let (mut files, mut folders) = (BTreeSet::new(), BTreeSet::new());
+        let (mut files, mut dirs) = (BTreeSet::new(), BTreeSet::new());
         for (id, blocks) in &self.found {
             for CheckedReference { at, .. } in blocks {
-                let folder = files::folder(&TopicPartition::new(at.topic.clone(), id.partition));
-                files.insert(Kind::Log.path(&folder, at.location.segment));
-                folders.insert(FilePath::from(folder));
+                let dir = files::dir_name(&TopicPartition::new(at.topic.clone(), id.partition));
+                files.insert(LogFileKind::Log.path(&dir, at.location.segment));
+                dirs.insert(FilePath::from(dir));
             }
         }
-        SyncSet { files: files.into_iter().collect(), folders: folders.into_iter().collect() }
+        SyncSet { files: files.into_iter().collect(), dirs: dirs.into_iter().collect() }
     }
 
     /// Removes and returns the results for one log.
     pub(crate) fn take(&mut self, id: PartitionId) -> LogReferences {
         let blocks = self.found.remove(&id).unwrap_or_default();
-        LogReferences { blocks, damaged: self.damaged.contains(&id) }
+        LogReferences { blocks, is_corrupt: self.corrupt.contains(&id) }
     }
 }
 
 /// Returns the offset below which a log's batches may have been cleaned or deleted.
-fn outlived_to(
-    script: &mut Script,
-    folder: &str,
+fn obsolete_below(
+    steps: &mut StepResults,
+    dir: &str,
     id: PartitionId,
-    tail: &[Frame],
-) -> Result<Offset, Stop> {
+    tail: &[JournalFrame],
+) -> Result<Offset, StepInterrupt> {
     /// Upper bound on the size of an offset file.
     const BYTES_MAX: u32 = 64;
-    let cleaned = script.read(&files::in_folder(folder, files::CLEANED_TO), 0, BYTES_MAX)?;
+    let cleaned = steps.read(&files::path_in_dir(dir, files::CLEANED_TO), 0, BYTES_MAX)?;
     let starts = tail.iter().flat_map(|frame| &frame.entries).filter_map(|entry| match entry {
-        Entry::LogStart { id: of, offset } if *of == id => Some(*offset),
+        JournalEntry::LogStart { id: of, offset } if *of == id => Some(*offset),
         _ => None,
     });
-    Ok(starts.fold(files::parse_one_offset(&cleaned).unwrap_or(0), Offset::max))
+    Ok(starts.fold(files::parse_offset_file(&cleaned).unwrap_or(0), Offset::max))
 }
 
 /// Returns the references above the checkpoint, for logs that still exist at the end of the tail.
-fn places(tail: &[Frame], checkpoint: Option<&Image>) -> VecDeque<(usize, PartitionId, Reference)> {
+fn references_to_check(
+    tail: &[JournalFrame],
+    checkpoint: Option<&CheckpointImage>,
+) -> VecDeque<(usize, PartitionId, BatchReference)> {
     let mut ends: BTreeMap<PartitionId, Offset> = BTreeMap::new();
     for log in checkpoint.iter().flat_map(|image| &image.logs) {
         ends.insert(log.id, log.log_end);
@@ -142,20 +145,20 @@ fn places(tail: &[Frame], checkpoint: Option<&Image>) -> VecDeque<(usize, Partit
         let frames = tail.iter().enumerate();
         frames.flat_map(|(frame, turn)| turn.entries.iter().map(move |entry| (frame, entry)))
     };
-    let mut gone: BTreeSet<PartitionId> = BTreeSet::new();
+    let mut deleted: BTreeSet<PartitionId> = BTreeSet::new();
     let mut owners: BTreeMap<TopicPartition, TopicId> = BTreeMap::new();
     for (_, entry) in entries() {
         match entry {
-            Entry::Delete { id } => {
-                gone.insert(*id);
+            JournalEntry::Delete { id } => {
+                deleted.insert(*id);
             }
-            Entry::Create { id, topic, .. } => {
+            JournalEntry::Create { id, topic, .. } => {
                 owners.insert(TopicPartition::new(topic.clone(), id.partition), id.topic_id);
             }
             _ => {}
         }
     }
-    let is_there = |id: &PartitionId, at: &Reference| {
+    let needs_check = |id: &PartitionId, at: &BatchReference| {
         let topic = TopicPartition::new(at.topic.clone(), id.partition);
         let owner = owners.get(&topic);
         let known = match (ends.get(id), checkpoint) {
@@ -164,11 +167,13 @@ fn places(tail: &[Frame], checkpoint: Option<&Image>) -> VecDeque<(usize, Partit
             (None, Some(_)) => owner.is_some(),
             (None, None) => true,
         };
-        known && !gone.contains(id) && owner.is_none_or(|owner| *owner == id.topic_id)
+        known && !deleted.contains(id) && owner.is_none_or(|owner| *owner == id.topic_id)
     };
     entries()
         .filter_map(|(frame, entry)| match entry {
-            Entry::Refer { id, at, .. } if is_there(id, at) => Some((frame, *id, at.clone())),
+            JournalEntry::Refer { id, at, .. } if needs_check(id, at) => {
+                Some((frame, *id, at.clone()))
+            }
             _ => None,
         })
         .collect()
@@ -176,33 +181,33 @@ fn places(tail: &[Frame], checkpoint: Option<&Image>) -> VecDeque<(usize, Partit
 
 /// Removes everything except the segments from the directory of a log created after the checkpoint.
 /// The other files may belong to a deleted log with the same name, and are rewritten.
-pub(crate) fn keep_segments(
-    script: &mut Script,
-    folder: &str,
+pub(crate) fn remove_all_but_segments(
+    steps: &mut StepResults,
+    dir: &str,
     images: &[SegmentImage],
-) -> Result<(), Stop> {
-    for name in script.list(folder)? {
-        let segment = Kind::parse(&name).filter(|(kind, _)| *kind == Kind::Log);
+) -> Result<(), StepInterrupt> {
+    for name in steps.list(dir)? {
+        let segment = LogFileKind::parse(&name).filter(|(kind, _)| *kind == LogFileKind::Log);
         if !segment.is_some_and(|(_, base)| images.iter().any(|image| image.base == base)) {
-            script.ask(FileOp::Remove { path: files::in_folder(folder, &name) })?;
+            steps.perform(FileOp::Remove { path: files::path_in_dir(dir, &name) })?;
         }
     }
     Ok(())
 }
 
 /// Returns the batch in `bytes` if it matches the reference.
-fn batch_at(mut bytes: Bytes, at: &Reference) -> Option<BatchSummary> {
-    let block = Block::split_from(&mut bytes).ok()?;
-    let is_it = block.header.base_offset == at.base_offset
+fn batch_at(mut bytes: Bytes, at: &BatchReference) -> Option<BatchSummary> {
+    let block = LogBatch::split_from(&mut bytes).ok()?;
+    let matches_reference = block.header.base_offset == at.base_offset
         && block.size() == at.size
         && block.header.crc == at.crc;
-    is_it.then(|| BatchSummary::from(&block))
+    matches_reference.then(|| BatchSummary::from(&block))
 }
 
 /// A batch after the end of a log's checkpoint entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Behind {
-    location: Location,
+struct SuffixBatch {
+    location: SegmentLocation,
     size: u64,
     end: Offset,
     summary: Option<BatchSummary>,
@@ -213,26 +218,26 @@ struct Behind {
 /// The batches in a log's files after the end of its checkpoint entry, up to the last referenced
 /// batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Stretch {
-    blocks: Vec<Behind>,
+pub(crate) struct LogSuffix {
+    blocks: Vec<SuffixBatch>,
 }
 
-impl Stretch {
+impl LogSuffix {
     /// Builds the suffix after `image`. Returns `None` if the batches are not contiguous.
     pub(crate) fn of(
         image: &LogImage,
-        entries: &[Entry],
-        placed: Vec<CheckedReference>,
+        entries: &[JournalEntry],
+        references: Vec<CheckedReference>,
     ) -> Option<Self> {
-        let (Some(first), Some(last)) = (placed.first(), image.segments.last()) else {
+        let (Some(first), Some(last)) = (references.first(), image.segments.last()) else {
             return Some(Self::default());
         };
         let begin = first.at.base_offset;
-        let mut location = Location { segment: last.base, position: last.size };
+        let mut location = SegmentLocation { segment: last.base, position: last.size };
         let mut blocks = Vec::new();
         let mut expected = image.log_end;
         for entry in entries {
-            let Entry::Append { block, .. } = entry else { continue };
+            let JournalEntry::Append { block, .. } = entry else { continue };
             let base = block.header.base_offset;
             if base < image.log_end || base >= begin {
                 continue;
@@ -242,19 +247,27 @@ impl Stretch {
             }
             let (size, bytes) = (block.size(), block.bytes().cloned().collect());
             let summary = Some(BatchSummary::from(block));
-            blocks.push(Behind { location, size, end: block.end(), summary, bytes });
+            blocks.push(SuffixBatch { location, size, end: block.end(), summary, bytes });
             location.position = location.position.saturating_add(size);
             expected = block.end();
         }
-        for CheckedReference { at, found } in placed {
-            let new = at.location == Location { segment: at.base_offset, position: 0 };
+        for CheckedReference { at, found } in references {
+            let new = at.location == SegmentLocation { segment: at.base_offset, position: 0 };
             if at.base_offset != expected || !(at.location == location || new) {
                 return None;
             }
             let (size, bytes) = (at.size, Vec::new());
-            blocks.push(Behind { location: at.location, size, end: at.end, summary: found, bytes });
-            location =
-                Location { position: at.location.position.saturating_add(size), ..at.location };
+            blocks.push(SuffixBatch {
+                location: at.location,
+                size,
+                end: at.end,
+                summary: found,
+                bytes,
+            });
+            location = SegmentLocation {
+                position: at.location.position.saturating_add(size),
+                ..at.location
+            };
             expected = at.end;
         }
         Some(Self { blocks })
@@ -287,28 +300,28 @@ impl Stretch {
     /// Rewrites the batches that are stored in the journal.
     pub(crate) fn write(
         &self,
-        script: &mut Script,
-        folder: &str,
+        steps: &mut StepResults,
+        dir: &str,
         segments: &[SegmentImage],
-    ) -> Result<(), Stop> {
+    ) -> Result<(), StepInterrupt> {
         for block in self.blocks.iter().filter(|block| !block.bytes.is_empty()) {
             if segments.iter().all(|segment| segment.base != block.location.segment) {
                 continue;
             }
-            let path: FilePath = Kind::Log.path(folder, block.location.segment);
-            script.ask(FileOp::Write {
+            let path: FilePath = LogFileKind::Log.path(dir, block.location.segment);
+            steps.perform(FileOp::Write {
                 path,
                 position: block.location.position,
                 data: block.bytes.clone(),
                 sync: false,
-                lane: Lane::Data,
+                lane: IoQueue::Data,
             })?;
         }
         Ok(())
     }
 
     /// Returns the segment of the first referenced batch.
-    pub(crate) fn first_referred(&self) -> Option<Offset> {
+    pub(crate) fn first_referenced_segment(&self) -> Option<Offset> {
         self.blocks.iter().find(|block| block.bytes.is_empty()).map(|block| block.location.segment)
     }
 

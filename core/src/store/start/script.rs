@@ -14,65 +14,65 @@ use crate::io::{FileError, FileOp, FileOutcome, FilePath, FileResult};
 
 /// The reason why a step did not complete.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Stop {
+pub(crate) enum StepInterrupt {
     /// The step needs the result of this operation.
-    Ask(FileOp),
-    /// Recovery is waiting for [`Store::judge_logs`](crate::store::Store::judge_logs).
-    Judgement,
+    NeedsIo(FileOp),
+    /// Recovery is waiting for [`Store::resolve_log_ownership`](crate::store::Store::resolve_log_ownership).
+    AwaitOwnership,
     /// This operation failed.
     Failed(FileOp, FileError),
     /// Durable data is corrupt. Holds the error message.
-    Damaged(String),
+    Corrupt(String),
 }
 
 /// The recorded results of the current step's operations.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Script {
-    answers: Vec<FileResult>,
-    asked: usize,
+pub(crate) struct StepResults {
+    results: Vec<FileResult>,
+    next_index: usize,
 }
 
-impl Script {
+impl StepResults {
     /// Records the result of the operation at which the step suspended.
-    pub(crate) fn answer(&mut self, result: FileResult) {
-        self.answers.push(result);
+    pub(crate) fn push_result(&mut self, result: FileResult) {
+        self.results.push(result);
     }
 
     /// Runs a step. The recorded results are dropped unless it suspends on an operation.
     pub(crate) fn run<T>(
         &mut self,
-        step: impl FnOnce(&mut Self) -> Result<T, Stop>,
-    ) -> Result<T, Stop> {
-        self.asked = 0;
+        step: impl FnOnce(&mut Self) -> Result<T, StepInterrupt>,
+    ) -> Result<T, StepInterrupt> {
+        self.next_index = 0;
         let result = step(self);
-        if !matches!(result, Err(Stop::Ask(_))) {
-            self.answers.clear();
+        if !matches!(result, Err(StepInterrupt::NeedsIo(_))) {
+            self.results.clear();
         }
         result
     }
 
     /// Returns the recorded result of an operation, or suspends the step to perform it.
-    pub(crate) fn ask(&mut self, op: FileOp) -> Result<FileOutcome, Stop> {
-        let answer = self.answers.get(self.asked).cloned();
-        self.asked += 1;
-        match answer {
-            None => Err(Stop::Ask(op)),
+    pub(crate) fn perform(&mut self, op: FileOp) -> Result<FileOutcome, StepInterrupt> {
+        let recorded = self.results.get(self.next_index).cloned();
+        self.next_index += 1;
+        match recorded {
+            None => Err(StepInterrupt::NeedsIo(op)),
             Some(Ok(outcome)) => Ok(outcome),
-            Some(Err(error)) => Err(Stop::Failed(op, error)),
+            Some(Err(error)) => Err(StepInterrupt::Failed(op, error)),
         }
     }
 
     /// Lists a directory.
-    pub(crate) fn list(&mut self, folder: &str) -> Result<Vec<String>, Stop> {
-        match self.ask(FileOp::List { folder: FilePath::from(folder) })? {
+    pub(crate) fn list(&mut self, dir: &str) -> Result<Vec<String>, StepInterrupt> {
+        match self.perform(FileOp::List { folder: FilePath::from(dir) })? {
             FileOutcome::Names(names) => Ok(names),
             _ => Ok(Vec::new()),
         }
     }
 
     /// Returns the length of a file, or `None` if it does not exist.
-    pub(crate) fn length(&mut self, path: &FilePath) -> Result<Option<u64>, Stop> {
-        match self.ask(FileOp::Length { path: path.clone() })? {
+    pub(crate) fn length(&mut self, path: &FilePath) -> Result<Option<u64>, StepInterrupt> {
+        match self.perform(FileOp::Length { path: path.clone() })? {
             FileOutcome::Length(length) => Ok(length),
             _ => Ok(None),
         }
@@ -84,16 +84,20 @@ impl Script {
         path: &FilePath,
         position: u64,
         length: u32,
-    ) -> Result<Bytes, Stop> {
-        match self.ask(FileOp::Read { path: path.clone(), position, length }) {
+    ) -> Result<Bytes, StepInterrupt> {
+        match self.perform(FileOp::Read { path: path.clone(), position, length }) {
             Ok(FileOutcome::Bytes(bytes)) => Ok(bytes),
-            Ok(_) | Err(Stop::Failed(_, FileError::NotFound)) => Ok(Bytes::new()),
+            Ok(_) | Err(StepInterrupt::Failed(_, FileError::NotFound)) => Ok(Bytes::new()),
             Err(stop) => Err(stop),
         }
     }
 
     /// Reads a small file in full. Returns `None` if it does not exist or is longer than `limit`.
-    pub(crate) fn read_all(&mut self, path: &FilePath, limit: u32) -> Result<Option<Bytes>, Stop> {
+    pub(crate) fn read_all(
+        &mut self,
+        path: &FilePath,
+        limit: u32,
+    ) -> Result<Option<Bytes>, StepInterrupt> {
         match self.length(path)? {
             Some(length) if length <= u64::from(limit) => {
                 Ok(Some(self.read(path, 0, u32::try_from(length).unwrap_or(limit))?))

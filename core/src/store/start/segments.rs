@@ -6,15 +6,15 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::references::Stretch;
-use super::script::{Script, Stop};
+use super::references::LogSuffix;
+use super::script::{StepInterrupt, StepResults};
 use crate::io::{FileOp, FilePath};
 use crate::mark;
 use crate::store::files::checkpoint::{LogImage, SegmentImage};
 use crate::store::files::index::IndexFile;
-use crate::store::files::{Kind, SEGMENT_KINDS};
+use crate::store::files::{LogFileKind, SEGMENT_KINDS};
 use crate::store::log::Log;
-use crate::store::log::boundaries::Boundaries;
+use crate::store::log::boundaries::SegmentBoundaries;
 use crate::store::log::segment::Segment;
 use crate::types::Offset;
 
@@ -23,12 +23,12 @@ use crate::types::Offset;
 /// remains, returns an empty one at the log end offset.
 pub(super) fn live_segments(
     image: &LogImage,
-    stretch: &Stretch,
+    suffix: &LogSuffix,
     start: Offset,
 ) -> Vec<SegmentImage> {
     let segments = &image.segments;
-    let placed = stretch.first_referred();
-    let start = placed.map_or(start, |segment| start.min(segment));
+    let first_referenced = suffix.first_referenced_segment();
+    let start = first_referenced.map_or(start, |segment| start.min(segment));
     if start >= image.log_end && segments.iter().any(|segment| segment.size > 0) {
         return alloc::vec![SegmentImage::empty(image.log_end)];
     }
@@ -59,31 +59,31 @@ pub(super) fn restore(log: &mut Log, image: &LogImage, sizes: &[u64]) {
 
 /// Completes an interrupted cleaning run: renames each `.cleaned` file into place if the checkpoint
 /// includes it, and removes it otherwise. Returns the resulting file names.
-pub(super) fn end_cleaning(
-    script: &mut Script,
-    folder: &str,
+pub(super) fn finish_interrupted_cleaning(
+    steps: &mut StepResults,
+    dir: &str,
     images: &[SegmentImage],
-) -> Result<BTreeSet<String>, Stop> {
-    let names = script.list(folder)?;
+) -> Result<BTreeSet<String>, StepInterrupt> {
+    let names = steps.list(dir)?;
     // A crashed process may have renamed the files without syncing the directory. Sync it now,
     // because later checkpoints do not record the cleaning run.
     let replaced = images.iter().any(|image| image.cleaned);
     let mut found = false;
-    for (kind, offset) in names.iter().filter_map(|name| Kind::parse_cleaned(name)) {
-        let source = kind.cleaned_path(folder, offset);
-        let wanted = images.iter().any(|image| image.cleaned && image.base == offset);
+    for (kind, offset) in names.iter().filter_map(|name| LogFileKind::parse_cleaned(name)) {
+        let source = kind.cleaned_path(dir, offset);
+        let is_committed = images.iter().any(|image| image.cleaned && image.base == offset);
         found = true;
-        script.ask(if wanted {
-            FileOp::Rename { source, target: kind.path(folder, offset) }
+        steps.perform(if is_committed {
+            FileOp::Rename { source, target: kind.path(dir, offset) }
         } else {
             FileOp::Remove { path: source }
         })?;
     }
     if replaced {
         mark!(RecoveryCleaningEnded);
-        script.ask(FileOp::SyncFolder { folder: FilePath::from(folder) })?;
+        steps.perform(FileOp::SyncFolder { folder: FilePath::from(dir) })?;
     }
-    let names = if found { script.list(folder)? } else { names };
+    let names = if found { steps.list(dir)? } else { names };
     Ok(names.into_iter().collect())
 }
 
@@ -101,28 +101,28 @@ pub(super) struct LoadedSegment {
 /// Reads one segment's indexes and truncates its files: the indexes to their checkpointed lengths,
 /// and the `.log` file to `kept` bytes.
 pub(super) fn load_segment(
-    script: &mut Script,
-    folder: &str,
+    steps: &mut StepResults,
+    dir: &str,
     names: &BTreeSet<String>,
     image: &SegmentImage,
     kept: u64,
-) -> Result<LoadedSegment, Stop> {
-    let path = Kind::Log.path(folder, image.base);
-    let length = script.length(&path)?.unwrap_or(0);
+) -> Result<LoadedSegment, StepInterrupt> {
+    let path = LogFileKind::Log.path(dir, image.base);
+    let length = steps.length(&path)?.unwrap_or(0);
     if length > kept {
-        script.ask(FileOp::Truncate { path, length: kept })?;
+        steps.perform(FileOp::Truncate { path, length: kept })?;
     }
     let mut indexes = Vec::new();
     for (kind, file) in SEGMENT_KINDS[1..].iter().zip([image.index, image.time, image.txn]) {
-        let path = kind.path(folder, image.base);
+        let path = kind.path(dir, image.base);
         let mut bytes = Bytes::new();
         if names.contains(path.name()) {
             // Read one extra byte to detect a file that is too long.
-            bytes = script.read(&path, 0, file.length.saturating_add(1))?;
+            bytes = steps.read(&path, 0, file.length.saturating_add(1))?;
         }
         let good = file.matching(&bytes).map(|good| bytes.slice_ref(good));
         if good.is_some() && bytes.len() > file.length as usize {
-            script.ask(FileOp::Truncate { path, length: u64::from(file.length) })?;
+            steps.perform(FileOp::Truncate { path, length: u64::from(file.length) })?;
         }
         indexes.push(good);
     }
@@ -139,11 +139,11 @@ pub(super) fn load_segment(
         max_timestamp_offset: image.max_timestamp_offset,
         first_timestamp: image.first_timestamp,
         cleaned: false,
-        aside: false,
+        uses_cleaned_path: false,
         index: IndexFile::read(&index.unwrap_or_default()),
         time: IndexFile::read(&time.unwrap_or_default()),
         txn: IndexFile::read(&txn.unwrap_or_default()),
-        boundaries: Boundaries::default(),
+        boundaries: SegmentBoundaries::default(),
     };
     Ok(LoadedSegment { segment, length, indexed, txn_good })
 }

@@ -10,7 +10,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{Phase, Purpose, Store};
+use super::{FileOpPurpose, Store, StorePhase};
 use crate::io::{FileError, FileOp, FilePath, FileResult};
 use crate::mark;
 use crate::store::config::Durability;
@@ -20,39 +20,39 @@ use crate::time::Timestamp;
 use crate::types::{PartitionId, TopicPartition};
 
 /// Suffix of directories that were moved aside, as in Apache Kafka.
-const ASIDE: &str = "-stray";
+const STRAY_SUFFIX: &str = "-stray";
 
 /// The unknown directories.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Strangers {
+pub(crate) struct UnknownDirs {
     /// Directories that must still be checked against the metadata, each with the log that its
     /// `partition.metadata` names.
-    pub(crate) unjudged: BTreeMap<String, Option<PartitionId>>,
-    folders: BTreeSet<String>,
+    pub(crate) unresolved: BTreeMap<String, Option<PartitionId>>,
+    dirs: BTreeSet<String>,
     /// Directories to be replaced by a log that is in the metadata, but whose creation a power loss
     /// lost.
-    owed: BTreeSet<String>,
+    to_replace: BTreeSet<String>,
     /// The durability of the turns that recovery read.
     pub(super) durability: Durability,
     /// The directory that is being moved aside.
     moving: Option<String>,
 }
 
-impl Strangers {
+impl UnknownDirs {
     /// Returns the durability to record in the checkpoint, which determines how the next recovery
     /// treats unknown directories. While one still has to be replaced, this recovery's value is
     /// kept, because the replacement may only happen after the next restart.
-    pub(crate) fn durability_to_come(&self, turns: Durability) -> Durability {
-        if self.owed.is_empty() { turns } else { self.durability }
+    pub(crate) fn next_durability(&self, turns: Durability) -> Durability {
+        if self.to_replace.is_empty() { turns } else { self.durability }
     }
 }
 
 impl Store {
     /// Responds to [`StoreEvent::LogsUnjudged`] with which of the logs known only from their files
     /// belong to this broker. The files of the others are left unchanged.
-    pub fn judge_logs(&mut self, is_ours: impl Fn(PartitionId) -> bool) {
-        if let Phase::Recovering(recovery) = &mut self.phase {
-            recovery.judge(is_ours);
+    pub fn resolve_log_ownership(&mut self, is_ours: impl Fn(PartitionId) -> bool) {
+        if let StorePhase::Recovering(recovery) = &mut self.phase {
+            recovery.resolve_ownership(is_ours);
             self.recover();
         }
     }
@@ -60,33 +60,33 @@ impl Store {
     /// Resolves the unknown directories once the metadata has been read. Logs for which `is_ours`
     /// returns true are kept. The others are released and their files left unchanged. Call this
     /// before the first checkpoint, which lists all logs.
-    pub fn judge_strangers(&mut self, is_ours: impl Fn(PartitionId) -> bool) {
-        for (folder, id) in core::mem::take(&mut self.strangers.unjudged) {
+    pub fn resolve_unknown_dirs(&mut self, is_ours: impl Fn(PartitionId) -> bool) {
+        for (dir, id) in core::mem::take(&mut self.unknown_dirs.unresolved) {
             match id.filter(|id| is_ours(*id)) {
                 Some(id) if self.holds(id) => {}
-                Some(id) if self.strangers.durability == Durability::Fsync => {
+                Some(id) if self.unknown_dirs.durability == Durability::Fsync => {
                     // With fsync no turn is lost, so an earlier recovery found the log corrupt and
                     // left it out of the checkpoint.
-                    self.logs.damaged.insert(id);
+                    self.logs.corrupt.insert(id);
                     let reason = format!(
-                        "{folder}: the log is offline because an earlier startup found it corrupt"
+                        "{dir}: the log is offline because an earlier startup found it corrupt"
                     );
                     self.out.events.push_back(StoreEvent::Fault(reason));
                 }
                 _ => {
                     mark!(StrangerLeft);
                     if let Some(id) = id {
-                        self.let_go(id);
-                        self.strangers.owed.insert(folder.clone());
+                        self.release_log(id);
+                        self.unknown_dirs.to_replace.insert(dir.clone());
                     }
-                    self.strangers.folders.insert(folder);
+                    self.unknown_dirs.dirs.insert(dir);
                 }
             }
         }
     }
 
-    fn let_go(&mut self, id: PartitionId) {
-        self.logs.damaged.remove(&id);
+    fn release_log(&mut self, id: PartitionId) {
+        self.logs.corrupt.remove(&id);
         self.checkpoints.dirty.remove(&id);
         self.logs.remove(id);
     }
@@ -94,15 +94,15 @@ impl Store {
     /// Returns whether a new log can use its directory name. If an unknown directory has that name,
     /// begins moving it aside, and the caller must try again later.
     pub fn make_room(&mut self, id: PartitionId, topic: &TopicPartition) -> bool {
-        let folder = files::folder(topic);
-        if !self.strangers.folders.contains(&folder) {
+        let dir = files::dir_name(topic);
+        if !self.unknown_dirs.dirs.contains(&dir) {
             return true;
         }
-        if self.strangers.moving.is_none() && self.retries.at.is_none() && !self.faulted {
-            let target = FilePath::from(format!("{folder}.{:032x}{ASIDE}", id.topic_id.0));
-            let source = FilePath::from(folder.as_str());
-            self.strangers.moving = Some(folder);
-            self.emit(Purpose::SetAside, FileOp::Rename { source, target });
+        if self.unknown_dirs.moving.is_none() && self.retries.at.is_none() && !self.faulted {
+            let target = FilePath::from(format!("{dir}.{:032x}{STRAY_SUFFIX}", id.topic_id.0));
+            let source = FilePath::from(dir.as_str());
+            self.unknown_dirs.moving = Some(dir);
+            self.emit(FileOpPurpose::SetAside, FileOp::Rename { source, target });
         }
         false
     }
@@ -113,21 +113,23 @@ impl Store {
             // `NotFound` means that the directory was removed externally while the broker was
             // running.
             Ok(_) | Err(FileError::NotFound) if !is_sync => {
-                let folder = FilePath::from("");
-                self.emit(Purpose::SetAsideSync, FileOp::SyncFolder { folder });
+                let dir = FilePath::from("");
+                self.emit(FileOpPurpose::SetAsideSync, FileOp::SyncFolder { folder: dir });
             }
             Ok(_) => {
                 mark!(StrangerSetAside);
-                if let Some(folder) = self.strangers.moving.take() {
-                    self.strangers.folders.remove(&folder);
-                    self.strangers.owed.remove(&folder);
+                if let Some(dir) = self.unknown_dirs.moving.take() {
+                    self.unknown_dirs.dirs.remove(&dir);
+                    self.unknown_dirs.to_replace.remove(&dir);
                 }
             }
             Err(error) if is_sync => {
-                self.fault(format!("sync failed after moving an unknown directory aside: {error}"));
+                self.fail_fatally(format!(
+                    "sync failed after moving an unknown directory aside: {error}"
+                ));
             }
             Err(error) => {
-                self.strangers.moving = None;
+                self.unknown_dirs.moving = None;
                 self.retry_later(now, error);
             }
         }
@@ -135,10 +137,10 @@ impl Store {
 }
 
 /// Returns the unknown directories, excluding those that are being removed or recreated.
-pub(crate) fn unjudged(
+pub(crate) fn unresolved(
     unknown: Vec<(TopicPartition, Option<PartitionId>)>,
     is_explained: impl Fn(&str) -> bool,
 ) -> BTreeMap<String, Option<PartitionId>> {
-    let folders = unknown.into_iter().map(|(topic, id)| (files::folder(&topic), id));
-    folders.filter(|(folder, _)| !is_explained(folder)).collect()
+    let dirs = unknown.into_iter().map(|(topic, id)| (files::dir_name(&topic), id));
+    dirs.filter(|(dir, _)| !is_explained(dir)).collect()
 }

@@ -4,7 +4,7 @@ use alloc::format;
 
 use bytes::Bytes;
 
-use super::world::{CONFIG, Change, World};
+use super::world::{CONFIG, ModelChange, World};
 use crate::io::{FileError, FileOp, FilePath};
 use crate::store::export::{self, ExportError};
 use crate::store::{StoreConfig, files};
@@ -13,11 +13,11 @@ use crate::types::TopicPartition;
 const LOGS: u64 = 500;
 
 /// A journal large enough for the turns of that many logs.
-const ROOMY: StoreConfig =
+const LARGE_JOURNAL: StoreConfig =
     StoreConfig { journal_bytes: 1 << 20, sync_files_max: 100_000, ..CONFIG };
 
 fn world_with_logs() -> World {
-    world_with_logs_and(ROOMY)
+    world_with_logs_and(LARGE_JOURNAL)
 }
 
 fn world_with_logs_and(config: StoreConfig) -> World {
@@ -43,7 +43,7 @@ fn all_dirty_logs_are_synced_in_one_operation() {
     for _ in 0..3 {
         append_to_all(&mut world);
         world.synced.clear();
-        world.pass(2000);
+        world.advance_time(2000);
         world.settle();
         let [
             FileOp::SyncAll { files, folders },
@@ -61,10 +61,10 @@ fn all_dirty_logs_are_synced_in_one_operation() {
 
 #[test]
 fn large_checkpoint_is_synced_in_several_operations() {
-    let mut world = world_with_logs_and(StoreConfig { sync_files_max: 200, ..ROOMY });
+    let mut world = world_with_logs_and(StoreConfig { sync_files_max: 200, ..LARGE_JOURNAL });
     append_to_all(&mut world);
     world.synced.clear();
-    world.pass(2000);
+    world.advance_time(2000);
     world.settle();
     let sizes: alloc::vec::Vec<usize> = world
         .synced
@@ -85,7 +85,7 @@ fn checkpoint_of_many_logs_limits_operations_in_flight() {
     let mut world = world_with_logs();
     append_to_all(&mut world);
     world.ops_at_once = 0;
-    world.pass(2000);
+    world.advance_time(2000);
     world.settle();
     assert!((1..200).contains(&world.ops_at_once), "{} operations at once", world.ops_at_once);
 }
@@ -93,12 +93,12 @@ fn checkpoint_of_many_logs_limits_operations_in_flight() {
 #[test]
 fn checkpoint_syncs_only_changed_files() {
     let mut world = world_with_logs();
-    world.pass(2000);
+    world.advance_time(2000);
     world.settle();
     world.append(World::id(7), 1, b"b");
     world.settle();
     world.synced.clear();
-    world.pass(2000);
+    world.advance_time(2000);
     world.settle();
     let FileOp::SyncAll { files, .. } = &world.synced[0] else { panic!("{:?}", world.synced) };
     let names: alloc::vec::Vec<&str> = files.iter().map(FilePath::as_str).collect();
@@ -106,10 +106,10 @@ fn checkpoint_syncs_only_changed_files() {
 }
 
 /// Begins a checkpoint of all logs and performs `steps` of its operations.
-fn in_the_middle(steps: usize) -> World {
+fn mid_checkpoint(steps: usize) -> World {
     let mut world = world_with_logs();
     append_to_all(&mut world);
-    world.pass(2000);
+    world.advance_time(2000);
     for _ in 0..steps {
         assert!(world.step(1, None), "the checkpoint is still in progress");
     }
@@ -119,12 +119,12 @@ fn in_the_middle(steps: usize) -> World {
 #[test]
 fn multi_log_turns_during_checkpoint_are_atomic_after_crash() {
     for steps in [0, 3, 300, 900] {
-        let mut world = in_the_middle(steps);
+        let mut world = mid_checkpoint(steps);
         for round in 0..20 {
             let changes = [0, 1, LOGS / 2, LOGS - 1].map(|number| {
                 let id = World::id(number);
                 let end = world.memory[&id].end;
-                Change::Append(id, crate::store::testing::batch_at(end, 1, b"c", 1000 + round))
+                ModelChange::Append(id, crate::store::testing::batch_at(end, 1, b"c", 1000 + round))
             });
             world.turn(changes.to_vec());
         }
@@ -138,13 +138,13 @@ fn multi_log_turns_during_checkpoint_are_atomic_after_crash() {
 #[test]
 fn logs_deleted_and_recreated_during_checkpoint_survive_crash() {
     for (steps, random) in [(0, 1), (5, 2), (300, 3), (900, 4), (1200, 5)] {
-        let mut world = in_the_middle(steps);
+        let mut world = mid_checkpoint(steps);
         for number in [0, LOGS / 2, LOGS - 1] {
             let (old, new) = (World::id(number), World::id(1000 + number));
             let topic = TopicPartition::new(&*format!("t{number}"), 0);
-            let mut turn = alloc::vec![Change::Delete(old)];
+            let mut turn = alloc::vec![ModelChange::Delete(old)];
             if number > 0 {
-                turn.push(Change::Create(new, topic));
+                turn.push(ModelChange::Create(new, topic));
             }
             world.turn(turn);
             world.flush();
@@ -166,12 +166,12 @@ fn logs_deleted_and_recreated_during_checkpoint_survive_crash() {
 #[test]
 fn failed_checkpoint_write_is_repaired_by_next_checkpoint() {
     for steps in [1, 70, 501, 800] {
-        let mut world = in_the_middle(steps);
+        let mut world = mid_checkpoint(steps);
         world.step(1, Some(FileError::NoSpace));
         world.settle();
         assert!(world.faults.is_empty());
         for _ in 0..3 {
-            world.pass(2000);
+            world.advance_time(2000);
             world.settle();
         }
         world.store.stop();
@@ -191,11 +191,11 @@ fn failed_checkpoint_write_is_repaired_by_next_checkpoint() {
 /// rename.
 #[test]
 fn checkpoint_file_errors_are_fatal_unless_retry_is_safe() {
-    let of_sync = [false, true, false, true, false, true, true];
-    let of_space = [false, false, false, false, false, true, true];
-    for (error, table) in [(FileError::Io, of_sync), (FileError::NoSpace, of_space)] {
-        for (failing, ends) in table.into_iter().enumerate() {
-            let mut world = in_the_middle(0);
+    let fatal_on_io = [false, true, false, true, false, true, true];
+    let fatal_on_no_space = [false, false, false, false, false, true, true];
+    for (error, table) in [(FileError::Io, fatal_on_io), (FileError::NoSpace, fatal_on_no_space)] {
+        for (failing, is_fatal) in table.into_iter().enumerate() {
+            let mut world = mid_checkpoint(0);
             while world.step(0, None) || world.step(1, None) {}
             world.step(2, None);
             for _ in 0..failing {
@@ -203,14 +203,14 @@ fn checkpoint_file_errors_are_fatal_unless_retry_is_safe() {
             }
             assert!((0..3).any(|lane| world.step(lane, Some(error))), "operation {failing}");
             world.settle();
-            assert_eq!(!world.faults.is_empty(), ends, "operation {failing}: {error}");
+            assert_eq!(!world.faults.is_empty(), is_fatal, "operation {failing}: {error}");
         }
     }
 }
 
 #[test]
 fn failed_checkpoint_sync_rejects_appends_until_restart() {
-    let mut world = in_the_middle(0);
+    let mut world = mid_checkpoint(0);
     while world.step(0, None) || world.step(1, None) {}
     assert!(world.step(2, Some(FileError::Io)), "the sync of all logs is in flight");
     assert_eq!(world.faults.len(), 1, "{:?}", world.faults);
@@ -244,8 +244,8 @@ fn clean_stop_covers_a_turn_persisted_during_its_last_checkpoint() {
 
 #[test]
 fn idle_store_covers_a_turn_persisted_during_a_checkpoint() {
-    let mut world = turn_during_checkpoint(|world| world.pass(2000));
-    world.pass(2000);
+    let mut world = turn_during_checkpoint(|world| world.advance_time(2000));
+    world.advance_time(2000);
     world.settle();
     assert_eq!(exportable(&world), Ok(()));
 }

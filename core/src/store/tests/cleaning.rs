@@ -19,7 +19,7 @@ fn cleaning() -> (World, PartitionId) {
     }
     world.store.stop();
     world.settle();
-    world.begin_life();
+    world.restart();
     world.recover();
     world.clean(id);
     (world, id)
@@ -27,32 +27,34 @@ fn cleaning() -> (World, PartitionId) {
 
 /// The role of a file operation in the cleaning run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum CleaningOpRole {
     /// A write to a `.cleaned` file that nothing references yet.
-    Aside,
+    WriteCleaned,
     Rename,
     /// The directory sync that makes the renames durable.
     SyncOfRenames,
     Other,
 }
 
-fn step_of(op: &FileOp, renamed: bool) -> Step {
-    let is_aside = |path: &str| path.ends_with(".cleaned");
+fn step_of(op: &FileOp, renamed: bool) -> CleaningOpRole {
+    let is_cleaned = |path: &str| path.ends_with(".cleaned");
     match op {
-        FileOp::Rename { source, .. } if is_aside(source.as_str()) => Step::Rename,
-        FileOp::Write { path, .. } if is_aside(path.as_str()) => Step::Aside,
-        FileOp::SyncFolder { folder } if renamed && folder.as_str() == "t-0" => Step::SyncOfRenames,
-        _ => Step::Other,
+        FileOp::Rename { source, .. } if is_cleaned(source.as_str()) => CleaningOpRole::Rename,
+        FileOp::Write { path, .. } if is_cleaned(path.as_str()) => CleaningOpRole::WriteCleaned,
+        FileOp::SyncFolder { folder } if renamed && folder.as_str() == "t-0" => {
+            CleaningOpRole::SyncOfRenames
+        }
+        _ => CleaningOpRole::Other,
     }
 }
 
 /// Runs the cleaning and fails its operation number `failing`. Returns that operation's role.
-fn fail(world: &mut World, failing: usize) -> Option<Step> {
+fn fail(world: &mut World, failing: usize) -> Option<CleaningOpRole> {
     let mut renamed = false;
     for at in 0.. {
         let lane = (0..3).rev().find(|lane| world.next_op(*lane).is_some())?;
         let step = step_of(world.next_op(lane)?, renamed);
-        renamed |= step == Step::Rename;
+        renamed |= step == CleaningOpRole::Rename;
         world.step(lane, (at == failing).then_some(FileError::Io));
         if at == failing {
             return Some(step);
@@ -69,23 +71,23 @@ fn failed_cleaning_rename_is_retried_and_failed_sync_is_fatal() {
         let Some(step) = fail(&mut world, failing) else { break };
         for _ in 0..20 {
             world.settle();
-            world.pass(200);
+            world.advance_time(200);
         }
         world.settle();
         let (installed, done) = world.cleanings;
         match step {
-            Step::Aside => {
+            CleaningOpRole::WriteCleaned => {
                 assert_eq!(
                     (world.faults.len(), installed, done),
                     (0, 0, 0),
                     "the cleaning run is abandoned"
                 );
             }
-            Step::Rename => assert_eq!((world.faults.len(), installed, done), (0, 1, 1)),
-            Step::SyncOfRenames => {
+            CleaningOpRole::Rename => assert_eq!((world.faults.len(), installed, done), (0, 1, 1)),
+            CleaningOpRole::SyncOfRenames => {
                 assert_eq!(world.faults.len(), 1, "a failed sync of the renames is fatal")
             }
-            Step::Other => {}
+            CleaningOpRole::Other => {}
         }
         assert_eq!(world.read_all(id).unwrap().len(), BATCHES, "{step:?} {failing}");
         world.crash(failing as u64);
@@ -95,7 +97,9 @@ fn failed_cleaning_rename_is_retried_and_failed_sync_is_fatal() {
             seen.push(step);
         }
     }
-    for step in [Step::Aside, Step::Rename, Step::SyncOfRenames] {
+    for step in
+        [CleaningOpRole::WriteCleaned, CleaningOpRole::Rename, CleaningOpRole::SyncOfRenames]
+    {
         assert!(seen.contains(&step), "{step:?}");
     }
 }

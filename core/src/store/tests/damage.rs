@@ -5,9 +5,9 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::world::{CONFIG, Change, World};
-use crate::io::{FileError, FileOp, FilePath, Lane};
-use crate::store::files::{CLEANED_TO, JOURNAL, LEADER_EPOCHS, one_offset};
+use super::world::{CONFIG, ModelChange, World};
+use crate::io::{FileError, FileOp, FilePath, IoQueue};
+use crate::store::files::{CLEANED_TO, JOURNAL, LEADER_EPOCHS, format_offset_file};
 use crate::store::{Durability, StorageError, StoreConfig};
 use crate::types::PartitionId;
 
@@ -26,11 +26,11 @@ fn stopped(cache_bytes: u64) -> (World, PartitionId) {
 }
 
 /// Like `stopped`, plus 40 batches after the checkpoint whose segments are not synced.
-fn written_on() -> (World, PartitionId) {
+fn with_unsynced_batches() -> (World, PartitionId) {
     let (mut world, id) = stopped(0);
-    world.begin_life();
+    world.restart();
     world.recover();
-    world.pass(1000);
+    world.advance_time(1000);
     world.settle();
     for _ in 0..40 {
         world.append(id, 1, &[1; 60]);
@@ -49,13 +49,13 @@ fn segments(world: &World) -> Vec<String> {
 
 #[test]
 fn empty_short_or_corrupt_snapshot_causes_full_log_scan() {
-    let damages: [fn(&mut Vec<u8>); 3] = [Vec::clear, |b| b.truncate(5), |b| b[3] ^= 1];
-    for damage in damages {
+    let corruptions: [fn(&mut Vec<u8>); 3] = [Vec::clear, |b| b.truncate(5), |b| b[3] ^= 1];
+    for corruption in corruptions {
         let (mut world, id) = stopped(0);
         let path = world.disk.paths().filter(|path| path.ends_with(".snapshot")).last();
         let path = path.unwrap().clone();
-        world.disk.damage(&path, damage);
-        world.begin_life();
+        world.disk.corrupt(&path, corruption);
+        world.restart();
         world.recover();
         assert_eq!(world.recovered[0].snapshot, None);
         assert_eq!(world.recovered[0].tail.len(), 60);
@@ -69,8 +69,8 @@ fn corrupt_index_is_rebuilt_from_segment() {
         let (mut world, _) = stopped(0);
         let path = find(&world, suffix);
         let good = world.disk.file(&path).unwrap().to_vec();
-        world.disk.damage(&path, |bytes| bytes[1] ^= 1);
-        world.begin_life();
+        world.disk.corrupt(&path, |bytes| bytes[1] ^= 1);
+        world.restart();
         world.recover();
         assert!(world.recovered[0].snapshot.is_some(), "the snapshot is still valid");
         assert_eq!(
@@ -84,10 +84,10 @@ fn corrupt_index_is_rebuilt_from_segment() {
 #[test]
 fn corrupt_checkpoint_file_falls_back_to_its_copy() {
     for name in ["verdict-checkpoint", "verdict-checkpoint.copy"] {
-        for damage in [Vec::clear, |bytes: &mut Vec<u8>| bytes[20] ^= 1] {
+        for corruption in [Vec::clear, |bytes: &mut Vec<u8>| bytes[20] ^= 1] {
             let (mut world, _) = stopped(0);
-            world.disk.damage(name, damage);
-            world.begin_life();
+            world.disk.corrupt(name, corruption);
+            world.restart();
             while world.disk.file(name).is_some() {
                 assert!(
                     world.step(1, None) || world.step(2, None),
@@ -106,7 +106,7 @@ fn corrupt_checkpoint_file_falls_back_to_its_copy() {
 fn without_checkpoint_every_log_is_scanned() {
     let (mut world, _) = stopped(0);
     world.lose_checkpoints();
-    world.begin_life();
+    world.restart();
     world.recover();
     assert_eq!(world.recovered[0].tail.len(), 60);
 }
@@ -121,13 +121,13 @@ fn without_checkpoint_log_start_offset_is_preserved() {
             world.append(id, 1, &[1; 60]);
             world.settle();
         }
-        world.turn(alloc::vec![Change::MoveStart(id, start)]);
+        world.turn(alloc::vec![ModelChange::MoveStart(id, start)]);
         world.settle();
         world.store.stop();
         world.settle();
         world.lose_checkpoints();
         world.lose_journal();
-        world.begin_life();
+        world.restart();
         world.recover();
         assert_eq!(world.store.log_range(id), Some((start, 60)));
     }
@@ -137,9 +137,9 @@ fn without_checkpoint_log_start_offset_is_preserved() {
 fn without_checkpoint_leader_epochs_come_from_batches() {
     let (mut world, _) = stopped(0);
     let path = find(&world, LEADER_EPOCHS);
-    world.disk.damage(&path, |bytes| *bytes = b"0\n2\n7 0\n9 31\n".to_vec());
+    world.disk.corrupt(&path, |bytes| *bytes = b"0\n2\n7 0\n9 31\n".to_vec());
     world.lose_checkpoints();
-    world.begin_life();
+    world.restart();
     world.recover();
     assert_eq!(world.recovered[0].leader_epochs, [(0, 0)]);
 }
@@ -152,12 +152,12 @@ fn without_checkpoint_torn_segment_is_truncated_unless_below_snapshot() {
         world.lose_journal();
         let paths: Vec<String> = world.disk.paths().cloned().collect();
         let last = paths.iter().rfind(|path| path.ends_with(".log")).unwrap();
-        world.disk.damage(last, |bytes| bytes.truncate(bytes.len() - 3));
+        world.disk.corrupt(last, |bytes| bytes.truncate(bytes.len() - 3));
         for path in paths.iter().filter(|path| path.ends_with(".snapshot") && !has_snapshots) {
             let path = FilePath::from(path.as_str());
             world.disk.perform(&FileOp::Remove { path }).unwrap();
         }
-        world.begin_life();
+        world.restart();
         world.settle();
         if has_snapshots {
             assert!(
@@ -176,13 +176,13 @@ fn without_checkpoint_torn_segment_is_truncated_unless_below_snapshot() {
 #[test]
 fn without_checkpoint_lost_segment_is_refilled_from_journal() {
     for left in [0, 100] {
-        let (mut world, id) = written_on();
+        let (mut world, id) = with_unsynced_batches();
         // These segments are not synced, so a crash may lose all or part of one and keep later
         // ones.
         let logs = segments(&world);
-        world.disk.damage(&logs[logs.len() - 2], |bytes| bytes.truncate(left));
+        world.disk.corrupt(&logs[logs.len() - 2], |bytes| bytes.truncate(left));
         world.lose_checkpoints();
-        world.begin_life();
+        world.restart();
         world.recover();
         assert_eq!(world.read_all(id).unwrap().len(), 100);
     }
@@ -190,17 +190,17 @@ fn without_checkpoint_lost_segment_is_refilled_from_journal() {
 
 #[test]
 fn without_checkpoint_segment_lost_in_cleaned_range_is_refilled_from_journal() {
-    let (mut world, id) = written_on();
+    let (mut world, id) = with_unsynced_batches();
     // A cleaning run of the whole log recorded its upper bound for gaps and was then interrupted.
-    let data = alloc::vec![Bytes::from(one_offset(100))];
+    let data = alloc::vec![Bytes::from(format_offset_file(100))];
     let path = FilePath::from(alloc::format!("t-0/{CLEANED_TO}").as_str());
-    let noted = FileOp::Write { path, position: 0, data, sync: true, lane: Lane::Data };
+    let noted = FileOp::Write { path, position: 0, data, sync: true, lane: IoQueue::Data };
     world.disk.perform(&noted).unwrap();
     let logs = segments(&world);
     let path = FilePath::from(logs[logs.len() - 2].as_str());
     world.disk.perform(&FileOp::Remove { path }).unwrap();
     world.lose_checkpoints();
-    world.begin_life();
+    world.restart();
     world.recover();
     assert_eq!(world.read_all(id).unwrap().len(), 100);
 }
@@ -229,7 +229,7 @@ fn without_checkpoint_crash_during_cleaning_rename_loses_no_records() {
     let mut served = 0;
     for random in 0..64 {
         let (mut world, id) = stopped(0);
-        world.begin_life();
+        world.restart();
         world.recover();
         clean_up_to_the_last_sync(&mut world, id);
         // A crash may undo any of the unsynced renames and removals.
@@ -251,8 +251,8 @@ fn without_checkpoint_gap_not_in_journal_takes_log_offline() {
         let logs = segments(&world);
         world.lose_checkpoints();
         world.lose_journal();
-        world.disk.damage(&logs[logs.len() - 1 - lost], Vec::clear);
-        world.begin_life();
+        world.disk.corrupt(&logs[logs.len() - 1 - lost], Vec::clear);
+        world.restart();
         world.settle();
         assert_eq!(world.faults.len(), 1, "{:?}", world.faults);
         assert_eq!(world.read_all(id), Err(StorageError::UnknownLog));
@@ -265,8 +265,8 @@ fn segment_corruption_fails_the_read() {
     for (at, bit) in [(100, 1), (7, 1), (6, 0x80), (0, 0x80)] {
         let (mut world, id) = stopped(0);
         let path = find(&world, ".log");
-        world.disk.damage(&path, |bytes| bytes[at] ^= bit);
-        world.begin_life();
+        world.disk.corrupt(&path, |bytes| bytes[at] ^= bit);
+        world.restart();
         world.settle();
         assert_eq!(world.read_all(id), Err(StorageError::Corrupt), "byte {at}");
     }
@@ -276,9 +276,9 @@ fn segment_corruption_fails_the_read() {
 fn segment_missing_durable_bytes_takes_log_offline() {
     let (mut world, id) = stopped(0);
     let path = find(&world, ".log");
-    world.disk.damage(&path, |bytes| bytes.truncate(200));
+    world.disk.corrupt(&path, |bytes| bytes.truncate(200));
     for _ in 0..2 {
-        world.begin_life();
+        world.restart();
         world.settle();
         assert_eq!(world.faults.len(), 1, "{:?}", world.faults);
         assert!(world.recovered.is_empty() && world.ready);
@@ -299,8 +299,8 @@ fn recovery_fails_if_journal_is_missing_earlier_turns() {
     }
     let generations = ["journal-0", "journal-1"].map(|name| world.disk.file(name).unwrap()[19]);
     let older = if generations[0] < generations[1] { "journal-0" } else { "journal-1" };
-    world.disk.damage(older, |bytes| bytes[2000] ^= 1);
-    world.begin_life();
+    world.disk.corrupt(older, |bytes| bytes[2000] ^= 1);
+    world.restart();
     world.settle();
     assert!(!world.ready);
     assert!(world.faults[0].contains("the journal is missing turns"), "{:?}", world.faults);
@@ -321,8 +321,8 @@ fn torn_turn_dropped_by_recovery_is_never_replayed_later() {
         let at = holds(world.disk.file(journal).unwrap()).unwrap();
         for _ in 0..2 {
             // The frame is invalid for the first recovery and valid again for the second.
-            world.disk.damage(journal, |bytes| bytes[at] ^= 1);
-            world.begin_life();
+            world.disk.corrupt(journal, |bytes| bytes[at] ^= 1);
+            world.restart();
             world.settle();
             let ends: Vec<_> = world.recovered.iter().map(|log| (log.id, log.log_end)).collect();
             assert_eq!(ends, [(id, 0)], "{durability:?}");
@@ -341,14 +341,14 @@ fn log_with_lost_creation_is_not_reported_corrupt_after_repeated_restarts() {
     let holds = |bytes: &[u8]| bytes.windows(4).position(|part| part == b"lost");
     let held = |name: &&str| world.disk.file(name).is_some_and(|bytes| holds(bytes).is_some());
     let journal = JOURNAL.into_iter().find(held).expect("the creation is in a journal file");
-    world.disk.damage(journal, |bytes| {
+    world.disk.corrupt(journal, |bytes| {
         let at = holds(bytes).expect("the topic name is in the file");
         bytes[at] ^= 1;
     });
     world.config.durability = Durability::Fsync;
     for _ in 0..3 {
         // Each run ends before the unknown directory is moved aside.
-        world.begin_life();
+        world.restart();
         world.settle();
         assert_eq!(world.faults, [""; 0]);
         assert_eq!(world.recovered.len(), 1, "{:?}", world.recovered);
@@ -361,7 +361,7 @@ fn log_recreated_after_failed_deletion_keeps_its_directory() {
     let old = world.create(1, "t");
     world.append(old, 1, &[1; 60]);
     world.settle();
-    world.turn(alloc::vec![Change::Delete(old)]);
+    world.turn(alloc::vec![ModelChange::Delete(old)]);
     world.flush();
     world.step(0, Some(FileError::NoSpace));
     let new = world.create(2, "t");
@@ -376,7 +376,7 @@ fn log_recreated_after_failed_deletion_keeps_its_directory() {
     world.settle();
     world.store.stop();
     world.settle();
-    world.begin_life();
+    world.restart();
     world.settle();
     assert!(world.ready && world.faults.is_empty(), "{:?}", world.faults);
     assert_eq!(world.store.log_range(new), Some((0, 2)));
@@ -393,23 +393,23 @@ fn without_checkpoint_segment_below_log_start_is_ignored_for_producer_state() {
     }
     let path = "t-0/00000000000000000000.log";
     let old = world.disk.file(path).expect("the first segment exists").to_vec();
-    world.turn(alloc::vec![Change::MoveStart(id, 60)]);
+    world.turn(alloc::vec![ModelChange::MoveStart(id, 60)]);
     world.settle();
-    world.pass(2000);
+    world.advance_time(2000);
     world.settle();
     world.append(id, 1, &[2; 60]);
     world.settle();
     assert_eq!(world.disk.file(path), None);
     // The removal of this segment was not durable, but that of the others was.
-    let (data, lane) = (alloc::vec![old.into()], Lane::Data);
+    let (data, lane) = (alloc::vec![old.into()], IoQueue::Data);
     let write = FileOp::Write { path: path.into(), position: 0, data, sync: true, lane };
     world.disk.perform(&write).expect("written");
     world.lose_checkpoints();
-    world.begin_life();
+    world.restart();
     world.recover();
-    let told = world.recovered[0].tail.iter().map(|batch| batch.header.base_offset);
+    let reported = world.recovered[0].tail.iter().map(|batch| batch.header.base_offset);
     assert_eq!(
-        told.collect::<Vec<_>>(),
+        reported.collect::<Vec<_>>(),
         (40..=60).collect::<Vec<_>>(),
         "only the journal's batches are reported"
     );
@@ -426,12 +426,12 @@ fn stale_frame_after_lost_frame_does_not_follow_its_replacement() {
     };
     create(&mut world, 1, "a");
     create(&mut world, 2, "b");
-    world.disk.damage(JOURNAL[0], |bytes| bytes[..40].fill(0));
-    world.begin_life();
+    world.disk.corrupt(JOURNAL[0], |bytes| bytes[..40].fill(0));
+    world.restart();
     world.settle();
     assert!(world.recovered.is_empty(), "both logs are lost");
     create(&mut world, 3, "c");
-    world.begin_life();
+    world.restart();
     world.settle();
     let found: Vec<_> = world.recovered.iter().map(|log| log.id).collect();
     assert_eq!(found, [World::id(3)]);
@@ -451,9 +451,9 @@ fn corrupt_log_without_checkpoint_entry_keeps_files_across_restarts() {
         world.lose_checkpoints();
         world.lose_journal();
         let first = "t-0/00000000000000000000.log";
-        world.disk.damage(first, |bytes| bytes[200] ^= 1);
+        world.disk.corrupt(first, |bytes| bytes[200] ^= 1);
         for _ in 0..3 {
-            world.begin_life();
+            world.restart();
             world.settle();
             assert_eq!(world.faults.len(), 1, "{durability:?}: the log is offline");
             assert!(

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::world::{CONFIG, Change, World};
+use super::world::{CONFIG, ModelChange, World};
 use crate::io::{FileError, FileOp};
 use crate::store::testing::batch_at;
 use crate::store::{Durability, StoreConfig};
@@ -11,11 +11,11 @@ use crate::types::PartitionId;
 const LARGE: StoreConfig = StoreConfig { place_bytes_min: 300, ..CONFIG };
 
 /// Creates a log that is included in a durable checkpoint.
-fn known_log(config: StoreConfig) -> (World, PartitionId) {
+fn checkpointed_log(config: StoreConfig) -> (World, PartitionId) {
     let mut world = World::new(config);
     let id = world.create(1, "t");
     world.settle();
-    world.pass(2000);
+    world.advance_time(2000);
     world.settle();
     assert_eq!(world.checkpoints, 2);
     (world, id)
@@ -38,7 +38,7 @@ fn writes(world: &mut World) -> Vec<(alloc::string::String, usize)> {
 
 #[test]
 fn large_batch_is_written_once_and_referenced_by_journal() {
-    let (mut world, id) = known_log(LARGE);
+    let (mut world, id) = checkpointed_log(LARGE);
     world.append(id, 1, &[7; 1000]);
     let writes = writes(&mut world);
     let [(segment, bytes), (journal, frame)] = &writes[..] else { panic!("{writes:?}") };
@@ -49,12 +49,12 @@ fn large_batch_is_written_once_and_referenced_by_journal() {
 
 #[test]
 fn small_batches_after_direct_write_are_direct_until_checkpoint() {
-    let (mut world, id) = known_log(LARGE);
-    for (value, placed) in [(10, false), (1000, true), (10, true)] {
+    let (mut world, id) = checkpointed_log(LARGE);
+    for (value, is_direct) in [(10, false), (1000, true), (10, true)] {
         world.append(id, 1, &alloc::vec![7; value]);
-        assert_eq!(writes(&mut world).len(), 1 + usize::from(placed), "{value}");
+        assert_eq!(writes(&mut world).len(), 1 + usize::from(is_direct), "{value}");
     }
-    world.pass(2000);
+    world.advance_time(2000);
     world.settle();
     world.append(id, 1, &[7; 10]);
     assert_eq!(writes(&mut world).len(), 1, "the checkpoint covers the earlier batches");
@@ -62,7 +62,7 @@ fn small_batches_after_direct_write_are_direct_until_checkpoint() {
 
 #[test]
 fn direct_write_includes_earlier_unwritten_batches() {
-    let (mut world, id) = known_log(LARGE);
+    let (mut world, id) = checkpointed_log(LARGE);
     world.append(id, 1, &[7; 100]);
     writes(&mut world);
     world.append(id, 1, &[7; 1000]);
@@ -93,12 +93,12 @@ fn new_log_allows_direct_writes_without_checkpoint() {
 
 #[test]
 fn recreated_log_with_direct_writes_ignores_files_of_deleted_log() {
-    let (mut world, old) = known_log(LARGE);
+    let (mut world, old) = checkpointed_log(LARGE);
     for value in [1000, 900, 800, 700] {
         world.append(old, 1, &alloc::vec![7; value]);
         writes(&mut world);
     }
-    world.turn(alloc::vec![Change::Delete(old)]);
+    world.turn(alloc::vec![ModelChange::Delete(old)]);
     world.settle();
     let id = world.create(2, "t");
     world.settle();
@@ -109,7 +109,7 @@ fn recreated_log_with_direct_writes_ignores_files_of_deleted_log() {
     for name in left {
         let path = crate::io::FilePath::from(alloc::format!("t-0/{name}"));
         let data = alloc::vec![bytes::Bytes::from_static(b"5")];
-        let lane = crate::io::Lane::Data;
+        let lane = crate::io::IoQueue::Data;
         let write = FileOp::Write { path, position: 0, data, sync: true, lane };
         world.disk.perform(&write).unwrap();
     }
@@ -117,7 +117,7 @@ fn recreated_log_with_direct_writes_ignores_files_of_deleted_log() {
     world.recover();
     assert_eq!(world.read_all(id).unwrap().len(), 1);
     world.lose_checkpoints();
-    world.begin_life();
+    world.restart();
     world.recover();
     assert_eq!(world.read_all(id).unwrap().len(), 1);
 }
@@ -141,13 +141,13 @@ fn direct_write_after_segment_roll_waits_for_checkpoint() {
 
 #[test]
 fn failed_direct_write_fails_the_waiting_turns() {
-    let (mut world, id) = known_log(LARGE);
+    let (mut world, id) = checkpointed_log(LARGE);
     world.append(id, 1, &[7; 1000]);
     world.flush();
     world.step(0, Some(FileError::NoSpace));
     assert_eq!(world.failures.len(), 1);
     assert_eq!(world.memory[&id].end, 0);
-    world.pass(200);
+    world.advance_time(200);
     world.append(id, 1, &[8; 900]);
     world.settle();
     assert_eq!(world.confirmed[&id].end, 1);
@@ -155,7 +155,7 @@ fn failed_direct_write_fails_the_waiting_turns() {
 
 #[test]
 fn failed_frames_are_overwritten_before_segment_position_is_reused() {
-    let (mut world, id) = known_log(LARGE);
+    let (mut world, id) = checkpointed_log(LARGE);
     world.append(id, 1, &[7; 1000]);
     world.flush();
     world.step(0, None);
@@ -179,7 +179,7 @@ fn failed_frames_are_overwritten_before_segment_position_is_reused() {
 
 #[test]
 fn direct_writes_across_segment_roll_are_recovered() {
-    let (mut world, id) = known_log(LARGE);
+    let (mut world, id) = checkpointed_log(LARGE);
     for value in [1000, 900, 800, 700] {
         world.append(id, 1, &alloc::vec![7; value]);
         writes(&mut world);
@@ -195,14 +195,14 @@ fn direct_writes_across_segment_roll_are_recovered() {
 #[test]
 fn missing_referenced_batch_is_corruption_only_with_fsync() {
     for durability in [Durability::Fsync, Durability::Os] {
-        let (mut world, id) = known_log(StoreConfig { durability, ..LARGE });
+        let (mut world, id) = checkpointed_log(StoreConfig { durability, ..LARGE });
         let other = world.create(2, "u");
         for (id, value) in [(id, 1000), (id, 800), (other, 10)] {
             world.append(id, 1, &alloc::vec![7; value]);
             writes(&mut world);
         }
-        world.disk.damage("t-0/00000000000000000000.log", |bytes| bytes[1500] ^= 1);
-        world.begin_life();
+        world.disk.corrupt("t-0/00000000000000000000.log", |bytes| bytes[1500] ^= 1);
+        world.restart();
         world.settle();
         let ends: Vec<_> = world.recovered.iter().map(|log| (log.id, log.log_end)).collect();
         if durability == Durability::Fsync {
@@ -217,15 +217,15 @@ fn missing_referenced_batch_is_corruption_only_with_fsync() {
 
 #[test]
 fn lost_unsynced_turn_is_not_corruption_after_switch_to_fsync() {
-    let (mut world, id) = known_log(StoreConfig { durability: Durability::Os, ..LARGE });
+    let (mut world, id) = checkpointed_log(StoreConfig { durability: Durability::Os, ..LARGE });
     let other = world.create(2, "u");
     for (id, value) in [(id, 1000), (id, 800), (other, 10)] {
         world.append(id, 1, &alloc::vec![7; value]);
         writes(&mut world);
     }
-    world.disk.damage("t-0/00000000000000000000.log", |bytes| bytes[1500] ^= 1);
+    world.disk.corrupt("t-0/00000000000000000000.log", |bytes| bytes[1500] ^= 1);
     world.config.durability = Durability::Fsync;
-    world.begin_life();
+    world.restart();
     world.settle();
     assert_eq!(world.faults, Vec::<alloc::string::String>::new());
     let ends: Vec<_> = world.recovered.iter().map(|log| (log.id, log.log_end)).collect();
@@ -234,12 +234,12 @@ fn lost_unsynced_turn_is_not_corruption_after_switch_to_fsync() {
 
 #[test]
 fn references_to_deleted_log_are_not_checked() {
-    let (mut world, id) = known_log(LARGE);
+    let (mut world, id) = checkpointed_log(LARGE);
     world.append(id, 1, &[7; 1000]);
     writes(&mut world);
-    world.turn(alloc::vec![Change::Delete(id)]);
+    world.turn(alloc::vec![ModelChange::Delete(id)]);
     world.settle();
-    world.begin_life();
+    world.restart();
     world.recover();
     assert!(world.confirmed.is_empty());
 }
@@ -247,13 +247,13 @@ fn references_to_deleted_log_are_not_checked() {
 #[test]
 fn turn_with_direct_writes_to_two_logs_is_atomic() {
     for stop in 0..4 {
-        let (mut world, a) = known_log(LARGE);
+        let (mut world, a) = checkpointed_log(LARGE);
         let b = world.create(2, "u");
         world.settle();
-        world.pass(2000);
+        world.advance_time(2000);
         world.settle();
         let block = || batch_at(0, 1, &[7; 500], 1000);
-        world.turn(alloc::vec![Change::Append(a, block()), Change::Append(b, block())]);
+        world.turn(alloc::vec![ModelChange::Append(a, block()), ModelChange::Append(b, block())]);
         world.flush();
         for _ in 0..stop {
             let _ = world.step(0, None) || world.step(2, None);
@@ -266,7 +266,7 @@ fn turn_with_direct_writes_to_two_logs_is_atomic() {
 
 #[test]
 fn without_checkpoint_journal_batch_supersedes_failed_direct_write() {
-    let (mut world, id) = known_log(LARGE);
+    let (mut world, id) = checkpointed_log(LARGE);
     world.append(id, 3, &[7; 1000]);
     world.flush();
     world.step(0, None);
@@ -276,7 +276,7 @@ fn without_checkpoint_journal_batch_supersedes_failed_direct_write() {
     world.settle();
     assert_eq!(world.confirmed[&id].end, 1, "the batch is in the journal");
     world.lose_checkpoints();
-    world.begin_life();
+    world.restart();
     world.recover();
     assert_eq!(world.confirmed[&id].end, 1);
 }
@@ -288,18 +288,18 @@ fn os_durability_checkpoint_syncs_referenced_batches_of_other_logs() {
         // More logs than a checkpoint processes at once, so the last one is captured late.
         let logs: Vec<_> = (0..18).map(|n| world.create(n, &alloc::format!("t{n}"))).collect();
         world.settle();
-        world.pass(2000);
+        world.advance_time(2000);
         world.settle();
         for id in &logs[..17] {
             world.append(*id, 1, &[7; 10]);
         }
         world.flush();
         while world.step(0, None) {}
-        world.pass(2000);
+        world.advance_time(2000);
         assert!(world.store.checkpoints.current.is_some(), "the checkpoint has begun");
         let (late, unchanged) = (logs[16], logs[17]);
-        let small = Change::Append(late, batch_at(1, 1, &[7; 10], 1000));
-        let large = Change::Append(unchanged, batch_at(0, 1, &[7; 1000], 1000));
+        let small = ModelChange::Append(late, batch_at(1, 1, &[7; 10], 1000));
+        let large = ModelChange::Append(unchanged, batch_at(0, 1, &[7; 1000], 1000));
         world.turn(alloc::vec![small, large]);
         world.flush();
         while world.step(0, None) {}
@@ -318,11 +318,12 @@ fn os_durability_checkpoint_syncs_referenced_batches_of_other_logs() {
 #[test]
 fn log_deleted_during_a_cleaning_stays_deleted_after_power_loss() {
     for random in 0..16 {
-        let (mut world, cleaned) = known_log(StoreConfig { durability: Durability::Os, ..LARGE });
+        let (mut world, cleaned) =
+            checkpointed_log(StoreConfig { durability: Durability::Os, ..LARGE });
         let deleted = world.create(2, "u");
         world.append(deleted, 1, &[7; 10]);
         world.settle();
-        world.pass(2000);
+        world.advance_time(2000);
         world.settle();
         for _ in 0..4 {
             world.append(cleaned, 1, &[7; 900]);
@@ -333,7 +334,7 @@ fn log_deleted_during_a_cleaning_stays_deleted_after_power_loss() {
             assert!((0..3).any(|lane| world.step(lane, None)), "the cleaning starts a checkpoint");
         }
         // The directory is removed before the checkpoint that names the cleaned segments is durable.
-        world.turn(alloc::vec![Change::Delete(deleted)]);
+        world.turn(alloc::vec![ModelChange::Delete(deleted)]);
         world.flush();
         while world.step(0, None) || world.step(2, None) {}
         while world.step(1, None) {}
@@ -347,20 +348,20 @@ fn log_deleted_during_a_cleaning_stays_deleted_after_power_loss() {
 #[test]
 fn deleted_direct_batches_are_kept_until_checkpoint_covers_producers() {
     for (records_before, random) in [(0, 0), (0, u64::MAX), (1, 0), (1, u64::MAX)] {
-        let (mut world, id) = known_log(LARGE);
+        let (mut world, id) = checkpointed_log(LARGE);
         if records_before > 0 {
             world.append(id, records_before, &[7; 10]);
             world.settle();
-            world.pass(2000);
+            world.advance_time(2000);
             world.settle();
         }
         world.append(id, 1, &[7; 1000]);
         world.settle();
         let end = world.confirmed[&id].end;
-        world.turn(alloc::vec![Change::MoveStart(id, end)]);
+        world.turn(alloc::vec![ModelChange::MoveStart(id, end)]);
         world.settle();
         // Crash in the middle of the first recovery, and recover again.
-        world.begin_life();
+        world.restart();
         for _ in 0..40 {
             world.step(1, None);
         }
@@ -374,25 +375,25 @@ fn deleted_direct_batches_are_kept_until_checkpoint_covers_producers() {
 
 #[test]
 fn recovery_reports_direct_batches_below_log_start_offset() {
-    let (mut world, id) = known_log(LARGE);
+    let (mut world, id) = checkpointed_log(LARGE);
     for value in [10, 1000, 900, 800, 700] {
         world.append(id, 1, &alloc::vec![7; value]);
         writes(&mut world);
     }
     let checkpoints = world.checkpoints;
-    world.turn(alloc::vec![Change::MoveStart(id, 5)]);
+    world.turn(alloc::vec![ModelChange::MoveStart(id, 5)]);
     world.settle();
     assert_eq!(world.checkpoints, checkpoints);
     world.crash(u64::MAX);
     world.recover();
     let log = world.recovered.iter().find(|log| log.id == id).expect("the log was recovered");
-    let told: Vec<_> = log.tail.iter().map(|batch| batch.header.base_offset).collect();
-    assert_eq!(told, [0, 1, 2, 3, 4], "the batches are needed for producer state");
+    let reported: Vec<_> = log.tail.iter().map(|batch| batch.header.base_offset).collect();
+    assert_eq!(reported, [0, 1, 2, 3, 4], "the batches are needed for producer state");
 }
 
 #[test]
 fn segment_rolled_by_direct_write_has_final_time_index_entry_after_crash() {
-    let (mut world, id) = known_log(LARGE);
+    let (mut world, id) = checkpointed_log(LARGE);
     world.append(id, 1, &[7; 1500]);
     checkpoint(&mut world);
     world.append(id, 1, &[7; 1500]);
@@ -404,7 +405,7 @@ fn segment_rolled_by_direct_write_has_final_time_index_entry_after_crash() {
 
 fn checkpoint(world: &mut World) {
     world.settle();
-    world.pass(2000);
+    world.advance_time(2000);
     world.settle();
 }
 
@@ -412,7 +413,7 @@ fn checkpoint(world: &mut World) {
 fn batches_without_checkpoints(mut world: World, id: PartitionId) -> usize {
     world.settle();
     world.lose_checkpoints();
-    world.begin_life();
+    world.restart();
     world.recover();
     assert!(world.faults.is_empty(), "{:?}", world.faults);
     world.read_all(id).unwrap().len()
@@ -421,13 +422,13 @@ fn batches_without_checkpoints(mut world: World, id: PartitionId) -> usize {
 #[test]
 fn without_checkpoint_deleted_direct_batches_are_not_reported_missing() {
     for durability in [Durability::Fsync, Durability::Os] {
-        let (mut world, id) = known_log(StoreConfig { durability, ..LARGE });
+        let (mut world, id) = checkpointed_log(StoreConfig { durability, ..LARGE });
         for _ in 0..2 {
             world.append(id, 1, &[7; 1500]);
             world.settle();
         }
         checkpoint(&mut world);
-        world.turn(alloc::vec![Change::MoveStart(id, 1)]);
+        world.turn(alloc::vec![ModelChange::MoveStart(id, 1)]);
         world.settle();
         assert_eq!(world.disk.file("t-0/00000000000000000000.log"), None);
         world.append(id, 1, &[7; 10]);
@@ -439,7 +440,7 @@ fn without_checkpoint_deleted_direct_batches_are_not_reported_missing() {
 fn without_checkpoint_recreated_log_keeps_its_files() {
     let mut world = World::new(StoreConfig { journal_bytes: 1 << 16, ..LARGE });
     let old = world.create(1, "t");
-    world.turn(alloc::vec![Change::Delete(old)]);
+    world.turn(alloc::vec![ModelChange::Delete(old)]);
     let id = world.create(2, "t");
     for _ in 0..10 {
         world.append(id, 1, &[7; 200]);
@@ -454,17 +455,17 @@ fn without_checkpoint_recreated_log_keeps_its_files() {
 fn without_checkpoint_recovery_never_removes_only_copy_of_direct_batch() {
     const FIRST: &str = "t-0/00000000000000000000.log";
     for is_gone in [false, true] {
-        let (mut world, id) = known_log(LARGE);
+        let (mut world, id) = checkpointed_log(LARGE);
         for value in [100, 1900] {
             world.append(id, 1, &alloc::vec![7; value]);
             world.settle();
         }
         world.lose_checkpoints();
         let path = FIRST.into();
-        let harm =
+        let corruption =
             if is_gone { FileOp::Remove { path } } else { FileOp::Truncate { path, length: 9 } };
-        world.disk.perform(&harm).unwrap();
-        world.begin_life();
+        world.disk.perform(&corruption).unwrap();
+        world.restart();
         world.settle();
         assert!(!world.faults.is_empty());
         assert!(world.disk.file("t-0/00000000000000000001.log").is_some(), "{is_gone}");

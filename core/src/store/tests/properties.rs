@@ -5,14 +5,14 @@ use alloc::vec::Vec;
 
 use proptest::prelude::*;
 
-use super::world::{CONFIG, Change, State, World, apply, essences};
+use super::world::{CONFIG, ModelChange, ModelState, World, apply, comparable_batches};
 use crate::io::{FileError, FileOp};
 use crate::store::testing::{batch_at, marker};
 use crate::store::{Durability, StoreConfig};
 use crate::types::TopicPartition;
 
 #[derive(Clone, Debug)]
-enum Action {
+enum StoreTestAction {
     Append { log: usize, records: u8, bytes: u16, logs: u8 },
     Create { name: u8 },
     Delete { log: usize },
@@ -26,21 +26,21 @@ enum Action {
     Kill { during: u8 },
 }
 
-fn action() -> impl Strategy<Value = Action> {
+fn action() -> impl Strategy<Value = StoreTestAction> {
     let log = 0..4_usize;
     prop_oneof![
         12 => (log.clone(), 1..4_u8, 0..900_u16, 1..4_u8)
-            .prop_map(|(log, records, bytes, logs)| Action::Append { log, records, bytes, logs }),
-        2 => (0..3_u8).prop_map(|name| Action::Create { name }),
-        1 => log.clone().prop_map(|log| Action::Delete { log }),
-        1 => (log.clone(), any::<u8>()).prop_map(|(log, part)| Action::MoveStart { log, part }),
-        3 => log.clone().prop_map(|log| Action::Clean { log }),
-        14 => (0..4_u8, 1..12_u8).prop_map(|(lane, count)| Action::Steps { lane, count }),
-        2 => (0..3_u8, prop::bool::weighted(0.1)).prop_map(|(lane, io)| Action::Fail { lane, io }),
-        2 => (0..1500_u16).prop_map(|ms| Action::Pass { ms }),
+            .prop_map(|(log, records, bytes, logs)| StoreTestAction::Append { log, records, bytes, logs }),
+        2 => (0..3_u8).prop_map(|name| StoreTestAction::Create { name }),
+        1 => log.clone().prop_map(|log| StoreTestAction::Delete { log }),
+        1 => (log.clone(), any::<u8>()).prop_map(|(log, part)| StoreTestAction::MoveStart { log, part }),
+        3 => log.clone().prop_map(|log| StoreTestAction::Clean { log }),
+        14 => (0..4_u8, 1..12_u8).prop_map(|(lane, count)| StoreTestAction::Steps { lane, count }),
+        2 => (0..3_u8, prop::bool::weighted(0.1)).prop_map(|(lane, io)| StoreTestAction::Fail { lane, io }),
+        2 => (0..1500_u16).prop_map(|ms| StoreTestAction::Pass { ms }),
         3 => (log, any::<u8>(), 0..2000_u16)
-            .prop_map(|(log, part, max)| Action::Read { log, part, max }),
-        2 => (any::<u64>(), 0..60_u8).prop_map(|(random, during)| Action::Crash { random, during }),
+            .prop_map(|(log, part, max)| StoreTestAction::Read { log, part, max }),
+        2 => (any::<u64>(), 0..60_u8).prop_map(|(random, during)| StoreTestAction::Crash { random, during }),
     ]
 }
 
@@ -51,12 +51,12 @@ fn config() -> impl Strategy<Value = StoreConfig> {
 }
 
 /// Like `action`, plus process crashes without power loss.
-fn action_or_kill() -> impl Strategy<Value = Action> {
-    let kill = (0..60_u8).prop_map(|during| Action::Kill { during });
+fn action_or_kill() -> impl Strategy<Value = StoreTestAction> {
+    let kill = (0..60_u8).prop_map(|during| StoreTestAction::Kill { during });
     prop_oneof![40 => action(), 2 => kill]
 }
 
-struct Run {
+struct PropertyRun {
     world: World,
     next_id: u64,
     /// Makes values distinct, so that a value torn by a power loss is not completed by another's
@@ -64,14 +64,14 @@ struct Run {
     appended: u8,
 }
 
-impl Run {
+impl PropertyRun {
     fn log(&self, log: usize) -> Option<crate::types::PartitionId> {
         let logs: Vec<_> = self.world.memory.keys().copied().collect();
         (!logs.is_empty()).then(|| logs[log % logs.len()])
     }
 
     fn append(&mut self, log: usize, records: u8, bytes: u16, logs: u8) {
-        let mut state: State = self.world.memory.clone();
+        let mut state: ModelState = self.world.memory.clone();
         let mut turn = Vec::new();
         self.appended = self.appended.wrapping_add(1);
         for i in 0..usize::from(logs) {
@@ -83,51 +83,53 @@ impl Run {
             } else {
                 batch_at(end, i32::from(records), &value, 1000 + end)
             };
-            let change = Change::Append(id, block);
+            let change = ModelChange::Append(id, block);
             apply(&mut state, core::slice::from_ref(&change));
             turn.push(change);
         }
         self.world.turn(turn);
     }
 
-    fn take(&mut self, action: &Action) {
+    fn apply_action(&mut self, action: &StoreTestAction) {
         let world = &mut self.world;
         match *action {
-            Action::Append { log, records, bytes, logs } => self.append(log, records, bytes, logs),
-            Action::Create { name } => {
+            StoreTestAction::Append { log, records, bytes, logs } => {
+                self.append(log, records, bytes, logs)
+            }
+            StoreTestAction::Create { name } => {
                 let topic = TopicPartition::new(&*alloc::format!("t{name}"), 0);
                 if world.memory.values().all(|log| log.topic != alloc::format!("{topic}")) {
                     self.next_id += 1;
-                    world.turn(alloc::vec![Change::Create(World::id(self.next_id), topic)]);
+                    world.turn(alloc::vec![ModelChange::Create(World::id(self.next_id), topic)]);
                 }
             }
-            Action::Delete { log } => {
+            StoreTestAction::Delete { log } => {
                 if let Some(id) = self.log(log) {
-                    self.world.turn(alloc::vec![Change::Delete(id)]);
+                    self.world.turn(alloc::vec![ModelChange::Delete(id)]);
                 }
             }
-            Action::MoveStart { log, part } => {
+            StoreTestAction::MoveStart { log, part } => {
                 if let Some(id) = self.log(log) {
                     let Some(end) = self.world.confirmed.get(&id).map(|log| log.end) else {
                         return;
                     };
                     let offset = end * i64::from(part) / 255;
-                    self.world.turn(alloc::vec![Change::MoveStart(id, offset)]);
+                    self.world.turn(alloc::vec![ModelChange::MoveStart(id, offset)]);
                 }
             }
-            Action::Clean { log } => {
+            StoreTestAction::Clean { log } => {
                 if let Some(id) = self.log(log) {
                     self.world.clean(id);
                 }
             }
-            Action::Steps { lane, count } => {
+            StoreTestAction::Steps { lane, count } => {
                 world.flush();
                 for i in 0..count {
                     let lane = if lane == 3 { usize::from(i % 3) } else { usize::from(lane) };
                     world.step(lane, None);
                 }
             }
-            Action::Fail { lane, io } => {
+            StoreTestAction::Fail { lane, io } => {
                 world.flush();
                 let lane = usize::from(lane);
                 let harmless = matches!(world.next_op(lane), Some(FileOp::Write { .. }));
@@ -136,9 +138,9 @@ impl Run {
                     world.step(lane, Some(error));
                 }
             }
-            Action::Pass { ms } => world.pass(u64::from(ms)),
-            Action::Read { log, part, max } => self.read(log, part, max),
-            Action::Crash { random, during } => {
+            StoreTestAction::Pass { ms } => world.advance_time(u64::from(ms)),
+            StoreTestAction::Read { log, part, max } => self.read(log, part, max),
+            StoreTestAction::Crash { random, during } => {
                 world.crash(random);
                 for _ in 0..during {
                     let _ = world.step(1, None) || world.step(2, None);
@@ -148,13 +150,13 @@ impl Run {
                 }
                 world.recover();
             }
-            Action::Kill { during } => {
-                world.begin_life();
+            StoreTestAction::Kill { during } => {
+                world.restart();
                 for _ in 0..during {
                     let _ = world.step(1, None) || world.step(2, None);
                 }
                 if during % 2 == 1 {
-                    world.begin_life();
+                    world.restart();
                 }
                 world.recover();
             }
@@ -169,7 +171,7 @@ impl Run {
             assert!(!self.world.faults.is_empty() || !self.world.confirmed.contains_key(&id));
             return;
         };
-        let got = essences(&parts);
+        let got = comparable_batches(&parts);
         let want: Vec<_> = log.batches.iter().filter(|(end, _)| *end > offset).cloned().collect();
         assert!(want.starts_with(&got), "a read returns what was appended");
         assert_eq!(got.is_empty(), want.is_empty(), "a read returns at least one batch");
@@ -178,25 +180,26 @@ impl Run {
 
 /// Runs the actions, crashes and recovers without the checkpoint files. Deletion and cleaning are
 /// skipped, because only the checkpoint records them.
-fn without_checkpoints(config: StoreConfig, actions: &[Action], random: u64) -> World {
-    let mut run = Run { world: World::new(config), next_id: 0, appended: 0 };
-    let told_by_them =
-        |action: &&Action| matches!(action, Action::Delete { .. } | Action::Clean { .. });
-    for action in actions.iter().filter(|action| !told_by_them(action)) {
-        run.take(action);
+fn without_checkpoints(config: StoreConfig, actions: &[StoreTestAction], random: u64) -> World {
+    let mut run = PropertyRun { world: World::new(config), next_id: 0, appended: 0 };
+    let needs_checkpoint = |action: &&StoreTestAction| {
+        matches!(action, StoreTestAction::Delete { .. } | StoreTestAction::Clean { .. })
+    };
+    for action in actions.iter().filter(|action| !needs_checkpoint(action)) {
+        run.apply_action(action);
     }
     run.world.crash(random);
     run.world.lose_checkpoints();
-    run.world.begin_life();
+    run.world.restart();
     run.world.settle();
     run.world
 }
 
 /// Runs the actions, simulates a power loss, and checks the recovered state against the model.
-fn run_and_crash(config: StoreConfig, actions: &[Action], random: u64) {
-    let mut run = Run { world: World::new(config), next_id: 0, appended: 0 };
+fn run_and_crash(config: StoreConfig, actions: &[StoreTestAction], random: u64) {
+    let mut run = PropertyRun { world: World::new(config), next_id: 0, appended: 0 };
     for action in actions {
-        run.take(action);
+        run.apply_action(action);
     }
     run.world.crash(random);
     run.world.recover();
@@ -244,7 +247,7 @@ proptest! {
         // treated as corruption. A log that is served must have all its persisted batches.
         let whole = world.faults.is_empty();
         prop_assert!(!whole || world.recovered.len() >= world.confirmed.len());
-        for (id, log) in world.everything() {
+        for (id, log) in world.read_all_logs() {
             // The log start offset may have been advanced by an in-flight turn.
             let want = world.confirmed.get(&id).map(|want| want.batches.iter());
             let want = want.into_iter().flatten().filter(|(end, _)| *end > log.start);
@@ -258,14 +261,14 @@ proptest! {
         actions in prop::collection::vec(action(), 1..80),
         config in config(),
     ) {
-        let mut run = Run { world: World::new(config), next_id: 0, appended: 0 };
+        let mut run = PropertyRun { world: World::new(config), next_id: 0, appended: 0 };
         for action in &actions {
-            run.take(action);
+            run.apply_action(action);
         }
         if run.world.faults.is_empty() {
             for _ in 0..6 {
                 run.world.settle();
-                run.world.pass(200);
+                run.world.advance_time(200);
             }
             run.world.store.stop();
             run.world.settle();

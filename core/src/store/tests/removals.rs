@@ -1,6 +1,6 @@
 //! Tests that with `durability=os` no file is removed before the turn that deletes it is durable.
 
-use super::world::{CONFIG, Change, World};
+use super::world::{CONFIG, ModelChange, World};
 use crate::io::{FileError, FileOp};
 use crate::store::{Durability, StoreConfig};
 use crate::types::PartitionId;
@@ -8,21 +8,21 @@ use crate::types::PartitionId;
 const OS: StoreConfig = StoreConfig { durability: Durability::Os, ..CONFIG };
 
 /// Creates two multi-segment logs that are included in a durable checkpoint.
-fn known_logs() -> (World, [PartitionId; 2]) {
+fn checkpointed_logs() -> (World, [PartitionId; 2]) {
     let mut world = World::new(OS);
     let logs = [world.create(1, "t"), world.create(2, "u")];
     for _ in 0..5 {
         logs.iter().for_each(|id| world.append(*id, 1, &[7; 900]));
         world.settle();
     }
-    world.pass(2000);
+    world.advance_time(2000);
     world.settle();
     (world, logs)
 }
 
 /// Deletes the records of one log, and the other log entirely.
 fn delete(world: &mut World, [some, all]: [PartitionId; 2]) {
-    world.turn(alloc::vec![Change::MoveStart(some, 5), Change::Delete(all)]);
+    world.turn(alloc::vec![ModelChange::MoveStart(some, 5), ModelChange::Delete(all)]);
     world.flush();
 }
 
@@ -36,7 +36,7 @@ fn steps(world: &mut World, count: usize) {
 #[test]
 fn power_loss_after_deletion_recovers_state_before_or_after_it() {
     for (count, random) in (0..20).flat_map(|count| (0..8).map(move |random| (count, random))) {
-        let (mut world, logs) = known_logs();
+        let (mut world, logs) = checkpointed_logs();
         delete(&mut world, logs);
         steps(&mut world, count);
         world.crash(random << 60);
@@ -47,10 +47,10 @@ fn power_loss_after_deletion_recovers_state_before_or_after_it() {
 #[test]
 fn recovery_syncs_deletion_before_removing_files() {
     for (count, random) in (0..30).flat_map(|count| (0..8).map(move |random| (count, random))) {
-        let (mut world, logs) = known_logs();
+        let (mut world, logs) = checkpointed_logs();
         delete(&mut world, logs);
         assert!(world.step(0, None), "the turn is written to the journal");
-        world.begin_life();
+        world.restart();
         steps(&mut world, count);
         world.crash(random << 60);
         world.recover();
@@ -59,7 +59,7 @@ fn recovery_syncs_deletion_before_removing_files() {
 
 #[test]
 fn one_sync_precedes_all_queued_removals() {
-    let (mut world, logs) = known_logs();
+    let (mut world, logs) = checkpointed_logs();
     world.synced.clear();
     delete(&mut world, logs);
     world.settle();
@@ -70,7 +70,7 @@ fn one_sync_precedes_all_queued_removals() {
 
 #[test]
 fn failed_sync_before_removal_is_fatal_and_removes_nothing() {
-    let (mut world, logs) = known_logs();
+    let (mut world, logs) = checkpointed_logs();
     delete(&mut world, logs);
     assert!(world.step(0, None), "the turn is written to the journal");
     assert!(world.step(2, Some(FileError::Io)), "a sync is in flight");

@@ -7,15 +7,15 @@ use alloc::vec::Vec;
 
 use bytes::{Buf, Bytes};
 
-use super::power::Power;
+use super::power::PowerLossModel;
 use crate::clean::CleanPlan;
-use crate::io::{FileError, FileOp, FileResult, Lane, Ticket};
+use crate::io::{FileError, FileOp, FileResult, IoQueue, Ticket};
 use crate::store::files;
-use crate::store::log::block::Block;
+use crate::store::log::block::LogBatch;
 use crate::store::testing::FakeDisk;
 use crate::store::{
-    Batches, Durability, LogSnapshot, ReadId, ReadOutcome, RecoveredLog, StorageError, Store,
-    StoreConfig, StoreEvent, Wanted,
+    Durability, LogSnapshot, ReadBatches, ReadId, ReadOutcome, ReadRequest, RecoveredLog,
+    StorageError, Store, StoreConfig, StoreEvent,
 };
 use crate::time::{Now, Timestamp};
 use crate::types::{Offset, PartitionId, TopicId, TopicPartition};
@@ -39,16 +39,16 @@ pub(super) const SEGMENT_BYTES: u32 = 2048;
 
 /// One change in the model.
 #[derive(Clone, Debug)]
-pub(super) enum Change {
+pub(super) enum ModelChange {
     Create(PartitionId, TopicPartition),
-    Append(PartitionId, Block),
+    Append(PartitionId, LogBatch),
     Delete(PartitionId),
     MoveStart(PartitionId, Offset),
 }
 
 /// The contents of a log in the model.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Contents {
+pub(super) struct LogContents {
     pub(super) topic: String,
     pub(super) start: Offset,
     pub(super) end: Offset,
@@ -56,11 +56,11 @@ pub(super) struct Contents {
     pub(super) batches: Vec<(Offset, Vec<u8>)>,
 }
 
-pub(super) type State = BTreeMap<PartitionId, Contents>;
+pub(super) type ModelState = BTreeMap<PartitionId, LogContents>;
 
 /// Returns the part of a batch that must never change: all its bytes, or for a marker only its
 /// decision and epoch, because cleaning adds a delete horizon to markers.
-pub(super) fn essence(block: &Block) -> Vec<u8> {
+pub(super) fn comparable_bytes(block: &LogBatch) -> Vec<u8> {
     if block.header.is_control() {
         return alloc::format!("marker {:?}", block.marker()).into_bytes();
     }
@@ -68,33 +68,33 @@ pub(super) fn essence(block: &Block) -> Vec<u8> {
 }
 
 /// Returns the end offset and comparable contents of each batch in a read result.
-pub(super) fn essences(parts: &[Bytes]) -> Vec<(Offset, Vec<u8>)> {
+pub(super) fn comparable_batches(parts: &[Bytes]) -> Vec<(Offset, Vec<u8>)> {
     let mut bytes = Bytes::from(parts.concat());
     let mut batches = Vec::new();
     while bytes.has_remaining() {
-        let block = Block::split_from(&mut bytes).unwrap();
-        batches.push((block.header.last_offset() + 1, essence(&block)));
+        let block = LogBatch::split_from(&mut bytes).unwrap();
+        batches.push((block.header.last_offset() + 1, comparable_bytes(&block)));
     }
     batches
 }
 
 /// Applies a turn to a model state.
-pub(super) fn apply(state: &mut State, turn: &[Change]) {
+pub(super) fn apply(state: &mut ModelState, turn: &[ModelChange]) {
     for change in turn {
         match change {
-            Change::Create(id, topic) => {
+            ModelChange::Create(id, topic) => {
                 let topic = topic.to_string();
-                state.insert(*id, Contents { topic, start: 0, end: 0, batches: Vec::new() });
+                state.insert(*id, LogContents { topic, start: 0, end: 0, batches: Vec::new() });
             }
-            Change::Append(id, block) => {
+            ModelChange::Append(id, block) => {
                 let log = state.get_mut(id).unwrap();
-                log.batches.push((block.header.last_offset() + 1, essence(block)));
+                log.batches.push((block.header.last_offset() + 1, comparable_bytes(block)));
                 log.end = block.header.last_offset() + 1;
             }
-            Change::Delete(id) => {
+            ModelChange::Delete(id) => {
                 state.remove(id);
             }
-            Change::MoveStart(id, offset) => {
+            ModelChange::MoveStart(id, offset) => {
                 let log = state.get_mut(id).unwrap();
                 log.start = log.start.max(*offset);
                 log.batches.retain(|(end, _)| *end > log.start);
@@ -110,14 +110,14 @@ pub(super) struct World {
     pub(super) now: Now,
     lanes: [VecDeque<(Ticket, FileOp)>; 3],
     /// The persisted state.
-    pub(super) confirmed: State,
+    pub(super) confirmed: ModelState,
     /// The node's in-memory state: persisted and pending turns.
-    pub(super) memory: State,
-    pending: VecDeque<(u64, Vec<Change>)>,
+    pub(super) memory: ModelState,
+    pending: VecDeque<(u64, Vec<ModelChange>)>,
     /// Groups of turns that failed since the last persisted turn. A prefix of one group may be on
     /// disk.
-    maybe: Vec<Vec<Vec<Change>>>,
-    power: Power,
+    uncertain: Vec<Vec<Vec<ModelChange>>>,
+    power: PowerLossModel,
     pub(super) recovered: Vec<RecoveredLog>,
     pub(super) ready: bool,
     pub(super) faults: Vec<String>,
@@ -130,7 +130,7 @@ pub(super) struct World {
     pub(super) synced: Vec<FileOp>,
     /// Number of cleaning runs whose segments were installed, and number that completed.
     pub(super) cleanings: (u32, u32),
-    reads: BTreeMap<ReadId, Result<Batches, StorageError>>,
+    reads: BTreeMap<ReadId, Result<ReadBatches, StorageError>>,
 }
 
 impl World {
@@ -141,11 +141,11 @@ impl World {
             config,
             now: Now { at: Timestamp(0), wall_ms: 0 },
             lanes: Default::default(),
-            confirmed: State::new(),
-            memory: State::new(),
+            confirmed: ModelState::new(),
+            memory: ModelState::new(),
             pending: VecDeque::new(),
-            maybe: Vec::new(),
-            power: Power::default(),
+            uncertain: Vec::new(),
+            power: PowerLossModel::default(),
             recovered: Vec::new(),
             ready: false,
             faults: Vec::new(),
@@ -167,13 +167,13 @@ impl World {
     }
 
     /// Runs one turn.
-    pub(super) fn turn(&mut self, changes: Vec<Change>) {
+    pub(super) fn turn(&mut self, changes: Vec<ModelChange>) {
         for change in &changes {
             match change {
-                Change::Create(id, topic) => self.store.create_log(*id, topic, SEGMENT_BYTES),
-                Change::Append(id, block) => self.store.append_block(*id, block.clone()),
-                Change::Delete(id) => self.store.delete_log(*id),
-                Change::MoveStart(id, offset) => self.store.move_log_start(*id, *offset),
+                ModelChange::Create(id, topic) => self.store.create_log(*id, topic, SEGMENT_BYTES),
+                ModelChange::Append(id, block) => self.store.append_block(*id, block.clone()),
+                ModelChange::Delete(id) => self.store.delete_log(*id),
+                ModelChange::MoveStart(id, offset) => self.store.move_log_start(*id, *offset),
             }
         }
         let turn = self.store.end_turn().unwrap();
@@ -185,7 +185,7 @@ impl World {
     /// Creates a log in a turn of its own.
     pub(super) fn create(&mut self, number: u64, name: &str) -> PartitionId {
         let id = Self::id(number);
-        self.turn(alloc::vec![Change::Create(id, TopicPartition::new(name, 0))]);
+        self.turn(alloc::vec![ModelChange::Create(id, TopicPartition::new(name, 0))]);
         id
     }
 
@@ -193,7 +193,7 @@ impl World {
     pub(super) fn append(&mut self, id: PartitionId, records: i32, value: &[u8]) {
         let end = self.memory[&id].end;
         let block = crate::store::testing::batch_at(end, records, value, 1000 + end);
-        self.turn(alloc::vec![Change::Append(id, block)]);
+        self.turn(alloc::vec![ModelChange::Append(id, block)]);
     }
 
     /// Begins cleaning a log. Every record has a unique key, so all are retained, and up to four
@@ -231,13 +231,13 @@ impl World {
                 self.event(event);
             } else if let Some((ticket, op)) = self.store.poll_op() {
                 ops += 1;
-                if op.lane() == Lane::Sync {
+                if op.lane() == IoQueue::Sync {
                     self.synced.push(op.clone());
                 }
                 let lane = match op.lane() {
-                    Lane::Journal => 0,
-                    Lane::Data => 1,
-                    Lane::Sync => 2,
+                    IoQueue::Journal => 0,
+                    IoQueue::Data => 1,
+                    IoQueue::Sync => 2,
                 };
                 self.lanes[lane].push_back((ticket, op));
             } else if let Some((ticket, job)) = self.store.poll_job() {
@@ -258,7 +258,7 @@ impl World {
                     let (_, changes) = self.pending.pop_front().unwrap();
                     apply(&mut self.confirmed, &changes);
                     self.power.persisted(&self.confirmed);
-                    self.maybe.clear();
+                    self.uncertain.clear();
                 }
             }
             StoreEvent::TurnsFailed { from, error } => {
@@ -269,13 +269,13 @@ impl World {
                 );
                 let failed: Vec<_> = self.pending.drain(..).map(|(_, changes)| changes).collect();
                 self.power.failed(&self.confirmed, &failed);
-                self.maybe.push(failed);
+                self.uncertain.push(failed);
                 self.memory = self.confirmed.clone();
             }
             StoreEvent::LogRecovered(log) => self.recovered.push(*log),
-            StoreEvent::LogsUnjudged => self.store.judge_logs(|_| true),
+            StoreEvent::LogsUnjudged => self.store.resolve_log_ownership(|_| true),
             StoreEvent::Recovered => {
-                self.store.judge_strangers(|_| true);
+                self.store.resolve_unknown_dirs(|_| true);
                 self.ready = true;
             }
             StoreEvent::ReadDone { id, result } => {
@@ -306,7 +306,7 @@ impl World {
         let Some((ticket, op)) = self.lanes[lane].pop_front() else { return false };
         let result = match fault {
             None => self.disk.perform(&op),
-            Some(error) => self.half(&op, error),
+            Some(error) => self.fail_halfway(&op, error),
         };
         self.power.done(&op, &result);
         self.store.done(self.now, ticket, result);
@@ -315,7 +315,7 @@ impl World {
         true
     }
 
-    fn half(&mut self, op: &FileOp, error: FileError) -> FileResult {
+    fn fail_halfway(&mut self, op: &FileOp, error: FileError) -> FileResult {
         if let FileOp::Write { path, position, data, lane, .. } = op {
             let mut data = Bytes::from(data.concat());
             data.truncate(data.len() / 2);
@@ -342,7 +342,7 @@ impl World {
         while (0..3).any(|lane| self.step(lane, None)) {}
     }
 
-    pub(super) fn pass(&mut self, ms: u64) {
+    pub(super) fn advance_time(&mut self, ms: u64) {
         self.now.at = self.now.at.after_ms(ms);
         self.store.tick(self.now);
         self.poll();
@@ -357,15 +357,15 @@ impl World {
                 .wrapping_add(1_442_695_040_888_963_407);
             random >> 63 == 1
         });
-        self.power.died(true);
-        self.begin_life();
+        self.power.crashed(true);
+        self.restart();
     }
 
     /// Flips a bit in the checkpoint file and in its copy.
     pub(super) fn lose_checkpoints(&mut self) {
         for name in files::CHECKPOINTS {
             if self.disk.file(name).is_some() {
-                self.disk.damage(name, |bytes| bytes[20] ^= 1);
+                self.disk.corrupt(name, |bytes| bytes[20] ^= 1);
             }
         }
     }
@@ -373,16 +373,16 @@ impl World {
     /// Empties both journal files.
     pub(super) fn lose_journal(&mut self) {
         for name in files::JOURNAL {
-            self.disk.damage(name, Vec::clear);
+            self.disk.corrupt(name, Vec::clear);
         }
     }
 
     /// Simulates a process crash, which preserves the page cache, and restarts the store.
-    pub(super) fn begin_life(&mut self) {
-        self.power.died(false);
+    pub(super) fn restart(&mut self) {
+        self.power.crashed(false);
         self.lanes = Default::default();
         let pending: Vec<_> = self.pending.drain(..).map(|(_, changes)| changes).collect();
-        self.maybe.push(pending);
+        self.uncertain.push(pending);
         self.recovered.clear();
         self.reads.clear();
         (self.ready, self.stopped) = (false, false);
@@ -398,9 +398,9 @@ impl World {
         self.settle();
         assert_eq!(self.faults, Vec::<String>::new());
         assert!(self.ready, "recovery completes");
-        let found = self.everything();
+        let found = self.read_all_logs();
         let mut candidates = alloc::vec![self.confirmed.clone()];
-        for group in core::mem::take(&mut self.maybe) {
+        for group in core::mem::take(&mut self.uncertain) {
             let mut state = self.confirmed.clone();
             for turn in group {
                 apply(&mut state, &turn);
@@ -408,7 +408,7 @@ impl World {
             }
         }
         if self.config.durability == Durability::Os {
-            candidates.extend_from_slice(self.power.left());
+            candidates.extend_from_slice(self.power.possible_states());
         }
         if !candidates.contains(&found) {
             assert_eq!(
@@ -428,19 +428,19 @@ impl World {
             let tail: Vec<Offset> = tail.into_iter().filter(|end| *end > from).collect();
             assert_eq!(tail, want, "the tail must be the batches after the snapshot");
         }
-        self.power.found(&found);
+        self.power.reset_to(&found);
         self.confirmed = found.clone();
         self.memory = found;
     }
 
     /// Reads all logs.
-    pub(super) fn everything(&mut self) -> State {
+    pub(super) fn read_all_logs(&mut self) -> ModelState {
         let logs: Vec<_> = self.recovered.iter().map(|log| (log.id, log.topic.clone())).collect();
         logs.into_iter()
             .map(|(id, topic)| {
                 let (start, end) = self.store.log_range(id).unwrap();
                 let batches = self.read_all(id).unwrap();
-                (id, Contents { topic: topic.to_string(), start, end, batches })
+                (id, LogContents { topic: topic.to_string(), start, end, batches })
             })
             .collect()
     }
@@ -455,7 +455,7 @@ impl World {
         let mut batches = Vec::new();
         while offset < end {
             let parts = self.read(id, offset, end, 1000)?;
-            let found = essences(&parts);
+            let found = comparable_batches(&parts);
             assert!(!found.is_empty(), "{id:?}: read returned nothing at offset {offset} of {end}");
             offset = found.last().unwrap().0;
             batches.extend(found);
@@ -482,9 +482,9 @@ impl World {
         offset: Offset,
         bound: Offset,
         max_bytes: u32,
-    ) -> Result<Batches, StorageError> {
-        let all = Wanted::all(offset, bound, max_bytes);
-        let mut found = match self.store.read(id, Wanted { may_be_unread: true, ..all }) {
+    ) -> Result<ReadBatches, StorageError> {
+        let all = ReadRequest::all(offset, bound, max_bytes);
+        let mut found = match self.store.read(id, ReadRequest { may_be_unread: true, ..all }) {
             ReadOutcome::Ready(found) => Ok(found),
             ReadOutcome::Error(error) => Err(error),
             ReadOutcome::Pending(read) => {
@@ -495,15 +495,16 @@ impl World {
                 self.reads.remove(&read).unwrap()
             }
         }?;
-        if let Some(place) = found.unread {
-            let run =
-                self.store.file_run(id, place).expect("the region was just returned by a read");
-            let (from, length) = (run.position as usize, run.length as usize);
-            let there =
-                self.disk.file(run.path.as_str()).and_then(|it| it.get(from..from + length));
-            found
-                .parts
-                .insert(0, Bytes::copy_from_slice(there.expect("the region is within the file")));
+        if let Some(range) = found.unread {
+            let region =
+                self.store.file_run(id, range).expect("the region was just returned by a read");
+            let (from, length) = (region.position as usize, region.length as usize);
+            let region_bytes =
+                self.disk.file(region.path.as_str()).and_then(|it| it.get(from..from + length));
+            found.parts.insert(
+                0,
+                Bytes::copy_from_slice(region_bytes.expect("the region is within the file")),
+            );
         }
         Ok(found)
     }

@@ -3,7 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::world::{CONFIG, Change, World};
+use super::world::{CONFIG, ModelChange, World};
 use crate::io::FileError;
 use crate::partition::AbortedTxn;
 use crate::store::{StorageError, StoreConfig, StoreEvent};
@@ -35,7 +35,7 @@ fn partition_directory_has_kafka_files() {
     let aborted =
         AbortedTxn { producer_id: 1, first_offset: 0, last_offset: 79, last_stable_offset: 80 };
     world.store.record_aborted(id, &aborted);
-    world.pass(2000);
+    world.advance_time(2000);
     world.settle();
     let names: Vec<&str> =
         world.disk.paths().filter_map(|path| path.strip_prefix("t-0/")).collect();
@@ -61,7 +61,7 @@ fn turn_over_several_logs_is_atomic() {
     let (mut world, a) = world_with_log(CONFIG);
     let b = world.create(2, "u");
     world.settle();
-    let turn = [a, b].map(|id| Change::Append(id, crate::store::testing::batch(0, 1, b"x")));
+    let turn = [a, b].map(|id| ModelChange::Append(id, crate::store::testing::batch(0, 1, b"x")));
     world.turn(turn.to_vec());
     world.flush();
     world.step(0, Some(FileError::NoSpace));
@@ -114,7 +114,7 @@ fn failed_segment_write_is_retried_and_batches_stay_readable() {
     world.settle();
     assert!(world.disk.file("t-0/00000000000000000000.log").map_or(0, <[u8]>::len) < 400);
     assert_eq!(world.read_all(id).unwrap().len(), 1);
-    world.pass(CONFIG.retry_ms);
+    world.advance_time(CONFIG.retry_ms);
     world.settle();
     let bytes = world.confirmed[&id].batches[0].1.clone();
     assert_eq!(world.disk.file("t-0/00000000000000000000.log"), Some(&bytes[..]));
@@ -148,7 +148,7 @@ fn full_journal_fails_appends_until_segments_are_writable_again() {
     assert!(world.failures.contains(&StorageError::NoSpace), "{:?}", world.failures);
     assert!(world.faults.is_empty());
     for _ in 0..5 {
-        world.pass(CONFIG.retry_ms);
+        world.advance_time(CONFIG.retry_ms);
         world.settle();
     }
     world.append(id, 1, b"again");
@@ -173,14 +173,14 @@ fn recreated_topic_never_exposes_old_records() {
     let (mut world, old) = world_with_log(CONFIG);
     world.append(old, 1, b"old");
     world.settle();
-    world.pass(2000);
+    world.advance_time(2000);
     world.settle();
     for random in 0..20 {
         let new = World::id(50 + random);
         let id = *world.memory.keys().next().unwrap();
         world.turn(alloc::vec![
-            Change::Delete(id),
-            Change::Create(new, TopicPartition::new("t", 0))
+            ModelChange::Delete(id),
+            ModelChange::Create(new, TopicPartition::new("t", 0))
         ]);
         world.append(new, 1, b"new");
         world.flush();
@@ -205,12 +205,12 @@ fn log_is_free_only_without_existing_log_removal_or_checkpoint() {
     world.append(other, 1, b"on its way to the journal");
     world.flush();
     assert!(free_beside(&world), "a write to another log does not matter");
-    world.turn(alloc::vec![Change::Delete(old)]);
+    world.turn(alloc::vec![ModelChange::Delete(old)]);
     world.flush();
     while world.step(0, None) {}
     assert!(!is_free(&world, old) && !is_free(&world, new), "the log's files are not removed yet");
     world.settle();
-    world.pass(2000);
+    world.advance_time(2000);
     assert!(!free_beside(&world), "a checkpoint in progress may reference the log");
     world.settle();
     assert!(is_free(&world, old) && is_free(&world, new) && free_beside(&world));
@@ -230,18 +230,18 @@ fn cache_keeps_newest_batches_within_its_limit() {
         world.append(old, 1, &[number; 200]);
         world.settle();
     }
-    world.pass(2000);
+    world.advance_time(2000);
     world.settle();
     let (bytes, newest, count) = cached(&world, old);
     assert!(bytes <= CONFIG.cache_bytes && newest == Some(19) && count > 1, "{bytes} {newest:?}");
     for number in 0..2 {
         world.append(other, 1, &[number; 200]);
         world.settle();
-        world.pass(2000);
+        world.advance_time(2000);
         world.settle();
     }
     assert_eq!(cached(&world, other).2, 2, "older batches were evicted");
-    world.turn(alloc::vec![Change::Delete(old)]);
+    world.turn(alloc::vec![ModelChange::Delete(old)]);
     world.settle();
     world.append(other, 1, &[2; 200]);
     world.settle();
@@ -289,7 +289,7 @@ fn shutdown_ends_with_checkpoint_and_nothing_to_replay() {
     world.store.stop();
     world.settle();
     assert!(world.stopped);
-    world.begin_life();
+    world.restart();
     world.recover();
     let log = &world.recovered[0];
     assert_eq!((log.log_end, log.tail.len()), (1, 0));

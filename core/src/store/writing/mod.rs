@@ -15,13 +15,13 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use self::removals::Removal;
-use self::segment_first::HeldWrite;
-use super::{Purpose, Store};
-use crate::io::{FileOp, FilePath, FileResult, Lane};
+use self::removals::FileRemoval;
+use self::segment_first::DeferredJournalWrite;
+use super::{FileOpPurpose, Store};
+use crate::io::{FileOp, FilePath, FileResult, IoQueue};
 use crate::mark;
-use crate::store::files::{self, Kind};
-use crate::store::log::{Folder, Log};
+use crate::store::files::{self, LogFileKind};
+use crate::store::log::{Log, LogDirState};
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
@@ -32,28 +32,28 @@ const WRITE_BYTES_MAX: u64 = 1 << 20;
 
 /// The write queue and the writes in flight.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Writing {
+pub(crate) struct WritebackState {
     /// Logs with batches to write or a directory to create, in FIFO order.
     pub(crate) queue: VecDeque<PartitionId>,
     pub(crate) in_flight: u32,
     /// A journal write that is waiting for its direct segment writes.
-    pub(crate) held: Option<Box<HeldWrite>>,
+    pub(crate) deferred: Option<Box<DeferredJournalWrite>>,
     /// Bytes written directly to segments since the last checkpoint began.
-    pub(crate) referred_bytes: u64,
+    pub(crate) direct_write_bytes: u64,
 }
 
 impl Store {
     /// Queues a log for writing if it has enough unwritten data.
-    pub(crate) fn want_write(&mut self, id: PartitionId) {
+    pub(crate) fn maybe_queue_write(&mut self, id: PartitionId) {
         let Some(log) = self.logs.by_id.get_mut(&id) else { return };
         if log.recent.queued || log.recent.busy {
             // The log is checked again when the queued or in-flight write completes.
             return;
         }
-        let is_there = matches!(log.folder.state, Folder::Present { .. });
-        let hurried =
+        let dir_exists = matches!(log.dir.state, LogDirState::Present { .. });
+        let is_urgent =
             self.checkpoints.current.as_ref().is_some_and(|checkpoint| checkpoint.waits_for(id));
-        if is_there && !hurried && log.recent.unwritten_bytes < self.config.write_behind_bytes {
+        if dir_exists && !is_urgent && log.recent.unwritten_bytes < self.config.write_behind_bytes {
             return;
         }
         log.recent.queued = true;
@@ -91,8 +91,8 @@ impl Store {
             let Some(id) = self.writing.queue.pop_front() else { return };
             let Some(log) = self.logs.by_id.get_mut(&id) else { continue };
             log.recent.queued = false;
-            let occupied = self.removals.folders.contains_key(&log.folder.name);
-            if log.folder.state == Folder::Absent && occupied {
+            let occupied = self.removals.dirs.contains_key(&log.dir.name);
+            if log.dir.state == LogDirState::Absent && occupied {
                 // A deleted log's directory with the same name must be removed first. Its removal
                 // queues this log again.
                 continue;
@@ -104,7 +104,7 @@ impl Store {
             if let Some(op) = next_op(log) {
                 log.recent.busy = true;
                 self.writing.in_flight += 1;
-                self.emit(Purpose::Writeback(id), op);
+                self.emit(FileOpPurpose::Writeback(id), op);
             }
         }
     }
@@ -119,7 +119,7 @@ impl Store {
                 advance(log);
                 // Remove segments below the log start offset that were waiting for this write.
                 for segment in log.move_start(log.log_start) {
-                    self.removals.queue.extend(Removal::segment(&log.folder.name, segment.base));
+                    self.removals.queue.extend(FileRemoval::segment(&log.dir.name, segment.base));
                 }
             }
             Err(error) => {
@@ -129,28 +129,28 @@ impl Store {
             }
         }
         self.segment_written(id);
-        self.want_write(id);
+        self.maybe_queue_write(id);
         self.evict();
     }
 }
 
 /// Returns a log's next write operation, or `None` if there is nothing to write.
 fn next_op(log: &mut Log) -> Option<FileOp> {
-    match log.folder.state {
-        Folder::Absent => {
-            return Some(FileOp::CreateFolder { folder: FilePath::from(log.folder.name.as_str()) });
+    match log.dir.state {
+        LogDirState::Absent => {
+            return Some(FileOp::CreateFolder { folder: FilePath::from(log.dir.name.as_str()) });
         }
-        Folder::Bare => {
+        LogDirState::Bare => {
             let text = files::partition_metadata(log.id.topic_id);
             return Some(FileOp::Write {
-                path: files::in_folder(&log.folder.name, files::PARTITION_METADATA),
+                path: files::path_in_dir(&log.dir.name, files::PARTITION_METADATA),
                 position: 0,
                 data: alloc::vec![Bytes::from(text)],
                 sync: false,
-                lane: Lane::Data,
+                lane: IoQueue::Data,
             });
         }
-        Folder::Present { .. } => {}
+        LogDirState::Present { .. } => {}
     }
     let (segment, position) = {
         let first = log.first_unwritten()?;
@@ -167,16 +167,16 @@ fn next_op(log: &mut Log) -> Option<FileOp> {
         count += 1;
     }
     log.recent.in_flight = count;
-    let path = Kind::Log.path(&log.folder.name, segment);
-    Some(FileOp::Write { path, position, data, sync: false, lane: Lane::Data })
+    let path = LogFileKind::Log.path(&log.dir.name, segment);
+    Some(FileOp::Write { path, position, data, sync: false, lane: IoQueue::Data })
 }
 
 /// Records that the operation from [`next_op`] has succeeded.
 pub(crate) fn advance(log: &mut Log) {
-    match log.folder.state {
-        Folder::Absent => log.folder.state = Folder::Bare,
-        Folder::Bare => log.folder.state = Folder::Present { durable: false },
-        Folder::Present { .. } => {
+    match log.dir.state {
+        LogDirState::Absent => log.dir.state = LogDirState::Bare,
+        LogDirState::Bare => log.dir.state = LogDirState::Present { durable: false },
+        LogDirState::Present { .. } => {
             let first = log.recent.batches.len() - log.recent.unwritten;
             let written = log.recent.batches.range(first..first + log.recent.in_flight);
             let bytes: u64 = written.map(|batch| batch.block.size()).sum();

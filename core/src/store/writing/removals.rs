@@ -8,7 +8,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::format;
 use alloc::string::String;
 
-use super::{Purpose, Store};
+use super::{FileOpPurpose, Store};
 use crate::io::{FileOp, FilePath, FileResult};
 use crate::mark;
 use crate::store::config::Durability;
@@ -19,45 +19,44 @@ use crate::types::{Offset, TopicId};
 
 /// The queue of removals.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Removals {
-    pub(crate) queue: VecDeque<Removal>,
+pub(crate) struct RemovalQueue {
+    pub(crate) queue: VecDeque<FileRemoval>,
     /// The directories in the queue, with the number of times that each occurs.
-    pub(crate) folders: BTreeMap<String, u32>,
+    pub(crate) dirs: BTreeMap<String, u32>,
     /// The first removal, or the sync before it, is in flight.
     busy: bool,
     /// Number of leading removals whose turns are durable (`durability=os`).
-    pub(crate) explained: usize,
+    pub(crate) durable_count: usize,
 }
 
 /// A file or directory to remove.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Removal {
+pub(crate) struct FileRemoval {
     /// For a directory: the deleted log's topic id and the directory name.
-    pub(crate) folder: Option<(TopicId, String)>,
+    pub(crate) dir: Option<(TopicId, String)>,
     op: FileOp,
 }
 
-impl Removal {
+impl FileRemoval {
     /// Creates the removal of a deleted log's directory.
-    pub(crate) fn folder(topic_id: TopicId, folder: String) -> Self {
-        let op = FileOp::RemoveFolder { folder: FilePath::from(folder.as_str()) };
-        Self { folder: Some((topic_id, folder)), op }
+    pub(crate) fn dir(topic_id: TopicId, dir: String) -> Self {
+        let op = FileOp::RemoveFolder { folder: FilePath::from(dir.as_str()) };
+        Self { dir: Some((topic_id, dir)), op }
     }
 
     /// Creates the removals of a segment's files.
-    pub(crate) fn segment(folder: &str, base: Offset) -> impl Iterator<Item = Self> {
-        SEGMENT_KINDS.into_iter().map(move |kind| Self {
-            folder: None,
-            op: FileOp::Remove { path: kind.path(folder, base) },
-        })
+    pub(crate) fn segment(dir: &str, base: Offset) -> impl Iterator<Item = Self> {
+        SEGMENT_KINDS
+            .into_iter()
+            .map(move |kind| Self { dir: None, op: FileOp::Remove { path: kind.path(dir, base) } })
     }
 }
 
 impl Store {
     /// Queues the removal of a deleted log's directory.
-    pub(crate) fn remove_folder(&mut self, removal: Removal) {
-        if let Some((_, folder)) = &removal.folder {
-            let count = self.removals.folders.entry(folder.clone()).or_default();
+    pub(crate) fn queue_dir_removal(&mut self, removal: FileRemoval) {
+        if let Some((_, dir)) = &removal.dir {
+            let count = self.removals.dirs.entry(dir.clone()).or_default();
             *count = count.saturating_add(1);
         }
         self.removals.queue.push_back(removal);
@@ -72,16 +71,16 @@ impl Store {
         self.removals.busy = true;
         if self.config.durability == Durability::Os
             && self.is_running()
-            && self.removals.explained == 0
+            && self.removals.durable_count == 0
         {
             mark!(RemovalsWaitForSync);
-            let folders = alloc::vec![FilePath::from("")];
-            let mut set = SyncSet { folders, ..SyncSet::default() };
+            let dirs = alloc::vec![FilePath::from("")];
+            let mut set = SyncSet { dirs, ..SyncSet::default() };
             set.files.extend(self.replaced_segments());
             set.add_turns(self.logs.by_id.values());
-            self.emit(Purpose::RemovalSync(self.removals.queue.len()), set.into_op());
+            self.emit(FileOpPurpose::RemovalSync(self.removals.queue.len()), set.into_op());
         } else {
-            self.emit(Purpose::Removal, op);
+            self.emit(FileOpPurpose::Removal, op);
         }
     }
 
@@ -89,8 +88,8 @@ impl Store {
     pub(crate) fn removal_sync_done(&mut self, removals: usize, result: &FileResult) {
         self.removals.busy = false;
         match *result {
-            Ok(_) => self.removals.explained = removals,
-            Err(error) => self.fault(format!("sync failed before removing files: {error}")),
+            Ok(_) => self.removals.durable_count = removals,
+            Err(error) => self.fail_fatally(format!("sync failed before removing files: {error}")),
         }
     }
 
@@ -99,10 +98,10 @@ impl Store {
         self.removals.busy = false;
         match *result {
             Ok(_) => {
-                self.removals.explained = self.removals.explained.saturating_sub(1);
+                self.removals.durable_count = self.removals.durable_count.saturating_sub(1);
                 let removal = self.removals.queue.pop_front();
-                if let Some((_, folder)) = removal.and_then(|removal| removal.folder) {
-                    self.folder_removed(&folder);
+                if let Some((_, dir)) = removal.and_then(|removal| removal.dir) {
+                    self.on_dir_removed(&dir);
                 }
             }
             Err(error) => self.retry_later(now, error),
@@ -110,15 +109,15 @@ impl Store {
     }
 
     /// Queues any log that was waiting for this directory name to become free.
-    fn folder_removed(&mut self, folder: &str) {
-        if let Some(count) = self.removals.folders.get_mut(folder) {
+    fn on_dir_removed(&mut self, dir: &str) {
+        if let Some(count) = self.removals.dirs.get_mut(dir) {
             *count -= 1;
             if *count > 0 {
                 return;
             }
         }
-        self.removals.folders.remove(folder);
-        if let Some(&id) = self.logs.folders.get(folder) {
+        self.removals.dirs.remove(dir);
+        if let Some(&id) = self.logs.by_dir.get(dir) {
             self.write_now(id);
         }
     }

@@ -25,48 +25,48 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{Purpose, Store};
-use crate::io::{FileError, FileOp, FilePath, FileResult, Lane};
+use super::{FileOpPurpose, Store};
+use crate::io::{FileError, FileOp, FilePath, FileResult, IoQueue};
 use crate::mark;
 use crate::store::config::Durability;
 use crate::store::events::StorageError;
-use crate::store::files::{self, Kind};
-use crate::store::journal::frame::{Entry, Reference};
-use crate::store::journal::{JournalWrite, Turn};
-use crate::store::log::block::Block;
-use crate::store::log::segment::{Limits, Segment};
-use crate::store::log::{Folder, Location, Log};
+use crate::store::files::{self, LogFileKind};
+use crate::store::journal::frame::{BatchReference, JournalEntry};
+use crate::store::journal::{EndedTurn, JournalWrite};
+use crate::store::log::block::LogBatch;
+use crate::store::log::segment::{RollPolicy, Segment};
+use crate::store::log::{Log, LogDirState, SegmentLocation};
 use crate::time::Timestamp;
 use crate::types::{Offset, PartitionId, TopicName};
 
 /// Fraction of a journal file that must be used before a checkpoint is requested to let a log
 /// switch to direct writes.
-const ASK_PARTS: u64 = 16;
+const CHECKPOINT_REQUEST_DIVISOR: u64 = 16;
 
 /// The direct writes of one log for one group of turns.
 #[derive(Debug)]
-struct Run {
+struct LogDirectWrites {
     /// The active segment as it will be once the group is persisted.
     tip: Segment,
     log_start: Offset,
     end: Offset,
-    limits: Limits,
+    limits: RollPolicy,
     topic: TopicName,
-    folder: String,
+    dir: String,
     /// No durable checkpoint includes the directory, so its entry may not be durable.
     is_new: bool,
-    writes: Vec<RunWrite>,
+    writes: Vec<DirectSegmentWrite>,
 }
 
 #[derive(Debug)]
-struct RunWrite {
-    location: Location,
+struct DirectSegmentWrite {
+    location: SegmentLocation,
     data: Vec<Bytes>,
     /// Whether the file's directory entry may not be durable.
     creates: bool,
 }
 
-impl Run {
+impl LogDirectWrites {
     /// Starts at the end of the log, including its unwritten batches.
     fn begin(log: &Log) -> Self {
         let active = log.active();
@@ -75,7 +75,7 @@ impl Run {
         let unwritten = log.recent.batches.range(log.recent.batches.len() - log.recent.unwritten..);
         let position = log.first_unwritten().map_or(active.size, |first| first.position);
         let data = unwritten.flat_map(|batch| batch.block.bytes().cloned()).collect();
-        let location = Location { segment: active.base, position };
+        let location = SegmentLocation { segment: active.base, position };
         let creates = active.durable == 0 && log.durable.named_base != Some(active.base);
         Self {
             tip,
@@ -83,22 +83,22 @@ impl Run {
             end: log.log_end,
             limits: log.limits,
             topic: log.topic.topic.clone(),
-            folder: log.folder.name.clone(),
-            is_new: log.folder.state != Folder::Present { durable: true }
+            dir: log.dir.name.clone(),
+            is_new: log.dir.state != LogDirState::Present { durable: true }
                 && log.durable.named_base.is_none(),
-            writes: alloc::vec![RunWrite { location, data, creates }],
+            writes: alloc::vec![DirectSegmentWrite { location, data, creates }],
         }
     }
 
     /// Adds a batch and returns its future location, following the rules of [`Log::append`].
-    fn add(&mut self, block: &Block) -> Location {
+    fn add(&mut self, block: &LogBatch) -> SegmentLocation {
         let (header, size) = (&block.header, block.size());
         if let Some(new) = self.limits.roll(&self.tip, header, size) {
             self.tip = new;
         }
         // The indexes are built when the batch is appended to the log.
         let position = self.tip.add(header, size, u32::MAX);
-        let location = Location { segment: self.tip.base, position };
+        let location = SegmentLocation { segment: self.tip.base, position };
         self.end = block.end();
         match self.writes.last_mut() {
             Some(write) if write.location.segment == location.segment => {
@@ -106,7 +106,7 @@ impl Run {
             }
             _ => {
                 let data = block.bytes().cloned().collect();
-                self.writes.push(RunWrite { location, data, creates: true });
+                self.writes.push(DirectSegmentWrite { location, data, creates: true });
             }
         }
         location
@@ -124,22 +124,22 @@ impl Run {
 
 /// Plans the direct writes of a group of turns.
 #[derive(Debug)]
-pub(crate) struct SegmentFirst<'a> {
+pub(crate) struct DirectWritePlanner<'a> {
     logs: &'a BTreeMap<PartitionId, Log>,
     min_bytes: u64,
-    runs: BTreeMap<PartitionId, Run>,
+    runs: BTreeMap<PartitionId, LogDirectWrites>,
     /// A log could switch to direct writes after a checkpoint.
-    is_wanted: bool,
+    needs_checkpoint: bool,
 }
 
-impl<'a> SegmentFirst<'a> {
+impl<'a> DirectWritePlanner<'a> {
     /// Creates a planner that treats batches of at least `min_bytes` as large.
     pub(crate) const fn new(logs: &'a BTreeMap<PartitionId, Log>, min_bytes: u64) -> Self {
-        Self { logs, min_bytes, runs: BTreeMap::new(), is_wanted: false }
+        Self { logs, min_bytes, runs: BTreeMap::new(), needs_checkpoint: false }
     }
 
     /// Replaces the directly written batches in a group of turns with references.
-    fn refer(&mut self, turns: &mut [Turn]) {
+    fn replace_with_references(&mut self, turns: &mut [EndedTurn]) {
         turns.iter().for_each(|turn| self.choose(&turn.entries));
         if !self.runs.is_empty() {
             turns.iter_mut().for_each(|turn| self.locate(&mut turn.entries));
@@ -147,35 +147,35 @@ impl<'a> SegmentFirst<'a> {
     }
 
     /// Selects the logs that use direct writes.
-    fn choose(&mut self, entries: &[Entry]) {
+    fn choose(&mut self, entries: &[JournalEntry]) {
         for entry in entries {
-            let Entry::Append { id, block } = entry else { continue };
+            let JournalEntry::Append { id, block } = entry else { continue };
             if self.runs.contains_key(id) {
                 continue;
             }
             let Some(log) = self.logs.get(id) else { continue };
             let large = block.size() >= self.min_bytes && !log.topic.topic.is_internal();
-            let known = is_known(log);
-            if log.is_referred() || (large && known && !log.recent.busy) {
-                self.runs.insert(*id, Run::begin(log));
+            let known = allows_direct_writes(log);
+            if log.has_direct_writes() || (large && known && !log.recent.busy) {
+                self.runs.insert(*id, LogDirectWrites::begin(log));
             } else {
-                self.is_wanted |= large && !known;
+                self.needs_checkpoint |= large && !known;
             }
         }
     }
 
     /// Assigns locations to one turn's batches and replaces them with references.
-    fn locate(&mut self, entries: &mut [Entry]) {
+    fn locate(&mut self, entries: &mut [JournalEntry]) {
         for entry in entries {
             match entry {
-                Entry::LogStart { id, offset } => {
+                JournalEntry::LogStart { id, offset } => {
                     if let Some(run) = self.runs.get_mut(id) {
                         run.move_start(*offset);
                     }
                 }
-                Entry::Append { id, block } => {
+                JournalEntry::Append { id, block } => {
                     let Some(run) = self.runs.get_mut(id) else { continue };
-                    let at = Reference {
+                    let at = BatchReference {
                         topic: run.topic.clone(),
                         location: run.add(block),
                         base_offset: block.header.base_offset,
@@ -183,7 +183,7 @@ impl<'a> SegmentFirst<'a> {
                         size: block.size(),
                         crc: block.header.crc,
                     };
-                    *entry = Entry::Refer { id: *id, at, block: Some(block.clone()) };
+                    *entry = JournalEntry::Refer { id: *id, at, block: Some(block.clone()) };
                 }
                 _ => {}
             }
@@ -193,126 +193,134 @@ impl<'a> SegmentFirst<'a> {
 
 /// Returns whether recovery can locate the log's journaled batches. They must be in the last
 /// segment of a durable checkpoint, or in the only segment that the log has ever had.
-fn is_known(log: &Log) -> bool {
+fn allows_direct_writes(log: &Log) -> bool {
     let base = log.active().base;
     let is_first = base == 0 && log.segments.len() == 1;
-    let is_there = match log.folder.state {
-        Folder::Present { durable } => durable || is_first,
-        Folder::Absent | Folder::Bare => false,
+    let dir_ready = match log.dir.state {
+        LogDirState::Present { durable } => durable || is_first,
+        LogDirState::Absent | LogDirState::Bare => false,
     };
-    is_there && !log.offline && (is_first || log.durable.base == Some(base))
+    dir_ready && !log.offline && (is_first || log.durable.base == Some(base))
 }
 
 /// A journal write that is deferred until its batches are in their segments.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct HeldWrite {
+pub(crate) struct DeferredJournalWrite {
     journal: FileOp,
     /// The logs being written, each with the last segment written to.
     logs: BTreeMap<PartitionId, Offset>,
     /// Directories with a new file, to be synced after the writes.
-    folders: BTreeSet<FilePath>,
+    dirs: BTreeSet<FilePath>,
     /// The directory syncs have begun.
-    pub(crate) syncs_folders: bool,
-    left: usize,
+    pub(crate) syncs_dirs: bool,
+    in_flight: usize,
     failed: Option<FileError>,
 }
 
 impl Store {
     /// Emits the next journal write, after its direct segment writes if it has any.
     pub(crate) fn write_journal(&mut self) {
-        let mut first = SegmentFirst::new(&self.logs.by_id, self.config.place_bytes_min);
+        let mut first = DirectWritePlanner::new(&self.logs.by_id, self.config.place_bytes_min);
         let max_bytes = self.config.journal_write_bytes;
-        let Some(write) = self.journal.next_write(max_bytes, |turns| first.refer(turns)) else {
+        let Some(write) =
+            self.journal.next_write(max_bytes, |turns| first.replace_with_references(turns))
+        else {
             return;
         };
-        let SegmentFirst { runs, is_wanted, .. } = first;
-        let is_late = write.position > self.config.journal_bytes / ASK_PARTS;
+        let DirectWritePlanner { runs, needs_checkpoint, .. } = first;
+        let is_late = write.position > self.config.journal_bytes / CHECKPOINT_REQUEST_DIVISOR;
         if write.switched {
             mark!(JournalSwitched);
         }
         let JournalWrite { file, position, data, .. } = write;
         let sync = self.config.durability == Durability::Fsync;
         let path = FilePath::from(files::JOURNAL[file]);
-        let journal = FileOp::Write { path, position, data, sync, lane: Lane::Journal };
+        let journal = FileOp::Write { path, position, data, sync, lane: IoQueue::Journal };
         if runs.is_empty() {
-            self.emit(Purpose::Journal, journal);
+            self.emit(FileOpPurpose::Journal, journal);
         } else {
-            self.hold(journal, runs, sync);
+            self.defer_journal_write(journal, runs, sync);
         }
-        if is_wanted && is_late {
+        if needs_checkpoint && is_late {
             mark!(PlacingAsksForCheckpoint);
-            self.ask_for_checkpoint();
+            self.request_checkpoint();
         }
     }
 
-    fn hold(&mut self, journal: FileOp, runs: BTreeMap<PartitionId, Run>, sync: bool) {
+    fn defer_journal_write(
+        &mut self,
+        journal: FileOp,
+        runs: BTreeMap<PartitionId, LogDirectWrites>,
+        sync: bool,
+    ) {
         mark!(BatchesPlaced);
-        let (mut held, mut ops) = (HeldWrite::new(journal), Vec::new());
+        let (mut deferred, mut ops) = (DeferredJournalWrite::new(journal), Vec::new());
         for (id, run) in runs {
             if let Some(log) = self.logs.by_id.get_mut(&id) {
                 log.recent.busy = true;
                 log.recent.in_flight = log.recent.unwritten;
             }
-            for RunWrite { location, data, creates } in run.writes {
+            for DirectSegmentWrite { location, data, creates } in run.writes {
                 if data.is_empty() {
                     continue;
                 }
                 if creates && sync {
-                    held.folders.insert(FilePath::from(run.folder.as_str()));
+                    deferred.dirs.insert(FilePath::from(run.dir.as_str()));
                 }
                 if run.is_new && sync {
-                    held.folders.insert(FilePath::from(""));
+                    deferred.dirs.insert(FilePath::from(""));
                 }
-                held.logs.insert(id, location.segment);
-                let path = Kind::Log.path(&run.folder, location.segment);
+                deferred.logs.insert(id, location.segment);
+                let path = LogFileKind::Log.path(&run.dir, location.segment);
                 let position = location.position;
-                ops.push(FileOp::Write { path, position, data, sync, lane: Lane::Journal });
+                ops.push(FileOp::Write { path, position, data, sync, lane: IoQueue::Journal });
             }
         }
-        held.left = ops.len();
-        self.writing.held = Some(alloc::boxed::Box::new(held));
+        deferred.in_flight = ops.len();
+        self.writing.deferred = Some(alloc::boxed::Box::new(deferred));
         for op in ops {
-            self.emit(Purpose::SegmentFirst, op);
+            self.emit(FileOpPurpose::DirectWrite, op);
         }
     }
 
     /// Handles the result of a direct write or of a directory sync that precedes a journal write.
-    pub(crate) fn segment_first_done(&mut self, now: Timestamp, result: &FileResult) {
-        let Some(held) = self.writing.held.as_mut() else { return };
-        held.left = held.left.saturating_sub(1);
+    pub(crate) fn direct_write_done(&mut self, now: Timestamp, result: &FileResult) {
+        let Some(deferred) = self.writing.deferred.as_mut() else { return };
+        deferred.in_flight = deferred.in_flight.saturating_sub(1);
         if let Err(error) = *result {
             // If several operations fail, prefer an error other than `NoSpace`, because it is more
             // severe.
-            held.failed = held.failed.filter(|known| *known != FileError::NoSpace).or(Some(error));
+            deferred.failed =
+                deferred.failed.filter(|known| *known != FileError::NoSpace).or(Some(error));
         }
-        if held.left > 0 {
+        if deferred.in_flight > 0 {
             return;
         }
-        if held.failed.is_none() && !held.folders.is_empty() {
-            let folders = core::mem::take(&mut held.folders);
-            held.left = folders.len();
-            held.syncs_folders = true;
-            for folder in folders {
-                self.emit(Purpose::SegmentFirst, FileOp::SyncFolder { folder });
+        if deferred.failed.is_none() && !deferred.dirs.is_empty() {
+            let dirs = core::mem::take(&mut deferred.dirs);
+            deferred.in_flight = dirs.len();
+            deferred.syncs_dirs = true;
+            for dir in dirs {
+                self.emit(FileOpPurpose::DirectWrite, FileOp::SyncFolder { folder: dir });
             }
             return;
         }
-        let Some(held) = self.writing.held.take() else { return };
-        for (id, segment) in &held.logs {
+        let Some(deferred) = self.writing.deferred.take() else { return };
+        for (id, segment) in &deferred.logs {
             let Some(log) = self.logs.by_id.get_mut(id) else { continue };
             log.recent.busy = false;
-            if held.failed.is_none() {
+            if deferred.failed.is_none() {
                 super::advance(log);
                 log.durable.named_base = Some(*segment);
             } else {
                 log.recent.in_flight = 0;
             }
             self.segment_written(*id);
-            self.want_write(*id);
+            self.maybe_queue_write(*id);
         }
-        match held.failed {
+        match deferred.failed {
             None => {
-                self.emit(Purpose::Journal, held.journal);
+                self.emit(FileOpPurpose::Journal, deferred.journal);
             }
             Some(error) => {
                 mark!(PlacingFailed);
@@ -326,12 +334,18 @@ impl Store {
     }
 
     /// Applies a directly written batch to the in-memory log once its turn is persisted.
-    pub(crate) fn apply_referred(&mut self, id: PartitionId, location: Location, block: Block) {
+    pub(crate) fn apply_direct(
+        &mut self,
+        id: PartitionId,
+        location: SegmentLocation,
+        block: LogBatch,
+    ) {
         let Some(log) = self.logs.by_id.get_mut(&id) else { return };
         self.logs.cache.added(id, &block);
-        self.writing.referred_bytes = self.writing.referred_bytes.saturating_add(block.size());
-        let rolls = log.append_referred(block, location, self.config.index_interval_bytes);
-        log.keep_boundary(self.config.unread_bytes_min);
+        self.writing.direct_write_bytes =
+            self.writing.direct_write_bytes.saturating_add(block.size());
+        let rolls = log.append_direct(block, location, self.config.index_interval_bytes);
+        log.record_boundary(self.config.unread_bytes_min);
         if rolls {
             mark!(SegmentRolled);
         }
@@ -342,12 +356,12 @@ impl Store {
     /// Returns whether the journal references so much data that verifying it after a crash would
     /// take long. The limit is higher with `durability=os`, where a checkpoint's sync is the only
     /// thing that keeps the disk busy.
-    pub(crate) const fn much_is_referred(&self) -> bool {
+    pub(crate) const fn exceeds_direct_write_limit(&self) -> bool {
         let journal_files = match self.config.durability {
             Durability::Fsync => 4,
             Durability::Os => 16,
         };
-        self.writing.referred_bytes > self.config.journal_bytes.saturating_mul(journal_files)
+        self.writing.direct_write_bytes > self.config.journal_bytes.saturating_mul(journal_files)
     }
 
     /// Handles the failure of a journal write, or of a direct write that preceded it.
@@ -355,7 +369,7 @@ impl Store {
         // A combined write and sync does not report which part failed, so assume that the sync did.
         if error != FileError::NoSpace && self.config.durability == Durability::Fsync {
             self.journal.fail(StorageError::Io);
-            self.fault(String::from("failed to write and sync the journal"));
+            self.fail_fatally(String::from("failed to write and sync the journal"));
         } else {
             mark!(StoreWriteFailed);
             if error != FileError::NoSpace {
@@ -366,7 +380,7 @@ impl Store {
     }
 }
 
-impl HeldWrite {
+impl DeferredJournalWrite {
     /// Returns whether the given log is being written.
     pub(crate) fn is_of(&self, id: PartitionId) -> bool {
         self.logs.contains_key(&id)
@@ -376,9 +390,9 @@ impl HeldWrite {
         Self {
             journal,
             logs: BTreeMap::new(),
-            folders: BTreeSet::new(),
-            syncs_folders: false,
-            left: 0,
+            dirs: BTreeSet::new(),
+            syncs_dirs: false,
+            in_flight: 0,
             failed: None,
         }
     }

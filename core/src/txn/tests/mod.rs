@@ -19,10 +19,10 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::metadata::Metadata;
+use super::metadata::TransactionMetadata;
 use super::*;
 use crate::error::ErrorCode;
-use crate::types::Decision;
+use crate::types::TxnDecision;
 
 /// The wall-clock time at the start of every test.
 const EPOCH_MS: i64 = 1_700_000_000_000;
@@ -49,25 +49,25 @@ fn plain_init() -> InitProducerId {
     }
 }
 
-type Records = Vec<(Bytes, Option<Bytes>)>;
+type LogRecords = Vec<(Bytes, Option<Bytes>)>;
 
 #[derive(Clone)]
-struct World {
+struct TxnHarness {
     txn: TxnCoordinator,
     now: Now,
-    log: Records,
-    appends: VecDeque<(AppendId, Records)>,
-    markers: VecDeque<(MarkerToken, TopicPartition, Marker)>,
-    written: Vec<(TopicPartition, Marker)>,
+    log: LogRecords,
+    appends: VecDeque<(AppendId, LogRecords)>,
+    markers: VecDeque<(MarkerToken, TopicPartition, TxnMarker)>,
+    written: Vec<(TopicPartition, TxnMarker)>,
     replies: Vec<(TxnReplyTo, TxnReply)>,
     coordinator_epoch: i32,
     next_producer_id: i64,
     next_request: u64,
 }
 
-impl World {
+impl TxnHarness {
     fn new(config: TxnConfig) -> Self {
-        let mut world = Self {
+        let mut harness = Self {
             txn: TxnCoordinator::new(config),
             now: Now { at: Timestamp(0), wall_ms: EPOCH_MS },
             log: Vec::new(),
@@ -79,9 +79,9 @@ impl World {
             next_producer_id: 1000,
             next_request: 0,
         };
-        world.txn.prefetch_producer_ids();
-        world.load();
-        world
+        harness.txn.prefetch_producer_ids();
+        harness.load();
+        harness
     }
 
     fn v2() -> Self {
@@ -158,7 +158,7 @@ impl World {
         while self.persist() || self.write_marker() {}
     }
 
-    fn pass(&mut self, ms: u64) {
+    fn advance_time(&mut self, ms: u64) {
         self.now.at = self.now.at.after_ms(ms);
         self.now.wall_ms += i64::try_from(ms).expect("duration fits in i64");
         self.txn.tick(self.now);
@@ -190,12 +190,12 @@ impl World {
     fn init_with(&mut self, producer: Option<(i64, i16)>) -> Result<(i64, i16), TxnError> {
         let to = self.send_init(producer, 60_000);
         self.settle();
-        self.init_reply(to).map(|given| (given.producer_id, given.producer_epoch))
+        self.init_reply(to).map(|result| (result.producer_id, result.producer_epoch))
     }
 
-    fn init_reply(&self, to: RequestId) -> Result<Initialized, TxnError> {
+    fn init_reply(&self, to: RequestId) -> Result<InitProducerIdResult, TxnError> {
         match self.reply_to(TxnReplyTo::Client(to)) {
-            Some(TxnReply::InitProducerId(answer)) => answer,
+            Some(TxnReply::InitProducerId(response)) => response,
             other => panic!("expected an InitProducerId response, got {other:?}"),
         }
     }
@@ -226,12 +226,12 @@ impl World {
         let to = self.send_add(producer, partitions, version);
         self.settle();
         match self.reply_to(to) {
-            Some(TxnReply::AddPartitions(answer)) => answer,
+            Some(TxnReply::AddPartitions(response)) => response,
             other => panic!("expected an AddPartitionsToTxn response, got {other:?}"),
         }
     }
 
-    fn send_end(&mut self, producer: (i64, i16), decision: Decision, v5: bool) -> RequestId {
+    fn send_end(&mut self, producer: (i64, i16), decision: TxnDecision, v5: bool) -> RequestId {
         let to = self.request();
         self.txn.end_txn(self.now, to, ID, producer.0, producer.1, decision, v5);
         self.drain();
@@ -240,7 +240,7 @@ impl World {
 
     fn end_reply(&self, to: RequestId) -> Option<Result<(i64, i16), TxnError>> {
         match self.reply_to(TxnReplyTo::Client(to)) {
-            Some(TxnReply::EndTxn(answer)) => Some(answer),
+            Some(TxnReply::EndTxn(response)) => Some(response),
             None => None,
             other => panic!("expected an EndTxn response, got {other:?}"),
         }
@@ -249,7 +249,7 @@ impl World {
     fn end_as(
         &mut self,
         producer: (i64, i16),
-        decision: Decision,
+        decision: TxnDecision,
         v5: bool,
     ) -> Result<(i64, i16), TxnError> {
         let to = self.send_end(producer, decision, v5);
@@ -257,12 +257,12 @@ impl World {
         self.end_reply(to).expect("EndTxn got a response")
     }
 
-    fn end(&mut self, producer: (i64, i16), decision: Decision) -> Result<(i64, i16), TxnError> {
+    fn end(&mut self, producer: (i64, i16), decision: TxnDecision) -> Result<(i64, i16), TxnError> {
         self.end_as(producer, decision, true)
     }
 
     fn reply_to(&self, to: TxnReplyTo) -> Option<TxnReply> {
-        self.replies.iter().find(|(whom, _)| *whom == to).map(|(_, reply)| reply.clone())
+        self.replies.iter().find(|(recipient, _)| *recipient == to).map(|(_, reply)| reply.clone())
     }
 
     fn state(&self) -> TxnState {
@@ -275,7 +275,7 @@ impl World {
     }
 
     /// Sets the metadata directly, in memory and in the log, without going through transitions.
-    fn preset(&mut self, change: impl FnOnce(&mut Metadata)) {
+    fn preset(&mut self, change: impl FnOnce(&mut TransactionMetadata)) {
         let shard = self.txn.shards.get_mut(&0).expect("loaded");
         let mut metadata = shard.get(ID).expect("the id is known").metadata.clone();
         change(&mut metadata);
@@ -285,7 +285,7 @@ impl World {
     }
 
     /// Returns the metadata of each id as replayed from the log.
-    fn replayed(&self) -> BTreeMap<Arc<str>, Metadata> {
+    fn replayed(&self) -> BTreeMap<Arc<str>, TransactionMetadata> {
         let mut replayed = BTreeMap::new();
         for (key, value) in &self.log {
             let id = decode_key(key).expect("key decodes");
@@ -301,7 +301,7 @@ impl World {
 
     /// Returns the in-memory metadata, with the tagged fields cleared for ids whose last record is
     /// version 0.
-    fn in_force(&self) -> BTreeMap<Arc<str>, Metadata> {
+    fn in_memory(&self) -> BTreeMap<Arc<str>, TransactionMetadata> {
         let written = |id: &str| {
             let key = records::encode_key(id);
             self.log.iter().rev().find(|record| record.0 == key).and_then(|r| r.1.as_ref())

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 
 #[derive(Clone, Copy, Debug)]
-enum Act {
+enum TxnAction {
     Init {
         resume: bool,
         offset: i16,
@@ -35,55 +35,55 @@ enum Act {
     Recreate,
 }
 
-fn act() -> impl Strategy<Value = Act> {
+fn any_action() -> impl Strategy<Value = TxnAction> {
     let offset = prop_oneof![6 => Just(0_i16), 2 => Just(-1_i16), 1 => Just(1_i16)];
     prop_oneof![
-        2 => (any::<bool>(), offset.clone()).prop_map(|(resume, offset)| Act::Init { resume, offset }),
-        2 => any::<bool>().prop_map(|two_phase| Act::Keep { two_phase }),
+        2 => (any::<bool>(), offset.clone()).prop_map(|(resume, offset)| TxnAction::Init { resume, offset }),
+        2 => any::<bool>().prop_map(|two_phase| TxnAction::Keep { two_phase }),
         4 => (0..3, prop_oneof![Just(0_i16), Just(2)], offset.clone())
-            .prop_map(|(partition, client_version, offset)| Act::Add { partition, client_version, offset }),
+            .prop_map(|(partition, client_version, offset)| TxnAction::Add { partition, client_version, offset }),
         4 => (any::<bool>(), any::<bool>(), offset)
-            .prop_map(|(commit, v5, offset)| Act::End { commit, v5, offset }),
-        8 => Just(Act::Persist),
-        1 => (0..4_u8).prop_map(Act::FailAppend),
-        6 => Just(Act::WriteMarker),
-        1 => Just(Act::RetryMarker),
-        2 => prop_oneof![Just(500_u64), Just(61_000), Just(10_000_000)].prop_map(Act::Pass),
-        1 => Just(Act::Crash),
-        1 => (0..3_i16).prop_map(Act::Level),
-        1 => Just(Act::LastEpoch),
-        1 => Just(Act::Recreate),
+            .prop_map(|(commit, v5, offset)| TxnAction::End { commit, v5, offset }),
+        8 => Just(TxnAction::Persist),
+        1 => (0..4_u8).prop_map(TxnAction::FailAppend),
+        6 => Just(TxnAction::WriteMarker),
+        1 => Just(TxnAction::RetryMarker),
+        2 => prop_oneof![Just(500_u64), Just(61_000), Just(10_000_000)].prop_map(TxnAction::Pass),
+        1 => Just(TxnAction::Crash),
+        1 => (0..3_i16).prop_map(TxnAction::Level),
+        1 => Just(TxnAction::LastEpoch),
+        1 => Just(TxnAction::Recreate),
     ]
 }
 
-fn perform(world: &mut World, act: Act) {
+fn perform(harness: &mut TxnHarness, action: TxnAction) {
     let (pid, epoch) =
-        world.txn.shards[&0].get(ID).map_or((1000, 0), |entry| entry.metadata.client());
-    match act {
-        Act::Init { resume, offset } => {
+        harness.txn.shards[&0].get(ID).map_or((1000, 0), |entry| entry.metadata.client());
+    match action {
+        TxnAction::Init { resume, offset } => {
             let producer = resume.then_some((pid, epoch.saturating_add(offset).max(0)));
-            world.send_init(producer, 60_000);
+            harness.send_init(producer, 60_000);
         }
-        Act::Keep { two_phase } => {
-            world.send_init_as(InitProducerId {
+        TxnAction::Keep { two_phase } => {
+            harness.send_init_as(InitProducerId {
                 enable_2pc: two_phase,
                 keep_prepared: true,
                 ..plain_init()
             });
         }
-        Act::Add { partition, client_version, offset } => {
-            world.send_add((pid, epoch.saturating_add(offset)), &[partition], client_version);
+        TxnAction::Add { partition, client_version, offset } => {
+            harness.send_add((pid, epoch.saturating_add(offset)), &[partition], client_version);
         }
-        Act::End { commit, v5, offset } => {
-            let decision = if commit { Decision::Commit } else { Decision::Abort };
-            world.send_end((pid, epoch.saturating_add(offset)), decision, v5);
+        TxnAction::End { commit, v5, offset } => {
+            let decision = if commit { TxnDecision::Commit } else { TxnDecision::Abort };
+            harness.send_end((pid, epoch.saturating_add(offset)), decision, v5);
         }
-        Act::Persist => {
-            world.persist();
+        TxnAction::Persist => {
+            harness.persist();
         }
-        Act::FailAppend(which) => {
-            if !world.appends.is_empty() {
-                world.fail_append(match which {
+        TxnAction::FailAppend(which) => {
+            if !harness.appends.is_empty() {
+                harness.fail_append(match which {
                     0 => LogAppendError::Storage,
                     1 => LogAppendError::NotLeader,
                     2 => LogAppendError::TooLarge,
@@ -91,28 +91,28 @@ fn perform(world: &mut World, act: Act) {
                 });
             }
         }
-        Act::WriteMarker => {
-            world.write_marker();
+        TxnAction::WriteMarker => {
+            harness.write_marker();
         }
-        Act::RetryMarker => {
-            if !world.markers.is_empty() {
-                world.fail_marker(ErrorCode::NotLeaderOrFollower);
+        TxnAction::RetryMarker => {
+            if !harness.markers.is_empty() {
+                harness.fail_marker(ErrorCode::NotLeaderOrFollower);
             }
         }
-        Act::Pass(ms) => world.pass(ms),
-        Act::Crash => world.crash(),
-        Act::Recreate => {
-            world.txn.forget_partitions(&"t".into());
-            world.drain();
+        TxnAction::Pass(ms) => harness.advance_time(ms),
+        TxnAction::Crash => harness.crash(),
+        TxnAction::Recreate => {
+            harness.txn.forget_partitions(&"t".into());
+            harness.drain();
         }
-        Act::Level(level) => world.txn.set_transaction_version(level),
-        Act::LastEpoch => {
-            let idle = world.txn.shards[&0].get(ID).is_some_and(|entry| entry.pending.is_none());
+        TxnAction::Level(level) => harness.txn.set_transaction_version(level),
+        TxnAction::LastEpoch => {
+            let idle = harness.txn.shards[&0].get(ID).is_some_and(|entry| entry.pending.is_none());
             // An in-flight append would be written after the preset record and overwrite it with
             // older state.
-            let idle = idle && world.appends.is_empty();
-            if idle && !world.state().is_prepared() && epoch < 32_760 {
-                world.preset(|metadata| match metadata.is_kept() {
+            let idle = idle && harness.appends.is_empty();
+            if idle && !harness.state().is_prepared() && epoch < 32_760 {
+                harness.preset(|metadata| match metadata.is_kept() {
                     true => metadata.next_producer_epoch = 32_765,
                     false => metadata.producer_epoch = 32_765,
                 });
@@ -122,8 +122,8 @@ fn perform(world: &mut World, act: Act) {
 }
 
 /// Checks the invariants that the log must satisfy after any sequence of actions.
-fn check_log(log: &Records) {
-    let mut last: Option<Metadata> = None;
+fn check_log(log: &LogRecords) {
+    let mut last: Option<TransactionMetadata> = None;
     for (_, value) in log {
         let Some(value) = value else {
             last = None;
@@ -131,12 +131,13 @@ fn check_log(log: &Records) {
         };
         let next = records::decode_value(value).expect("value decodes");
         // Detects a rewrite that only removes the partitions of a deleted topic.
-        let is_again = |last: &Metadata| {
-            let what =
-                |of: &Metadata| (of.state, of.client(), of.producer_epoch, of.last_update_ms);
-            next.partitions.is_subset(&last.partitions) && what(&next) == what(last)
+        let is_rewrite = |last: &TransactionMetadata| {
+            let identity = |of: &TransactionMetadata| {
+                (of.state, of.client(), of.producer_epoch, of.last_update_ms)
+            };
+            next.partitions.is_subset(&last.partitions) && identity(&next) == identity(last)
         };
-        if let Some(last) = last.as_ref().filter(|last| !is_again(last)) {
+        if let Some(last) = last.as_ref().filter(|last| !is_rewrite(last)) {
             if next.producer_id == last.producer_id {
                 assert!(next.producer_epoch >= last.producer_epoch, "producer epoch decreased");
             } else {
@@ -175,9 +176,9 @@ proptest! {
 
     #[test]
     fn memory_matches_log_and_decisions_are_final(
-        acts in proptest::collection::vec(act(), 1..80),
+        acts in proptest::collection::vec(any_action(), 1..80),
     ) {
-        let mut world = World::new(TxnConfig { two_phase_commit: true, ..test_config() });
+        let mut world = TxnHarness::new(TxnConfig { two_phase_commit: true, ..test_config() });
         for act in acts {
             perform(&mut world, act);
             let only_open_ones_are_kept = world.txn.shards[&0].entries().all(|(_, entry)| {
@@ -195,11 +196,11 @@ proptest! {
         // Without further faults, every open transaction ends within its timeout plus one sweep.
         for _ in 0..4 {
             world.settle();
-            world.pass(61_000);
+            world.advance_time(61_000);
         }
         world.settle();
         check_log(&world.log);
-        prop_assert_eq!(world.replayed(), world.in_force());
+        prop_assert_eq!(world.replayed(), world.in_memory());
         let shard = &world.txn.shards[&0];
         prop_assert!(shard.entries().all(|(_, entry)| entry.pending.is_none()));
         prop_assert!(shard.entries().all(|(_, entry)| entry.metadata.state.expires()));

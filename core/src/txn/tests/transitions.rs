@@ -3,7 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::*;
-use Decision::{Abort, Commit};
+use TxnDecision::{Abort, Commit};
 use TxnState::{
     CompleteAbort, CompleteCommit, Dead, Empty, Ongoing, PrepareAbort, PrepareCommit,
     PrepareEpochFence,
@@ -12,10 +12,15 @@ use TxnState::{
 /// No next producer id: the owner keeps its id and gets the next epoch.
 const NONE: (i64, i16) = (-1, -1);
 
-type Prepare = fn(&Metadata) -> Metadata;
+type Prepare = fn(&TransactionMetadata) -> TransactionMetadata;
 
-fn from(state: TxnState) -> Metadata {
-    Metadata { state, producer_epoch: 5, start_ms: EPOCH_MS, ..Metadata::new(1, 60_000, EPOCH_MS) }
+fn from(state: TxnState) -> TransactionMetadata {
+    TransactionMetadata {
+        state,
+        producer_epoch: 5,
+        start_ms: EPOCH_MS,
+        ..TransactionMetadata::new(1, 60_000, EPOCH_MS)
+    }
 }
 
 #[test]
@@ -71,12 +76,13 @@ fn preparing_from_illegal_state_panics() {
 fn completing_invalid_transition_panics() {
     let ongoing = from(Ongoing);
     for state in [Dead, PrepareEpochFence] {
-        let never_stored = Metadata { state, ..from(Empty) };
+        let never_stored = TransactionMetadata { state, ..from(Empty) };
         let completed =
             catch_unwind(AssertUnwindSafe(|| ongoing.assert_completes_to(&never_stored)));
         assert!(completed.is_err(), "{state:?}");
     }
-    let other_producer = Metadata { producer_id: 2, ..ongoing.prepare_add([topic(0)], 2, 0) };
+    let other_producer =
+        TransactionMetadata { producer_id: 2, ..ongoing.prepare_add([topic(0)], 2, 0) };
     assert!(
         catch_unwind(AssertUnwindSafe(|| ongoing.assert_completes_to(&other_producer))).is_err()
     );
@@ -84,7 +90,7 @@ fn completing_invalid_transition_panics() {
 
 #[test]
 fn init_producer_id_result_in_every_state() {
-    for (state, wanted) in [
+    for (state, expected) in [
         (Empty, Ok((1000, 1))),
         (Ongoing, Err(TxnError::ConcurrentTransactions)),
         (PrepareCommit, Err(TxnError::ConcurrentTransactions)),
@@ -92,16 +98,16 @@ fn init_producer_id_result_in_every_state() {
         (CompleteCommit, Ok((1000, 1))),
         (CompleteAbort, Ok((1000, 1))),
     ] {
-        let mut world = World::v2();
-        world.init().expect("init succeeds");
-        world.preset(|metadata| metadata.state = state);
-        assert_eq!(world.init(), wanted, "{state:?}");
-        let after = if state == Ongoing { CompleteAbort } else { world.state() };
-        assert_eq!(world.state(), after);
+        let mut harness = TxnHarness::v2();
+        harness.init().expect("init succeeds");
+        harness.preset(|metadata| metadata.state = state);
+        assert_eq!(harness.init(), expected, "{state:?}");
+        let after = if state == Ongoing { CompleteAbort } else { harness.state() };
+        assert_eq!(harness.state(), after);
         if state.is_prepared() {
             // Row 2 is checked before row 3, so an unrelated producer id is fenced in every state.
-            assert_eq!(world.state(), state);
+            assert_eq!(harness.state(), state);
         }
-        assert_eq!(world.init_with(Some((7, 0))), Err(TxnError::ProducerFenced), "{state:?}");
+        assert_eq!(harness.init_with(Some((7, 0))), Err(TxnError::ProducerFenced), "{state:?}");
     }
 }

@@ -1,18 +1,18 @@
 //! Tests two-phase commit (KIP-939), in which an external coordinator decides the transaction.
 
 use super::*;
-use Decision::{Abort, Commit};
+use TxnDecision::{Abort, Commit};
 use TxnError::{
     ConcurrentTransactions, InvalidProducerIdMapping, InvalidTxnState, ProducerFenced,
     VersionNotEnabled,
 };
 
-fn world() -> World {
-    World::new(TxnConfig { two_phase_commit: true, ..test_config() })
+fn two_phase_harness() -> TxnHarness {
+    TxnHarness::new(TxnConfig { two_phase_commit: true, ..test_config() })
 }
 
-impl World {
-    fn init_two_phase(&mut self, keep_prepared: bool) -> Result<Initialized, TxnError> {
+impl TxnHarness {
+    fn init_two_phase(&mut self, keep_prepared: bool) -> Result<InitProducerIdResult, TxnError> {
         let request = InitProducerId { enable_2pc: true, keep_prepared, ..plain_init() };
         let to = self.send_init_as(request);
         self.settle();
@@ -22,14 +22,14 @@ impl World {
     /// Initialises a new instance with `keep_prepared`. Returns its producer id and epoch, and
     /// those of the kept transaction.
     fn keep(&mut self) -> (Producer, Option<Producer>) {
-        let given = self.init_two_phase(true).expect("kept");
-        ((given.producer_id, given.producer_epoch), given.ongoing)
+        let result = self.init_two_phase(true).expect("kept");
+        ((result.producer_id, result.producer_epoch), result.ongoing)
     }
 
     /// Initialises an instance and opens a transaction on partitions 0 and 1.
     fn prepared(&mut self) -> Producer {
-        let given = self.init_two_phase(true).expect("init succeeds");
-        let producer = (given.producer_id, given.producer_epoch);
+        let result = self.init_two_phase(true).expect("init succeeds");
+        let producer = (result.producer_id, result.producer_epoch);
         self.add(producer, &[0, 1]).expect("added");
         producer
     }
@@ -45,8 +45,8 @@ impl World {
         }
     }
 
-    fn in_force_is_what_a_crash_leaves(&mut self) {
-        assert_eq!(self.replayed(), self.in_force());
+    fn assert_memory_matches_log(&mut self) {
+        assert_eq!(self.replayed(), self.in_memory());
     }
 }
 
@@ -56,108 +56,108 @@ type Producer = (i64, i16);
 fn new_instance_ends_prepared_transaction_across_crashes() {
     for decision in [Commit, Abort] {
         for crash in [false, true] {
-            let mut world = world();
-            let old = world.prepared();
-            let step = |world: &mut World| {
-                world.in_force_is_what_a_crash_leaves();
+            let mut harness = two_phase_harness();
+            let old = harness.prepared();
+            let step = |harness: &mut TxnHarness| {
+                harness.assert_memory_matches_log();
                 if crash {
-                    world.crash();
+                    harness.crash();
                 }
             };
-            step(&mut world);
-            let (new, ongoing) = world.keep();
+            step(&mut harness);
+            let (new, ongoing) = harness.keep();
             assert_eq!((new, ongoing), ((old.0, 1), Some(old)));
-            step(&mut world);
-            assert_eq!(world.state(), TxnState::Ongoing);
-            assert_eq!(world.end(old, decision), Err(ProducerFenced));
-            assert_eq!(world.end(new, decision), Ok((old.0, 2)));
-            assert!(world.written.iter().all(|(_, marker)| {
+            step(&mut harness);
+            assert_eq!(harness.state(), TxnState::Ongoing);
+            assert_eq!(harness.end(old, decision), Err(ProducerFenced));
+            assert_eq!(harness.end(new, decision), Ok((old.0, 2)));
+            assert!(harness.written.iter().all(|(_, marker)| {
                 (marker.producer_id, marker.producer_epoch) == (old.0, 1)
                     && marker.decision == decision
             }));
-            assert_eq!(world.written.len(), 2);
-            step(&mut world);
-            assert_eq!(world.end(new, decision), Ok((old.0, 2)), "retry after a lost response");
-            assert_eq!(world.end(old, decision), Err(ProducerFenced));
-            world.add((old.0, 2), &[0]).expect("the next transaction");
-            assert_eq!(world.end(new, decision), Err(ProducerFenced));
+            assert_eq!(harness.written.len(), 2);
+            step(&mut harness);
+            assert_eq!(harness.end(new, decision), Ok((old.0, 2)), "retry after a lost response");
+            assert_eq!(harness.end(old, decision), Err(ProducerFenced));
+            harness.add((old.0, 2), &[0]).expect("the next transaction");
+            assert_eq!(harness.end(new, decision), Err(ProducerFenced));
         }
     }
 }
 
 #[test]
 fn keep_prepared_fences_previous_instance_and_returns_same_transaction() {
-    let mut world = world();
-    let old = world.prepared();
+    let mut harness = two_phase_harness();
+    let old = harness.prepared();
     let mut before = old;
     for epoch in 1..5 {
-        let (new, ongoing) = world.keep();
+        let (new, ongoing) = harness.keep();
         assert_eq!((new, ongoing), ((old.0, epoch), Some(old)));
-        assert_eq!(world.end(before, Commit), Err(ProducerFenced));
-        assert_eq!(world.end_as(before, Commit, false), Err(ProducerFenced));
-        assert_eq!(world.add(before, &[0]), Err(ProducerFenced));
-        assert_eq!(world.verify(before, 0), Err(ProducerFenced));
+        assert_eq!(harness.end(before, Commit), Err(ProducerFenced));
+        assert_eq!(harness.end_as(before, Commit, false), Err(ProducerFenced));
+        assert_eq!(harness.add(before, &[0]), Err(ProducerFenced));
+        assert_eq!(harness.verify(before, 0), Err(ProducerFenced));
         before = new;
-        world.crash();
+        harness.crash();
     }
-    assert_eq!(world.end(before, Commit), Ok((old.0, 5)));
-    let (_, marker) = world.written[0];
+    assert_eq!(harness.end(before, Commit), Ok((old.0, 5)));
+    let (_, marker) = harness.written[0];
     assert_eq!(marker.producer_epoch, 1, "the marker epoch is one above that of the records");
 }
 
 #[test]
 fn kept_transaction_can_only_be_ended() {
-    let mut world = world();
-    let old = world.prepared();
-    let (new, _) = world.keep();
-    assert_eq!(world.add(new, &[2]), Err(InvalidTxnState));
-    assert_eq!(world.add(new, &[0]), Err(InvalidTxnState), "even for a partition already added");
-    assert_eq!(world.verify(new, 0), Err(InvalidTxnState));
-    assert_eq!(world.end_as(new, Commit, false), Err(ProducerFenced), "EndTxn v5 is required");
-    assert_eq!(world.add((old.0 + 1, 0), &[0]), Err(InvalidProducerIdMapping));
-    assert_eq!(world.end(new, Commit), Ok((old.0, 2)));
+    let mut harness = two_phase_harness();
+    let old = harness.prepared();
+    let (new, _) = harness.keep();
+    assert_eq!(harness.add(new, &[2]), Err(InvalidTxnState));
+    assert_eq!(harness.add(new, &[0]), Err(InvalidTxnState), "even for a partition already added");
+    assert_eq!(harness.verify(new, 0), Err(InvalidTxnState));
+    assert_eq!(harness.end_as(new, Commit, false), Err(ProducerFenced), "EndTxn v5 is required");
+    assert_eq!(harness.add((old.0 + 1, 0), &[0]), Err(InvalidProducerIdMapping));
+    assert_eq!(harness.end(new, Commit), Ok((old.0, 2)));
 }
 
 #[test]
 fn keep_prepared_without_open_transaction_initialises_normally() {
-    let mut world = world();
-    let (first, ongoing) = world.keep();
+    let mut harness = two_phase_harness();
+    let (first, ongoing) = harness.keep();
     assert_eq!((first, ongoing), ((1000, 0), None));
-    world.add(first, &[0]).expect("added");
-    let to = world.send_end(first, Commit, true);
-    world.persist();
-    assert!(world.end_reply(to).expect("EndTxn got a response").is_ok());
-    let early = world.send_init_as(InitProducerId { keep_prepared: true, ..plain_init() });
-    assert_eq!(world.init_reply(early), Err(ConcurrentTransactions), "markers are in flight");
-    world.settle();
-    assert_eq!(world.keep(), ((1000, 2), None), "the transaction has already ended");
-    assert_eq!(world.state(), TxnState::Empty);
+    harness.add(first, &[0]).expect("added");
+    let to = harness.send_end(first, Commit, true);
+    harness.persist();
+    assert!(harness.end_reply(to).expect("EndTxn got a response").is_ok());
+    let early = harness.send_init_as(InitProducerId { keep_prepared: true, ..plain_init() });
+    assert_eq!(harness.init_reply(early), Err(ConcurrentTransactions), "markers are in flight");
+    harness.settle();
+    assert_eq!(harness.keep(), ((1000, 2), None), "the transaction has already ended");
+    assert_eq!(harness.state(), TxnState::Empty);
 }
 
 #[test]
 fn two_phase_transaction_never_times_out() {
-    let mut world = world();
-    world.prepared();
-    let described = world.txn.describe(ID).expect("known");
+    let mut harness = two_phase_harness();
+    harness.prepared();
+    let described = harness.txn.describe(ID).expect("known");
     assert_eq!(described.timeout_ms, i32::MAX);
     for _ in 0..3 {
-        world.pass(1_000_000_000);
-        world.crash();
+        harness.advance_time(1_000_000_000);
+        harness.crash();
     }
-    assert!(world.appends.is_empty());
-    let described = world.txn.describe(ID).expect("known");
+    assert!(harness.appends.is_empty());
+    let described = harness.txn.describe(ID).expect("known");
     assert_eq!((described.state, described.start_ms), (TxnState::Ongoing, EPOCH_MS));
     let older = |ms| ListFilters { duration_ms: Some(ms), ..ListFilters::default() };
     let found =
-        |ms| world.txn.list(world.now.wall_ms, &older(ms)).expect("a list").transactions.len();
+        |ms| harness.txn.list(harness.now.wall_ms, &older(ms)).expect("a list").transactions.len();
     assert_eq!(
         (found(2_999_999_999), found(3_000_000_000)),
         (1, 0),
         "the duration filter uses its age"
     );
-    world.keep();
+    harness.keep();
     assert_eq!(
-        world.txn.describe(ID).expect("known").start_ms,
+        harness.txn.describe(ID).expect("known").start_ms,
         EPOCH_MS,
         "the start time is unchanged"
     );
@@ -165,54 +165,54 @@ fn two_phase_transaction_never_times_out() {
 
 #[test]
 fn keep_prepared_can_remove_timeout_but_not_add_one() {
-    let mut world = world();
-    let old = world.init().expect("init succeeds");
-    world.add(old, &[0]).expect("added");
-    let keep_plainly = InitProducerId { keep_prepared: true, timeout_ms: 7, ..plain_init() };
-    world.send_init_as(keep_plainly.clone());
-    world.settle();
-    assert_eq!(world.txn.describe(ID).expect("known").timeout_ms, 60_000);
-    world.keep();
-    assert_eq!(world.txn.describe(ID).expect("known").timeout_ms, i32::MAX);
-    world.send_init_as(keep_plainly);
-    world.settle();
-    assert_eq!(world.txn.describe(ID).expect("known").timeout_ms, i32::MAX);
-    world.pass(100_000_000);
-    assert_eq!(world.state(), TxnState::Ongoing);
+    let mut harness = two_phase_harness();
+    let old = harness.init().expect("init succeeds");
+    harness.add(old, &[0]).expect("added");
+    let keep_without_2pc = InitProducerId { keep_prepared: true, timeout_ms: 7, ..plain_init() };
+    harness.send_init_as(keep_without_2pc.clone());
+    harness.settle();
+    assert_eq!(harness.txn.describe(ID).expect("known").timeout_ms, 60_000);
+    harness.keep();
+    assert_eq!(harness.txn.describe(ID).expect("known").timeout_ms, i32::MAX);
+    harness.send_init_as(keep_without_2pc);
+    harness.settle();
+    assert_eq!(harness.txn.describe(ID).expect("known").timeout_ms, i32::MAX);
+    harness.advance_time(100_000_000);
+    assert_eq!(harness.state(), TxnState::Ongoing);
 }
 
 #[test]
 fn kept_transaction_with_timeout_is_aborted_and_owner_fenced() {
-    let mut world = world();
-    let old = world.init().expect("init succeeds");
-    world.add(old, &[0]).expect("added");
-    let to = world.send_init_as(InitProducerId { keep_prepared: true, ..plain_init() });
-    world.settle();
-    let kept = world.init_reply(to).expect("kept");
+    let mut harness = two_phase_harness();
+    let old = harness.init().expect("init succeeds");
+    harness.add(old, &[0]).expect("added");
+    let to = harness.send_init_as(InitProducerId { keep_prepared: true, ..plain_init() });
+    harness.settle();
+    let kept = harness.init_reply(to).expect("kept");
     assert_eq!(kept.ongoing, Some(old));
-    world.pass(60_001);
-    world.pass(500);
-    world.settle();
-    assert_eq!(world.state(), TxnState::CompleteAbort);
+    harness.advance_time(60_001);
+    harness.advance_time(500);
+    harness.settle();
+    assert_eq!(harness.state(), TxnState::CompleteAbort);
     let new = (kept.producer_id, kept.producer_epoch);
-    world.crash();
-    assert_eq!(world.end(new, Commit), Err(ProducerFenced));
-    assert_eq!(world.end(new, Abort), Ok((old.0, 2)));
-    assert_eq!(world.end(old, Abort), Err(ProducerFenced));
+    harness.crash();
+    assert_eq!(harness.end(new, Commit), Err(ProducerFenced));
+    assert_eq!(harness.end(new, Abort), Ok((old.0, 2)));
+    assert_eq!(harness.end(old, Abort), Err(ProducerFenced));
 }
 
 #[test]
 fn init_without_keep_prepared_aborts_kept_transaction() {
     for level in [0, 1, 2] {
-        let mut world = world();
-        let old = world.prepared();
-        let (new, _) = world.keep();
-        world.txn.set_transaction_version(level);
-        assert_eq!(world.init_two_phase(false), Err(ConcurrentTransactions));
-        assert_eq!(world.state(), TxnState::CompleteAbort);
-        assert!(world.written.iter().all(|(_, marker)| marker.decision == Abort));
-        assert_eq!(world.end(new, Commit), Err(ProducerFenced));
-        let next = world.init_two_phase(false).expect("free");
+        let mut harness = two_phase_harness();
+        let old = harness.prepared();
+        let (new, _) = harness.keep();
+        harness.txn.set_transaction_version(level);
+        assert_eq!(harness.init_two_phase(false), Err(ConcurrentTransactions));
+        assert_eq!(harness.state(), TxnState::CompleteAbort);
+        assert!(harness.written.iter().all(|(_, marker)| marker.decision == Abort));
+        assert_eq!(harness.end(new, Commit), Err(ProducerFenced));
+        let next = harness.init_two_phase(false).expect("free");
         assert_eq!((next.producer_id, next.producer_epoch), (old.0, 3), "at level {level}");
         assert_eq!(next.ongoing, None);
     }
@@ -220,22 +220,22 @@ fn init_without_keep_prepared_aborts_kept_transaction() {
 
 #[test]
 fn fenced_owner_cannot_abort_prepared_transaction_by_resuming() {
-    let mut world = world();
-    let old = world.prepared();
-    let (new, _) = world.keep();
-    assert_eq!(world.init_with(Some(old)), Err(ProducerFenced));
-    assert_eq!(world.state(), TxnState::Ongoing);
-    assert_eq!(world.end(new, Commit), Ok((old.0, 2)));
+    let mut harness = two_phase_harness();
+    let old = harness.prepared();
+    let (new, _) = harness.keep();
+    assert_eq!(harness.init_with(Some(old)), Err(ProducerFenced));
+    assert_eq!(harness.state(), TxnState::Ongoing);
+    assert_eq!(harness.end(new, Commit), Ok((old.0, 2)));
     // The same holds for a transaction that was not kept but opened after an epoch bump.
-    world.add((old.0, 2), &[0]).expect("added");
-    assert_eq!(world.init_with(Some(new)), Err(ProducerFenced));
-    assert_eq!(world.state(), TxnState::Ongoing);
+    harness.add((old.0, 2), &[0]).expect("added");
+    assert_eq!(harness.init_with(Some(new)), Err(ProducerFenced));
+    assert_eq!(harness.state(), TxnState::Ongoing);
     assert_eq!(
-        world.init_with(Some((old.0, 2))),
+        harness.init_with(Some((old.0, 2))),
         Err(ConcurrentTransactions),
         "the owner may abort"
     );
-    assert_eq!(world.state(), TxnState::CompleteAbort);
+    assert_eq!(harness.state(), TxnState::CompleteAbort);
 }
 
 #[test]
@@ -249,38 +249,38 @@ fn exhausted_epoch_rotates_producer_id_of_kept_transaction() {
         (32_766, 2, (1001, 1), 32_767, (1001, 2)),
     ] {
         for decision in [Commit, Abort] {
-            let mut world = world();
-            world.init_two_phase(true).expect("init succeeds");
-            world.preset(|metadata| metadata.producer_epoch = epoch);
+            let mut harness = two_phase_harness();
+            harness.init_two_phase(true).expect("init succeeds");
+            harness.preset(|metadata| metadata.producer_epoch = epoch);
             let old = (1000, epoch);
-            world.add(old, &[0, 1]).expect("added");
+            harness.add(old, &[0, 1]).expect("added");
             for _ in 1..keeps {
-                world.keep();
-                world.crash_but_keep_ids();
+                harness.keep();
+                harness.crash_but_keep_ids();
             }
-            assert_eq!(world.keep(), (owner, Some(old)));
-            world.crash_but_keep_ids();
-            assert_eq!(world.end(old, decision), Err(ProducerFenced));
-            let to = world.send_end(owner, decision, true);
-            world.persist();
-            assert_eq!(world.end_reply(to), Some(Ok(after)), "{epoch} {keeps}");
-            world.crash_but_keep_ids();
-            world.settle();
-            let (_, marker) = world.written[0];
+            assert_eq!(harness.keep(), (owner, Some(old)));
+            harness.crash_but_keep_ids();
+            assert_eq!(harness.end(old, decision), Err(ProducerFenced));
+            let to = harness.send_end(owner, decision, true);
+            harness.persist();
+            assert_eq!(harness.end_reply(to), Some(Ok(after)), "{epoch} {keeps}");
+            harness.crash_but_keep_ids();
+            harness.settle();
+            let (_, marker) = harness.written[0];
             assert_eq!((marker.producer_id, marker.producer_epoch), (1000, marker_epoch));
             for _ in 0..2 {
-                assert_eq!(world.end(owner, decision), Ok(after), "retry after a lost response");
-                world.crash_but_keep_ids();
+                assert_eq!(harness.end(owner, decision), Ok(after), "retry after a lost response");
+                harness.crash_but_keep_ids();
             }
-            assert!(world.end(old, decision).is_err());
-            world.add(after, &[0]).expect("the next transaction");
-            world.in_force_is_what_a_crash_leaves();
+            assert!(harness.end(old, decision).is_err());
+            harness.add(after, &[0]).expect("the next transaction");
+            harness.assert_memory_matches_log();
         }
     }
 }
 
-impl World {
-    /// Like [`crash`](World::crash), but the next block starts right after the last used producer
+impl TxnHarness {
+    /// Like [`crash`](TxnHarness::crash), but the next block starts right after the last used producer
     /// id, so that tests can predict the ids.
     fn crash_but_keep_ids(&mut self) {
         let used = self.replayed().values().map(|m| m.producer_id.max(m.next_producer_id)).max();
@@ -291,54 +291,54 @@ impl World {
 
 #[test]
 fn exhausted_owner_epoch_rotates_producer_id_again() {
-    let mut world = world();
-    world.init_two_phase(true).expect("init succeeds");
-    world.preset(|metadata| metadata.producer_epoch = 32_766);
-    world.add((1000, 32_766), &[0]).expect("added");
-    assert_eq!(world.keep().0, (1001, 0));
-    world.preset(|metadata| metadata.next_producer_epoch = 32_766);
-    assert_eq!(world.end((1001, 32_766), Commit), Ok((1002, 0)));
-    assert_eq!(world.end((1001, 32_766), Commit), Ok((1002, 0)), "retry after a lost response");
-    assert_eq!(world.end((1001, 32_766), Abort), Err(InvalidTxnState));
-    assert_eq!(world.end((1000, 32_766), Commit), Err(InvalidProducerIdMapping));
+    let mut harness = two_phase_harness();
+    harness.init_two_phase(true).expect("init succeeds");
+    harness.preset(|metadata| metadata.producer_epoch = 32_766);
+    harness.add((1000, 32_766), &[0]).expect("added");
+    assert_eq!(harness.keep().0, (1001, 0));
+    harness.preset(|metadata| metadata.next_producer_epoch = 32_766);
+    assert_eq!(harness.end((1001, 32_766), Commit), Ok((1002, 0)));
+    assert_eq!(harness.end((1001, 32_766), Commit), Ok((1002, 0)), "retry after a lost response");
+    assert_eq!(harness.end((1001, 32_766), Abort), Err(InvalidTxnState));
+    assert_eq!(harness.end((1000, 32_766), Commit), Err(InvalidProducerIdMapping));
 }
 
 #[test]
 fn keep_prepared_requires_tv2_but_kept_transaction_ends_after_downgrade() {
     for level in [0, 1] {
         for decision in [Commit, Abort] {
-            let mut world = world();
-            let old = world.prepared();
-            let (new, _) = world.keep();
-            world.txn.set_transaction_version(level);
-            assert_eq!(world.init_two_phase(true), Err(VersionNotEnabled));
-            world.crash();
-            assert_eq!(world.end(new, decision), Ok((old.0, 2)), "at level {level}");
-            assert_eq!(world.written[0].1.decision, decision);
-            assert_eq!(world.producer(), (old.0, 2));
+            let mut harness = two_phase_harness();
+            let old = harness.prepared();
+            let (new, _) = harness.keep();
+            harness.txn.set_transaction_version(level);
+            assert_eq!(harness.init_two_phase(true), Err(VersionNotEnabled));
+            harness.crash();
+            assert_eq!(harness.end(new, decision), Ok((old.0, 2)), "at level {level}");
+            assert_eq!(harness.written[0].1.decision, decision);
+            assert_eq!(harness.producer(), (old.0, 2));
         }
     }
 }
 
 #[test]
 fn previous_owner_remains_until_keep_is_durable() {
-    let mut world = world();
-    let old = world.prepared();
+    let mut harness = two_phase_harness();
+    let old = harness.prepared();
     let keep = InitProducerId { enable_2pc: true, keep_prepared: true, ..plain_init() };
-    world.send_init_as(keep.clone());
-    world.crash();
-    assert_eq!(world.verify(old, 0), Ok(()));
-    let failed = world.send_init_as(keep);
-    let meanwhile = world.send_end(old, Commit, true);
-    assert_eq!(world.end_reply(meanwhile), Some(Err(ConcurrentTransactions)));
-    world.fail_append(LogAppendError::NotAvailable);
-    assert_eq!(world.init_reply(failed), Err(TxnError::NotAvailable));
-    assert_eq!(world.end(old, Commit), Ok((old.0, 1)));
+    harness.send_init_as(keep.clone());
+    harness.crash();
+    assert_eq!(harness.verify(old, 0), Ok(()));
+    let failed = harness.send_init_as(keep);
+    let meanwhile = harness.send_end(old, Commit, true);
+    assert_eq!(harness.end_reply(meanwhile), Some(Err(ConcurrentTransactions)));
+    harness.fail_append(LogAppendError::NotAvailable);
+    assert_eq!(harness.init_reply(failed), Err(TxnError::NotAvailable));
+    assert_eq!(harness.end(old, Commit), Ok((old.0, 1)));
 }
 
 #[test]
 fn keep_prepared_result_in_every_state() {
-    for (state, wanted) in [
+    for (state, expected) in [
         (TxnState::Empty, Ok(None)),
         (TxnState::Ongoing, Ok(Some((1000, 0)))),
         (TxnState::PrepareCommit, Err(ConcurrentTransactions)),
@@ -346,9 +346,9 @@ fn keep_prepared_result_in_every_state() {
         (TxnState::CompleteCommit, Ok(None)),
         (TxnState::CompleteAbort, Ok(None)),
     ] {
-        let mut world = world();
-        world.init().expect("init succeeds");
-        world.preset(|metadata| metadata.state = state);
-        assert_eq!(world.init_two_phase(true).map(|given| given.ongoing), wanted, "{state:?}");
+        let mut harness = two_phase_harness();
+        harness.init().expect("init succeeds");
+        harness.preset(|metadata| metadata.state = state);
+        assert_eq!(harness.init_two_phase(true).map(|given| given.ongoing), expected, "{state:?}");
     }
 }

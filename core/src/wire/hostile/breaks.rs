@@ -2,46 +2,46 @@
 
 use alloc::vec::Vec;
 
-use crate::wire::shape::generate::{Random, Spot, SpotKind, varint};
+use crate::wire::shape::generate::{FieldSpan, FieldSpanKind, SplitMix64, varint};
 
 /// The offset of the version in a request header, which starts with the API key, version,
 /// correlation id and client id length.
 const VERSION_AT: usize = 2;
 const CLIENT_ID_LENGTH_AT: usize = 8;
 /// Replacement values for lengths and counts.
-const CLAIMS: [i64; 9] =
+const BAD_LENGTHS: [i64; 9] =
     [-1, -2, 0, i16::MAX as i64, i32::MAX as i64, i32::MIN as i64, 1 << 20, 1_000, 255];
 const VERSIONS: [i16; 6] = [-1, i16::MIN, i16::MAX, 0, 100, 3];
 
 /// Applies random mutations to a frame.
-pub(super) struct Breaker<'a> {
-    pub(super) random: &'a mut Random,
+pub(super) struct FrameMutator<'a> {
+    pub(super) random: &'a mut SplitMix64,
     pub(super) frame: Vec<u8>,
     /// The positions of the frame's fields, in order. Mutations that shift bytes can make them
     /// stale.
-    pub(super) spots: Vec<Spot>,
+    pub(super) spans: Vec<FieldSpan>,
 }
 
-impl Breaker<'_> {
+impl FrameMutator<'_> {
     /// Returns the frame after up to three mutations. Some frames get none, and test only
     /// unexpected request order or field values.
     pub(super) fn run(mut self) -> Vec<u8> {
-        let breaks = match self.random.below(10) {
+        let mutations = match self.random.below(10) {
             0 => 0,
             1..=7 => 1,
             8 => 2,
             _ => 3,
         };
-        for _ in 0..breaks {
+        for _ in 0..mutations {
             match self.random.below(16) {
-                0 | 1 => self.cut(),
+                0 | 1 => self.truncate(),
                 2 => self.append(),
                 3 | 4 => self.flip(),
-                5..=7 => self.claim(),
-                8 | 9 => self.tags(),
-                10 | 11 => self.value(),
-                12 => self.letters(),
-                13 => self.header(),
+                5..=7 => self.corrupt_length(),
+                8 | 9 => self.corrupt_tags(),
+                10 | 11 => self.set_boundary_value(),
+                12 => self.corrupt_string(),
+                13 => self.corrupt_header(),
                 14 => self.remove(),
                 _ => self.repeat(),
             }
@@ -49,7 +49,7 @@ impl Breaker<'_> {
         self.frame
     }
 
-    fn cut(&mut self) {
+    fn truncate(&mut self) {
         let length = self.random.index(self.frame.len().max(1));
         self.frame.truncate(length);
     }
@@ -71,62 +71,66 @@ impl Breaker<'_> {
         }
     }
 
-    fn spot(&mut self, is_wanted: impl Fn(SpotKind) -> bool) -> Option<Spot> {
+    fn pick_span(&mut self, is_wanted: impl Fn(FieldSpanKind) -> bool) -> Option<FieldSpan> {
         let end = self.frame.len();
-        let wanted: Vec<Spot> = self
-            .spots
+        let wanted: Vec<FieldSpan> = self
+            .spans
             .iter()
-            .filter(|spot| is_wanted(spot.kind) && spot.at + spot.bytes <= end)
+            .filter(|span| is_wanted(span.kind) && span.at + span.bytes <= end)
             .copied()
             .collect();
         if wanted.is_empty() { None } else { Some(wanted[self.random.index(wanted.len())]) }
     }
 
     /// Replaces the bytes of a field and shifts the positions of the following fields.
-    fn put(&mut self, spot: Spot, bytes: &[u8]) {
-        self.frame.splice(spot.at..spot.at + spot.bytes, bytes.iter().copied());
-        if bytes.len() != spot.bytes {
-            let moved = |other: &&mut Spot| other.at > spot.at;
-            for other in self.spots.iter_mut().filter(moved) {
-                other.at = other.at - spot.bytes + bytes.len();
+    fn replace(&mut self, span: FieldSpan, bytes: &[u8]) {
+        self.frame.splice(span.at..span.at + span.bytes, bytes.iter().copied());
+        if bytes.len() != span.bytes {
+            let moved = |other: &&mut FieldSpan| other.at > span.at;
+            for other in self.spans.iter_mut().filter(moved) {
+                other.at = other.at - span.bytes + bytes.len();
             }
         }
     }
 
     /// Makes a length or count null, negative, huge or off by one.
-    fn claim(&mut self) {
-        let Some(spot) = self.spot(|kind| {
-            matches!(kind, SpotKind::Length | SpotKind::CompactLength | SpotKind::TagSize)
+    fn corrupt_length(&mut self) {
+        let Some(span) = self.pick_span(|kind| {
+            matches!(
+                kind,
+                FieldSpanKind::Length | FieldSpanKind::CompactLength | FieldSpanKind::TagSize
+            )
         }) else {
             return;
         };
-        let claim = CLAIMS[self.random.index(CLAIMS.len())];
+        let length = BAD_LENGTHS[self.random.index(BAD_LENGTHS.len())];
         let is_near = self.random.one_in(3);
         let step = if self.random.one_in(2) { 1 } else { -1 };
-        if spot.kind == SpotKind::Length {
-            let bytes = &self.frame[spot.at..spot.at + spot.bytes];
+        if span.kind == FieldSpanKind::Length {
+            let bytes = &self.frame[span.at..span.at + span.bytes];
             let before = bytes.iter().fold(0_i64, |all, byte| all << 8 | i64::from(*byte));
-            let claim = if is_near { before + step } else { claim };
-            let bytes = claim.to_be_bytes();
-            self.put(spot, &bytes[bytes.len() - spot.bytes..]);
+            let length = if is_near { before + step } else { length };
+            let bytes = length.to_be_bytes();
+            self.replace(span, &bytes[bytes.len() - span.bytes..]);
         } else if self.random.one_in(8) {
-            self.put(spot, &[0xff; 6]);
+            self.replace(span, &[0xff; 6]);
         } else {
-            let before = i64::from(self.frame[spot.at] & 0x7f);
-            let claim = if is_near { before + step } else { claim + 1 };
-            self.put(spot, &varint(claim as u32));
+            let before = i64::from(self.frame[span.at] & 0x7f);
+            let length = if is_near { before + step } else { length + 1 };
+            self.replace(span, &varint(length as u32));
         }
     }
 
     /// Inserts tagged fields that are unknown, duplicated or have a wrong size.
-    fn tags(&mut self) {
-        let Some(spot) = self.spot(|kind| matches!(kind, SpotKind::TagCount | SpotKind::Tag))
+    fn corrupt_tags(&mut self) {
+        let Some(span) =
+            self.pick_span(|kind| matches!(kind, FieldSpanKind::TagCount | FieldSpanKind::Tag))
         else {
             return;
         };
-        if spot.kind == SpotKind::Tag {
+        if span.kind == FieldSpanKind::Tag {
             let tag = varint(self.random.below(4) as u32);
-            return self.put(spot, &tag);
+            return self.replace(span, &tag);
         }
         let count = 1 + self.random.below(4) as u32;
         let mut bytes = varint(if self.random.one_in(4) { u32::MAX } else { count });
@@ -138,30 +142,30 @@ impl Breaker<'_> {
             bytes.extend(varint(claimed));
             bytes.extend((0..size).map(|_| self.random.next() as u8));
         }
-        self.put(spot, &bytes);
+        self.replace(span, &bytes);
     }
 
     /// Sets a fixed-size field to a boundary value.
-    fn value(&mut self) {
-        let Some(spot) = self.spot(|kind| kind == SpotKind::Fixed) else { return };
+    fn set_boundary_value(&mut self) {
+        let Some(span) = self.pick_span(|kind| kind == FieldSpanKind::Fixed) else { return };
         let byte = [0x00, 0xff, 0x7f, 0x80][self.random.index(4)];
         let mut bytes = [if byte >= 0x80 { 0 } else { 0xff }; 16];
         if matches!(byte, 0 | 0xff) {
             bytes = [byte; 16];
         }
         bytes[0] = byte;
-        self.put(spot, &bytes[..spot.bytes.min(16)]);
+        self.replace(span, &bytes[..span.bytes.min(16)]);
     }
 
     /// Overwrites a string with random bytes, which are usually not UTF-8.
-    fn letters(&mut self) {
-        let Some(spot) = self.spot(|kind| kind == SpotKind::Text) else { return };
-        let bytes: Vec<u8> = (0..spot.bytes).map(|_| self.random.next() as u8).collect();
-        self.put(spot, &bytes);
+    fn corrupt_string(&mut self) {
+        let Some(span) = self.pick_span(|kind| kind == FieldSpanKind::Text) else { return };
+        let bytes: Vec<u8> = (0..span.bytes).map(|_| self.random.next() as u8).collect();
+        self.replace(span, &bytes);
     }
 
     /// Changes the API key, the version or the length of the client id.
-    fn header(&mut self) {
+    fn corrupt_header(&mut self) {
         let number = VERSIONS[self.random.index(VERSIONS.len())];
         let number = if self.random.one_in(3) { self.random.next() as i16 } else { number };
         let at = [0, VERSION_AT, VERSION_AT, CLIENT_ID_LENGTH_AT][self.random.index(4)];

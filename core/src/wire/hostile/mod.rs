@@ -1,8 +1,8 @@
 //! Generates random and malformed requests from a seed, for tests and fuzzing.
 //!
-//! [`Hostile::sound`] builds a well-formed request of any API and version from its schema. Its
-//! fields refer to resources that exist on the broker under test ([`Known`]), so that it passes the
-//! first checks. [`Hostile::broken`] also corrupts the request, as the network, a bug or an
+//! [`RequestFuzzer::well_formed`] builds a well-formed request of any API and version from its schema. Its
+//! fields refer to resources that exist on the broker under test ([`KnownResources`]), so that it passes the
+//! first checks. [`RequestFuzzer::malformed`] also corrupts the request, as the network, a bug or an
 //! attacker might: truncation, wrong lengths and counts, nulls, unknown tags and versions, flipped
 //! bits and invalid record batches. The same seed always produces the same bytes.
 
@@ -15,14 +15,14 @@ use alloc::vec::Vec;
 
 use bytes::BufMut;
 
-use self::breaks::Breaker;
-use self::words::Words;
+use self::breaks::FrameMutator;
+use self::words::FuzzFieldValues;
 use super::apis::{ApiRange, is_flexible};
-use super::shape::generate::{self, Random, Spot};
+use super::shape::generate::{self, FieldSpan, SplitMix64};
 
 /// The resources on the broker under test that generated requests refer to.
 #[derive(Clone, Debug, Default)]
-pub struct Known {
+pub struct KnownResources {
     /// Topic names.
     pub topics: Vec<String>,
     /// Topic ids.
@@ -41,30 +41,30 @@ pub struct Known {
 
 /// A seeded generator of random requests.
 #[derive(Clone, Debug)]
-pub struct Hostile {
-    random: Random,
-    known: Known,
+pub struct RequestFuzzer {
+    random: SplitMix64,
+    known: KnownResources,
 }
 
-impl Hostile {
+impl RequestFuzzer {
     /// Creates a generator for the given seed.
     #[must_use]
-    pub const fn new(seed: u64, known: Known) -> Self {
-        Self { random: Random(seed), known }
+    pub const fn new(seed: u64, known: KnownResources) -> Self {
+        Self { random: SplitMix64(seed), known }
     }
 
     /// Returns a well-formed frame without its size prefix, in a random version of the API. The
     /// field values may be meaningless.
     #[must_use]
-    pub fn sound(&mut self, api: &ApiRange) -> Vec<u8> {
+    pub fn well_formed(&mut self, api: &ApiRange) -> Vec<u8> {
         self.frame(api).0
     }
 
     /// Returns a frame without its size prefix that most likely violates its schema.
     #[must_use]
-    pub fn broken(&mut self, api: &ApiRange) -> Vec<u8> {
-        let (frame, spots) = self.frame(api);
-        Breaker { random: &mut self.random, frame, spots }.run()
+    pub fn malformed(&mut self, api: &ApiRange) -> Vec<u8> {
+        let (frame, spans) = self.frame(api);
+        FrameMutator { random: &mut self.random, frame, spans }.run()
     }
 
     /// Returns a random element of a slice.
@@ -82,7 +82,7 @@ impl Hostile {
         self.random.below(n)
     }
 
-    fn frame(&mut self, api: &ApiRange) -> (Vec<u8>, Vec<Spot>) {
+    fn frame(&mut self, api: &ApiRange) -> (Vec<u8>, Vec<FieldSpan>) {
         let versions = u64::from((api.max - api.min).unsigned_abs()) + 1;
         let version = api.min + self.random.below(versions) as i16;
         let mut frame = Vec::new();
@@ -94,10 +94,10 @@ impl Hostile {
         if is_flexible(api.key, version) {
             frame.put_u8(0);
         }
-        let mut words = Words { random: &mut self.random, known: &self.known };
-        let (body, spots) = generate::request(api.key, version, &mut words);
+        let mut values = FuzzFieldValues { random: &mut self.random, known: &self.known };
+        let (body, spans) = generate::request(api.key, version, &mut values);
         let start = frame.len();
         frame.extend_from_slice(&body);
-        (frame, spots.into_iter().map(|spot| Spot { at: spot.at + start, ..spot }).collect())
+        (frame, spans.into_iter().map(|span| FieldSpan { at: span.at + start, ..span }).collect())
     }
 }

@@ -4,9 +4,9 @@
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::Known;
+use super::KnownResources;
 use crate::batch::{BatchBuilder, BatchHeader, Compression, recompressed};
-use crate::wire::shape::generate::Random;
+use crate::wire::shape::generate::SplitMix64;
 
 /// The offset and size in bytes of the batch header fields.
 const FIELDS: [(usize, usize); 11] = [
@@ -22,28 +22,28 @@ const FIELDS: [(usize, usize); 11] = [
     (53, 4),
     (57, 4),
 ];
-const EDGES: [i64; 8] = [0, 1, -1, 2, -2, i32::MAX as i64, i64::MAX, i64::MIN];
+const BOUNDARY_VALUES: [i64; 8] = [0, 1, -1, 2, -2, i32::MAX as i64, i64::MAX, i64::MIN];
 /// The size of a highly compressible value.
 const BOMB_BYTES: usize = 200_000;
 
 /// Returns a random record set for a Produce request.
-pub(super) fn any_set(random: &mut Random, known: &Known) -> Vec<u8> {
+pub(super) fn any_set(random: &mut SplitMix64, known: &KnownResources) -> Vec<u8> {
     let mut set = batch(random, known);
     match random.below(12) {
         0..=4 => {}
-        5..=7 => lie(random, &mut set),
+        5..=7 => corrupt_header(random, &mut set),
         8 => flip(random, &mut set),
         9 => set.truncate(random.index(set.len())),
         10 => set.extend(batch(random, known)),
-        _ => set = old_format(random),
+        _ => set = legacy_message(random),
     }
     if !random.one_in(4) {
-        stamp(&mut set);
+        update_crc(&mut set);
     }
     set
 }
 
-fn batch(random: &mut Random, known: &Known) -> Vec<u8> {
+fn batch(random: &mut SplitMix64, known: &KnownResources) -> Vec<u8> {
     let mut batch = BatchBuilder::new(known.now_ms);
     if !random.one_in(3) && !known.producer_ids.is_empty() {
         let id = known.producer_ids[random.index(known.producer_ids.len())];
@@ -67,13 +67,13 @@ fn batch(random: &mut Random, known: &Known) -> Vec<u8> {
 }
 
 /// Overwrites some header fields with boundary or random values.
-fn lie(random: &mut Random, set: &mut [u8]) {
+fn corrupt_header(random: &mut SplitMix64, set: &mut [u8]) {
     for _ in 0..=random.below(2) {
         let (at, size) = FIELDS[random.index(FIELDS.len())];
         let number = if random.one_in(3) {
             random.next().to_be_bytes()
         } else {
-            EDGES[random.index(EDGES.len())].to_be_bytes()
+            BOUNDARY_VALUES[random.index(BOUNDARY_VALUES.len())].to_be_bytes()
         };
         if let Some(field) = set.get_mut(at..at + size) {
             field.copy_from_slice(&number[number.len() - size..]);
@@ -81,7 +81,7 @@ fn lie(random: &mut Random, set: &mut [u8]) {
     }
 }
 
-fn flip(random: &mut Random, set: &mut [u8]) {
+fn flip(random: &mut SplitMix64, set: &mut [u8]) {
     for _ in 0..=random.below(4) {
         let at = random.index(set.len());
         set[at] ^= 1 << random.below(8);
@@ -89,7 +89,7 @@ fn flip(random: &mut Random, set: &mut [u8]) {
 }
 
 /// Returns a message in a legacy format (magic 0 or 1).
-fn old_format(random: &mut Random) -> Vec<u8> {
+fn legacy_message(random: &mut SplitMix64) -> Vec<u8> {
     let mut set = vec![0; 30 + random.index(40)];
     set[11] = set.len() as u8 - 12;
     set[16] = random.below(3) as u8;
@@ -97,7 +97,7 @@ fn old_format(random: &mut Random) -> Vec<u8> {
 }
 
 /// Recomputes the CRC.
-fn stamp(set: &mut [u8]) {
+fn update_crc(set: &mut [u8]) {
     if let Some(covered) = set.get(BatchHeader::CRC_START..) {
         let crc = crc32c::crc32c(covered).to_be_bytes();
         set[BatchHeader::CRC_START - crc.len()..BatchHeader::CRC_START].copy_from_slice(&crc);

@@ -3,13 +3,13 @@
 use alloc::format;
 use alloc::vec::Vec;
 
-use super::Known;
+use super::KnownResources;
 use super::records;
-use crate::wire::shape::generate::{Random, Values};
-use crate::wire::shape::schema::Kind;
+use crate::wire::shape::generate::{FieldValues, SplitMix64};
+use crate::wire::shape::schema::SchemaFieldType;
 
 /// Boundary values that commonly expose bugs.
-const EDGES: [i64; 14] = [
+const BOUNDARY_VALUES: [i64; 14] = [
     0,
     1,
     -1,
@@ -62,12 +62,12 @@ const NAMES: [&str; 10] = [
 ];
 
 /// The source of field values for one request.
-pub(super) struct Words<'a> {
-    pub(super) random: &'a mut Random,
-    pub(super) known: &'a Known,
+pub(super) struct FuzzFieldValues<'a> {
+    pub(super) random: &'a mut SplitMix64,
+    pub(super) known: &'a KnownResources,
 }
 
-impl Words<'_> {
+impl FuzzFieldValues<'_> {
     fn pick<T: Clone>(&mut self, of: &[T]) -> Option<T> {
         if of.is_empty() { None } else { of.get(self.random.index(of.len())).cloned() }
     }
@@ -80,7 +80,7 @@ impl Words<'_> {
         let small = self.random.below(4) as i64;
         let known = self.known;
         if self.random.one_in(6) {
-            return self.pick(&EDGES).unwrap_or_default();
+            return self.pick(&BOUNDARY_VALUES).unwrap_or_default();
         }
         if self.random.one_in(40) {
             return self.random.next() as i64;
@@ -100,7 +100,7 @@ impl Words<'_> {
         }
     }
 
-    fn letters(&mut self) -> Vec<u8> {
+    fn random_string(&mut self) -> Vec<u8> {
         let length = match self.random.below(30) {
             0 => 250,
             1 => 3_000,
@@ -138,8 +138,8 @@ impl Words<'_> {
     }
 }
 
-impl Values for Words<'_> {
-    fn random(&mut self) -> &mut Random {
+impl FieldValues for FuzzFieldValues<'_> {
+    fn random(&mut self) -> &mut SplitMix64 {
         self.random
     }
 
@@ -162,7 +162,7 @@ impl Values for Words<'_> {
     fn text(&mut self, name: &'static str, tagged: bool) -> Vec<u8> {
         let known = self.known;
         let text = match name {
-            _ if self.random.one_in(12) => self.letters(),
+            _ if self.random.one_in(12) => self.random_string(),
             "group_id" | "groups" | "group_ids" | "groups_names" => {
                 self.pick(&known.groups).unwrap_or_default().into_bytes()
             }
@@ -201,7 +201,7 @@ impl Values for Words<'_> {
     fn blob(&mut self, name: &'static str) -> Vec<u8> {
         match name {
             "records" => records::any_set(self.random, self.known),
-            _ if self.random.one_in(4) => self.letters(),
+            _ if self.random.one_in(4) => self.random_string(),
             _ => self.consumer_bytes(),
         }
     }
@@ -215,8 +215,8 @@ impl Values for Words<'_> {
         }
     }
 
-    fn is_null(&mut self, kind: &'static Kind) -> bool {
-        let chances = if matches!(kind, Kind::Blob) { 12 } else { 3 };
+    fn is_null(&mut self, kind: &'static SchemaFieldType) -> bool {
+        let chances = if matches!(kind, SchemaFieldType::Blob) { 12 } else { 3 };
         self.random.one_in(chances)
     }
 }

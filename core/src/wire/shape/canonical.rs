@@ -3,37 +3,53 @@
 
 use std::vec::Vec;
 
-use super::generate::{Random, Values, body};
-use super::schema::Kind;
+use super::generate::{FieldValues, SplitMix64, body};
+use super::schema::SchemaFieldType;
 use super::{requests, responses};
 
 /// The way bytes fields are filled.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Blobs {
+enum BytesFieldMode {
     /// Null wherever the schema allows it.
     Null,
     /// Never null, but possibly empty.
     Present,
 }
 
-pub(in crate::wire) fn request(key: i16, version: i16, random: &mut Random) -> Vec<u8> {
-    body(requests::SHAPES, key, version, &mut Canonical { random, blobs: Blobs::Null }).0
+pub(in crate::wire) fn request(key: i16, version: i16, random: &mut SplitMix64) -> Vec<u8> {
+    body(
+        requests::SHAPES,
+        key,
+        version,
+        &mut CanonicalValues { random, blobs: BytesFieldMode::Null },
+    )
+    .0
 }
 
-pub(in crate::wire) fn response(key: i16, version: i16, random: &mut Random) -> Vec<u8> {
-    body(responses::SHAPES, key, version, &mut Canonical { random, blobs: Blobs::Present }).0
+pub(in crate::wire) fn response(key: i16, version: i16, random: &mut SplitMix64) -> Vec<u8> {
+    body(
+        responses::SHAPES,
+        key,
+        version,
+        &mut CanonicalValues { random, blobs: BytesFieldMode::Present },
+    )
+    .0
 }
 
 /// Returns a request in which no array is empty or null, so that it has one item of each kind.
-pub(in crate::wire) fn populated_request(key: i16, version: i16, random: &mut Random) -> Vec<u8> {
-    let mut values = Populated(Canonical { random, blobs: Blobs::Null });
+pub(in crate::wire) fn populated_request(
+    key: i16,
+    version: i16,
+    random: &mut SplitMix64,
+) -> Vec<u8> {
+    let mut values = PopulatedValues(CanonicalValues { random, blobs: BytesFieldMode::Null });
     body(requests::SHAPES, key, version, &mut values).0
 }
 
-struct Populated<'a>(Canonical<'a>);
+struct PopulatedValues<'a>(CanonicalValues<'a>);
 
-impl Values for Populated<'_> {
-    fn random(&mut self) -> &mut Random {
+impl FieldValues for PopulatedValues<'_> {
+    fn random(&mut self) -> &mut SplitMix64 {
         self.0.random
     }
 
@@ -53,18 +69,18 @@ impl Values for Populated<'_> {
         1
     }
 
-    fn is_null(&mut self, kind: &'static Kind) -> bool {
-        matches!(kind, Kind::Blob)
+    fn is_null(&mut self, kind: &'static SchemaFieldType) -> bool {
+        matches!(kind, SchemaFieldType::Blob)
     }
 }
 
-struct Canonical<'a> {
-    random: &'a mut Random,
-    blobs: Blobs,
+struct CanonicalValues<'a> {
+    random: &'a mut SplitMix64,
+    blobs: BytesFieldMode,
 }
 
-impl Values for Canonical<'_> {
-    fn random(&mut self) -> &mut Random {
+impl FieldValues for CanonicalValues<'_> {
+    fn random(&mut self) -> &mut SplitMix64 {
         self.random
     }
 
@@ -95,9 +111,9 @@ impl Values for Canonical<'_> {
         self.random.below(4) as usize
     }
 
-    fn is_null(&mut self, kind: &'static Kind) -> bool {
+    fn is_null(&mut self, kind: &'static SchemaFieldType) -> bool {
         match kind {
-            Kind::Blob => self.blobs == Blobs::Null,
+            SchemaFieldType::Blob => self.blobs == BytesFieldMode::Null,
             _ => self.random.one_in(3),
         }
     }

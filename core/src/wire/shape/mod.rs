@@ -15,16 +15,16 @@ pub(super) mod schema;
 
 use thiserror::Error;
 
-use self::schema::{Field, Kind, MAX, Shape};
+use self::schema::{MAX, MessageSchema, SchemaField, SchemaFieldType};
 use crate::codec::read_varint;
 
-fn shape_of(shapes: &'static [Shape], key: i16) -> Option<&'static Shape> {
-    shapes.iter().find(|shape| shape.key == key)
+fn find_schema(schemas: &'static [MessageSchema], key: i16) -> Option<&'static MessageSchema> {
+    schemas.iter().find(|schema| schema.key == key)
 }
 
 /// A mismatch between a message body and its schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub enum ShapeFault {
+pub enum SchemaError {
     /// The body is truncated inside a field.
     #[error("the body is truncated in field {0}")]
     Short(&'static str),
@@ -48,7 +48,7 @@ pub(super) fn check_request(
     version: i16,
     body: &[u8],
     elements: usize,
-) -> Result<(), ShapeFault> {
+) -> Result<(), SchemaError> {
     check(requests::SHAPES, key, version, body, elements)
 }
 
@@ -58,29 +58,29 @@ pub(super) fn check_response(
     version: i16,
     body: &[u8],
     elements: usize,
-) -> Result<(), ShapeFault> {
+) -> Result<(), SchemaError> {
     check(responses::SHAPES, key, version, body, elements)
 }
 
 /// Returns the first flexible version of an API.
 pub(super) fn flexible_from(key: i16) -> Option<i16> {
-    shape_of(requests::SHAPES, key).map(|shape| shape.flexible)
+    find_schema(requests::SHAPES, key).map(|schema| schema.flexible)
 }
 
 fn check(
-    shapes: &'static [Shape],
+    schemas: &'static [MessageSchema],
     key: i16,
     version: i16,
     body: &[u8],
     elements: usize,
-) -> Result<(), ShapeFault> {
-    let Some(shape) = shape_of(shapes, key) else { return Ok(()) };
-    let flexible = version >= shape.flexible;
-    let mut walk = Walk { rest: body, version, flexible, elements };
-    walk.fields(shape.fields)
+) -> Result<(), SchemaError> {
+    let Some(schema) = find_schema(schemas, key) else { return Ok(()) };
+    let flexible = version >= schema.flexible;
+    let mut validator = SchemaValidator { rest: body, version, flexible, elements };
+    validator.fields(schema.fields)
 }
 
-struct Walk<'a> {
+struct SchemaValidator<'a> {
     rest: &'a [u8],
     version: i16,
     flexible: bool,
@@ -88,8 +88,8 @@ struct Walk<'a> {
     elements: usize,
 }
 
-impl Walk<'_> {
-    fn fields(&mut self, fields: &'static [Field]) -> Result<(), ShapeFault> {
+impl SchemaValidator<'_> {
+    fn fields(&mut self, fields: &'static [SchemaField]) -> Result<(), SchemaError> {
         for field in fields {
             if field.tag.is_none() && field.is_in(self.version) {
                 self.value(field, &field.kind, self.version >= field.null_from)?;
@@ -98,71 +98,76 @@ impl Walk<'_> {
         if self.flexible { self.tagged(fields) } else { Ok(()) }
     }
 
-    fn value(&mut self, field: &Field, kind: &'static Kind, null: bool) -> Result<(), ShapeFault> {
+    fn value(
+        &mut self,
+        field: &SchemaField,
+        kind: &'static SchemaFieldType,
+        null: bool,
+    ) -> Result<(), SchemaError> {
         match kind {
-            Kind::Fixed(size) => self.skip(field.name, *size),
-            Kind::Str | Kind::Blob => {
-                let wide = matches!(kind, Kind::Blob);
+            SchemaFieldType::Fixed(size) => self.skip(field.name, *size),
+            SchemaFieldType::Str | SchemaFieldType::Blob => {
+                let wide = matches!(kind, SchemaFieldType::Blob);
                 match self.length(field.name, wide)? {
                     Some(length) => self.skip(field.name, length),
                     None if null => Ok(()),
-                    None => Err(ShapeFault::Null(field.name)),
+                    None => Err(SchemaError::Null(field.name)),
                 }
             }
-            Kind::Array(element) => match self.length(field.name, true)? {
+            SchemaFieldType::Array(element) => match self.length(field.name, true)? {
                 Some(count) => self.array(field, element, count),
                 None if null => Ok(()),
-                None => Err(ShapeFault::Null(field.name)),
+                None => Err(SchemaError::Null(field.name)),
             },
             // A nullable struct starts with a presence byte.
-            Kind::Struct(fields) if field.null_from != MAX => {
-                let [there] = self.take(field.name)?;
-                match there.cast_signed() {
+            SchemaFieldType::Struct(fields) if field.null_from != MAX => {
+                let [presence] = self.take(field.name)?;
+                match presence.cast_signed() {
                     ..0 if null => Ok(()),
-                    ..0 => Err(ShapeFault::Null(field.name)),
+                    ..0 => Err(SchemaError::Null(field.name)),
                     _ => self.fields(fields),
                 }
             }
-            Kind::Struct(fields) => self.fields(fields),
+            SchemaFieldType::Struct(fields) => self.fields(fields),
         }
     }
 
     fn array(
         &mut self,
-        field: &Field,
-        element: &'static Kind,
+        field: &SchemaField,
+        element: &'static SchemaFieldType,
         count: usize,
-    ) -> Result<(), ShapeFault> {
+    ) -> Result<(), SchemaError> {
         // Every element takes at least one byte.
         if count > self.rest.len() {
-            return Err(ShapeFault::TooLong(field.name));
+            return Err(SchemaError::TooLong(field.name));
         }
         self.charge(field.name, count)?;
-        if let Kind::Fixed(size) = element {
+        if let SchemaFieldType::Fixed(size) = element {
             return self.skip(field.name, size.saturating_mul(count));
         }
         (0..count).try_for_each(|_| match element {
             // Nullability applies to the array, not to its elements.
-            Kind::Struct(fields) => self.fields(fields),
+            SchemaFieldType::Struct(fields) => self.fields(fields),
             _ => self.value(field, element, false),
         })
     }
 
     /// Checks the tagged fields at the end of a struct. Known tags are validated and unknown ones
     /// are skipped (KIP-482).
-    fn tagged(&mut self, fields: &'static [Field]) -> Result<(), ShapeFault> {
+    fn tagged(&mut self, fields: &'static [SchemaField]) -> Result<(), SchemaError> {
         const NAME: &str = "tagged fields";
         let count = self.varint(NAME)? as usize;
         // A tag and its size take at least two bytes.
         if count > self.rest.len() / 2 {
-            return Err(ShapeFault::TooLong(NAME));
+            return Err(SchemaError::TooLong(NAME));
         }
         self.charge(NAME, count)?;
         for _ in 0..count {
             let tag = self.varint(NAME)?;
             let size = self.varint(NAME)? as usize;
             let Some((data, rest)) = self.rest.split_at_checked(size) else {
-                return Err(ShapeFault::TooLong(NAME));
+                return Err(SchemaError::TooLong(NAME));
             };
             let known = fields.iter().find(|f| f.tag == Some(tag) && f.is_in(self.version));
             if let Some(field) = known {
@@ -175,12 +180,12 @@ impl Walk<'_> {
     }
 
     /// Reads a length or count. As in Kafka, any negative value means null and returns `None`.
-    fn length(&mut self, name: &'static str, wide: bool) -> Result<Option<usize>, ShapeFault> {
+    fn length(&mut self, name: &'static str, wide: bool) -> Result<Option<usize>, SchemaError> {
         if self.flexible {
             return match self.varint(name)? {
                 0 => Ok(None),
                 raw if i32::try_from(raw - 1).is_ok() => Ok(Some((raw - 1) as usize)),
-                _ => Err(ShapeFault::BadLength(name)),
+                _ => Err(SchemaError::BadLength(name)),
             };
         }
         let length = if wide {
@@ -191,26 +196,26 @@ impl Walk<'_> {
         Ok(usize::try_from(length).ok())
     }
 
-    fn varint(&mut self, name: &'static str) -> Result<u32, ShapeFault> {
-        let fault = if self.rest.len() < 5 { ShapeFault::Short } else { ShapeFault::BadLength };
+    fn varint(&mut self, name: &'static str) -> Result<u32, SchemaError> {
+        let fault = if self.rest.len() < 5 { SchemaError::Short } else { SchemaError::BadLength };
         // Bits beyond the 32nd are discarded.
         read_varint(&mut self.rest, 5).map(|value| value as u32).ok_or_else(|| fault(name))
     }
 
-    fn take<const N: usize>(&mut self, name: &'static str) -> Result<[u8; N], ShapeFault> {
-        let (head, rest) = self.rest.split_first_chunk().ok_or(ShapeFault::Short(name))?;
+    fn take<const N: usize>(&mut self, name: &'static str) -> Result<[u8; N], SchemaError> {
+        let (head, rest) = self.rest.split_first_chunk().ok_or(SchemaError::Short(name))?;
         self.rest = rest;
         Ok(*head)
     }
 
-    fn skip(&mut self, name: &'static str, size: usize) -> Result<(), ShapeFault> {
-        self.rest = self.rest.get(size..).ok_or(ShapeFault::TooLong(name))?;
+    fn skip(&mut self, name: &'static str, size: usize) -> Result<(), SchemaError> {
+        self.rest = self.rest.get(size..).ok_or(SchemaError::TooLong(name))?;
         Ok(())
     }
 
-    fn charge(&mut self, name: &'static str, count: usize) -> Result<(), ShapeFault> {
+    fn charge(&mut self, name: &'static str, count: usize) -> Result<(), SchemaError> {
         self.elements =
-            self.elements.checked_sub(count).ok_or(ShapeFault::TooManyElements(name))?;
+            self.elements.checked_sub(count).ok_or(SchemaError::TooManyElements(name))?;
         Ok(())
     }
 }

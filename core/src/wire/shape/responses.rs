@@ -6,7 +6,7 @@
 
 use kacrab_protocol::generated::ApiKey;
 
-use super::schema::{Field, Kind, MAX, Shape, shapes};
+use super::schema::{MAX, MessageSchema, SchemaField, SchemaFieldType, shapes};
 
 shapes! {
     Produce flexible 9 {

@@ -2,11 +2,11 @@
 
 use kacrab_protocol::generated::ApiKey;
 
-/// Means "no upper bound" as a last version, and "never" in [`Field::null_from`].
+/// Means "no upper bound" as a last version, and "never" in [`SchemaField::null_from`].
 pub(super) const MAX: i16 = i16::MAX;
 
 /// The type of a field.
-pub(in crate::wire) enum Kind {
+pub(in crate::wire) enum SchemaFieldType {
     /// A fixed number of bytes.
     Fixed(usize),
     /// A string.
@@ -14,15 +14,15 @@ pub(in crate::wire) enum Kind {
     /// Bytes or records.
     Blob,
     /// An array.
-    Array(&'static Kind),
+    Array(&'static SchemaFieldType),
     /// A nested struct.
-    Struct(&'static [Field]),
+    Struct(&'static [SchemaField]),
 }
 
 /// One field of a schema.
-pub(in crate::wire) struct Field {
+pub(in crate::wire) struct SchemaField {
     pub(super) name: &'static str,
-    pub(super) kind: Kind,
+    pub(super) kind: SchemaFieldType,
     pub(super) first: i16,
     pub(super) last: i16,
     pub(super) null_from: i16,
@@ -30,21 +30,21 @@ pub(in crate::wire) struct Field {
 }
 
 /// The schema of one message.
-pub(super) struct Shape {
+pub(super) struct MessageSchema {
     pub(super) key: i16,
     /// The first flexible version.
     pub(super) flexible: i16,
-    pub(super) fields: &'static [Field],
+    pub(super) fields: &'static [SchemaField],
 }
 
-impl Shape {
-    pub(super) const fn new(api: ApiKey, flexible: i16, fields: &'static [Field]) -> Self {
+impl MessageSchema {
+    pub(super) const fn new(api: ApiKey, flexible: i16, fields: &'static [SchemaField]) -> Self {
         Self { key: api as i16, flexible, fields }
     }
 }
 
-impl Field {
-    pub(super) const fn new(name: &'static str, kind: Kind) -> Self {
+impl SchemaField {
+    pub(super) const fn new(name: &'static str, kind: SchemaFieldType) -> Self {
         Self { name, kind, first: 0, last: MAX, null_from: MAX, tag: None }
     }
 
@@ -79,8 +79,8 @@ impl Field {
 macro_rules! shapes {
     ($($api:ident flexible $since:tt { $($fields:tt)* })*) => {
         /// One schema per API.
-        pub(super) const SHAPES: &[Shape] = &[$(
-            Shape::new(ApiKey::$api, shapes!(@since $since), shapes!(@fields $($fields)*)),
+        pub(super) const SHAPES: &[MessageSchema] = &[$(
+            MessageSchema::new(ApiKey::$api, shapes!(@since $since), shapes!(@fields $($fields)*)),
         )*];
     };
     (@since never) => { MAX };
@@ -90,18 +90,18 @@ macro_rules! shapes {
         $(from $first:literal)? $(to $last:literal)? $(null $($null:literal)?)? $(tag $tag:literal)?
     ),* $(,)?) => {
         &[$(
-            Field::new(stringify!($name), shapes!(@kind $kind))
+            SchemaField::new(stringify!($name), shapes!(@kind $kind))
                 $(.from($first))? $(.to($last))? $(.null(&[$($null)?]))? $(.tag($tag))?,
         )*]
     };
-    (@kind int8) => { Kind::Fixed(1) };
-    (@kind int16) => { Kind::Fixed(2) };
-    (@kind int32) => { Kind::Fixed(4) };
-    (@kind int64) => { Kind::Fixed(8) };
-    (@kind uuid) => { Kind::Fixed(16) };
-    (@kind string) => { Kind::Str };
-    (@kind bytes) => { Kind::Blob };
-    (@kind [$kind:tt]) => { Kind::Array(&shapes!(@kind $kind)) };
-    (@kind { $($fields:tt)* }) => { Kind::Struct(shapes!(@fields $($fields)*)) };
+    (@kind int8) => { SchemaFieldType::Fixed(1) };
+    (@kind int16) => { SchemaFieldType::Fixed(2) };
+    (@kind int32) => { SchemaFieldType::Fixed(4) };
+    (@kind int64) => { SchemaFieldType::Fixed(8) };
+    (@kind uuid) => { SchemaFieldType::Fixed(16) };
+    (@kind string) => { SchemaFieldType::Str };
+    (@kind bytes) => { SchemaFieldType::Blob };
+    (@kind [$kind:tt]) => { SchemaFieldType::Array(&shapes!(@kind $kind)) };
+    (@kind { $($fields:tt)* }) => { SchemaFieldType::Struct(shapes!(@fields $($fields)*)) };
 }
 pub(super) use shapes;

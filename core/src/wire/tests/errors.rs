@@ -8,20 +8,20 @@ use super::{decoded_errors, every_version, populated_request, request_frame};
 use crate::error::ErrorCode;
 use crate::wire::apis::has_tagged_response_header;
 use crate::wire::shape::canonical;
-use crate::wire::shape::generate::Random;
+use crate::wire::shape::generate::SplitMix64;
 use crate::wire::{
-    Limits, ProduceRequest, Request, Response, client, decode_request, encode_response,
+    DecodeLimits, ProduceRequest, Request, Response, client, decode_request, encode_response,
     error_response,
 };
 
 #[test]
 fn every_request_version_has_an_encodable_error_response() {
-    let mut random = Random(31);
+    let mut random = SplitMix64(31);
     for (api, version) in every_version() {
         for _ in 0..20 {
             let body = canonical::request(api.key, version, &mut random);
             let frame = request_frame(api.key, version, &body);
-            let mut request = decode_request(frame, &Limits::default()).unwrap().request;
+            let mut request = decode_request(frame, &DecodeLimits::default()).unwrap().request;
             if let Request::Produce(produce) = &mut request {
                 produce.acks = -1;
             }
@@ -77,20 +77,20 @@ fn bytes(hex: &str) -> Vec<u8> {
 /// `AbstractRequest.getErrorResponse(0, COORDINATOR_LOAD_IN_PROGRESS)` returns in Apache Kafka
 /// 4.4.0. WriteTxnMarkers is omitted because Kafka responds in hash map order. Produce is omitted
 /// because these bodies have no records, which Kafka's request class rejects.
-const OF_KAFKA: &str = include_str!("error_answers_of_kafka_4_4_0.txt");
+const KAFKA_ERROR_RESPONSES: &str = include_str!("error_answers_of_kafka_4_4_0.txt");
 
 #[test]
 fn error_responses_match_kafka() {
-    for line in OF_KAFKA.lines() {
+    for line in KAFKA_ERROR_RESPONSES.lines() {
         let [key, version, body, expected] = line.split(' ').collect::<Vec<_>>()[..] else {
             panic!("malformed fixture line: {line}")
         };
         let (key, version): (i16, i16) = (key.parse().unwrap(), version.parse().unwrap());
         let frame = request_frame(key, version, &bytes(body.trim_start_matches('x')));
-        let request = decode_request(frame, &Limits::default()).unwrap().request;
-        let answer = error_response(&request, version, ErrorCode::CoordinatorLoadInProgress);
+        let request = decode_request(frame, &DecodeLimits::default()).unwrap().request;
+        let response = error_response(&request, version, ErrorCode::CoordinatorLoadInProgress);
         let mut out = BytesMut::new();
-        encode_response(version, 7, &answer.unwrap(), &mut out).unwrap();
+        encode_response(version, 7, &response.unwrap(), &mut out).unwrap();
         let head = if has_tagged_response_header(key, version) { 9 } else { 8 };
         assert_eq!(out[head..], bytes(expected.trim_start_matches('x')), "api {key} v{version}");
     }

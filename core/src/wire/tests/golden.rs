@@ -43,14 +43,14 @@ fn end_txn_v5_matches_golden_bytes() {
     ];
     assert_eq!(request(&message, 5), &expected[..]);
 
-    let answer =
+    let reply =
         Response::EndTxn(EndTxnResponseData::default().with_producer_id(5).with_producer_epoch(7));
     #[rustfmt::skip]
     let expected = [
         0, 0, 0, 22, 0, 0, 1, 2, 0, /* header v1 has tags */
         0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5, 0, 7, 0,
     ];
-    assert_eq!(response(&answer, 5), &expected[..]);
+    assert_eq!(response(&reply, 5), &expected[..]);
 }
 
 #[test]
@@ -89,14 +89,14 @@ fn api_versions_response_header_has_no_tagged_fields() {
         2, 0, 18, 0, 0, 0, 5, 0, 0, 0, 0, 0, /* one API, throttle */
         1, 0, 15, /* tag 0 */ 3, 2, b'a', 0, 0, 0, 2, 0, 2, b'b', 0, 1, 0, 2, 0,
     ];
-    let answer = response(&Response::ApiVersions(api_versions()), 5);
-    assert_eq!(answer, &expected[..]);
+    let reply = response(&Response::ApiVersions(api_versions()), 5);
+    assert_eq!(reply, &expected[..]);
 }
 
 #[test]
 fn features_with_min_version_0_are_omitted_before_v4() {
-    let answer = response(&Response::ApiVersions(api_versions()), 3);
-    let (_, read) = client::decode_response(18, 3, answer.freeze().slice(4..)).unwrap();
+    let reply = response(&Response::ApiVersions(api_versions()), 3);
+    let (_, read) = client::decode_response(18, 3, reply.freeze().slice(4..)).unwrap();
     let Response::ApiVersions(data) = read else { panic!("unexpected response type") };
     let names: Vec<_> = data.supported_features.iter().map(|f| f.name.as_str()).collect();
     assert_eq!(names, ["b"]);
@@ -148,9 +148,8 @@ fn txn_offset_commit_v6_identifies_topics_by_id() {
 fn api_versions_v99_response_matches_kafka_4_4_0() {
     // Captured from a running Kafka broker, without the size prefix.
     let captured = [0, 0, 0, 7, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 5];
-    let answer =
-        error_response(&Request::ApiVersionsUnsupported, 99, ErrorCode::UnsupportedVersion);
+    let reply = error_response(&Request::ApiVersionsUnsupported, 99, ErrorCode::UnsupportedVersion);
     let mut out = BytesMut::new();
-    encode_response(99, 7, &answer.unwrap(), &mut out).unwrap();
+    encode_response(99, 7, &reply.unwrap(), &mut out).unwrap();
     assert_eq!(out[4..], captured);
 }

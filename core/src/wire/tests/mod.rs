@@ -13,8 +13,10 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::apis::{has_tagged_response_header, is_flexible};
 use super::shape::canonical;
-use super::shape::generate::Random;
-use super::{APIS, ApiRange, Limits, Request, Response, client, decode_request, encode_response};
+use super::shape::generate::SplitMix64;
+use super::{
+    APIS, ApiRange, DecodeLimits, Request, Response, client, decode_request, encode_response,
+};
 
 /// Returns every supported combination of API and version.
 pub(crate) fn every_version() -> impl Iterator<Item = (&'static ApiRange, i16)> {
@@ -23,9 +25,9 @@ pub(crate) fn every_version() -> impl Iterator<Item = (&'static ApiRange, i16)> 
 
 /// Returns a random request that names one item of each kind and expects a response.
 pub(crate) fn populated_request(key: i16, version: i16) -> Request {
-    let body = canonical::populated_request(key, version, &mut Random(31));
+    let body = canonical::populated_request(key, version, &mut SplitMix64(31));
     let frame = request_frame(key, version, &body);
-    let mut request = decode_request(frame, &Limits::default()).unwrap().request;
+    let mut request = decode_request(frame, &DecodeLimits::default()).unwrap().request;
     if let Request::Produce(produce) = &mut request {
         produce.acks = -1;
     }

@@ -7,13 +7,13 @@ use proptest::prelude::*;
 
 use super::{every_version, request_frame};
 use crate::wire::shape::canonical;
-use crate::wire::shape::generate::Random;
+use crate::wire::shape::generate::SplitMix64;
 use crate::wire::{
-    Limits, Request, ShapeFault, WireError, client, decode_request, fuzz, split_frame,
+    DecodeLimits, Request, SchemaError, WireError, client, decode_request, fuzz, split_frame,
 };
 
 fn split(bytes: &[u8]) -> Result<Option<Bytes>, WireError> {
-    let limits = Limits { max_request_bytes: 100, ..Limits::default() };
+    let limits = DecodeLimits { max_request_bytes: 100, ..DecodeLimits::default() };
     split_frame(&mut BytesMut::from(bytes), &limits)
 }
 
@@ -28,29 +28,29 @@ fn incomplete_frame_waits_for_its_last_byte() {
 #[test]
 fn invalid_frame_size_is_rejected_before_the_body_arrives() {
     for size in [0, -1, i32::MIN, 101, i32::MAX] {
-        let refused = split(&size.to_be_bytes());
-        assert!(matches!(refused, Err(WireError::FrameSize { size: s, max: 100 }) if s == size));
+        let rejected = split(&size.to_be_bytes());
+        assert!(matches!(rejected, Err(WireError::FrameSize { size: s, max: 100 }) if s == size));
     }
     assert!(split(&100_i32.to_be_bytes()).unwrap().is_none());
 }
 
 fn decode(frame: &[u8]) -> Result<Request, WireError> {
-    decode_request(Bytes::copy_from_slice(frame), &Limits::default()).map(|d| d.request)
+    decode_request(Bytes::copy_from_slice(frame), &DecodeLimits::default()).map(|d| d.request)
 }
 
 #[test]
 fn unsupported_api_key_is_reported_in_the_error() {
     for key in [4, 5, 6, 7, 52, 59, 82, -1, i16::MAX] {
-        let refused = decode(&request_frame(key, 0, &[]));
-        assert!(matches!(refused, Err(WireError::UnknownApi { api_key }) if api_key == key));
+        let rejected = decode(&request_frame(key, 0, &[]));
+        assert!(matches!(rejected, Err(WireError::UnknownApi { api_key }) if api_key == key));
     }
 }
 
 #[test]
 fn unsupported_version_is_reported_in_the_error() {
     for (key, version) in [(0, 2), (0, 0), (0, 14), (1, 3), (1, 19), (22, 6), (27, 0), (61, 1)] {
-        let refused = decode(&request_frame(key, version, &[0; 64]));
-        assert!(matches!(refused, Err(WireError::UnsupportedVersion { api_key, version: v, .. })
+        let rejected = decode(&request_frame(key, version, &[0; 64]));
+        assert!(matches!(rejected, Err(WireError::UnsupportedVersion { api_key, version: v, .. })
                 if api_key == key && v == version));
     }
 }
@@ -67,13 +67,13 @@ fn unsupported_api_versions_version_is_accepted_without_reading_its_body() {
 #[test]
 fn null_client_id_is_decoded_as_empty() {
     let frame = client::encode_request(&Request::ApiVersionsUnsupported, 0, 3, None).unwrap();
-    let decoded = decode_request(frame.slice(4..), &Limits::default()).unwrap();
+    let decoded = decode_request(frame.slice(4..), &DecodeLimits::default()).unwrap();
     assert_eq!(&*decoded.header.client_id, "");
 }
 
 #[test]
 fn request_truncated_at_any_byte_is_rejected() {
-    let mut random = Random(11);
+    let mut random = SplitMix64(11);
     for (api, version) in every_version() {
         let body = canonical::request(api.key, version, &mut random);
         let frame = request_frame(api.key, version, &body);
@@ -101,7 +101,7 @@ const NULL_ARRAYS: &[(i16, i16, &[u8], &str)] = &[
 fn null_in_non_nullable_array_is_rejected() {
     for (key, version, body, field) in NULL_ARRAYS {
         match decode(&request_frame(*key, *version, body)) {
-            Err(WireError::BadShape { fault: ShapeFault::Null(name), .. }) => {
+            Err(WireError::BadShape { fault: SchemaError::Null(name), .. }) => {
                 assert_eq!(name, *field);
             }
             other => panic!("api {key} v{version}: {other:?}"),
@@ -118,17 +118,17 @@ fn null_in_non_nullable_array_is_rejected() {
 fn length_beyond_the_remaining_bytes_is_rejected() {
     // Declares two billion transactional ids that are not in the body.
     let body = [0xff, 0xff, 0xff, 0xff, 0x07, 1, 1, 1];
-    let refused = decode(&request_frame(65, 0, &body));
+    let rejected = decode(&request_frame(65, 0, &body));
     assert!(matches!(
-        refused,
-        Err(WireError::BadShape { fault: ShapeFault::TooLong("transactional_ids"), .. })
+        rejected,
+        Err(WireError::BadShape { fault: SchemaError::TooLong("transactional_ids"), .. })
     ));
     // Four billion tagged fields after an empty array.
     let body = [1, 0xff, 0xff, 0xff, 0xff, 0x0f];
-    let refused = decode(&request_frame(65, 0, &body));
+    let rejected = decode(&request_frame(65, 0, &body));
     assert!(matches!(
-        refused,
-        Err(WireError::BadShape { fault: ShapeFault::TooLong("tagged fields"), .. })
+        rejected,
+        Err(WireError::BadShape { fault: SchemaError::TooLong("tagged fields"), .. })
     ));
 }
 
@@ -137,13 +137,13 @@ fn element_count_above_the_limit_is_rejected() {
     // Three empty ids.
     let body = [4, 1, 1, 1, 0];
     let frame = request_frame(65, 0, &body);
-    let limits = Limits { max_elements: 3, ..Limits::default() };
+    let limits = DecodeLimits { max_elements: 3, ..DecodeLimits::default() };
     assert!(decode_request(frame.clone(), &limits).is_ok());
-    let limits = Limits { max_elements: 2, ..Limits::default() };
-    let refused = decode_request(frame, &limits);
+    let limits = DecodeLimits { max_elements: 2, ..DecodeLimits::default() };
+    let rejected = decode_request(frame, &limits);
     assert!(matches!(
-        refused,
-        Err(WireError::BadShape { fault: ShapeFault::TooManyElements("transactional_ids"), .. })
+        rejected,
+        Err(WireError::BadShape { fault: SchemaError::TooManyElements("transactional_ids"), .. })
     ));
 }
 
@@ -165,7 +165,7 @@ proptest! {
     fn corrupted_request_never_panics(seed: u64, pick: usize, at: usize, with: u8) {
         let all: Vec<_> = every_version().collect();
         let (api, version) = all[pick % all.len()];
-        let body = canonical::request(api.key, version, &mut Random(seed));
+        let body = canonical::request(api.key, version, &mut SplitMix64(seed));
         let mut frame = request_frame(api.key, version, &body).to_vec();
         let at = at % frame.len();
         frame[at] = with;
@@ -175,7 +175,7 @@ proptest! {
 
 #[test]
 fn fuzz_targets_pass_on_random_inputs() {
-    let mut random = Random(12);
+    let mut random = SplitMix64(12);
     let all: Vec<_> = every_version().collect();
     for _ in 0..4_000 {
         let (api, version) = all[random.below(all.len() as u64) as usize];

@@ -13,18 +13,18 @@ use proptest::prelude::*;
 
 use super::{every_version, request_frame, response_frame, sized};
 use crate::error::ErrorCode;
-use crate::io::FileRun;
+use crate::io::FileRegion;
 use crate::types::{TopicId, TopicName};
 use crate::wire::apis::{FETCH, INIT_PRODUCER_ID, TXN_OFFSET_COMMIT};
-use crate::wire::fetch::Shared;
+use crate::wire::fetch::ZeroCopyParts;
 use crate::wire::shape::canonical;
-use crate::wire::shape::generate::Random;
+use crate::wire::shape::generate::SplitMix64;
 use crate::wire::{
-    FetchResponse, Limits, Request, Response, TxnOffsetCommitResponse, TxnOffsetCommitTopicResult,
-    client, decode_request, encode_response, encode_response_parts,
+    DecodeLimits, FetchResponse, Request, Response, TxnOffsetCommitResponse,
+    TxnOffsetCommitTopicResult, client, decode_request, encode_response, encode_response_parts,
 };
 
-fn request_round_trip(key: i16, version: i16, body: &[u8], limits: &Limits) {
+fn request_round_trip(key: i16, version: i16, body: &[u8], limits: &DecodeLimits) {
     let frame = request_frame(key, version, body);
     let decoded = decode_request(frame.clone(), limits)
         .unwrap_or_else(|error| panic!("api {key} v{version}: {error}"));
@@ -48,18 +48,18 @@ fn response_round_trip(key: i16, version: i16, body: &[u8]) {
 
 #[test]
 fn every_request_version_round_trips() {
-    let mut random = Random(1);
+    let mut random = SplitMix64(1);
     for (api, version) in every_version() {
         for _ in 0..40 {
             let body = canonical::request(api.key, version, &mut random);
-            request_round_trip(api.key, version, &body, &Limits::default());
+            request_round_trip(api.key, version, &body, &DecodeLimits::default());
         }
     }
 }
 
 #[test]
 fn every_response_version_round_trips() {
-    let mut random = Random(2);
+    let mut random = SplitMix64(2);
     // TxnOffsetCommit drops the throttle time and unknown error codes, so it has its own test.
     for (api, version) in every_version().filter(|(api, _)| api.key != TXN_OFFSET_COMMIT) {
         for _ in 0..40 {
@@ -71,19 +71,19 @@ fn every_response_version_round_trips() {
 
 #[test]
 fn unstable_init_producer_id_version_requires_opt_in() {
-    let body = canonical::request(INIT_PRODUCER_ID, 6, &mut Random(3));
-    let unstable = Limits { unstable_versions: true, ..Limits::default() };
+    let body = canonical::request(INIT_PRODUCER_ID, 6, &mut SplitMix64(3));
+    let unstable = DecodeLimits { unstable_versions: true, ..DecodeLimits::default() };
     request_round_trip(INIT_PRODUCER_ID, 6, &body, &unstable);
     let frame = request_frame(INIT_PRODUCER_ID, 6, &body);
-    assert!(decode_request(frame, &Limits::default()).is_err());
+    assert!(decode_request(frame, &DecodeLimits::default()).is_err());
 }
 
 #[test]
 fn bytes_after_the_body_are_tolerated() {
-    let mut random = Random(4);
+    let mut random = SplitMix64(4);
     for (api, version) in every_version() {
         let mut body = canonical::request(api.key, version, &mut random);
-        let limits = Limits::default();
+        let limits = DecodeLimits::default();
         let plain = decode_request(request_frame(api.key, version, &body), &limits).unwrap();
         body.extend_from_slice(b"garbage");
         let trailed = decode_request(request_frame(api.key, version, &body), &limits).unwrap();
@@ -93,13 +93,13 @@ fn bytes_after_the_body_are_tolerated() {
 
 #[test]
 fn txn_offset_commit_decoder_matches_the_generated_one() {
-    let mut random = Random(5);
+    let mut random = SplitMix64(5);
     for version in 0..=5 {
         let body = canonical::request(TXN_OFFSET_COMMIT, version, &mut random);
         let theirs =
             TxnOffsetCommitRequestData::read(&mut Bytes::from(body.clone()), version).unwrap();
         let frame = request_frame(TXN_OFFSET_COMMIT, version, &body);
-        let decoded = decode_request(frame, &Limits::default()).unwrap();
+        let decoded = decode_request(frame, &DecodeLimits::default()).unwrap();
         let Request::TxnOffsetCommit(ours) = decoded.request else {
             panic!("unexpected request type")
         };
@@ -148,20 +148,20 @@ fn txn_offset_commit_response_round_trips_in_every_version() {
 
 #[test]
 fn fetch_encoding_matches_generated_encoder_for_any_buffer_split() {
-    let mut random = Random(6);
+    let mut random = SplitMix64(6);
     for version in 4..=18 {
         for _ in 0..60 {
             let body = canonical::response(FETCH, version, &mut random);
             let whole = FetchResponseData::read(&mut Bytes::from(body), version).unwrap();
             let mut response = FetchResponse::from_generated(whole.clone());
             for parts in response.records.iter_mut().flatten() {
-                cut(parts, &mut random);
+                split_randomly(parts, &mut random);
             }
             let mut ours = BytesMut::new();
-            let at_most = response.frame_bytes_at_most(version, &Shared::nothing()).unwrap();
+            let at_most = response.max_frame_bytes(version, &ZeroCopyParts::copy_all()).unwrap();
             ours.reserve(at_most);
             let before = ours.as_ptr();
-            response.write(&mut ours, version, &mut Shared::nothing()).unwrap();
+            response.write(&mut ours, version, &mut ZeroCopyParts::copy_all()).unwrap();
             assert_eq!(ours.as_ptr(), before, "the buffer was reallocated during encoding");
             assert!(ours.len() <= at_most);
             let mut theirs = BytesMut::new();
@@ -171,7 +171,7 @@ fn fetch_encoding_matches_generated_encoder_for_any_buffer_split() {
     }
 }
 
-fn cut(parts: &mut Vec<Bytes>, random: &mut Random) {
+fn split_randomly(parts: &mut Vec<Bytes>, random: &mut SplitMix64) {
     let Some(mut rest) = parts.pop() else { return };
     while !rest.is_empty() {
         let head = 1 + random.below(rest.len() as u64) as usize;
@@ -184,9 +184,9 @@ proptest! {
     fn random_messages_round_trip(seed: u64, pick: usize) {
         let all: Vec<_> = every_version().collect();
         let (api, version) = all[pick % all.len()];
-        let mut random = Random(seed);
+        let mut random = SplitMix64(seed);
         let body = canonical::request(api.key, version, &mut random);
-        request_round_trip(api.key, version, &body, &Limits::default());
+        request_round_trip(api.key, version, &body, &DecodeLimits::default());
         if api.key != TXN_OFFSET_COMMIT {
             response_round_trip(api.key, version, &canonical::response(api.key, version, &mut random));
         }
@@ -196,7 +196,7 @@ proptest! {
 #[test]
 fn fetch_parts_match_contiguous_encoding_and_share_large_buffers() {
     let part = |bytes: usize| Bytes::from(vec![7; bytes]);
-    let run = |length| FileRun { path: "t-0/0.log".into(), position: 0, length };
+    let region = |length| FileRegion { path: "t-0/0.log".into(), position: 0, length };
     let large = part(5_000);
     let records = vec![vec![vec![part(61), large.clone(), part(100)], vec![], vec![large.clone()]]];
     let partitions = (0..3)
@@ -204,10 +204,10 @@ fn fetch_parts_match_contiguous_encoding_and_share_large_buffers() {
         .collect();
     let topic = FetchableTopicResponse { partitions, ..Default::default() };
     let data = FetchResponseData { responses: vec![topic], ..Default::default() };
-    let files = vec![(0, run(70_000)), (1, run(3))];
+    let files = vec![(0, region(70_000)), (1, region(3))];
     let response = Response::Fetch(FetchResponse { data, records, files });
     let mut filled = response.clone();
-    filled.read_files(|run| Some(part(run.length as usize))).unwrap();
+    filled.read_files(|region| Some(part(region.length as usize))).unwrap();
     for version in [4, 11, 12, 13, 16] {
         let (mut whole, mut out) = (BytesMut::new(), BytesMut::new());
         assert!(
@@ -217,9 +217,9 @@ fn fetch_parts_match_contiguous_encoding_and_share_large_buffers() {
         encode_response(version, 7, &filled, &mut whole).unwrap();
         let parts = encode_response_parts(version, 7, &response, &mut out).unwrap();
         let mut sent = parts.parts.concat();
-        for (at, (_, run)) in parts.files_at.iter().zip(response.files()).rev() {
+        for (at, (_, region)) in parts.files_at.iter().zip(response.files()).rev() {
             let rest = sent.split_off(*at);
-            sent.extend(part(run.length as usize));
+            sent.extend(part(region.length as usize));
             sent.extend(rest);
         }
         assert_eq!(parts.files_at.len(), 2);
@@ -233,19 +233,19 @@ fn fetch_parts_match_contiguous_encoding_and_share_large_buffers() {
 
 #[test]
 fn read_files_fails_unless_every_region_is_read_in_full() {
-    let run = FileRun { path: "t-0/0.log".into(), position: 0, length: 3 };
+    let region = FileRegion { path: "t-0/0.log".into(), position: 0, length: 3 };
     let records = vec![vec![vec![], vec![Bytes::from_static(b"de")]], vec![vec![]]];
-    let files = vec![(1, run.clone()), (2, run.clone())];
-    let answer = || {
+    let files = vec![(1, region.clone()), (2, region.clone())];
+    let response = || {
         let (records, files) = (records.clone(), files.clone());
         Response::Fetch(FetchResponse { records, files, ..Default::default() })
     };
-    let mut whole = answer();
+    let mut whole = response();
     assert_eq!(whole.read_files(|_| Some(Bytes::from_static(b"abc"))), Ok(()));
     let Response::Fetch(whole) = whole else { panic!("expected a Fetch response") };
-    let there: Vec<_> = whole.records.iter().flatten().map(|parts| parts.concat()).collect();
-    assert_eq!(there, [&b""[..], b"abcde", b"abc"]);
+    let contents: Vec<_> = whole.records.iter().flatten().map(|parts| parts.concat()).collect();
+    assert_eq!(contents, [&b""[..], b"abcde", b"abc"]);
     for short in [None, Some(Bytes::from_static(b"ab"))] {
-        assert_eq!(answer().read_files(|_| short.clone()), Err(run.clone()));
+        assert_eq!(response().read_files(|_| short.clone()), Err(region.clone()));
     }
 }

@@ -7,13 +7,13 @@ use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
 use super::every_version;
 use crate::wire::apis::PRODUCE;
 use crate::wire::shape::canonical;
-use crate::wire::shape::generate::Random;
+use crate::wire::shape::generate::SplitMix64;
 
 /// Request versions that kafka-protocol 0.18 lists but cannot decode, because it lacks their topic
 /// ids.
 const REQUEST_GAPS: &[(i16, i16)] = &[(8, 10), (9, 10)];
 
-fn knows(key: i16, version: i16) -> Option<ApiKey> {
+fn supported_api(key: i16, version: i16) -> Option<ApiKey> {
     let api = ApiKey::try_from(key).ok()?;
     let range = api.valid_versions();
     (range.min <= version && version <= range.max).then_some(api)
@@ -21,13 +21,13 @@ fn knows(key: i16, version: i16) -> Option<ApiKey> {
 
 #[test]
 fn kafka_protocol_crate_round_trips_every_request_it_supports() {
-    let mut random = Random(21);
+    let mut random = SplitMix64(21);
     let mut agreed = 0;
     for (api, version) in every_version().filter(|(api, _)| api.key != PRODUCE) {
         if REQUEST_GAPS.contains(&(api.key, version)) {
             continue;
         }
-        let Some(key) = knows(api.key, version) else { continue };
+        let Some(key) = supported_api(api.key, version) else { continue };
         for _ in 0..20 {
             let body = canonical::request(api.key, version, &mut random);
             let mut rest = Bytes::from(body.clone());
@@ -45,10 +45,10 @@ fn kafka_protocol_crate_round_trips_every_request_it_supports() {
 
 #[test]
 fn kafka_protocol_crate_round_trips_every_response_it_supports() {
-    let mut random = Random(22);
+    let mut random = SplitMix64(22);
     let mut agreed = 0;
     for (api, version) in every_version() {
-        let Some(key) = knows(api.key, version) else { continue };
+        let Some(key) = supported_api(api.key, version) else { continue };
         for _ in 0..20 {
             let body = canonical::response(api.key, version, &mut random);
             let mut rest = Bytes::from(body.clone());

@@ -6,12 +6,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 use verdict_client::ClientError;
-use verdict_torture::local_cluster::Crowd;
+use verdict_torture::local_cluster::LocalCluster;
 
-use super::{Rows, commits, topic};
+use super::{ResultRows, commits, topic};
 use crate::produce_template::PRODUCE_VERSION;
 
-const PARTITIONS_OF_EACH: i32 = 1_000;
+const PARTITIONS_PER_BROKER: i32 = 1_000;
 /// The number of records per partition. Empty partitions would be unrealistically cheap to hand
 /// over.
 const RECORDS: usize = 10;
@@ -19,14 +19,17 @@ const PRODUCERS: usize = 4;
 /// The time for which the producers write before and after the handover.
 const MARGIN: Duration = Duration::from_secs(1);
 
-pub(super) async fn rows(crowd: &mut Crowd) -> Result<Rows, ClientError> {
-    let mut served = topic::create(crowd, PARTITIONS_OF_EACH * crowd.members.len() as i32).await?;
+pub(super) async fn rows(cluster: &mut LocalCluster) -> Result<ResultRows, ClientError> {
+    let mut served =
+        topic::create(cluster, PARTITIONS_PER_BROKER * cluster.brokers.len() as i32).await?;
     let moving = served.swap_remove(0);
-    let mut client = topic::connect(&crowd.members[0]).await?;
-    topic::taken(&client.produce(PRODUCE_VERSION, &topic::produce(&moving, RECORDS)).await?)?;
+    let mut client = topic::connect(&cluster.brokers[0]).await?;
+    topic::check_produce_response(
+        &client.produce(PRODUCE_VERSION, &topic::produce(&moving, RECORDS)).await?,
+    )?;
     drop(client);
-    let mut producers = commits::producers(crowd, PRODUCERS).await?;
-    let mut leaving = crowd.members.remove(0);
+    let mut producers = commits::producers(cluster, PRODUCERS).await?;
+    let mut leaving = cluster.brokers.remove(0);
     let (is_over, longest) = (Cell::new(false), Cell::new(Duration::ZERO));
     let load = producers.iter_mut().map(async |producer| {
         while let Some(partition) = fastrand::choice(&moving).filter(|_| !is_over.get()) {
@@ -38,17 +41,17 @@ pub(super) async fn rows(crowd: &mut Crowd) -> Result<Rows, ClientError> {
     let restart = async {
         sleep(MARGIN).await;
         longest.take();
-        let began = Instant::now();
-        let times = tokio::join!(async { leaving.stop().await.map(|()| began.elapsed()) }, async {
-            topic::until_served(&crowd.members, moving.clone()).await.map(|_| began.elapsed())
+        let start = Instant::now();
+        let times = tokio::join!(async { leaving.stop().await.map(|()| start.elapsed()) }, async {
+            topic::until_served(&cluster.brokers, moving.clone()).await.map(|_| start.elapsed())
         });
         sleep(MARGIN).await;
         is_over.set(true);
         times
     };
-    let (ends, (stopped, moved)) = tokio::join!(join_all(load), restart);
+    let (results, (stopped, moved)) = tokio::join!(join_all(load), restart);
     let errors: Vec<_> =
-        ends.into_iter().filter_map(Result::err).map(|error| format!("; {error}")).collect();
+        results.into_iter().filter_map(Result::err).map(|error| format!("; {error}")).collect();
     let failed = format!("{} of {PRODUCERS}{}", errors.len(), errors.concat());
     let seconds = |time: Duration| format!("{:.2} s", time.as_secs_f64());
     Ok(vec![

@@ -15,19 +15,19 @@ use std::time::Duration;
 
 use regex::Regex;
 use verdict_client::ClientError;
-use verdict_torture::local_cluster::{Crowd, Plan, Way};
+use verdict_torture::local_cluster::{LocalCluster, LocalClusterConfig, ProxyMode};
 
-use self::requests::Requests;
+use self::requests::BucketRequestCounts;
 
 /// The number of rounds for which an idle cluster is measured, because it sends few requests.
 const IDLE_ROUNDS: u32 = 10;
 /// The workloads of the second table.
-const OTHERS: [&str; 3] = ["idle", "records", "handover"];
+const OTHER_WORKLOADS: [&str; 3] = ["idle", "records", "handover"];
 
 /// The configuration of a cluster benchmark.
-pub struct Members {
+pub struct ClusterBench {
     /// The cluster to start.
-    pub plan: Plan,
+    pub plan: LocalClusterConfig,
     /// The delays to add to each bucket request. Commits are measured at every delay, and the other
     /// workloads at the middle one.
     pub delays: Vec<Duration>,
@@ -38,12 +38,12 @@ pub struct Members {
 }
 
 /// Table rows of a description and a result.
-type Rows = Vec<(String, String)>;
+type ResultRows = Vec<(String, String)>;
 
-impl Members {
+impl ClusterBench {
     /// Returns whether the pattern selects any workload.
     pub fn has_work(&self) -> bool {
-        OTHERS.iter().chain(&["commits"]).any(|name| self.workloads.is_match(name))
+        OTHER_WORKLOADS.iter().chain(&["commits"]).any(|name| self.workloads.is_match(name))
     }
 
     /// Runs the selected workloads and writes Markdown tables.
@@ -51,19 +51,19 @@ impl Members {
         if self.workloads.is_match("commits") {
             commits::table(self, out).await?;
         }
-        let asked = OTHERS.into_iter().filter(|name| self.workloads.is_match(name));
-        for (at, name) in asked.enumerate() {
-            let mut crowd = Crowd::start(&self.plan).await?;
-            let delays = self.delays(&crowd);
+        let selected = OTHER_WORKLOADS.into_iter().filter(|name| self.workloads.is_match(name));
+        for (index, name) in selected.enumerate() {
+            let mut cluster = LocalCluster::start(&self.plan).await?;
+            let delays = self.delays(&cluster);
             let delay = delays.get(delays.len() / 2).copied().unwrap_or_default();
-            crowd.to_bucket(Way::Slow(delay));
-            if at == 0 {
+            cluster.set_bucket_mode(ProxyMode::Slow(delay));
+            if index == 0 {
                 writeln!(out, "| {} | |\n|---|---|", self.title(delay))?;
             }
             let rows = match name {
-                "idle" => self.idle(&crowd).await?,
-                "records" => records::rows(&mut crowd).await?,
-                _ => handover::rows(&mut crowd).await?,
+                "idle" => self.idle(&cluster).await?,
+                "records" => records::rows(&mut cluster).await?,
+                _ => handover::rows(&mut cluster).await?,
             };
             rows.iter().try_for_each(|(what, figure)| writeln!(out, "| {what} | {figure} |"))?;
         }
@@ -71,20 +71,20 @@ impl Members {
     }
 
     /// Returns the delays to measure. Without proxies, no delay can be added.
-    fn delays(&self, crowd: &Crowd) -> &[Duration] {
-        if crowd.relays_bucket() { &self.delays } else { &[Duration::ZERO] }
+    fn delays(&self, cluster: &LocalCluster) -> &[Duration] {
+        if cluster.has_bucket_proxies() { &self.delays } else { &[Duration::ZERO] }
     }
 
     fn title(&self, delay: Duration) -> String {
-        format!("{} brokers, bucket + {} ms", self.plan.members, delay.as_millis())
+        format!("{} brokers, bucket + {} ms", self.plan.brokers, delay.as_millis())
     }
 
-    async fn idle(&self, crowd: &Crowd) -> Result<Rows, ClientError> {
-        topic::create(crowd, self.plan.members.into()).await?;
-        let before = Requests::of(crowd).await?;
+    async fn idle(&self, cluster: &LocalCluster) -> Result<ResultRows, ClientError> {
+        topic::create(cluster, self.plan.brokers.into()).await?;
+        let before = BucketRequestCounts::read(cluster).await?;
         tokio::time::sleep(IDLE_ROUNDS * self.round).await;
-        let requests = Requests::of(crowd).await?.since(&before);
-        let minutes = before.at.elapsed().as_secs_f64() / 60.0 * f64::from(self.plan.members);
+        let requests = BucketRequestCounts::read(cluster).await?.since(&before);
+        let minutes = before.at.elapsed().as_secs_f64() / 60.0 * f64::from(self.plan.brokers);
         Ok(vec![("requests per minute of an idle broker".to_owned(), requests.per(minutes))])
     }
 }

@@ -2,48 +2,48 @@
 //! the new leader, which has to load them from the bucket.
 
 use tokio::time::Instant;
-use verdict_client::{ClientError, Place, end};
-use verdict_torture::local_cluster::Crowd;
+use verdict_client::{ClientError, FetchPosition, next_offset};
+use verdict_torture::local_cluster::LocalCluster;
 
-use super::Rows;
-use super::requests::Requests;
+use super::ResultRows;
+use super::requests::BucketRequestCounts;
 use super::topic::{self, RECORD_BYTES, TOPIC};
 use crate::produce_template::PRODUCE_VERSION;
 
 const RECORDS: usize = 1_000_000;
-const RECORDS_OF_A_BATCH: usize = 1_000;
+const RECORDS_PER_BATCH: usize = 1_000;
 /// The number of requests that an idempotent producer has in flight.
-const IN_A_ROW: usize = 5;
+const IN_FLIGHT: usize = 5;
 
-pub(super) async fn rows(crowd: &mut Crowd) -> Result<Rows, ClientError> {
-    let first = leader(&topic::create(crowd, 1).await?);
-    let mut producer = topic::connect(&crowd.members[first]).await?;
-    let row = vec![topic::produce(&[0], RECORDS_OF_A_BATCH); IN_A_ROW];
-    let before = Requests::of(crowd).await?;
-    for _ in 0..RECORDS / RECORDS_OF_A_BATCH / IN_A_ROW {
-        for answer in producer.produce_in_row(PRODUCE_VERSION, &row).await {
-            topic::taken(&answer?)?;
+pub(super) async fn rows(cluster: &mut LocalCluster) -> Result<ResultRows, ClientError> {
+    let first = leader(&topic::create(cluster, 1).await?);
+    let mut producer = topic::connect(&cluster.brokers[first]).await?;
+    let requests_in_flight = vec![topic::produce(&[0], RECORDS_PER_BATCH); IN_FLIGHT];
+    let before = BucketRequestCounts::read(cluster).await?;
+    for _ in 0..RECORDS / RECORDS_PER_BATCH / IN_FLIGHT {
+        for response in producer.produce_pipelined(PRODUCE_VERSION, &requests_in_flight).await {
+            topic::check_produce_response(&response?)?;
         }
     }
-    let written = cost(crowd, &before).await?;
+    let written = cost(cluster, &before).await?;
 
-    crowd.members.remove(first).kill()?;
+    cluster.brokers.remove(first).kill()?;
     let killed = Instant::now();
-    let heir = leader(&topic::until_served(&crowd.members, vec![0]).await?);
+    let new_leader = leader(&topic::until_served(&cluster.brokers, vec![0]).await?);
     let taken_over = format!("{:.1} s", killed.elapsed().as_secs_f64());
 
-    let mut consumer = topic::connect(&crowd.members[heir]).await?;
-    let mut place = Place { part: 0, from: 0, committed: true };
-    let before = Requests::of(crowd).await?;
-    while place.from < RECORDS as i64 {
-        let fetch = consumer.fetch(TOPIC, place, 0).await?;
+    let mut consumer = topic::connect(&cluster.brokers[new_leader]).await?;
+    let mut position = FetchPosition { part: 0, from: 0, committed: true };
+    let before = BucketRequestCounts::read(cluster).await?;
+    while position.from < RECORDS as i64 {
+        let fetch = consumer.fetch(TOPIC, position, 0).await?;
         if fetch.last_stable != RECORDS as i64 {
-            let there = fetch.last_stable;
+            let available = fetch.last_stable;
             return Err(ClientError::Protocol(format!(
-                "only {there} of {RECORDS} records are available after the takeover"
+                "only {available} of {RECORDS} records are available after the takeover"
             )));
         }
-        place.from = end(&fetch);
+        position.from = next_offset(&fetch);
     }
     Ok(vec![
         (format!("produce a million records of {RECORD_BYTES} bytes"), written),
@@ -51,7 +51,7 @@ pub(super) async fn rows(crowd: &mut Crowd) -> Result<Rows, ClientError> {
             "time after `kill -9` of the leader until another broker serves them".to_owned(),
             taken_over,
         ),
-        ("consume them from the new leader".to_owned(), cost(crowd, &before).await?),
+        ("consume them from the new leader".to_owned(), cost(cluster, &before).await?),
     ])
 }
 
@@ -60,9 +60,9 @@ fn leader(served: &[Vec<i32>]) -> usize {
     served.iter().position(|partitions| !partitions.is_empty()).unwrap_or(0)
 }
 
-async fn cost(crowd: &Crowd, before: &Requests) -> Result<String, ClientError> {
+async fn cost(cluster: &LocalCluster, before: &BucketRequestCounts) -> Result<String, ClientError> {
     let seconds = before.at.elapsed().as_secs_f64();
     let rate = (RECORDS * RECORD_BYTES) as f64 / 1e6 / seconds;
-    let requests = Requests::of(crowd).await?.since(before).per(1.0);
+    let requests = BucketRequestCounts::read(cluster).await?.since(before).per(1.0);
     Ok(format!("{seconds:.1} s, {rate:.1} MB/s; {requests}"))
 }

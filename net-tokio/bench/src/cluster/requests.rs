@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use verdict_server::metrics::bucket::OPS;
-use verdict_torture::local_cluster::Crowd;
+use verdict_torture::local_cluster::LocalCluster;
 
 /// A wait that is longer than the time for which metrics are cached.
 const FRESH_AFTER: Duration = Duration::from_millis(1_100);
 
 #[derive(Clone, Copy)]
-pub(super) struct Requests {
+pub(super) struct BucketRequestCounts {
     /// The time at which the counts were read.
     pub(super) at: Instant,
     /// In the order of [`OPS`].
@@ -20,13 +20,13 @@ pub(super) struct Requests {
     puts_ms: f64,
 }
 
-impl Requests {
+impl BucketRequestCounts {
     /// Reads the counts since the brokers started.
-    pub(super) async fn of(crowd: &Crowd) -> io::Result<Self> {
+    pub(super) async fn read(cluster: &LocalCluster) -> io::Result<Self> {
         tokio::time::sleep(FRESH_AFTER).await;
         let mut metrics = String::new();
-        for member in &crowd.members {
-            metrics += &member.page("/metrics").await?;
+        for broker in &cluster.brokers {
+            metrics += &broker.http_get("/metrics").await?;
         }
         let sum = |name: &str, op: &str| -> f64 {
             let start = format!("verdict_bucket_{name}{{operation=\"{op}\"");

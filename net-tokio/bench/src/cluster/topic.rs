@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use verdict_client::{Client, ClientError, Producer, check, unexpected};
 use verdict_core::batch::BatchBuilder;
 use verdict_core::wire::{Request, Response};
-use verdict_torture::local_cluster::{Crowd, Member};
+use verdict_torture::local_cluster::{BrokerProcess, LocalCluster};
 use verdict_transport::clock;
 
 pub(super) const TOPIC: &str = "bench";
@@ -22,39 +22,42 @@ pub(super) const RECORD_BYTES: usize = 100;
 const LIST_OFFSETS_VERSION: i16 = 6;
 const LATEST: i64 = -1;
 /// The time to wait for partitions to get a leader, and the polling interval.
-const PATIENCE: Duration = Duration::from_secs(120);
-const PAUSE: Duration = Duration::from_millis(20);
+const TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-pub(super) async fn connect(member: &Member) -> Result<Client, ClientError> {
-    let mut client = Client::connect(&member.address(), "bench").await?;
-    client.be_patient(PATIENCE);
+pub(super) async fn connect(broker: &BrokerProcess) -> Result<Client, ClientError> {
+    let mut client = Client::connect(&broker.address(), "bench").await?;
+    client.set_request_timeout(TIMEOUT);
     Ok(client)
 }
 
 /// Creates the topic and returns the partitions that each broker serves.
-pub(super) async fn create(crowd: &Crowd, partitions: i32) -> Result<Vec<Vec<i32>>, ClientError> {
-    Producer::create_topic(&mut connect(&crowd.members[0]).await?, TOPIC, partitions).await?;
-    until_served(&crowd.members, (0..partitions).collect()).await
+pub(super) async fn create(
+    cluster: &LocalCluster,
+    partitions: i32,
+) -> Result<Vec<Vec<i32>>, ClientError> {
+    Producer::create_topic(&mut connect(&cluster.brokers[0]).await?, TOPIC, partitions).await?;
+    until_served(&cluster.brokers, (0..partitions).collect()).await
 }
 
 /// Waits until these brokers serve all `missing` partitions, and returns the partitions of each
 /// broker.
 pub(super) async fn until_served(
-    members: &[Member],
+    brokers: &[BrokerProcess],
     mut missing: Vec<i32>,
 ) -> Result<Vec<Vec<i32>>, ClientError> {
-    let began = Instant::now();
-    let mut all = vec![Vec::new(); members.len()];
-    while began.elapsed() < PATIENCE {
-        for (member, own) in members.iter().zip(&mut all) {
-            own.extend(served(member, &missing).await?);
-            own.sort_unstable();
-            missing.retain(|partition| own.binary_search(partition).is_err());
+    let start = Instant::now();
+    let mut all = vec![Vec::new(); brokers.len()];
+    while start.elapsed() < TIMEOUT {
+        for (broker, partitions) in brokers.iter().zip(&mut all) {
+            partitions.extend(served(broker, &missing).await?);
+            partitions.sort_unstable();
+            missing.retain(|partition| partitions.binary_search(partition).is_err());
         }
         if missing.is_empty() {
             return Ok(all);
         }
-        sleep(PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
     Err(ClientError::Protocol(format!(
         "timed out waiting for {} partitions to get a leader",
@@ -62,16 +65,16 @@ pub(super) async fn until_served(
     )))
 }
 
-async fn served(member: &Member, partitions: &[i32]) -> Result<Vec<i32>, ClientError> {
+async fn served(broker: &BrokerProcess, partitions: &[i32]) -> Result<Vec<i32>, ClientError> {
     let partitions = partitions.iter().map(|index| {
         let partition = ListOffsetsPartition::default().with_partition_index(*index);
         partition.with_current_leader_epoch(-1).with_timestamp(LATEST)
     });
     let topic = ListOffsetsTopic::default().with_name(name()).with_partitions(partitions.collect());
     let request = ListOffsetsRequestData::default().with_replica_id(-1).with_topics(vec![topic]);
-    match connect(member).await?.call(LIST_OFFSETS_VERSION, &Request::ListOffsets(request)).await? {
-        Response::ListOffsets(answer) => {
-            let all = answer.topics.iter().flat_map(|topic| &topic.partitions);
+    match connect(broker).await?.call(LIST_OFFSETS_VERSION, &Request::ListOffsets(request)).await? {
+        Response::ListOffsets(response) => {
+            let all = response.topics.iter().flat_map(|topic| &topic.partitions);
             Ok(all.filter(|one| one.error_code == 0).map(|one| one.partition_index).collect())
         }
         other => Err(unexpected(&other)),
@@ -90,9 +93,9 @@ pub(super) fn produce(partitions: &[i32], records: usize) -> ProduceRequestData 
 }
 
 /// Checks that no partition of a Produce response has an error.
-pub(super) fn taken(answer: &Response) -> Result<(), ClientError> {
-    let Response::Produce(answer) = answer else { return Err(unexpected(answer)) };
-    let mut all = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
+pub(super) fn check_produce_response(response: &Response) -> Result<(), ClientError> {
+    let Response::Produce(response) = response else { return Err(unexpected(response)) };
+    let mut all = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     all.try_for_each(|partition| check(partition.error_code))
 }
 

@@ -16,7 +16,7 @@ mod parse;
 mod write;
 
 pub use self::parse::ParseError;
-use crate::peer::Snapshots;
+use crate::peer::SnapshotDamage;
 
 /// A parsed recording file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,25 +24,25 @@ pub struct Recording {
     /// The file name without its extension.
     pub name: String,
     /// The lines of the file. Index 0 is line 1.
-    pub lines: Vec<Line>,
+    pub lines: Vec<RecordingLine>,
 }
 
 /// One line of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Line {
+pub enum RecordingLine {
     /// A comment or a blank line.
     Text(String),
     /// `set name=value`: a config that the broker must be started with.
     Set(String, String),
     /// A step that has no recorded response.
-    Act(Act),
+    Act(ActionStep),
     /// A request.
-    Ask(Ask),
+    Ask(RequestStep),
 }
 
 /// A step that has no recorded response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Act {
+pub enum ActionStep {
     /// `classic`: requests default to the versions that clients used before transaction.version 2.
     Classic,
     /// `topic NAME [PARTITIONS] [setting=value …]`: creates a topic and waits until it has a
@@ -51,14 +51,14 @@ pub enum Act {
     /// `wait MS`.
     Wait(u64),
     /// `restart [snapshots=gone|empty|cut]`: stops the broker cleanly and starts it again.
-    Restart(Snapshots),
+    Restart(SnapshotDamage),
     /// `crash [snapshots=gone|empty|cut]`: kills the broker as with `kill -9` and starts it again.
-    Crash(Snapshots),
+    Crash(SnapshotDamage),
 }
 
 /// A step that sends a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ask {
+pub struct RequestStep {
     /// The name of the connection.
     pub conn: String,
     /// The step name, such as `produce`.
@@ -72,7 +72,7 @@ pub struct Ask {
     pub ours: Option<String>,
 }
 
-impl Ask {
+impl RequestStep {
     /// Returns the response expected from Verdict.
     #[must_use]
     pub fn expected(&self) -> &str {
@@ -84,7 +84,7 @@ impl Recording {
     /// Returns the configs that the broker must be started with.
     pub fn settings(&self) -> impl Iterator<Item = (&str, &str)> {
         self.lines.iter().filter_map(|line| match line {
-            Line::Set(name, value) => Some((name.as_str(), value.as_str())),
+            RecordingLine::Set(name, value) => Some((name.as_str(), value.as_str())),
             _ => None,
         })
     }
@@ -92,6 +92,8 @@ impl Recording {
     /// Returns whether the recording restarts the broker.
     #[must_use]
     pub fn restarts(&self) -> bool {
-        self.lines.iter().any(|line| matches!(line, Line::Act(Act::Restart(_) | Act::Crash(_))))
+        self.lines.iter().any(|line| {
+            matches!(line, RecordingLine::Act(ActionStep::Restart(_) | ActionStep::Crash(_)))
+        })
     }
 }

@@ -2,25 +2,25 @@
 
 use std::fmt;
 
-use super::{Act, Ask, Line, Recording};
-use crate::peer::Snapshots;
+use super::{ActionStep, Recording, RecordingLine, RequestStep};
+use crate::peer::SnapshotDamage;
 
 /// Requests longer than this are ignored when choosing the response column.
 const WIDTH_MAX: usize = 52;
 
-impl Line {
+impl RecordingLine {
     /// Returns the text of the line without its response.
     #[must_use]
     pub fn question(&self) -> String {
         match self {
             Self::Text(text) => text.clone(),
             Self::Set(name, value) => format!("set {name}={value}"),
-            Self::Act(Act::Classic) => "classic".to_owned(),
-            Self::Act(Act::Topic(words)) => format!("topic {}", words.join(" ")),
-            Self::Act(Act::Wait(ms)) => format!("wait {ms}"),
-            Self::Act(Act::Restart(snapshots)) => stopped("restart", *snapshots),
-            Self::Act(Act::Crash(snapshots)) => stopped("crash", *snapshots),
-            Self::Ask(Ask { conn, verb, words, .. }) => [conn, verb]
+            Self::Act(ActionStep::Classic) => "classic".to_owned(),
+            Self::Act(ActionStep::Topic(words)) => format!("topic {}", words.join(" ")),
+            Self::Act(ActionStep::Wait(ms)) => format!("wait {ms}"),
+            Self::Act(ActionStep::Restart(snapshots)) => restart_step("restart", *snapshots),
+            Self::Act(ActionStep::Crash(snapshots)) => restart_step("crash", *snapshots),
+            Self::Ask(RequestStep { conn, verb, words, .. }) => [conn, verb]
                 .into_iter()
                 .chain(words)
                 .map(String::as_str)
@@ -30,28 +30,28 @@ impl Line {
     }
 }
 
-fn stopped(how: &str, snapshots: Snapshots) -> String {
+fn restart_step(how: &str, snapshots: SnapshotDamage) -> String {
     match snapshots {
-        Snapshots::Kept => how.to_owned(),
+        SnapshotDamage::Kept => how.to_owned(),
         _ => format!("{how} snapshots={}", snapshots.word()),
     }
 }
 
 impl fmt::Display for Recording {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let asked = self.lines.iter().filter(|line| matches!(line, Line::Ask(_)));
-        let lengths = asked.map(|line| line.question().len());
+        let requests = self.lines.iter().filter(|line| matches!(line, RecordingLine::Ask(_)));
+        let lengths = requests.map(|line| line.question().len());
         let width = lengths.filter(|length| *length <= WIDTH_MAX).max().unwrap_or(0);
         for line in &self.lines {
-            let question = line.question();
+            let request = line.question();
             match line {
-                Line::Ask(Ask { kafka, ours: Some(ours), .. }) => {
-                    writeln!(f, "{question:<width$} -> {kafka} | {ours}")?;
+                RecordingLine::Ask(RequestStep { kafka, ours: Some(ours), .. }) => {
+                    writeln!(f, "{request:<width$} -> {kafka} | {ours}")?;
                 }
-                Line::Ask(Ask { kafka, .. }) if !kafka.is_empty() => {
-                    writeln!(f, "{question:<width$} -> {kafka}")?;
+                RecordingLine::Ask(RequestStep { kafka, .. }) if !kafka.is_empty() => {
+                    writeln!(f, "{request:<width$} -> {kafka}")?;
                 }
-                _ => writeln!(f, "{question}")?,
+                _ => writeln!(f, "{request}")?,
             }
         }
         Ok(())

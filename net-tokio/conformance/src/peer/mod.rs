@@ -12,7 +12,7 @@ pub use self::socket::{Restarter, SocketPeer};
 
 /// The outcome of a request.
 #[derive(Clone, Debug)]
-pub enum Answer {
+pub enum PeerOutcome {
     /// The broker sent a response.
     Response(Box<Response>),
     /// The protocol defines no response for the request (Produce with `acks=0`).
@@ -23,7 +23,7 @@ pub enum Answer {
 
 /// The way a broker is stopped before a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Restart {
+pub enum RestartKind {
     /// A clean shutdown.
     Clean,
     /// A crash, as with `kill -9`.
@@ -32,7 +32,7 @@ pub enum Restart {
 
 /// The change made to the producer snapshots (`*.snapshot`) while the broker is down.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Snapshots {
+pub enum SnapshotDamage {
     /// The files are unchanged.
     #[default]
     Kept,
@@ -44,10 +44,10 @@ pub enum Snapshots {
     Cut,
 }
 
-/// Number of bytes that [`Snapshots::Cut`] removes from the end of a snapshot.
+/// Number of bytes that [`SnapshotDamage::Cut`] removes from the end of a snapshot.
 const CUT_BYTES: usize = 5;
 
-impl Snapshots {
+impl SnapshotDamage {
     /// Returns the keyword used in recordings.
     #[must_use]
     pub const fn word(self) -> &'static str {
@@ -113,7 +113,7 @@ pub trait Peer {
     ///
     /// # Errors
     /// Fails if no request is in flight or no valid response arrives.
-    fn receive(&mut self, conn: &str) -> Result<Answer, PeerError>;
+    fn receive(&mut self, conn: &str) -> Result<PeerOutcome, PeerError>;
 
     /// Waits for `ms` milliseconds on the peer's clock.
     fn wait_ms(&mut self, ms: u64);
@@ -126,5 +126,5 @@ pub trait Peer {
     ///
     /// # Errors
     /// Fails if the broker cannot be stopped or does not start again.
-    fn restart(&mut self, how: Restart, snapshots: Snapshots) -> Result<(), PeerError>;
+    fn restart(&mut self, how: RestartKind, snapshots: SnapshotDamage) -> Result<(), PeerError>;
 }

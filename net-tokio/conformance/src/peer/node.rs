@@ -7,18 +7,20 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use verdict_core::config::ConfigError;
 use verdict_core::io::{ConnId, Input, RequestId};
-use verdict_core::memory::{Files, Machine, Outcome};
+use verdict_core::memory::{InMemoryDriver, InMemoryFiles, RequestOutcome};
 use verdict_core::time::{Now, Timestamp};
-use verdict_core::wire::{Limits, Request, SIZE_BYTES, client, decode_request, encode_response};
+use verdict_core::wire::{
+    DecodeLimits, Request, SIZE_BYTES, client, decode_request, encode_response,
+};
 
-use super::{Answer, Peer, PeerError, Restart, Snapshots};
+use super::{Peer, PeerError, PeerOutcome, RestartKind, SnapshotDamage};
 
 /// The request timeout, in virtual time.
-const PATIENCE_MS: u64 = 120_000;
+const REQUEST_TIMEOUT_MS: u64 = 120_000;
 /// The wall-clock time at which the node starts.
 const START_WALL_MS: i64 = 1_700_000_000_000;
 
-struct Open {
+struct InFlightRequest {
     id: RequestId,
     api_key: i16,
     version: i16,
@@ -26,9 +28,9 @@ struct Open {
 
 /// A [`Peer`] backed by an in-process node.
 pub struct NodePeer {
-    machine: Machine,
-    limits: Limits,
-    conns: BTreeMap<String, (u64, VecDeque<Open>)>,
+    machine: InMemoryDriver,
+    limits: DecodeLimits,
+    conns: BTreeMap<String, (u64, VecDeque<InFlightRequest>)>,
     next_conn: u64,
 }
 
@@ -47,8 +49,8 @@ impl NodePeer {
         config.validate()?;
         let now = Now { at: Timestamp(1), wall_ms: START_WALL_MS };
         Ok(Self {
-            limits: Limits::from(&config),
-            machine: Machine::start(config, Files::default(), now),
+            limits: DecodeLimits::from(&config),
+            machine: InMemoryDriver::start(config, InMemoryFiles::default(), now),
             conns: BTreeMap::new(),
             next_conn: 0,
         })
@@ -78,30 +80,31 @@ impl Peer for NodePeer {
         let frame = client::encode_request(request, version, 0, Some("recordings"))?;
         let decoded = decode_request(frame.slice(SIZE_BYTES..), &self.limits)?;
         let id = self.machine.send(number, version, decoded.request);
-        let open = Open { id, api_key: decoded.header.api_key, version };
-        self.conns.entry(conn.to_owned()).or_default().1.push_back(open);
+        let in_flight = InFlightRequest { id, api_key: decoded.header.api_key, version };
+        self.conns.entry(conn.to_owned()).or_default().1.push_back(in_flight);
         Ok(())
     }
 
-    fn receive(&mut self, conn: &str) -> Result<Answer, PeerError> {
-        let opened = self.conns.get_mut(conn).and_then(|(_, open)| open.pop_front());
-        let open = opened.ok_or(PeerError::NothingAsked)?;
-        let outcome = self.machine.await_outcome(open.id, PATIENCE_MS);
+    fn receive(&mut self, conn: &str) -> Result<PeerOutcome, PeerError> {
+        let oldest = self.conns.get_mut(conn).and_then(|(_, in_flight)| in_flight.pop_front());
+        let in_flight = oldest.ok_or(PeerError::NothingAsked)?;
+        let outcome = self.machine.await_outcome(in_flight.id, REQUEST_TIMEOUT_MS);
         if let Some(reason) = self.machine.faults.pop() {
             return Err(PeerError::Fault(reason));
         }
         match outcome.ok_or(PeerError::NoAnswer)? {
-            Outcome::Answer(response) => {
+            RequestOutcome::Answer(response) => {
                 let mut frame = BytesMut::new();
-                encode_response(open.version, 0, &response, &mut frame)?;
+                encode_response(in_flight.version, 0, &response, &mut frame)?;
                 let frame = frame.freeze().slice(SIZE_BYTES..);
-                let (_, response) = client::decode_response(open.api_key, open.version, frame)?;
-                Ok(Answer::Response(Box::new(response)))
+                let (_, response) =
+                    client::decode_response(in_flight.api_key, in_flight.version, frame)?;
+                Ok(PeerOutcome::Response(Box::new(response)))
             }
-            Outcome::Silent => Ok(Answer::Silent),
-            Outcome::Disconnect => {
+            RequestOutcome::Silent => Ok(PeerOutcome::Silent),
+            RequestOutcome::Disconnect => {
                 self.close(conn);
-                Ok(Answer::Closed)
+                Ok(PeerOutcome::Closed)
             }
         }
     }
@@ -114,9 +117,9 @@ impl Peer for NodePeer {
         self.machine.now.wall_ms
     }
 
-    fn restart(&mut self, how: Restart, snapshots: Snapshots) -> Result<(), PeerError> {
+    fn restart(&mut self, how: RestartKind, snapshots: SnapshotDamage) -> Result<(), PeerError> {
         self.conns.clear();
-        if how == Restart::Clean {
+        if how == RestartKind::Clean {
             self.machine.input(Input::Stop);
         }
         self.machine.files.change(|path, bytes| {

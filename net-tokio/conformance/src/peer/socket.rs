@@ -8,26 +8,26 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use verdict_core::wire::{Request, client};
 
-use super::{Answer, Peer, PeerError, Restart, Snapshots};
+use super::{Peer, PeerError, PeerOutcome, RestartKind, SnapshotDamage};
 
 /// How long to wait for a response.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum size of a response.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// A callback that stops a broker, modifies its producer snapshots and starts it again.
-pub type Restarter<'a> = Box<dyn FnMut(Restart, Snapshots) -> Result<(), String> + 'a>;
+pub type Restarter<'a> = Box<dyn FnMut(RestartKind, SnapshotDamage) -> Result<(), String> + 'a>;
 
-struct Conn {
+struct Connection {
     stream: TcpStream,
     /// API key and version of each in-flight request, or `None` if the request gets no response.
-    open: VecDeque<Option<(i16, i16)>>,
+    in_flight: VecDeque<Option<(i16, i16)>>,
 }
 
 /// A [`Peer`] reached over TCP.
 pub struct SocketPeer<'a> {
     address: String,
-    conns: BTreeMap<String, Conn>,
+    conns: BTreeMap<String, Connection>,
     restarter: Option<Restarter<'a>>,
 }
 
@@ -38,28 +38,28 @@ impl<'a> SocketPeer<'a> {
         Self { address, conns: BTreeMap::new(), restarter }
     }
 
-    fn conn(&mut self, name: &str) -> Result<&mut Conn, PeerError> {
+    fn conn(&mut self, name: &str) -> Result<&mut Connection, PeerError> {
         if !self.conns.contains_key(name) {
             let stream = TcpStream::connect(&self.address)?;
             stream.set_nodelay(true)?;
-            stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
-            self.conns.insert(name.to_owned(), Conn { stream, open: VecDeque::new() });
+            stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
+            self.conns.insert(name.to_owned(), Connection { stream, in_flight: VecDeque::new() });
         }
         self.conns.get_mut(name).ok_or(PeerError::NothingAsked)
     }
 }
 
-impl Conn {
+impl Connection {
     /// Reads one frame without its size prefix. Returns `None` if the connection was closed.
     fn frame(&mut self) -> Result<Option<Bytes>, PeerError> {
         let mut size = [0; 4];
         match self.stream.read_exact(&mut size) {
             Ok(()) => {}
-            Err(error) if is_end(error.kind()) => return Ok(None),
+            Err(error) if is_disconnect(error.kind()) => return Ok(None),
             Err(error) => return Err(error.into()),
         }
         let size = usize::try_from(i32::from_be_bytes(size)).unwrap_or(usize::MAX);
-        if size > ANSWER_BYTES_MAX {
+        if size > RESPONSE_BYTES_MAX {
             return Err(std::io::Error::from(ErrorKind::InvalidData).into());
         }
         let mut frame = vec![0; size];
@@ -68,7 +68,7 @@ impl Conn {
     }
 }
 
-const fn is_end(kind: ErrorKind) -> bool {
+const fn is_disconnect(kind: ErrorKind) -> bool {
     matches!(kind, ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe)
 }
 
@@ -78,20 +78,20 @@ impl Peer for SocketPeer<'_> {
         let is_silent = matches!(request, Request::Produce(produce) if produce.acks == 0);
         let conn = self.conn(conn)?;
         conn.stream.write_all(&frame)?;
-        conn.open.push_back((!is_silent).then_some((request.api_key() as i16, version)));
+        conn.in_flight.push_back((!is_silent).then_some((request.api_key() as i16, version)));
         Ok(())
     }
 
-    fn receive(&mut self, conn: &str) -> Result<Answer, PeerError> {
+    fn receive(&mut self, conn: &str) -> Result<PeerOutcome, PeerError> {
         let found = self.conns.get_mut(conn).ok_or(PeerError::NothingAsked)?;
-        let open = found.open.pop_front().ok_or(PeerError::NothingAsked)?;
-        let Some((api_key, version)) = open else { return Ok(Answer::Silent) };
+        let open = found.in_flight.pop_front().ok_or(PeerError::NothingAsked)?;
+        let Some((api_key, version)) = open else { return Ok(PeerOutcome::Silent) };
         let Some(frame) = found.frame()? else {
             self.conns.remove(conn);
-            return Ok(Answer::Closed);
+            return Ok(PeerOutcome::Closed);
         };
         let (_, response) = client::decode_response(api_key, version, frame)?;
-        Ok(Answer::Response(Box::new(response)))
+        Ok(PeerOutcome::Response(Box::new(response)))
     }
 
     #[expect(clippy::disallowed_methods, reason = "an external broker runs in real time")]
@@ -105,7 +105,7 @@ impl Peer for SocketPeer<'_> {
         i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
     }
 
-    fn restart(&mut self, how: Restart, snapshots: Snapshots) -> Result<(), PeerError> {
+    fn restart(&mut self, how: RestartKind, snapshots: SnapshotDamage) -> Result<(), PeerError> {
         self.conns.clear();
         let restarter = self.restarter.as_mut();
         let restart = restarter

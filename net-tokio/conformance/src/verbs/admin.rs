@@ -10,15 +10,18 @@ use kacrab_protocol::generated::{
 };
 use verdict_core::wire::Request;
 
-use super::{Call, code, each, result};
-use crate::args::{Args, Fault, place};
-use crate::names::{Names, wire};
+use super::{VersionedRequest, code, each, result};
+use crate::args::{Args, StepError, place};
+use crate::names::{SymbolTable, wire};
 
 const TIMEOUT_MS: i32 = 30_000;
 
 /// `topic NAME [PARTITIONS] [setting=value …]`: returns the topic name and the CreateTopics
 /// request.
-pub(crate) fn create_topic(words: &[String], names: &Names) -> Result<(String, Call), Fault> {
+pub(crate) fn create_topic(
+    words: &[String],
+    names: &SymbolTable,
+) -> Result<(String, VersionedRequest), StepError> {
     let mut args = Args::new(words.iter().map(String::as_str));
     let name = args.word("a name")?;
     let partitions = args.find(|word| word.parse().ok()).unwrap_or(1);
@@ -33,18 +36,21 @@ pub(crate) fn create_topic(words: &[String], names: &Names) -> Result<(String, C
     let data =
         CreateTopicsRequestData::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
     args.finish()?;
-    Ok((name.to_owned(), Call::new(5, Request::CreateTopics(data))))
+    Ok((name.to_owned(), VersionedRequest::new(5, Request::CreateTopics(data))))
 }
 
 /// `delete-topic NAME`: DeleteTopics.
-pub(super) fn delete_topic(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn delete_topic(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let data = DeleteTopicsRequestData::default()
         .with_topic_names(vec![names.outside(args.word("a topic")?)])
         .with_timeout_ms(TIMEOUT_MS);
-    Ok(Call::new(args.version(5), Request::DeleteTopics(data)))
+    Ok(VersionedRequest::new(args.version(5), Request::DeleteTopics(data)))
 }
 
-pub(super) fn show_deleted_topics(data: &DeleteTopicsResponseData, names: &Names) -> String {
+pub(super) fn show_deleted_topics(data: &DeleteTopicsResponseData, names: &SymbolTable) -> String {
     let results = data.responses.iter().map(|topic| {
         let name = topic.name.as_ref().map_or("", kacrab_protocol::KafkaString::as_str);
         (names.own(name).to_owned(), code(topic.error_code))
@@ -53,7 +59,10 @@ pub(super) fn show_deleted_topics(data: &DeleteTopicsResponseData, names: &Names
 }
 
 /// `delete-records t-0@5 …`: DeleteRecords. `@-1` deletes up to the high watermark.
-pub(super) fn delete_records(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn delete_records(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let all = args.all("t-0@OFFSET", |word| {
         let (name, offset) = word.split_once('@')?;
         Some((place(name)?, offset.parse().ok()?))
@@ -68,10 +77,13 @@ pub(super) fn delete_records(args: &mut Args<'_>, names: &mut Names) -> Result<C
     let data = DeleteRecordsRequestData::default()
         .with_topics(topics.collect())
         .with_timeout_ms(TIMEOUT_MS);
-    Ok(Call::new(args.version(2), Request::DeleteRecords(data)))
+    Ok(VersionedRequest::new(args.version(2), Request::DeleteRecords(data)))
 }
 
-pub(super) fn show_deleted_records(data: &DeleteRecordsResponseData, names: &Names) -> String {
+pub(super) fn show_deleted_records(
+    data: &DeleteRecordsResponseData,
+    names: &SymbolTable,
+) -> String {
     let results = data.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| {
             let name = names.own(topic.name.as_str());

@@ -10,9 +10,9 @@ use kacrab_protocol::generated::{
 };
 use verdict_core::wire::{ApiVersionsRequest, Request, api_range};
 
-use super::{Call, code, each};
-use crate::args::{Args, Fault};
-use crate::names::{Names, wire};
+use super::{VersionedRequest, code, each};
+use crate::args::{Args, StepError};
+use crate::names::{SymbolTable, wire};
 
 /// The only feature that recordings use.
 const FEATURE: &str = "transaction.version";
@@ -23,7 +23,10 @@ const BROKER: i8 = 4;
 
 /// `features transaction.version=N [safe|unsafe]`: UpdateFeatures. `safe` and `unsafe` request a
 /// downgrade.
-pub(super) fn update_features(args: &mut Args<'_>, _: &mut Names) -> Result<Call, Fault> {
+pub(super) fn update_features(
+    args: &mut Args<'_>,
+    _: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let level = args.named(FEATURE)?.ok_or_else(|| format!("{FEATURE}=N is missing"))?;
     let upgrade_type = match (args.flag("safe"), args.flag("unsafe")) {
         (true, _) => 2,
@@ -37,7 +40,7 @@ pub(super) fn update_features(args: &mut Args<'_>, _: &mut Names) -> Result<Call
     let data = UpdateFeaturesRequestData::default()
         .with_timeout_ms(30_000)
         .with_feature_updates(vec![update]);
-    Ok(Call::new(args.version(1), Request::UpdateFeatures(data)))
+    Ok(VersionedRequest::new(args.version(1), Request::UpdateFeatures(data)))
 }
 
 pub(super) fn show_updated(version: i16, data: &UpdateFeaturesResponseData) -> String {
@@ -50,17 +53,20 @@ pub(super) fn show_updated(version: i16, data: &UpdateFeaturesResponseData) -> S
 }
 
 /// `finalized`: ApiVersions. Prints the finalized level of transaction.version.
-pub(super) fn finalized(args: &mut Args<'_>, _: &mut Names) -> Result<Call, Fault> {
+pub(super) fn finalized(
+    args: &mut Args<'_>,
+    _: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let version = args.version(4);
     if api_range(API_VERSIONS).is_none_or(|range| version > range.max) {
-        return Ok(Call::new(version, Request::ApiVersionsUnsupported));
+        return Ok(VersionedRequest::new(version, Request::ApiVersionsUnsupported));
     }
     let request = ApiVersionsRequest {
         client_software_name: wire("recordings"),
         client_software_version: wire("1"),
         ..ApiVersionsRequest::default()
     };
-    Ok(Call::new(version, Request::ApiVersions(request)))
+    Ok(VersionedRequest::new(version, Request::ApiVersions(request)))
 }
 
 pub(super) fn show_finalized(data: &ApiVersionsResponseData) -> String {
@@ -78,18 +84,21 @@ pub(super) fn show_unsupported(data: &ApiVersionsResponseData) -> String {
 }
 
 /// Builds a Metadata request for one topic.
-pub(crate) fn metadata(topic: KafkaString) -> Call {
+pub(crate) fn metadata(topic: KafkaString) -> VersionedRequest {
     let topic = MetadataRequestTopic::default().with_name(Some(topic));
     let data = MetadataRequestData::default().with_topics(Some(vec![topic]));
-    Call::new(12, Request::Metadata(data))
+    VersionedRequest::new(12, Request::Metadata(data))
 }
 
 /// Builds a DescribeConfigs request for the given broker configs.
-pub(crate) fn describe_broker<'a>(id: &str, keys: impl Iterator<Item = &'a str>) -> Call {
+pub(crate) fn describe_broker<'a>(
+    id: &str,
+    keys: impl Iterator<Item = &'a str>,
+) -> VersionedRequest {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(BROKER)
         .with_resource_name(wire(id))
         .with_configuration_keys(Some(keys.map(wire).collect()));
     let data = DescribeConfigsRequestData::default().with_resources(vec![resource]);
-    Call::new(4, Request::DescribeConfigs(data))
+    VersionedRequest::new(4, Request::DescribeConfigs(data))
 }

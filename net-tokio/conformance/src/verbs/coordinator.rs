@@ -4,19 +4,22 @@ use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::{FindCoordinatorRequestData, FindCoordinatorResponseData};
 use verdict_core::wire::Request;
 
-use super::{Call, code, each};
-use crate::args::{Args, Fault};
-use crate::names::Names;
+use super::{VersionedRequest, code, each};
+use crate::args::{Args, StepError};
+use crate::names::SymbolTable;
 
 /// The first FindCoordinator version that accepts multiple keys.
-const SEVERAL: i16 = 4;
+const FIRST_BATCHED_VERSION: i16 = 4;
 /// The key type of a group.
 const GROUP: i8 = 0;
 /// The key type of a transactional id.
 const TRANSACTION: i8 = 1;
 
 /// `find group|txn KEY …`: FindCoordinator.
-pub(super) fn find(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn find(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let key_type = match args.word("group or txn")? {
         "group" => GROUP,
         "txn" => TRANSACTION,
@@ -24,13 +27,13 @@ pub(super) fn find(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault
     };
     let keys: Vec<KafkaString> = args.all("a key", |key| Some(names.outside(key)))?;
     let version = args.version(6);
-    if version >= SEVERAL {
-        return Ok(Call::new(version, find_request(key_type, keys)));
+    if version >= FIRST_BATCHED_VERSION {
+        return Ok(VersionedRequest::new(version, find_request(key_type, keys)));
     }
     let [key] =
         <[KafkaString; 1]>::try_from(keys).map_err(|_| "versions before v4 accept only one key")?;
     let data = FindCoordinatorRequestData::default().with_key_type(key_type).with_key(key);
-    Ok(Call::new(version, Request::FindCoordinator(data)))
+    Ok(VersionedRequest::new(version, Request::FindCoordinator(data)))
 }
 
 pub(crate) fn find_request(key_type: i8, keys: Vec<KafkaString>) -> Request {
@@ -39,8 +42,12 @@ pub(crate) fn find_request(key_type: i8, keys: Vec<KafkaString>) -> Request {
     )
 }
 
-pub(super) fn show(version: i16, data: &FindCoordinatorResponseData, names: &Names) -> String {
-    if version < SEVERAL {
+pub(super) fn show(
+    version: i16,
+    data: &FindCoordinatorResponseData,
+    names: &SymbolTable,
+) -> String {
+    if version < FIRST_BATCHED_VERSION {
         return code(data.error_code);
     }
     let results = data

@@ -10,18 +10,21 @@ use kacrab_protocol::generated::{
 };
 use verdict_core::wire::Request;
 
-use super::{Call, code, each, result};
-use crate::args::{Args, Fault};
-use crate::names::{Names, wire};
+use super::{VersionedRequest, code, each, result};
+use crate::args::{Args, StepError};
+use crate::names::{SymbolTable, wire};
 
 const PROTOCOL_TYPE: &str = "consumer";
 const PROTOCOL: &str = "range";
 
-fn member(args: &mut Args<'_>, names: &Names) -> Result<kacrab_protocol::KafkaString, Fault> {
+fn member(
+    args: &mut Args<'_>,
+    names: &SymbolTable,
+) -> Result<kacrab_protocol::KafkaString, StepError> {
     names.member_id(&args.named::<String>("member")?.unwrap_or_default())
 }
 
-fn instance(args: &mut Args<'_>) -> Result<Option<kacrab_protocol::KafkaString>, Fault> {
+fn instance(args: &mut Args<'_>) -> Result<Option<kacrab_protocol::KafkaString>, StepError> {
     Ok(args.named::<String>("instance")?.map(|id| wire(&id)))
 }
 
@@ -35,7 +38,10 @@ fn subscription() -> Bytes {
 }
 
 /// `join GROUP [member=M1] [instance=I] [session=MS] [rebalance=MS]`: JoinGroup.
-pub(super) fn join(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn join(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let protocol =
         JoinGroupRequestProtocol::default().with_name(wire(PROTOCOL)).with_metadata(subscription());
     let data = JoinGroupRequestData::default()
@@ -46,10 +52,10 @@ pub(super) fn join(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault
         .with_group_instance_id(instance(args)?)
         .with_protocol_type(wire(PROTOCOL_TYPE))
         .with_protocols(vec![protocol]);
-    Ok(Call::new(args.version(9), Request::JoinGroup(data)))
+    Ok(VersionedRequest::new(args.version(9), Request::JoinGroup(data)))
 }
 
-pub(super) fn show_join(data: &JoinGroupResponseData, names: &mut Names) -> String {
+pub(super) fn show_join(data: &JoinGroupResponseData, names: &mut SymbolTable) -> String {
     let error = code(data.error_code);
     let member = names.member(data.member_id.as_str());
     match data.error_code {
@@ -63,7 +69,10 @@ pub(super) fn show_join(data: &JoinGroupResponseData, names: &mut Names) -> Stri
 }
 
 /// `sync GROUP member=M1 gen=N [instance=I]`: SyncGroup; the leader assigns nothing.
-pub(super) fn sync(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn sync(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let data = SyncGroupRequestData::default()
         .with_group_id(names.outside(args.word("a group")?))
         .with_generation_id(args.named("gen")?.unwrap_or(-1))
@@ -71,21 +80,27 @@ pub(super) fn sync(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault
         .with_group_instance_id(instance(args)?)
         .with_protocol_type(Some(wire(PROTOCOL_TYPE)))
         .with_protocol_name(Some(wire(PROTOCOL)));
-    Ok(Call::new(args.version(5), Request::SyncGroup(data)))
+    Ok(VersionedRequest::new(args.version(5), Request::SyncGroup(data)))
 }
 
 /// `beat GROUP member=M1 gen=N [instance=I]`: Heartbeat.
-pub(super) fn beat(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn heartbeat(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let data = HeartbeatRequestData::default()
         .with_group_id(names.outside(args.word("a group")?))
         .with_generation_id(args.named("gen")?.unwrap_or(-1))
         .with_member_id(member(args, names)?)
         .with_group_instance_id(instance(args)?);
-    Ok(Call::new(args.version(4), Request::Heartbeat(data)))
+    Ok(VersionedRequest::new(args.version(4), Request::Heartbeat(data)))
 }
 
 /// `leave GROUP member=M1 [instance=I]`: LeaveGroup.
-pub(super) fn leave(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn leave(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let version = args.version(5);
     let group = names.outside(args.word("a group")?);
     let member = member(args, names)?;
@@ -98,10 +113,14 @@ pub(super) fn leave(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Faul
             .with_group_instance_id(instance(args)?);
         data.with_members(vec![identity])
     };
-    Ok(Call::new(version, Request::LeaveGroup(data)))
+    Ok(VersionedRequest::new(version, Request::LeaveGroup(data)))
 }
 
-pub(super) fn show_leave(version: i16, data: &LeaveGroupResponseData, names: &mut Names) -> String {
+pub(super) fn show_leave(
+    version: i16,
+    data: &LeaveGroupResponseData,
+    names: &mut SymbolTable,
+) -> String {
     if version < 3 || data.error_code != 0 {
         return code(data.error_code);
     }
@@ -114,7 +133,10 @@ pub(super) fn show_leave(version: i16, data: &LeaveGroupResponseData, names: &mu
 
 /// `member GROUP member=ID epoch=N [subscribe=TOPIC]`: ConsumerGroupHeartbeat. Epoch 0 joins and -1
 /// leaves. The recording chooses the member id.
-pub(super) fn member_of(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn consumer_group_heartbeat(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let epoch = args.named("epoch")?.unwrap_or(0);
     let topic = args.named::<String>("subscribe")?;
     let topics = topic.map(|topic| vec![names.outside(&topic)]);
@@ -125,7 +147,7 @@ pub(super) fn member_of(args: &mut Args<'_>, names: &mut Names) -> Result<Call, 
         .with_rebalance_timeout_ms(if epoch == 0 { 30_000 } else { -1 })
         .with_topic_partitions((epoch == 0).then(Vec::new))
         .with_subscribed_topic_names(topics);
-    Ok(Call::new(args.version(1), Request::ConsumerGroupHeartbeat(data)))
+    Ok(VersionedRequest::new(args.version(1), Request::ConsumerGroupHeartbeat(data)))
 }
 
 pub(super) fn show_member(data: &ConsumerGroupHeartbeatResponseData) -> String {

@@ -10,19 +10,22 @@ use kacrab_protocol::generated::{
 };
 use verdict_core::wire::Request;
 
-use super::{Call, code, each, places, result, writer};
-use crate::args::{Args, Fault};
-use crate::names::Names;
+use super::{VersionedRequest, code, each, result, take_partitions, writer};
+use crate::args::{Args, StepError};
+use crate::names::SymbolTable;
 
 /// `markers P1/1 commit|abort t-0 … [tv=N] [coordinator=N]`: WriteTxnMarkers. The coordinator epoch
 /// defaults to the highest one seen in a response.
-pub(super) fn write(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn write(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let (producer_id, producer_epoch) = writer(args, names)?;
     let commit = args.flag("commit");
     if commit == args.flag("abort") {
         return Err("expected exactly one of commit and abort".to_owned());
     }
-    let topics = places(args)?.into_iter().map(|(topic, partitions)| {
+    let topics = take_partitions(args)?.into_iter().map(|(topic, partitions)| {
         WritableTxnMarkerTopic::default()
             .with_name(names.outside(&topic))
             .with_partition_indexes(partitions)
@@ -37,10 +40,10 @@ pub(super) fn write(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Faul
         .with_coordinator_epoch(args.named("coordinator")?.unwrap_or(names.coordinator_epoch))
         .with_transaction_version(if version >= 2 { transaction_version } else { 0 });
     let data = WriteTxnMarkersRequestData::default().with_markers(vec![marker]);
-    Ok(Call::new(version, Request::WriteTxnMarkers(data)))
+    Ok(VersionedRequest::new(version, Request::WriteTxnMarkers(data)))
 }
 
-pub(super) fn show_written(data: &WriteTxnMarkersResponseData, names: &Names) -> String {
+pub(super) fn show_written(data: &WriteTxnMarkersResponseData, names: &SymbolTable) -> String {
     let topics = data.markers.iter().flat_map(|marker| &marker.topics);
     let results = topics.flat_map(|topic| {
         topic.partitions.iter().map(|partition| {
@@ -52,15 +55,21 @@ pub(super) fn show_written(data: &WriteTxnMarkersResponseData, names: &Names) ->
 }
 
 /// `producers t-0 …`: DescribeProducers.
-pub(super) fn producers(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
-    let topics = places(args)?.into_iter().map(|(topic, partitions)| {
+pub(super) fn producers(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
+    let topics = take_partitions(args)?.into_iter().map(|(topic, partitions)| {
         TopicRequest::default().with_name(names.outside(&topic)).with_partition_indexes(partitions)
     });
     let data = DescribeProducersRequestData::default().with_topics(topics.collect());
-    Ok(Call::new(args.version(0), Request::DescribeProducers(data)))
+    Ok(VersionedRequest::new(args.version(0), Request::DescribeProducers(data)))
 }
 
-pub(super) fn show_producers(data: &DescribeProducersResponseData, names: &mut Names) -> String {
+pub(super) fn show_producers(
+    data: &DescribeProducersResponseData,
+    names: &mut SymbolTable,
+) -> String {
     let mut results = Vec::new();
     for topic in &data.topics {
         let name = names.own(topic.name.as_str()).to_owned();

@@ -1,6 +1,6 @@
 //! The request steps of a recording: builds requests from arguments and formats responses as text.
 //!
-//! Each step has a row in [`VERBS`] with the function that builds its request. A response is
+//! Each step has a row in [`STEPS`] with the function that builds its request. A response is
 //! formatted according to its type. A single result is printed alone. Multiple results are each
 //! prefixed with the name of their partition, topic or key.
 
@@ -21,32 +21,32 @@ pub(crate) use self::admin::create_topic;
 pub(crate) use self::cluster::{describe_broker, metadata};
 pub(crate) use self::coordinator::{coordinator_of, find_request};
 pub(crate) use self::transaction::describe_request;
-use crate::args::{Args, Fault};
-use crate::names::Names;
+use crate::args::{Args, StepError};
+use crate::names::SymbolTable;
 
 /// A request and its API version.
 #[derive(Clone, Debug)]
-pub struct Call {
+pub struct VersionedRequest {
     /// The API version.
     pub version: i16,
     /// The request.
     pub request: Request,
 }
 
-impl Call {
+impl VersionedRequest {
     const fn new(version: i16, request: Request) -> Self {
         Self { version, request }
     }
 }
 
-type Build = fn(&mut Args<'_>, &mut Names) -> Result<Call, Fault>;
+type BuildRequest = fn(&mut Args<'_>, &mut SymbolTable) -> Result<VersionedRequest, StepError>;
 
 /// The step that reads the response to a request sent with `later`.
 pub const ANSWER: &str = "answer";
 
-const VERBS: &[(&str, Build)] = &[
+const STEPS: &[(&str, BuildRequest)] = &[
     ("add", transaction::add),
-    ("beat", group::beat),
+    ("beat", group::heartbeat),
     ("commit", offsets::commit),
     ("committed", offsets::committed),
     ("delete-records", admin::delete_records),
@@ -62,7 +62,7 @@ const VERBS: &[(&str, Build)] = &[
     ("list", read::list),
     ("list-txns", transaction::list),
     ("markers", markers::write),
-    ("member", group::member_of),
+    ("member", group::consumer_group_heartbeat),
     ("offsets-to", transaction::offsets_to),
     ("produce", produce::produce),
     ("producers", markers::producers),
@@ -75,7 +75,7 @@ const VERBS: &[(&str, Build)] = &[
 /// Returns whether `word` is the name of a step.
 #[must_use]
 pub fn is_verb(word: &str) -> bool {
-    word == ANSWER || VERBS.iter().any(|(verb, _)| *verb == word)
+    word == ANSWER || STEPS.iter().any(|(step, _)| *step == word)
 }
 
 /// Builds the request for a step from its arguments.
@@ -83,12 +83,12 @@ pub fn is_verb(word: &str) -> bool {
 /// # Errors
 /// Fails if the step is unknown or its arguments are invalid.
 pub fn build<'a>(
-    verb: &str,
+    step: &str,
     words: impl IntoIterator<Item = &'a str>,
-    names: &mut Names,
-) -> Result<Call, Fault> {
-    let row = VERBS.iter().find(|(name, _)| *name == verb);
-    let (_, build) = row.ok_or_else(|| format!("unknown step {verb}"))?;
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
+    let row = STEPS.iter().find(|(name, _)| *name == step);
+    let (_, build) = row.ok_or_else(|| format!("unknown step {step}"))?;
     let mut args = Args::new(words);
     let call = build(&mut args, names)?;
     args.finish()?;
@@ -99,7 +99,11 @@ pub fn build<'a>(
 ///
 /// # Errors
 /// Fails if no step produces this type of response, or if fetched batches cannot be decoded.
-pub fn show(version: i16, response: &Response, names: &mut Names) -> Result<String, Fault> {
+pub fn show(
+    version: i16,
+    response: &Response,
+    names: &mut SymbolTable,
+) -> Result<String, StepError> {
     Ok(match response {
         Response::InitProducerId(data) => transaction::show_init(version, data, names),
         Response::AddPartitionsToTxn(data) => transaction::show_add(version, data, names),
@@ -108,7 +112,7 @@ pub fn show(version: i16, response: &Response, names: &mut Names) -> Result<Stri
         Response::DescribeTransactions(data) => transaction::show_describe(data, names),
         Response::ListTransactions(data) => transaction::show_list(data, names),
         Response::Produce(data) => produce::show(data, names),
-        Response::Fetch(answer) => read::show_fetch(version, answer, names)?,
+        Response::Fetch(fetch) => read::show_fetch(version, fetch, names)?,
         Response::ListOffsets(data) => read::show_list(data, names),
         Response::OffsetCommit(data) => offsets::show_commit(data, names),
         Response::OffsetFetch(data) => offsets::show_committed(version, data, names),
@@ -176,7 +180,7 @@ fn by_topic<T>(places: impl IntoIterator<Item = ((String, i32), T)>) -> ByTopic<
 }
 
 /// Takes all partition arguments and groups them by topic.
-fn places(args: &mut Args<'_>) -> Result<ByTopic<i32>, Fault> {
+fn take_partitions(args: &mut Args<'_>) -> Result<ByTopic<i32>, StepError> {
     let places = args.all("a partition", crate::args::place)?;
     let named = places.into_iter().map(|(topic, index)| ((topic.to_owned(), index), ()));
     let topics = by_topic(named);
@@ -187,7 +191,7 @@ fn places(args: &mut Args<'_>) -> Result<ByTopic<i32>, Fault> {
 }
 
 /// Takes a producer and epoch argument such as `P1/0`.
-fn writer(args: &mut Args<'_>, names: &Names) -> Result<(i64, i16), Fault> {
+fn writer(args: &mut Args<'_>, names: &SymbolTable) -> Result<(i64, i16), StepError> {
     let word = args.find(|word| word.contains('/').then_some(word));
     names.writer(word.ok_or("a producer is missing")?)
 }
@@ -206,10 +210,10 @@ mod tests {
 
     #[test]
     fn unknown_argument_is_rejected() {
-        let mut names = Names::default();
-        let fault = build("beat", ["g", "member=M1", "gen=1", "fast"], &mut names);
-        assert_eq!(fault.expect_err("M1 was never seen"), "M1 has not appeared in a response yet");
-        let fault = build("beat", ["g", "member=x", "gen=1", "fast"], &mut names);
-        assert_eq!(fault.expect_err("fast"), "unexpected argument \"fast\"");
+        let mut names = SymbolTable::default();
+        let error = build("beat", ["g", "member=M1", "gen=1", "fast"], &mut names);
+        assert_eq!(error.expect_err("M1 was never seen"), "M1 has not appeared in a response yet");
+        let error = build("beat", ["g", "member=x", "gen=1", "fast"], &mut names);
+        assert_eq!(error.expect_err("fast"), "unexpected argument \"fast\"");
     }
 }

@@ -16,17 +16,17 @@ use verdict_core::wire::{
     TxnOffsetCommitTopic,
 };
 
-use super::{ByTopic, Call, by_topic, code, each, places, result, writer};
-use crate::args::{Args, Fault, place};
-use crate::names::{Names, wire};
+use super::{ByTopic, VersionedRequest, by_topic, code, each, result, take_partitions, writer};
+use crate::args::{Args, StepError, place};
+use crate::names::{SymbolTable, wire};
 
 /// The first OffsetFetch version that accepts multiple groups.
-const GROUPS: i16 = 8;
+const FIRST_BATCHED_VERSION: i16 = 8;
 /// The first TxnOffsetCommit version that identifies topics by id.
-const TXN_BY_ID: i16 = 6;
+const FIRST_TOPIC_ID_VERSION: i16 = 6;
 
 /// Takes the `t-0@5 …` arguments and groups the offsets by topic.
-fn positions(args: &mut Args<'_>) -> Result<ByTopic<(i32, i64)>, Fault> {
+fn positions(args: &mut Args<'_>) -> Result<ByTopic<(i32, i64)>, StepError> {
     let all = args.all("t-0@OFFSET", |word| {
         let (name, offset) = word.split_once('@')?;
         let (topic, index) = place(name)?;
@@ -36,12 +36,15 @@ fn positions(args: &mut Args<'_>) -> Result<ByTopic<(i32, i64)>, Fault> {
 }
 
 /// Returns offset metadata of the length given by `metadata=LENGTH`.
-fn metadata(args: &mut Args<'_>) -> Result<String, Fault> {
+fn metadata(args: &mut Args<'_>) -> Result<String, StepError> {
     Ok("m".repeat(args.named("metadata")?.unwrap_or(0)))
 }
 
 /// `commit GROUP t-0@5 … [member=M1 gen=N] [instance=I] [metadata=LENGTH]`: OffsetCommit.
-pub(super) fn commit(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn commit(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let metadata = metadata(args)?;
     let topics = positions(args)?.into_iter().map(|(topic, partitions)| {
         let partitions = partitions.into_iter().map(|(index, offset)| {
@@ -62,10 +65,10 @@ pub(super) fn commit(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fau
         .with_member_id(names.member_id(&member)?)
         .with_group_instance_id(args.named::<String>("instance")?.map(|id| wire(&id)))
         .with_topics(topics.collect());
-    Ok(Call::new(args.version(8), Request::OffsetCommit(data)))
+    Ok(VersionedRequest::new(args.version(8), Request::OffsetCommit(data)))
 }
 
-pub(super) fn show_commit(data: &OffsetCommitResponseData, names: &Names) -> String {
+pub(super) fn show_commit(data: &OffsetCommitResponseData, names: &SymbolTable) -> String {
     let results = data.topics.iter().flat_map(|topic| {
         let name = names.topic(topic.name.as_str(), topic.topic_id.into());
         topic.partitions.iter().map(move |partition| {
@@ -77,11 +80,14 @@ pub(super) fn show_commit(data: &OffsetCommitResponseData, names: &Names) -> Str
 
 /// `txn-commit TX GROUP P1/0 t-0@5 … [member=M1 gen=N] [instance=I] [metadata=LENGTH]`:
 /// TxnOffsetCommit.
-pub(super) fn txn_commit(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn txn_commit(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let version = args.version(if names.classic { 4 } else { 5 });
     let (producer_id, producer_epoch) = writer(args, names)?;
     let metadata = metadata(args)?;
-    let by_id = version >= TXN_BY_ID;
+    let by_id = version >= FIRST_TOPIC_ID_VERSION;
     let topics = positions(args)?.into_iter().map(|(topic, partitions)| TxnOffsetCommitTopic {
         name: if by_id { TopicName::from("") } else { names.outside(&topic).as_str().into() },
         topic_id: if by_id { names.topic_id(&topic) } else { TopicId::default() },
@@ -106,10 +112,10 @@ pub(super) fn txn_commit(args: &mut Args<'_>, names: &mut Names) -> Result<Call,
         member_id: names.member_id(&member)?,
         group_instance_id: args.named::<String>("instance")?.map(|id| wire(&id)),
     };
-    Ok(Call::new(version, Request::TxnOffsetCommit(request)))
+    Ok(VersionedRequest::new(version, Request::TxnOffsetCommit(request)))
 }
 
-pub(super) fn show_txn_commit(data: &TxnOffsetCommitResponse, names: &Names) -> String {
+pub(super) fn show_txn_commit(data: &TxnOffsetCommitResponse, names: &SymbolTable) -> String {
     let results = data.topics.iter().flat_map(|topic| {
         let name = names.topic(topic.name.as_str(), topic.topic_id);
         topic
@@ -121,13 +127,16 @@ pub(super) fn show_txn_commit(data: &TxnOffsetCommitResponse, names: &Names) -> 
 }
 
 /// `committed GROUP t-0 … [stable]`: OffsetFetch. `stable` sets `require_stable`.
-pub(super) fn committed(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn committed(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let version = args.version(9);
     let require_stable = args.flag("stable");
-    let topics = places(args)?;
+    let topics = take_partitions(args)?;
     let group = names.outside(args.word("a group")?);
     let data = OffsetFetchRequestData::default().with_require_stable(require_stable);
-    let data = if version < GROUPS {
+    let data = if version < FIRST_BATCHED_VERSION {
         let topics = topics.into_iter().map(|(topic, partitions)| {
             OffsetFetchRequestTopic::default()
                 .with_name(names.outside(&topic))
@@ -146,15 +155,15 @@ pub(super) fn committed(args: &mut Args<'_>, names: &mut Names) -> Result<Call, 
             .with_topics(Some(topics.collect()));
         data.with_groups(vec![group])
     };
-    Ok(Call::new(version, Request::OffsetFetch(data)))
+    Ok(VersionedRequest::new(version, Request::OffsetFetch(data)))
 }
 
 pub(super) fn show_committed(
     version: i16,
     data: &OffsetFetchResponseData,
-    names: &Names,
+    names: &SymbolTable,
 ) -> String {
-    if version < GROUPS {
+    if version < FIRST_BATCHED_VERSION {
         let results = data.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|found| {
                 let name = names.own(topic.name.as_str());

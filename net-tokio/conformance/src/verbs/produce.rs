@@ -1,26 +1,29 @@
 //! The Produce step, with or without a producer id.
 
 use kacrab_protocol::generated::ProduceResponseData;
-use verdict_core::batch::{BatchBuilder, ScreenLimits, screen};
+use verdict_core::batch::{BatchBuilder, ValidationLimits, validate};
 use verdict_core::types::{TopicId, TopicName};
 use verdict_core::wire::{ProduceRequest, ProduceTopic, Request};
 
-use super::{Call, each, places, result};
-use crate::args::{Args, Fault};
-use crate::names::Names;
+use super::{VersionedRequest, each, result, take_partitions};
+use crate::args::{Args, StepError};
+use crate::names::SymbolTable;
 
 /// The first version that identifies topics by id.
-const BY_ID: i16 = 13;
+const FIRST_TOPIC_ID_VERSION: i16 = 13;
 
 /// `produce [TX] [P1/0 seq=N] t-0 … [xCOUNT] [at=MS] [acks=N] [key=K] [value=V] [plain|flagged]`:
 /// Produce, with one batch per partition. With a transactional id the batches are transactional
 /// unless `plain` is given. `flagged` sets the transactional flag even without an id.
-pub(super) fn produce(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn produce(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let known = args.find(|word| word.contains('/').then_some(word));
     let producer = known.map(|word| names.writer(word)).transpose()?;
     let count = args.find(|word| word.strip_prefix('x')?.parse::<usize>().ok()).unwrap_or(1);
     let (plain, flagged) = (args.flag("plain"), args.flag("flagged"));
-    let topics = places(args)?;
+    let topics = take_partitions(args)?;
     let id = args.find(Some);
     let at_ms = names.time_ms(args.named("at")?.unwrap_or(0));
     let mut batch = BatchBuilder::new(at_ms);
@@ -39,9 +42,9 @@ pub(super) fn produce(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fa
     let bytes = batch.build().bytes().clone();
 
     let version = args.version(if names.classic { 11 } else { 12 });
-    let set = || screen(Some(bytes.clone()), version, &ScreenLimits::default());
+    let set = || validate(Some(bytes.clone()), version, &ValidationLimits::default());
     let topics = topics.into_iter().map(|(topic, partitions)| {
-        let by_id = version >= BY_ID;
+        let by_id = version >= FIRST_TOPIC_ID_VERSION;
         ProduceTopic {
             name: if by_id { TopicName::from("") } else { names.outside(&topic).as_str().into() },
             topic_id: if by_id { names.topic_id(&topic) } else { TopicId::default() },
@@ -54,10 +57,10 @@ pub(super) fn produce(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fa
         timeout_ms: 30_000,
         topics: topics.collect(),
     };
-    Ok(Call::new(version, Request::Produce(request)))
+    Ok(VersionedRequest::new(version, Request::Produce(request)))
 }
 
-pub(super) fn show(data: &ProduceResponseData, names: &Names) -> String {
+pub(super) fn show(data: &ProduceResponseData, names: &SymbolTable) -> String {
     let results = data.responses.iter().flat_map(|topic| {
         let name = names.topic(topic.name.as_str(), topic.topic_id.into());
         topic.partition_responses.iter().map(move |partition| {

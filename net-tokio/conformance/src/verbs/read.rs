@@ -8,18 +8,18 @@ use kacrab_protocol::generated::{
     FetchRequestData, ListOffsetsRequestData, ListOffsetsResponseData,
 };
 use verdict_core::batch::{CheckedBatch, Record, batches, parse_marker, records};
-use verdict_core::types::{Decision, TopicId};
+use verdict_core::types::{TopicId, TxnDecision};
 use verdict_core::wire::{FetchResponse, Request};
 
-use super::{Call, code, each, places, result};
-use crate::args::{Args, Fault};
-use crate::names::{Looks, Names, wire};
+use super::{VersionedRequest, code, each, result, take_partitions};
+use crate::args::{Args, StepError};
+use crate::names::{BatchDetail, SymbolTable, wire};
 
 /// The first Fetch version that identifies topics by id.
-const BY_ID: i16 = 13;
+const FIRST_TOPIC_ID_VERSION: i16 = 13;
 
 /// Takes the isolation level, which is a required argument.
-fn isolation(args: &mut Args<'_>) -> Result<i8, Fault> {
+fn isolation(args: &mut Args<'_>) -> Result<i8, StepError> {
     match (args.flag("committed"), args.flag("uncommitted")) {
         (true, false) => Ok(1),
         (false, true) => Ok(0),
@@ -30,18 +30,21 @@ fn isolation(args: &mut Args<'_>) -> Result<i8, Fault> {
 /// `read t-0 … committed|uncommitted [from=N] [max=BYTES] [wait=MS] [records|bytes]`: Fetch without
 /// a session. `records` prints records instead of batches, and `bytes` prints the encoding of
 /// markers.
-pub(super) fn fetch(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn fetch(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let version = args.version(12);
     let isolation_level = isolation(args)?;
     names.looks = match (args.flag("records"), args.flag("bytes")) {
-        (true, _) => Looks::Records,
-        (_, true) => Looks::Bytes,
-        _ => Looks::Batches,
+        (true, _) => BatchDetail::Records,
+        (_, true) => BatchDetail::Bytes,
+        _ => BatchDetail::Batches,
     };
     let from = args.named("from")?.unwrap_or(0);
     let max_bytes = args.named("max")?.unwrap_or(1 << 20);
     let wait_ms: i32 = args.named("wait")?.unwrap_or(0);
-    let topics = places(args)?.into_iter().map(|(topic, partitions)| {
+    let topics = take_partitions(args)?.into_iter().map(|(topic, partitions)| {
         let partitions = partitions.into_iter().map(|index| {
             FetchPartition::default()
                 .with_partition(index)
@@ -51,7 +54,7 @@ pub(super) fn fetch(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Faul
                 .with_log_start_offset(-1)
                 .with_partition_max_bytes(max_bytes)
         });
-        let by_id = version >= BY_ID;
+        let by_id = version >= FIRST_TOPIC_ID_VERSION;
         let id = if by_id { names.topic_id(&topic) } else { TopicId::default() };
         FetchTopic::default()
             .with_topic(if by_id { wire("") } else { names.outside(&topic) })
@@ -66,19 +69,19 @@ pub(super) fn fetch(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Faul
         .with_isolation_level(isolation_level)
         .with_session_epoch(-1)
         .with_topics(topics.collect());
-    Ok(Call::new(version, Request::Fetch(data)))
+    Ok(VersionedRequest::new(version, Request::Fetch(data)))
 }
 
 pub(super) fn show_fetch(
     version: i16,
-    answer: &FetchResponse,
-    names: &mut Names,
-) -> Result<String, Fault> {
-    if version >= 7 && answer.data.error_code != 0 {
-        return Ok(code(answer.data.error_code));
+    response: &FetchResponse,
+    names: &mut SymbolTable,
+) -> Result<String, StepError> {
+    if version >= 7 && response.data.error_code != 0 {
+        return Ok(code(response.data.error_code));
     }
     let mut results = Vec::new();
-    for (topic, records) in answer.data.responses.iter().zip(&answer.records) {
+    for (topic, records) in response.data.responses.iter().zip(&response.records) {
         let name = names.topic(topic.topic.as_str(), topic.topic_id.into());
         for (partition, parts) in topic.partitions.iter().zip(records) {
             let shown = show_partition(version, partition, joined(parts), names)?;
@@ -98,8 +101,8 @@ fn show_partition(
     version: i16,
     partition: &PartitionData,
     records: Bytes,
-    names: &mut Names,
-) -> Result<String, Fault> {
+    names: &mut SymbolTable,
+) -> Result<String, StepError> {
     if partition.error_code != 0 {
         return Ok(code(partition.error_code));
     }
@@ -112,11 +115,11 @@ fn show_partition(
         words.push(format!("start={}", partition.log_start_offset));
     }
     for batch in batches(records) {
-        let batch = batch.map_err(|fault| format!("corrupt batch: {fault:?}"))?;
+        let batch = batch.map_err(|error| format!("corrupt batch: {error:?}"))?;
         match names.looks {
-            Looks::Batches => words.push(show_batch(&batch, names)),
-            Looks::Records => words.extend(show_records(&batch)?),
-            Looks::Bytes => words.extend(show_bytes(&batch, names)?),
+            BatchDetail::Batches => words.push(show_batch(&batch, names)),
+            BatchDetail::Records => words.extend(show_records(&batch)?),
+            BatchDetail::Bytes => words.extend(show_bytes(&batch, names)?),
         }
     }
     words.push(match &partition.aborted_transactions {
@@ -132,14 +135,14 @@ fn show_partition(
 }
 
 /// Formats a batch as `[0..2 tx P1/0 seq=0]`, `[3 COMMIT P1/1]` or `[4]`.
-fn show_batch(batch: &CheckedBatch, names: &mut Names) -> String {
+fn show_batch(batch: &CheckedBatch, names: &mut SymbolTable) -> String {
     let header = batch.header();
     let (first, last) = (header.base_offset, header.last_offset());
     let mut words =
         vec![if first == last { first.to_string() } else { format!("{first}..{last}") }];
     if let Some((decision, coordinator_epoch)) = parse_marker(batch) {
         names.coordinator_epoch = names.coordinator_epoch.max(coordinator_epoch);
-        words.push(if decision == Decision::Commit { "COMMIT" } else { "ABORT" }.to_owned());
+        words.push(if decision == TxnDecision::Commit { "COMMIT" } else { "ABORT" }.to_owned());
     } else if header.is_transactional() {
         words.push("tx".to_owned());
     }
@@ -152,13 +155,13 @@ fn show_batch(batch: &CheckedBatch, names: &mut Names) -> String {
     format!("[{}]", words.join(" "))
 }
 
-fn all_records(batch: &CheckedBatch) -> Result<Vec<Record>, Fault> {
+fn all_records(batch: &CheckedBatch) -> Result<Vec<Record>, StepError> {
     let all = records(batch).collect::<Result<Vec<_>, _>>();
-    all.map_err(|fault| format!("corrupt record: {fault:?}"))
+    all.map_err(|error| format!("corrupt record: {error:?}"))
 }
 
 /// Formats each data record as `@0 k=v1`.
-fn show_records(batch: &CheckedBatch) -> Result<Vec<String>, Fault> {
+fn show_records(batch: &CheckedBatch) -> Result<Vec<String>, StepError> {
     if batch.header().is_control() {
         return Ok(Vec::new());
     }
@@ -175,7 +178,7 @@ fn show_records(batch: &CheckedBatch) -> Result<Vec<String>, Fault> {
 
 /// Formats a marker as `[3..3 attributes=0x30 P1/1 seq=-1 timed 00000001=0000:epoch]` and skips
 /// other batches. The coordinator epoch varies between runs, so a valid one is printed as `epoch`.
-fn show_bytes(batch: &CheckedBatch, names: &mut Names) -> Result<Vec<String>, Fault> {
+fn show_bytes(batch: &CheckedBatch, names: &mut SymbolTable) -> Result<Vec<String>, StepError> {
     let header = batch.header();
     if !header.is_control() {
         return Ok(Vec::new());
@@ -210,7 +213,10 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 /// `list t-0 … earliest|latest|max|local|at=MS committed|uncommitted`: ListOffsets.
-pub(super) fn list(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn list(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let isolation_level = isolation(args)?;
     let special = args.find(|word| match word {
         "latest" => Some(-1),
@@ -222,7 +228,7 @@ pub(super) fn list(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault
     let at_ms = args.named("at")?.map(|ms| names.time_ms(ms));
     let timestamp =
         special.or(at_ms).ok_or("expected one of earliest, latest, max, local and at=MS")?;
-    let topics = places(args)?.into_iter().map(|(topic, partitions)| {
+    let topics = take_partitions(args)?.into_iter().map(|(topic, partitions)| {
         let partitions = partitions.into_iter().map(|index| {
             ListOffsetsPartition::default()
                 .with_partition_index(index)
@@ -237,10 +243,10 @@ pub(super) fn list(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault
         .with_replica_id(-1)
         .with_isolation_level(isolation_level)
         .with_topics(topics.collect());
-    Ok(Call::new(args.version(7), Request::ListOffsets(data)))
+    Ok(VersionedRequest::new(args.version(7), Request::ListOffsets(data)))
 }
 
-pub(super) fn show_list(data: &ListOffsetsResponseData, names: &Names) -> String {
+pub(super) fn show_list(data: &ListOffsetsResponseData, names: &SymbolTable) -> String {
     let results = data.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| {
             let shown = result(partition.error_code, || match partition.timestamp {

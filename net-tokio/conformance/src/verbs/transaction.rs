@@ -11,15 +11,18 @@ use kacrab_protocol::generated::{
 };
 use verdict_core::wire::Request;
 
-use super::{Call, code, each, places, result, writer};
-use crate::args::{Args, Fault};
-use crate::names::{Names, wire};
+use super::{VersionedRequest, code, each, result, take_partitions, writer};
+use crate::args::{Args, StepError};
+use crate::names::{SymbolTable, wire};
 
 /// The default transaction timeout.
 const TIMEOUT_MS: i32 = 60_000;
 
 /// `init [TX] [P1/0] [timeout=MS] [2pc] [keep]`: InitProducerId.
-pub(super) fn init(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn init(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let known = args.find(|word| word.contains('/').then_some(word));
     let (producer_id, producer_epoch) = known.map_or(Ok((-1, -1)), |word| names.writer(word))?;
     let data = InitProducerIdRequestData::default()
@@ -29,13 +32,13 @@ pub(super) fn init(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault
         .with_transaction_timeout_ms(args.named("timeout")?.unwrap_or(TIMEOUT_MS))
         .with_producer_id(producer_id)
         .with_producer_epoch(producer_epoch);
-    Ok(Call::new(args.version(5), Request::InitProducerId(data)))
+    Ok(VersionedRequest::new(args.version(5), Request::InitProducerId(data)))
 }
 
 pub(super) fn show_init(
     version: i16,
     data: &InitProducerIdResponseData,
-    names: &mut Names,
+    names: &mut SymbolTable,
 ) -> String {
     result(data.error_code, || {
         let mut shown = format!("{}/{}", names.producer(data.producer_id), data.producer_epoch);
@@ -48,9 +51,12 @@ pub(super) fn show_init(
 }
 
 /// `add TX P1/0 [t-0 …]`: AddPartitionsToTxn as sent by a client (up to v3).
-pub(super) fn add(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn add(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let (producer_id, producer_epoch) = writer(args, names)?;
-    let topics = if args.flag("nothing") { Vec::new() } else { places(args)? };
+    let topics = if args.flag("nothing") { Vec::new() } else { take_partitions(args)? };
     let topics = topics.into_iter().map(|(topic, partitions)| {
         AddPartitionsToTxnTopic::default()
             .with_name(names.outside(&topic))
@@ -61,15 +67,18 @@ pub(super) fn add(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault>
         .with_v3_and_below_producer_id(producer_id)
         .with_v3_and_below_producer_epoch(producer_epoch)
         .with_v3_and_below_topics(topics.collect());
-    Ok(Call::new(args.version(3), Request::AddPartitionsToTxn(data)))
+    Ok(VersionedRequest::new(args.version(3), Request::AddPartitionsToTxn(data)))
 }
 
 /// `verify TX P1/0 t-0 … [add]`: AddPartitionsToTxn as sent by a partition leader. Verifies that
 /// the partitions are in the transaction or, with `add`, adds them.
-pub(super) fn verify(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn verify(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let (producer_id, producer_epoch) = writer(args, names)?;
     let verify_only = !args.flag("add");
-    let topics = places(args)?.into_iter().map(|(topic, partitions)| {
+    let topics = take_partitions(args)?.into_iter().map(|(topic, partitions)| {
         AddPartitionsToTxnTopic::default()
             .with_name(names.outside(&topic))
             .with_partitions(partitions)
@@ -81,13 +90,13 @@ pub(super) fn verify(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fau
         .with_producer_epoch(producer_epoch)
         .with_verify_only(verify_only);
     let data = AddPartitionsToTxnRequestData::default().with_transactions(vec![transaction]);
-    Ok(Call::new(args.version(5), Request::AddPartitionsToTxn(data)))
+    Ok(VersionedRequest::new(args.version(5), Request::AddPartitionsToTxn(data)))
 }
 
 pub(super) fn show_add(
     version: i16,
     data: &AddPartitionsToTxnResponseData,
-    names: &Names,
+    names: &SymbolTable,
 ) -> String {
     if version > 3 && data.error_code != 0 {
         return code(data.error_code);
@@ -104,18 +113,24 @@ pub(super) fn show_add(
 }
 
 /// `offsets-to TX GROUP P1/0`: AddOffsetsToTxn.
-pub(super) fn offsets_to(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn offsets_to(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let (producer_id, producer_epoch) = writer(args, names)?;
     let data = AddOffsetsToTxnRequestData::default()
         .with_transactional_id(names.outside(args.word("a transactional id")?))
         .with_group_id(names.outside(args.word("a group")?))
         .with_producer_id(producer_id)
         .with_producer_epoch(producer_epoch);
-    Ok(Call::new(args.version(3), Request::AddOffsetsToTxn(data)))
+    Ok(VersionedRequest::new(args.version(3), Request::AddOffsetsToTxn(data)))
 }
 
 /// `end TX P1/0 commit|abort`: EndTxn.
-pub(super) fn end(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn end(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let (producer_id, producer_epoch) = writer(args, names)?;
     let commit = args.flag("commit");
     if commit == args.flag("abort") {
@@ -127,10 +142,10 @@ pub(super) fn end(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault>
         .with_producer_epoch(producer_epoch)
         .with_committed(commit);
     let default = if names.classic { 4 } else { 5 };
-    Ok(Call::new(args.version(default), Request::EndTxn(data)))
+    Ok(VersionedRequest::new(args.version(default), Request::EndTxn(data)))
 }
 
-pub(super) fn show_end(version: i16, data: &EndTxnResponseData, names: &mut Names) -> String {
+pub(super) fn show_end(version: i16, data: &EndTxnResponseData, names: &mut SymbolTable) -> String {
     if version < 5 {
         return code(data.error_code);
     }
@@ -140,9 +155,12 @@ pub(super) fn show_end(version: i16, data: &EndTxnResponseData, names: &mut Name
 }
 
 /// `describe-txn TX`: DescribeTransactions.
-pub(super) fn describe(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn describe(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let id = names.outside(args.word("a transactional id")?);
-    Ok(Call::new(args.version(0), describe_request(id)))
+    Ok(VersionedRequest::new(args.version(0), describe_request(id)))
 }
 
 pub(crate) fn describe_request(id: kacrab_protocol::KafkaString) -> Request {
@@ -150,7 +168,10 @@ pub(crate) fn describe_request(id: kacrab_protocol::KafkaString) -> Request {
     Request::DescribeTransactions(data)
 }
 
-pub(super) fn show_describe(data: &DescribeTransactionsResponseData, names: &mut Names) -> String {
+pub(super) fn show_describe(
+    data: &DescribeTransactionsResponseData,
+    names: &mut SymbolTable,
+) -> String {
     let results = data.transaction_states.iter().map(|state| {
         let shown = result(state.error_code, || {
             let mut places: Vec<String> = Vec::new();
@@ -182,7 +203,10 @@ pub(super) fn show_describe(data: &DescribeTransactionsResponseData, names: &mut
 
 /// `list-txns [STATE …] [pid=P1] [longer=MS] [like=REGEX]`: ListTransactions. Transactions from
 /// other runs are not printed.
-pub(super) fn list(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault> {
+pub(super) fn list(
+    args: &mut Args<'_>,
+    names: &mut SymbolTable,
+) -> Result<VersionedRequest, StepError> {
     let states = std::iter::from_fn(|| args.find(Some)).map(wire).collect();
     let producers = args.named::<String>("pid")?;
     let producers = producers.map(|word| names.producer_id(&word)).transpose()?;
@@ -191,10 +215,10 @@ pub(super) fn list(args: &mut Args<'_>, names: &mut Names) -> Result<Call, Fault
         .with_producer_id_filters(producers.into_iter().collect())
         .with_duration_filter(args.named("longer")?.unwrap_or(-1))
         .with_transactional_id_pattern(args.named::<String>("like")?.map(|like| wire(&like)));
-    Ok(Call::new(args.version(2), Request::ListTransactions(data)))
+    Ok(VersionedRequest::new(args.version(2), Request::ListTransactions(data)))
 }
 
-pub(super) fn show_list(data: &ListTransactionsResponseData, names: &mut Names) -> String {
+pub(super) fn show_list(data: &ListTransactionsResponseData, names: &mut SymbolTable) -> String {
     result(data.error_code, || {
         let mut shown: Vec<String> = Vec::new();
         for state in &data.transaction_states {

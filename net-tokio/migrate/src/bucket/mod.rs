@@ -11,31 +11,31 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::runtime::Runtime;
-use verdict_core::cluster::moving::DepartureError;
+use verdict_core::cluster::moving::BucketDownloadError;
 use verdict_core::cluster::{BucketOp, BucketOutcome};
-use verdict_server::cluster::Bucket;
+use verdict_server::cluster::BucketClient;
 
-pub use self::download::move_out;
-pub use self::upload::move_in;
+pub use self::download::download;
+pub use self::upload::upload;
 use crate::export::ExportFailure;
 use crate::import::ImportFailure;
 
 /// The timeout for a bucket request that makes no progress.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// The maximum number of attempts per operation. The backoff starts at [`PAUSE`] and doubles after
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// The maximum number of attempts per operation. The backoff starts at [`INITIAL_BACKOFF`] and doubles after
 /// each attempt.
-const TRIES: u32 = 8;
-const PAUSE: Duration = Duration::from_millis(100);
+const MAX_ATTEMPTS: u32 = 8;
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 
 /// An error from uploading to or downloading from a bucket.
 #[derive(Debug, thiserror::Error)]
-pub enum MoveFailure {
+pub enum MigrationError {
     /// The bucket is unreachable, or its contents do not allow the migration.
     #[error("{0}")]
     Bucket(String),
     /// The bucket could not be downloaded.
     #[error("failed to import from the bucket: {0}")]
-    Departure(#[from] DepartureError),
+    Departure(#[from] BucketDownloadError),
     /// The source directory could not be read.
     #[error(transparent)]
     Source(#[from] ExportFailure),
@@ -45,8 +45,8 @@ pub enum MoveFailure {
 }
 
 /// A blocking bucket client that retries failed operations.
-struct Patient {
-    bucket: Bucket,
+struct RetryingBucket {
+    bucket: BucketClient,
     runtime: Runtime,
 }
 
@@ -54,46 +54,49 @@ struct Patient {
     clippy::disallowed_methods,
     reason = "a migration runs before the server starts, so it may block its thread"
 )]
-impl Patient {
-    fn open(name: &str) -> Result<Self, MoveFailure> {
+impl RetryingBucket {
+    fn open(name: &str) -> Result<Self, MigrationError> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| MoveFailure::Bucket(error.to_string()))?;
-        Ok(Self { bucket: Bucket::open(name, PATIENCE).map_err(MoveFailure::Bucket)?, runtime })
+        let runtime = runtime.map_err(|error| MigrationError::Bucket(error.to_string()))?;
+        Ok(Self {
+            bucket: BucketClient::open(name, REQUEST_TIMEOUT).map_err(MigrationError::Bucket)?,
+            runtime,
+        })
     }
 
-    fn refusal(&self, why: impl std::fmt::Display) -> MoveFailure {
-        MoveFailure::Bucket(format!("bucket {}: {why}", self.bucket.name()))
+    fn error(&self, reason: impl std::fmt::Display) -> MigrationError {
+        MigrationError::Bucket(format!("bucket {}: {reason}", self.bucket.name()))
     }
 
-    fn perform(&self, op: &BucketOp) -> Result<BucketOutcome, MoveFailure> {
+    fn perform(&self, op: &BucketOp) -> Result<BucketOutcome, MigrationError> {
         let mut failures = 0;
         loop {
             match self.runtime.block_on(self.bucket.perform(op.clone())) {
                 Ok(outcome) => return Ok(outcome),
-                Err(trouble) if trouble.is_lasting(op.name()) || failures + 1 == TRIES => {
-                    return Err(self.refusal(format_args!("request failed: {trouble}")));
+                Err(trouble) if trouble.is_permanent(op.name()) || failures + 1 == MAX_ATTEMPTS => {
+                    return Err(self.error(format_args!("request failed: {trouble}")));
                 }
-                Err(_) => std::thread::sleep(PAUSE * (1 << failures)),
+                Err(_) => std::thread::sleep(INITIAL_BACKOFF * (1 << failures)),
             }
             failures += 1;
         }
     }
 
-    fn read(&self, op: &BucketOp) -> Result<Option<Bytes>, MoveFailure> {
+    fn read(&self, op: &BucketOp) -> Result<Option<Bytes>, MigrationError> {
         self.perform(op).map(BucketOutcome::into_bytes)
     }
 
     /// Sends a conditional PUT and returns once the key exists, regardless of which writer created
     /// it.
-    fn create(&self, op: &BucketOp) -> Result<(), MoveFailure> {
-        let look = BucketOp::look_for(op.key().to_owned());
-        for _ in 0..TRIES {
-            if self.perform(op)? == BucketOutcome::Done || self.read(&look)?.is_some() {
+    fn put_if_absent(&self, op: &BucketOp) -> Result<(), MigrationError> {
+        let probe = BucketOp::look_for(op.key().to_owned());
+        for _ in 0..MAX_ATTEMPTS {
+            if self.perform(op)? == BucketOutcome::Done || self.read(&probe)?.is_some() {
                 return Ok(());
             }
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(INITIAL_BACKOFF);
         }
-        Err(self.refusal(format_args!(
+        Err(self.error(format_args!(
             "failed to create {}: the conditional PUT was rejected, but the object does not exist",
             op.key()
         )))

@@ -11,43 +11,45 @@ use std::{fs, io};
 
 use bytes::Bytes;
 use verdict_core::cluster::BucketOp;
-use verdict_core::cluster::moving::{Arrival, founded_by, founding_key};
+use verdict_core::cluster::moving::{BucketUpload, founded_by, founding_key};
 use verdict_core::partition::snapshot;
 use verdict_core::store::export::ExportedLog;
 use verdict_core::store::import::folder_name;
-use verdict_server::storage::{DataDir, MOVED, is_cache, is_verdicts};
+use verdict_server::storage::{DataDir, MOVED_MARKER_FILE, is_cache, is_verdict_dir};
 use verdict_transport::entropy::entropy;
 
-use super::{MoveFailure, Patient};
-use crate::export::{ExportFailure, Stopped, source_of};
-use crate::import::{FileBatches, ImportFailure, Progress, Way, sync_folder, write_synced};
+use super::{MigrationError, RetryingBucket};
+use crate::export::{ExportFailure, OfflineDataDir, source_path};
+use crate::import::{
+    FileBatches, ImportFailure, ProgressReporter, TransferMethod, sync_dir, write_synced,
+};
 
 /// The subdirectory that the broker uses as its cache after the upload. It exists only once the
 /// upload is complete.
-const CACHE: &str = "cache";
+const CACHE_DIR: &str = "cache";
 
 /// Uploads `root` to `bucket` if it is a standalone broker's data directory that has not been
 /// uploaded yet. Returns the directory to use as the broker's cache.
-pub fn move_in(root: &Path, bucket: &str) -> Result<PathBuf, MoveFailure> {
-    let (mark, cache) = (root.join(MOVED), root.join(CACHE));
-    let before = match fs::read_to_string(&mark) {
+pub fn upload(root: &Path, bucket: &str) -> Result<PathBuf, MigrationError> {
+    let (marker, cache) = (root.join(MOVED_MARKER_FILE), root.join(CACHE_DIR));
+    let previous = match fs::read_to_string(&marker) {
         Ok(_) if cache.exists() => return Ok(cache),
         Ok(text) => Some(text),
-        Err(_) if !is_verdicts(root) || is_cache(root) => return Ok(root.to_owned()),
+        Err(_) if !is_verdict_dir(root) || is_cache(root) => return Ok(root.to_owned()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        Err(error) => return Err(ImportFailure::io(&mark)(error).into()),
+        Err(error) => return Err(ImportFailure::io(&marker)(error).into()),
     };
-    let patient = Patient::open(bucket)?;
-    if before.is_none() {
+    let client = RetryingBucket::open(bucket)?;
+    if previous.is_none() {
         DataDir::examine(root).map_err(ExportFailure::from)?;
     }
-    let source = Stopped::open(root)?;
-    let founder = || patient.read(&BucketOp::Get { key: founding_key() });
-    let mut text = before.clone().unwrap_or_default();
-    if founder()?.is_none() {
+    let source = OfflineDataDir::open(root)?;
+    let read_first_object = || client.read(&BucketOp::Get { key: founding_key() });
+    let mut text = previous.clone().unwrap_or_default();
+    if read_first_object()?.is_none() {
         tracing::info!(dir = %root.display(), %bucket, "uploading the data directory to the bucket");
         let nonce = entropy().map_err(ImportFailure::io(root))?;
-        let founding = bring(&source, root, &patient, nonce)?;
+        let first_put = upload_logs(&source, root, &client, nonce)?;
         // Keep the earlier nonces: the PUT of an interrupted upload may still succeed, and is
         // equally valid.
         text.push_str(&format!("{nonce:032x} {bucket}\n"));
@@ -57,16 +59,16 @@ pub fn move_in(root: &Path, bucket: &str) -> Result<PathBuf, MoveFailure> {
             drop(DataDir::open_cache(&cache).map_err(ExportFailure::from)?);
             fs::remove_dir_all(&cache).map_err(ImportFailure::io(&cache))?;
         }
-        write_synced(&mark, text.as_bytes())?;
-        sync_folder(root)?;
-        patient.create(&founding)?;
+        write_synced(&marker, text.as_bytes())?;
+        sync_dir(root)?;
+        client.put_if_absent(&first_put)?;
     }
-    let nonce = founder()?.and_then(|object| founded_by(&object));
+    let nonce = read_first_object()?.and_then(|object| founded_by(&object));
     if !nonce.is_some_and(|nonce| text.contains(&format!("{nonce:032x}"))) {
-        if before.is_none() && mark.exists() {
-            fs::remove_file(&mark).map_err(ImportFailure::io(&mark))?;
+        if previous.is_none() && marker.exists() {
+            fs::remove_file(&marker).map_err(ImportFailure::io(&marker))?;
         }
-        return Err(patient.refusal(format_args!(
+        return Err(client.error(format_args!(
             "already contains a cluster, and {} contains the data of a different one; \
                  upload the data to an unused bucket, or specify an empty data directory to join \
                  this cluster",
@@ -83,41 +85,41 @@ pub fn move_in(root: &Path, bucket: &str) -> Result<PathBuf, MoveFailure> {
 }
 
 /// Uploads all logs and the checkpoint. Returns the conditional PUT that creates the cluster.
-fn bring(
-    source: &Stopped,
+fn upload_logs(
+    source: &OfflineDataDir,
     root: &Path,
-    patient: &Patient,
+    client: &RetryingBucket,
     nonce: u128,
-) -> Result<BucketOp, MoveFailure> {
-    let mut arrival = Arrival::new(nonce, source.leader_epoch);
-    let mut progress = Progress::new(source.logs.len());
+) -> Result<BucketOp, MigrationError> {
+    let mut upload = BucketUpload::new(nonce, source.leader_epoch);
+    let mut progress = ProgressReporter::new(source.logs.len());
     for log in &source.logs {
-        let folder = root.join(folder_name(&log.topic));
-        let mut arriving = arrival.begin(log);
+        let dir = root.join(folder_name(&log.topic));
+        let mut log_upload = upload.begin(log);
         for file in log.files.iter().filter(|file| file.size > 0 && file.target.ends_with(".log")) {
-            let path = source_of(&folder, file);
+            let path = source_path(&dir, file);
             let (mut batches, mut position) = (FileBatches::open(&path)?, 0);
             while position < file.size {
-                let short = || ImportFailure::Damaged { path: path.clone(), position };
-                let batch = batches.next().ok_or_else(short)??;
+                let truncated = || ImportFailure::Damaged { path: path.clone(), position };
+                let batch = batches.next().ok_or_else(truncated)??;
                 position += batch.size() as u64;
-                arriving.add(batch.into()).map_or(Ok(()), |op| patient.create(&op))?;
+                log_upload.add(batch.into()).map_or(Ok(()), |op| client.put_if_absent(&op))?;
             }
-            arriving.cut().map_or(Ok(()), |op| patient.create(&op))?;
-            progress.add(file.size, Way::Copied);
+            log_upload.cut().map_or(Ok(()), |op| client.put_if_absent(&op))?;
+            progress.add(file.size, TransferMethod::Copied);
         }
-        arrival.end(arriving, snapshot_of(&folder, log));
+        upload.end(log_upload, read_snapshot(&dir, log));
         progress.next_log();
     }
-    let [checkpoint, founding] = arrival.finish(&source.metadata.kafka);
-    patient.create(&checkpoint)?;
-    Ok(founding)
+    let [checkpoint, first_put] = upload.finish(&source.metadata.kafka);
+    client.put_if_absent(&checkpoint)?;
+    Ok(first_put)
 }
 
 /// Returns the producer state snapshot at the end of a log, if there is a valid one. Otherwise the
 /// state is rebuilt from the batches, as during recovery.
-fn snapshot_of(folder: &Path, log: &ExportedLog) -> Option<Bytes> {
+fn read_snapshot(dir: &Path, log: &ExportedLog) -> Option<Bytes> {
     let file = log.files.iter().find(|file| file.target.ends_with(".snapshot"))?;
-    let bytes = Bytes::from(fs::read(source_of(folder, file)).ok()?);
+    let bytes = Bytes::from(fs::read(source_path(dir, file)).ok()?);
     snapshot::decode(&bytes).is_ok().then_some(bytes)
 }

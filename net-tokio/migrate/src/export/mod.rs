@@ -15,15 +15,15 @@ use verdict_core::store::import::folder_name;
 use verdict_core::types::Offset;
 use verdict_server::storage::{DataDir, DataDirError};
 
-pub(crate) use self::offline_data_dir::{Stopped, source_of};
+pub(crate) use self::offline_data_dir::{OfflineDataDir, source_path};
 use crate::import::{
-    ImportFailure, Metadata, bring, stays_outside, sync_folder, sync_system, write_metadata_log,
-    write_synced,
+    ImportFailure, MigratedMetadata, ensure_outside, sync_dir, sync_file_system, transfer_file,
+    write_metadata_log, write_synced,
 };
 
 /// The parameters of an export.
 #[derive(Clone, Debug)]
-pub struct Export {
+pub struct Exporter {
     /// The Verdict data directory to export.
     pub data: PathBuf,
     /// The directory to create, for use as Kafka's `log.dirs`.
@@ -63,57 +63,57 @@ pub enum ExportFailure {
 
 /// The result of a successful export.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Exported {
+pub struct ExportSummary {
     /// The number of exported partitions, excluding the metadata log.
     pub partitions: usize,
     /// The `node.id` that the Kafka broker must use.
     pub node_id: i32,
 }
 
-impl Export {
+impl Exporter {
     /// Runs the export.
     ///
     /// # Errors
     /// Returns an [`ExportFailure`]. The data directory is never modified.
-    pub fn run(&self) -> Result<Exported, ExportFailure> {
+    pub fn run(&self) -> Result<ExportSummary, ExportFailure> {
         DataDir::examine(&self.data)?;
         if !self.data.is_dir() {
             let error = io::ErrorKind::NotFound.into();
             return Err(DataDirError::Unusable { path: self.data.clone(), error }.into());
         }
-        stays_outside(&self.target, &self.data)?;
-        let mut source = Stopped::open(&self.data)?;
+        ensure_outside(&self.target, &self.data)?;
+        let mut source = OfflineDataDir::open(&self.data)?;
         let io = || ImportFailure::io(&self.target);
         fs::create_dir_all(&self.target).map_err(io())?;
         if fs::read_dir(&self.target).map_err(io())?.next().is_some() {
             return Err(ExportFailure::NotEmpty(self.target.clone()));
         }
         source.metadata.node_id = self.node_id.unwrap_or(source.metadata.node_id);
-        let Stopped { metadata, logs, leader_epoch, .. } = &source;
+        let OfflineDataDir { metadata, logs, leader_epoch, .. } = &source;
         for log in logs {
-            self.copy(log)?;
+            self.copy_log(log)?;
         }
         write_metadata_log(&self.target, metadata, *leader_epoch)?;
-        self.write_words(logs, metadata)?;
-        Ok(Exported { partitions: logs.len(), node_id: metadata.node_id })
+        self.write_checkpoint_files(logs, metadata)?;
+        Ok(ExportSummary { partitions: logs.len(), node_id: metadata.node_id })
     }
 
-    fn copy(&self, log: &ExportedLog) -> Result<(), ImportFailure> {
+    fn copy_log(&self, log: &ExportedLog) -> Result<(), ImportFailure> {
         let name = folder_name(&log.topic);
         let (from, to) = (self.data.join(&name), self.target.join(&name));
         fs::create_dir(&to).map_err(ImportFailure::io(&to))?;
         for file in &log.files {
-            let source = source_of(&from, file);
+            let source = source_path(&from, file);
             let target = to.join(&file.target);
             if file.size == 0 && !source.exists() {
                 fs::write(&target, "").map_err(ImportFailure::io(&target))?;
             } else {
-                bring(&source, &target, Some(file.size), file.is_closed)?;
+                transfer_file(&source, &target, Some(file.size), file.is_closed)?;
             }
         }
         for name in ["leader-epoch-checkpoint", "partition.metadata"] {
             if from.join(name).exists() {
-                bring(&from.join(name), &to.join(name), None, false)?;
+                transfer_file(&from.join(name), &to.join(name), None, false)?;
             }
         }
         Ok(())
@@ -121,7 +121,11 @@ impl Export {
 
     /// Writes the checkpoint files that Kafka leaves after a clean shutdown, and then
     /// `meta.properties`.
-    fn write_words(&self, logs: &[ExportedLog], metadata: &Metadata) -> Result<(), ImportFailure> {
+    fn write_checkpoint_files(
+        &self,
+        logs: &[ExportedLog],
+        metadata: &MigratedMetadata,
+    ) -> Result<(), ImportFailure> {
         let offsets = |offset: &dyn Fn(&ExportedLog) -> Option<Offset>| {
             let lines: Vec<String> = logs
                 .iter()
@@ -132,19 +136,20 @@ impl Export {
                 .collect();
             format!("0\n{}\n{}", lines.len(), lines.concat())
         };
-        let above = |offset: Offset| (offset > 0).then_some(offset);
+        let if_positive = |offset: Offset| (offset > 0).then_some(offset);
         let write = |name: &str, text: &str| write_synced(&self.target.join(name), text.as_bytes());
-        write("log-start-offset-checkpoint", &offsets(&|log| above(log.log_start)))?;
+        write("log-start-offset-checkpoint", &offsets(&|log| if_positive(log.log_start)))?;
         write("recovery-point-offset-checkpoint", &offsets(&|log| Some(log.log_end)))?;
         write("replication-offset-checkpoint", &offsets(&|log| Some(log.log_end)))?;
-        write("cleaner-offset-checkpoint", &offsets(&|log| above(log.clean_end)))?;
+        write("cleaner-offset-checkpoint", &offsets(&|log| if_positive(log.clean_end)))?;
         write(".kafka_cleanshutdown", "{\"version\":0,\"brokerEpoch\":-1}")?;
-        sync_system(&self.target)?;
-        let mut words = String::from("version=1\n");
-        writeln!(words, "cluster.id={}", metadata.cluster_id)
+        sync_file_system(&self.target)?;
+        let mut properties = String::from("version=1\n");
+        writeln!(properties, "cluster.id={}", metadata.cluster_id)
             .expect("writing to a String cannot fail");
-        writeln!(words, "node.id={}", metadata.node_id).expect("writing to a String cannot fail");
-        write("meta.properties", &words)?;
-        sync_folder(Path::new(&self.target))
+        writeln!(properties, "node.id={}", metadata.node_id)
+            .expect("writing to a String cannot fail");
+        write("meta.properties", &properties)?;
+        sync_dir(Path::new(&self.target))
     }
 }

@@ -10,11 +10,11 @@ use verdict_core::types::METADATA_TOPIC;
 use verdict_server::storage::DataDir;
 
 use super::ExportFailure;
-use crate::import::{ImportFailure, Metadata};
+use crate::import::{ImportFailure, MigratedMetadata};
 
 /// The data directory of a stopped broker. It stays locked until this value is dropped.
-pub(crate) struct Stopped {
-    pub(crate) metadata: Metadata,
+pub(crate) struct OfflineDataDir {
+    pub(crate) metadata: MigratedMetadata,
     /// The logs of all partitions, excluding the metadata log.
     pub(crate) logs: Vec<ExportedLog>,
     /// The highest leader epoch of any log.
@@ -22,22 +22,22 @@ pub(crate) struct Stopped {
     _dir: DataDir,
 }
 
-impl Stopped {
+impl OfflineDataDir {
     /// Locks a Verdict data directory and reads its checkpoint, journal and metadata.
     pub(crate) fn open(root: &Path) -> Result<Self, ExportFailure> {
         let dir = DataDir::open(root)?;
-        let mut logs = logs_of(root)?;
+        let mut logs = read_logs(root)?;
         if let Some(damaged) = logs.iter().find(|log| log.is_damaged) {
             return Err(ExportFailure::Damaged(damaged.topic.to_string()));
         }
         let leader_epoch = logs.iter().map(|log| log.leader_epoch).max().unwrap_or(0);
         logs.retain(|log| log.topic.topic.as_str() != METADATA_TOPIC);
-        let metadata = Metadata::of_ours(&root.join(format!("{METADATA_TOPIC}-0")))?;
+        let metadata = MigratedMetadata::read_verdict(&root.join(format!("{METADATA_TOPIC}-0")))?;
         Ok(Self { metadata, logs, leader_epoch, _dir: dir })
     }
 }
 
-fn logs_of(root: &Path) -> Result<Vec<ExportedLog>, ExportFailure> {
+fn read_logs(root: &Path) -> Result<Vec<ExportedLog>, ExportFailure> {
     let read = |name: &str| match fs::read(root.join(name)) {
         Ok(bytes) => Ok(Bytes::from(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Bytes::new()),
@@ -52,7 +52,7 @@ fn logs_of(root: &Path) -> Result<Vec<ExportedLog>, ExportFailure> {
 
 /// Returns the current path of a log file. Log compaction may already have renamed it to its final
 /// name.
-pub(crate) fn source_of(folder: &Path, file: &ExportedFile) -> PathBuf {
-    let source = folder.join(&file.source);
-    if source.exists() { source } else { folder.join(&file.target) }
+pub(crate) fn source_path(dir: &Path, file: &ExportedFile) -> PathBuf {
+    let source = dir.join(&file.source);
+    if source.exists() { source } else { dir.join(&file.target) }
 }

@@ -19,34 +19,34 @@ pub(crate) struct FileBatches {
     file: File,
     /// The file position of the next batch.
     position: u64,
-    batches: batch::Batches,
+    batches: batch::BatchIter,
     /// The size of the last read, in bytes.
-    read: usize,
+    last_read_len: usize,
 }
 
 impl FileBatches {
     pub(crate) fn open(path: &Path) -> Result<Self, ImportFailure> {
         let file = File::open(path).map_err(ImportFailure::io(path))?;
         let batches = batch::batches(Bytes::new());
-        Ok(Self { path: path.to_owned(), file, position: 0, batches, read: 0 })
+        Ok(Self { path: path.to_owned(), file, position: 0, batches, last_read_len: 0 })
     }
 
-    fn damaged(&self) -> ImportFailure {
+    fn corruption_error(&self) -> ImportFailure {
         ImportFailure::Damaged { path: self.path.clone(), position: self.position }
     }
 
     /// Reads more data, starting after the last complete batch. Returns `false` at the end of the
     /// file. `was_short` means that the previous read did not contain a complete batch.
     fn refill(&mut self, was_short: bool) -> io::Result<bool> {
-        let wanted = if was_short { self.read.saturating_mul(2) } else { CHUNK_BYTES };
-        let left = self.file.metadata()?.len().saturating_sub(self.position);
-        let length = usize::try_from(left).unwrap_or(usize::MAX).min(wanted);
-        if length == 0 || (was_short && length <= self.read) {
+        let wanted = if was_short { self.last_read_len.saturating_mul(2) } else { CHUNK_BYTES };
+        let remaining = self.file.metadata()?.len().saturating_sub(self.position);
+        let length = usize::try_from(remaining).unwrap_or(usize::MAX).min(wanted);
+        if length == 0 || (was_short && length <= self.last_read_len) {
             return Ok(false);
         }
         let mut bytes = BytesMut::zeroed(length);
         self.file.read_exact_at(&mut bytes, self.position)?;
-        self.read = length;
+        self.last_read_len = length;
         self.batches = batch::batches(bytes.freeze());
         Ok(true)
     }
@@ -57,20 +57,21 @@ impl Iterator for FileBatches {
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            let was_short = self.read > 0 && self.batches.rest().len() == self.read;
+            let was_short =
+                self.last_read_len > 0 && self.batches.rest().len() == self.last_read_len;
             match self.batches.next() {
                 Some(Ok(batch)) => {
                     self.position += batch.size() as u64;
                     return Some(Ok(batch));
                 }
-                Some(Err(_)) => return Some(Err(self.damaged())),
+                Some(Err(_)) => return Some(Err(self.corruption_error())),
                 None => match self.refill(was_short) {
                     Ok(true) => {}
                     Ok(false) if self.batches.rest().is_empty() => return None,
                     Ok(false) => {
                         // The file ends in the middle of a batch.
                         self.batches = batch::batches(Bytes::new());
-                        return Some(Err(self.damaged()));
+                        return Some(Err(self.corruption_error()));
                     }
                     Err(error) => {
                         return Some(Err(ImportFailure::Io { path: self.path.clone(), error }));

@@ -3,28 +3,28 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use verdict_core::batch::{self, Record, Records};
+use verdict_core::batch::{self, Record, RecordIter};
 use verdict_core::store::import::folder_name;
 use verdict_core::types::{Offset, TopicPartition};
 
-use super::Found;
+use super::SourceReplica;
 use super::batches::FileBatches;
 use super::error::ImportFailure;
-use super::report::Report;
+use super::report::MigrationReport;
 
 /// Compares every partition, starting at its log start offset.
-pub(super) fn all(
-    found: &[Found<'_>],
+pub(super) fn compare_all(
+    found: &[SourceReplica<'_>],
     target: &Path,
-    report: &mut Report,
+    report: &mut MigrationReport,
 ) -> Result<(), ImportFailure> {
     for found in found {
         let source = found.describe()?;
-        let ours = LogRecords::open(target, &found.topic, source.log_start, Offset::MAX)?;
-        let kafkas =
+        let target_records = LogRecords::open(target, &found.topic, source.log_start, Offset::MAX)?;
+        let source_records =
             LogRecords::open(&found.dir.root, &found.topic, source.log_start, source.log_end)?;
-        let (same, difference) = compare(kafkas, ours)?;
-        report.compared(&found.topic, same, difference);
+        let (matching, difference) = compare(source_records, target_records)?;
+        report.add_comparison(&found.topic, matching, difference);
     }
     Ok(())
 }
@@ -32,28 +32,28 @@ pub(super) fn all(
 /// Returns the number of matching records and the first difference, if any. Target records beyond
 /// the end of the source were written after the import and are ignored.
 fn compare(
-    mut kafkas: LogRecords,
-    mut ours: LogRecords,
+    mut source_records: LogRecords,
+    mut target_records: LogRecords,
 ) -> Result<(u64, Option<String>), ImportFailure> {
-    let mut same = 0;
-    while let Some((offset, record)) = kafkas.next().transpose()? {
-        match ours.next().transpose()? {
-            Some((at, found)) if at == offset && found == record => same += 1,
+    let mut matching = 0;
+    while let Some((offset, record)) = source_records.next().transpose()? {
+        match target_records.next().transpose()? {
+            Some((at, found)) if at == offset && found == record => matching += 1,
             Some((at, _)) if at == offset => {
                 return Ok((
-                    same,
+                    matching,
                     Some(format!("the record at offset {offset} does not match the source")),
                 ));
             }
             _ => {
                 return Ok((
-                    same,
+                    matching,
                     Some(format!("the record at offset {offset} is missing from the target")),
                 ));
             }
         }
     }
-    Ok((same, None))
+    Ok((matching, None))
 }
 
 /// A reader for the records of a partition directory and their offsets, including control records.
@@ -61,7 +61,7 @@ struct LogRecords {
     /// The remaining segment files, in reverse order.
     files: Vec<PathBuf>,
     batches: Option<FileBatches>,
-    records: Option<(Offset, Records)>,
+    records: Option<(Offset, RecordIter)>,
     begin: Offset,
     end: Offset,
     is_done: bool,
@@ -74,10 +74,10 @@ impl LogRecords {
         begin: Offset,
         end: Offset,
     ) -> Result<Self, ImportFailure> {
-        let folder = root.join(folder_name(topic));
+        let dir = root.join(folder_name(topic));
         let mut files = Vec::new();
-        for entry in fs::read_dir(&folder).map_err(ImportFailure::io(&folder))? {
-            let path = entry.map_err(ImportFailure::io(&folder))?.path();
+        for entry in fs::read_dir(&dir).map_err(ImportFailure::io(&dir))? {
+            let path = entry.map_err(ImportFailure::io(&dir))?.path();
             if path.extension().is_some_and(|kind| kind == "log") {
                 files.push(path);
             }

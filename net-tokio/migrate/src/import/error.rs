@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use verdict_core::codec::RecordFault;
+use verdict_core::codec::RecordDecodeError;
 use verdict_core::store::import::ImportError;
 use verdict_server::storage::DataDirError;
 
@@ -51,7 +51,7 @@ pub enum ImportFailure {
         /// The file.
         path: PathBuf,
         /// The decoding error.
-        fault: RecordFault,
+        fault: RecordDecodeError,
     },
     /// A file contains an invalid record batch.
     #[error("{} is corrupt at byte {position}", path.display())]

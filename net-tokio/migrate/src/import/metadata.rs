@@ -10,41 +10,41 @@ use verdict_core::types::Offset;
 
 use super::batches::FileBatches;
 use super::error::ImportFailure;
-use super::source::KafkaDir;
+use super::source::KafkaLogDir;
 
 /// The metadata of the source cluster.
-pub(crate) struct Metadata {
+pub(crate) struct MigratedMetadata {
     pub(crate) kafka: KafkaMetadata,
     pub(crate) node_id: i32,
     pub(crate) cluster_id: String,
 }
 
-impl Metadata {
+impl MigratedMetadata {
     /// Reads the metadata log of a Verdict data directory.
-    pub(crate) fn of_ours(folder: &Path) -> Result<Self, ImportFailure> {
-        let (_, kafka) = read_folder(folder, true)?;
+    pub(crate) fn read_verdict(metadata_dir: &Path) -> Result<Self, ImportFailure> {
+        let (_, kafka) = read_metadata_dir(metadata_dir, true)?;
         let (node_id, cluster_id) = (kafka.node_id(), kafka.cluster_id().to_owned());
         Ok(Self { kafka, node_id, cluster_id })
     }
 
     /// Reads the cluster metadata from the source directories. If several have a metadata log, uses
     /// the one with the highest end offset.
-    pub(super) fn read(dirs: &[KafkaDir]) -> Result<Self, ImportFailure> {
+    pub(super) fn read(dirs: &[KafkaLogDir]) -> Result<Self, ImportFailure> {
         let cluster_id = cluster_id(dirs)?;
         let mut best: Option<(Offset, Self)> = None;
         for dir in dirs {
-            let Some(folder) = dir.metadata_folder() else { continue };
-            let (end, kafka) = read_folder(&folder, dir.stopped_cleanly)?;
-            if best.as_ref().is_none_or(|(known, _)| end > *known) {
+            let Some(metadata_dir) = dir.metadata_dir() else { continue };
+            let (end, kafka) = read_metadata_dir(&metadata_dir, dir.stopped_cleanly)?;
+            if best.as_ref().is_none_or(|(best_end, _)| end > *best_end) {
                 let node_id = dir.node_id.unwrap_or(1);
                 best = Some((end, Self { kafka, node_id, cluster_id: cluster_id.clone() }));
             }
         }
         let Some((_, metadata)) = best else {
-            let root = |dir: &KafkaDir| dir.root.clone();
-            let zookeepers = dirs.iter().find(|dir| dir.is_zookeepers).map(root);
+            let root = |dir: &KafkaLogDir| dir.root.clone();
+            let zookeeper_dir = dirs.iter().find(|dir| dir.uses_zookeeper).map(root);
             let first = dirs.first().map(root).unwrap_or_default();
-            return Err(zookeepers
+            return Err(zookeeper_dir
                 .map_or_else(|| ImportFailure::NoMetadata(first), ImportFailure::ZooKeeper));
         };
         match metadata.kafka.too_new() {
@@ -54,7 +54,7 @@ impl Metadata {
     }
 }
 
-fn cluster_id(dirs: &[KafkaDir]) -> Result<String, ImportFailure> {
+fn cluster_id(dirs: &[KafkaLogDir]) -> Result<String, ImportFailure> {
     let mut ids = dirs.iter().filter_map(|dir| dir.cluster_id.as_ref());
     let first = ids.next().cloned().unwrap_or_default();
     match ids.find(|id| **id != first) {
@@ -65,14 +65,14 @@ fn cluster_id(dirs: &[KafkaDir]) -> Result<String, ImportFailure> {
 
 /// Replays the snapshot and segments in a metadata log directory. Returns the log end offset and
 /// the metadata.
-fn read_folder(
-    folder: &Path,
+fn read_metadata_dir(
+    metadata_dir: &Path,
     stopped_cleanly: bool,
 ) -> Result<(Offset, KafkaMetadata), ImportFailure> {
     let mut snapshots = Vec::new();
     let mut segments = Vec::new();
-    for entry in fs::read_dir(folder).map_err(ImportFailure::io(folder))? {
-        let path = entry.map_err(ImportFailure::io(folder))?.path();
+    for entry in fs::read_dir(metadata_dir).map_err(ImportFailure::io(metadata_dir))? {
+        let path = entry.map_err(ImportFailure::io(metadata_dir))?.path();
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         if let Some(offset) = name.strip_suffix(".log").and_then(|base| base.parse().ok()) {
             segments.push((offset, path));
@@ -92,7 +92,7 @@ fn read_folder(
     }
     let first = segments.first().map_or(0, |(base, _)| *base);
     if first > end {
-        return Err(ImportFailure::NoMetadata(folder.to_owned()));
+        return Err(ImportFailure::NoMetadata(metadata_dir.to_owned()));
     }
     read_log(&mut kafka, &segments, end, stopped_cleanly).map(|end| (end, kafka))
 }
@@ -137,8 +137,8 @@ fn apply(
         return Ok(());
     }
     for record in batch::records(batch) {
-        let damaged = || ImportFailure::Damaged { path: path.to_owned(), position: 0 };
-        let record = record.map_err(|_| damaged())?;
+        let corrupt = || ImportFailure::Damaged { path: path.to_owned(), position: 0 };
+        let record = record.map_err(|_| corrupt())?;
         let offset = header.base_offset.saturating_add(i64::from(record.offset_delta));
         if offset >= begin
             && let Some(value) = record.value

@@ -32,20 +32,20 @@ use verdict_core::types::{PartitionId, TopicPartition};
 
 pub(crate) use self::batches::FileBatches;
 pub use self::error::ImportFailure;
-pub(crate) use self::metadata::Metadata;
+pub(crate) use self::metadata::MigratedMetadata;
 pub(crate) use self::output_files::{
-    sync_folder, sync_system, write_files, write_metadata_log, write_synced,
+    sync_dir, sync_file_system, write_files, write_metadata_log, write_synced,
 };
-pub(crate) use self::partition_dir::DiskFolder;
-pub(crate) use self::report::Progress;
-pub use self::report::Report;
-use self::source::KafkaDir;
-pub(crate) use self::target::{Target, stays_outside};
-pub(crate) use self::transfer::{Way, bring};
+pub(crate) use self::partition_dir::DiskPartitionDir;
+pub use self::report::MigrationReport;
+pub(crate) use self::report::ProgressReporter;
+use self::source::KafkaLogDir;
+pub(crate) use self::target::{TargetDir, ensure_outside};
+pub(crate) use self::transfer::{TransferMethod, transfer_file};
 
 /// The parameters of an import.
 #[derive(Clone, Debug)]
-pub struct Import {
+pub struct Importer {
     /// The directories of `log.dirs`, and `metadata.log.dir` if it is separate.
     pub sources: Vec<PathBuf>,
     /// The data directory to create.
@@ -59,60 +59,60 @@ pub struct Import {
 }
 
 /// A partition and the source directory that contains its log.
-struct Found<'a> {
+struct SourceReplica<'a> {
     id: PartitionId,
     topic: TopicPartition,
-    dir: &'a KafkaDir,
+    dir: &'a KafkaLogDir,
     /// The node id of the last leader, or -1 if there is none.
     leader: i32,
 }
 
-impl Import {
+impl Importer {
     /// Runs the import.
     ///
     /// # Errors
     /// Fails if a source cannot be read completely, or if the target is in use, not empty or not
     /// writable.
-    pub fn run(&self) -> Result<Report, ImportFailure> {
-        let dirs: Vec<KafkaDir> =
-            self.sources.iter().map(|root| KafkaDir::open(root)).collect::<Result<_, _>>()?;
-        let metadata = Metadata::read(&dirs)?;
+    pub fn run(&self) -> Result<MigrationReport, ImportFailure> {
+        let dirs: Vec<KafkaLogDir> =
+            self.sources.iter().map(|root| KafkaLogDir::open(root)).collect::<Result<_, _>>()?;
+        let metadata = MigratedMetadata::read(&dirs)?;
         let (found, mut missing) = find_logs(&dirs, &metadata)?;
         for missing in &mut missing {
-            missing.is_lost = !self.allows_missing && is_loss(&dirs, missing);
+            missing.is_lost = !self.allows_missing && may_have_had_records(&dirs, missing);
         }
-        let mut report = Report::new(&metadata, &dirs, &missing);
-        report.led_elsewhere(&found);
-        if self.check && Target::is_served(&self.target) {
-            compare::all(&found, &self.target, &mut report)?;
+        let mut report = MigrationReport::new(&metadata, &dirs, &missing);
+        report.note_missing_leaders(&found);
+        if self.check && TargetDir::is_complete(&self.target) {
+            compare::compare_all(&found, &self.target, &mut report)?;
             return Ok(report);
         }
-        let target = Target::begin(&self.target, &self.sources)?;
-        let mut progress = Progress::new(found.len());
+        let target = TargetDir::begin(&self.target, &self.sources)?;
+        let mut progress = ProgressReporter::new(found.len());
         let mut logs = Vec::with_capacity(found.len() + 1);
         for found in &found {
             let log = found.describe()?;
-            target.take(found.dir, &log, &mut progress)?;
+            target.import_log(found.dir, &log, &mut progress)?;
             report.add(&found.dir.root, &log)?;
             logs.push(log);
         }
-        for Missing { id, topic, is_lost, .. } in missing {
+        for MissingPartition { id, topic, is_lost, .. } in missing {
             let log = if is_lost { missing_log(id, topic) } else { empty_log(id, topic) };
-            target.take_missing(&log)?;
+            target.import_missing_log(&log)?;
             logs.push(log);
         }
         let leader_epoch = logs.iter().map(|log| log.leader_epoch).max().unwrap_or(-1);
         logs.push(target.write_metadata(&metadata, leader_epoch)?);
         target.finish(&logs)?;
         if self.check {
-            compare::all(&found, &self.target, &mut report)?;
+            compare::compare_all(&found, &self.target, &mut report)?;
         }
         Ok(report)
     }
 }
 
-impl Found<'_> {
-    fn is_leaders(&self) -> bool {
+impl SourceReplica<'_> {
+    fn is_leader(&self) -> bool {
         self.dir.node_id == Some(self.leader)
     }
 
@@ -126,14 +126,14 @@ impl Found<'_> {
             recovery_point: (!dir.stopped_cleanly)
                 .then(|| dir.recovery_points.get(&self.topic).copied().unwrap_or(0)),
         };
-        let folder = DiskFolder::new(&dir.root, &self.topic);
-        describe(&log, &folder)
-            .map_err(|error| ImportFailure::Log { folder: folder.path().to_owned(), error })
+        let partition_dir = DiskPartitionDir::new(&dir.root, &self.topic);
+        describe(&log, &partition_dir)
+            .map_err(|error| ImportFailure::Log { folder: partition_dir.path().to_owned(), error })
     }
 }
 
 /// A partition that is in none of the source directories.
-struct Missing {
+struct MissingPartition {
     id: PartitionId,
     topic: TopicPartition,
     /// The node ids of its replicas.
@@ -144,31 +144,32 @@ struct Missing {
 
 /// Returns whether a missing partition may have had records. Kafka creates all partitions of an
 /// internal topic at once, and may never have written to some of them.
-fn is_loss(dirs: &[KafkaDir], missing: &Missing) -> bool {
-    let is_here = |dir: &KafkaDir| dir.node_id.is_some_and(|id| missing.nodes.contains(&id));
-    !(missing.topic.topic.is_internal() && dirs.iter().any(is_here))
+fn may_have_had_records(dirs: &[KafkaLogDir], missing: &MissingPartition) -> bool {
+    let is_replica = |dir: &KafkaLogDir| dir.node_id.is_some_and(|id| missing.nodes.contains(&id));
+    !(missing.topic.topic.is_internal() && dirs.iter().any(is_replica))
 }
 
 /// Finds the log of every partition in the metadata. Also returns the partitions that are in no
 /// source directory.
 fn find_logs<'a>(
-    dirs: &'a [KafkaDir],
-    metadata: &Metadata,
-) -> Result<(Vec<Found<'a>>, Vec<Missing>), ImportFailure> {
+    dirs: &'a [KafkaLogDir],
+    metadata: &MigratedMetadata,
+) -> Result<(Vec<SourceReplica<'a>>, Vec<MissingPartition>), ImportFailure> {
     let (mut found, mut missing) = (Vec::new(), Vec::new());
-    for (topic_id, about) in metadata.kafka.topics() {
-        for (index, partition) in &about.partitions {
+    for (topic_id, topic_metadata) in metadata.kafka.topics() {
+        for (index, partition) in &topic_metadata.partitions {
             let id = PartitionId { topic_id: *topic_id, partition: *index };
-            let topic = TopicPartition::new(about.name.clone(), *index);
+            let topic = TopicPartition::new(topic_metadata.name.clone(), *index);
             let leader = partition.leader;
-            let copies = dirs.iter().filter(|dir| dir.holds(&topic, *topic_id));
-            let copies =
-                copies.map(|dir| Found { id, topic: topic.clone(), dir, leader }).collect();
-            match best(copies)? {
+            let replicas = dirs.iter().filter(|dir| dir.contains(&topic, *topic_id));
+            let replicas = replicas
+                .map(|dir| SourceReplica { id, topic: topic.clone(), dir, leader })
+                .collect();
+            match choose_replica(replicas)? {
                 Some(best) => found.push(best),
                 None => {
                     let nodes = partition.replicas.clone();
-                    missing.push(Missing { id, topic, nodes, is_lost: false });
+                    missing.push(MissingPartition { id, topic, nodes, is_lost: false });
                 }
             }
         }
@@ -179,20 +180,22 @@ fn find_logs<'a>(
 /// Chooses the replica to import. The last leader has all acknowledged records. If it is not
 /// available, this picks the replica that would win an election: the highest leader epoch, then the
 /// highest log end offset.
-fn best(mut copies: Vec<Found<'_>>) -> Result<Option<Found<'_>>, ImportFailure> {
-    if copies.iter().any(Found::is_leaders) {
-        copies.retain(Found::is_leaders);
+fn choose_replica(
+    mut replicas: Vec<SourceReplica<'_>>,
+) -> Result<Option<SourceReplica<'_>>, ImportFailure> {
+    if replicas.iter().any(SourceReplica::is_leader) {
+        replicas.retain(SourceReplica::is_leader);
     }
-    if copies.len() < 2 {
-        return Ok(copies.pop());
+    if replicas.len() < 2 {
+        return Ok(replicas.pop());
     }
     let mut best = None;
-    for copy in copies {
-        let log = copy.describe()?;
-        let reached = (log.leader_epoch, log.log_end);
-        if best.as_ref().is_none_or(|(known, _)| reached > *known) {
-            best = Some((reached, copy));
+    for replica in replicas {
+        let log = replica.describe()?;
+        let position = (log.leader_epoch, log.log_end);
+        if best.as_ref().is_none_or(|(best_position, _)| position > *best_position) {
+            best = Some((position, replica));
         }
     }
-    Ok(best.map(|(_, copy)| copy))
+    Ok(best.map(|(_, replica)| replica))
 }

@@ -11,17 +11,17 @@ use verdict_core::types::{METADATA_TOPIC, PartitionId, TopicPartition};
 use verdict_transport::clock::wall_ms;
 
 use super::error::ImportFailure;
-use super::metadata::Metadata;
-use super::partition_dir::DiskFolder;
+use super::metadata::MigratedMetadata;
+use super::partition_dir::DiskPartitionDir;
 
 /// The maximum size of a batch of metadata records. Kafka's controller accepts eight times as much.
 const BATCH_BYTES: usize = 1 << 20;
 
 /// Writes the generated files of a log to its partition directory, which must exist.
 pub(crate) fn write_files(root: &Path, log: &ImportedLog) -> Result<(), ImportFailure> {
-    let folder = root.join(folder_name(&log.topic));
+    let dir = root.join(folder_name(&log.topic));
     for (name, bytes) in &log.written {
-        let path = folder.join(name);
+        let path = dir.join(name);
         fs::write(&path, bytes).map_err(ImportFailure::io(&path))?;
     }
     Ok(())
@@ -31,13 +31,13 @@ pub(crate) fn write_files(root: &Path, log: &ImportedLog) -> Result<(), ImportFa
 /// partition.
 pub(crate) fn write_metadata_log(
     root: &Path,
-    metadata: &Metadata,
+    metadata: &MigratedMetadata,
     leader_epoch: i32,
 ) -> Result<ImportedLog, ImportFailure> {
     let topic = TopicPartition::new(METADATA_TOPIC, 0);
-    let folder = DiskFolder::new(root, &topic);
-    fs::create_dir(folder.path()).map_err(ImportFailure::io(folder.path()))?;
-    let path = folder.path().join(log_name(0));
+    let dir = DiskPartitionDir::new(root, &topic);
+    fs::create_dir(dir.path()).map_err(ImportFailure::io(dir.path()))?;
+    let path = dir.path().join(log_name(0));
     let now_ms = wall_ms();
     let mut file = File::create(&path).map_err(ImportFailure::io(&path))?;
     let records = metadata.kafka.records(metadata.node_id, &metadata.cluster_id, leader_epoch);
@@ -62,16 +62,16 @@ pub(crate) fn write_metadata_log(
         // Recover from offset 0 so that the indexes are built.
         recovery_point: Some(0),
     };
-    let log = describe(&log, &folder)
-        .map_err(|error| ImportFailure::Log { folder: folder.path().to_owned(), error })?;
+    let log = describe(&log, &dir)
+        .map_err(|error| ImportFailure::Log { folder: dir.path().to_owned(), error })?;
     write_files(root, &log)?;
     Ok(log)
 }
 
 /// Syncs the whole file system, which is no slower than syncing each file.
-pub(crate) fn sync_system(root: &Path) -> Result<(), ImportFailure> {
-    let folder = File::open(root).map_err(ImportFailure::io(root))?;
-    rustix::fs::syncfs(&folder).map_err(|error| ImportFailure::io(root)(error.into()))
+pub(crate) fn sync_file_system(root: &Path) -> Result<(), ImportFailure> {
+    let dir = File::open(root).map_err(ImportFailure::io(root))?;
+    rustix::fs::syncfs(&dir).map_err(|error| ImportFailure::io(root)(error.into()))
 }
 
 /// Writes and syncs a file. Does not sync its directory entry.
@@ -85,6 +85,6 @@ pub(crate) fn write_synced(path: &Path, bytes: &[u8]) -> Result<(), ImportFailur
 }
 
 /// Syncs a directory, which makes its entries durable.
-pub(crate) fn sync_folder(path: &Path) -> Result<(), ImportFailure> {
-    File::open(path).and_then(|folder| folder.sync_all()).map_err(ImportFailure::io(path))
+pub(crate) fn sync_dir(path: &Path) -> Result<(), ImportFailure> {
+    File::open(path).and_then(|dir| dir.sync_all()).map_err(ImportFailure::io(path))
 }

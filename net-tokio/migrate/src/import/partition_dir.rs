@@ -10,11 +10,11 @@ use verdict_core::store::import::{LogFolder, folder_name};
 use verdict_core::types::TopicPartition;
 
 /// A partition directory whose files are opened read-only.
-pub(crate) struct DiskFolder {
+pub(crate) struct DiskPartitionDir {
     path: PathBuf,
 }
 
-impl DiskFolder {
+impl DiskPartitionDir {
     pub(crate) fn new(root: &Path, topic: &TopicPartition) -> Self {
         Self { path: root.join(folder_name(topic)) }
     }
@@ -24,7 +24,7 @@ impl DiskFolder {
     }
 }
 
-impl LogFolder for DiskFolder {
+impl LogFolder for DiskPartitionDir {
     type Error = io::Error;
 
     fn names(&self) -> io::Result<Vec<String>> {
@@ -43,8 +43,8 @@ impl LogFolder for DiskFolder {
 
     fn read(&self, name: &str, position: u64, length: u32) -> io::Result<Bytes> {
         let file = File::open(self.path.join(name))?;
-        let there = file.metadata()?.len().saturating_sub(position).min(u64::from(length));
-        let mut bytes = vec![0; usize::try_from(there).unwrap_or(usize::MAX)];
+        let available = file.metadata()?.len().saturating_sub(position).min(u64::from(length));
+        let mut bytes = vec![0; usize::try_from(available).unwrap_or(usize::MAX)];
         file.read_exact_at(&mut bytes, position)?;
         Ok(bytes.into())
     }

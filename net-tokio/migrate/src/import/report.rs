@@ -16,51 +16,51 @@ use verdict_transport::clock::wall_ms;
 
 use super::batches::FileBatches;
 use super::error::ImportFailure;
-use super::metadata::Metadata;
-use super::source::KafkaDir;
-use super::transfer::Way;
-use super::{Found, Missing};
+use super::metadata::MigratedMetadata;
+use super::source::KafkaLogDir;
+use super::transfer::TransferMethod;
+use super::{MissingPartition, SourceReplica};
 
 /// The interval between progress lines.
-const PROGRESS_EVERY_MS: i64 = 1_000;
+const PROGRESS_INTERVAL_MS: i64 = 1_000;
 const MIB: f64 = 1024.0 * 1024.0;
 
 /// Tracks the progress of a migration and prints it to stderr.
-pub(crate) struct Progress {
+pub(crate) struct ProgressReporter {
     logs: usize,
     done: usize,
     bytes: BTreeMap<&'static str, u64>,
-    told_ms: i64,
+    printed_ms: i64,
 }
 
-impl Progress {
+impl ProgressReporter {
     pub(crate) fn new(logs: usize) -> Self {
-        Self { logs, done: 0, bytes: BTreeMap::new(), told_ms: wall_ms() }
+        Self { logs, done: 0, bytes: BTreeMap::new(), printed_ms: wall_ms() }
     }
 
-    pub(crate) fn add(&mut self, bytes: u64, way: Way) {
-        *self.bytes.entry(way.name()).or_default() += bytes;
-        if wall_ms() - self.told_ms >= PROGRESS_EVERY_MS {
-            self.tell();
+    pub(crate) fn add(&mut self, bytes: u64, method: TransferMethod) {
+        *self.bytes.entry(method.name()).or_default() += bytes;
+        if wall_ms() - self.printed_ms >= PROGRESS_INTERVAL_MS {
+            self.print();
         }
     }
 
     pub(crate) fn next_log(&mut self) {
         self.done += 1;
         if self.done == self.logs {
-            self.tell();
+            self.print();
         }
     }
 
-    fn tell(&mut self) {
-        self.told_ms = wall_ms();
-        let ways: Vec<String> = self
+    fn print(&mut self) {
+        self.printed_ms = wall_ms();
+        let methods: Vec<String> = self
             .bytes
             .iter()
-            .map(|(way, bytes)| format!("{:.1} MiB {way}", *bytes as f64 / MIB))
+            .map(|(method, bytes)| format!("{:.1} MiB {method}", *bytes as f64 / MIB))
             .collect();
         let mut stderr = std::io::stderr();
-        let line = format!("{} of {} partitions: {}", self.done, self.logs, ways.join(", "));
+        let line = format!("{} of {} partitions: {}", self.done, self.logs, methods.join(", "));
         // On a terminal, overwrite the same line. Otherwise print one line per update.
         let end = if stderr.is_terminal() && self.done < self.logs { "\r" } else { "\n" };
         // Progress output is best effort.
@@ -69,7 +69,7 @@ impl Progress {
 }
 
 /// Formats ascending numbers as ranges, such as `0-4, 7`.
-fn ranges(numbers: &[i32]) -> String {
+fn format_ranges(numbers: &[i32]) -> String {
     let follows = |pair: &i32, next: &i32| pair.checked_add(1) == Some(*next);
     let parts = numbers.chunk_by(follows).map(|run| match run {
         [first, .., last] => format!("{first}-{last}"),
@@ -80,18 +80,18 @@ fn ranges(numbers: &[i32]) -> String {
 
 /// The totals for one topic in the target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct TopicCount {
+struct TopicTotals {
     partitions: u32,
     offsets: i64,
     bytes: u64,
     /// The number of matching records, if a comparison ran.
-    same: Option<u64>,
+    matching: Option<u64>,
 }
 
 /// The final report of an import or mirror.
 #[derive(Debug, Default)]
-pub struct Report {
-    topics: BTreeMap<String, TopicCount>,
+pub struct MigrationReport {
+    topics: BTreeMap<String, TopicTotals>,
     groups: GroupSummary,
     transactions: TxnSummary,
     /// Warnings and hints for the operator.
@@ -100,8 +100,12 @@ pub struct Report {
     differences: Vec<String>,
 }
 
-impl Report {
-    pub(super) fn new(metadata: &Metadata, dirs: &[KafkaDir], missing: &[Missing]) -> Self {
+impl MigrationReport {
+    pub(super) fn new(
+        metadata: &MigratedMetadata,
+        dirs: &[KafkaLogDir],
+        missing: &[MissingPartition],
+    ) -> Self {
         let mut notes = Vec::new();
         if !metadata.kafka.unenforced().is_empty() {
             notes.push(format!(
@@ -109,17 +113,17 @@ impl Report {
                 metadata.kafka.unenforced()
             ));
         }
-        let mut without: BTreeMap<(bool, &str, &[i32]), Vec<i32>> = BTreeMap::new();
+        let mut missing_by_topic: BTreeMap<(bool, &str, &[i32]), Vec<i32>> = BTreeMap::new();
         for missing in missing {
             let key = (missing.is_lost, missing.topic.topic.as_str(), &*missing.nodes);
-            without.entry(key).or_default().push(missing.topic.partition);
+            missing_by_topic.entry(key).or_default().push(missing.topic.partition);
         }
-        for ((is_lost, topic, nodes), partitions) in without {
-            let then = if is_lost { "left offline" } else { "created empty" };
+        for ((is_lost, topic, nodes), partitions) in missing_by_topic {
+            let outcome = if is_lost { "left offline" } else { "created empty" };
             notes.push(format!(
                 "{topic}: partitions {} (replicas {nodes:?}) are in no source directory and \
-                     are {then}",
-                ranges(&partitions)
+                     are {outcome}",
+                format_ranges(&partitions)
             ));
         }
         let topics = metadata.kafka.topics();
@@ -139,10 +143,10 @@ impl Report {
                         && id.is_none_or(|id| id == **known)
                 });
                 if !is_known && topic.topic.as_str() != METADATA_TOPIC {
-                    let folder = dir.root.join(folder_name(topic));
+                    let partition_dir = dir.root.join(folder_name(topic));
                     notes.push(format!(
                         "skipped {}: it does not belong to any topic in the metadata",
-                        folder.display()
+                        partition_dir.display()
                     ));
                 }
             }
@@ -161,9 +165,9 @@ impl Report {
     }
 
     /// Adds a note for partitions whose last leader is not among the source directories.
-    pub(super) fn led_elsewhere(&mut self, found: &[Found<'_>]) {
+    pub(super) fn note_missing_leaders(&mut self, found: &[SourceReplica<'_>]) {
         let mut led: BTreeMap<(&str, i32), Vec<i32>> = BTreeMap::new();
-        for it in found.iter().filter(|it| it.leader >= 0 && !it.is_leaders()) {
+        for it in found.iter().filter(|it| it.leader >= 0 && !it.is_leader()) {
             let key = (it.topic.topic.as_str(), it.leader);
             led.entry(key).or_default().push(it.topic.partition);
         }
@@ -171,7 +175,7 @@ impl Report {
             self.notes.push(format!(
                 "{topic}: node {leader} was the last leader of partitions {}, but its log \
                      directory was not specified; the latest records may be missing",
-                ranges(&partitions)
+                format_ranges(&partitions)
             ));
         }
     }
@@ -187,9 +191,9 @@ impl Report {
         if ![CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC].contains(&name) {
             return Ok(());
         }
-        let folder = root.join(folder_name(&log.topic));
+        let partition_dir = root.join(folder_name(&log.topic));
         for segment in &log.segments {
-            for batch in FileBatches::open(&folder.join(log_name(segment.base)))? {
+            for batch in FileBatches::open(&partition_dir.join(log_name(segment.base)))? {
                 let batch = match batch {
                     Err(ImportFailure::Damaged { position, .. }) if position >= segment.size => {
                         break;
@@ -213,10 +217,15 @@ impl Report {
     }
 
     /// Records the number of matching records of a partition and its first difference, if any.
-    pub(super) fn compared(&mut self, topic: &TopicPartition, same: u64, more: Option<String>) {
+    pub(super) fn add_comparison(
+        &mut self,
+        topic: &TopicPartition,
+        same: u64,
+        difference: Option<String>,
+    ) {
         let count = self.topics.entry(topic.topic.as_str().to_owned()).or_default();
-        *count.same.get_or_insert(0) += same;
-        self.differences.extend(more.map(|more| format!("{topic}: {more}")));
+        *count.matching.get_or_insert(0) += same;
+        self.differences.extend(difference.map(|difference| format!("{topic}: {difference}")));
     }
 
     /// Whether a comparison found a difference.
@@ -226,7 +235,7 @@ impl Report {
     }
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for MigrationReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let width = self.topics.keys().map(String::len).max().unwrap_or(0).max(5);
         if self.topics.values().any(|count| count.partitions > 0) {
@@ -238,7 +247,7 @@ impl fmt::Display for Report {
             }
         }
         write!(f, "{}{}", self.groups, self.transactions)?;
-        for (name, same) in self.topics.iter().filter_map(|(name, it)| Some((name, it.same?))) {
+        for (name, same) in self.topics.iter().filter_map(|(name, it)| Some((name, it.matching?))) {
             writeln!(f, "{name}: {same} records match the source")?;
         }
         for difference in &self.differences {
@@ -257,7 +266,7 @@ mod tests {
 
     #[test]
     fn partitions_are_formatted_as_ranges() {
-        assert_eq!(ranges(&[0, 1, 2, 4, 6, 7]), "0-2, 4, 6-7");
-        assert_eq!(ranges(&[]), "");
+        assert_eq!(format_ranges(&[0, 1, 2, 4, 6, 7]), "0-2, 4, 6-7");
+        assert_eq!(format_ranges(&[]), "");
     }
 }

@@ -8,66 +8,67 @@ use verdict_core::store::import::{
     CHECKPOINT_FILES, ImportedLog, checkpoint, folder_name, log_name, partition_of,
 };
 use verdict_core::types::TopicPartition;
-use verdict_server::storage::{DataDir, UNFINISHED_IMPORT, is_verdicts};
+use verdict_server::storage::{DataDir, UNFINISHED_IMPORT, is_verdict_dir};
 
 use super::error::ImportFailure;
-use super::metadata::Metadata;
+use super::metadata::MigratedMetadata;
 use super::output_files::{
-    sync_folder, sync_system, write_files, write_metadata_log, write_synced,
+    sync_dir, sync_file_system, write_files, write_metadata_log, write_synced,
 };
-use super::report::Progress;
-use super::source::KafkaDir;
-use super::transfer::{Way, bring};
+use super::report::ProgressReporter;
+use super::source::KafkaLogDir;
+use super::transfer::{TransferMethod, transfer_file};
 
 /// The prefix of the marker file of an unfinished mirror. The marker text is compared when a mirror
 /// resumes, so it must not change.
-const MIRRORED: &str = "a copy of the cluster ";
+const MIRROR_MARKER_PREFIX: &str = "a copy of the cluster ";
 
 /// An unfinished target directory.
-pub(crate) struct Target {
+pub(crate) struct TargetDir {
     root: PathBuf,
     /// Holds the lock until dropped.
     _dir: DataDir,
 }
 
-impl Target {
+impl TargetDir {
     /// Returns whether `root` is a complete Verdict data directory.
-    pub(super) fn is_served(root: &Path) -> bool {
-        is_verdicts(root) && !root.join(UNFINISHED_IMPORT).exists()
+    pub(super) fn is_complete(root: &Path) -> bool {
+        is_verdict_dir(root) && !root.join(UNFINISHED_IMPORT).exists()
     }
 
     /// Creates a new target directory, or clears one that an interrupted import left behind.
     pub(super) fn begin(root: &Path, sources: &[PathBuf]) -> Result<Self, ImportFailure> {
         for source in sources {
-            stays_outside(root, source)?;
+            ensure_outside(root, source)?;
         }
-        let place = made(root)?;
+        let place = create_dir(root)?;
         // The target is about to be cleared, so it must not contain a source.
         for source in sources {
-            if lies_in(source, &place)? {
+            if is_inside(source, &place)? {
                 return Err(ImportFailure::Around(place));
             }
         }
         let sources: Vec<String> =
             sources.iter().map(|source| source.display().to_string()).collect();
-        Self::take_place(place, &cut_off(&sources.join(", ")), false)
+        Self::claim(place, &import_marker_text(&sources.join(", ")), false)
     }
 
     /// Like [`Self::begin`], for an import from a bucket.
-    pub(crate) fn of_bucket(root: &Path, bucket: &str) -> Result<Self, ImportFailure> {
-        let folder = Path::new(bucket.strip_prefix("file://").unwrap_or(bucket));
-        if folder.is_dir() {
-            return Self::begin(root, &[folder.to_owned()]);
+    pub(crate) fn begin_from_bucket(root: &Path, bucket: &str) -> Result<Self, ImportFailure> {
+        let dir = Path::new(bucket.strip_prefix("file://").unwrap_or(bucket));
+        if dir.is_dir() {
+            return Self::begin(root, &[dir.to_owned()]);
         }
-        Self::take_place(made(root)?, &cut_off(bucket), false)
+        Self::claim(create_dir(root)?, &import_marker_text(bucket), false)
     }
 
     /// Creates the target directory of a mirror, or resumes an unfinished mirror of the same
     /// cluster.
     pub(crate) fn mirror(root: &Path, cluster_id: &str) -> Result<Self, ImportFailure> {
-        let text =
-            format!("{MIRRORED}{cluster_id} has not ended: `verdict mirror` goes on with it\n");
-        Self::take_place(made(root)?, &text, true)
+        let text = format!(
+            "{MIRROR_MARKER_PREFIX}{cluster_id} has not ended: `verdict mirror` goes on with it\n"
+        );
+        Self::claim(create_dir(root)?, &text, true)
     }
 
     /// Locks a directory and marks it as unfinished.
@@ -75,24 +76,26 @@ impl Target {
     /// Files from an earlier import are removed, because its sources still have them. An unfinished
     /// mirror is never removed, because it may be the only remaining copy: only a mirror of the
     /// same cluster can resume it.
-    fn take_place(place: PathBuf, text: &str, goes_on: bool) -> Result<Self, ImportFailure> {
-        let mark = place.join(UNFINISHED_IMPORT);
-        left_in(&place, &mark)?;
+    fn claim(place: PathBuf, text: &str, resume: bool) -> Result<Self, ImportFailure> {
+        let marker = place.join(UNFINISHED_IMPORT);
+        read_leftovers(&place, &marker)?;
         let dir = DataDir::open(&place)?;
         // Check again under the lock, because another import may have just finished.
-        let (there, before) = left_in(&place, &mark)?;
-        let is_same = goes_on && before.as_deref() == Some(text);
-        if let Some(copy) = before.filter(|before| !is_same && before.starts_with(MIRRORED)) {
+        let (existing, previous) = read_leftovers(&place, &marker)?;
+        let is_same = resume && previous.as_deref() == Some(text);
+        if let Some(copy) =
+            previous.filter(|previous| !is_same && previous.starts_with(MIRROR_MARKER_PREFIX))
+        {
             return Err(ImportFailure::OtherCopy { place, copy: copy.trim().to_owned() });
         }
         if !is_same {
-            for path in there.iter().filter(|path| **path != mark) {
+            for path in existing.iter().filter(|path| **path != marker) {
                 let removed =
                     if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
                 removed.map_err(ImportFailure::io(path))?;
             }
-            write_synced(&mark, text.as_bytes())?;
-            sync_folder(&place)?;
+            write_synced(&marker, text.as_bytes())?;
+            sync_dir(&place)?;
         }
         Ok(Self { root: place, _dir: dir })
     }
@@ -103,11 +106,11 @@ impl Target {
     }
 
     /// Transfers the files of a log into the target.
-    pub(super) fn take(
+    pub(super) fn import_log(
         &self,
-        source: &KafkaDir,
+        source: &KafkaLogDir,
         log: &ImportedLog,
-        progress: &mut Progress,
+        progress: &mut ProgressReporter,
     ) -> Result<(), ImportFailure> {
         let name = folder_name(&log.topic);
         let (from, to) = (source.root.join(&name), self.root.join(&name));
@@ -115,12 +118,13 @@ impl Target {
         let ends = log.segments.iter().skip(1).map(|next| next.base).chain([log.log_end]);
         for (segment, end) in log.segments.iter().zip(ends) {
             let file = log_name(segment.base);
-            let is_closed = segment.is_closed && source.is_settled(&log.topic, end);
-            let way = bring(&from.join(&file), &to.join(&file), Some(segment.size), is_closed)?;
-            progress.add(segment.size, way);
+            let is_closed = segment.is_closed && source.is_immutable(&log.topic, end);
+            let method =
+                transfer_file(&from.join(&file), &to.join(&file), Some(segment.size), is_closed)?;
+            progress.add(segment.size, method);
         }
         for file in &log.copied {
-            bring(&from.join(file), &to.join(file), None, false)?;
+            transfer_file(&from.join(file), &to.join(file), None, false)?;
         }
         write_files(&self.root, log)?;
         progress.next_log();
@@ -129,16 +133,16 @@ impl Target {
 
     /// Creates the directory of a partition that is in no source. Its log is either empty or marked
     /// as missing, which keeps the partition offline.
-    pub(super) fn take_missing(&self, log: &ImportedLog) -> Result<(), ImportFailure> {
-        let folder = self.root.join(folder_name(&log.topic));
-        fs::create_dir(&folder).map_err(ImportFailure::io(&folder))?;
+    pub(super) fn import_missing_log(&self, log: &ImportedLog) -> Result<(), ImportFailure> {
+        let dir = self.root.join(folder_name(&log.topic));
+        fs::create_dir(&dir).map_err(ImportFailure::io(&dir))?;
         write_files(&self.root, log)
     }
 
     /// Writes a new single-node metadata log.
     pub(crate) fn write_metadata(
         &self,
-        metadata: &Metadata,
+        metadata: &MigratedMetadata,
         leader_epoch: i32,
     ) -> Result<ImportedLog, ImportFailure> {
         write_metadata_log(&self.root, metadata, leader_epoch)
@@ -158,15 +162,15 @@ impl Target {
         for name in CHECKPOINT_FILES {
             write_synced(&self.root.join(name), &bytes)?;
         }
-        sync_system(&self.root)?;
-        let mark = self.root.join(UNFINISHED_IMPORT);
-        fs::remove_file(&mark).map_err(ImportFailure::io(&mark))?;
-        sync_folder(&self.root)
+        sync_file_system(&self.root)?;
+        let marker = self.root.join(UNFINISHED_IMPORT);
+        fs::remove_file(&marker).map_err(ImportFailure::io(&marker))?;
+        sync_dir(&self.root)
     }
 }
 
 /// Returns the contents of the marker file of an unfinished import.
-fn cut_off(source: &str) -> String {
+fn import_marker_text(source: &str) -> String {
     format!("the import from {source} did not finish: run `verdict import` again\n")
 }
 
@@ -174,18 +178,18 @@ fn cut_off(source: &str) -> String {
 ///
 /// # Errors
 /// Returns [`ImportFailure::Inside`], or an I/O error if `other` cannot be resolved.
-pub(crate) fn stays_outside(root: &Path, other: &Path) -> Result<(), ImportFailure> {
-    if lies_in(root, other)? {
+pub(crate) fn ensure_outside(root: &Path, other: &Path) -> Result<(), ImportFailure> {
+    if is_inside(root, other)? {
         return Err(ImportFailure::Inside(root.to_owned()));
     }
     Ok(())
 }
 
 /// Returns whether `root`, which may not exist yet, is `other` or is inside it.
-fn lies_in(root: &Path, other: &Path) -> Result<bool, ImportFailure> {
+fn is_inside(root: &Path, other: &Path) -> Result<bool, ImportFailure> {
     let other = other.canonicalize().map_err(ImportFailure::io(other))?;
-    let root_there = std::path::absolute(root).map_err(ImportFailure::io(root))?;
-    let known = root_there.ancestors().find_map(|ancestor| ancestor.canonicalize().ok());
+    let absolute_root = std::path::absolute(root).map_err(ImportFailure::io(root))?;
+    let known = absolute_root.ancestors().find_map(|ancestor| ancestor.canonicalize().ok());
     Ok(known.is_some_and(|known| known.starts_with(&other)))
 }
 
@@ -194,38 +198,41 @@ fn lies_in(root: &Path, other: &Path) -> Result<bool, ImportFailure> {
 ///
 /// # Errors
 /// Returns [`ImportFailure::NotEmpty`] if the directory has entries but no marker file.
-fn left_in(place: &Path, mark: &Path) -> Result<(Vec<PathBuf>, Option<String>), ImportFailure> {
-    let there = entries(place)?;
-    let before = match fs::read_to_string(mark) {
+fn read_leftovers(
+    place: &Path,
+    marker: &Path,
+) -> Result<(Vec<PathBuf>, Option<String>), ImportFailure> {
+    let existing = entries(place)?;
+    let previous = match fs::read_to_string(marker) {
         Ok(text) => Some(text),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        Err(error) => return Err(ImportFailure::io(mark)(error)),
+        Err(error) => return Err(ImportFailure::io(marker)(error)),
     };
-    if !there.is_empty() && before.is_none() {
+    if !existing.is_empty() && previous.is_none() {
         return Err(ImportFailure::NotEmpty(place.to_owned()));
     }
-    Ok((there, before))
+    Ok((existing, previous))
 }
 
 /// Lists a directory, excluding `.lock` and `lost+found`.
 fn entries(place: &Path) -> Result<Vec<PathBuf>, ImportFailure> {
-    let mut there = Vec::new();
+    let mut existing = Vec::new();
     for entry in fs::read_dir(place).map_err(ImportFailure::io(place))? {
         let entry = entry.map_err(ImportFailure::io(place))?;
         if ![".lock", "lost+found"].iter().any(|name| entry.file_name() == *name) {
-            there.push(entry.path());
+            existing.push(entry.path());
         }
     }
-    Ok(there)
+    Ok(existing)
 }
 
 /// Creates a directory if necessary and returns its canonical path.
-fn made(root: &Path) -> Result<PathBuf, ImportFailure> {
+fn create_dir(root: &Path) -> Result<PathBuf, ImportFailure> {
     fs::create_dir_all(root).map_err(ImportFailure::io(root))?;
     root.canonicalize().map_err(ImportFailure::io(root))
 }
 
-impl Way {
+impl TransferMethod {
     /// Returns the name used in progress output.
     pub(super) const fn name(self) -> &'static str {
         match self {

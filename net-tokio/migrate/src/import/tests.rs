@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use verdict_core::batch::BatchBuilder;
 use verdict_core::meta::import::KafkaMetadata;
-use verdict_core::meta::records::{MetaRecord, PartitionRecord};
+use verdict_core::meta::records::{MetadataRecord, PartitionRecord};
 use verdict_core::store::import::log_name;
 use verdict_core::types::{Offset, TopicId};
 use verdict_server::storage::UNFINISHED_IMPORT;
@@ -13,7 +13,7 @@ use verdict_server::storage::UNFINISHED_IMPORT;
 use super::*;
 
 /// Creates a temporary Kafka log directory with the given files.
-fn folder(files: &[(&str, &str)]) -> tempfile::TempDir {
+fn log_dir(files: &[(&str, &str)]) -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("a temporary directory");
     for (name, text) in files {
         let path = dir.path().join(name);
@@ -23,10 +23,10 @@ fn folder(files: &[(&str, &str)]) -> tempfile::TempDir {
     dir
 }
 
-fn import(sources: &[&Path], target: &Path) -> Result<Report, ImportFailure> {
+fn import(sources: &[&Path], target: &Path) -> Result<MigrationReport, ImportFailure> {
     let sources = sources.iter().map(|source| source.to_path_buf()).collect();
     let target = target.to_path_buf();
-    Import { sources, target, allows_missing: false, check: false }.run()
+    Importer { sources, target, allows_missing: false, check: false }.run()
 }
 
 fn names(dir: &Path) -> Vec<PathBuf> {
@@ -51,12 +51,12 @@ fn invalid_source_directory_is_rejected_with_a_reason() {
             "start and stop Apache Kafka once",
         ),
     ] {
-        let kafkas = folder(files);
-        let before = names(kafkas.path());
+        let kafka_dir = log_dir(files);
+        let before = names(kafka_dir.path());
         let target = tempfile::tempdir().expect("a temporary directory");
-        let refused = import(&[kafkas.path()], target.path()).expect_err("refused").to_string();
-        assert!(refused.contains(reason), "{refused}");
-        assert_eq!(names(kafkas.path()), before);
+        let error = import(&[kafka_dir.path()], target.path()).expect_err("refused").to_string();
+        assert!(error.contains(reason), "{error}");
+        assert_eq!(names(kafka_dir.path()), before);
         assert_eq!(names(target.path()), Vec::<PathBuf>::new());
     }
 }
@@ -64,56 +64,56 @@ fn invalid_source_directory_is_rejected_with_a_reason() {
 #[test]
 fn directories_from_different_clusters_are_rejected() {
     let [one, other] = ["one", "other"]
-        .map(|id| folder(&[("meta.properties", &format!("version=1\ncluster.id={id}"))]));
+        .map(|id| log_dir(&[("meta.properties", &format!("version=1\ncluster.id={id}"))]));
     let target = tempfile::tempdir().expect("a temporary directory");
-    let refused = import(&[one.path(), other.path()], target.path());
-    assert!(matches!(refused, Err(ImportFailure::TwoClusters(..))), "{refused:?}");
+    let error = import(&[one.path(), other.path()], target.path());
+    assert!(matches!(error, Err(ImportFailure::TwoClusters(..))), "{error:?}");
 }
 
 #[test]
 fn target_inside_a_source_is_rejected() {
-    let kafkas = folder(&[("meta.properties", "version=1")]);
-    let inside = kafkas.path().join("deep/er");
-    let refused = stays_outside(&inside, kafkas.path());
-    assert!(matches!(refused, Err(ImportFailure::Inside(_))), "{refused:?}");
-    assert!(!kafkas.path().join("deep").exists());
-    let beside = kafkas.path().with_extension("beside");
-    assert!(stays_outside(&beside, kafkas.path()).is_ok());
+    let kafka_dir = log_dir(&[("meta.properties", "version=1")]);
+    let inside = kafka_dir.path().join("deep/er");
+    let error = ensure_outside(&inside, kafka_dir.path());
+    assert!(matches!(error, Err(ImportFailure::Inside(_))), "{error:?}");
+    assert!(!kafka_dir.path().join("deep").exists());
+    let sibling = kafka_dir.path().with_extension("beside");
+    assert!(ensure_outside(&sibling, kafka_dir.path()).is_ok());
 }
 
 #[test]
 fn target_that_contains_a_source_is_rejected() {
-    let disk = folder(&[("kafka/meta.properties", "version=1"), (UNFINISHED_IMPORT, "cut off")]);
+    let disk = log_dir(&[("kafka/meta.properties", "version=1"), (UNFINISHED_IMPORT, "cut off")]);
     let source = disk.path().join("kafka");
-    let refused = Target::begin(disk.path(), std::slice::from_ref(&source)).err();
-    assert!(matches!(refused, Some(ImportFailure::Around(_))), "{refused:?}");
+    let error = TargetDir::begin(disk.path(), std::slice::from_ref(&source)).err();
+    assert!(matches!(error, Some(ImportFailure::Around(_))), "{error:?}");
     assert!(source.join("meta.properties").exists());
 }
 
 #[test]
 fn interrupted_import_restarts_and_ignores_lost_and_found() {
-    let disk = folder(&[("lost+found/1", "found")]);
-    drop(Target::begin(disk.path(), &[]).expect("begun"));
+    let disk = log_dir(&[("lost+found/1", "found")]);
+    drop(TargetDir::begin(disk.path(), &[]).expect("begun"));
     fs::create_dir(disk.path().join("a-0")).expect("created");
-    let again = Target::begin(disk.path(), &[]).expect("the import restarts");
+    let again = TargetDir::begin(disk.path(), &[]).expect("the import restarts");
     assert!(!disk.path().join("a-0").exists());
     assert!(disk.path().join("lost+found/1").exists());
     again.finish(&[]).expect("finished");
-    let refused = Target::begin(disk.path(), &[]).err();
-    assert!(matches!(refused, Some(ImportFailure::NotEmpty(_))), "{refused:?}");
+    let error = TargetDir::begin(disk.path(), &[]).err();
+    assert!(matches!(error, Some(ImportFailure::NotEmpty(_))), "{error:?}");
 }
 
 #[test]
 fn mirror_resumes_only_for_same_cluster_and_drops_deleted_topics() {
     let disk = tempfile::tempdir().expect("a temporary directory");
-    drop(Target::mirror(disk.path(), "one").expect("begun"));
+    drop(TargetDir::mirror(disk.path(), "one").expect("begun"));
     let deleted = disk.path().join("deleted-0");
     fs::create_dir(&deleted).expect("created");
-    for other in [Target::mirror(disk.path(), "other"), Target::begin(disk.path(), &[])] {
-        let refused = other.err();
-        assert!(matches!(refused, Some(ImportFailure::OtherCopy { .. })), "{refused:?}");
+    for other in [TargetDir::mirror(disk.path(), "other"), TargetDir::begin(disk.path(), &[])] {
+        let error = other.err();
+        assert!(matches!(error, Some(ImportFailure::OtherCopy { .. })), "{error:?}");
     }
-    let same = Target::mirror(disk.path(), "one").expect("the mirror resumes");
+    let same = TargetDir::mirror(disk.path(), "one").expect("the mirror resumes");
     assert!(deleted.exists());
     same.finish(&[]).expect("finished");
     assert!(!deleted.exists());
@@ -122,8 +122,9 @@ fn mirror_resumes_only_for_same_cluster_and_drops_deleted_topics() {
 /// Creates the log directory of a node with records of topic `a` up to offset `end`, and one
 /// segment for each offset in `bases`.
 fn node(id: i32, epoch: i32, bases: &[Offset], end: Offset) -> tempfile::TempDir {
-    let words = format!("version=1\nnode.id={id}");
-    let dir = folder(&[("meta.properties", &words), (".kafka_cleanshutdown", ""), ("a-0/x", "")]);
+    let properties = format!("version=1\nnode.id={id}");
+    let dir =
+        log_dir(&[("meta.properties", &properties), (".kafka_cleanshutdown", ""), ("a-0/x", "")]);
     let ends = bases.iter().skip(1).copied().chain([end]);
     for (base, end) in bases.iter().copied().zip(ends) {
         let mut batch = BatchBuilder::new(1_000);
@@ -138,9 +139,9 @@ fn node(id: i32, epoch: i32, bases: &[Offset], end: Offset) -> tempfile::TempDir
 fn import_prefers_last_leader_then_most_up_to_date_replica() {
     // Node 2 has a later segment but a lower end offset. Node 3 has an older leader epoch.
     let nodes = [node(1, 4, &[0], 20), node(2, 4, &[0, 9], 15), node(3, 3, &[0, 25], 30)];
-    let dirs: Vec<KafkaDir> = nodes
+    let dirs: Vec<KafkaLogDir> = nodes
         .iter()
-        .map(|node| KafkaDir::open(node.path()).expect("a valid log directory"))
+        .map(|node| KafkaLogDir::open(node.path()).expect("a valid log directory"))
         .collect();
     for (leader, expected) in [(-1, 1), (2, 2), (3, 3), (9, 1)] {
         let mut kafka = KafkaMetadata::default();
@@ -153,16 +154,17 @@ fn import_prefers_last_leader_then_most_up_to_date_replica() {
             leader_epoch: 4,
             directories: Vec::new(),
         };
-        for record in [MetaRecord::Topic { name: "a".into(), id }, MetaRecord::Partition(partition)]
+        for record in
+            [MetadataRecord::Topic { name: "a".into(), id }, MetadataRecord::Partition(partition)]
         {
             kafka.apply(&record.encode()).expect("a valid record");
         }
-        let metadata = Metadata { kafka, node_id: 1, cluster_id: String::new() };
+        let metadata = MigratedMetadata { kafka, node_id: 1, cluster_id: String::new() };
         let (found, missing) = find_logs(&dirs, &metadata).expect("found");
         assert!(missing.is_empty());
         assert_eq!(found[0].dir.node_id, Some(expected), "leader {leader}");
-        let mut report = Report::new(&metadata, &dirs, &missing);
-        report.led_elsewhere(&found);
+        let mut report = MigrationReport::new(&metadata, &dirs, &missing);
+        report.note_missing_leaders(&found);
         assert_eq!(
             report.to_string().contains("node 9 was the last leader of partitions 0"),
             leader == 9,
@@ -173,18 +175,18 @@ fn import_prefers_last_leader_then_most_up_to_date_replica() {
 
 #[test]
 fn only_segments_that_kafka_never_truncates_are_hard_linked() {
-    let marks = ("replication-offset-checkpoint", "0\n1\na 0 20\n");
-    let stopped = [marks, (".kafka_cleanshutdown", ""), ("meta.properties", "version=1")];
+    let high_watermarks = ("replication-offset-checkpoint", "0\n1\na 0 20\n");
+    let stopped = [high_watermarks, (".kafka_cleanshutdown", ""), ("meta.properties", "version=1")];
     let topic = TopicPartition::new("a", 0);
-    for (files, end, is_settled) in [
+    for (files, end, is_immutable) in [
         (&stopped[..], 20, true),
         (&stopped[..], 21, false),
         (&stopped[1..], 20, false),
-        (&[marks, ("meta.properties", "version=1")][..], 20, false),
+        (&[high_watermarks, ("meta.properties", "version=1")][..], 20, false),
     ] {
-        let dir = folder(files);
+        let dir = log_dir(files);
         let found =
-            KafkaDir::open(dir.path()).expect("a valid log directory").is_settled(&topic, end);
-        assert_eq!(found, is_settled, "{files:?}, {end}");
+            KafkaLogDir::open(dir.path()).expect("a valid log directory").is_immutable(&topic, end);
+        assert_eq!(found, is_immutable, "{files:?}, {end}");
     }
 }

@@ -12,7 +12,7 @@ use super::error::ImportFailure;
 
 /// The method by which a file was transferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum TransferMethod {
     /// A reflink: the files share their blocks until one is modified.
     Cloned,
     /// A hard link.
@@ -23,36 +23,36 @@ pub(crate) enum Way {
 
 /// Transfers the first `size` bytes of a file, or all of it if `size` is `None`. `is_closed` means
 /// that neither side will modify the file, which allows a hard link.
-pub(crate) fn bring(
+pub(crate) fn transfer_file(
     source: &Path,
     target: &Path,
     size: Option<u64>,
     is_closed: bool,
-) -> Result<Way, ImportFailure> {
+) -> Result<TransferMethod, ImportFailure> {
     let from = File::open(source).map_err(ImportFailure::io(source))?;
-    let about = from.metadata().map_err(ImportFailure::io(source))?;
-    let size = size.unwrap_or(about.len());
+    let metadata = from.metadata().map_err(ImportFailure::io(source))?;
+    let size = size.unwrap_or(metadata.len());
     let to = OpenOptions::new()
         .write(true)
         .create_new(true)
         .open(target)
         .map_err(ImportFailure::io(target))?;
     if rustix::fs::ioctl_ficlone(&to, &from).is_ok() {
-        if about.len() > size {
+        if metadata.len() > size {
             to.set_len(size).map_err(ImportFailure::io(target))?;
         }
-        return Ok(Way::Cloned);
+        return Ok(TransferMethod::Cloned);
     }
     // Link only files that this user owns. Hard links share their owner, so a `chown` of the target
     // would also change the source.
-    let is_ours = about.uid() == rustix::process::geteuid().as_raw();
-    if is_closed && is_ours && about.len() == size {
+    let is_owner = metadata.uid() == rustix::process::geteuid().as_raw();
+    if is_closed && is_owner && metadata.len() == size {
         drop(to);
         fs::remove_file(target).map_err(ImportFailure::io(target))?;
         match fs::hard_link(source, target) {
-            Ok(()) => return Ok(Way::Linked),
+            Ok(()) => return Ok(TransferMethod::Linked),
             // The target is on another file system, or hard links are not supported or permitted.
-            Err(error) if is_refusal(&error) => {}
+            Err(error) if is_link_unsupported(&error) => {}
             Err(error) => return Err(ImportFailure::Io { path: target.to_owned(), error }),
         }
     }
@@ -63,10 +63,10 @@ pub(crate) fn bring(
             io::Error::new(io::ErrorKind::UnexpectedEof, "the file was truncated during the copy");
         return Err(ImportFailure::Io { path: source.to_owned(), error });
     }
-    Ok(Way::Copied)
+    Ok(TransferMethod::Copied)
 }
 
-fn is_refusal(error: &io::Error) -> bool {
-    let refusals = [Errno::XDEV, Errno::PERM, Errno::ACCESS, Errno::MLINK, Errno::OPNOTSUPP];
-    refusals.iter().any(|refusal| error.raw_os_error() == Some(refusal.raw_os_error()))
+fn is_link_unsupported(error: &io::Error) -> bool {
+    let codes = [Errno::XDEV, Errno::PERM, Errno::ACCESS, Errno::MLINK, Errno::OPNOTSUPP];
+    codes.iter().any(|code| error.raw_os_error() == Some(code.raw_os_error()))
 }

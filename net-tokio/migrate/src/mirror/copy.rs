@@ -11,18 +11,18 @@ use verdict_core::store::import::{
 };
 use verdict_core::types::{Offset, PartitionId, TopicPartition};
 
-use crate::import::{DiskFolder, ImportFailure, write_files};
+use crate::import::{DiskPartitionDir, ImportFailure, write_files};
 
 /// The position of the magic byte in a batch. [`MAGIC`] is the record format used since Kafka 0.11.
-const MAGIC_AT: usize = 16;
+const MAGIC_OFFSET: usize = 16;
 const MAGIC: u8 = 2;
 /// The file that contains the topic id of a partition directory.
 const PARTITION_METADATA: &str = "partition.metadata";
 
 /// A partition that is being copied into the target directory.
-pub(crate) struct Copy {
+pub(crate) struct PartitionCopy {
     root: PathBuf,
-    folder: PathBuf,
+    dir: PathBuf,
     log: CopiedLog,
     /// The segment file that was last written to, and may not be synced yet.
     active: Option<PathBuf>,
@@ -30,7 +30,7 @@ pub(crate) struct Copy {
     pub(super) high_watermark: Option<Offset>,
 }
 
-impl Copy {
+impl PartitionCopy {
     /// Resumes an existing copy of the partition, or starts a new one at offset `begin`.
     pub(crate) fn open(
         root: &Path,
@@ -38,39 +38,39 @@ impl Copy {
         topic: &TopicPartition,
         begin: Offset,
     ) -> Result<Self, ImportFailure> {
-        let folder = root.join(folder_name(topic));
+        let dir = root.join(folder_name(topic));
         let log = KafkaLog {
             id,
             topic: topic.clone(),
             log_start: 0,
             clean_end: None,
-            recovery_point: last_base(&folder),
+            recovery_point: last_base_offset(&dir),
         };
-        let known = fs::read(folder.join(PARTITION_METADATA)).ok();
-        let is_same = known.and_then(|text| topic_id_of(&text)) == Some(id.topic_id);
+        let metadata = fs::read(dir.join(PARTITION_METADATA)).ok();
+        let is_same = metadata.and_then(|text| topic_id_of(&text)) == Some(id.topic_id);
         let copied = if is_same && log.recovery_point.is_some() {
-            let before = describe(&log, &DiskFolder::new(root, topic))
-                .map_err(|error| ImportFailure::Log { folder: folder.clone(), error })?;
-            cut(&folder, &before)?;
-            write_files(root, &before)?;
-            CopiedLog::resume(&log, before)
+            let previous = describe(&log, &DiskPartitionDir::new(root, topic))
+                .map_err(|error| ImportFailure::Log { folder: dir.clone(), error })?;
+            truncate_torn_tail(&dir, &previous)?;
+            write_files(root, &previous)?;
+            CopiedLog::resume(&log, previous)
         } else {
             // The directory does not exist, has no segments, or belongs to a deleted topic with the
             // same name.
-            if folder.exists() {
-                fs::remove_dir_all(&folder).map_err(ImportFailure::io(&folder))?;
+            if dir.exists() {
+                fs::remove_dir_all(&dir).map_err(ImportFailure::io(&dir))?;
             }
-            fs::create_dir(&folder).map_err(ImportFailure::io(&folder))?;
+            fs::create_dir(&dir).map_err(ImportFailure::io(&dir))?;
             let (_, empty) = CopiedLog::new(&log, 0).finish(0);
             write_files(root, &empty)?;
             CopiedLog::new(&log, begin)
         };
         let root = root.to_owned();
-        Ok(Self { root, folder, log: copied, active: None, high_watermark: None })
+        Ok(Self { root, dir, log: copied, active: None, high_watermark: None })
     }
 
-    pub(super) fn folder(&self) -> &Path {
-        &self.folder
+    pub(super) fn dir(&self) -> &Path {
+        &self.dir
     }
 
     pub(crate) const fn next_offset(&self) -> Offset {
@@ -78,98 +78,98 @@ impl Copy {
     }
 
     /// Returns the number of offsets that are known to remain to be copied.
-    pub(super) fn behind(&self) -> Offset {
+    pub(super) fn lag(&self) -> Offset {
         self.high_watermark.map_or(0, |end| (end - self.next_offset()).max(0))
     }
 
     /// Returns whether the copy has reached the high watermark of the latest Fetch response.
-    pub(super) fn is_whole(&self) -> bool {
-        self.high_watermark.is_some() && self.behind() == 0
+    pub(super) fn is_caught_up(&self) -> bool {
+        self.high_watermark.is_some() && self.lag() == 0
     }
 
     pub(super) fn skip_to(&mut self, offset: Offset) -> Result<(), ImportFailure> {
         let changes = self.log.skip_to(offset);
         self.active = None;
-        self.change(changes)
+        self.apply_changes(changes)
     }
 
-    pub(crate) fn take(&mut self, batches: Bytes) -> Result<(), ImportFailure> {
-        if batches.get(MAGIC_AT).is_some_and(|magic| *magic < MAGIC) {
+    pub(crate) fn append(&mut self, batches: Bytes) -> Result<(), ImportFailure> {
+        if batches.get(MAGIC_OFFSET).is_some_and(|magic| *magic < MAGIC) {
             let error = ImportError::OldFormat(String::from("the source"));
-            return Err(ImportFailure::Log { folder: self.folder.clone(), error });
+            return Err(ImportFailure::Log { folder: self.dir.clone(), error });
         }
         let changes = self.log.append(batches);
-        self.change(changes)
+        self.apply_changes(changes)
     }
 
     /// Makes `path` the active segment and syncs the previous one. After a power loss, only the
     /// last segment is validated again.
-    fn write_to(&mut self, path: &Path) -> Result<(), ImportFailure> {
+    fn set_active_segment(&mut self, path: &Path) -> Result<(), ImportFailure> {
         if self.active.as_deref() != Some(path)
-            && let Some(before) = self.active.replace(path.to_owned())
+            && let Some(previous) = self.active.replace(path.to_owned())
         {
-            File::open(&before)
+            File::open(&previous)
                 .and_then(|file| file.sync_all())
-                .map_err(ImportFailure::io(&before))?;
+                .map_err(ImportFailure::io(&previous))?;
         }
         Ok(())
     }
 
-    fn change(&mut self, changes: Vec<FileChange>) -> Result<(), ImportFailure> {
+    fn apply_changes(&mut self, changes: Vec<FileChange>) -> Result<(), ImportFailure> {
         for change in changes {
-            let (path, done) = match change {
+            let (path, result) = match change {
                 FileChange::Write(name, bytes) => {
-                    let path = self.folder.join(name);
-                    let done = fs::write(&path, bytes);
-                    (path, done)
+                    let path = self.dir.join(name);
+                    let result = fs::write(&path, bytes);
+                    (path, result)
                 }
                 FileChange::Remove(name) => {
-                    let path = self.folder.join(name);
-                    let done = match fs::remove_file(&path) {
+                    let path = self.dir.join(name);
+                    let result = match fs::remove_file(&path) {
                         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
                         _ => Ok(()),
                     };
-                    (path, done)
+                    (path, result)
                 }
                 FileChange::Append(name, bytes) => {
-                    let path = self.folder.join(name);
-                    self.write_to(&path)?;
+                    let path = self.dir.join(name);
+                    self.set_active_segment(&path)?;
                     let file = OpenOptions::new().create(true).append(true).open(&path);
-                    let done = file.and_then(|mut file| file.write_all(&bytes));
-                    (path, done)
+                    let result = file.and_then(|mut file| file.write_all(&bytes));
+                    (path, result)
                 }
             };
-            done.map_err(ImportFailure::io(&path))?;
+            result.map_err(ImportFailure::io(&path))?;
         }
         Ok(())
     }
 
     /// Sets the producer state from a snapshot, which may include producers that the batches do not
     /// show.
-    pub(crate) fn remember(&mut self, snapshot: Bytes) {
+    pub(crate) fn set_producer_snapshot(&mut self, snapshot: Bytes) {
         self.log.remember(snapshot);
     }
 
     /// Completes the copy and writes the log's auxiliary files.
     pub(crate) fn finish(mut self, log_start: Offset) -> Result<ImportedLog, ImportFailure> {
         let (changes, log) = self.log.clone().finish(log_start);
-        self.change(changes)?;
+        self.apply_changes(changes)?;
         write_files(&self.root, &log)?;
         Ok(log)
     }
 }
 
 /// Returns the base offset of the last segment in a directory, if there is one.
-fn last_base(folder: &Path) -> Option<Offset> {
+fn last_base_offset(dir: &Path) -> Option<Offset> {
     let names =
-        fs::read_dir(folder).ok()?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+        fs::read_dir(dir).ok()?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     names.filter_map(|name| name.strip_suffix(".log")?.parse().ok()).max()
 }
 
 /// Truncates a torn write left by a crash from the last segment, and syncs the segment.
-fn cut(folder: &Path, log: &ImportedLog) -> Result<(), ImportFailure> {
+fn truncate_torn_tail(dir: &Path, log: &ImportedLog) -> Result<(), ImportFailure> {
     let Some(last) = log.segments.last() else { return Ok(()) };
-    let path = folder.join(log_name(last.base));
+    let path = dir.join(log_name(last.base));
     let file = OpenOptions::new().write(true).open(&path).map_err(ImportFailure::io(&path))?;
     file.set_len(last.size).and_then(|()| file.sync_all()).map_err(ImportFailure::io(&path))
 }

@@ -71,7 +71,7 @@ pub enum MirrorFailure {
 
 impl MirrorFailure {
     /// Returns whether the error may be transient.
-    pub(super) const fn may_pass(&self) -> bool {
+    pub(super) const fn is_retriable(&self) -> bool {
         matches!(self, Self::Source { .. } | Self::Leaderless { .. })
     }
 }

@@ -14,14 +14,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kacrab_protocol::generated::ErrorCode;
-use verdict_client::consumer::{Overview, Source};
-use verdict_client::{ClientError, Entry};
+use verdict_client::consumer::{ClusterMetadata, ClusterReader};
+use verdict_client::{ClientError, ClientSecurity};
 use verdict_core::types::{Offset, PartitionId, TopicId, TopicPartition};
 
-pub(crate) use self::copy::Copy;
-use self::cutover::{Last, rehearse};
+pub(crate) use self::copy::PartitionCopy;
+use self::cutover::{CutoverState, check_permissions};
 pub use self::error::MirrorFailure;
-use crate::import::{Report, Target};
+use crate::import::{MigrationReport, TargetDir};
 
 /// The client id sent to the source cluster.
 const CLIENT_ID: &str = "verdict-mirror";
@@ -31,33 +31,36 @@ const PARTITIONS_PER_FETCH: usize = 256;
 /// The maximum wait time of a Fetch request when no partition has new records.
 const FETCH_WAIT_MS: i32 = 500;
 /// The number of fetch passes between metadata refreshes. An idle pass takes half a second.
-const PASSES_PER_LIST: u32 = 10;
+const PASSES_PER_METADATA_REFRESH: u32 = 10;
 /// The backoff after a failed request, or when there are no partitions to fetch.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// The maximum number of consecutive retries once the mirror has been asked to stop.
-const LAST_TRIES: u32 = 30;
+const MAX_CUTOVER_RETRIES: u32 = 30;
 
 /// The parameters for mirroring a running cluster.
 #[derive(Clone, Debug)]
-pub struct Mirror {
+pub struct ClusterMirror {
     /// The `host:port` of a broker in the source cluster.
     pub from: String,
     /// The data directory to create.
     pub target: PathBuf,
     /// The TLS and SASL configuration for connecting to the source.
-    pub entry: Entry,
+    pub entry: ClientSecurity,
 }
 
-type Copies = BTreeMap<(TopicPartition, PartitionId), Copy>;
+type PartitionCopies = BTreeMap<(TopicPartition, PartitionId), PartitionCopy>;
 
 /// Returns the copy of a partition. There is at most one per topic name and partition index.
-fn copy_of<'a>(copies: &'a mut Copies, topic: &TopicPartition) -> Option<&'a mut Copy> {
+fn find_copy<'a>(
+    copies: &'a mut PartitionCopies,
+    topic: &TopicPartition,
+) -> Option<&'a mut PartitionCopy> {
     let first = PartitionId { topic_id: TopicId(0), partition: 0 };
     let (key, copy) = copies.range_mut((topic.clone(), first)..).next()?;
     (key.0 == *topic).then_some(copy)
 }
 
-impl Mirror {
+impl ClusterMirror {
     /// Copies until `should_stop` returns true and the mirror has caught up. `on_progress` receives
     /// the number of partitions and the total lag.
     ///
@@ -66,70 +69,85 @@ impl Mirror {
     /// cutover. Running it again resumes the copy.
     pub async fn run(
         &self,
-        is_over: impl Fn() -> bool,
-        mut tell: impl FnMut(usize, Offset),
-    ) -> Result<Report, MirrorFailure> {
+        should_stop: impl Fn() -> bool,
+        mut on_progress: impl FnMut(usize, Offset),
+    ) -> Result<MigrationReport, MirrorFailure> {
         let from = |error| MirrorFailure::Source { from: self.from.clone(), error };
-        let mut source = Source::connect(&self.from, &self.entry, CLIENT_ID).await.map_err(from)?;
-        let mut overview = source.overview().await.map_err(from)?;
-        rehearse(&mut source, &overview).await.map_err(from)?;
-        let target = Target::mirror(&self.target, &overview.cluster_id)?;
-        let mut copies = Copies::new();
+        let mut source =
+            ClusterReader::connect(&self.from, &self.entry, CLIENT_ID).await.map_err(from)?;
+        let mut overview = source.metadata().await.map_err(from)?;
+        check_permissions(&mut source, &overview).await.map_err(from)?;
+        let target = TargetDir::mirror(&self.target, &overview.cluster_id)?;
+        let mut copies = PartitionCopies::new();
         let (mut pass, mut failures) = (0_u32, 0_u32);
         loop {
-            let is_last = is_over();
+            let is_stopping = should_stop();
             let done = async {
-                if is_last || pass % PASSES_PER_LIST == 0 {
-                    let told = source.overview().await.map_err(from)?;
-                    self.is_same_cluster(&told, &overview)?;
-                    overview = told;
-                    let leaderless = overview.without_leader().filter(|_| is_last);
+                if is_stopping || pass % PASSES_PER_METADATA_REFRESH == 0 {
+                    let current = source.metadata().await.map_err(from)?;
+                    self.check_same_cluster(&current, &overview)?;
+                    overview = current;
+                    let leaderless = overview.without_leader().filter(|_| is_stopping);
                     if let Some(topic) = leaderless.cloned() {
                         return Err(MirrorFailure::Leaderless { from: self.from.clone(), topic });
                     }
-                    self.open(&target, &mut source, &overview, &mut copies).await?;
+                    self.update_copies(&target, &mut source, &overview, &mut copies).await?;
                 }
-                self.pass(&mut source, &overview, &mut copies, pass as usize).await?;
-                let is_whole = copies.values().all(Copy::is_whole);
-                Ok(match is_last && is_whole {
-                    true => Some(Last::ask(&mut source, &overview, &copies).await.map_err(from)?),
+                self.fetch_pass(&mut source, &overview, &mut copies, pass as usize).await?;
+                let is_caught_up = copies.values().all(PartitionCopy::is_caught_up);
+                Ok(match is_stopping && is_caught_up {
+                    true => Some(
+                        CutoverState::fetch(&mut source, &overview, &copies).await.map_err(from)?,
+                    ),
                     false => None,
                 })
             };
-            let last = match done.await {
-                Ok(last) => last,
-                Err(failure) if failure.may_pass() && (!is_last || failures < LAST_TRIES) => {
+            let cutover = match done.await {
+                Ok(cutover) => cutover,
+                Err(failure)
+                    if failure.is_retriable()
+                        && (!is_stopping || failures < MAX_CUTOVER_RETRIES) =>
+                {
                     failures += 1;
                     pass = 0;
                     tracing::warn!(error = %failure, "failed to read from the source cluster; retrying");
-                    tokio::time::sleep(RETRY_PAUSE).await;
+                    tokio::time::sleep(RETRY_BACKOFF).await;
                     continue;
                 }
                 Err(failure) => return Err(failure),
             };
             (failures, pass) = (0, pass.wrapping_add(1));
-            tell(copies.len(), copies.values().map(Copy::behind).sum());
-            if let Some(last) = last {
-                return Ok(last.write(target, &source.features, &overview.cluster_id, copies)?);
+            on_progress(copies.len(), copies.values().map(PartitionCopy::lag).sum());
+            if let Some(cutover) = cutover {
+                return Ok(cutover.write(
+                    target,
+                    &source.features,
+                    &overview.cluster_id,
+                    copies,
+                )?);
             }
         }
     }
 
-    fn is_same_cluster(&self, told: &Overview, known: &Overview) -> Result<(), MirrorFailure> {
-        if told.cluster_id == known.cluster_id {
+    fn check_same_cluster(
+        &self,
+        current: &ClusterMetadata,
+        known: &ClusterMetadata,
+    ) -> Result<(), MirrorFailure> {
+        if current.cluster_id == known.cluster_id {
             return Ok(());
         }
-        let (told, known) = (told.cluster_id.clone(), known.cluster_id.clone());
-        Err(MirrorFailure::OtherCluster { from: self.from.clone(), told, known })
+        let (current, known) = (current.cluster_id.clone(), known.cluster_id.clone());
+        Err(MirrorFailure::OtherCluster { from: self.from.clone(), told: current, known })
     }
 
     /// Opens a copy for each new partition and drops the copies of deleted topics.
-    async fn open(
+    async fn update_copies(
         &self,
-        target: &Target,
-        source: &mut Source,
-        overview: &Overview,
-        copies: &mut Copies,
+        target: &TargetDir,
+        source: &mut ClusterReader,
+        overview: &ClusterMetadata,
+        copies: &mut PartitionCopies,
     ) -> Result<(), MirrorFailure> {
         let id =
             |topic: &TopicPartition, topic_id| PartitionId { topic_id, partition: topic.partition };
@@ -144,19 +162,19 @@ impl Mirror {
             let begin = source.log_start(led.leader, topic).await;
             let begin =
                 begin.map_err(|error| MirrorFailure::Source { from: self.from.clone(), error })?;
-            let copy = Copy::open(target.root(), key.1, topic, begin)?;
+            let copy = PartitionCopy::open(target.root(), key.1, topic, begin)?;
             copies.insert(key, copy);
         }
         Ok(())
     }
 
     /// Fetches new batches once from every leader.
-    async fn pass(
+    async fn fetch_pass(
         &self,
-        source: &mut Source,
-        overview: &Overview,
-        copies: &mut Copies,
-        turn: usize,
+        source: &mut ClusterReader,
+        overview: &ClusterMetadata,
+        copies: &mut PartitionCopies,
+        pass_index: usize,
     ) -> Result<(), MirrorFailure> {
         let from = |error| MirrorFailure::Source { from: self.from.clone(), error };
         let mut wanted: BTreeMap<i32, Vec<(TopicPartition, Offset)>> = BTreeMap::new();
@@ -168,23 +186,23 @@ impl Mirror {
         let mut fetches: usize =
             wanted.values().map(|wanted| wanted.len().div_ceil(PARTITIONS_PER_FETCH)).sum();
         if fetches == 0 {
-            tokio::time::sleep(RETRY_PAUSE).await;
+            tokio::time::sleep(RETRY_BACKOFF).await;
         }
         let mut is_idle = true;
         for (leader, mut wanted) in wanted {
             // A response has a size limit, so rotate the partitions to let each of them be first.
             let count = wanted.len();
-            wanted.rotate_left(turn % count);
-            for some in wanted.chunks(PARTITIONS_PER_FETCH) {
+            wanted.rotate_left(pass_index % count);
+            for chunk in wanted.chunks(PARTITIONS_PER_FETCH) {
                 fetches -= 1;
                 let wait_ms = if is_idle && fetches == 0 { FETCH_WAIT_MS } else { 0 };
-                for found in source.fetch(leader, some, wait_ms).await.map_err(from)? {
+                for found in source.fetch(leader, chunk, wait_ms).await.map_err(from)? {
                     is_idle &= found.batches.is_empty();
-                    let Some(copy) = copy_of(copies, &found.topic) else { continue };
+                    let Some(copy) = find_copy(copies, &found.topic) else { continue };
                     match ErrorCode::from(found.error_code) {
                         ErrorCode::None => {
                             copy.high_watermark = Some(found.high_watermark);
-                            copy.take(found.batches)?;
+                            copy.append(found.batches)?;
                         }
                         // Retention or DeleteRecords may have removed records before they were
                         // copied.
@@ -192,9 +210,9 @@ impl Mirror {
                             let start = source.log_start(leader, &found.topic).await;
                             let start = start.map_err(from)?;
                             if start <= copy.next_offset() {
-                                let folder = copy.folder().to_owned();
+                                let folder = copy.dir().to_owned();
                                 return Err(self
-                                    .shorter(source, overview, found.topic, folder)
+                                    .truncation_error(source, overview, found.topic, folder)
                                     .await);
                             }
                             copy.skip_to(start)?;
@@ -216,17 +234,20 @@ impl Mirror {
 
     /// Determines why a source partition ends before its copy. Either the topic was recreated since
     /// the last metadata refresh, which is retriable, or the source lost records.
-    async fn shorter(
+    async fn truncation_error(
         &self,
-        source: &mut Source,
-        known: &Overview,
+        source: &mut ClusterReader,
+        known: &ClusterMetadata,
         topic: TopicPartition,
         folder: PathBuf,
     ) -> MirrorFailure {
         let from = self.from.clone();
-        let id = |overview: &Overview| overview.partitions.get(&topic).map(|led| led.topic_id);
-        match source.overview().await {
-            Ok(told) if id(&told) == id(known) => MirrorFailure::Shorter { from, topic, folder },
+        let id =
+            |overview: &ClusterMetadata| overview.partitions.get(&topic).map(|led| led.topic_id);
+        match source.metadata().await {
+            Ok(current) if id(&current) == id(known) => {
+                MirrorFailure::Shorter { from, topic, folder }
+            }
             Ok(_) => {
                 let error = ClientError::Refused(ErrorCode::UnknownTopicOrPartition);
                 MirrorFailure::Source { from, error }

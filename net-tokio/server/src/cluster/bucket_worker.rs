@@ -12,63 +12,65 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
-use verdict_core::cluster::{BucketOp, BucketSilent, BucketTicket, ClusterInput};
+use verdict_core::cluster::{BucketOp, BucketTicket, ClusterInput, UnknownOutcome};
 
-use super::bucket_client::{Bucket, Trouble};
-use crate::dispatch::events::Notice;
-use crate::metrics::Meters;
+use super::bucket_client::{BucketClient, BucketError};
+use crate::dispatch::events::NodeNotice;
+use crate::metrics::ServerMetrics;
 
 /// The maximum number of PUTs in flight. The same limit applies to all other operations combined.
-const AT_ONCE: usize = 64;
+const IN_FLIGHT_MAX: usize = 64;
 /// The minimum interval between log lines about bucket failures.
-const COMPLAINT_PAUSE: Duration = Duration::from_secs(10);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Performs operations until the node is dropped.
 pub(super) async fn run(
-    (bucket, meters): (Bucket, Arc<Meters>),
-    mut to_do: mpsc::UnboundedReceiver<(BucketTicket, BucketOp)>,
-    tell: impl Fn(ClusterInput) -> bool,
-    notices: mpsc::UnboundedSender<Notice>,
+    (bucket, metrics): (BucketClient, Arc<ServerMetrics>),
+    mut ops: mpsc::UnboundedReceiver<(BucketTicket, BucketOp)>,
+    submit: impl Fn(ClusterInput) -> bool,
+    notices: mpsc::UnboundedSender<NodeNotice>,
 ) {
-    let (creations, others) = (Semaphore::new(AT_ONCE), Semaphore::new(AT_ONCE));
+    let (put_permits, other_permits) =
+        (Semaphore::new(IN_FLIGHT_MAX), Semaphore::new(IN_FLIGHT_MAX));
     let perform = async |ticket: BucketTicket, op: BucketOp| {
         let name = op.name();
-        let places = if matches!(op, BucketOp::Create { .. }) { &creations } else { &others };
-        let _place = places.acquire().await;
+        let permits =
+            if matches!(op, BucketOp::Create { .. }) { &put_permits } else { &other_permits };
+        let _permit = permits.acquire().await;
         if let BucketOp::Create { data, .. } = &op {
             let bytes = data.iter().map(|part| part.len() as u64).sum();
-            meters.bucket.sent_bytes.fetch_add(bytes, Relaxed);
+            metrics.bucket.sent_bytes.fetch_add(bytes, Relaxed);
         }
-        let began = Instant::now();
+        let start = Instant::now();
         let result = bucket.perform(op).await;
-        meters.bucket.add(name, result.as_ref().ok(), began.elapsed());
+        metrics.bucket.record(name, result.as_ref().ok(), start.elapsed());
         (ticket, name, result)
     };
-    let mut under_way = FuturesUnordered::new();
-    let mut health = Health::default();
+    let mut in_flight = FuturesUnordered::new();
+    let mut health = BucketHealth::default();
     loop {
         tokio::select! {
             biased;
-            Some((ticket, name, result)) = under_way.next() => {
+            Some((ticket, name, result)) = in_flight.next() => {
                 let result = match result {
                     Ok(outcome) => {
-                        health.is_well(&bucket);
+                        health.on_success(&bucket);
                         Ok(outcome)
                     }
                     Err(trouble) => {
-                        if let Some(reason) = health.is_ill(&bucket, name, &trouble) {
+                        if let Some(reason) = health.on_failure(&bucket, name, &trouble) {
                             // The server may already have stopped.
-                            let _ = notices.send(Notice::Unusable(reason));
+                            let _ = notices.send(NodeNotice::Fatal(reason));
                         }
-                        Err(BucketSilent)
+                        Err(UnknownOutcome)
                     }
                 };
-                if !tell(ClusterInput::Bucket { ticket, result }) {
+                if !submit(ClusterInput::Bucket { ticket, result }) {
                     return;
                 }
             }
-            next = to_do.recv() => match next {
-                Some((ticket, op)) => under_way.push(perform(ticket, op)),
+            next = ops.recv() => match next {
+                Some((ticket, op)) => in_flight.push(perform(ticket, op)),
                 None => return,
             },
         }
@@ -77,39 +79,44 @@ pub(super) async fn run(
 
 /// Tracks bucket failures and rate-limits the log lines about them.
 #[derive(Default)]
-struct Health {
-    has_worked: bool,
+struct BucketHealth {
+    has_succeeded: bool,
     /// The number of failures since the last log line.
-    untold: u64,
-    complained_at: Option<Instant>,
+    unlogged_failures: u64,
+    logged_at: Option<Instant>,
 }
 
-impl Health {
-    fn is_well(&mut self, bucket: &Bucket) {
-        self.has_worked = true;
-        if self.complained_at.is_some_and(|at| at.elapsed() >= COMPLAINT_PAUSE) {
-            self.complained_at = None;
+impl BucketHealth {
+    fn on_success(&mut self, bucket: &BucketClient) {
+        self.has_succeeded = true;
+        if self.logged_at.is_some_and(|at| at.elapsed() >= LOG_INTERVAL) {
+            self.logged_at = None;
             tracing::info!(bucket = bucket.name(), "bucket operations are succeeding again");
         }
     }
 
     /// Records a failure. Returns an error message if the broker must give up on the bucket.
-    fn is_ill(&mut self, bucket: &Bucket, op: &str, trouble: &Trouble) -> Option<String> {
-        if !self.has_worked && trouble.is_lasting(op) {
-            return Some(format!("cannot use bucket {}: {trouble}", bucket.name()));
+    fn on_failure(
+        &mut self,
+        bucket: &BucketClient,
+        op: &str,
+        error: &BucketError,
+    ) -> Option<String> {
+        if !self.has_succeeded && error.is_permanent(op) {
+            return Some(format!("cannot use bucket {}: {error}", bucket.name()));
         }
-        self.untold += 1;
-        if self.complained_at.is_none_or(|at| at.elapsed() >= COMPLAINT_PAUSE) {
-            let (bucket, failures) = (bucket.name(), self.untold);
+        self.unlogged_failures += 1;
+        if self.logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            let (bucket, failures) = (bucket.name(), self.unlogged_failures);
             tracing::warn!(
                 bucket,
                 op,
                 failures,
-                error = %trouble,
+                error = %error,
                 "bucket operation failed; retrying"
             );
-            self.untold = 0;
-            self.complained_at = Some(Instant::now());
+            self.unlogged_failures = 0;
+            self.logged_at = Some(Instant::now());
         }
         None
     }

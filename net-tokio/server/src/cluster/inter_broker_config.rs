@@ -5,13 +5,13 @@
 //! connections: its trust store, its key store, and the credentials in the JAAS configuration of
 //! its SASL mechanism.
 
-use verdict_client::{Entry, Login};
-use verdict_core::cluster::Contact;
-use verdict_transport::config_error::Refusal;
-use verdict_transport::listeners::Protocol;
+use verdict_client::{ClientSecurity, SaslCredentials};
+use verdict_core::cluster::BrokerRegistration;
+use verdict_transport::config_error::InvalidConfig;
+use verdict_transport::listeners::SecurityProtocol;
 use verdict_transport::{listeners, tls};
 
-use crate::config::Settings;
+use crate::config::ServerConfig;
 
 const LISTENER: &str = "inter.broker.listener.name";
 const PROTOCOL: &str = "security.inter.broker.protocol";
@@ -19,31 +19,31 @@ const MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
 
 /// The configuration for connecting to other brokers.
 #[derive(Clone, Debug)]
-pub(crate) struct Among {
+pub(crate) struct InterBrokerConfig {
     /// The name of the inter-broker listener.
     listener: String,
-    pub(super) entry: Entry,
+    pub(super) security: ClientSecurity,
 }
 
-impl Among {
+impl InterBrokerConfig {
     /// Reads and validates the inter-broker properties.
-    pub(crate) fn read(settings: &Settings) -> Result<Self, Refusal> {
+    pub(crate) fn read(settings: &ServerConfig) -> Result<Self, InvalidConfig> {
         let properties = settings.properties();
         let named = match (properties.get(LISTENER), properties.get(PROTOCOL)) {
             (Some(_), Some(_)) => {
                 let reason = format!("cannot be set together with {LISTENER}; remove one of them");
-                return Err(Refusal::new(PROTOCOL, reason));
+                return Err(InvalidConfig::new(PROTOCOL, reason));
             }
             (Some(name), None) => Some((LISTENER, name)),
             (None, Some(name)) => Some((PROTOCOL, name)),
             (None, None) => None,
         };
-        let all = settings.spoken();
+        let all = settings.listener_protocols();
         let (listener, protocol) = match (named, &all[..]) {
             (Some((property, name)), all) => {
                 let found = all.iter().find(|(listener, _)| listener.eq_ignore_ascii_case(name));
                 found.ok_or_else(|| {
-                    Refusal::new(
+                    InvalidConfig::new(
                         property,
                         format!("no listener named {} is configured", name.to_uppercase()),
                     )
@@ -51,29 +51,30 @@ impl Among {
             }
             (None, [only]) => only,
             (None, all) => {
-                let plaintext = all.iter().find(|(name, _)| name == Protocol::Plaintext.name());
+                let plaintext =
+                    all.iter().find(|(name, _)| name == SecurityProtocol::Plaintext.name());
                 plaintext.ok_or_else(|| {
                     let reason = "is not set; set it to the listener that brokers use to \
                                   connect to each other";
-                    Refusal::new(LISTENER, reason)
+                    InvalidConfig::new(LISTENER, reason)
                 })?
             }
         };
-        let scope = properties.of_listener(listener);
+        let scope = properties.for_listener(listener);
         let login = protocol.has_sasl().then(|| {
             let mechanism = properties.get(MECHANISM).unwrap_or("GSSAPI");
-            Login::by((MECHANISM, mechanism), &scope.of_mechanism(mechanism))
+            SaslCredentials::for_mechanism((MECHANISM, mechanism), &scope.for_mechanism(mechanism))
         });
-        let entry = Entry {
+        let entry = ClientSecurity {
             tls: protocol.is_encrypted().then(|| tls::client(&scope)).transpose()?,
             login: login.transpose()?,
         };
-        Ok(Self { listener: listener.clone(), entry })
+        Ok(Self { listener: listener.clone(), security: entry })
     }
 
     /// Returns the address of a broker's inter-broker listener.
-    pub(super) fn address(&self, member: &Contact) -> Result<String, String> {
-        let address = listeners::told(&member.listeners, &self.listener);
+    pub(super) fn address(&self, broker: &BrokerRegistration) -> Result<String, String> {
+        let address = listeners::advertised_address(&broker.listeners, &self.listener);
         let address = address
             .ok_or_else(|| format!("the broker does not advertise listener {}", self.listener))?;
         Ok(listeners::address(&address))
@@ -84,13 +85,13 @@ impl Among {
 mod tests {
     use super::*;
 
-    fn read(properties: &[(&str, &str)]) -> Result<Among, String> {
-        let mut settings = Settings::default();
+    fn read(properties: &[(&str, &str)]) -> Result<InterBrokerConfig, String> {
+        let mut settings = ServerConfig::default();
         for (name, value) in properties {
             settings.set(name, value).expect(name);
         }
         settings.finish().expect("usable");
-        Among::read(&settings).map_err(|refusal| refusal.to_string())
+        InterBrokerConfig::read(&settings).map_err(|error| error.to_string())
     }
 
     const TWO: (&str, &str) = ("listeners", "OUT://h:1,IN://h:2");
@@ -108,15 +109,15 @@ mod tests {
 
     #[test]
     fn brokers_connect_through_the_inter_broker_listener() {
-        let member = Contact {
+        let broker = BrokerRegistration {
             id: 2,
             host: "out".into(),
             port: 1,
             listeners: "OUT://out:1,IN://in:2,PLAINTEXT://p:3".into(),
         };
         let with = |more: &[(&'static str, &'static str)]| {
-            let among = read(&[&[TWO, MAP], &SASL[..], more].concat())?;
-            among.address(&member).map(|address| (address, among.entry.login.is_some()))
+            let config = read(&[&[TWO, MAP], &SASL[..], more].concat())?;
+            config.address(&broker).map(|address| (address, config.security.login.is_some()))
         };
         assert_eq!(with(&[(LISTENER, "in")]), Ok(("in:2".to_owned(), true)));
         assert_eq!(with(&[(LISTENER, "OUT")]), Ok(("out:1".to_owned(), false)));
@@ -126,13 +127,13 @@ mod tests {
         assert!(
             with(&[(LISTENER, "in"), (PROTOCOL, "SSL")]).expect_err("both").contains("together")
         );
-        let alone = read(&[]).expect("a single listener is the default");
-        assert_eq!(alone.address(&member), Ok("p:3".to_owned()));
+        let single = read(&[]).expect("a single listener is the default");
+        assert_eq!(single.address(&broker), Ok("p:3".to_owned()));
     }
 
     #[test]
     fn unsupported_inter_broker_mechanism_is_rejected_at_startup() {
-        let refused = read(&[&[TWO, MAP, (LISTENER, "in")], &SASL[..2]].concat());
-        assert!(refused.expect_err("GSSAPI is Kafka's default").starts_with(MECHANISM));
+        let result = read(&[&[TWO, MAP, (LISTENER, "in")], &SASL[..2]].concat());
+        assert!(result.expect_err("GSSAPI is Kafka's default").starts_with(MECHANISM));
     }
 }

@@ -16,12 +16,12 @@ use crate::lifecycle::Phase;
 use crate::metrics::Meters;
 
 /// Stub that cannot be constructed.
-pub(crate) struct Ways(Infallible);
+pub(crate) struct ClusterIo(Infallible);
 
 /// Stub that cannot be constructed.
-pub(crate) struct Plan(Infallible);
+pub(crate) struct ClusterIoConfig(Infallible);
 
-impl Plan {
+impl ClusterIoConfig {
     pub(crate) fn read(settings: &Settings) -> Result<Option<Self>, ServeError> {
         match settings.bucket() {
             None => Ok(None),
@@ -32,18 +32,18 @@ impl Plan {
     }
 }
 
-impl Ways {
+impl ClusterIo {
     pub(crate) fn start<M: Machine>(
-        plan: Plan,
+        config: ClusterIoConfig,
         _: &Arc<Driven<M>>,
         _: &watch::Receiver<Phase>,
         _: (Arc<Meters>, mpsc::UnboundedSender<Notice>),
         _: watch::Sender<Vec<Contact>>,
     ) -> std::io::Result<(Self, Worker)> {
-        match plan.0 {}
+        match config.0 {}
     }
 
-    pub(crate) fn know(&self, _: &[Contact]) {
+    pub(crate) fn set_brokers(&self, _: &[Contact]) {
         match self.0 {}
     }
 

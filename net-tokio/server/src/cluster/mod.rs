@@ -12,101 +12,107 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
-use verdict_core::cluster::{BucketOp, BucketTicket, ClusterInput, ClusterOutput, Contact};
+use verdict_core::cluster::{
+    BrokerRegistration, BucketOp, BucketTicket, ClusterInput, ClusterOutput,
+};
 use verdict_transport::runtime;
-use verdict_transport::runtime::Worker;
+use verdict_transport::runtime::WorkerHandle;
 
-pub use self::bucket_client::Bucket;
-use self::inter_broker_config::Among;
-use self::peers::{Errand, Others};
-use crate::config::Settings;
-use crate::dispatch::combiner::{Driven, Machine};
-use crate::dispatch::events::{Notice, Urgent};
+pub use self::bucket_client::BucketClient;
+use self::inter_broker_config::InterBrokerConfig;
+use self::peers::{OutboundRequest, PeerContext};
+use crate::config::ServerConfig;
+use crate::dispatch::combiner::{Combiner, StateMachine};
+use crate::dispatch::events::{NodeNotice, UrgentInput};
 use crate::error::ServeError;
-use crate::lifecycle::{Phase, reached};
-use crate::metrics::Meters;
+use crate::lifecycle::{LifecycleState, reached};
+use crate::metrics::ServerMetrics;
 
 /// Bounds of the bucket timeout. The timeout is a third of the lease, which leaves time for a
 /// retry.
-const PATIENCE_MIN: Duration = Duration::from_secs(1);
-const PATIENCE_MAX: Duration = Duration::from_secs(10);
+const BUCKET_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+const BUCKET_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 
 /// The node's handle to the cluster I/O thread.
-pub(crate) struct Ways {
+pub(crate) struct ClusterIo {
     bucket: mpsc::UnboundedSender<(BucketTicket, BucketOp)>,
-    peers: mpsc::UnboundedSender<Errand>,
-    members: watch::Sender<Vec<Contact>>,
+    peers: mpsc::UnboundedSender<OutboundRequest>,
+    brokers: watch::Sender<Vec<BrokerRegistration>>,
 }
 
 /// The bucket of a clustered broker and its configuration for connecting to other brokers.
-pub struct Plan {
+pub struct ClusterIoConfig {
     /// The object store that holds the cluster's data.
-    pub bucket: Bucket,
-    among: Among,
+    pub bucket: BucketClient,
+    inter_broker: InterBrokerConfig,
     /// The timeout for requests to other brokers.
-    patience: Duration,
+    request_timeout: Duration,
 }
 
-impl Plan {
+impl ClusterIoConfig {
     /// Reads the configuration. Returns `None` for a standalone broker.
     ///
     /// # Errors
     /// Fails if the bucket cannot be opened or the inter-broker configuration is invalid.
-    pub fn read(settings: &Settings) -> Result<Option<Self>, ServeError> {
+    pub fn read(settings: &ServerConfig) -> Result<Option<Self>, ServeError> {
         let Some(name) = settings.bucket() else { return Ok(None) };
         let broker = &settings.broker;
-        let of_bucket = Duration::from_millis(broker.verdict_lease_ms / 3);
-        let bucket = Bucket::open(name, of_bucket.clamp(PATIENCE_MIN, PATIENCE_MAX));
-        let patience = u64::try_from(broker.request_timeout_ms).unwrap_or(0);
+        let bucket_part = Duration::from_millis(broker.verdict_lease_ms / 3);
+        let bucket =
+            BucketClient::open(name, bucket_part.clamp(BUCKET_TIMEOUT_MIN, BUCKET_TIMEOUT_MAX));
+        let request_timeout = u64::try_from(broker.request_timeout_ms).unwrap_or(0);
         Ok(Some(Self {
             bucket: bucket.map_err(ServeError::Unusable)?,
-            among: Among::read(settings)
+            inter_broker: InterBrokerConfig::read(settings)
                 .map_err(|error| ServeError::Unusable(error.to_string()))?,
-            patience: Duration::from_millis(patience),
+            request_timeout: Duration::from_millis(request_timeout),
         }))
     }
 }
 
-impl Ways {
+impl ClusterIo {
     /// Starts the cluster I/O thread for a node.
-    pub(crate) fn start<M: Machine<Urgent = Urgent, Event: Send> + Send + 'static>(
-        Plan { bucket, among, patience }: Plan,
-        node: &Arc<Driven<M>>,
-        phase: &watch::Receiver<Phase>,
-        (meters, notices): (Arc<Meters>, mpsc::UnboundedSender<Notice>),
-        members: watch::Sender<Vec<Contact>>,
-    ) -> std::io::Result<(Self, Worker)> {
-        let (ops, to_do) = mpsc::unbounded_channel();
-        let (peers, errands) = mpsc::unbounded_channel();
-        let others = Others { among, patience, members: members.subscribe() };
-        let tell = |node: &Arc<Driven<M>>| {
+    pub(crate) fn start<M: StateMachine<Urgent = UrgentInput, Event: Send> + Send + 'static>(
+        ClusterIoConfig { bucket, inter_broker, request_timeout }: ClusterIoConfig,
+        node: &Arc<Combiner<M>>,
+        phase: &watch::Receiver<LifecycleState>,
+        (metrics, notices): (Arc<ServerMetrics>, mpsc::UnboundedSender<NodeNotice>),
+        brokers: watch::Sender<Vec<BrokerRegistration>>,
+    ) -> std::io::Result<(Self, WorkerHandle)> {
+        let (ops, op_rx) = mpsc::unbounded_channel();
+        let (peers, request_rx) = mpsc::unbounded_channel();
+        let peer_context =
+            PeerContext { inter_broker, request_timeout, brokers: brokers.subscribe() };
+        let submit_to = |node: &Arc<Combiner<M>>| {
             let node = Arc::clone(node);
             // The owner thread handles the input, so that other I/O on this thread does not wait
             // for the node.
-            move |input: ClusterInput| node.urge_owner(Urgent::Cluster(Box::new(input))).is_ok()
+            move |input: ClusterInput| {
+                node.submit_to_owner(UrgentInput::Cluster(Box::new(input))).is_ok()
+            }
         };
-        let of_bucket = bucket_worker::run((bucket, meters), to_do, tell(node), notices);
-        let of_peers = peers::run(others, errands, tell(node));
+        let bucket_part = bucket_worker::run((bucket, metrics), op_rx, submit_to(node), notices);
+        let peer_part = peers::run(peer_context, request_rx, submit_to(node));
         let mut phase = phase.clone();
-        let worker = runtime::serving("cluster", async move {
+        let worker = runtime::dedicated_with_io("cluster", async move {
             tokio::select! {
                 biased;
-                () = reached(&mut phase, Phase::Kill) => {}
-                _ = async { tokio::join!(of_bucket, of_peers) } => {}
+                () = reached(&mut phase, LifecycleState::Kill) => {}
+                _ = async { tokio::join!(bucket_part, peer_part) } => {}
             }
         })?;
-        Ok((Self { bucket: ops, peers, members }, worker))
+        Ok((Self { bucket: ops, peers, brokers }, worker))
     }
 
     /// Updates the list of brokers in the cluster.
-    pub(crate) fn know(&self, members: &[Contact]) {
-        self.members.send_if_modified(|known| {
-            let is_news = *known != members;
-            if is_news {
+    pub(crate) fn set_brokers(&self, brokers: &[BrokerRegistration]) {
+        self.brokers.send_if_modified(|known| {
+            let changed = *known != brokers;
+            if changed {
                 known.clear();
-                known.extend_from_slice(members);
+                known.extend_from_slice(brokers);
             }
-            is_news
+            changed
         });
     }
 
@@ -118,7 +124,7 @@ impl Ways {
                 let _ = self.bucket.send((ticket, op));
             }
             ClusterOutput::Request { id, to, version, request } => {
-                let _ = self.peers.send(Errand { id, to, version, request });
+                let _ = self.peers.send(OutboundRequest { id, to, version, request });
             }
             other => unreachable!("the node handles this cluster output internally: {other:?}"),
         }

@@ -14,34 +14,34 @@ use kacrab_protocol::KafkaString;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout};
 use verdict_client::{Client, ClientError};
-use verdict_core::cluster::{ClusterInput, Contact, NodeId, PeerError, PeerRequestId};
+use verdict_core::cluster::{BrokerRegistration, ClusterInput, NodeId, PeerError, PeerRequestId};
 use verdict_core::wire::{ApiVersionsRequest, Request, Response};
 
-use super::Among;
+use super::InterBrokerConfig;
 
 /// The maximum number of connections to one broker: the core's limit on requests in flight, plus a
 /// margin for requests that the core has abandoned.
 const CONNECTIONS_MAX: usize = 96;
 /// The backoff after a failed connection attempt. It doubles with each consecutive failure.
-const PAUSE: Duration = Duration::from_millis(50);
-const PAUSE_DOUBLED_MAX: u32 = 4;
+const RECONNECT_BACKOFF: Duration = Duration::from_millis(50);
+const BACKOFF_DOUBLINGS_MAX: u32 = 4;
 /// The minimum interval between log lines about an unreachable broker.
-const COMPLAINT_PAUSE: Duration = Duration::from_secs(10);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// The ApiVersions version to send. All supported brokers accept it.
 const API_VERSIONS: i16 = 3;
 
 /// The state shared by all requests to other brokers.
-pub(super) struct Others {
+pub(super) struct PeerContext {
     /// The listener and security configuration.
-    pub(super) among: Among,
+    pub(super) inter_broker: InterBrokerConfig,
     /// The request timeout.
-    pub(super) patience: Duration,
+    pub(super) request_timeout: Duration,
     /// The brokers in the cluster and their addresses.
-    pub(super) members: watch::Receiver<Vec<Contact>>,
+    pub(super) brokers: watch::Receiver<Vec<BrokerRegistration>>,
 }
 
 /// A request to another broker.
-pub(super) struct Errand {
+pub(super) struct OutboundRequest {
     pub(super) id: PeerRequestId,
     pub(super) to: NodeId,
     pub(super) version: i16,
@@ -50,24 +50,24 @@ pub(super) struct Errand {
 
 /// Sends requests until the node is dropped.
 pub(super) async fn run(
-    others: Others,
-    mut errands: mpsc::UnboundedReceiver<Errand>,
-    tell: impl Fn(ClusterInput) -> bool,
+    context: PeerContext,
+    mut requests: mpsc::UnboundedReceiver<OutboundRequest>,
+    submit: impl Fn(ClusterInput) -> bool,
 ) {
-    let mut links: BTreeMap<NodeId, Arc<Link>> = BTreeMap::new();
-    let mut under_way = FuturesUnordered::new();
+    let mut pools: BTreeMap<NodeId, Arc<PeerPool>> = BTreeMap::new();
+    let mut in_flight = FuturesUnordered::new();
     loop {
         tokio::select! {
             biased;
-            Some((id, result)) = under_way.next() => {
-                if !tell(ClusterInput::Answer { id, result }) {
+            Some((id, result)) = in_flight.next() => {
+                if !submit(ClusterInput::Answer { id, result }) {
                     return;
                 }
             }
-            next = errands.recv() => {
+            next = requests.recv() => {
                 let Some(errand) = next else { return };
-                let link = link(&mut links, &others, errand.to);
-                under_way.push(go(&others, link, errand));
+                let link = pool_for(&mut pools, &context, errand.to);
+                in_flight.push(send_request(&context, link, errand));
             }
         }
     }
@@ -75,31 +75,35 @@ pub(super) async fn run(
 
 /// Returns the connection pool for a broker. Drops the pools of brokers that have left the cluster
 /// or changed their address.
-fn link(links: &mut BTreeMap<NodeId, Arc<Link>>, others: &Others, to: NodeId) -> Option<Arc<Link>> {
-    let members = others.members.borrow();
-    links.retain(|_, link| members.contains(&link.member));
-    let member = members.iter().find(|member| member.id == to)?;
-    let link = links.entry(to).or_insert_with(|| Arc::new(Link::new(member.clone())));
-    Some(Arc::clone(link))
+fn pool_for(
+    pools: &mut BTreeMap<NodeId, Arc<PeerPool>>,
+    context: &PeerContext,
+    to: NodeId,
+) -> Option<Arc<PeerPool>> {
+    let brokers = context.brokers.borrow();
+    pools.retain(|_, pool| brokers.contains(&pool.broker));
+    let broker = brokers.iter().find(|broker| broker.id == to)?;
+    let pool = pools.entry(to).or_insert_with(|| Arc::new(PeerPool::new(broker.clone())));
+    Some(Arc::clone(pool))
 }
 
-async fn go(
-    others: &Others,
-    link: Option<Arc<Link>>,
-    Errand { id, version, request, .. }: Errand,
+async fn send_request(
+    context: &PeerContext,
+    pool: Option<Arc<PeerPool>>,
+    OutboundRequest { id, version, request, .. }: OutboundRequest,
 ) -> (PeerRequestId, Result<Response, PeerError>) {
-    let Some(link) = link else { return (id, Err(PeerError::Disconnected)) };
-    let mut members = others.members.clone();
+    let Some(pool) = pool else { return (id, Err(PeerError::Disconnected)) };
+    let mut brokers = context.brokers.clone();
     let result = tokio::select! {
         biased;
-        answered = timeout(others.patience, link.ask(others, version, &request)) => {
+        answered = timeout(context.request_timeout, pool.send(context, version, &request)) => {
             answered.unwrap_or_else(|_| {
-                link.complain("the request timed out");
+                pool.log_failure("the request timed out");
                 Err(PeerError::Disconnected)
             })
         }
         // The broker left the cluster. Its host may have failed without closing the connection.
-        _ = members.wait_for(|members| !members.contains(&link.member)) => {
+        _ = brokers.wait_for(|brokers| !brokers.contains(&pool.broker)) => {
             Err(PeerError::Disconnected)
         }
     };
@@ -107,72 +111,72 @@ async fn go(
 }
 
 /// The pool of connections to one broker.
-struct Link {
-    member: Contact,
-    places: Semaphore,
-    now: Mutex<Now>,
+struct PeerPool {
+    broker: BrokerRegistration,
+    permits: Semaphore,
+    state: Mutex<PeerPoolState>,
 }
 
 /// The mutable state of a pool.
 #[derive(Default)]
-struct Now {
+struct PeerPoolState {
     /// Open connections without a request in flight.
-    idle: Vec<Connection>,
+    idle: Vec<PeerConnection>,
     /// The number of consecutive failed connection attempts.
     failures: u32,
     /// The earliest time for the next connection attempt.
-    rests_until: Option<Instant>,
-    complained_at: Option<Instant>,
+    backoff_until: Option<Instant>,
+    logged_at: Option<Instant>,
 }
 
 /// A connection to another broker.
-struct Connection {
+struct PeerConnection {
     client: Client,
     /// The broker's supported version range for each API key.
-    known: BTreeMap<i16, (i16, i16)>,
+    api_versions: BTreeMap<i16, (i16, i16)>,
 }
 
-impl Link {
-    fn new(member: Contact) -> Self {
-        Self { member, places: Semaphore::new(CONNECTIONS_MAX), now: Mutex::default() }
+impl PeerPool {
+    fn new(broker: BrokerRegistration) -> Self {
+        Self { broker, permits: Semaphore::new(CONNECTIONS_MAX), state: Mutex::default() }
     }
 
-    fn now(&self) -> MutexGuard<'_, Now> {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, PeerPoolState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn ask(
+    async fn send(
         &self,
-        others: &Others,
+        context: &PeerContext,
         version: i16,
         request: &Request,
     ) -> Result<Response, PeerError> {
-        let _place = self.places.acquire().await;
-        let mut connection = match self.unused() {
+        let _permit = self.permits.acquire().await;
+        let mut connection = match self.take_idle() {
             Some(connection) => connection,
-            None => self.connect(others).await?,
+            None => self.connect(context).await?,
         };
-        let known = connection.known.get(&(request.api_key() as i16));
-        if !known.is_some_and(|(from, to)| (*from..=*to).contains(&version)) {
-            self.now().idle.push(connection);
+        let versions = connection.api_versions.get(&(request.api_key() as i16));
+        if !versions.is_some_and(|(from, to)| (*from..=*to).contains(&version)) {
+            self.state().idle.push(connection);
             return Err(PeerError::UnsupportedVersion);
         }
         match connection.client.call(version, request).await {
             Ok(response) => {
-                self.now().idle.push(connection);
+                self.state().idle.push(connection);
                 Ok(response)
             }
             Err(error) => {
-                self.complain(&error.to_string());
+                self.log_failure(&error.to_string());
                 Err(PeerError::Disconnected)
             }
         }
     }
 
     /// Takes an idle connection that is still open.
-    fn unused(&self) -> Option<Connection> {
-        let mut now = self.now();
-        while let Some(mut connection) = now.idle.pop() {
+    fn take_idle(&self) -> Option<PeerConnection> {
+        let mut state = self.state();
+        while let Some(mut connection) = state.idle.pop() {
             if connection.client.is_quiet() {
                 return Some(connection);
             }
@@ -180,56 +184,58 @@ impl Link {
         None
     }
 
-    async fn connect(&self, others: &Others) -> Result<Connection, PeerError> {
-        let rests_until = self.now().rests_until;
-        if let Some(until) = rests_until {
+    async fn connect(&self, context: &PeerContext) -> Result<PeerConnection, PeerError> {
+        let backoff_until = self.state().backoff_until;
+        if let Some(until) = backoff_until {
             tokio::time::sleep_until(until).await;
         }
-        match self.greet(others).await {
+        match self.handshake(context).await {
             Ok(connection) => {
-                let mut now = self.now();
-                (now.failures, now.rests_until) = (0, None);
+                let mut state = self.state();
+                (state.failures, state.backoff_until) = (0, None);
                 Ok(connection)
             }
             Err(error) => {
                 {
-                    let mut now = self.now();
-                    let pause = PAUSE.saturating_mul(1 << now.failures.min(PAUSE_DOUBLED_MAX));
-                    now.failures += 1;
-                    now.rests_until = Some(Instant::now() + pause);
+                    let mut state = self.state();
+                    let backoff = RECONNECT_BACKOFF
+                        .saturating_mul(1 << state.failures.min(BACKOFF_DOUBLINGS_MAX));
+                    state.failures += 1;
+                    state.backoff_until = Some(Instant::now() + backoff);
                 }
-                self.complain(&error.to_string());
+                self.log_failure(&error.to_string());
                 Err(PeerError::Disconnected)
             }
         }
     }
 
-    async fn greet(&self, others: &Others) -> Result<Connection, ClientError> {
-        let address = others.among.address(&self.member).map_err(ClientError::Protocol)?;
-        let mut client = Client::connect_by(&others.among.entry, &address, "").await?;
-        client.be_patient(others.patience);
-        let hello = ApiVersionsRequest {
+    async fn handshake(&self, context: &PeerContext) -> Result<PeerConnection, ClientError> {
+        let address = context.inter_broker.address(&self.broker).map_err(ClientError::Protocol)?;
+        let mut client =
+            Client::connect_with_security(&context.inter_broker.security, &address, "").await?;
+        client.set_request_timeout(context.request_timeout);
+        let request = ApiVersionsRequest {
             client_software_name: KafkaString::from_static("verdict"),
             client_software_version: KafkaString::from_static(env!("CARGO_PKG_VERSION")),
             ..Default::default()
         };
-        match client.call(API_VERSIONS, &Request::ApiVersions(hello)).await? {
+        match client.call(API_VERSIONS, &Request::ApiVersions(request)).await? {
             Response::ApiVersions(data) if data.error_code == 0 => {
-                let known = data
+                let versions = data
                     .api_keys
                     .iter()
                     .map(|api| (api.api_key, (api.min_version, api.max_version)));
-                Ok(Connection { client, known: known.collect() })
+                Ok(PeerConnection { client, api_versions: versions.collect() })
             }
             _ => Err(ClientError::Protocol("the ApiVersions request failed".to_owned())),
         }
     }
 
-    fn complain(&self, reason: &str) {
-        let mut now = self.now();
-        if now.complained_at.is_none_or(|at| at.elapsed() >= COMPLAINT_PAUSE) {
-            now.complained_at = Some(Instant::now());
-            let Contact { id, host, port, .. } = &self.member;
+    fn log_failure(&self, reason: &str) {
+        let mut state = self.state();
+        if state.logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            state.logged_at = Some(Instant::now());
+            let BrokerRegistration { id, host, port, .. } = &self.broker;
             tracing::warn!(
                 node_id = id,
                 %host,

@@ -4,45 +4,45 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use verdict_core::access::Principal;
-use verdict_transport::config_error::Refusal;
-use verdict_transport::listeners::Protocol;
-use verdict_transport::principal_mapper::Rules;
-use verdict_transport::properties::{Properties, Scope};
-use verdict_transport::sasl::Sasl;
-use verdict_transport::tls::Tls;
+use verdict_transport::config_error::InvalidConfig;
+use verdict_transport::listeners::SecurityProtocol;
+use verdict_transport::principal_mapper::SslPrincipalMapper;
+use verdict_transport::properties::{Properties, PropertyScope};
+use verdict_transport::sasl::SaslConfig;
+use verdict_transport::tls::ListenerTls;
 
-const RULES: &str = "ssl.principal.mapping.rules";
-const MOST: &str = "max.connections";
-const RATE: &str = "max.connection.creation.rate";
-const BUILDER: &str = "principal.builder.class";
-const OWN_BUILDER: &str =
+const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
+const MAX_CONNECTIONS: &str = "max.connections";
+const MAX_CREATION_RATE: &str = "max.connection.creation.rate";
+const PRINCIPAL_BUILDER: &str = "principal.builder.class";
+const DEFAULT_PRINCIPAL_BUILDER: &str =
     "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
 
 /// The security configuration and connection limits of one listener.
 #[derive(Debug)]
-pub struct Guard {
-    pub(crate) protocol: Protocol,
-    pub(crate) tls: Option<Tls>,
-    pub(crate) sasl: Option<Sasl>,
+pub struct ListenerSecurity {
+    pub(crate) protocol: SecurityProtocol,
+    pub(crate) tls: Option<ListenerTls>,
+    pub(crate) sasl: Option<SaslConfig>,
     /// Maps certificate subjects to principal names.
-    rules: Rules,
+    principal_mapper: SslPrincipalMapper,
     /// The delay before responding to a failed authentication.
-    pub(crate) refusal_delay: Duration,
+    pub(crate) failed_authentication_delay: Duration,
     /// The maximum number of concurrent connections on this listener.
     pub(crate) connections_max: usize,
     /// The maximum number of new connections per second on this listener.
     pub(crate) connection_rate_max: i32,
 }
 
-impl Guard {
+impl ListenerSecurity {
     /// Returns the configuration of a plaintext listener without authentication or limits.
-    pub(crate) fn open() -> Self {
+    pub(crate) fn plaintext() -> Self {
         Self {
-            protocol: Protocol::Plaintext,
+            protocol: SecurityProtocol::Plaintext,
             tls: None,
             sasl: None,
-            rules: Rules::default(),
-            refusal_delay: Duration::ZERO,
+            principal_mapper: SslPrincipalMapper::default(),
+            failed_authentication_delay: Duration::ZERO,
             connections_max: usize::MAX,
             connection_rate_max: i32::MAX,
         }
@@ -50,77 +50,84 @@ impl Guard {
 
     /// Reads a listener's configuration from the properties. Appends any warnings to `warnings`.
     pub(crate) fn read(
-        (name, protocol): (&str, Protocol),
+        (name, protocol): (&str, SecurityProtocol),
         properties: &Properties,
         warnings: &mut Vec<String>,
-    ) -> Result<Self, Vec<Refusal>> {
-        let scope = properties.of_listener(name);
-        let mut refused = Vec::new();
-        if scope.get(BUILDER).is_some_and(|class| class != OWN_BUILDER) {
+    ) -> Result<Self, Vec<InvalidConfig>> {
+        let scope = properties.for_listener(name);
+        let mut errors = Vec::new();
+        if scope.get(PRINCIPAL_BUILDER).is_some_and(|class| class != DEFAULT_PRINCIPAL_BUILDER) {
             let reason = "custom principal builders are not supported: remove this property to use \
                      Kafka's default";
-            refused.push(scope.refuse(BUILDER, reason));
+            errors.push(scope.invalid(PRINCIPAL_BUILDER, reason));
         }
-        let rules = Rules::read(scope.get(RULES));
-        let rules = rules.map_err(|reason| refused.push(scope.refuse(RULES, reason)));
+        let rules = SslPrincipalMapper::read(scope.get(MAPPING_RULES));
+        let rules = rules.map_err(|reason| errors.push(scope.invalid(MAPPING_RULES, reason)));
         let delay = scope.parsed("connection.failed.authentication.delay.ms", 100);
-        let delay = delay.map_err(|refusal| refused.push(refusal));
+        let delay = delay.map_err(|error| errors.push(error));
         // Read only the listener-prefixed properties. The unprefixed ones limit the total across
         // all listeners.
-        let most = own(&scope, MOST, usize::MAX).map_err(|refusal| refused.push(refusal));
-        let rate = own(&scope, RATE, i32::MAX).map_err(|refusal| refused.push(refusal));
-        let tls = protocol.is_encrypted().then(|| Tls::read(name, &scope, protocol, warnings));
-        let tls = tls.transpose().map_err(|refusal| refused.push(refusal));
-        let sasl = protocol.has_sasl().then(|| Sasl::read(name, &scope, warnings));
-        let sasl = sasl.transpose().map_err(|more| refused.extend(more));
-        match (rules, delay, (most, rate), tls, sasl) {
+        let max_connections =
+            parse_prefixed(&scope, MAX_CONNECTIONS, usize::MAX).map_err(|error| errors.push(error));
+        let rate =
+            parse_prefixed(&scope, MAX_CREATION_RATE, i32::MAX).map_err(|error| errors.push(error));
+        let tls =
+            protocol.is_encrypted().then(|| ListenerTls::read(name, &scope, protocol, warnings));
+        let tls = tls.transpose().map_err(|error| errors.push(error));
+        let sasl = protocol.has_sasl().then(|| SaslConfig::read(name, &scope, warnings));
+        let sasl = sasl.transpose().map_err(|more| errors.extend(more));
+        match (rules, delay, (max_connections, rate), tls, sasl) {
             (Ok(rules), Ok(delay), (Ok(connections_max), Ok(rate)), Ok(tls), Ok(sasl))
-                if refused.is_empty() =>
+                if errors.is_empty() =>
             {
                 Ok(Self {
                     protocol,
                     tls,
                     sasl,
-                    rules,
-                    refusal_delay: Duration::from_millis(delay),
+                    principal_mapper: rules,
+                    failed_authentication_delay: Duration::from_millis(delay),
                     connections_max,
                     connection_rate_max: rate,
                 })
             }
-            _ => Err(refused),
+            _ => Err(errors),
         }
     }
 
     /// Returns the principal for a certificate subject, or `None` if no mapping rule matches.
     pub(crate) fn principal(&self, subject: &str) -> Option<Principal> {
-        self.rules.name(subject).map(|name| Principal::user(&name))
+        self.principal_mapper.name(subject).map(|name| Principal::user(&name))
     }
 
     /// Returns the authentication that this listener requires.
-    pub(crate) fn asks(&self) -> Asks {
+    pub(crate) fn auth_requirement(&self) -> AuthRequirement {
         match (&self.sasl, &self.tls) {
-            (Some(sasl), _) if sasl.believes_everybody() => Asks::AnyName,
-            (Some(_), _) => Asks::Proof,
-            (None, Some(tls)) if tls.requires_certificates() => Asks::Proof,
-            (None, _) => Asks::Nothing,
+            (Some(sasl), _) if sasl.accepts_unsigned_tokens() => AuthRequirement::Unverified,
+            (Some(_), _) => AuthRequirement::Verified,
+            (None, Some(tls)) if tls.requires_certificates() => AuthRequirement::Verified,
+            (None, _) => AuthRequirement::Anonymous,
         }
     }
 }
 
 /// Parses a listener-prefixed numeric property, without falling back to the unprefixed name.
-fn own<T: FromStr>(scope: &Scope<'_>, name: &str, otherwise: T) -> Result<T, Refusal> {
-    let Some(number) = scope.own(name) else { return Ok(otherwise) };
-    number
-        .parse()
-        .map_err(|_| scope.refuse_own(name, format!("invalid value `{number}`, expected a number")))
+fn parse_prefixed<T: FromStr>(
+    scope: &PropertyScope<'_>,
+    name: &str,
+    default: T,
+) -> Result<T, InvalidConfig> {
+    let Some(number) = scope.own(name) else { return Ok(default) };
+    number.parse().map_err(|_| {
+        scope.invalid_own(name, format!("invalid value `{number}`, expected a number"))
+    })
 }
 
 /// The authentication that a listener requires of its clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Asks {
+pub(crate) enum AuthRequirement {
     /// The client must prove its identity.
-    Proof,
+    Verified,
     /// The client must state an identity, which is not verified.
-    AnyName,
-    Nothing,
+    Unverified,
+    Anonymous,
 }

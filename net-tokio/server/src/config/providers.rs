@@ -9,44 +9,44 @@ use std::path::{Component, Path, PathBuf};
 use regex::Regex;
 use verdict_core::config::entries;
 
-use super::Refusal;
+use super::InvalidConfig;
 
 /// A function that looks up an environment variable.
-type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+type EnvLookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// The providers listed in `config.providers`.
-pub(super) struct Providers<'a> {
-    by_name: BTreeMap<String, Provider>,
-    environment: Environment<'a>,
+pub(super) struct ConfigProviders<'a> {
+    by_name: BTreeMap<String, ConfigProvider>,
+    environment: EnvLookup<'a>,
     variable: Regex,
 }
 
-enum Provider {
+enum ConfigProvider {
     /// `EnvVarConfigProvider`, restricted to variables whose whole name matches the pattern.
-    Environment(Option<Regex>),
+    EnvLookup(Option<Regex>),
     /// `FileConfigProvider`, restricted to the allowed paths.
-    File(Allowed),
+    File(AllowedPaths),
     /// `DirectoryConfigProvider`, restricted to the allowed paths.
-    Directory(Allowed),
+    Directory(AllowedPaths),
     /// A custom provider class, which Verdict cannot run.
-    Foreign(String),
+    Unsupported(String),
 }
 
 /// The value of `allowed.paths`. `None` allows every path.
-type Allowed = Option<Vec<PathBuf>>;
+type AllowedPaths = Option<Vec<PathBuf>>;
 
-const OF_KAFKA: &str = "org.apache.kafka.common.config.provider.";
+const KAFKA_PROVIDER_PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 /// `${name:key}` or `${name:path:key}`.
 const VARIABLE: &str = r"\$\{([^}]*?):(?:([^}]*?):)?([^}]*?)\}";
 
-impl<'a> Providers<'a> {
+impl<'a> ConfigProviders<'a> {
     /// Reads the provider definitions from the properties. Also returns the errors in them.
     pub(super) fn read<'p>(
         value: impl Fn(&str) -> Option<&'p str>,
-        environment: Environment<'a>,
-    ) -> (Self, Vec<Refusal>) {
+        environment: EnvLookup<'a>,
+    ) -> (Self, Vec<InvalidConfig>) {
         let variable = Regex::new(VARIABLE).expect("the pattern is a constant");
-        let (mut by_name, mut refused) = (BTreeMap::new(), Vec::new());
+        let (mut by_name, mut errors) = (BTreeMap::new(), Vec::new());
         let names = value("config.providers").unwrap_or_default().split(',').map(str::trim);
         for name in names.filter(|name| !name.is_empty()) {
             let Some(class) = value(&format!("config.providers.{name}.class")) else { continue };
@@ -54,22 +54,22 @@ impl<'a> Providers<'a> {
                 let key = format!("config.providers.{name}.param.{parameter}");
                 value(&key).map(|value| (key, value))
             };
-            match Provider::read(class, parameter) {
+            match ConfigProvider::read(class, parameter) {
                 Ok(provider) => {
                     by_name.insert(name.to_owned(), provider);
                 }
-                Err(refusal) => refused.push(refusal),
+                Err(error) => errors.push(error),
             }
         }
-        (Self { by_name, environment, variable }, refused)
+        (Self { by_name, environment, variable }, errors)
     }
 
     /// Returns `value` with all resolvable references replaced.
     ///
     /// # Errors
     /// Returns the reason if a lookup fails.
-    pub(super) fn fill_in(&self, value: &str) -> Result<String, String> {
-        let (mut filled, mut done) = (String::new(), 0);
+    pub(super) fn resolve(&self, value: &str) -> Result<String, String> {
+        let (mut resolved, mut done) = (String::new(), 0);
         for found in self.variable.captures_iter(value) {
             let part = |index| found.get(index).map(|part| part.as_str());
             let (Some(whole), Some(name), Some(key)) = (found.get(0), part(1), part(3)) else {
@@ -77,21 +77,21 @@ impl<'a> Providers<'a> {
             };
             let Some(provider) = self.by_name.get(name) else { continue };
             if let Some(known) = provider.look_up(part(2), key, self.environment)? {
-                filled.push_str(&value[done..whole.start()]);
-                filled.push_str(&known);
+                resolved.push_str(&value[done..whole.start()]);
+                resolved.push_str(&known);
                 done = whole.end();
             }
         }
-        filled.push_str(&value[done..]);
-        Ok(filled)
+        resolved.push_str(&value[done..]);
+        Ok(resolved)
     }
 }
 
-impl Provider {
+impl ConfigProvider {
     fn read<'p>(
         class: &str,
         parameter: impl Fn(&str) -> Option<(String, &'p str)>,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, InvalidConfig> {
         let allowed = || match parameter("allowed.paths").filter(|(_, paths)| !paths.is_empty()) {
             None => Ok(None),
             Some((key, paths)) => {
@@ -99,19 +99,17 @@ impl Provider {
                 paths.collect::<Result<_, _>>().map(Some)
             }
         };
-        Ok(match class.strip_prefix(OF_KAFKA) {
-            Some("EnvVarConfigProvider") => {
-                Self::Environment(match parameter("allowlist.pattern") {
-                    None => None,
-                    Some((key, pattern)) => Some(
-                        Regex::new(&format!("^(?:{pattern})$"))
-                            .map_err(|error| Refusal::new(&key, error.to_string()))?,
-                    ),
-                })
-            }
+        Ok(match class.strip_prefix(KAFKA_PROVIDER_PACKAGE) {
+            Some("EnvVarConfigProvider") => Self::EnvLookup(match parameter("allowlist.pattern") {
+                None => None,
+                Some((key, pattern)) => Some(
+                    Regex::new(&format!("^(?:{pattern})$"))
+                        .map_err(|error| InvalidConfig::new(&key, error.to_string()))?,
+                ),
+            }),
             Some("FileConfigProvider") => Self::File(allowed()?),
             Some("DirectoryConfigProvider") => Self::Directory(allowed()?),
-            _ => Self::Foreign(class.to_owned()),
+            _ => Self::Unsupported(class.to_owned()),
         })
     }
 
@@ -120,17 +118,17 @@ impl Provider {
         &self,
         path: Option<&str>,
         key: &str,
-        environment: Environment<'_>,
+        environment: EnvLookup<'_>,
     ) -> Result<Option<String>, String> {
         let path = path.filter(|path| !path.is_empty());
         match (self, path) {
-            (Self::Environment(_), Some(path)) => Err(format!(
+            (Self::EnvLookup(_), Some(path)) => Err(format!(
                 "EnvVarConfigProvider does not accept a path: remove `{path}:` from the \
                      reference"
             )),
-            (Self::Environment(allowed), None) => {
-                let may_be_known = allowed.as_ref().is_none_or(|pattern| pattern.is_match(key));
-                Ok(if may_be_known { environment(key) } else { None })
+            (Self::EnvLookup(allowed), None) => {
+                let is_permitted = allowed.as_ref().is_none_or(|pattern| pattern.is_match(key));
+                Ok(if is_permitted { environment(key) } else { None })
             }
             (Self::File(allowed), Some(path)) if is_allowed(allowed, path) => {
                 let text = std::fs::read_to_string(path)
@@ -148,7 +146,7 @@ impl Provider {
                     .map_err(|error| format!("failed to read {}: {error}", file.display()))
             }
             (Self::File(_) | Self::Directory(_), _) => Ok(None),
-            (Self::Foreign(class), _) => Err(format!(
+            (Self::Unsupported(class), _) => Err(format!(
                 "cannot resolve {key}: config provider {class} is not supported; set the \
                      value directly, or use EnvVarConfigProvider, FileConfigProvider or \
                      DirectoryConfigProvider"
@@ -157,32 +155,34 @@ impl Provider {
     }
 }
 
-fn allowed_path(key: &str, path: &str) -> Result<PathBuf, Refusal> {
+fn allowed_path(key: &str, path: &str) -> Result<PathBuf, InvalidConfig> {
     let found = Path::new(path);
     let reason = match () {
         () if !found.is_absolute() => format!("path `{path}` is not absolute"),
         () if !found.exists() => format!("path `{path}` does not exist"),
-        () => return Ok(plain(found)),
+        () => return Ok(normalize(found)),
     };
-    Err(Refusal::new(key, reason))
+    Err(InvalidConfig::new(key, reason))
 }
 
-fn is_allowed(allowed: &Allowed, path: &str) -> bool {
-    let path = plain(Path::new(path));
-    allowed.as_ref().is_none_or(|allowed| allowed.iter().any(|folder| path.starts_with(folder)))
+fn is_allowed(allowed: &AllowedPaths, path: &str) -> bool {
+    let path = normalize(Path::new(path));
+    allowed
+        .as_ref()
+        .is_none_or(|allowed| allowed.iter().any(|directory| path.starts_with(directory)))
 }
 
 /// Removes `.` and `..` components, which could otherwise escape the allowed paths.
-fn plain(path: &Path) -> PathBuf {
-    path.components().fold(PathBuf::new(), |mut plain, component| {
+fn normalize(path: &Path) -> PathBuf {
+    path.components().fold(PathBuf::new(), |mut normalized, component| {
         match component {
             Component::CurDir => {}
             Component::ParentDir => {
-                plain.pop();
+                normalized.pop();
             }
-            component => plain.push(component),
+            component => normalized.push(component),
         }
-        plain
+        normalized
     })
 }
 
@@ -199,7 +199,7 @@ mod tests {
     }
 
     /// Resolves `value` with a provider named `p` that has the given class and parameter.
-    fn filled(class: &str, (name, set): (&str, &str), value: &str) -> Result<String, String> {
+    fn resolve_with(class: &str, (name, set): (&str, &str), value: &str) -> Result<String, String> {
         let parameter = format!("config.providers.p.param.{name}");
         let properties = [
             ("config.providers", "p, unset"),
@@ -209,10 +209,10 @@ mod tests {
         let look_up = |name: &str| {
             properties.iter().find(|(known, _)| *known == name).map(|(_, value)| *value)
         };
-        let (providers, refused) = Providers::read(look_up, &environment);
-        match refused.first() {
-            Some(refusal) => Err(refusal.to_string()),
-            None => providers.fill_in(value),
+        let (providers, errors) = ConfigProviders::read(look_up, &environment);
+        match errors.first() {
+            Some(error) => Err(error.to_string()),
+            None => providers.resolve(value),
         }
     }
 
@@ -231,7 +231,7 @@ mod tests {
             (("allowlist.pattern", "PAR.*"), "${p:PARTS}", Ok("5")),
             (("allowlist.pattern", "("), "${p:PARTS}", Err("allowlist.pattern: ")),
         ] {
-            check(filled(class, allowed, value), expected);
+            check(resolve_with(class, allowed, value), expected);
         }
     }
 
@@ -245,7 +245,7 @@ mod tests {
         let inner = format!("{root}/inner");
         let (all, only_inner) = (("allowed.paths", ""), ("allowed.paths", inner.as_str()));
         let file = "org.apache.kafka.common.config.provider.FileConfigProvider";
-        let folder = "org.apache.kafka.common.config.provider.DirectoryConfigProvider";
+        let directory = "org.apache.kafka.common.config.provider.DirectoryConfigProvider";
         for (class, allowed, value, expected) in [
             (file, all, "${p:ROOT/p.properties:a}", Ok("k\u{e4}se")),
             (file, all, "${p:ROOT/p.properties:b}", Ok("${p:ROOT/p.properties:b}")),
@@ -260,13 +260,13 @@ mod tests {
             ),
             (file, ("allowed.paths", "inner"), "", Err("not absolute")),
             (file, ("allowed.paths", "/no/such/folder"), "", Err("does not exist")),
-            (folder, all, "${p:ROOT:parts}", Ok("4\n")),
-            (folder, all, "${p:ROOT:inner}", Ok("${p:ROOT:inner}")),
-            (folder, all, "${p:ROOT/inner:../parts}", Ok("${p:ROOT/inner:../parts}")),
-            (folder, only_inner, "${p:ROOT:parts}", Ok("${p:ROOT:parts}")),
+            (directory, all, "${p:ROOT:parts}", Ok("4\n")),
+            (directory, all, "${p:ROOT:inner}", Ok("${p:ROOT:inner}")),
+            (directory, all, "${p:ROOT/inner:../parts}", Ok("${p:ROOT/inner:../parts}")),
+            (directory, only_inner, "${p:ROOT:parts}", Ok("${p:ROOT:parts}")),
         ] {
             let expected = expected.map(|expected| expected.replace("ROOT", root));
-            let found = filled(class, allowed, &value.replace("ROOT", root));
+            let found = resolve_with(class, allowed, &value.replace("ROOT", root));
             check(found, expected.as_deref().map_err(|error| *error));
         }
     }
@@ -274,8 +274,8 @@ mod tests {
     #[test]
     fn unsupported_provider_fails_only_when_referenced() {
         let none = ("any", "");
-        check(filled("org.example.Vault", none, "plain"), Ok("plain"));
-        check(filled("org.example.Vault", none, "${p:key}"), Err("org.example.Vault"));
+        check(resolve_with("org.example.Vault", none, "plain"), Ok("plain"));
+        check(resolve_with("org.example.Vault", none, "${p:key}"), Err("org.example.Vault"));
     }
 
     fn check(found: Result<String, String>, expected: Result<&str, &str>) {

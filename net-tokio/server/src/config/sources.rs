@@ -9,33 +9,34 @@ use std::path::Path;
 use std::sync::Arc;
 
 use verdict_core::config::{
-    ConfigError, Entry, FileError, decode, has_no_effect, is_of_the_server, likeliest, load, split,
+    ConfigError, FileError, PropertyEntry, decode, has_no_effect, is_server_key, load, split,
+    suggest_property,
 };
 
-use super::providers::Providers;
-use super::{Refusal, Settings};
+use super::providers::ConfigProviders;
+use super::{InvalidConfig, ServerConfig};
 
 /// The merged, unvalidated properties. The last value for each name wins.
 #[derive(Clone, Debug, Default)]
-pub struct Given {
-    properties: BTreeMap<String, Property>,
-    unreadable: Vec<(Option<usize>, String)>,
+pub struct RawProperties {
+    properties: BTreeMap<String, RawProperty>,
+    syntax_errors: Vec<(Option<usize>, String)>,
 }
 
 #[derive(Clone, Debug)]
-struct Property {
+struct RawProperty {
     value: String,
-    place: Place,
+    origin: PropertyOrigin,
 }
 
 /// The file line or command-line option that set a property.
 #[derive(Clone, Debug)]
-enum Place {
+enum PropertyOrigin {
     Line { file: Arc<str>, line: usize },
     Option { written: String },
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for PropertyOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Line { file, line } => write!(f, "{file}, line {line}: "),
@@ -46,15 +47,15 @@ impl fmt::Display for Place {
 
 /// The errors and warnings collected while applying properties.
 #[derive(Debug, Default)]
-struct Found {
+struct Diagnostics {
     /// Each error with its line number, for sorting. Errors without a line come first.
-    refused: Vec<(Option<usize>, String)>,
-    without_effect: Vec<String>,
+    errors: Vec<(Option<usize>, String)>,
+    ignored: Vec<String>,
     unknown: Vec<String>,
     warnings: Vec<String>,
 }
 
-impl Given {
+impl RawProperties {
     /// Adds the properties of a file.
     ///
     /// # Errors
@@ -63,15 +64,15 @@ impl Given {
         let file: Arc<str> = Arc::from(path.display().to_string());
         for entry in load(&decode(&std::fs::read(path)?)) {
             match entry {
-                Ok(Entry { line, name, value }) => {
-                    let place = Place::Line { file: Arc::clone(&file), line };
-                    self.properties.insert(name, Property { value, place });
+                Ok(PropertyEntry { line, name, value }) => {
+                    let origin = PropertyOrigin::Line { file: Arc::clone(&file), line };
+                    self.properties.insert(name, RawProperty { value, origin });
                 }
                 Err(FileError::Line { line, error }) => {
-                    self.unreadable.push((Some(line), format!("{file}, line {line}: {error}")));
+                    self.syntax_errors.push((Some(line), format!("{file}, line {line}: {error}")));
                 }
                 Err(FileError::Whole(error)) => {
-                    self.unreadable.push((None, format!("{file}: {error}")));
+                    self.syntax_errors.push((None, format!("{file}: {error}")));
                 }
             }
         }
@@ -81,8 +82,8 @@ impl Given {
     /// Adds a `KEY=VALUE` override from the command line.
     pub fn add_option(&mut self, setting: &str) {
         let (name, value) = split(setting);
-        let place = Place::Option { written: setting.to_owned() };
-        self.properties.insert(name.to_owned(), Property { value: value.to_owned(), place });
+        let origin = PropertyOrigin::Option { written: setting.to_owned() };
+        self.properties.insert(name.to_owned(), RawProperty { value: value.to_owned(), origin });
     }
 
     /// Applies all properties, validates the result and returns the warnings. `has_data_dir_flag`
@@ -92,81 +93,82 @@ impl Given {
     /// Returns all errors, each with its origin and property name.
     pub fn apply(
         &self,
-        settings: &mut Settings,
-        data_is_named: bool,
+        config: &mut ServerConfig,
+        has_data_dir_flag: bool,
     ) -> Result<Vec<String>, Vec<String>> {
-        let mut found = Found { refused: self.unreadable.clone(), ..Found::default() };
+        let mut diagnostics =
+            Diagnostics { errors: self.syntax_errors.clone(), ..Diagnostics::default() };
         let value = |name: &str| Some(self.properties.get(name)?.value.as_str());
-        let (providers, refused) = Providers::read(value, &|name| {
+        let (providers, errors) = ConfigProviders::read(value, &|name| {
             let value = std::env::var_os(name)?;
             Some(value.to_string_lossy().into_owned())
         });
-        found.refused.extend(refused.iter().map(|refusal| self.placed(refusal)));
-        for (name, Property { value, place }) in &self.properties {
-            self.set(settings, &providers, (name, value, place), &mut found);
+        diagnostics.errors.extend(errors.iter().map(|invalid| self.with_origin(invalid)));
+        for (name, RawProperty { value, origin }) in &self.properties {
+            self.set(config, &providers, (name, value, origin), &mut diagnostics);
         }
-        match settings.settle() {
-            Ok(warnings) => found.warnings.extend(warnings),
-            Err(refused) => {
-                found.refused.extend(refused.iter().map(|refusal| self.placed(refusal)));
+        match config.resolve() {
+            Ok(warnings) => diagnostics.warnings.extend(warnings),
+            Err(errors) => {
+                diagnostics.errors.extend(errors.iter().map(|invalid| self.with_origin(invalid)));
             }
         }
-        if data_is_named {
-            let passed_over = ["log.dir", "log.dirs"].into_iter();
-            let passed_over = passed_over.filter(|name| self.properties.contains_key(*name));
-            found.without_effect.extend(passed_over.map(str::to_owned));
-        } else if let Err(refusal) = settings.data_dir() {
-            found.refused.push(self.placed(&refusal));
+        if has_data_dir_flag {
+            let overridden = ["log.dir", "log.dirs"].into_iter();
+            let overridden = overridden.filter(|name| self.properties.contains_key(*name));
+            diagnostics.ignored.extend(overridden.map(str::to_owned));
+        } else if let Err(invalid) = config.data_dir() {
+            diagnostics.errors.push(self.with_origin(&invalid));
         }
-        found.told()
+        diagnostics.into_result()
     }
 
     fn set(
         &self,
-        settings: &mut Settings,
-        providers: &Providers<'_>,
-        (name, value, place): (&str, &str, &Place),
-        found: &mut Found,
+        config: &mut ServerConfig,
+        providers: &ConfigProviders<'_>,
+        (name, value, origin): (&str, &str, &PropertyOrigin),
+        diagnostics: &mut Diagnostics,
     ) {
-        let has_effect = !has_no_effect(name) || is_of_the_server(name);
+        let has_effect = !has_no_effect(name) || is_server_key(name);
         // Do not resolve secrets for a property that is ignored.
-        let filled = if has_effect { providers.fill_in(value) } else { Ok(value.to_owned()) };
-        let value = match filled {
+        let resolved = if has_effect { providers.resolve(value) } else { Ok(value.to_owned()) };
+        let value = match resolved {
             Ok(value) => value,
             Err(reason) => {
-                let reason = format!("{place}{name}: {reason}");
-                return found.refused.push((place.line(), reason));
+                let reason = format!("{origin}{name}: {reason}");
+                return diagnostics.errors.push((origin.line(), reason));
             }
         };
         if has_effect && value.contains("${") {
             let warning = format!(
-                "{place}{name}: no config provider resolved the reference, so {value} is \
+                "{origin}{name}: no config provider resolved the reference, so {value} is \
                      used literally"
             );
-            found.warnings.push(warning);
+            diagnostics.warnings.push(warning);
         }
-        match settings.set(name, &value) {
+        match config.set(name, &value) {
             Ok(()) if has_effect => {}
-            Ok(()) => found.without_effect.push(name.to_owned()),
+            Ok(()) => diagnostics.ignored.push(name.to_owned()),
             Err(ConfigError::UnknownProperty { .. })
-                if place.line().is_some() && is_of_a_plugin(name) =>
+                if origin.line().is_some() && may_be_plugin_property(name) =>
             {
-                found.unknown.push(name.to_owned());
+                diagnostics.unknown.push(name.to_owned());
             }
-            Err(error) => found.refused.push((place.line(), format!("{place}{error}"))),
+            Err(error) => diagnostics.errors.push((origin.line(), format!("{origin}{error}"))),
         }
     }
 
     /// Formats an error with the origin of its property, if the property was set.
-    fn placed(&self, refusal: &Refusal) -> (Option<usize>, String) {
-        match self.properties.get(&refusal.name) {
-            Some(Property { place, .. }) => (place.line(), format!("{place}{refusal}")),
-            None => (None, refusal.to_string()),
+    fn with_origin(&self, invalid: &InvalidConfig) -> (Option<usize>, String) {
+        match self.properties.get(&invalid.name) {
+            Some(RawProperty { origin, .. }) => (origin.line(), format!("{origin}{invalid}")),
+            None => (None, invalid.to_string()),
         }
     }
 }
 
-impl Place {
+impl PropertyOrigin {
     fn line(&self) -> Option<usize> {
         match self {
             Self::Line { line, .. } => Some(*line),
@@ -177,30 +179,30 @@ impl Place {
 
 /// Returns whether an unknown property may belong to a plugin: it looks like a property name, and
 /// is not similar enough to a known property to be a typo.
-fn is_of_a_plugin(name: &str) -> bool {
-    let is_written_so = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
+fn may_be_plugin_property(name: &str) -> bool {
+    let is_name_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
     name.contains('.')
-        && name.chars().all(is_written_so)
+        && name.chars().all(is_name_char)
         && !name.starts_with("verdict.")
-        && likeliest(name).is_none()
+        && suggest_property(name).is_none()
 }
 
-impl Found {
-    fn told(mut self) -> Result<Vec<String>, Vec<String>> {
-        if !self.refused.is_empty() {
-            self.refused.sort_by_key(|(line, _)| *line);
-            return Err(self.refused.into_iter().map(|(_, reason)| reason).collect());
+impl Diagnostics {
+    fn into_result(mut self) -> Result<Vec<String>, Vec<String>> {
+        if !self.errors.is_empty() {
+            self.errors.sort_by_key(|(line, _)| *line);
+            return Err(self.errors.into_iter().map(|(_, reason)| reason).collect());
         }
-        let has_a_line = |name: &String| {
+        let has_warning = |name: &String| {
             self.warnings.iter().any(|warning| warning.split(": ").next() == Some(name))
         };
-        self.without_effect.retain(|name| !has_a_line(name));
-        for (what, names) in [
-            ("ignoring properties that have no effect in Verdict", &self.without_effect),
+        self.ignored.retain(|name| !has_warning(name));
+        for (prefix, names) in [
+            ("ignoring properties that have no effect in Verdict", &self.ignored),
             ("ignoring unknown properties, assumed to belong to a plugin", &self.unknown),
         ] {
             if !names.is_empty() {
-                self.warnings.push(format!("{what}: {}", names.join(", ")));
+                self.warnings.push(format!("{prefix}: {}", names.join(", ")));
             }
         }
         Ok(self.warnings)
@@ -211,14 +213,14 @@ impl Found {
 mod tests {
     use super::*;
 
-    fn given(text: &str, options: &[&str]) -> Given {
+    fn raw_properties(text: &str, options: &[&str]) -> RawProperties {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("server.properties");
         std::fs::write(&path, text).expect("a file");
-        let mut given = Given::default();
-        given.add_file(&path).expect("readable");
-        options.iter().for_each(|option| given.add_option(option));
-        given
+        let mut raw = RawProperties::default();
+        raw.add_file(&path).expect("readable");
+        options.iter().for_each(|option| raw.add_option(option));
+        raw
     }
 
     #[test]
@@ -226,8 +228,9 @@ mod tests {
         let text = "num.partitions=many\nnum.partition=3\nauthorizer.class.name=x.Y\n\
             listeners=SSL://h:1\nlog.dirs=/a,/b\nlog.retention.ms=0\nverdict.durable=yes\n\
             node.id=\\u00\n";
-        let refused = given(text, &["max.connections=-5"]).apply(&mut Settings::default(), false);
-        let refused = refused.expect_err("refused");
+        let errors = raw_properties(text, &["max.connections=-5"])
+            .apply(&mut ServerConfig::default(), false);
+        let errors = errors.expect_err("refused");
         for expected in [
             "line 1: num.partitions: ",
             "line 2: unknown property \"num.partition\"; did you mean num.partitions?",
@@ -239,28 +242,29 @@ mod tests {
             "line 8: node.id: ",
             "-o max.connections=-5: max.connections: ",
         ] {
-            let count = refused.iter().filter(|line| line.contains(expected)).count();
-            assert_eq!(count, 1, "{expected}: {refused:#?}");
+            let count = errors.iter().filter(|line| line.contains(expected)).count();
+            assert_eq!(count, 1, "{expected}: {errors:#?}");
         }
-        assert_eq!(refused.len(), 9, "{refused:#?}");
+        assert_eq!(errors.len(), 9, "{errors:#?}");
     }
 
     #[test]
     fn overridden_value_is_not_validated() {
         let text =
             "num.partitions=x\nnum.partitions=2\nauthorizer.class.name=x.Y\nlog.dirs=/a,/b\n";
-        let mut settings = Settings::default();
+        let mut config = ServerConfig::default();
         let options = ["authorizer.class.name=", "log.dirs=/c"];
-        given(text, &options).apply(&mut settings, false).expect("taken");
-        assert_eq!(settings.broker.num_partitions, 2);
-        assert_eq!(settings.data_dir(), Ok(Some("/c".into())));
+        raw_properties(text, &options).apply(&mut config, false).expect("taken");
+        assert_eq!(config.broker.num_partitions, 2);
+        assert_eq!(config.data_dir(), Ok(Some("/c".into())));
     }
 
     #[test]
     fn ignored_properties_are_listed_in_one_warning() {
         let text = "num.io.threads=8\nzookeeper.session.timeout.ms=1\nsuper.users=User:a\n\
             confluent.license=x\nlog.message.format.version=2.8\norg.example.plugin=1\nlog.dirs=/a\n";
-        let warnings = given(text, &[]).apply(&mut Settings::default(), true).expect("taken");
+        let warnings =
+            raw_properties(text, &[]).apply(&mut ServerConfig::default(), true).expect("taken");
         assert_eq!(warnings.len(), 2, "{warnings:?}");
         assert!(
             warnings[0].starts_with(
@@ -275,9 +279,13 @@ mod tests {
     #[test]
     fn file_in_another_format_is_rejected() {
         for text in ["{\n  \"num.partitions\": 3\n}\n", "Dear reader,\n", "<a>\n"] {
-            assert!(given(text, &[]).apply(&mut Settings::default(), false).is_err(), "{text}");
+            assert!(
+                raw_properties(text, &[]).apply(&mut ServerConfig::default(), false).is_err(),
+                "{text}"
+            );
         }
-        let unknown = given("", &["no.such.key=1"]).apply(&mut Settings::default(), false);
+        let unknown =
+            raw_properties("", &["no.such.key=1"]).apply(&mut ServerConfig::default(), false);
         assert!(
             unknown.expect_err("an unknown -o property is rejected")[0].contains("no.such.key")
         );

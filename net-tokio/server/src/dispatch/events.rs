@@ -5,79 +5,79 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 use verdict_core::access::{Principal, ScramCredential, ScramMechanism};
-use verdict_core::clean::JobDone;
+use verdict_core::clean::CleanerJobResult;
 use verdict_core::cluster::ClusterInput;
 use verdict_core::io::{ConnId, FileResult, Ticket};
-use verdict_core::node::Survey;
+use verdict_core::node::MetricsScan;
 use verdict_core::wire::Request;
 
-use crate::dispatch::pending_requests::Answered;
-use crate::dispatch::scheduler::Weight;
+use crate::dispatch::pending_requests::Completion;
+use crate::dispatch::scheduler::SizeClass;
 
 /// An event from a connection or the HTTP server. The events of one connection stay in order.
-pub(crate) enum Event {
+pub(crate) enum NodeEvent {
     /// A decoded request. A connection has several in flight only if all of them are Produce
     /// requests.
-    Ask(Box<Ask>),
+    RequestEnvelope(Box<RequestEnvelope>),
     /// A connection was accepted from this client host.
     Opened(ConnId, Arc<str>),
     /// A connection authenticated as this principal.
-    LoggedIn(ConnId, Principal),
+    Authenticated(ConnId, Principal),
     /// A lookup of a user's SCRAM credential.
-    Credential(Lookup),
+    Credential(CredentialLookup),
     /// A liveness check of the node.
     Ping(oneshot::Sender<()>),
     /// A request to advance a metrics scan by one step.
-    Look(Box<Survey>, oneshot::Sender<Looked>),
+    MetricsScan(Box<MetricsScan>, oneshot::Sender<ScanProgress>),
     /// The connection was closed.
     Closed(ConnId),
 }
 
-impl Event {
+impl NodeEvent {
     /// Returns the event's connection and size class, or `None` if the event needs no ordering.
-    pub(crate) fn origin(&self) -> Option<(ConnId, Weight)> {
+    pub(crate) fn origin(&self) -> Option<(ConnId, SizeClass)> {
         match self {
-            Self::Ask(ask) => Some((ask.conn, ask.weight)),
-            Self::Opened(conn, _) | Self::LoggedIn(conn, _) | Self::Closed(conn) => {
-                Some((*conn, Weight::Other))
+            Self::RequestEnvelope(envelope) => Some((envelope.conn, envelope.size_class)),
+            Self::Opened(conn, _) | Self::Authenticated(conn, _) | Self::Closed(conn) => {
+                Some((*conn, SizeClass::Other))
             }
-            Self::Credential(_) | Self::Ping(_) | Self::Look(..) => None,
+            Self::Credential(_) | Self::Ping(_) | Self::MetricsScan(..) => None,
         }
     }
 }
 
 /// The state of a metrics scan after one step.
-pub(crate) struct Looked {
-    pub(crate) survey: Box<Survey>,
+pub(crate) struct ScanProgress {
+    pub(crate) scan: Box<MetricsScan>,
     /// Whether the scan is complete.
-    pub(crate) is_all: bool,
+    pub(crate) is_complete: bool,
     /// The node's wall clock time in milliseconds.
     pub(crate) wall_ms: i64,
 }
 
 /// A SCRAM credential lookup and the channel for its result.
-pub(crate) struct Lookup {
+pub(crate) struct CredentialLookup {
     pub(crate) mechanism: ScramMechanism,
     pub(crate) user: Arc<str>,
-    pub(crate) answer: oneshot::Sender<Option<ScramCredential>>,
+    pub(crate) reply: oneshot::Sender<Option<ScramCredential>>,
 }
 
 /// A request and the channel for its response.
-pub(crate) struct Ask {
+pub(crate) struct RequestEnvelope {
     pub(crate) conn: ConnId,
     pub(crate) version: i16,
     pub(crate) client_id: Arc<str>,
     pub(crate) request: Request,
-    pub(crate) weight: Weight,
-    pub(crate) answer: oneshot::Sender<Answered>,
+    pub(crate) size_class: SizeClass,
+    pub(crate) reply: oneshot::Sender<Completion>,
 }
 
 /// An input that takes priority over requests.
-pub(crate) enum Urgent {
+pub(crate) enum UrgentInput {
     /// A file operation completed.
     FileDone { ticket: Ticket, result: FileResult },
     /// A job completed.
-    JobDone { ticket: Ticket, done: Box<JobDone> },
+    JobDone { ticket: Ticket, done: Box<CleanerJobResult> },
     /// The result of a bucket operation or of a request to another broker.
     Cluster(Box<ClusterInput>),
     /// The request to shut down cleanly.
@@ -86,14 +86,14 @@ pub(crate) enum Urgent {
 
 /// A notification from the node to the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Notice {
+pub(crate) enum NodeNotice {
     /// The node is ready to serve requests.
     Ready,
     /// Whether the broker is currently part of the cluster. While it is not, other brokers lead its
     /// partitions.
-    Member(bool),
+    InCluster(bool),
     /// A clustered broker cannot continue, for this reason.
-    Unusable(String),
+    Fatal(String),
     /// The node has stopped.
     Stopped,
 }

@@ -7,7 +7,7 @@ use verdict_transport::clock::{Clock, micros};
 
 /// The offset by which a test hook has moved a broker's clocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Moved {
+pub struct ClockOffset {
     /// The offset of both the monotonic clock and the wall clock.
     pub ahead: Duration,
     /// An additional offset of the wall clock, in milliseconds.
@@ -18,23 +18,23 @@ pub struct Moved {
 #[derive(Clone)]
 pub(crate) struct NodeClock {
     clock: Clock,
-    moved: Option<watch::Receiver<Moved>>,
+    offset: Option<watch::Receiver<ClockOffset>>,
 }
 
 impl NodeClock {
     /// Starts the clocks.
-    pub(crate) fn start(moved: Option<watch::Receiver<Moved>>) -> Self {
-        Self { clock: Clock::start(), moved }
+    pub(crate) fn start(offset: Option<watch::Receiver<ClockOffset>>) -> Self {
+        Self { clock: Clock::start(), offset }
     }
 
     /// Reads both clocks.
     pub(crate) fn now(&self) -> Now {
         let mut now = self.clock.now();
-        if let Some(moved) = &self.moved {
-            let moved = *moved.borrow();
-            let ahead_ms = i64::try_from(moved.ahead.as_millis()).unwrap_or(i64::MAX);
-            now.at.0 = now.at.0.saturating_add(micros(moved.ahead));
-            now.wall_ms = now.wall_ms.saturating_add(ahead_ms).saturating_add(moved.wall_ms);
+        if let Some(offset) = &self.offset {
+            let offset = *offset.borrow();
+            let ahead_ms = i64::try_from(offset.ahead.as_millis()).unwrap_or(i64::MAX);
+            now.at.0 = now.at.0.saturating_add(micros(offset.ahead));
+            now.wall_ms = now.wall_ms.saturating_add(ahead_ms).saturating_add(offset.wall_ms);
         }
         now
     }
@@ -51,13 +51,13 @@ impl NodeClock {
 
     /// Returns the offset that applies to both clocks.
     pub(crate) fn ahead(&self) -> Duration {
-        self.moved.as_ref().map_or(Duration::ZERO, |moved| moved.borrow().ahead)
+        self.offset.as_ref().map_or(Duration::ZERO, |offset| offset.borrow().ahead)
     }
 
     /// Waits until the offset changes.
-    pub(crate) async fn was_moved(&mut self) {
-        let changed = match &mut self.moved {
-            Some(moved) => moved.changed().await.is_ok(),
+    pub(crate) async fn offset_changed(&mut self) {
+        let changed = match &mut self.offset {
+            Some(offset) => offset.changed().await.is_ok(),
             None => false,
         };
         if !changed {

@@ -7,41 +7,41 @@ use tokio::time::Instant;
 use verdict_core::io::{ConnId, RequestId};
 use verdict_core::wire::Response;
 
-use crate::metrics::requests::InNode;
-use crate::storage::file_regions::Opened;
+use crate::metrics::requests::NodeTimestamps;
+use crate::storage::file_regions::OpenRegions;
 
 /// The outcome of a request.
-pub(crate) enum Answer {
+pub(crate) enum RequestOutcome {
     /// Send this response. The open file regions hold part of its records.
-    Respond(Response, Opened),
+    Respond(Response, OpenRegions),
     /// Send no response, as for a Produce request with `acks=0`.
-    Silent,
+    NoResponse,
     /// Close the connection for this reason.
     Disconnect(&'static str),
 }
 
 /// The message that a connection receives when its request completes.
-pub(crate) struct Answered {
-    pub(crate) answer: Answer,
+pub(crate) struct Completion {
+    pub(crate) outcome: RequestOutcome,
     /// The time until which the connection is muted because of a quota.
     pub(crate) muted_until: Option<Instant>,
     /// The times at which the node received, handled and completed the request.
-    pub(crate) in_node: InNode,
+    pub(crate) node_times: NodeTimestamps,
 }
 
-impl Answered {
+impl Completion {
     /// Creates a completion for a request that never reached the node.
-    pub(crate) fn at_once(answer: Answer) -> Self {
+    pub(crate) fn immediate(answer: RequestOutcome) -> Self {
         let now = Instant::now();
-        let in_node = InNode { taken: now, handled: now, answered: now };
-        Self { answer, muted_until: None, in_node }
+        let node_times = NodeTimestamps { started: now, handled: now, completed: now };
+        Self { outcome: answer, muted_until: None, node_times }
     }
 }
 
 /// A request that has not completed yet.
-struct Waiting {
+struct PendingRequest {
     conn: ConnId,
-    answer: oneshot::Sender<Answered>,
+    reply: oneshot::Sender<Completion>,
     is_small: bool,
     taken: Instant,
     /// `None` until the node's call to `handle` for this request returns.
@@ -50,71 +50,78 @@ struct Waiting {
 
 /// The requests that the node is handling, with their completion channels.
 #[derive(Default)]
-pub(crate) struct Routes {
+pub(crate) struct PendingRequests {
     last_id: u64,
-    waiting: BTreeMap<RequestId, Waiting>,
+    requests: BTreeMap<RequestId, PendingRequest>,
     by_conn: BTreeSet<(ConnId, RequestId)>,
     /// The number of pending requests that are small.
-    small: usize,
+    small_count: usize,
 }
 
-impl Routes {
+impl PendingRequests {
     /// Registers a request and assigns its id.
-    pub(crate) fn enter(
+    pub(crate) fn register(
         &mut self,
         conn: ConnId,
         is_small: bool,
-        answer: oneshot::Sender<Answered>,
+        answer: oneshot::Sender<Completion>,
     ) -> RequestId {
         self.last_id += 1;
         let id = RequestId(self.last_id);
-        self.small += usize::from(is_small);
-        self.waiting
-            .insert(id, Waiting { conn, answer, is_small, taken: Instant::now(), handled: None });
+        self.small_count += usize::from(is_small);
+        self.requests.insert(
+            id,
+            PendingRequest { conn, reply: answer, is_small, taken: Instant::now(), handled: None },
+        );
         self.by_conn.insert((conn, id));
         id
     }
 
     /// Returns whether a small request is pending.
-    pub(crate) const fn small_waits(&self) -> bool {
-        self.small > 0
+    pub(crate) const fn has_small(&self) -> bool {
+        self.small_count > 0
     }
 
     /// Records when the node finished its immediate work on a request. The request may already be
     /// complete.
     pub(crate) fn handled(&mut self, id: RequestId, at: Instant) {
-        if let Some(waiting) = self.waiting.get_mut(&id) {
+        if let Some(waiting) = self.requests.get_mut(&id) {
             waiting.handled = Some(at);
         }
     }
 
     /// Sends the outcome of a request to its connection. `muted` returns the time until which a
     /// connection is muted.
-    pub(crate) fn answer(
+    pub(crate) fn complete(
         &mut self,
         id: RequestId,
-        answer: Answer,
+        answer: RequestOutcome,
         muted: impl FnOnce(ConnId) -> Option<Instant>,
     ) {
         // There is no entry if the connection closed first.
-        if let Some(Waiting { conn, answer: waiting, is_small, taken, handled }) =
-            self.waiting.remove(&id)
+        if let Some(PendingRequest { conn, reply: waiting, is_small, taken, handled }) =
+            self.requests.remove(&id)
         {
-            self.small -= usize::from(is_small);
+            self.small_count -= usize::from(is_small);
             self.by_conn.remove(&(conn, id));
             let answered = Instant::now();
-            let in_node = InNode { taken, handled: handled.unwrap_or(answered), answered };
+            let node_times = NodeTimestamps {
+                started: taken,
+                handled: handled.unwrap_or(answered),
+                completed: answered,
+            };
             let muted_until = muted(conn);
             // The connection may be closing.
-            let _ = waiting.send(Answered { answer, muted_until, in_node });
+            let _ = waiting.send(Completion { outcome: answer, muted_until, node_times });
         }
     }
 
     /// Removes the pending requests of a closed connection.
-    pub(crate) fn closed(&mut self, conn: ConnId) {
-        let its = (conn, RequestId(0))..=(conn, RequestId(u64::MAX));
-        for (_, id) in self.by_conn.extract_if(its, |_| true) {
-            self.small -= usize::from(self.waiting.remove(&id).is_some_and(|gone| gone.is_small));
+    pub(crate) fn remove_connection(&mut self, conn: ConnId) {
+        let range = (conn, RequestId(0))..=(conn, RequestId(u64::MAX));
+        for (_, id) in self.by_conn.extract_if(range, |_| true) {
+            self.small_count -=
+                usize::from(self.requests.remove(&id).is_some_and(|removed| removed.is_small));
         }
     }
 }

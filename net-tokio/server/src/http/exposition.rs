@@ -7,9 +7,9 @@ pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8"
 
 /// A buffer of metrics in the exposition format.
 #[derive(Default)]
-pub(super) struct Exposition(String);
+pub(super) struct MetricsWriter(String);
 
-impl Exposition {
+impl MetricsWriter {
     /// Writes the HELP and TYPE lines of a metric. `kind` is `counter`, `gauge` or `summary`.
     pub(super) fn family(&mut self, name: &str, kind: &str, help: &str) {
         // Writing to a `String` cannot fail.
@@ -19,10 +19,10 @@ impl Exposition {
     /// Writes one sample.
     pub(super) fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
         self.0.push_str(name);
-        let mut before = '{';
+        let mut separator = '{';
         for (label, text) in labels {
             // Writing to a `String` cannot fail.
-            let _ = write!(self.0, "{before}{label}=\"");
+            let _ = write!(self.0, "{separator}{label}=\"");
             for character in text.chars() {
                 match character {
                     '\\' => self.0.push_str("\\\\"),
@@ -32,7 +32,7 @@ impl Exposition {
                 }
             }
             self.0.push('"');
-            before = ',';
+            separator = ',';
         }
         if !labels.is_empty() {
             self.0.push('}');
@@ -57,7 +57,7 @@ mod tests {
 
     #[test]
     fn label_values_are_escaped() {
-        let mut text = Exposition::default();
+        let mut text = MetricsWriter::default();
         text.family("a_total", "counter", "As.");
         text.sample("a_total", &[("topic", "a\"b\\c\nd"), ("x", "é")], 1.5);
         text.single("b", "gauge", "Bs.", 2);

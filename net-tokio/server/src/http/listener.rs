@@ -16,11 +16,11 @@ use tokio::time::timeout;
 /// connections cannot block health checks.
 const CONNECTIONS_MAX: usize = 64;
 /// The timeout for reading the request headers.
-const HEAD_TIME: Duration = Duration::from_secs(5);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for the whole connection.
-const WHOLE_TIME: Duration = Duration::from_secs(30);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum size of the request headers.
-const HEAD_BYTES_MAX: usize = 16 * 1024;
+const HEADER_BYTES_MAX: usize = 16 * 1024;
 /// The backoff after a failed `accept`, which usually means that file descriptors are exhausted.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
@@ -38,19 +38,19 @@ pub(super) async fn serve(listener: TcpListener, routes: Router) {
         {
             oldest.abort();
         }
-        open.push_back(tokio::spawn(answer(stream, routes.clone())).abort_handle());
+        open.push_back(tokio::spawn(serve_connection(stream, routes.clone())).abort_handle());
     }
 }
 
 /// Serves one request and closes the connection.
-async fn answer(stream: TcpStream, routes: Router) {
-    let answered = http1::Builder::new()
+async fn serve_connection(stream: TcpStream, routes: Router) {
+    let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_TIME)
-        .max_buf_size(HEAD_BYTES_MAX)
+        .header_read_timeout(HEADER_TIMEOUT)
+        .max_buf_size(HEADER_BYTES_MAX)
         .keep_alive(false)
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes));
-    match timeout(WHOLE_TIME, answered).await {
+    match timeout(CONNECTION_TIMEOUT, connection).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(%error, "HTTP request failed"),
         Err(_) => tracing::debug!("HTTP connection timed out"),

@@ -9,9 +9,9 @@ use crate::error::ServeError;
 use crate::network::connection::Shared;
 
 /// The client connection details that the console shows.
-pub(crate) struct About {
+pub(crate) struct BootstrapInfo {
     pub(crate) bootstrap: String,
-    pub(crate) is_open: bool,
+    pub(crate) is_plaintext: bool,
 }
 
 /// Always fails, because HTTP is not supported.
@@ -20,7 +20,7 @@ pub(crate) async fn start(
     address: &str,
     _shared: Arc<Shared>,
     _ready: watch::Receiver<bool>,
-    _about: About,
+    _bootstrap_info: BootstrapInfo,
 ) -> Result<Worker, ServeError> {
     let error = std::io::Error::from(std::io::ErrorKind::Unsupported);
     Err(ServeError::Listen { address: address.to_owned(), error })

@@ -26,32 +26,32 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use verdict_transport::runtime;
-use verdict_transport::runtime::Worker;
+use verdict_transport::runtime::WorkerHandle;
 
-use self::one_minute_rates::Minute;
-use self::snapshot::{PATIENCE, Seen};
-use self::ttl_cache::Kept;
+use self::one_minute_rates::RateSampler;
+use self::snapshot::{BrokerSnapshot, NODE_TIMEOUT};
+use self::ttl_cache::TtlCache;
 use crate::error::ServeError;
-use crate::network::connection::Shared;
+use crate::network::connection::ConnectionContext;
 
 /// The client connection details that the console shows.
-pub(crate) struct About {
+pub(crate) struct BootstrapInfo {
     /// The advertised bootstrap address.
     pub(crate) bootstrap: String,
     /// Whether that listener uses neither TLS nor SASL.
-    pub(crate) is_open: bool,
+    pub(crate) is_plaintext: bool,
 }
 
 /// The state shared by the HTTP handlers.
 #[derive(Clone)]
-struct Watched {
-    shared: Arc<Shared>,
-    seen: Kept<Option<Arc<Seen>>>,
-    alive: Kept<bool>,
-    minute: Minute,
+struct AppState {
+    shared: Arc<ConnectionContext>,
+    snapshot: TtlCache<Option<Arc<BrokerSnapshot>>>,
+    alive: TtlCache<bool>,
+    rates: RateSampler,
     /// Whether the broker is serving clients.
     ready: watch::Receiver<bool>,
-    about: Arc<About>,
+    bootstrap_info: Arc<BootstrapInfo>,
 }
 
 /// Binds to `address` and serves HTTP until the sender of `ready` is dropped.
@@ -60,76 +60,76 @@ struct Watched {
 /// Fails if the address cannot be bound or the thread cannot be started.
 pub(crate) async fn start(
     address: &str,
-    shared: Arc<Shared>,
+    shared: Arc<ConnectionContext>,
     ready: watch::Receiver<bool>,
-    about: About,
-) -> Result<Worker, ServeError> {
-    let refused = |error| ServeError::Listen { address: address.to_owned(), error };
-    let listener = TcpListener::bind(address).await.map_err(refused)?;
-    let local = listener.local_addr().map_err(refused)?;
+    bootstrap_info: BootstrapInfo,
+) -> Result<WorkerHandle, ServeError> {
+    let listen_error = |error| ServeError::Listen { address: address.to_owned(), error };
+    let listener = TcpListener::bind(address).await.map_err(listen_error)?;
+    let local = listener.local_addr().map_err(listen_error)?;
     // Convert the socket so that it can move to the HTTP thread's runtime.
-    let listener = listener.into_std().map_err(refused)?;
+    let listener = listener.into_std().map_err(listen_error)?;
     let network = Handle::current().metrics();
-    let mut over = ready.clone();
+    let mut shutdown = ready.clone();
     let work = async move {
         let Ok(listener) = TcpListener::from_std(listener) else { return };
-        let minute = Minute::start(Arc::clone(&shared.meters), network);
-        let routes = routes(shared, minute, ready, about);
+        let rates = RateSampler::start(Arc::clone(&shared.metrics), network);
+        let routes = routes(shared, rates, ready, bootstrap_info);
         tokio::select! {
             () = listener::serve(listener, routes) => {}
             // `changed` fails once the sender is dropped.
-            () = async { while over.changed().await.is_ok() {} } => {}
+            () = async { while shutdown.changed().await.is_ok() {} } => {}
         }
     };
-    let worker = runtime::serving("http", work).map_err(ServeError::Thread)?;
+    let worker = runtime::dedicated_with_io("http", work).map_err(ServeError::Thread)?;
     let url = format!("http://{local}");
     tracing::info!(%url, "serving the console, metrics and health checks");
     Ok(worker)
 }
 
 fn routes(
-    shared: Arc<Shared>,
-    minute: Minute,
+    shared: Arc<ConnectionContext>,
+    rates: RateSampler,
     ready: watch::Receiver<bool>,
-    about: About,
+    bootstrap_info: BootstrapInfo,
 ) -> Router {
-    let looking = Arc::clone(&shared);
-    let asking = Arc::clone(&shared);
-    let watched = Watched {
-        seen: Kept::new(move || Seen::look(Arc::clone(&looking))),
-        alive: Kept::new(move || is_alive(Arc::clone(&asking))),
+    let for_snapshot = Arc::clone(&shared);
+    let for_liveness = Arc::clone(&shared);
+    let state = AppState {
+        snapshot: TtlCache::new(move || BrokerSnapshot::capture(Arc::clone(&for_snapshot))),
+        alive: TtlCache::new(move || is_alive(Arc::clone(&for_liveness))),
         shared,
-        minute,
+        rates,
         ready,
-        about: Arc::new(about),
+        bootstrap_info: Arc::new(bootstrap_info),
     };
     Router::new()
         .route("/metrics", get(metrics))
         .route("/ready", get(is_ready))
         .route("/live", get(live))
         .merge(console::routes())
-        .with_state(watched)
+        .with_state(state)
 }
 
-async fn is_alive(shared: Arc<Shared>) -> bool {
-    timeout(PATIENCE, shared.is_alive()).await.unwrap_or(false)
+async fn is_alive(shared: Arc<ConnectionContext>) -> bool {
+    timeout(NODE_TIMEOUT, shared.is_alive()).await.unwrap_or(false)
 }
 
-const SILENT: (StatusCode, &str) =
+const UNRESPONSIVE: (StatusCode, &str) =
     (StatusCode::SERVICE_UNAVAILABLE, "the broker is not responding\n");
 
-async fn metrics(State(watched): State<Watched>) -> Response {
-    match watched.seen.get().await.flatten() {
-        Some(seen) => {
-            let text = seen.metrics(&watched.shared, &watched.minute);
+async fn metrics(State(state): State<AppState>) -> Response {
+    match state.snapshot.get().await.flatten() {
+        Some(snapshot) => {
+            let text = snapshot.metrics_text(&state.shared, &state.rates);
             ([(CONTENT_TYPE, exposition::CONTENT_TYPE)], text).into_response()
         }
-        None => SILENT.into_response(),
+        None => UNRESPONSIVE.into_response(),
     }
 }
 
-async fn is_ready(State(watched): State<Watched>) -> (StatusCode, &'static str) {
-    if *watched.ready.borrow() {
+async fn is_ready(State(state): State<AppState>) -> (StatusCode, &'static str) {
+    if *state.ready.borrow() {
         (StatusCode::OK, "ready\n")
     } else {
         (
@@ -139,9 +139,9 @@ async fn is_ready(State(watched): State<Watched>) -> (StatusCode, &'static str) 
     }
 }
 
-async fn live(State(watched): State<Watched>) -> (StatusCode, &'static str) {
-    match watched.alive.get().await {
+async fn live(State(state): State<AppState>) -> (StatusCode, &'static str) {
+    match state.alive.get().await {
         Some(true) => (StatusCode::OK, "alive\n"),
-        _ => SILENT,
+        _ => UNRESPONSIVE,
     }
 }

@@ -6,80 +6,89 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::timeout;
-use verdict_core::node::{CommittedOffset, Figures, GroupFigures};
+use verdict_core::node::{BrokerMetrics, CommittedOffset, GroupMetrics};
 use verdict_core::types::{Offset, TopicPartition};
 
 use super::metrics;
-use super::one_minute_rates::Minute;
-use crate::network::connection::Shared;
+use super::one_minute_rates::RateSampler;
+use crate::network::connection::ConnectionContext;
 
 /// A node that does not respond within this time is reported as not alive.
-pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The lag of a consumer group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Behind {
+pub(super) struct GroupLag {
     /// The total lag over all partitions, in offsets.
     pub(super) lag: u64,
     /// The number of partitions in which an open transaction blocks the group, if it uses
     /// `read_committed`.
-    pub(super) held: usize,
+    pub(super) blocked_partitions: usize,
 }
 
-fn behind(figures: &Figures) -> Vec<Behind> {
-    let held: BTreeMap<&TopicPartition, Offset> =
-        figures.held.iter().map(|held| (&held.partition, held.last_stable_offset)).collect();
-    let of_group = |group: &GroupFigures| {
-        let is_held = |offset: &&CommittedOffset| {
-            let stable = held.get(&offset.partition);
+fn group_lags(broker_metrics: &BrokerMetrics) -> Vec<GroupLag> {
+    let blocked: BTreeMap<&TopicPartition, Offset> = broker_metrics
+        .held
+        .iter()
+        .map(|blocked| (&blocked.partition, blocked.last_stable_offset))
+        .collect();
+    let group_lag = |group: &GroupMetrics| {
+        let is_blocked = |offset: &&CommittedOffset| {
+            let stable = blocked.get(&offset.partition);
             offset.lag() > 0 && stable.is_some_and(|stable| offset.offset >= *stable)
         };
         // An assigned partition without a committed offset may be blocked from its first record.
         let never_committed = || {
-            let read = group.members.iter().flat_map(|member| &member.partitions);
-            let each = read.flat_map(|(topic, partitions)| {
+            let assigned = group.members.iter().flat_map(|member| &member.partitions);
+            let each = assigned.flat_map(|(topic, partitions)| {
                 partitions
                     .iter()
                     .map(|partition| TopicPartition { topic: topic.clone(), partition: *partition })
             });
             let is_new = |partition: &TopicPartition| {
                 let known = group.offsets.binary_search_by(|one| one.partition.cmp(partition));
-                held.contains_key(partition) && known.is_err()
+                blocked.contains_key(partition) && known.is_err()
             };
             each.filter(is_new).count()
         };
-        let new = if held.is_empty() { 0 } else { never_committed() };
-        Behind {
+        let new = if blocked.is_empty() { 0 } else { never_committed() };
+        GroupLag {
             lag: group.offsets.iter().map(CommittedOffset::lag).sum(),
-            held: new + group.offsets.iter().filter(is_held).count(),
+            blocked_partitions: new + group.offsets.iter().filter(is_blocked).count(),
         }
     };
-    figures.group_figures.iter().map(of_group).collect()
+    broker_metrics.group_figures.iter().map(group_lag).collect()
 }
 
 /// The state of the broker at one point in time.
-pub(super) struct Seen {
-    pub(super) figures: Figures,
+pub(super) struct BrokerSnapshot {
+    pub(super) broker_metrics: BrokerMetrics,
     /// The wall-clock time at which the scan finished.
     pub(super) wall_ms: i64,
     /// The lag of each group, in the same order as the groups.
-    pub(super) behind: Vec<Behind>,
+    pub(super) group_lags: Vec<GroupLag>,
     /// The metrics text, rendered on first use.
-    metrics: OnceLock<Bytes>,
+    metrics_text: OnceLock<Bytes>,
 }
 
-impl Seen {
+impl BrokerSnapshot {
     /// Scans the node. Returns `None` if it does not respond in time.
-    pub(super) async fn look(shared: Arc<Shared>) -> Option<Arc<Self>> {
-        let (mut figures, wall_ms) = timeout(PATIENCE, shared.figures()).await.ok()??;
-        figures.group_figures.sort_by(|one, other| one.group.id.cmp(&other.group.id));
-        let behind = behind(&figures);
-        Some(Arc::new(Self { figures, wall_ms, behind, metrics: OnceLock::new() }))
+    pub(super) async fn capture(shared: Arc<ConnectionContext>) -> Option<Arc<Self>> {
+        let (mut broker_metrics, wall_ms) =
+            timeout(NODE_TIMEOUT, shared.scan_metrics()).await.ok()??;
+        broker_metrics.group_figures.sort_by(|one, other| one.group.id.cmp(&other.group.id));
+        let behind = group_lags(&broker_metrics);
+        Some(Arc::new(Self {
+            broker_metrics,
+            wall_ms,
+            group_lags: behind,
+            metrics_text: OnceLock::new(),
+        }))
     }
 
     /// Returns the metrics text. It is rendered at most once per snapshot.
-    pub(super) fn metrics(&self, shared: &Shared, minute: &Minute) -> Bytes {
-        let text = || metrics::text(self, &shared.meters, &minute.pace()).into();
-        self.metrics.get_or_init(text).clone()
+    pub(super) fn metrics_text(&self, shared: &ConnectionContext, sampler: &RateSampler) -> Bytes {
+        let text = || metrics::render(self, &shared.metrics, &sampler.rates_between()).into();
+        self.metrics_text.get_or_init(text).clone()
     }
 }

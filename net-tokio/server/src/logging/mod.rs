@@ -1,7 +1,7 @@
 //! Logging to stderr as text or JSON, with levels that can change at run time.
 //!
 //! Any client can cause log lines, for example by failing authentication, so lines are
-//! rate-limited. Each call site may log [`LINES_A_SECOND`] lines per second about one client
+//! rate-limited. Each call site may log [`LINES_PER_SECOND`] lines per second about one client
 //! address, and ten times as many about all addresses, so that one client cannot hide the activity
 //! of others. The number of suppressed lines is logged before the next line. The debug and trace
 //! levels are not limited.
@@ -25,19 +25,19 @@ use tracing_subscriber::{Layer, Registry, reload};
 use verdict_core::config::{LOGGERS, LogLevel, LogLevels, ROOT_LOGGER};
 
 /// The number of lines per second that one call site may log about one address.
-const LINES_A_SECOND: u32 = 10;
+const LINES_PER_SECOND: u32 = 10;
 /// The number of lines per second that one call site may log about all addresses.
-const ALL_LINES_A_SECOND: u32 = 10 * LINES_A_SECOND;
+const TOTAL_LINES_PER_SECOND: u32 = 10 * LINES_PER_SECOND;
 /// The maximum number of rate limit entries, beyond which those for individual addresses are
 /// dropped.
 const ADDRESSES_MAX: usize = 1_000;
 
 /// The file and line of a call site, and the client address that the log line is about.
-type Place = (&'static str, u32, Option<IpAddr>);
+type RateLimitKey = (&'static str, u32, Option<IpAddr>);
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum Format {
+pub enum LogFormat {
     /// Human-readable text
     #[default]
     Text,
@@ -49,16 +49,16 @@ pub enum Format {
 static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
 
 /// Initializes logging for this process.
-pub fn start(filter: Targets, format: Format) {
+pub fn start(filter: Targets, format: LogFormat) {
     let (filter, handle) = reload::Layer::new(filter);
     // A second call panics in `init` below, so the result does not matter.
     let _ = FILTER.set(handle);
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_target(false);
     let lines = match format {
-        Format::Text => lines.with_ansi(std::io::stderr().is_terminal()).boxed(),
-        Format::Json => lines.json().flatten_event(true).boxed(),
+        LogFormat::Text => lines.with_ansi(std::io::stderr().is_terminal()).boxed(),
+        LogFormat::Json => lines.json().flatten_event(true).boxed(),
     };
-    let lines = lines.with_filter(Flood::default());
+    let lines = lines.with_filter(LogRateLimiter::default());
     tracing_subscriber::registry().with(filter).with(lines).init();
 }
 
@@ -69,13 +69,13 @@ pub(crate) fn levels() -> LogLevels {
     else {
         return levels;
     };
-    let given = |logger: &str| {
+    let configured = |logger: &str| {
         let own = filter.iter().find(|(target, _)| *target == logger).map(|(_, level)| level);
         own.or_else(|| filter.default_level().filter(|_| logger == ROOT_LOGGER))
     };
     for logger in LOGGERS {
-        if let Some(level) = given(logger) {
-            levels.set(logger, Some(named(level)));
+        if let Some(level) = configured(logger) {
+            levels.set(logger, Some(to_log_level(level)));
         }
     }
     levels
@@ -84,7 +84,7 @@ pub(crate) fn levels() -> LogLevels {
 /// Applies new log levels.
 pub(crate) fn set(levels: &LogLevels) {
     let Some(filter) = FILTER.get() else { return };
-    let of = |logger| filter_of(levels.of(logger));
+    let of = |logger| to_level_filter(levels.of(logger));
     let parts = LOGGERS.into_iter().filter(|logger| *logger != ROOT_LOGGER);
     let targets = Targets::new()
         .with_default(of(ROOT_LOGGER))
@@ -97,7 +97,7 @@ pub(crate) fn set(levels: &LogLevels) {
     }
 }
 
-const fn filter_of(level: LogLevel) -> LevelFilter {
+const fn to_level_filter(level: LogLevel) -> LevelFilter {
     match level {
         LogLevel::Fatal | LogLevel::Error => LevelFilter::ERROR,
         LogLevel::Warn => LevelFilter::WARN,
@@ -107,7 +107,7 @@ const fn filter_of(level: LogLevel) -> LevelFilter {
     }
 }
 
-fn named(level: LevelFilter) -> LogLevel {
+fn to_log_level(level: LevelFilter) -> LogLevel {
     match level.into_level() {
         None => LogLevel::Fatal,
         Some(Level::ERROR) => LogLevel::Error,
@@ -120,54 +120,54 @@ fn named(level: LevelFilter) -> LogLevel {
 
 /// A filter that rate-limits each call site.
 #[derive(Default)]
-struct Flood(Mutex<BTreeMap<Place, Second>>);
+struct LogRateLimiter(Mutex<BTreeMap<RateLimitKey, RateWindow>>);
 
 /// The line counts of a one-second window.
-struct Second {
-    began: Instant,
+struct RateWindow {
+    start: Instant,
     lines: u32,
     /// The number of lines suppressed since the last report. Counted per call site, not per
     /// address.
-    left_out: u32,
+    suppressed: u32,
 }
 
-impl Second {
+impl RateWindow {
     /// Counts a line and returns whether it is within `limit` lines per second.
-    fn admits(&mut self, most: u32, now: Instant) -> bool {
-        if now.duration_since(self.began) >= Duration::from_secs(1) {
-            (self.began, self.lines) = (now, 0);
+    fn admits(&mut self, limit: u32, now: Instant) -> bool {
+        if now.duration_since(self.start) >= Duration::from_secs(1) {
+            (self.start, self.lines) = (now, 0);
         }
         self.lines = self.lines.saturating_add(1);
-        self.lines <= most
+        self.lines <= limit
     }
 }
 
-impl Flood {
+impl LogRateLimiter {
     /// Returns whether a line may be logged, and how many lines were suppressed before it.
-    fn admits(&self, (file, line, peer): Place, most: u32, now: Instant) -> (bool, u32) {
-        let mut places = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if places.len() > ADDRESSES_MAX {
+    fn admits(&self, (file, line, peer): RateLimitKey, limit: u32, now: Instant) -> (bool, u32) {
+        let mut windows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if windows.len() > ADDRESSES_MAX {
             // The limit for all addresses still applies.
-            places.retain(|(.., peer), _| peer.is_none());
+            windows.retain(|(.., peer), _| peer.is_none());
         }
-        let new = || Second { began: now, lines: 0, left_out: 0 };
-        let is_of_peer = peer.is_none_or(|_| {
-            places.entry((file, line, peer)).or_insert_with(new).admits(LINES_A_SECOND, now)
+        let new = || RateWindow { start: now, lines: 0, suppressed: 0 };
+        let within_peer_limit = peer.is_none_or(|_| {
+            windows.entry((file, line, peer)).or_insert_with(new).admits(LINES_PER_SECOND, now)
         });
-        let all = places.entry((file, line, None)).or_insert_with(new);
-        if is_of_peer && all.admits(most, now) {
-            (true, std::mem::take(&mut all.left_out))
+        let all = windows.entry((file, line, None)).or_insert_with(new);
+        if within_peer_limit && all.admits(limit, now) {
+            (true, std::mem::take(&mut all.suppressed))
         } else {
-            all.left_out = all.left_out.saturating_add(1);
+            all.suppressed = all.suppressed.saturating_add(1);
             (false, 0)
         }
     }
 }
 
 /// A visitor that extracts the client address from the `peer` field.
-struct Peer(Option<IpAddr>);
+struct PeerVisitor(Option<IpAddr>);
 
-impl Visit for Peer {
+impl Visit for PeerVisitor {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         if field.name() == "peer" {
             let peer: Option<SocketAddr> = format!("{value:?}").parse().ok();
@@ -182,26 +182,27 @@ impl Visit for Peer {
     }
 }
 
-impl<S: Subscriber> Filter<S> for Flood {
+impl<S: Subscriber> Filter<S> for LogRateLimiter {
     fn enabled(&self, _: &Metadata<'_>, _: &Context<'_, S>) -> bool {
         true
     }
 
     fn event_enabled(&self, event: &Event<'_>, _: &Context<'_, S>) -> bool {
-        let about = event.metadata();
-        if *about.level() > Level::INFO {
+        let metadata = event.metadata();
+        if *metadata.level() > Level::INFO {
             return true;
         }
-        let mut peer = Peer(None);
+        let mut peer = PeerVisitor(None);
         event.record(&mut peer);
-        let place = (about.file().unwrap_or_default(), about.line().unwrap_or_default(), peer.0);
+        let key =
+            (metadata.file().unwrap_or_default(), metadata.line().unwrap_or_default(), peer.0);
         // Errors concern the broker itself, so they also get the higher limit.
-        let is_wide = peer.0.is_some() || *about.level() == Level::ERROR;
-        let most = if is_wide { ALL_LINES_A_SECOND } else { LINES_A_SECOND };
-        let (is_admitted, left_out) = self.admits(place, most, Instant::now());
-        if left_out > 0 {
+        let has_high_limit = peer.0.is_some() || *metadata.level() == Level::ERROR;
+        let limit = if has_high_limit { TOTAL_LINES_PER_SECOND } else { LINES_PER_SECOND };
+        let (is_admitted, suppressed) = self.admits(key, limit, Instant::now());
+        if suppressed > 0 {
             tracing::warn!(
-                count = left_out,
+                count = suppressed,
                 "rate limit suppressed log lines similar to the next one"
             );
         }
@@ -215,9 +216,8 @@ mod tests {
 
     #[test]
     fn call_site_is_rate_limited_and_reports_suppressed_lines() {
-        let (flood, began) = (Flood::default(), Instant::now());
-        let line =
-            |place, ms| flood.admits((place, 1, None), 10, began + Duration::from_millis(ms));
+        let (limiter, start) = (LogRateLimiter::default(), Instant::now());
+        let line = |key, ms| limiter.admits((key, 1, None), 10, start + Duration::from_millis(ms));
         let admitted = (0..25).filter(|ms| line("a", *ms).0).count();
         assert_eq!(admitted, 10);
         assert_eq!(line("b", 30), (true, 0), "another call site has its own limit");
@@ -227,8 +227,9 @@ mod tests {
 
     #[test]
     fn one_address_cannot_suppress_lines_about_others() {
-        let (flood, now) = (Flood::default(), Instant::now());
-        let line = |last| flood.admits(("a", 1, Some(IpAddr::from([10, 0, 0, last]))), 100, now).0;
+        let (limiter, now) = (LogRateLimiter::default(), Instant::now());
+        let line =
+            |last| limiter.admits(("a", 1, Some(IpAddr::from([10, 0, 0, last]))), 100, now).0;
         assert_eq!((0..500).filter(|_| line(1)).count(), 10);
         assert!(line(2));
         assert_eq!(
@@ -241,7 +242,7 @@ mod tests {
     #[test]
     fn log_levels_round_trip_through_level_filters() {
         for level in [LogLevel::Error, LogLevel::Warn, LogLevel::Info, LogLevel::Trace] {
-            assert_eq!(named(filter_of(level)), level);
+            assert_eq!(to_log_level(to_level_filter(level)), level);
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use verdict_core::cluster::{BucketOutcome, Contact, Lag, NodeId};
+use verdict_core::cluster::{BrokerRegistration, BucketLag, BucketOutcome, NodeId};
 
 use crate::metrics::histogram::Histogram;
 
@@ -16,22 +16,22 @@ pub(crate) const RESULTS: [&str; 4] = ["done", "exists", "absent", "silent"];
 
 /// The bucket metrics of a clustered broker.
 #[derive(Default)]
-pub(crate) struct BucketMeter {
+pub(crate) struct BucketMetrics {
     /// For each operation, its latencies and the count of each result.
     ops: [(Histogram, [AtomicU64; RESULTS.len()]); OPS.len()],
     /// The bytes sent in conditional PUTs.
     pub(crate) sent_bytes: AtomicU64,
     pub(crate) read_bytes: AtomicU64,
-    lag: Mutex<Lag>,
+    lag: Mutex<BucketLag>,
     joined: AtomicBool,
     /// The number of brokers in the cluster.
-    members: AtomicUsize,
-    is_first: AtomicBool,
+    brokers: AtomicUsize,
+    has_lowest_id: AtomicBool,
 }
 
-impl BucketMeter {
+impl BucketMetrics {
     /// Records an operation. `outcome` is `None` if the outcome is unknown.
-    pub(crate) fn add(&self, op: &str, outcome: Option<&BucketOutcome>, took: Duration) {
+    pub(crate) fn record(&self, op: &str, outcome: Option<&BucketOutcome>, latency: Duration) {
         let result = match outcome {
             Some(BucketOutcome::Exists) => 1,
             Some(BucketOutcome::Absent) => 2,
@@ -43,7 +43,7 @@ impl BucketMeter {
         }
         let kind = OPS.iter().position(|name| *name == op);
         if let Some((times, results)) = kind.map(|kind| &self.ops[kind]) {
-            times.add(took);
+            times.add(latency);
             results[result].fetch_add(1, Relaxed);
         }
     }
@@ -56,30 +56,35 @@ impl BucketMeter {
     }
 
     /// Records whether this broker has joined the cluster, and the current brokers.
-    pub(crate) fn is_member(&self, is_member: bool, members: &[Contact], own: NodeId) {
-        self.joined.store(is_member, Relaxed);
-        self.members.store(members.len(), Relaxed);
-        self.is_first.store(members.iter().all(|member| member.id >= own), Relaxed);
+    pub(crate) fn set_membership(
+        &self,
+        has_joined: bool,
+        brokers: &[BrokerRegistration],
+        own: NodeId,
+    ) {
+        self.joined.store(has_joined, Relaxed);
+        self.brokers.store(brokers.len(), Relaxed);
+        self.has_lowest_id.store(brokers.iter().all(|broker| broker.id >= own), Relaxed);
     }
 
     /// Returns the number of brokers and whether this one has the lowest id. A standalone broker
     /// returns `(1, true)`.
-    pub(crate) fn members(&self) -> (usize, bool) {
-        let members = self.members.load(Relaxed);
-        (members.max(1), members == 0 || self.is_first.load(Relaxed))
+    pub(crate) fn brokers(&self) -> (usize, bool) {
+        let brokers = self.brokers.load(Relaxed);
+        (brokers.max(1), brokers == 0 || self.has_lowest_id.load(Relaxed))
     }
 
-    pub(crate) fn set_lag(&self, lag: Lag) {
+    pub(crate) fn set_lag(&self, lag: BucketLag) {
         *self.lag.lock().unwrap_or_else(PoisonError::into_inner) = lag;
     }
 
     /// Returns the size and age of the changes that are not yet committed to the bucket.
-    pub(crate) fn lag(&self) -> Lag {
+    pub(crate) fn lag(&self) -> BucketLag {
         *self.lag.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns whether this broker has joined the cluster.
-    pub(crate) fn was_member(&self) -> bool {
+    pub(crate) fn has_joined(&self) -> bool {
         self.joined.load(Relaxed)
     }
 }

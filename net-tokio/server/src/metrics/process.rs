@@ -12,7 +12,7 @@ const START_AFTER_NAME: usize = 19;
 
 /// The resource usage of a process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Usage {
+pub struct ProcessUsage {
     /// The user and system CPU time of all threads.
     pub cpu: Duration,
     /// Resident memory, in KiB.
@@ -20,10 +20,10 @@ pub struct Usage {
 }
 
 /// Returns the resource usage of a process, or `None` if it does not exist or cannot be inspected.
-pub fn usage(pid: u32) -> Option<Usage> {
+pub fn usage(pid: u32) -> Option<ProcessUsage> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    Some(Usage { cpu: cpu(&stat)?, resident_kib: resident_kib(&status)? })
+    Some(ProcessUsage { cpu: cpu(&stat)?, resident_kib: resident_kib(&status)? })
 }
 
 /// Returns the start time of this process, in seconds since the Unix epoch.

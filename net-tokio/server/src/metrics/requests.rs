@@ -8,33 +8,33 @@ use std::time::Duration;
 use tokio::time::Instant;
 use verdict_core::wire::APIS;
 
-use crate::metrics::histogram::{Histogram, Summary};
+use crate::metrics::histogram::{Histogram, HistogramSummary};
 
 /// The timestamps of a request inside the node.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct InNode {
+pub(crate) struct NodeTimestamps {
     /// When the node started processing the request.
-    pub(crate) taken: Instant,
+    pub(crate) started: Instant,
     /// When the node finished its synchronous processing.
     pub(crate) handled: Instant,
     /// When the node produced the response.
-    pub(crate) answered: Instant,
+    pub(crate) completed: Instant,
 }
 
 /// The timestamps of a request, from receipt to response.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Way {
+pub(crate) struct RequestTimestamps {
     /// When the request had been read completely and was submitted to the node.
-    pub(crate) asked: Instant,
-    pub(crate) in_node: InNode,
+    pub(crate) received: Instant,
+    pub(crate) in_node: NodeTimestamps,
     /// When the connection received the response from the node.
-    pub(crate) seen: Instant,
+    pub(crate) dequeued: Instant,
     /// When the response had been sent.
     pub(crate) sent: Instant,
 }
 
 /// The latency stages, with Kafka's metric names and the help text.
-pub(crate) const PARTS: [(&str, &str); 6] = [
+pub(crate) const STAGES: [(&str, &str); 6] = [
     ("totaltimems", "Total time from receiving a request to sending its response, in ms."),
     (
         "requestqueuetimems",
@@ -52,74 +52,79 @@ pub(crate) const PARTS: [(&str, &str); 6] = [
     ("responsesendtimems", "Time spent sending a response, in ms."),
 ];
 
-impl Way {
-    /// Returns the duration of each stage, in the order of [`PARTS`].
-    fn parts(&self) -> [Duration; PARTS.len()] {
-        let Self { asked, in_node: InNode { taken, handled, answered }, seen, sent } = *self;
+impl RequestTimestamps {
+    /// Returns the duration of each stage, in the order of [`STAGES`].
+    fn stages(&self) -> [Duration; STAGES.len()] {
+        let Self {
+            received,
+            in_node: NodeTimestamps { started, handled, completed },
+            dequeued,
+            sent,
+        } = *self;
         // A request that completes synchronously has no remote time.
-        let handled = handled.min(answered);
+        let handled = handled.min(completed);
         [
-            sent.duration_since(asked),
-            taken.duration_since(asked),
-            handled.duration_since(taken),
-            answered.duration_since(handled),
-            seen.duration_since(answered),
-            sent.duration_since(seen),
+            sent.duration_since(received),
+            started.duration_since(received),
+            handled.duration_since(started),
+            completed.duration_since(handled),
+            dequeued.duration_since(completed),
+            sent.duration_since(dequeued),
         ]
     }
 }
 
 /// The latencies and counts of one API.
-struct Counted {
-    parts: [Histogram; PARTS.len()],
+struct ApiCounters {
+    stages: [Histogram; STAGES.len()],
     /// The number of requests for each version.
     versions: Vec<AtomicU64>,
 }
 
 /// The entry of one API. Its counters are allocated on the first request.
-struct Api {
+struct ApiEntry {
     key: i16,
     name: &'static str,
     max_version: i16,
-    counted: OnceLock<Box<Counted>>,
+    counters: OnceLock<Box<ApiCounters>>,
 }
 
 /// The request metrics of all APIs.
-pub(crate) struct RequestTimes(Vec<Api>);
+pub(crate) struct RequestMetrics(Vec<ApiEntry>);
 
 /// A summary of the requests of one API.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ApiSummary {
     pub(crate) name: &'static str,
-    /// The latency of each stage, in the order of [`PARTS`].
-    pub(crate) parts: [Summary; PARTS.len()],
+    /// The latency of each stage, in the order of [`STAGES`].
+    pub(crate) stages: [HistogramSummary; STAGES.len()],
     /// The number of requests for each version that was used.
     pub(crate) versions: Vec<(usize, u64)>,
 }
 
-impl RequestTimes {
+impl RequestMetrics {
     pub(crate) fn new() -> Self {
-        let api = |api: &verdict_core::wire::ApiRange| Api {
+        let api = |api: &verdict_core::wire::ApiRange| ApiEntry {
             key: api.key,
             name: api.name,
             max_version: api.max,
-            counted: OnceLock::new(),
+            counters: OnceLock::new(),
         };
         Self(APIS.iter().map(api).collect())
     }
 
     /// Records a completed request.
-    pub(crate) fn add(&self, api_key: i16, version: i16, way: &Way) {
+    pub(crate) fn add(&self, api_key: i16, version: i16, timestamps: &RequestTimestamps) {
         let Ok(at) = self.0.binary_search_by_key(&api_key, |api| api.key) else { return };
         let api = &self.0[at];
-        let counted = api.counted.get_or_init(|| {
+        let counters = api.counters.get_or_init(|| {
             let versions = (0..=api.max_version).map(|_| AtomicU64::new(0)).collect();
-            Box::new(Counted { parts: Default::default(), versions })
+            Box::new(ApiCounters { stages: Default::default(), versions })
         });
-        for (part, took) in counted.parts.iter().zip(way.parts()) {
-            part.add(took);
+        for (stage, duration) in counters.stages.iter().zip(timestamps.stages()) {
+            stage.add(duration);
         }
-        let version = usize::try_from(version).ok().and_then(|at| counted.versions.get(at));
+        let version = usize::try_from(version).ok().and_then(|at| counters.versions.get(at));
         if let Some(version) = version {
             version.fetch_add(1, Relaxed);
         }
@@ -128,11 +133,11 @@ impl RequestTimes {
     /// Returns a summary for each API that has received a request.
     pub(crate) fn summaries(&self) -> impl Iterator<Item = ApiSummary> {
         self.0.iter().filter_map(|api| {
-            let counted = api.counted.get()?;
-            let versions = counted.versions.iter().map(|count| count.load(Relaxed)).enumerate();
+            let counters = api.counters.get()?;
+            let versions = counters.versions.iter().map(|count| count.load(Relaxed)).enumerate();
             Some(ApiSummary {
                 name: api.name,
-                parts: counted.parts.each_ref().map(Histogram::summary),
+                stages: counters.stages.each_ref().map(Histogram::summary),
                 versions: versions.filter(|(_, count)| *count > 0).collect(),
             })
         })
@@ -143,35 +148,36 @@ impl RequestTimes {
 mod tests {
     use super::*;
 
-    fn way(ms: [u64; 5]) -> Way {
+    fn timestamps(ms: [u64; 5]) -> RequestTimestamps {
         let mut at = Instant::now();
         let mut next = |ms| {
             at += Duration::from_millis(ms);
             at
         };
-        let asked = next(0);
-        let in_node = InNode { taken: next(ms[0]), handled: next(ms[1]), answered: next(ms[2]) };
-        Way { asked, in_node, seen: next(ms[3]), sent: next(ms[4]) }
+        let received = next(0);
+        let in_node =
+            NodeTimestamps { started: next(ms[0]), handled: next(ms[1]), completed: next(ms[2]) };
+        RequestTimestamps { received, in_node, dequeued: next(ms[3]), sent: next(ms[4]) }
     }
 
     #[test]
     fn stage_times_add_up_to_total_time() {
-        let times = RequestTimes::new();
-        times.add(0, 9, &way([1, 2, 4, 8, 16]));
-        times.add(0, 9, &way([1, 2, 4, 8, 16]));
-        let known: Vec<ApiSummary> = times.summaries().collect();
-        let [produce] = &known[..] else { panic!("{known:?}") };
+        let times = RequestMetrics::new();
+        times.add(0, 9, &timestamps([1, 2, 4, 8, 16]));
+        times.add(0, 9, &timestamps([1, 2, 4, 8, 16]));
+        let summaries: Vec<ApiSummary> = times.summaries().collect();
+        let [produce] = &summaries[..] else { panic!("{summaries:?}") };
         assert_eq!((produce.name, &produce.versions[..]), ("Produce", &[(9, 2)][..]));
-        let totals = produce.parts.map(|part| part.total_ms);
+        let totals = produce.stages.map(|stage| stage.total_ms);
         assert_eq!(totals, [62.0, 2.0, 4.0, 8.0, 16.0, 32.0]);
     }
 
     #[test]
     fn unknown_api_or_version_is_not_counted() {
-        let times = RequestTimes::new();
-        times.add(999, 0, &way([0; 5]));
-        times.add(3, 99, &way([0; 5]));
-        let known: Vec<ApiSummary> = times.summaries().collect();
-        assert_eq!((known.len(), known[0].versions.len()), (1, 0));
+        let times = RequestMetrics::new();
+        times.add(999, 0, &timestamps([0; 5]));
+        times.add(3, 99, &timestamps([0; 5]));
+        let summaries: Vec<ApiSummary> = times.summaries().collect();
+        assert_eq!((summaries.len(), summaries[0].versions.len()), (1, 0));
     }
 }

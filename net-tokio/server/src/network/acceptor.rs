@@ -10,9 +10,9 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use verdict_transport::{listeners, runtime};
 
-use crate::config::Settings;
+use crate::config::ServerConfig;
 use crate::error::ServeError;
-use crate::network::connection_quotas::{Admission, Permit};
+use crate::network::connection_quotas::{ConnectionQuotas, SlotPermit};
 
 /// The backoff after a failed accept, which is usually caused by a lack of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
@@ -22,56 +22,56 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 const BACKLOG: i32 = 4_096;
 
 /// Accepts connections on all listeners of a server.
-pub(crate) struct Doors {
-    /// The bound addresses: [`Settings::listen`] first, followed by [`Settings::further`].
-    pub(crate) locals: Vec<SocketAddr>,
-    incoming: mpsc::Receiver<Incoming>,
+pub(crate) struct Acceptor {
+    /// The bound addresses: [`ServerConfig::listen`] first, followed by [`ServerConfig::further`].
+    pub(crate) local_addresses: Vec<SocketAddr>,
+    incoming: mpsc::Receiver<AcceptedConnection>,
     /// One accept task per listener. The tasks end when `incoming` is dropped.
     tasks: Vec<JoinHandle<()>>,
 }
 
 /// An accepted connection.
-pub(crate) struct Incoming {
+pub(crate) struct AcceptedConnection {
     pub(crate) stream: TcpStream,
     pub(crate) peer: SocketAddr,
-    /// The index of the listener in [`Doors::locals`].
-    pub(crate) door: usize,
+    /// The index of the listener in [`Acceptor::local_addresses`].
+    pub(crate) listener_index: usize,
     /// The permit that counts against the listener's connection limit.
-    pub(crate) permit: Permit,
+    pub(crate) permit: SlotPermit,
 }
 
-impl Doors {
+impl Acceptor {
     /// Binds all listeners. If one fails, none stays bound.
     pub(crate) async fn open(
-        settings: &Settings,
-        admission: &Arc<Admission>,
+        settings: &ServerConfig,
+        quotas: &Arc<ConnectionQuotas>,
     ) -> Result<Self, ServeError> {
-        let further =
-            settings.further.iter().map(|listener| listeners::to_listen(&listener.listen));
-        let (mut listeners, mut locals) = (Vec::new(), Vec::new());
-        for address in std::iter::once(settings.listen.clone()).chain(further) {
-            let refused = |error| listen_error(&address, error);
-            let (listener, local) = bind(&address).await.map_err(refused)?;
-            locals.push(local);
+        let additional =
+            settings.further.iter().map(|listener| listeners::bind_address(&listener.listen));
+        let (mut listeners, mut local_addresses) = (Vec::new(), Vec::new());
+        for address in std::iter::once(settings.listen.clone()).chain(additional) {
+            let to_serve_error = |error| listen_error(&address, error);
+            let (listener, local) = bind(&address).await.map_err(to_serve_error)?;
+            local_addresses.push(local);
             listeners.push(listener);
         }
         // The channel holds one accepted connection per listener. Others wait in the listen
         // backlog.
         let (sender, incoming) = mpsc::channel(listeners.len());
-        let accept = |(door, listener): (usize, TcpListener)| {
-            tokio::spawn(accept(listener, door, Arc::clone(admission), sender.clone()))
+        let accept = |(listener_index, listener): (usize, TcpListener)| {
+            tokio::spawn(accept(listener, listener_index, Arc::clone(quotas), sender.clone()))
         };
         let tasks = listeners.into_iter().enumerate().map(accept).collect();
-        Ok(Self { locals, incoming, tasks })
+        Ok(Self { local_addresses, incoming, tasks })
     }
 
     /// Waits for the next connection. Cancel safe.
-    pub(crate) async fn next(&mut self) -> Incoming {
+    pub(crate) async fn next(&mut self) -> AcceptedConnection {
         self.incoming.recv().await.expect("accept tasks run until the acceptor is closed")
     }
 
     /// Closes all listeners.
-    pub(crate) async fn shut(self) {
+    pub(crate) async fn close(self) {
         drop(self.incoming);
         for task in self.tasks {
             // Only the end of the task matters. A panic has already been reported.
@@ -101,17 +101,17 @@ async fn bind(address: &str) -> io::Result<(TcpListener, SocketAddr)> {
 
 async fn accept(
     listener: TcpListener,
-    door: usize,
-    admission: Arc<Admission>,
-    incoming: mpsc::Sender<Incoming>,
+    listener_index: usize,
+    quotas: Arc<ConnectionQuotas>,
+    incoming: mpsc::Sender<AcceptedConnection>,
 ) {
     loop {
         let next = async {
-            let permit = admission.at_door(door).await;
+            let permit = quotas.acquire_listener_permit(listener_index).await;
             let accepted = listener.accept().await;
             if accepted.is_ok() {
                 // As in Apache Kafka, exceeding the connection creation rate pauses the listener.
-                tokio::time::sleep(admission.came(door)).await;
+                tokio::time::sleep(quotas.record_connection(listener_index)).await;
             }
             (accepted, permit)
         };
@@ -124,7 +124,11 @@ async fn accept(
             Ok((stream, mut peer)) => {
                 // A dual-stack socket reports IPv4 clients with IPv4-mapped IPv6 addresses.
                 peer.set_ip(peer.ip().to_canonical());
-                if incoming.send(Incoming { stream, peer, door, permit }).await.is_err() {
+                if incoming
+                    .send(AcceptedConnection { stream, peer, listener_index, permit })
+                    .await
+                    .is_err()
+                {
                     return;
                 }
             }

@@ -6,59 +6,59 @@
 
 use kacrab_protocol::KafkaString;
 use tokio::sync::watch;
-use verdict_core::cluster::Contact;
+use verdict_core::cluster::BrokerRegistration;
 use verdict_core::wire::Response;
 use verdict_transport::listeners;
 use verdict_transport::listeners::HostPort;
 
 /// The advertised address of a listener.
 #[derive(Clone, Debug)]
-pub(crate) struct Advertised {
+pub(crate) struct AdvertisedListener {
     listener: String,
     /// The brokers of the cluster, each with its advertised listeners.
-    members: watch::Receiver<Vec<Contact>>,
+    brokers: watch::Receiver<Vec<BrokerRegistration>>,
     node_id: i32,
     host: KafkaString,
     port: u16,
 }
 
-impl Advertised {
+impl AdvertisedListener {
     pub(crate) fn new(
         (node_id, listener): (i32, &str),
         (host, port): HostPort,
-        members: watch::Receiver<Vec<Contact>>,
+        members: watch::Receiver<Vec<BrokerRegistration>>,
     ) -> Self {
         let listener = listener.to_owned();
-        Self { listener, members, node_id, host: KafkaString::from(host), port }
+        Self { listener, brokers: members, node_id, host: KafkaString::from(host), port }
     }
 
     /// Replaces each broker address in a response with that broker's address for this listener.
-    pub(crate) fn put_into(&self, response: &mut Response) {
+    pub(crate) fn rewrite(&self, response: &mut Response) {
         match response {
             Response::Metadata(data) => {
-                for one in &mut data.brokers {
-                    self.replace(one.node_id, &mut one.host, &mut one.port);
+                for entry in &mut data.brokers {
+                    self.replace(entry.node_id, &mut entry.host, &mut entry.port);
                 }
             }
             Response::DescribeCluster(data) => {
-                for one in &mut data.brokers {
-                    self.replace(one.broker_id, &mut one.host, &mut one.port);
+                for entry in &mut data.brokers {
+                    self.replace(entry.broker_id, &mut entry.host, &mut entry.port);
                 }
             }
             Response::FindCoordinator(data) => {
                 self.replace(data.node_id, &mut data.host, &mut data.port);
-                for one in &mut data.coordinators {
-                    self.replace(one.node_id, &mut one.host, &mut one.port);
+                for entry in &mut data.coordinators {
+                    self.replace(entry.node_id, &mut entry.host, &mut entry.port);
                 }
             }
             Response::Produce(data) => {
-                for one in &mut data.node_endpoints {
-                    self.replace(one.node_id, &mut one.host, &mut one.port);
+                for entry in &mut data.node_endpoints {
+                    self.replace(entry.node_id, &mut entry.host, &mut entry.port);
                 }
             }
             Response::Fetch(fetch) => {
-                for one in &mut fetch.data.node_endpoints {
-                    self.replace(one.node_id, &mut one.host, &mut one.port);
+                for entry in &mut fetch.data.node_endpoints {
+                    self.replace(entry.node_id, &mut entry.host, &mut entry.port);
                 }
             }
             Response::DescribeQuorum(data) => {
@@ -83,12 +83,12 @@ impl Advertised {
             (*host, *port) = (self.host.clone(), i32::from(self.port));
             return;
         }
-        let members = self.members.borrow();
+        let members = self.brokers.borrow();
         let other = members.iter().find(|member| member.id == id);
-        if let Some(told) =
-            other.and_then(|other| listeners::told(&other.listeners, &self.listener))
+        if let Some(advertised) =
+            other.and_then(|other| listeners::advertised_address(&other.listeners, &self.listener))
         {
-            (*host, *port) = (KafkaString::from(told.0), i32::from(told.1));
+            (*host, *port) = (KafkaString::from(advertised.0), i32::from(advertised.1));
         }
     }
 }
@@ -101,8 +101,8 @@ mod tests {
 
     use super::*;
 
-    fn outside() -> Advertised {
-        let member = |id, listeners: &str| Contact {
+    fn outside() -> AdvertisedListener {
+        let member = |id, listeners: &str| BrokerRegistration {
             id,
             host: "inside".to_owned(),
             port: 9092,
@@ -111,7 +111,7 @@ mod tests {
         let members =
             vec![member(1, "IN://inside:9092"), member(2, "IN://inside:9092,OUT://two:8")];
         let (_, members) = watch::channel(members);
-        Advertised::new((0, "OUT"), ("outside".to_owned(), 7), members)
+        AdvertisedListener::new((0, "OUT"), ("outside".to_owned(), 7), members)
     }
 
     #[test]
@@ -125,12 +125,12 @@ mod tests {
         let brokers = vec![broker(0, "inside"), broker(1, "other"), broker(2, "inside")];
         let mut response =
             Response::Metadata(MetadataResponseData { brokers, ..Default::default() });
-        outside().put_into(&mut response);
+        outside().rewrite(&mut response);
         let Response::Metadata(data) = response else {
             unreachable!("the response type does not change")
         };
-        let told = data.brokers.iter().map(|one| (one.host.as_str(), one.port));
-        assert_eq!(told.collect::<Vec<_>>(), [("outside", 7), ("other", 9092), ("two", 8)]);
+        let advertised = data.brokers.iter().map(|entry| (entry.host.as_str(), entry.port));
+        assert_eq!(advertised.collect::<Vec<_>>(), [("outside", 7), ("other", 9092), ("two", 8)]);
     }
 
     #[test]
@@ -144,7 +144,7 @@ mod tests {
         let data =
             FindCoordinatorResponseData { coordinators: vec![coordinator], ..Default::default() };
         let mut response = Response::FindCoordinator(data);
-        outside().put_into(&mut response);
+        outside().rewrite(&mut response);
         let Response::FindCoordinator(data) = response else {
             unreachable!("the response type does not change")
         };

@@ -5,21 +5,21 @@ use std::io::IoSlice;
 use bytes::{Buf, Bytes};
 
 /// A sequence of buffers that implements `Buf`. The first is empty only if no bytes remain.
-pub(crate) struct Pieces {
-    left: std::vec::IntoIter<Bytes>,
+pub(crate) struct BufferChain {
+    rest: std::vec::IntoIter<Bytes>,
     first: Bytes,
 }
 
-impl Pieces {
-    pub(crate) fn new(pieces: Vec<Bytes>) -> Self {
-        let mut pieces = Self { left: pieces.into_iter(), first: Bytes::new() };
-        pieces.skip_empty();
-        pieces
+impl BufferChain {
+    pub(crate) fn new(buffers: Vec<Bytes>) -> Self {
+        let mut buffers = Self { rest: buffers.into_iter(), first: Bytes::new() };
+        buffers.skip_empty();
+        buffers
     }
 
     fn skip_empty(&mut self) {
         while self.first.is_empty() {
-            match self.left.next() {
+            match self.rest.next() {
                 Some(next) => self.first = next,
                 None => return,
             }
@@ -27,9 +27,9 @@ impl Pieces {
     }
 }
 
-impl Buf for Pieces {
+impl Buf for BufferChain {
     fn remaining(&self) -> usize {
-        self.first.len() + self.left.as_slice().iter().map(Bytes::len).sum::<usize>()
+        self.first.len() + self.rest.as_slice().iter().map(Bytes::len).sum::<usize>()
     }
 
     fn chunk(&self) -> &[u8] {
@@ -47,11 +47,11 @@ impl Buf for Pieces {
     }
 
     fn chunks_vectored<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {
-        let rest = self.left.as_slice().iter();
-        let all = std::iter::once(&self.first).chain(rest).filter(|piece| !piece.is_empty());
+        let rest = self.rest.as_slice().iter();
+        let all = std::iter::once(&self.first).chain(rest).filter(|buffer| !buffer.is_empty());
         let mut count = 0;
-        for (slice, piece) in slices.iter_mut().zip(all) {
-            *slice = IoSlice::new(piece);
+        for (slice, buffer) in slices.iter_mut().zip(all) {
+            *slice = IoSlice::new(buffer);
             count += 1;
         }
         count
@@ -64,17 +64,18 @@ mod tests {
 
     #[test]
     fn chain_yields_the_same_bytes_for_any_step_size() {
-        let pieces = || Pieces::new(["", "ab", "", "c", "defg", ""].map(Bytes::from).to_vec());
+        let buffers =
+            || BufferChain::new(["", "ab", "", "c", "defg", ""].map(Bytes::from).to_vec());
         for step in 1..=7 {
-            let (mut pieces, mut seen) = (pieces(), Vec::new());
-            while pieces.has_remaining() {
+            let (mut buffers, mut seen) = (buffers(), Vec::new());
+            while buffers.has_remaining() {
                 let mut slices = [IoSlice::new(&[]); 2];
-                let filled = pieces.chunks_vectored(&mut slices);
+                let filled = buffers.chunks_vectored(&mut slices);
                 let offered: Vec<u8> =
                     slices[..filled].iter().flat_map(|slice| slice.iter().copied()).collect();
                 let taken = step.min(offered.len());
                 seen.extend_from_slice(&offered[..taken]);
-                pieces.advance(taken);
+                buffers.advance(taken);
             }
             assert_eq!(seen, b"abcdefg", "step size {step}");
         }

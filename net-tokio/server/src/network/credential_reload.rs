@@ -6,41 +6,43 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use verdict_transport::runtime;
-use verdict_transport::sasl::Sasl;
-use verdict_transport::tls::Tls;
+use verdict_transport::sasl::SaslConfig;
+use verdict_transport::tls::ListenerTls;
 
-use crate::lifecycle::{Phase, reached};
-use crate::network::reconfiguration::Gates;
+use crate::lifecycle::{LifecycleState, reached};
+use crate::network::reconfiguration::ListenerStates;
 
 /// The interval at which certificate files are checked for changes.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between warnings about certificates that expire soon.
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+const EXPIRY_WARNING_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Starts the tasks that these listeners need. Shutdown does not wait for them, because a request
 /// to a remote endpoint could delay it.
 pub(crate) fn start(
-    gates: &watch::Receiver<Gates>,
-    phase: &watch::Receiver<Phase>,
+    states: &watch::Receiver<ListenerStates>,
+    phase: &watch::Receiver<LifecycleState>,
 ) -> std::io::Result<()> {
-    let doors = gates.borrow().doors.clone();
-    if doors.iter().any(|gate| gate.guard.tls.is_some()) {
-        let (gates, mut phase) = (gates.clone(), phase.clone());
+    let listeners = states.borrow().listeners.clone();
+    if listeners.iter().any(|listener| listener.security.tls.is_some()) {
+        let (states, mut phase) = (states.clone(), phase.clone());
         runtime::dedicated("certificates", async move {
             tokio::select! {
                 biased;
-                () = reached(&mut phase, Phase::Stop) => {}
-                () = look_after(&gates) => {}
+                () = reached(&mut phase, LifecycleState::Stop) => {}
+                () = reload_certificates(&states) => {}
             }
         })?;
     }
-    for (door, _) in doors.iter().enumerate().filter(|(_, gate)| gate.guard.sasl.is_some()) {
-        let (mut gates, mut phase) = (gates.clone(), phase.clone());
+    for (listener_index, _) in
+        listeners.iter().enumerate().filter(|(_, listener)| listener.security.sasl.is_some())
+    {
+        let (mut states, mut phase) = (states.clone(), phase.clone());
         runtime::dedicated("token keys", async move {
             tokio::select! {
                 biased;
-                () = reached(&mut phase, Phase::Stop) => {}
-                () = fetch_keys(&mut gates, door) => {}
+                () = reached(&mut phase, LifecycleState::Stop) => {}
+                () = fetch_keys(&mut states, listener_index) => {}
             }
         })?;
     }
@@ -48,34 +50,35 @@ pub(crate) fn start(
 }
 
 /// Refreshes the JWKS keys of a listener, and starts over whenever the listener is reconfigured.
-async fn fetch_keys(gates: &mut watch::Receiver<Gates>, door: usize) {
+async fn fetch_keys(states: &mut watch::Receiver<ListenerStates>, listener_index: usize) {
     loop {
-        let gate = Arc::clone(&gates.borrow_and_update().doors[door]);
+        let listener = Arc::clone(&states.borrow_and_update().listeners[listener_index]);
         let fetching = async {
-            match gate.guard.sasl.as_ref().and_then(Sasl::remote_keys) {
+            match listener.security.sasl.as_ref().and_then(SaslConfig::remote_keys) {
                 Some(keys) => keys.fetch().await,
                 None => std::future::pending().await,
             }
         };
-        let is_another = |gates: &Gates| !Arc::ptr_eq(&gates.doors[door], &gate);
+        let is_reconfigured =
+            |states: &ListenerStates| !Arc::ptr_eq(&states.listeners[listener_index], &listener);
         tokio::select! {
             biased;
-            changed = gates.wait_for(is_another) => if changed.is_err() { return },
+            changed = states.wait_for(is_reconfigured) => if changed.is_err() { return },
             () = fetching => {}
         }
     }
 }
 
-async fn look_after(gates: &watch::Receiver<Gates>) {
+async fn reload_certificates(states: &watch::Receiver<ListenerStates>) {
     let mut since_warned = Duration::ZERO;
     loop {
-        tokio::time::sleep(LOOK).await;
-        let doors = gates.borrow().doors.clone();
-        let all = || doors.iter().filter_map(|gate| gate.guard.tls.as_ref());
-        all().for_each(Tls::refresh);
-        since_warned += LOOK;
-        if since_warned >= DAY {
-            all().for_each(Tls::warn_of_expiry);
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let listeners = states.borrow().listeners.clone();
+        let all = || listeners.iter().filter_map(|listener| listener.security.tls.as_ref());
+        all().for_each(ListenerTls::refresh);
+        since_warned += POLL_INTERVAL;
+        if since_warned >= EXPIRY_WARNING_INTERVAL {
+            all().for_each(ListenerTls::warn_of_expiry);
             since_warned = Duration::ZERO;
         }
     }

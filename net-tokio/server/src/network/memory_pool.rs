@@ -10,84 +10,84 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// A limit on the bytes in flight.
-pub(crate) struct Budget {
+pub(crate) struct MemoryPool {
     bytes: Semaphore,
     /// Allows one reservation at a time to exceed the limit.
-    beyond: Semaphore,
+    overdraft: Semaphore,
     total: usize,
     /// The number of reservations that are waiting for memory.
     waiting: AtomicUsize,
 }
 
-impl Budget {
+impl MemoryPool {
     /// Creates a pool of `total` bytes, with a minimum of one.
     pub(crate) fn new(total: usize) -> Self {
         let total = total.clamp(1, Semaphore::MAX_PERMITS);
-        let (bytes, beyond) = (Semaphore::new(total), Semaphore::new(1));
-        Self { bytes, beyond, total, waiting: AtomicUsize::new(0) }
+        let (bytes, overdraft) = (Semaphore::new(total), Semaphore::new(1));
+        Self { bytes, overdraft, total, waiting: AtomicUsize::new(0) }
     }
 
     /// Returns whether a reservation is waiting for memory.
-    pub(crate) fn is_wanted(&self) -> bool {
+    pub(crate) fn has_waiters(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0
     }
 
     /// Returns an empty reservation.
-    pub(crate) fn nothing(&self) -> Drawn<'_> {
-        Drawn { of: self, bytes: None, beyond: None }
+    pub(crate) fn empty_reservation(&self) -> MemoryReservation<'_> {
+        MemoryReservation { pool: self, bytes: None, overdraft: None }
     }
 }
 
 /// The memory reserved for one request or response. Dropping it releases the memory.
-pub(crate) struct Drawn<'b> {
-    of: &'b Budget,
+pub(crate) struct MemoryReservation<'b> {
+    pool: &'b MemoryPool,
     bytes: Option<SemaphorePermit<'b>>,
-    beyond: Option<SemaphorePermit<'b>>,
+    overdraft: Option<SemaphorePermit<'b>>,
 }
 
-impl<'b> Drawn<'b> {
+impl<'b> MemoryReservation<'b> {
     /// Waits until the reservation covers `bytes`, capped at the size of the pool.
-    pub(crate) async fn cover(&mut self, bytes: usize) {
+    pub(crate) async fn grow_to(&mut self, bytes: usize) {
         let have = self.bytes.as_ref().map_or(0, SemaphorePermit::num_permits);
-        let more = bytes.min(self.of.total).saturating_sub(have);
-        if more == 0 || self.beyond.is_some() {
+        let more = bytes.min(self.pool.total).saturating_sub(have);
+        if more == 0 || self.overdraft.is_some() {
             return;
         }
         let more = u32::try_from(more).unwrap_or(u32::MAX);
-        if let Ok(drawn) = self.of.bytes.try_acquire_many(more) {
-            return self.add(drawn);
+        if let Ok(reserved) = self.pool.bytes.try_acquire_many(more) {
+            return self.add(reserved);
         }
-        let _waits = Waits::new(&self.of.waiting);
+        let _waiter = WaiterGuard::new(&self.pool.waiting);
         tokio::select! {
             biased;
-            drawn = self.of.bytes.acquire_many(more) => {
+            drawn = self.pool.bytes.acquire_many(more) => {
                 self.add(drawn.expect("the semaphore is never closed"));
             }
-            beyond = self.of.beyond.acquire() => {
-                self.beyond = Some(beyond.expect("the semaphore is never closed"));
+            beyond = self.pool.overdraft.acquire() => {
+                self.overdraft = Some(beyond.expect("the semaphore is never closed"));
             }
         }
     }
 
-    fn add(&mut self, drawn: SemaphorePermit<'b>) {
+    fn add(&mut self, reserved: SemaphorePermit<'b>) {
         match &mut self.bytes {
-            Some(bytes) => bytes.merge(drawn),
-            none => *none = Some(drawn),
+            Some(bytes) => bytes.merge(reserved),
+            none => *none = Some(reserved),
         }
     }
 }
 
 /// A guard that counts a reservation as waiting.
-struct Waits<'b>(&'b AtomicUsize);
+struct WaiterGuard<'b>(&'b AtomicUsize);
 
-impl<'b> Waits<'b> {
+impl<'b> WaiterGuard<'b> {
     fn new(waiting: &'b AtomicUsize) -> Self {
         waiting.fetch_add(1, Ordering::Relaxed);
         Self(waiting)
     }
 }
 
-impl Drop for Waits<'_> {
+impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -111,35 +111,37 @@ mod tests {
 
     #[test]
     fn dropped_reservation_returns_its_memory() {
-        let budget = Budget::new(10);
-        let (mut one, mut two, mut three) = (budget.nothing(), budget.nothing(), budget.nothing());
-        assert!(is_ready(one.cover(10)));
-        assert!(!budget.is_wanted(), "no reservation is waiting");
-        assert!(is_ready(two.cover(1)), "one reservation may exceed the limit");
-        assert!(!budget.is_wanted());
+        let pool = MemoryPool::new(10);
+        let (mut one, mut two, mut three) =
+            (pool.empty_reservation(), pool.empty_reservation(), pool.empty_reservation());
+        assert!(is_ready(one.grow_to(10)));
+        assert!(!pool.has_waiters(), "no reservation is waiting");
+        assert!(is_ready(two.grow_to(1)), "one reservation may exceed the limit");
+        assert!(!pool.has_waiters());
         {
-            let mut waits = pin!(three.cover(1));
-            assert!(!poll(waits.as_mut()));
-            assert!(budget.is_wanted());
+            let mut waiter = pin!(three.grow_to(1));
+            assert!(!poll(waiter.as_mut()));
+            assert!(pool.has_waiters());
         }
-        assert!(!budget.is_wanted(), "the waiting reservation was cancelled");
+        assert!(!pool.has_waiters(), "the waiting reservation was cancelled");
         drop(one);
-        assert!(is_ready(three.cover(10)));
+        assert!(is_ready(three.grow_to(10)));
     }
 
     #[test]
     fn one_reservation_exceeds_the_limit_to_avoid_deadlock() {
-        let budget = Budget::new(10);
-        let mut all = [budget.nothing(), budget.nothing(), budget.nothing()];
-        for drawn in &mut all[..2] {
-            assert!(is_ready(drawn.cover(5)));
+        let pool = MemoryPool::new(10);
+        let mut all =
+            [pool.empty_reservation(), pool.empty_reservation(), pool.empty_reservation()];
+        for reserved in &mut all[..2] {
+            assert!(is_ready(reserved.grow_to(5)));
         }
         let [one, two, three] = &mut all;
-        assert!(is_ready(one.cover(8)), "the first reservation exceeds the limit");
-        assert!(is_ready(one.cover(1_000)), "the first reservation can keep growing");
-        assert!(!is_ready(two.cover(8)));
-        assert!(!is_ready(three.cover(1)));
-        *one = budget.nothing();
-        assert!(is_ready(two.cover(8)));
+        assert!(is_ready(one.grow_to(8)), "the first reservation exceeds the limit");
+        assert!(is_ready(one.grow_to(1_000)), "the first reservation can keep growing");
+        assert!(!is_ready(two.grow_to(8)));
+        assert!(!is_ready(three.grow_to(1)));
+        *one = pool.empty_reservation();
+        assert!(is_ready(two.grow_to(8)));
     }
 }

@@ -12,71 +12,86 @@ use std::time::Duration;
 use tokio::sync::watch;
 use verdict_transport::runtime;
 
-use crate::config::Settings;
-use crate::config::connection_limits::Limits;
-use crate::config::dynamic::LiveSettings;
-use crate::config::listener_security::Asks;
-use crate::lifecycle::{Phase, reached};
-use crate::network::connection::Gate;
-use crate::network::connection_quotas::Admission;
+use crate::config::ServerConfig;
+use crate::config::connection_limits::ConnectionLimits;
+use crate::config::dynamic::DynamicConfig;
+use crate::config::listener_security::AuthRequirement;
+use crate::lifecycle::{LifecycleState, reached};
+use crate::network::connection::ListenerState;
+use crate::network::connection_quotas::ConnectionQuotas;
 
 /// The interval between attempts to apply an invalid listener configuration.
-const RETRY: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The listener states that apply to new connections.
 #[derive(Clone)]
-pub(crate) struct Gates {
+pub(crate) struct ListenerStates {
     /// One entry per listener.
-    pub(crate) doors: Vec<Arc<Gate>>,
+    pub(crate) listeners: Vec<Arc<ListenerState>>,
     /// Whether each listener's dynamic configuration has been applied. No client may authenticate
     /// before then, or a user that was removed could connect again after a restart.
-    pub(crate) are_settled: Vec<bool>,
+    pub(crate) are_configured: Vec<bool>,
 }
 
-impl Gates {
+impl ListenerStates {
     /// Creates the states from the static configuration.
-    pub(crate) fn new(doors: Vec<Arc<Gate>>) -> Self {
-        Self { are_settled: vec![false; doors.len()], doors }
+    pub(crate) fn new(listeners: Vec<Arc<ListenerState>>) -> Self {
+        Self { are_configured: vec![false; listeners.len()], listeners }
     }
 }
 
 /// Starts a thread that applies configuration changes from the node until shutdown.
 pub(crate) fn start(
-    settings: Settings,
-    mut said: watch::Receiver<Option<LiveSettings>>,
-    gates: watch::Sender<Gates>,
-    admission: Arc<Admission>,
-    mut phase: watch::Receiver<Phase>,
+    settings: ServerConfig,
+    mut updates: watch::Receiver<Option<DynamicConfig>>,
+    states: watch::Sender<ListenerStates>,
+    quotas: Arc<ConnectionQuotas>,
+    mut phase: watch::Receiver<LifecycleState>,
 ) -> std::io::Result<()> {
-    let obey = async move {
-        let mut doors: Vec<Door> = gates.borrow().doors.iter().map(|_| Door::default()).collect();
+    let apply_updates = async move {
+        let mut listeners: Vec<ListenerOverrides> =
+            states.borrow().listeners.iter().map(|_| ListenerOverrides::default()).collect();
         loop {
-            let must_retry = doors.iter().any(|door| door.refused.is_some());
-            let mut has_news = tokio::select! {
+            let must_retry = listeners.iter().any(|overrides| overrides.rejected.is_some());
+            let mut has_changed = tokio::select! {
                 biased;
-                changed = said.changed() => match changed {
+                changed = updates.changed() => match changed {
                     Ok(()) => true,
                     Err(_) => return,
                 },
-                () = tokio::time::sleep(RETRY), if must_retry => false,
+                () = tokio::time::sleep(RETRY_INTERVAL), if must_retry => false,
             };
-            let Some(now) = said.borrow_and_update().clone() else { continue };
-            let mut next = gates.borrow().clone();
-            for (at, door) in doors.iter_mut().enumerate() {
-                let (gate, is_shut) = (Arc::clone(&next.doors[at]), !next.are_settled[at]);
-                if let Some(gate) = door.take(&settings, &gate, is_shut, now.of_entry(&gate.name)) {
-                    next.doors[at] = gate;
-                    has_news = true;
+            let Some(config) = updates.borrow_and_update().clone() else { continue };
+            let mut next = states.borrow().clone();
+            for (index, overrides) in listeners.iter_mut().enumerate() {
+                let (listener, is_blocked) =
+                    (Arc::clone(&next.listeners[index]), !next.are_configured[index]);
+                if let Some(listener) = overrides.apply(
+                    &settings,
+                    &listener,
+                    is_blocked,
+                    config.security_overrides(&listener.name),
+                ) {
+                    next.listeners[index] = listener;
+                    has_changed = true;
                 }
-                next.are_settled[at] |= door.refused.is_none();
+                next.are_configured[index] |= overrides.rejected.is_none();
             }
             // Publish the listeners first, because reading the limits may require DNS lookups.
-            gates.send_replace(next.clone());
-            if has_news {
-                let of_doors =
-                    next.doors.iter().map(|gate| now.door(&gate.name, &gate.guard)).collect();
-                let (broker, rates) = (now.over(&settings.broker), now.rates.clone());
-                admission.set(Limits::read(&broker, of_doors, rates, settings.connections_max));
+            states.send_replace(next.clone());
+            if has_changed {
+                let listener_limits = next
+                    .listeners
+                    .iter()
+                    .map(|listener| config.listener_limits(&listener.name, &listener.security))
+                    .collect();
+                let (broker, rates) = (config.apply_to(&settings.broker), config.rates.clone());
+                quotas.set_limits(ConnectionLimits::read(
+                    &broker,
+                    listener_limits,
+                    rates,
+                    settings.connections_max,
+                ));
             }
         }
     };
@@ -84,8 +99,8 @@ pub(crate) fn start(
     runtime::dedicated("settings", async move {
         tokio::select! {
             biased;
-            () = reached(&mut phase, Phase::Stop) => {}
-            () = obey => {}
+            () = reached(&mut phase, LifecycleState::Stop) => {}
+            () = apply_updates => {}
         }
     })
     .map(drop)
@@ -93,62 +108,64 @@ pub(crate) fn start(
 
 /// The dynamic configuration that has been applied to one listener.
 #[derive(Default)]
-struct Door {
-    taken: Vec<(String, String)>,
+struct ListenerOverrides {
+    applied: Vec<(String, String)>,
     /// The most recent configuration, if it was invalid.
-    refused: Option<Vec<(String, String)>>,
+    rejected: Option<Vec<(String, String)>>,
 }
 
-impl Door {
+impl ListenerOverrides {
     /// Returns a new listener state if the configuration has changed and is valid.
-    fn take(
+    fn apply(
         &mut self,
-        settings: &Settings,
-        gate: &Gate,
-        is_shut: bool,
-        now: Vec<(String, String)>,
-    ) -> Option<Arc<Gate>> {
-        let name = &gate.name;
-        if now == self.taken {
-            self.refused = None;
+        settings: &ServerConfig,
+        listener: &ListenerState,
+        is_blocked: bool,
+        config: Vec<(String, String)>,
+    ) -> Option<Arc<ListenerState>> {
+        let name = &listener.name;
+        if config == self.applied {
+            self.rejected = None;
             return None;
         }
-        match settings.guard_with(name, now.iter()) {
-            Ok(guard) => {
+        match settings.listener_security_with(name, config.iter()) {
+            Ok(security) => {
                 tracing::info!(listener = %name, "applied the new listener configuration");
-                if guard.asks() != Asks::Proof && gate.guard.asks() == Asks::Proof {
+                if security.auth_requirement() != AuthRequirement::Verified
+                    && listener.security.auth_requirement() == AuthRequirement::Verified
+                {
                     tracing::warn!(
                         listener = %name,
                         "the listener no longer requires authentication"
                     );
                 }
-                if let (Some(sasl), Some(before)) = (&guard.sasl, &gate.guard.sasl) {
-                    sasl.keep_keys(before);
+                if let (Some(sasl), Some(previous)) = (&security.sasl, &listener.security.sasl) {
+                    sasl.reuse_keys(previous);
                 }
-                (self.taken, self.refused) = (now, None);
-                Some(Arc::new(Gate {
-                    guard,
-                    advertised: gate.advertised.clone(),
+                (self.applied, self.rejected) = (config, None);
+                Some(Arc::new(ListenerState {
+                    security,
+                    advertised: listener.advertised.clone(),
                     name: name.clone(),
                 }))
             }
-            Err(refused) => {
+            Err(errors) => {
                 // Log the errors once, not on every retry.
-                if self.refused.as_ref() != Some(&now) {
-                    let effect = if is_shut {
+                if self.rejected.as_ref() != Some(&config) {
+                    let effect = if is_blocked {
                         "the listener is blocked until it is fixed"
                     } else {
                         "keeping the previous configuration"
                     };
-                    for refusal in refused {
+                    for error in errors {
                         tracing::error!(
                             listener = %name,
-                            error = %refusal,
+                            error = %error,
                             "invalid dynamic listener configuration; {effect}"
                         );
                     }
                 }
-                self.refused = Some(now);
+                self.rejected = Some(config);
                 None
             }
         }

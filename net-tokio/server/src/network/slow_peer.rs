@@ -13,20 +13,20 @@ const WINDOW_BYTES_MIN: usize = 128 * 1024;
 
 /// The progress of a transfer at the start of the current window.
 #[derive(Default)]
-pub(crate) struct Pace {
-    began: Duration,
-    crossed: usize,
+pub(crate) struct ProgressWindow {
+    start: Duration,
+    transferred: usize,
 }
 
-impl Pace {
+impl ProgressWindow {
     /// Returns whether a window has just ended with too few bytes transferred. The arguments are
     /// totals since the start of the transfer.
-    pub(crate) fn was_slow(&mut self, spent: Duration, crossed: usize) -> bool {
-        if spent.saturating_sub(self.began) < WINDOW {
+    pub(crate) fn was_slow(&mut self, elapsed: Duration, transferred: usize) -> bool {
+        if elapsed.saturating_sub(self.start) < WINDOW {
             return false;
         }
-        let slow = crossed.saturating_sub(self.crossed) < WINDOW_BYTES_MIN;
-        *self = Self { began: spent, crossed };
+        let slow = transferred.saturating_sub(self.transferred) < WINDOW_BYTES_MIN;
+        *self = Self { start: elapsed, transferred };
         slow
     }
 }
@@ -37,11 +37,11 @@ mod tests {
 
     #[test]
     fn peer_is_slow_only_after_a_full_window_below_minimum() {
-        let mut pace = Pace::default();
+        let mut window = ProgressWindow::default();
         let second = Duration::from_secs(1);
-        assert!(!pace.was_slow(second, 0), "the window has not ended");
-        assert!(!pace.was_slow(2 * second, WINDOW_BYTES_MIN), "enough");
-        assert!(!pace.was_slow(3 * second, WINDOW_BYTES_MIN), "a new window has started");
-        assert!(pace.was_slow(4 * second, 2 * WINDOW_BYTES_MIN - 1), "one byte short");
+        assert!(!window.was_slow(second, 0), "the window has not ended");
+        assert!(!window.was_slow(2 * second, WINDOW_BYTES_MIN), "enough");
+        assert!(!window.was_slow(3 * second, WINDOW_BYTES_MIN), "a new window has started");
+        assert!(window.was_slow(4 * second, 2 * WINDOW_BYTES_MIN - 1), "one byte short");
     }
 }

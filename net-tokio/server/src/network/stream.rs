@@ -13,12 +13,12 @@ use tokio::net::TcpStream;
 use verdict_transport::tls::Encrypted;
 
 /// A plaintext or TLS stream.
-pub(crate) enum Stream {
+pub(crate) enum ConnectionStream {
     Plain(TcpStream),
     Encrypted(Box<Encrypted>),
 }
 
-impl Stream {
+impl ConnectionStream {
     /// Sends up to `count` bytes of a file with `sendfile`. Returns `Unsupported` for TLS and on
     /// systems other than Linux.
     pub(crate) async fn send_file(
@@ -44,7 +44,7 @@ impl Stream {
 
     /// Sends a TLS `close_notify`. Does nothing on a plaintext stream, where closing the socket is
     /// sufficient.
-    pub(crate) async fn say_goodbye(&mut self) {
+    pub(crate) async fn send_close_notify(&mut self) {
         if let Self::Encrypted(stream) = self {
             // The peer may already have disconnected.
             let _ = stream.shutdown().await;
@@ -52,7 +52,7 @@ impl Stream {
     }
 }
 
-impl AsyncRead for Stream {
+impl AsyncRead for ConnectionStream {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -65,7 +65,7 @@ impl AsyncRead for Stream {
     }
 }
 
-impl AsyncWrite for Stream {
+impl AsyncWrite for ConnectionStream {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -9,26 +9,26 @@ use std::path::Path;
 use super::disk::LOCK_FILE;
 
 /// The contents of the lock file in a cache directory.
-const MARK: &[u8] = b"emptied at each start by a member of a cluster\n";
+const CACHE_MARKER: &[u8] = b"emptied at each start by a member of a cluster\n";
 
 /// The marker file in a data directory whose records were exported to a bucket.
-pub const MOVED: &str = "verdict-moved";
+pub const MOVED_MARKER_FILE: &str = "verdict-moved";
 
 /// Returns whether a directory is marked as a cache directory.
-pub fn is_one(root: &Path) -> bool {
-    fs::read(root.join(LOCK_FILE)).is_ok_and(|text| text == MARK)
+pub fn is_cache_dir(root: &Path) -> bool {
+    fs::read(root.join(LOCK_FILE)).is_ok_and(|text| text == CACHE_MARKER)
 }
 
 /// Returns whether a directory is a cache directory or is empty.
 pub(super) fn may_be_emptied(root: &Path) -> io::Result<bool> {
-    Ok(is_one(root) || others(root)?.is_empty())
+    Ok(is_cache_dir(root) || entries_except_lock(root)?.is_empty())
 }
 
 /// Marks a directory as a cache directory and empties it.
-pub(super) fn begin(root: &Path, lock: &File) -> io::Result<()> {
+pub(super) fn mark_and_clear(root: &Path, lock: &File) -> io::Result<()> {
     lock.set_len(0)?;
-    lock.write_all_at(MARK, 0)?;
-    for entry in others(root)? {
+    lock.write_all_at(CACHE_MARKER, 0)?;
+    for entry in entries_except_lock(root)? {
         // Symbolic links are removed, not followed.
         if entry.file_type()?.is_dir() {
             fs::remove_dir_all(entry.path())?;
@@ -40,7 +40,7 @@ pub(super) fn begin(root: &Path, lock: &File) -> io::Result<()> {
 }
 
 /// Returns the entries of the directory other than the lock file.
-fn others(root: &Path) -> io::Result<Vec<fs::DirEntry>> {
+fn entries_except_lock(root: &Path) -> io::Result<Vec<fs::DirEntry>> {
     let entries = match fs::read_dir(root) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -61,20 +61,20 @@ mod tests {
         let [cache, data] = ["cache", "data"].map(|name| root.path().join(name));
         for _ in 0..2 {
             let dir = DataDir::open_cache(&cache).expect("the directory is new or already a cache");
-            assert!(others(&cache).expect("readable").is_empty());
+            assert!(entries_except_lock(&cache).expect("readable").is_empty());
             fs::create_dir(cache.join("orders-0")).expect("created");
             fs::write(cache.join("orders-0/0.log"), "x").expect("written");
             assert!(DataDir::open_cache(&cache).is_err(), "the directory is locked");
             assert!(cache.join("orders-0/0.log").exists());
             drop(dir);
         }
-        let refused = DataDir::examine(&cache)
+        let error = DataDir::examine(&cache)
             .expect_err("a standalone broker must not use a cache directory");
-        assert!(refused.to_string().contains("its bucket"), "{refused}");
+        assert!(error.to_string().contains("its bucket"), "{error}");
         drop(DataDir::open(&data).expect("new"));
         fs::write(data.join("precious"), "x").expect("written");
-        let refused = DataDir::open_cache(&data).expect_err("the directory is not empty");
-        assert!(refused.to_string().contains("is not empty"), "{refused}");
+        let error = DataDir::open_cache(&data).expect_err("the directory is not empty");
+        assert!(error.to_string().contains("is not empty"), "{error}");
         assert!(data.join("precious").exists());
     }
 }

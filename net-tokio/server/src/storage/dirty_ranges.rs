@@ -12,18 +12,18 @@ use std::sync::Arc;
 /// next write could block on a page that is under write-back.
 pub(super) const BLOCK_BYTES: u64 = 64 << 10;
 
-struct Stretch {
+struct DirtyRange {
     bytes: Range<u64>,
     is_due: bool,
 }
 
-impl Stretch {
-    const fn whole_bytes(&self) -> u64 {
+impl DirtyRange {
+    const fn full_block_bytes(&self) -> u64 {
         round_down(self.bytes.end).saturating_sub(self.bytes.start)
     }
 
     const fn due_bytes(&self) -> u64 {
-        if self.is_due { self.whole_bytes() } else { 0 }
+        if self.is_due { self.full_block_bytes() } else { 0 }
     }
 }
 
@@ -33,52 +33,54 @@ const fn round_down(position: u64) -> u64 {
 
 /// The ranges that have been written since their file's last sync and not yet written back.
 #[derive(Default)]
-pub(super) struct Backlog {
-    files: BTreeMap<Arc<str>, Stretch>,
+pub(super) struct DirtyRanges {
+    files: BTreeMap<Arc<str>, DirtyRange>,
     /// The files with at least one full chunk, in round-robin order. Some may have been removed
     /// since.
     due: VecDeque<Arc<str>>,
     due_bytes: u64,
 }
 
-impl Backlog {
+impl DirtyRanges {
     /// Returns the dirty bytes of the files that have at least one full chunk.
     pub(super) const fn due_bytes(&self) -> u64 {
         self.due_bytes
     }
 
     /// Records a write.
-    pub(super) fn add(&mut self, path: &str, bytes: Range<u64>, piece_bytes: u64) {
-        let begun = || round_down(bytes.start)..bytes.end;
-        let stretch = match self.files.get_mut(path) {
-            Some(stretch) => stretch,
+    pub(super) fn add(&mut self, path: &str, bytes: Range<u64>, chunk_bytes: u64) {
+        let new_range = || round_down(bytes.start)..bytes.end;
+        let range = match self.files.get_mut(path) {
+            Some(range) => range,
             // Most files of a checkpoint never reach this size.
             None if bytes.end < BLOCK_BYTES => return,
-            None => {
-                self.files.entry(path.into()).or_insert(Stretch { bytes: begun(), is_due: false })
-            }
+            None => self
+                .files
+                .entry(path.into())
+                .or_insert(DirtyRange { bytes: new_range(), is_due: false }),
         };
-        self.due_bytes -= stretch.due_bytes();
-        let goes_on = (stretch.bytes.start..=stretch.bytes.end).contains(&bytes.start);
-        stretch.bytes = if goes_on { stretch.bytes.start..bytes.end } else { begun() };
-        if !stretch.is_due && stretch.whole_bytes() >= piece(piece_bytes) {
-            stretch.is_due = true;
+        self.due_bytes -= range.due_bytes();
+        let is_contiguous = (range.bytes.start..=range.bytes.end).contains(&bytes.start);
+        range.bytes = if is_contiguous { range.bytes.start..bytes.end } else { new_range() };
+        if !range.is_due && range.full_block_bytes() >= chunk_size(chunk_bytes) {
+            range.is_due = true;
             self.due.push_back(path.into());
         }
-        self.due_bytes += stretch.due_bytes();
+        self.due_bytes += range.due_bytes();
     }
 
     /// Removes and returns the next chunk.
-    pub(super) fn next(&mut self, piece_bytes: u64) -> Option<(Arc<str>, Range<u64>)> {
+    pub(super) fn next(&mut self, chunk_bytes: u64) -> Option<(Arc<str>, Range<u64>)> {
         loop {
             let path = self.due.pop_front()?;
-            let Some(stretch) = self.files.get_mut(&path) else { continue };
-            let (start, bytes) = (stretch.bytes.start, stretch.due_bytes().min(piece(piece_bytes)));
-            self.due_bytes -= stretch.due_bytes();
-            stretch.bytes.start += bytes;
-            stretch.is_due = stretch.whole_bytes() >= piece(piece_bytes);
-            self.due_bytes += stretch.due_bytes();
-            if stretch.is_due {
+            let Some(range) = self.files.get_mut(&path) else { continue };
+            let (start, bytes) =
+                (range.bytes.start, range.due_bytes().min(chunk_size(chunk_bytes)));
+            self.due_bytes -= range.due_bytes();
+            range.bytes.start += bytes;
+            range.is_due = range.full_block_bytes() >= chunk_size(chunk_bytes);
+            self.due_bytes += range.due_bytes();
+            if range.is_due {
                 self.due.push_back(Arc::clone(&path));
             }
             if bytes > 0 {
@@ -89,20 +91,20 @@ impl Backlog {
 
     /// Stops tracking a file that was synced or removed.
     pub(super) fn forget(&mut self, path: &str) {
-        self.due_bytes -= self.files.remove(path).map_or(0, |stretch| stretch.due_bytes());
+        self.due_bytes -= self.files.remove(path).map_or(0, |range| range.due_bytes());
     }
 
     /// Stops tracking the files of a removed directory.
-    pub(super) fn forget_folder(&mut self, folder: &str) {
+    pub(super) fn forget_dir(&mut self, dir: &str) {
         // '0' is the character after '/'.
-        let inside: Range<Arc<str>> = format!("{folder}/").into()..format!("{folder}0").into();
-        for (_, stretch) in self.files.extract_if(inside, |_, _| true) {
-            self.due_bytes -= stretch.due_bytes();
+        let inside: Range<Arc<str>> = format!("{dir}/").into()..format!("{dir}0").into();
+        for (_, range) in self.files.extract_if(inside, |_, _| true) {
+            self.due_bytes -= range.due_bytes();
         }
     }
 }
 
-fn piece(bytes: u64) -> u64 {
+fn chunk_size(bytes: u64) -> u64 {
     round_down(bytes).max(BLOCK_BYTES)
 }
 
@@ -115,30 +117,30 @@ mod tests {
     const BLOCK: u64 = BLOCK_BYTES;
 
     /// Takes all chunks of two blocks, and formats each as its file and block range.
-    fn pieces(backlog: &mut Backlog) -> Vec<String> {
-        let all = std::iter::from_fn(|| backlog.next(2 * BLOCK));
+    fn take_chunks(dirty: &mut DirtyRanges) -> Vec<String> {
+        let all = std::iter::from_fn(|| dirty.next(2 * BLOCK));
         all.map(|(path, bytes)| format!("{path} {}-{}", bytes.start / BLOCK, bytes.end / BLOCK))
             .collect()
     }
 
     #[test]
     fn files_are_written_back_round_robin_in_full_chunks() {
-        let mut backlog = Backlog::default();
-        backlog.add("a", 0..5 * BLOCK + 1, 2 * BLOCK);
-        backlog.add("b", 0..2 * BLOCK, 2 * BLOCK);
-        assert_eq!(pieces(&mut backlog), ["a 0-2", "b 0-2", "a 2-4"]);
-        backlog.add("a", 5 * BLOCK + 1..6 * BLOCK, 2 * BLOCK);
-        assert_eq!(pieces(&mut backlog), ["a 4-6"]);
+        let mut dirty = DirtyRanges::default();
+        dirty.add("a", 0..5 * BLOCK + 1, 2 * BLOCK);
+        dirty.add("b", 0..2 * BLOCK, 2 * BLOCK);
+        assert_eq!(take_chunks(&mut dirty), ["a 0-2", "b 0-2", "a 2-4"]);
+        dirty.add("a", 5 * BLOCK + 1..6 * BLOCK, 2 * BLOCK);
+        assert_eq!(take_chunks(&mut dirty), ["a 4-6"]);
     }
 
     #[test]
     fn forgetting_a_directory_affects_only_its_own_files() {
-        let mut backlog = Backlog::default();
+        let mut dirty = DirtyRanges::default();
         for path in ["t-1/a", "t-1-0/a", "t-10/a"] {
-            backlog.add(path, 0..2 * BLOCK, 2 * BLOCK);
+            dirty.add(path, 0..2 * BLOCK, 2 * BLOCK);
         }
-        backlog.forget_folder("t-1");
-        assert_eq!(pieces(&mut backlog), ["t-1-0/a 0-2", "t-10/a 0-2"]);
+        dirty.forget_dir("t-1");
+        assert_eq!(take_chunks(&mut dirty), ["t-1-0/a 0-2", "t-10/a 0-2"]);
     }
 
     proptest! {
@@ -147,7 +149,7 @@ mod tests {
         fn no_bytes_are_due_after_the_last_chunk(
             steps in prop::collection::vec((0..4, "[ab]", 0..4 * BLOCK, 0..4 * BLOCK, 0..3 * BLOCK), 0..50),
         ) {
-            let mut backlog = Backlog::default();
+            let mut backlog = DirtyRanges::default();
             for (kind, path, at, bytes, piece) in steps {
                 match kind {
                     0 => backlog.forget(&path),
@@ -155,7 +157,7 @@ mod tests {
                     _ => backlog.add(&path, at..at + bytes, piece),
                 }
             }
-            pieces(&mut backlog);
+            take_chunks(&mut backlog);
             prop_assert_eq!(backlog.due_bytes(), 0);
         }
     }

@@ -10,12 +10,13 @@ use bytes::Bytes;
 use rustix::buffer::spare_capacity;
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
-use verdict_core::io::{FileError, FileOp, FileOutcome, FilePath, FileResult, FileRun};
+use verdict_core::io::{FileError, FileOp, FileOutcome, FilePath, FileRegion, FileResult};
 
-use super::handle_cache::Handles;
+use super::handle_cache::HandleCache;
 use super::write_back::{WriteBack, WriteOut};
 use super::{
-    Files, Lights, LockKind, OpenRun, Volume, cache_dir, kafka_dir, kafkas_lock, sync_file_range,
+    FileSystem, IoHints, LockKind, OpenRegion, VolumeUsage, cache_dir, kafka_dir, sync_file_range,
+    try_kafka_lock,
 };
 
 /// The file that a broker locks while it uses the data directory.
@@ -26,7 +27,7 @@ const IO_VECTORS_MAX: usize = 1_024;
 
 /// The maximum number of regions that are open for sending. Each may hold its own file descriptor,
 /// and a slow peer can hold it for a long time.
-const OPEN_RUNS_MAX: usize = 256;
+const OPEN_REGIONS_MAX: usize = 256;
 
 /// An error that prevents the use of a data directory.
 #[derive(Debug, thiserror::Error)]
@@ -65,18 +66,18 @@ impl DataDir {
     /// import, is the cache of a clustered broker, or was exported to a bucket.
     pub fn examine(root: &Path) -> Result<(), DataDirError> {
         let unusable = |error| DataDirError::Unusable { path: root.to_owned(), error };
-        if cache_dir::is_one(root) {
+        if cache_dir::is_cache_dir(root) {
             return Err(unusable(io::Error::other(
                 "it is the cache directory of a clustered broker, whose records are in its \
                      bucket",
             )));
         }
-        if root.join(cache_dir::MOVED).exists() {
+        if root.join(cache_dir::MOVED_MARKER_FILE).exists() {
             return Err(unusable(io::Error::other(format!(
                 "its records were moved to a bucket, and newer records exist only there; \
                      run `verdict import --bucket` to download all of them, or delete the file \
                      {} to serve the data as of the move",
-                cache_dir::MOVED
+                cache_dir::MOVED_MARKER_FILE
             ))));
         }
         kafka_dir::check(root).map_err(unusable)
@@ -97,7 +98,7 @@ impl DataDir {
             )));
         }
         let dir = Self::open(root)?;
-        cache_dir::begin(root, &dir.lock).map_err(unusable)?;
+        cache_dir::mark_and_clear(root, &dir.lock).map_err(unusable)?;
         Ok(Self { is_cache: true, ..dir })
     }
 
@@ -119,11 +120,11 @@ impl DataDir {
             Err(TryLockError::WouldBlock) => return Err(DataDirError::Locked(root.to_owned())),
             Err(TryLockError::Error(error)) => return Err(unusable(error)),
         }
-        let kafkas = || kafkas_lock(&lock, LockKind::Exclusive).map_err(unusable);
+        let kafka = || try_kafka_lock(&lock, LockKind::Exclusive).map_err(unusable);
         // On NFS, `flock` is implemented with `fcntl` locks, so the first lock can block the
         // second. In that case release the first, because the `fcntl` lock alone excludes both
         // kinds there.
-        if kafkas()? || (lock.unlock().is_ok() && kafkas()?) {
+        if kafka()? || (lock.unlock().is_ok() && kafka()?) {
             Ok(Self { root: root.to_owned(), lock: Arc::new(lock), is_cache: false })
         } else {
             Err(DataDirError::Locked(root.to_owned()))
@@ -134,11 +135,11 @@ impl DataDir {
 /// Performs file operations within a data directory.
 pub struct DiskFiles {
     dir: DataDir,
-    handles: Handles,
+    handles: HandleCache,
     /// `None` for a cache directory, which needs no durability.
     write_back: Option<WriteBack>,
-    /// Each [`OpenRun`] holds a clone.
-    open_runs: Arc<()>,
+    /// Each [`OpenRegion`] holds a clone.
+    open_regions: Arc<()>,
 }
 
 impl DiskFiles {
@@ -147,12 +148,12 @@ impl DiskFiles {
     pub fn new(dir: DataDir) -> Self {
         let start = || WriteBack::start(dir.root.clone(), write_out(Arc::clone(&dir.lock)));
         let write_back = (!dir.is_cache).then(start);
-        Self { dir, handles: Handles::default(), write_back, open_runs: Arc::new(()) }
+        Self { dir, handles: HandleCache::default(), write_back, open_regions: Arc::new(()) }
     }
 
     /// Resolves a path against the data directory. Rejects a path that would escape it. This is
     /// defence in depth, because the core builds its paths from validated names.
-    fn place(&self, path: &str) -> io::Result<PathBuf> {
+    fn resolve(&self, path: &str) -> io::Result<PathBuf> {
         let inside = path.is_empty()
             || path.split('/').all(|part| !matches!(part, "" | "." | "..") && !part.contains('\0'));
         if inside {
@@ -166,14 +167,14 @@ impl DiskFiles {
     }
 
     fn file(&self, path: &FilePath, create: bool) -> io::Result<Arc<File>> {
-        let place = self.place(path.as_str())?;
+        let full_path = self.resolve(path.as_str())?;
         self.handles.get(path.as_str(), || {
-            OpenOptions::new().read(true).write(true).create(create).truncate(false).open(place)
+            OpenOptions::new().read(true).write(true).create(create).truncate(false).open(full_path)
         })
     }
 
     fn list(&self, folder: &FilePath) -> io::Result<FileOutcome> {
-        let entries = match fs::read_dir(self.place(folder.as_str())?) {
+        let entries = match fs::read_dir(self.resolve(folder.as_str())?) {
             Ok(entries) => entries,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Ok(FileOutcome::Names(Vec::new()));
@@ -193,7 +194,7 @@ impl DiskFiles {
     }
 
     fn length(&self, path: &FilePath) -> io::Result<FileOutcome> {
-        match fs::metadata(self.place(path.as_str())?) {
+        match fs::metadata(self.resolve(path.as_str())?) {
             Ok(metadata) => Ok(FileOutcome::Length(Some(metadata.len()))),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(FileOutcome::Length(None)),
             Err(error) => Err(error),
@@ -203,10 +204,10 @@ impl DiskFiles {
     fn read(&self, path: &FilePath, position: u64, length: u32) -> io::Result<FileOutcome> {
         let file = self.file(path, false)?;
         // The requested length may far exceed the file, so allocate only for the bytes that exist.
-        let there = file.metadata()?.len().saturating_sub(position).min(u64::from(length));
-        let there = usize::try_from(there).unwrap_or(usize::MAX);
-        let mut bytes = Vec::with_capacity(there);
-        while bytes.len() < there {
+        let available = file.metadata()?.len().saturating_sub(position).min(u64::from(length));
+        let available = usize::try_from(available).unwrap_or(usize::MAX);
+        let mut bytes = Vec::with_capacity(available);
+        while bytes.len() < available {
             let at = position + bytes.len() as u64;
             match rustix::io::pread(&*file, spare_capacity(&mut bytes), at) {
                 Ok(0) => break,
@@ -214,7 +215,7 @@ impl DiskFiles {
                 Err(error) => return Err(error.into()),
             }
         }
-        bytes.truncate(there);
+        bytes.truncate(available);
         Ok(FileOutcome::Bytes(bytes.into()))
     }
 
@@ -223,14 +224,14 @@ impl DiskFiles {
         let end = write_all_vectored_at(&file, data, at)?;
         match &self.write_back {
             Some(_) if sync => file.sync_data()?,
-            Some(write_back) => write_back.written(path.as_str(), at..end),
+            Some(write_back) => write_back.record_write(path.as_str(), at..end),
             None => {}
         }
         Ok(())
     }
 
     fn sync<'p>(&self, paths: impl IntoIterator<Item = &'p FilePath>) -> io::Result<()> {
-        let inside = |path: &'p FilePath| self.place(path.as_str()).map(|_| path.as_str());
+        let inside = |path: &'p FilePath| self.resolve(path.as_str()).map(|_| path.as_str());
         let paths: Vec<&str> = paths.into_iter().map(inside).collect::<io::Result<_>>()?;
         self.write_back.as_ref().map_or(Ok(()), |write_back| write_back.sync(&paths))
     }
@@ -250,13 +251,13 @@ impl DiskFiles {
         if file.metadata()?.nlink() < 2 {
             return file.set_len(length);
         }
-        let place = self.place(path.as_str())?;
-        let own = place.with_extension("own");
-        let mut copy = File::create(&own)?;
-        io::copy(&mut File::open(&place)?.take(length), &mut copy)?;
+        let full_path = self.resolve(path.as_str())?;
+        let copy_path = full_path.with_extension("own");
+        let mut copy = File::create(&copy_path)?;
+        io::copy(&mut File::open(&full_path)?.take(length), &mut copy)?;
         copy.set_len(length)?;
         copy.sync_all()?;
-        fs::rename(&own, &place)?;
+        fs::rename(&copy_path, &full_path)?;
         self.forget(path);
         Ok(())
     }
@@ -278,7 +279,7 @@ impl DiskFiles {
     }
 
     fn rename(&self, source: &FilePath, target: &FilePath) -> io::Result<()> {
-        let renamed = fs::rename(self.place(source.as_str())?, self.place(target.as_str())?);
+        let renamed = fs::rename(self.resolve(source.as_str())?, self.resolve(target.as_str())?);
         self.forget(source);
         self.forget(target);
         renamed
@@ -300,27 +301,28 @@ impl DiskFiles {
                 self.sync([path])?;
             }
             FileOp::SyncFolder { folder } => {
-                File::open(self.place(folder.as_str())?)?.sync_all()?;
+                File::open(self.resolve(folder.as_str())?)?.sync_all()?;
             }
             FileOp::SyncAll { files, folders } => self.sync(files.iter().chain(folders))?,
             FileOp::Truncate { path, length } => self.truncate(path, *length)?,
             FileOp::Allocate { path, length } => self.allocate(path, *length)?,
             FileOp::Rename { source, target } => self.rename(source, target)?,
             FileOp::Remove { path } => {
-                let removed = absent_is_fine(fs::remove_file(self.place(path.as_str())?));
+                let removed = ignore_not_found(fs::remove_file(self.resolve(path.as_str())?));
                 // Forget the handle only after the removal, because another I/O worker may open the
                 // file until then.
                 self.forget(path);
                 removed?;
             }
-            FileOp::CreateFolder { folder } => match fs::create_dir(self.place(folder.as_str())?) {
+            FileOp::CreateFolder { folder } => match fs::create_dir(self.resolve(folder.as_str())?)
+            {
                 Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
                     return Err(error);
                 }
                 _ => {}
             },
             FileOp::RemoveFolder { folder } => {
-                let removed = absent_is_fine(fs::remove_dir_all(self.place(folder.as_str())?));
+                let removed = ignore_not_found(fs::remove_dir_all(self.resolve(folder.as_str())?));
                 self.forget(folder);
                 removed?;
             }
@@ -329,7 +331,7 @@ impl DiskFiles {
     }
 }
 
-impl Files for DiskFiles {
+impl FileSystem for DiskFiles {
     fn perform(&self, op: FileOp) -> FileResult {
         self.try_perform(&op).map_err(|error| {
             let kind = file_error(&error);
@@ -340,30 +342,30 @@ impl Files for DiskFiles {
         })
     }
 
-    fn open(&self, run: &FileRun) -> Option<OpenRun> {
-        if Arc::strong_count(&self.open_runs) > OPEN_RUNS_MAX {
+    fn open(&self, region: &FileRegion) -> Option<OpenRegion> {
+        if Arc::strong_count(&self.open_regions) > OPEN_REGIONS_MAX {
             return None;
         }
-        let path = run.path.as_str();
+        let path = region.path.as_str();
         // Do not cache a handle that is opened here, because the file may be being removed
         // concurrently.
-        let file = match self.handles.open_one(path) {
+        let file = match self.handles.get_cached(path) {
             Some(file) => file,
-            None => Arc::new(File::open(self.place(path).ok()?).ok()?),
+            None => Arc::new(File::open(self.resolve(path).ok()?).ok()?),
         };
-        let (position, length) = (run.position, run.length);
-        Some(OpenRun { file, position, length, _open: Arc::clone(&self.open_runs) })
+        let (position, length) = (region.position, region.length);
+        Some(OpenRegion { file, position, length, _open: Arc::clone(&self.open_regions) })
     }
 
-    fn lights(&self) -> Option<Arc<Lights>> {
-        self.write_back.as_ref().map(|write_back| Arc::clone(write_back.lights()))
+    fn lights(&self) -> Option<Arc<IoHints>> {
+        self.write_back.as_ref().map(|write_back| Arc::clone(write_back.io_hints()))
     }
 
-    fn volume(&self) -> Option<Volume> {
-        let about = rustix::fs::statvfs(&self.dir.root).ok()?;
-        Some(Volume {
-            total_bytes: about.f_blocks.saturating_mul(about.f_frsize),
-            usable_bytes: about.f_bavail.saturating_mul(about.f_frsize),
+    fn volume(&self) -> Option<VolumeUsage> {
+        let stats = rustix::fs::statvfs(&self.dir.root).ok()?;
+        Some(VolumeUsage {
+            total_bytes: stats.f_blocks.saturating_mul(stats.f_frsize),
+            usable_bytes: stats.f_bavail.saturating_mul(stats.f_frsize),
         })
     }
 }
@@ -408,7 +410,7 @@ fn write_all_vectored_at(file: &File, data: &[Bytes], mut at: u64) -> io::Result
     Ok(at)
 }
 
-fn absent_is_fine(result: io::Result<()>) -> io::Result<()> {
+fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,
@@ -450,7 +452,7 @@ fn describe(op: &FileOp) -> String {
 
 #[cfg(test)]
 mod tests {
-    use verdict_core::io::Lane;
+    use verdict_core::io::IoQueue;
 
     use super::*;
 
@@ -474,7 +476,7 @@ mod tests {
             position: 5,
             data: data.clone(),
             sync: true,
-            lane: Lane::Data,
+            lane: IoQueue::Data,
         };
         assert_eq!(files.perform(write), Ok(FileOutcome::Done));
         let read = FileOp::Read { path, position: 5, length: u32::MAX };
@@ -484,16 +486,16 @@ mod tests {
     #[test]
     fn truncating_a_hard_linked_file_preserves_the_other_link() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let kafkas = dir.path().join("kafkas");
+        let kafka = dir.path().join("kafkas");
         let files = DiskFiles::new(DataDir::open(&dir.path().join("data")).expect("ours"));
-        fs::write(&kafkas, "0123456789").expect("written");
-        fs::hard_link(&kafkas, dir.path().join("data/linked")).expect("linked");
+        fs::write(&kafka, "0123456789").expect("written");
+        fs::hard_link(&kafka, dir.path().join("data/linked")).expect("linked");
         let path = FilePath::from("linked");
-        let cut = FileOp::Truncate { path: path.clone(), length: 4 };
-        assert_eq!(files.perform(cut), Ok(FileOutcome::Done));
+        let truncate = FileOp::Truncate { path: path.clone(), length: 4 };
+        assert_eq!(files.perform(truncate), Ok(FileOutcome::Done));
         let read = FileOp::Read { path, position: 0, length: 99 };
         assert_eq!(files.perform(read), Ok(FileOutcome::Bytes(Bytes::from_static(b"0123"))));
-        assert_eq!(fs::read(&kafkas).expect("read"), b"0123456789");
+        assert_eq!(fs::read(&kafka).expect("read"), b"0123456789");
     }
 
     #[test]

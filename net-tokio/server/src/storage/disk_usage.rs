@@ -3,17 +3,17 @@
 
 use verdict_core::wire::Response;
 
-use crate::storage::Files;
+use crate::storage::FileSystem;
 
 /// Sets the total and usable bytes in a DescribeLogDirs response. Other responses are unchanged.
-pub(crate) fn put_into(files: &dyn Files, response: &mut Response) {
+pub(crate) fn fill_in(files: &dyn FileSystem, response: &mut Response) {
     let Response::DescribeLogDirs(data) = response else { return };
     let Some(volume) = files.volume() else { return };
     // Saturate, as Apache Kafka does for file systems whose size overflows a Java `long`.
-    let told = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
+    let saturate = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     for dir in data.results.iter_mut().filter(|dir| dir.error_code == 0) {
-        dir.total_bytes = told(volume.total_bytes);
-        dir.usable_bytes = told(volume.usable_bytes);
+        dir.total_bytes = saturate(volume.total_bytes);
+        dir.usable_bytes = saturate(volume.usable_bytes);
     }
 }
 
@@ -25,11 +25,11 @@ mod tests {
     use super::*;
     use crate::storage::{DataDir, DiskFiles, MemoryDisk};
 
-    fn sizes(files: &dyn Files, error_code: i16) -> (i64, i64) {
+    fn sizes(files: &dyn FileSystem, error_code: i16) -> (i64, i64) {
         let dir = DescribeLogDirsResult::default().with_error_code(error_code);
         let data = DescribeLogDirsResponseData::default().with_results(vec![dir]);
         let mut response = Response::DescribeLogDirs(data);
-        put_into(files, &mut response);
+        fill_in(files, &mut response);
         let Response::DescribeLogDirs(data) = response else {
             unreachable!("the response type does not change")
         };
@@ -38,8 +38,8 @@ mod tests {
 
     #[test]
     fn describe_log_dirs_reports_the_volume_size() {
-        let folder = tempfile::tempdir().unwrap();
-        let files = DiskFiles::new(DataDir::open(folder.path()).unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let files = DiskFiles::new(DataDir::open(dir.path()).unwrap());
         let (total, usable) = sizes(&files, 0);
         assert!(0 < usable && usable <= total, "{usable} of {total}");
         assert_eq!(sizes(&files, 56), (-1, -1), "a failed directory has no sizes");

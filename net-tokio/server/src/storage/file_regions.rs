@@ -1,28 +1,32 @@
 //! Opens the file regions that a Fetch response refers to instead of copying.
 
-use verdict_core::io::{FileOp, FileOutcome, FileRun};
+use verdict_core::io::{FileOp, FileOutcome, FileRegion};
 use verdict_core::wire::Response;
 
-use crate::storage::{Files, OpenRun};
+use crate::storage::{FileSystem, OpenRegion};
 
 /// The open file regions of a response, in order.
-pub(crate) type Opened = Vec<OpenRun>;
+pub(crate) type OpenRegions = Vec<OpenRegion>;
 
 /// Opens the file regions of a response. Must be called before the node receives another input. If
 /// any region cannot be opened, all of them are read into the response instead.
-pub(crate) fn open(files: &dyn Files, response: &mut Response) -> Result<Opened, &'static str> {
-    let opened: Option<Opened> = response.files().iter().map(|(_, run)| files.open(run)).collect();
+pub(crate) fn open(
+    files: &dyn FileSystem,
+    response: &mut Response,
+) -> Result<OpenRegions, &'static str> {
+    let opened: Option<OpenRegions> =
+        response.files().iter().map(|(_, region)| files.open(region)).collect();
     if let Some(opened) = opened {
         return Ok(opened);
     }
-    let read = response.read_files(|FileRun { path, position, length }| {
+    let read = response.read_files(|FileRegion { path, position, length }| {
         let length = u32::try_from(*length).ok()?;
         match files.perform(FileOp::Read { path: path.clone(), position: *position, length }) {
             Ok(FileOutcome::Bytes(bytes)) => Some(bytes),
             _ => None,
         }
     });
-    read.map(|()| Vec::new()).map_err(|FileRun { path, position, length }| {
+    read.map(|()| Vec::new()).map_err(|FileRegion { path, position, length }| {
         tracing::error!(
             %path,
             position,

@@ -15,49 +15,49 @@ const OPEN_FILES_MAX: usize = 64;
 
 /// A bounded set of open files by path.
 #[derive(Default)]
-pub(super) struct Handles(Mutex<Open>);
+pub(super) struct HandleCache(Mutex<HandleCacheState>);
 
 #[derive(Default)]
-struct Open {
+struct HandleCacheState {
     /// Ordered with the most recently used last. The list is short, so a scan is cheaper than a
     /// map.
     files: Vec<(Box<str>, Arc<File>)>,
     /// The number of invalidations so far.
-    forgotten: u64,
+    invalidations: u64,
 }
 
-impl Handles {
+impl HandleCache {
     /// Returns the cached handle for a path, or opens the file with `open`.
     pub(super) fn get(
         &self,
         path: &str,
         open: impl FnOnce() -> std::io::Result<File>,
     ) -> std::io::Result<Arc<File>> {
-        let mut known = self.lock();
-        if let Some(index) = known.files.iter().rposition(|(name, _)| **name == *path) {
-            let file = Arc::clone(&known.files[index].1);
-            known.files[index..].rotate_left(1);
+        let mut state = self.lock();
+        if let Some(index) = state.files.iter().rposition(|(name, _)| **name == *path) {
+            let file = Arc::clone(&state.files[index].1);
+            state.files[index..].rotate_left(1);
             return Ok(file);
         }
-        let forgotten = known.forgotten;
-        drop(known);
+        let invalidations = state.invalidations;
+        drop(state);
         let file = Arc::new(open()?);
-        let mut known = self.lock();
+        let mut state = self.lock();
         // After a concurrent invalidation the path may refer to a different file, so do not cache
         // the handle.
-        if known.forgotten == forgotten {
-            known.files.push((path.into(), Arc::clone(&file)));
+        if state.invalidations == invalidations {
+            state.files.push((path.into(), Arc::clone(&file)));
         }
-        let oldest = (known.files.len() > OPEN_FILES_MAX).then(|| known.files.remove(0));
-        drop(known);
+        let oldest = (state.files.len() > OPEN_FILES_MAX).then(|| state.files.remove(0));
+        drop(state);
         drop(oldest);
         Ok(file)
     }
 
     /// Returns the handle for a path if it is cached.
-    pub(super) fn open_one(&self, path: &str) -> Option<Arc<File>> {
-        let known = self.lock();
-        known.files.iter().rev().find(|(name, _)| **name == *path).map(|(_, file)| Arc::clone(file))
+    pub(super) fn get_cached(&self, path: &str) -> Option<Arc<File>> {
+        let state = self.lock();
+        state.files.iter().rev().find(|(name, _)| **name == *path).map(|(_, file)| Arc::clone(file))
     }
 
     /// Invalidates a path and all files below it.
@@ -65,14 +65,14 @@ impl Handles {
         let is_gone = |name: &str| {
             name.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
         };
-        let mut known = self.lock();
-        known.forgotten += 1;
-        let gone: Vec<_> = known.files.extract_if(.., |(name, _)| is_gone(name)).collect();
-        drop(known);
-        drop(gone);
+        let mut state = self.lock();
+        state.invalidations += 1;
+        let removed: Vec<_> = state.files.extract_if(.., |(name, _)| is_gone(name)).collect();
+        drop(state);
+        drop(removed);
     }
 
-    fn lock(&self) -> MutexGuard<'_, Open> {
+    fn lock(&self) -> MutexGuard<'_, HandleCacheState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -83,19 +83,19 @@ mod tests {
 
     #[test]
     fn lock_is_not_held_while_a_file_is_opened() {
-        let handles = Handles::default();
+        let handles = HandleCache::default();
         let open = || {
             assert!(handles.0.try_lock().is_ok());
             tempfile::tempfile()
         };
         let file = handles.get("t-0/a", open).unwrap();
-        assert!(Arc::ptr_eq(&file, &handles.open_one("t-0/a").unwrap()));
+        assert!(Arc::ptr_eq(&file, &handles.get_cached("t-0/a").unwrap()));
     }
 
     #[test]
     fn file_removed_while_being_opened_is_not_cached() {
-        let handles = Handles::default();
+        let handles = HandleCache::default();
         handles.get("t-0/a", || tempfile::tempfile().inspect(|_| handles.forget("t-0"))).unwrap();
-        assert!(handles.open_one("t-0/a").is_none());
+        assert!(handles.get_cached("t-0/a").is_none());
     }
 }

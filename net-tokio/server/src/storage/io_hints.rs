@@ -5,63 +5,63 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 /// The write-back chunk size when write-back delays no request.
-pub(crate) const WIDE_PIECE_BYTES: u64 = 2 << 20;
+pub(crate) const LARGE_CHUNK_BYTES: u64 = 2 << 20;
 
 /// The hints that the request scheduler and background write-back share.
 #[derive(Debug)]
-pub struct Lights {
-    small_waits: AtomicBool,
-    is_gentle: AtomicBool,
-    is_steady: AtomicBool,
-    is_pressed: AtomicBool,
-    piece_bytes: AtomicU64,
+pub struct IoHints {
+    small_pending: AtomicBool,
+    expects_small: AtomicBool,
+    is_continuous: AtomicBool,
+    is_sync_urgent: AtomicBool,
+    chunk_bytes: AtomicU64,
     is_behind: AtomicBool,
 }
 
 /// The scheduler's policy for background write-back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Wish {
+pub(crate) struct WriteBackPolicy {
     /// A small request is currently waiting for the disk.
-    pub(crate) small_waits: bool,
+    pub(crate) small_pending: bool,
     /// Small requests are expected, so the disk should be given little work at a time.
-    pub(crate) is_gentle: bool,
+    pub(crate) expects_small: bool,
     /// Files are written back continuously, not only before they are synced.
-    pub(crate) is_steady: bool,
+    pub(crate) is_continuous: bool,
     /// Requests are waiting for syncs, which should complete as soon as possible.
-    pub(crate) is_pressed: bool,
+    pub(crate) is_sync_urgent: bool,
     /// The number of bytes to write back at a time.
-    pub(crate) piece_bytes: u64,
+    pub(crate) chunk_bytes: u64,
 }
 
-impl Default for Lights {
+impl Default for IoHints {
     fn default() -> Self {
         Self {
-            small_waits: false.into(),
-            is_gentle: false.into(),
-            is_steady: true.into(),
-            is_pressed: false.into(),
-            piece_bytes: WIDE_PIECE_BYTES.into(),
+            small_pending: false.into(),
+            expects_small: false.into(),
+            is_continuous: true.into(),
+            is_sync_urgent: false.into(),
+            chunk_bytes: LARGE_CHUNK_BYTES.into(),
             is_behind: false.into(),
         }
     }
 }
 
-impl Lights {
-    pub(crate) fn set_wish(&self, wish: Wish) {
-        self.small_waits.store(wish.small_waits, Relaxed);
-        self.is_gentle.store(wish.is_gentle, Relaxed);
-        self.is_steady.store(wish.is_steady, Relaxed);
-        self.is_pressed.store(wish.is_pressed, Relaxed);
-        self.piece_bytes.store(wish.piece_bytes, Relaxed);
+impl IoHints {
+    pub(crate) fn set_policy(&self, policy: WriteBackPolicy) {
+        self.small_pending.store(policy.small_pending, Relaxed);
+        self.expects_small.store(policy.expects_small, Relaxed);
+        self.is_continuous.store(policy.is_continuous, Relaxed);
+        self.is_sync_urgent.store(policy.is_sync_urgent, Relaxed);
+        self.chunk_bytes.store(policy.chunk_bytes, Relaxed);
     }
 
-    pub(crate) fn wish(&self) -> Wish {
-        Wish {
-            small_waits: self.small_waits.load(Relaxed),
-            is_gentle: self.is_gentle.load(Relaxed),
-            is_steady: self.is_steady.load(Relaxed),
-            is_pressed: self.is_pressed.load(Relaxed),
-            piece_bytes: self.piece_bytes.load(Relaxed),
+    pub(crate) fn policy(&self) -> WriteBackPolicy {
+        WriteBackPolicy {
+            small_pending: self.small_pending.load(Relaxed),
+            expects_small: self.expects_small.load(Relaxed),
+            is_continuous: self.is_continuous.load(Relaxed),
+            is_sync_urgent: self.is_sync_urgent.load(Relaxed),
+            chunk_bytes: self.chunk_bytes.load(Relaxed),
         }
     }
 

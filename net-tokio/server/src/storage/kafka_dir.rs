@@ -10,7 +10,8 @@ use verdict_core::store::import::{CHECKPOINT_FILES, folder_name};
 use verdict_core::types::PartitionId;
 
 /// The files that show that Verdict has used a directory: the journal and the checkpoints.
-const OURS: [&str; 4] = ["journal-0", "journal-1", "verdict-checkpoint", "verdict-checkpoint.copy"];
+const VERDICT_FILES: [&str; 4] =
+    ["journal-0", "journal-1", "verdict-checkpoint", "verdict-checkpoint.copy"];
 /// The file that Apache Kafka creates in each of its log directories.
 const META_PROPERTIES: &str = "meta.properties";
 /// The marker file of an unfinished import.
@@ -18,36 +19,36 @@ pub const UNFINISHED_IMPORT: &str = "verdict-import-unfinished";
 
 /// The reason why a directory must not be opened.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Unreadable {
+pub(super) enum ForeignDirError {
     #[error(
         "it is an Apache Kafka log directory and was not modified; run `verdict import {} \
              --data NEW` to convert it", .0.display()
     )]
-    Kafkas(PathBuf),
+    KafkaDir(PathBuf),
     #[error(
         "Apache Kafka has written to it since Verdict stopped, and that data would be lost; \
              run `verdict import {} --data NEW` to convert all of it (the directory was not \
              modified)", .0.display()
     )]
-    KafkaSince(PathBuf),
+    ModifiedByKafka(PathBuf),
     #[error("{0}")]
     Unfinished(String),
 }
 
 /// Returns whether a directory belongs to Verdict and Apache Kafka has not used it since.
 #[must_use]
-pub fn is_verdicts(root: &Path) -> bool {
-    has_ours(root) && !is_kafkas_since(root)
+pub fn is_verdict_dir(root: &Path) -> bool {
+    has_verdict_files(root) && !is_modified_by_kafka(root)
 }
 
-fn has_ours(root: &Path) -> bool {
-    OURS.iter().any(|name| root.join(name).exists())
+fn has_verdict_files(root: &Path) -> bool {
+    VERDICT_FILES.iter().any(|name| root.join(name).exists())
 }
 
 /// Returns whether Apache Kafka has used the directory since Verdict shut down cleanly. Kafka
 /// appends to the metadata log as soon as it starts, so the log is then longer than the checkpoint
 /// records. After an unclean shutdown the log may be longer anyway, so the result is false.
-fn is_kafkas_since(root: &Path) -> bool {
+fn is_modified_by_kafka(root: &Path) -> bool {
     if !root.join(META_PROPERTIES).exists() {
         return false;
     }
@@ -59,8 +60,8 @@ fn is_kafkas_since(root: &Path) -> bool {
         return false;
     };
     let known = |name: &str| metadata.files.iter().find(|file| file.source == name);
-    let folder = root.join(folder_name(&metadata.topic));
-    let Ok(entries) = folder.read_dir() else { return false };
+    let metadata_dir = root.join(folder_name(&metadata.topic));
+    let Ok(entries) = metadata_dir.read_dir() else { return false };
     entries.flatten().any(|entry| {
         let name = entry.file_name();
         let Some(name) = name.to_str().filter(|name| name.ends_with(".log")) else { return false };
@@ -73,15 +74,15 @@ fn is_kafkas_since(root: &Path) -> bool {
 ///
 /// # Errors
 ///
-/// An I/O error, or an [`Unreadable`] wrapped in one.
+/// An I/O error, or an [`ForeignDirError`] wrapped in one.
 pub(super) fn check(root: &Path) -> io::Result<()> {
     match std::fs::read_to_string(root.join(UNFINISHED_IMPORT)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        text => return Err(io::Error::other(Unreadable::Unfinished(text?.trim().to_owned()))),
+        text => return Err(io::Error::other(ForeignDirError::Unfinished(text?.trim().to_owned()))),
     }
-    if has_ours(root) {
-        return match is_kafkas_since(root) {
-            true => Err(io::Error::other(Unreadable::KafkaSince(root.to_owned()))),
+    if has_verdict_files(root) {
+        return match is_modified_by_kafka(root) {
+            true => Err(io::Error::other(ForeignDirError::ModifiedByKafka(root.to_owned()))),
             false => Ok(()),
         };
     }
@@ -89,12 +90,12 @@ pub(super) fn check(root: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         other => other?,
     };
-    let mut is_kafkas = root.join(META_PROPERTIES).exists();
+    let mut is_kafka_dir = root.join(META_PROPERTIES).exists();
     for entry in entries {
-        is_kafkas |= holds_segments(&entry?.path())?;
+        is_kafka_dir |= holds_segments(&entry?.path())?;
     }
-    if is_kafkas {
-        return Err(io::Error::other(Unreadable::Kafkas(root.to_owned())));
+    if is_kafka_dir {
+        return Err(io::Error::other(ForeignDirError::KafkaDir(root.to_owned())));
     }
     Ok(())
 }
@@ -123,7 +124,7 @@ mod tests {
     use super::*;
 
     /// Checks a directory that contains these files, and returns the error message, if any.
-    fn judge(files: &[&str]) -> Option<String> {
+    fn check_files(files: &[&str]) -> Option<String> {
         let dir = tempfile::tempdir().unwrap();
         for file in files {
             let path = dir.path().join(file);
@@ -135,19 +136,22 @@ mod tests {
 
     #[test]
     fn kafka_directory_is_rejected_and_verdict_directory_is_accepted() {
-        let begins = "__cluster_metadata-0/00000000000000000000.log";
+        let first_segment = "__cluster_metadata-0/00000000000000000000.log";
         for (files, reason) in [
             (&[][..], None),
             (&["notes.txt", "backup-1/photo.jpg"], None),
-            (&["meta.properties", begins, "a-0/00000000000000000000.log"], Some("verdict import")),
+            (
+                &["meta.properties", first_segment, "a-0/00000000000000000000.log"],
+                Some("verdict import"),
+            ),
             (&["meta.properties"], Some("verdict import")),
             (&["a-0/00000000000000000000.log"], Some("verdict import")),
             (&["a-0/00000000000000000000.log", "journal-0"], None),
-            (&["meta.properties", begins, "verdict-checkpoint.copy"], None),
+            (&["meta.properties", first_segment, "verdict-checkpoint.copy"], None),
             // The error message is the content of the marker file.
             (&["verdict-checkpoint", UNFINISHED_IMPORT], Some("x")),
         ] {
-            let found = judge(files);
+            let found = check_files(files);
             let fits = match (&found, reason) {
                 (Some(found), Some(reason)) => found.contains(reason),
                 (found, reason) => found.is_none() && reason.is_none(),

@@ -22,7 +22,7 @@ pub enum LockKind {
 ///
 /// # Errors
 /// Any other error from `fcntl`.
-pub fn kafkas_lock(file: &File, kind: LockKind) -> io::Result<bool> {
+pub fn try_kafka_lock(file: &File, kind: LockKind) -> io::Result<bool> {
     let operation = match kind {
         LockKind::Shared => FlockOperation::NonBlockingLockShared,
         LockKind::Exclusive => FlockOperation::NonBlockingLockExclusive,

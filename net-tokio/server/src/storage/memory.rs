@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use verdict_core::io::{FileError, FileOp, FileOutcome, FileResult};
 
-use super::Files;
+use super::FileSystem;
 
 /// Identifies a file's contents independently of its path.
 type Inode = u64;
@@ -29,29 +29,29 @@ pub enum PowerLoss {
 /// An in-memory disk. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<MemoryDiskState>>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct MemoryDiskState {
     incarnation: u64,
     next_inode: Inode,
-    contents: BTreeMap<Inode, Contents>,
-    live: Names,
-    durable: Names,
+    contents: BTreeMap<Inode, FileContents>,
+    live: DirEntries,
+    durable: DirEntries,
 }
 
 /// The directory entries of a disk.
 #[derive(Clone, Debug, Default)]
-struct Names {
+struct DirEntries {
     files: BTreeMap<String, Inode>,
-    folders: BTreeSet<String>,
+    dirs: BTreeSet<String>,
 }
 
-impl Names {
+impl DirEntries {
     fn rename(&mut self, source: &str, target: &str) -> Result<(), FileError> {
-        if self.folders.remove(source) {
-            self.folders.insert(target.to_owned());
+        if self.dirs.remove(source) {
+            self.dirs.insert(target.to_owned());
             let files = std::mem::take(&mut self.files).into_iter();
             let moved = files.map(|(path, inode)| match path.strip_prefix(source) {
                 Some(rest) if rest.starts_with('/') => (format!("{target}{rest}"), inode),
@@ -67,20 +67,20 @@ impl Names {
 }
 
 #[derive(Debug, Default)]
-struct Contents {
+struct FileContents {
     live: Vec<u8>,
     durable: Vec<u8>,
     /// The unsynced changes that turn `durable` into `live`.
-    pending: Vec<Change>,
+    pending: Vec<FileChange>,
 }
 
 #[derive(Debug)]
-enum Change {
+enum FileChange {
     Write { position: usize, data: Bytes },
     Resize { length: usize },
 }
 
-impl Change {
+impl FileChange {
     fn apply(&self, bytes: &mut Vec<u8>) {
         match self {
             Self::Write { position, data } => {
@@ -97,8 +97,8 @@ impl Change {
     }
 }
 
-impl Contents {
-    fn change(&mut self, change: Change) {
+impl FileContents {
+    fn change(&mut self, change: FileChange) {
         change.apply(&mut self.live);
         self.pending.push(change);
     }
@@ -117,7 +117,7 @@ impl MemoryDisk {
         Self::default()
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, MemoryDiskState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -157,7 +157,7 @@ pub struct MemoryFiles {
     latency_us: fn() -> u64,
 }
 
-impl Files for MemoryFiles {
+impl FileSystem for MemoryFiles {
     fn perform(&self, op: FileOp) -> FileResult {
         let mut state = self.disk.state();
         if state.incarnation != self.incarnation {
@@ -171,26 +171,26 @@ impl Files for MemoryFiles {
     }
 }
 
-impl State {
+impl MemoryDiskState {
     fn perform(&mut self, op: FileOp) -> FileResult {
         match op {
-            FileOp::List { folder } => return Ok(FileOutcome::Names(self.list(folder.as_str()))),
+            FileOp::List { folder: dir } => return Ok(FileOutcome::Names(self.list(dir.as_str()))),
             FileOp::Length { path } => {
                 let length = self.find(path.as_str()).map(|contents| contents.live.len() as u64);
                 return Ok(FileOutcome::Length(length.ok()));
             }
             FileOp::Read { path, position, length } => {
                 let live = &self.find(path.as_str())?.live;
-                let start = place(position)?.min(live.len());
-                let end = start.saturating_add(place(u64::from(length))?).min(live.len());
+                let start = to_index(position)?.min(live.len());
+                let end = start.saturating_add(to_index(u64::from(length))?).min(live.len());
                 return Ok(FileOutcome::Bytes(Bytes::copy_from_slice(&live[start..end])));
             }
             FileOp::Write { path, position, data, sync, .. } => {
-                let mut position = place(position)?;
+                let mut position = to_index(position)?;
                 let contents = self.find_or_create(path.as_str())?;
                 for data in data {
                     let length = data.len();
-                    contents.change(Change::Write { position, data });
+                    contents.change(FileChange::Write { position, data });
                     position += length;
                 }
                 if sync {
@@ -198,27 +198,27 @@ impl State {
                 }
             }
             FileOp::Sync { path } => self.find(path.as_str())?.sync(),
-            FileOp::SyncFolder { folder } => self.sync_folder(folder.as_str()),
-            FileOp::SyncAll { files, folders } => {
+            FileOp::SyncFolder { folder: dir } => self.sync_dir(dir.as_str()),
+            FileOp::SyncAll { files, folders: dirs } => {
                 for path in files {
                     // A missing file is not an error.
                     if let Ok(contents) = self.find(path.as_str()) {
                         contents.sync();
                     }
                 }
-                for folder in folders {
-                    self.sync_folder(folder.as_str());
+                for dir in dirs {
+                    self.sync_dir(dir.as_str());
                 }
             }
             FileOp::Truncate { path, length } => {
-                let length = place(length)?;
-                self.find(path.as_str())?.change(Change::Resize { length });
+                let length = to_index(length)?;
+                self.find(path.as_str())?.change(FileChange::Resize { length });
             }
             FileOp::Allocate { path, length } => {
-                let length = place(length)?;
+                let length = to_index(length)?;
                 let contents = self.find_or_create(path.as_str())?;
                 if contents.live.len() < length {
-                    contents.change(Change::Resize { length });
+                    contents.change(FileChange::Resize { length });
                 }
             }
             FileOp::Rename { source, target } => {
@@ -227,26 +227,26 @@ impl State {
             FileOp::Remove { path } => {
                 self.live.files.remove(path.as_str());
             }
-            FileOp::CreateFolder { folder } => {
-                self.live.folders.insert(folder.as_str().to_owned());
+            FileOp::CreateFolder { folder: dir } => {
+                self.live.dirs.insert(dir.as_str().to_owned());
             }
-            FileOp::RemoveFolder { folder } => {
-                let folder = folder.as_str();
-                self.live.files.retain(|path, _| !is_below(path, folder));
-                self.live.folders.retain(|path| path != folder && !is_below(path, folder));
+            FileOp::RemoveFolder { folder: dir } => {
+                let dir = dir.as_str();
+                self.live.files.retain(|path, _| !is_below(path, dir));
+                self.live.dirs.retain(|path| path != dir && !is_below(path, dir));
             }
         }
         Ok(FileOutcome::Done)
     }
 
-    fn find(&mut self, path: &str) -> Result<&mut Contents, FileError> {
+    fn find(&mut self, path: &str) -> Result<&mut FileContents, FileError> {
         let inode = self.live.files.get(path).ok_or(FileError::NotFound)?;
         Ok(self.contents.get_mut(inode).expect("every directory entry has contents"))
     }
 
-    fn find_or_create(&mut self, path: &str) -> Result<&mut Contents, FileError> {
-        let folder = parent(path);
-        if !folder.is_empty() && !self.live.folders.contains(folder) {
+    fn find_or_create(&mut self, path: &str) -> Result<&mut FileContents, FileError> {
+        let dir = parent(path);
+        if !dir.is_empty() && !self.live.dirs.contains(dir) {
             return Err(FileError::NotFound);
         }
         let next = &mut self.next_inode;
@@ -257,42 +257,42 @@ impl State {
         Ok(self.contents.entry(inode).or_default())
     }
 
-    fn list(&self, folder: &str) -> Vec<String> {
+    fn list(&self, dir: &str) -> Vec<String> {
         let files = self.live.files.keys();
         let mut names: Vec<String> = files
-            .chain(&self.live.folders)
-            .filter(|path| !path.is_empty() && parent(path) == folder)
+            .chain(&self.live.dirs)
+            .filter(|path| !path.is_empty() && parent(path) == dir)
             .map(|path| path.rsplit('/').next().unwrap_or(path).to_owned())
             .collect();
         names.sort_unstable();
         names
     }
 
-    fn sync_folder(&mut self, folder: &str) {
-        let Names { files, folders } = &mut self.durable;
-        files.retain(|path, _| parent(path) != folder);
-        folders.retain(|path| parent(path) != folder);
-        let live = self.live.files.iter().filter(|(path, _)| parent(path) == folder);
+    fn sync_dir(&mut self, dir: &str) {
+        let DirEntries { files, dirs } = &mut self.durable;
+        files.retain(|path, _| parent(path) != dir);
+        dirs.retain(|path| parent(path) != dir);
+        let live = self.live.files.iter().filter(|(path, _)| parent(path) == dir);
         files.extend(live.map(|(path, inode)| (path.clone(), *inode)));
-        folders.extend(self.live.folders.iter().filter(|path| parent(path) == folder).cloned());
+        dirs.extend(self.live.dirs.iter().filter(|path| parent(path) == dir).cloned());
     }
 }
 
-fn place(position: u64) -> Result<usize, FileError> {
+fn to_index(position: u64) -> Result<usize, FileError> {
     usize::try_from(position).map_err(|_| FileError::NoSpace)
 }
 
 fn parent(path: &str) -> &str {
-    path.rsplit_once('/').map_or("", |(folder, _)| folder)
+    path.rsplit_once('/').map_or("", |(dir, _)| dir)
 }
 
-fn is_below(path: &str, folder: &str) -> bool {
-    path.strip_prefix(folder).is_some_and(|rest| rest.starts_with('/'))
+fn is_below(path: &str, dir: &str) -> bool {
+    path.strip_prefix(dir).is_some_and(|rest| rest.starts_with('/'))
 }
 
 #[cfg(test)]
 mod tests {
-    use verdict_core::io::{FilePath, Lane};
+    use verdict_core::io::{FilePath, IoQueue};
 
     use super::*;
 
@@ -302,7 +302,7 @@ mod tests {
             position: 0,
             data: vec![Bytes::from_static(text.as_bytes())],
             sync,
-            lane: Lane::Data,
+            lane: IoQueue::Data,
         }
     }
 
@@ -322,18 +322,18 @@ mod tests {
             (false, true, Some(vec![])),
             (true, true, Some(b"new".to_vec())),
         ];
-        for (sync, sync_folder, left) in table {
+        for (sync, sync_dir, expected) in table {
             let disk = MemoryDisk::new();
             let files = disk.boot(|| 0);
             files.perform(write("log", "new", sync)).expect("write succeeds");
-            if sync_folder {
+            if sync_dir {
                 files.perform(FileOp::SyncFolder { folder: "".into() }).expect("sync succeeds");
             }
             disk.crash(PowerLoss::LosesUnsynced);
             assert_eq!(
                 read(&disk.boot(|| 0), "log"),
-                left,
-                "file synced: {sync}, directory synced: {sync_folder}"
+                expected,
+                "file synced: {sync}, directory synced: {sync_dir}"
             );
         }
     }

@@ -19,21 +19,21 @@ use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
-use verdict_core::io::{FileOp, FileResult, FileRun};
+use verdict_core::io::{FileOp, FileRegion, FileResult};
 
 #[cfg(not(madsim))]
-pub use self::cache_dir::MOVED;
+pub use self::cache_dir::MOVED_MARKER_FILE;
 #[cfg(not(madsim))]
-pub use self::cache_dir::is_one as is_cache;
+pub use self::cache_dir::is_cache_dir as is_cache;
 pub use self::disk::{DataDir, DataDirError, DiskFiles};
-pub use self::io_hints::Lights;
-pub(crate) use self::io_hints::{WIDE_PIECE_BYTES, Wish};
-pub use self::kafka_dir::{UNFINISHED_IMPORT, is_verdicts};
-pub use self::kafka_lock::{LockKind, kafkas_lock};
+pub use self::io_hints::IoHints;
+pub(crate) use self::io_hints::{LARGE_CHUNK_BYTES, WriteBackPolicy};
+pub use self::kafka_dir::{UNFINISHED_IMPORT, is_verdict_dir};
+pub use self::kafka_lock::{LockKind, try_kafka_lock};
 pub use self::memory::{MemoryDisk, MemoryFiles, PowerLoss};
 
 /// Performs file operations. Several I/O workers call it concurrently.
-pub trait Files: Send + Sync + 'static {
+pub trait FileSystem: Send + Sync + 'static {
     /// Performs one operation to completion. May block.
     fn perform(&self, op: FileOp) -> FileResult;
 
@@ -48,24 +48,24 @@ pub trait Files: Send + Sync + 'static {
     /// receives another input, after which the path may refer to a different file. Returns `None`
     /// if the region cannot be opened or too many are open; the caller must then read the bytes
     /// immediately.
-    fn open(&self, _run: &FileRun) -> Option<OpenRun> {
+    fn open(&self, _run: &FileRegion) -> Option<OpenRegion> {
         None
     }
 
     /// Returns the hints that control background write-back, or `None` if there is no write-back.
-    fn lights(&self) -> Option<Arc<Lights>> {
+    fn lights(&self) -> Option<Arc<IoHints>> {
         None
     }
 
     /// Returns the size of the volume that holds the files, or `None` if it is unknown.
-    fn volume(&self) -> Option<Volume> {
+    fn volume(&self) -> Option<VolumeUsage> {
         None
     }
 }
 
 /// The size of a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Volume {
+pub struct VolumeUsage {
     /// The total size in bytes.
     pub total_bytes: u64,
     /// The bytes that are available to the broker.
@@ -73,7 +73,7 @@ pub struct Volume {
 }
 
 /// A region of an open file. It stays readable even if the file is renamed or removed.
-pub struct OpenRun {
+pub struct OpenRegion {
     /// The file.
     pub file: Arc<File>,
     /// The position of the region in the file.

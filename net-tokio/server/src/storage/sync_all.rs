@@ -14,9 +14,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The maximum number of paths that are synced sequentially.
-const ONE_BY_ONE_MAX: usize = 8;
+const SEQUENTIAL_MAX: usize = 8;
 /// The maximum number of paths that are synced in parallel if `syncfs` is available.
-const EACH_MAX: usize = 1_024;
+const PARALLEL_MAX: usize = 1_024;
 /// The number of threads for parallel syncs.
 const THREADS: usize = 16;
 
@@ -33,13 +33,13 @@ const TRUSTED: [u32; 6] = [
 
 /// Syncs paths on the file system of a data directory.
 #[derive(Debug)]
-pub(super) struct FileSystem {
+pub(super) struct BulkSyncer {
     /// Kept open from startup, so that `syncfs` reports all errors since then. `None` if `syncfs`
     /// is not reliable here.
     root: Option<File>,
 }
 
-impl FileSystem {
+impl BulkSyncer {
     /// Creates a syncer for the file system that contains `root`.
     pub(super) fn of(root: &Path) -> Self {
         let root = File::open(root).ok().filter(is_trusted);
@@ -48,11 +48,11 @@ impl FileSystem {
     }
 
     /// Syncs these paths. A missing path is not an error.
-    pub(super) fn sync(&self, places: &[PathBuf]) -> io::Result<()> {
+    pub(super) fn sync(&self, paths: &[PathBuf]) -> io::Result<()> {
         match &self.root {
-            _ if places.len() <= ONE_BY_ONE_MAX => places.iter().try_for_each(|place| sync(place)),
-            Some(root) if places.len() > EACH_MAX => syncfs(root),
-            _ => sync_each(places),
+            _ if paths.len() <= SEQUENTIAL_MAX => paths.iter().try_for_each(|path| sync(path)),
+            Some(root) if paths.len() > PARALLEL_MAX => syncfs(root),
+            _ => sync_parallel(paths),
         }
     }
 }
@@ -73,7 +73,7 @@ fn is_trusted(root: &File) -> bool {
     let uname = rustix::system::uname();
     let version = uname.release().to_string_lossy();
     let known = rustix::fs::fstatfs(root)
-        .is_ok_and(|about| TRUSTED.iter().any(|kind| about.f_type as u64 == u64::from(*kind)));
+        .is_ok_and(|stats| TRUSTED.iter().any(|kind| stats.f_type as u64 == u64::from(*kind)));
     known && parse_version(&version).is_some_and(|version| version >= (5, 12))
 }
 
@@ -89,12 +89,12 @@ fn parse_version(release: &str) -> Option<(u32, u32)> {
     Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }
 
-fn sync_each(places: &[PathBuf]) -> io::Result<()> {
+fn sync_parallel(paths: &[PathBuf]) -> io::Result<()> {
     std::thread::scope(|scope| {
-        let share = places.len().div_ceil(THREADS).max(1);
-        let threads: Vec<_> = places
+        let share = paths.len().div_ceil(THREADS).max(1);
+        let threads: Vec<_> = paths
             .chunks(share)
-            .map(|places| scope.spawn(|| places.iter().try_for_each(|place| sync(place))))
+            .map(|paths| scope.spawn(|| paths.iter().try_for_each(|path| sync(path))))
             .collect();
         threads
             .into_iter()
@@ -103,8 +103,8 @@ fn sync_each(places: &[PathBuf]) -> io::Result<()> {
     })
 }
 
-fn sync(place: &Path) -> io::Result<()> {
-    match File::open(place) {
+fn sync(path: &Path) -> io::Result<()> {
+    match File::open(path) {
         Ok(file) => file.sync_all(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(error),
@@ -118,19 +118,18 @@ mod tests {
     #[test]
     fn sync_accepts_files_directories_and_missing_paths() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let mut places: Vec<PathBuf> =
-            (0..EACH_MAX).map(|number| dir.path().join(number.to_string())).collect();
-        for place in &places[..40] {
-            std::fs::write(place, b"x").expect("write a file");
+        let mut paths: Vec<PathBuf> =
+            (0..PARALLEL_MAX).map(|number| dir.path().join(number.to_string())).collect();
+        for path in &paths[..40] {
+            std::fs::write(path, b"x").expect("write a file");
         }
-        places.push(dir.path().to_owned());
-        let with = FileSystem::of(dir.path());
-        let without = FileSystem { root: None };
-        let all = places.len();
-        for (file_system, count) in
-            [(&with, all), (&without, all), (&with, 42), (&with, 3), (&with, 0)]
+        paths.push(dir.path().to_owned());
+        let with = BulkSyncer::of(dir.path());
+        let without = BulkSyncer { root: None };
+        let all = paths.len();
+        for (syncer, count) in [(&with, all), (&without, all), (&with, 42), (&with, 3), (&with, 0)]
         {
-            file_system.sync(&places[..count]).expect("synced");
+            syncer.sync(&paths[..count]).expect("synced");
         }
     }
 

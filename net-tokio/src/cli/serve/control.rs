@@ -5,35 +5,35 @@ use std::sync::Arc;
 
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
-use verdict_server::config::Settings;
-use verdict_server::lifecycle::{Phase, reached};
+use verdict_server::config::ServerConfig;
+use verdict_server::lifecycle::{LifecycleState, reached};
 use verdict_server::server::ServeError;
-use verdict_testkit::fault_injection::Rig;
+use verdict_testkit::fault_injection::FaultInjector;
 use verdict_testkit::{control, fault_injection};
 
-use super::obey_signals;
-use crate::cli::{EXIT_ADDRESS, EXIT_FAILURE, Failure};
+use super::handle_signals;
+use crate::cli::{CliError, EXIT_ADDRESS, EXIT_FAILURE};
 
 pub(super) fn run(
-    mut settings: Settings,
+    mut config: ServerConfig,
     address: &str,
     until_stdin_closes: bool,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     // Syncs are free in memory, so use fsync durability: acknowledged writes then survive an
     // injected crash.
-    settings
+    config
         .set("verdict.durability", "fsync")
-        .map_err(|error| Failure::new(EXIT_FAILURE, error))?;
+        .map_err(|error| CliError::new(EXIT_FAILURE, error))?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
-        .map_err(|error| Failure::new(EXIT_FAILURE, error))?;
+        .map_err(|error| CliError::new(EXIT_FAILURE, error))?;
     let stdin = if until_stdin_closes { Some(stdin_closed()?) } else { None };
-    runtime.block_on(serve(settings, address, stdin))
+    runtime.block_on(serve(config, address, stdin))
 }
 
 /// Returns a receiver that completes when stdin is closed. Any input is discarded.
-fn stdin_closed() -> Result<oneshot::Receiver<()>, Failure> {
+fn stdin_closed() -> Result<oneshot::Receiver<()>, CliError> {
     let (closed, is_closed) = oneshot::channel();
     let read = move || {
         // A read error counts as the end of the input.
@@ -42,29 +42,29 @@ fn stdin_closed() -> Result<oneshot::Receiver<()>, Failure> {
         let _ = closed.send(());
     };
     let reading = std::thread::Builder::new().name("stdin".to_owned()).spawn(read);
-    reading.map_err(|error| Failure::new(EXIT_FAILURE, error))?;
+    reading.map_err(|error| CliError::new(EXIT_FAILURE, error))?;
     Ok(is_closed)
 }
 
 async fn serve(
-    settings: Settings,
+    config: ServerConfig,
     address: &str,
     stdin: Option<oneshot::Receiver<()>>,
-) -> Result<(), Failure> {
-    let refused = |error| {
-        Failure::new(
+) -> Result<(), CliError> {
+    let bind_error = |error| {
+        CliError::new(
             EXIT_ADDRESS,
             format_args!("failed to listen on --control address {address}: {error}"),
         )
     };
-    let listener = TcpListener::bind(address).await.map_err(refused)?;
-    let control = listener.local_addr().map_err(refused)?;
-    let (phase, mut phases) = watch::channel(Phase::Run);
-    let signals = obey_signals(phase).map_err(|error| Failure::new(EXIT_FAILURE, error))?;
+    let listener = TcpListener::bind(address).await.map_err(bind_error)?;
+    let control = listener.local_addr().map_err(bind_error)?;
+    let (phase, mut phases) = watch::channel(LifecycleState::Run);
+    let signals = handle_signals(phase).map_err(|error| CliError::new(EXIT_FAILURE, error))?;
     tokio::spawn(signals);
-    let rig = Arc::new(Rig::default());
+    let injector = Arc::new(FaultInjector::default());
     let (ready, is_ready) = oneshot::channel();
-    let lives = fault_injection::live(settings, Arc::clone(&rig), |broker| {
+    let supervisor = fault_injection::supervise(config, Arc::clone(&injector), |broker| {
         // The receiver is gone only during shutdown.
         let _ = ready.send(broker);
     });
@@ -77,7 +77,7 @@ async fn serve(
             .and_then(|()| writeln!(stdout, "control on http://{control}"))
             .and_then(|()| stdout.flush());
         drop(stdout);
-        control::serve(listener, Arc::clone(&rig), broker).await
+        control::serve(listener, Arc::clone(&injector), broker).await
     };
     let stop = async {
         let closed = async {
@@ -91,16 +91,16 @@ async fn serve(
         };
         tokio::select! {
             biased;
-            () = reached(&mut phases, Phase::Stop) => {}
+            () = reached(&mut phases, LifecycleState::Stop) => {}
             () = closed => {}
         }
-        rig.stop();
+        injector.stop();
         std::future::pending::<()>().await;
     };
     tokio::select! {
         biased;
-        served = lives => Ok(served.map_err(Failure::from)?),
+        served = supervisor => Ok(served.map_err(CliError::from)?),
         () = stop => Ok(()),
-        served = commands => served.map_err(|error| Failure::from(ServeError::Thread(error))),
+        served = commands => served.map_err(|error| CliError::from(ServeError::Thread(error))),
     }
 }

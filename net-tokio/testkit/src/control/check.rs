@@ -10,17 +10,17 @@ use verdict_client::ClientError;
 use verdict_client::history_recorder::summary;
 use verdict_judge::oracles;
 
-use super::Controlled;
-use super::bodies::{Refusal, json};
-use crate::exactly_once_check::{By, Reading, compare};
-use crate::fault_injection::OWN_CLIENT;
+use super::ControlState;
+use super::bodies::{ApiError, json};
+use crate::exactly_once_check::{MatchKey, TopicReader, compare};
+use crate::fault_injection::INJECTOR_CLIENT_ID;
 
 /// The value of the `oracle` field for violations found by the exactly-once check.
-const PAIRING: &str = "exactly-once";
+const EXACTLY_ONCE: &str = "exactly-once";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Asked {
+pub(super) struct CheckQuery {
     from: Option<String>,
     to: Option<String>,
     #[serde(rename = "match")]
@@ -28,65 +28,73 @@ pub(super) struct Asked {
 }
 
 #[derive(Serialize)]
-struct Verdict {
+struct CheckResponse {
     holds: bool,
     summary: String,
-    violations: Vec<Violation>,
+    violations: Vec<ViolationBody>,
 }
 
 #[derive(Serialize)]
-struct Violation {
+struct ViolationBody {
     oracle: String,
     what: String,
 }
 
-pub(super) async fn history(State(controlled): State<Controlled>) -> Result<Response, Refusal> {
-    let history = controlled.rig.history(controlled.broker).await.map_err(unread)?;
+pub(super) async fn history(State(state): State<ControlState>) -> Result<Response, ApiError> {
+    let history = state.injector.history(state.broker).await.map_err(read_error)?;
     let mut lines = Vec::new();
-    history.write_json_lines(&mut lines).map_err(Refusal::bad)?;
+    history.write_json_lines(&mut lines).map_err(ApiError::bad_request)?;
     Ok(([(CONTENT_TYPE, "application/x-ndjson")], lines).into_response())
 }
 
 pub(super) async fn verdict(
-    State(controlled): State<Controlled>,
-    Query(asked): Query<Asked>,
-) -> Result<Response, Refusal> {
-    let history = controlled.rig.history(controlled.broker).await.map_err(unread)?;
-    let broken = oracles::judge(&history).into_iter();
-    let mut violations: Vec<Violation> = broken
-        .map(|broken| Violation { oracle: format!("O{}", broken.oracle), what: broken.what })
+    State(state): State<ControlState>,
+    Query(query): Query<CheckQuery>,
+) -> Result<Response, ApiError> {
+    let history = state.injector.history(state.broker).await.map_err(read_error)?;
+    let violation = oracles::check_history(&history).into_iter();
+    let mut violations: Vec<ViolationBody> = violation
+        .map(|violation| ViolationBody {
+            oracle: format!("O{}", violation.oracle),
+            what: violation.what,
+        })
         .collect();
-    violations.extend(pairing(&controlled, asked).await?);
+    violations.extend(check_exactly_once(&state, query).await?);
     let (holds, summary) = (violations.is_empty(), summary(&history).to_string());
-    Ok(json(StatusCode::OK, &Verdict { holds, summary, violations }))
+    Ok(json(StatusCode::OK, &CheckResponse { holds, summary, violations }))
 }
 
 /// Runs the exactly-once check if the query names input and output topics.
-async fn pairing(controlled: &Controlled, asked: Asked) -> Result<Vec<Violation>, Refusal> {
+async fn check_exactly_once(
+    state: &ControlState,
+    query: CheckQuery,
+) -> Result<Vec<ViolationBody>, ApiError> {
     let topics = |names: String| names.split(',').map(str::to_owned).collect::<Vec<_>>();
-    let (from, to) = match (asked.from, asked.to) {
+    let (from, to) = match (query.from, query.to) {
         (Some(from), Some(to)) => (topics(from), topics(to)),
-        (None, None) if asked.by.is_none() => return Ok(Vec::new()),
+        (None, None) if query.by.is_none() => return Ok(Vec::new()),
         _ => {
-            return Err(Refusal::bad(
+            return Err(ApiError::bad_request(
                 "the from and to parameters must be given together, and match requires both",
             ));
         }
     };
-    let by: By = asked.by.as_deref().unwrap_or("key").parse().map_err(Refusal::bad)?;
-    let mut reading =
-        Reading::begin(&controlled.broker.to_string(), OWN_CLIENT).await.map_err(unread)?;
-    let inputs = reading.records(&from, &by).await.map_err(unread)?;
-    let outputs = reading.records(&to, &by).await.map_err(unread)?;
+    let by: MatchKey =
+        query.by.as_deref().unwrap_or("key").parse().map_err(ApiError::bad_request)?;
+    let mut reader = TopicReader::connect(&state.broker.to_string(), INJECTOR_CLIENT_ID)
+        .await
+        .map_err(read_error)?;
+    let inputs = reader.records(&from, &by).await.map_err(read_error)?;
+    let outputs = reader.records(&to, &by).await.map_err(read_error)?;
     let mismatches = compare(&inputs, &outputs).into_iter();
-    let said = |mismatch: crate::exactly_once_check::Mismatch| Violation {
-        oracle: PAIRING.to_owned(),
+    let to_violation = |mismatch: crate::exactly_once_check::Mismatch| ViolationBody {
+        oracle: EXACTLY_ONCE.to_owned(),
         what: mismatch.to_string(),
     };
-    Ok(mismatches.map(said).collect())
+    Ok(mismatches.map(to_violation).collect())
 }
 
-fn unread(error: ClientError) -> Refusal {
+fn read_error(error: ClientError) -> ApiError {
     let error = format_args!("failed to read the topics from the broker: {error}").to_string();
-    Refusal::new(StatusCode::SERVICE_UNAVAILABLE, error)
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, error)
 }

@@ -12,13 +12,13 @@ use futures_util::stream;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use super::Controlled;
+use super::ControlState;
 use super::bodies::json;
-use crate::fault_injection::{Happened, Rig};
+use crate::fault_injection::{FaultInjector, TimedEvent};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Wanted {
+pub(super) struct EventsQuery {
     /// The number of the first event to return.
     #[serde(default)]
     from: u64,
@@ -30,63 +30,68 @@ pub(super) struct Wanted {
 }
 
 pub(super) async fn stream(
-    State(controlled): State<Controlled>,
-    Query(Wanted { from, until_now, last }): Query<Wanted>,
+    State(state): State<ControlState>,
+    Query(EventsQuery { from, until_now, last }): Query<EventsQuery>,
 ) -> Response {
     if let Some(last) = last {
-        return json(StatusCode::OK, &latest(&controlled.rig, last));
+        return json(StatusCode::OK, &latest(&state.injector, last));
     }
-    let changes = controlled.rig.changes();
-    let told =
-        Told { rig: controlled.rig, changes, next: from, waiting: VecDeque::new(), until_now };
-    let events = stream::unfold(told, |mut told| async {
-        let event = told.next().await?;
-        Some((Ok::<_, Infallible>(event), told))
+    let changes = state.injector.changes();
+    let cursor = EventCursor {
+        injector: state.injector,
+        changes,
+        next: from,
+        buffered: VecDeque::new(),
+        until_now,
+    };
+    let events = stream::unfold(cursor, |mut cursor| async {
+        let event = cursor.next().await?;
+        Some((Ok::<_, Infallible>(event), cursor))
     });
     Sse::new(events).keep_alive(KeepAlive::default()).into_response()
 }
 
 /// An event with its number.
 #[derive(Serialize)]
-struct Numbered {
+struct NumberedEvent {
     number: u64,
     #[serde(flatten)]
-    happened: Happened,
+    happened: TimedEvent,
 }
 
-fn latest(rig: &Rig, count: u64) -> Vec<Numbered> {
-    let (_, next) = rig.events(u64::MAX);
-    let (events, next) = rig.events(next.saturating_sub(count));
+fn latest(injector: &FaultInjector, count: u64) -> Vec<NumberedEvent> {
+    let (_, next) = injector.events(u64::MAX);
+    let (events, next) = injector.events(next.saturating_sub(count));
     let first = next - events.len() as u64;
-    (first..).zip(events).map(|(number, happened)| Numbered { number, happened }).collect()
+    (first..).zip(events).map(|(number, timed)| NumberedEvent { number, happened: timed }).collect()
 }
 
 /// The position of one subscriber in the event log.
-struct Told {
-    rig: Arc<Rig>,
+struct EventCursor {
+    injector: Arc<FaultInjector>,
     changes: watch::Receiver<()>,
     /// The number of the first event that has not been fetched from the fault injector.
     next: u64,
-    waiting: VecDeque<Happened>,
+    buffered: VecDeque<TimedEvent>,
     until_now: bool,
 }
 
-impl Told {
+impl EventCursor {
     async fn next(&mut self) -> Option<Event> {
-        while self.waiting.is_empty() {
+        while self.buffered.is_empty() {
             self.changes.mark_unchanged();
-            let (events, next) = self.rig.events(self.next);
-            (self.waiting, self.next) = (events.into(), next);
-            if !self.waiting.is_empty() {
+            let (events, next) = self.injector.events(self.next);
+            (self.buffered, self.next) = (events.into(), next);
+            if !self.buffered.is_empty() {
                 break;
             }
             if self.until_now || self.changes.changed().await.is_err() {
                 return None;
             }
         }
-        let number = self.next - self.waiting.len() as u64;
-        let happened = self.waiting.pop_front()?;
-        let data = serde_json::to_string(&happened).unwrap_or_default();
+        let number = self.next - self.buffered.len() as u64;
+        let timed = self.buffered.pop_front()?;
+        let data = serde_json::to_string(&timed).unwrap_or_default();
         Some(Event::default().id(number.to_string()).data(data))
     }
 }

@@ -6,38 +6,38 @@ use axum::response::Response;
 use serde::Deserialize;
 use verdict_client::ClientError;
 
-use super::Controlled;
-use super::bodies::{Body, Refusal, json};
+use super::ControlState;
+use super::bodies::{ApiError, JsonBody, json};
 use crate::fault_injection::group_members;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Removed {
+pub(super) struct RemoveMemberRequest {
     /// The id of the member to remove. If absent, all members are removed.
     member: Option<String>,
 }
 
 pub(super) async fn members(
-    State(controlled): State<Controlled>,
+    State(state): State<ControlState>,
     Path(group): Path<String>,
-) -> Result<Response, Refusal> {
-    let members = group_members::of(controlled.broker, &group).await.map_err(unanswered)?;
+) -> Result<Response, ApiError> {
+    let members = group_members::list(state.broker, &group).await.map_err(unavailable)?;
     Ok(json(StatusCode::OK, &serde_json::json!({ "members": members })))
 }
 
 pub(super) async fn remove(
-    State(controlled): State<Controlled>,
+    State(state): State<ControlState>,
     Path(group): Path<String>,
-    Body(Removed { member }): Body<Removed>,
-) -> Result<Response, Refusal> {
-    let removed = group_members::remove(controlled.broker, &group, member.as_deref()).await;
-    let removed = removed.map_err(unanswered)?;
+    JsonBody(RemoveMemberRequest { member }): JsonBody<RemoveMemberRequest>,
+) -> Result<Response, ApiError> {
+    let removed = group_members::remove(state.broker, &group, member.as_deref()).await;
+    let removed = removed.map_err(unavailable)?;
     if removed.is_empty() {
-        return Err(Refusal::unknown(format_args!("group {group} has no such member")));
+        return Err(ApiError::not_found(format_args!("group {group} has no such member")));
     }
     Ok(json(StatusCode::OK, &serde_json::json!({ "members": removed })))
 }
 
-fn unanswered(error: ClientError) -> Refusal {
-    Refusal::new(StatusCode::SERVICE_UNAVAILABLE, error)
+fn unavailable(error: ClientError) -> ApiError {
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, error)
 }

@@ -22,19 +22,21 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use tokio::net::TcpListener;
 
-use self::bodies::{Amount, Body, BrokerState, Down, Patience, Refusal, json};
-use crate::fault_injection::{Fault, JUMP_MAX, Rig};
+use self::bodies::{
+    AdvanceRequest, ApiError, BrokerState, CrashRequest, JsonBody, WaitQuery, json,
+};
+use crate::fault_injection::{Fault, FaultInjector, JUMP_MAX};
 
 /// The OpenAPI description of the API.
 const OPENAPI: &str = include_str!("openapi.json");
 
 /// The maximum size of a plain-text error body that is converted to JSON.
-const REASON_BYTES_MAX: usize = 64 * 1024;
+const ERROR_BODY_BYTES_MAX: usize = 64 * 1024;
 
 /// The state shared by all handlers.
 #[derive(Clone)]
-struct Controlled {
-    rig: Arc<Rig>,
+struct ControlState {
+    injector: Arc<FaultInjector>,
     broker: SocketAddr,
 }
 
@@ -44,20 +46,20 @@ struct Controlled {
 /// Returns an error if the listener fails.
 pub async fn serve(
     listener: TcpListener,
-    rig: Arc<Rig>,
+    injector: Arc<FaultInjector>,
     broker: SocketAddr,
 ) -> std::io::Result<()> {
-    axum::serve(listener, routes(Controlled { rig, broker })).await
+    axum::serve(listener, routes(ControlState { injector, broker })).await
 }
 
-fn routes(controlled: Controlled) -> Router {
+fn routes(state: ControlState) -> Router {
     Router::new()
         .route("/", get(openapi))
         .route("/openapi.json", get(openapi))
         .route("/broker", get(broker))
-        .route("/faults", get(faults).post(add_fault).delete(forget_all))
-        .route("/faults/{fault}", get(fault).delete(forget))
-        .route("/continue", post(go_on))
+        .route("/faults", get(faults).post(add_fault).delete(delete_all_faults))
+        .route("/faults/{fault}", get(fault).delete(delete_fault))
+        .route("/continue", post(resume))
         .route("/crash", post(crash))
         .route("/restart", post(restart))
         .route("/advance", post(advance))
@@ -67,36 +69,37 @@ fn routes(controlled: Controlled) -> Router {
         .route("/history", get(check::history))
         .route("/verdict", get(check::verdict))
         .fallback(|| async {
-            Refusal::unknown("unknown path; see /openapi.json for the available endpoints")
+            ApiError::not_found("unknown path; see /openapi.json for the available endpoints")
         })
-        .layer(middleware::from_fn(refuse_pages))
-        .with_state(controlled)
+        .layer(middleware::from_fn(reject_browser_requests))
+        .with_state(state)
 }
 
-async fn refuse_pages(request: Request, next: Next) -> Response {
+async fn reject_browser_requests(request: Request, next: Next) -> Response {
     if request.headers().contains_key(ORIGIN) {
-        return Refusal::new(
+        return ApiError::new(
             StatusCode::FORBIDDEN,
             "browser requests (with an Origin header) are not allowed",
         )
         .into_response();
     }
-    in_json(next.run(request).await).await
+    errors_to_json(next.run(request).await).await
 }
 
 /// Converts an error response from axum, whose body is plain text or empty, to the API's JSON error
 /// format.
-async fn in_json(answer: Response) -> Response {
-    let is_json = answer.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
-    let status = answer.status();
+async fn errors_to_json(response: Response) -> Response {
+    let is_json =
+        response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
+    let status = response.status();
     if is_json || !(status.is_client_error() || status.is_server_error()) {
-        return answer;
+        return response;
     }
     let reason =
-        axum::body::to_bytes(answer.into_body(), REASON_BYTES_MAX).await.unwrap_or_default();
+        axum::body::to_bytes(response.into_body(), ERROR_BODY_BYTES_MAX).await.unwrap_or_default();
     match reason.is_empty() {
-        true => Refusal::new(status, status).into_response(),
-        false => Refusal::new(status, String::from_utf8_lossy(&reason)).into_response(),
+        true => ApiError::new(status, status).into_response(),
+        false => ApiError::new(status, String::from_utf8_lossy(&reason)).into_response(),
     }
 }
 
@@ -104,92 +107,92 @@ async fn openapi() -> Response {
     ([(CONTENT_TYPE, "application/json")], OPENAPI).into_response()
 }
 
-async fn broker(State(controlled): State<Controlled>) -> Response {
-    json(StatusCode::OK, &BrokerState::of(&controlled.rig, controlled.broker))
+async fn broker(State(state): State<ControlState>) -> Response {
+    json(StatusCode::OK, &BrokerState::of(&state.injector, state.broker))
 }
 
-async fn faults(State(controlled): State<Controlled>) -> Response {
-    json(StatusCode::OK, &controlled.rig.faults())
+async fn faults(State(state): State<ControlState>) -> Response {
+    json(StatusCode::OK, &state.injector.faults())
 }
 
 async fn add_fault(
-    State(controlled): State<Controlled>,
-    Body(fault): Body<Fault>,
-) -> Result<Response, Refusal> {
-    let number = controlled.rig.fault(&fault).map_err(Refusal::bad)?;
-    let known = controlled.rig.faults().into_iter().find(|known| known.fault == number);
-    Ok(json(StatusCode::CREATED, &known))
+    State(state): State<ControlState>,
+    JsonBody(fault): JsonBody<Fault>,
+) -> Result<Response, ApiError> {
+    let number = state.injector.fault(&fault).map_err(ApiError::bad_request)?;
+    let status = state.injector.faults().into_iter().find(|status| status.fault == number);
+    Ok(json(StatusCode::CREATED, &status))
 }
 
 async fn fault(
-    State(controlled): State<Controlled>,
+    State(state): State<ControlState>,
     Path(number): Path<u64>,
-    Query(patience): Query<Patience>,
-) -> Result<Response, Refusal> {
-    let known = controlled.rig.struck(number, patience.wait()).await;
-    known.map(|known| json(StatusCode::OK, &known)).ok_or_else(|| no_fault(number))
+    Query(query): Query<WaitQuery>,
+) -> Result<Response, ApiError> {
+    let status = state.injector.fired(number, query.wait()).await;
+    status.map(|status| json(StatusCode::OK, &status)).ok_or_else(|| fault_not_found(number))
 }
 
-async fn forget(
-    State(controlled): State<Controlled>,
+async fn delete_fault(
+    State(state): State<ControlState>,
     Path(number): Path<u64>,
-) -> Result<StatusCode, Refusal> {
-    let was_there = controlled.rig.forget(Some(number));
-    if was_there { Ok(StatusCode::NO_CONTENT) } else { Err(no_fault(number)) }
+) -> Result<StatusCode, ApiError> {
+    let was_there = state.injector.forget(Some(number));
+    if was_there { Ok(StatusCode::NO_CONTENT) } else { Err(fault_not_found(number)) }
 }
 
-fn no_fault(number: u64) -> Refusal {
-    Refusal::unknown(format_args!("fault {number} does not exist"))
+fn fault_not_found(number: u64) -> ApiError {
+    ApiError::not_found(format_args!("fault {number} does not exist"))
 }
 
-async fn forget_all(State(controlled): State<Controlled>) -> StatusCode {
-    controlled.rig.forget(None);
+async fn delete_all_faults(State(state): State<ControlState>) -> StatusCode {
+    state.injector.forget(None);
     StatusCode::NO_CONTENT
 }
 
-async fn go_on(State(controlled): State<Controlled>) -> Response {
-    controlled.rig.go_on();
-    broker(State(controlled)).await
+async fn resume(State(state): State<ControlState>) -> Response {
+    state.injector.resume();
+    broker(State(state)).await
 }
 
 async fn crash(
-    State(controlled): State<Controlled>,
-    Body(down): Body<Down>,
-) -> Result<Response, Refusal> {
-    controlled.rig.crash(down.time());
-    serves_again(controlled, down.time()).await
+    State(state): State<ControlState>,
+    JsonBody(down): JsonBody<CrashRequest>,
+) -> Result<Response, ApiError> {
+    state.injector.crash(down.time());
+    wait_until_ready(state, down.time()).await
 }
 
-async fn restart(State(controlled): State<Controlled>) -> Result<Response, Refusal> {
-    controlled.rig.restart();
-    serves_again(controlled, Duration::ZERO).await
+async fn restart(State(state): State<ControlState>) -> Result<Response, ApiError> {
+    state.injector.restart();
+    wait_until_ready(state, Duration::ZERO).await
 }
 
-async fn serves_again(controlled: Controlled, down: Duration) -> Result<Response, Refusal> {
-    let rig = &controlled.rig;
-    if rig.serves(down + bodies::BACK_IN).await {
-        return Ok(broker(State(controlled)).await);
+async fn wait_until_ready(state: ControlState, down: Duration) -> Result<Response, ApiError> {
+    let injector = &state.injector;
+    if injector.serves(down + bodies::RESTART_TIMEOUT).await {
+        return Ok(broker(State(state)).await);
     }
-    Err(match rig.held_at() {
-        Some(at) => Refusal::new(
+    Err(match injector.held_at() {
+        Some(at) => ApiError::new(
             StatusCode::CONFLICT,
             format_args!(
                 "the broker is held at {at} by an injected fault; POST /continue to resume it"
             ),
         ),
         None => {
-            Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the broker did not become ready again")
+            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "the broker did not become ready again")
         }
     })
 }
 
 async fn advance(
-    State(controlled): State<Controlled>,
-    Body(amount): Body<Amount>,
-) -> Result<Response, Refusal> {
+    State(state): State<ControlState>,
+    JsonBody(amount): JsonBody<AdvanceRequest>,
+) -> Result<Response, ApiError> {
     if amount.time() > JUMP_MAX {
-        return Err(Refusal::bad("cannot advance the clock by more than ten years"));
+        return Err(ApiError::bad_request("cannot advance the clock by more than ten years"));
     }
-    controlled.rig.advanced(amount.time()).await;
-    Ok(broker(State(controlled)).await)
+    state.injector.advanced(amount.time()).await;
+    Ok(broker(State(state)).await)
 }

@@ -6,7 +6,7 @@ use verdict_core::batch::Record;
 
 /// The part of a record that an input record and its output record have in common.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum By {
+pub enum MatchKey {
     /// The record key.
     #[default]
     Key,
@@ -18,7 +18,7 @@ pub enum By {
     Count,
 }
 
-impl FromStr for By {
+impl FromStr for MatchKey {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -34,9 +34,9 @@ impl FromStr for By {
     }
 }
 
-impl By {
+impl MatchKey {
     /// Returns the match key of a record, or `None` if the record lacks it.
-    pub(crate) fn of(&self, record: &Record) -> Option<String> {
+    pub(crate) fn extract(&self, record: &Record) -> Option<String> {
         // Escape invalid UTF-8 instead of replacing it, so that binary keys stay distinct.
         let text = |bytes: &[u8]| match std::str::from_utf8(bytes) {
             Ok(text) => text.to_owned(),
@@ -75,7 +75,13 @@ mod tests {
     fn binary_keys_stay_distinct() {
         let of = |number: u64| {
             let key = Some(Bytes::copy_from_slice(&number.to_be_bytes()));
-            By::Key.of(&Record { offset_delta: 0, timestamp: 0, key, value: None, headers: vec![] })
+            MatchKey::Key.extract(&Record {
+                offset_delta: 0,
+                timestamp: 0,
+                key,
+                value: None,
+                headers: vec![],
+            })
         };
         assert_ne!(of(200), of(201));
     }
@@ -101,13 +107,13 @@ mod tests {
             ("count", Some("")),
         ] {
             assert_eq!(
-                by.parse::<By>().expect("valid match key").of(&record).as_deref(),
+                by.parse::<MatchKey>().expect("valid match key").extract(&record).as_deref(),
                 expected,
                 "{by}"
             );
         }
         for bad in ["", "keys", "header:", "json", "field:x"] {
-            assert!(bad.parse::<By>().is_err(), "{bad}");
+            assert!(bad.parse::<MatchKey>().is_err(), "{bad}");
         }
     }
 }

@@ -6,8 +6,8 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use super::{Fault, Known, Rig, SETTINGS, live};
-use crate::test_broker::{READY_TIMEOUT, on_thread, settings};
+use super::{Fault, FaultInjector, FaultStatus, SETTINGS, supervise};
+use crate::test_broker::{READY_TIMEOUT, settings, spawn_broker_thread};
 
 /// A broker on `127.0.0.1` into which a test can inject faults. It keeps its data in memory and
 /// stops when it is dropped.
@@ -22,13 +22,13 @@ use crate::test_broker::{READY_TIMEOUT, on_thread, settings};
 /// assert!(broker.wait_for(lost, Duration::from_secs(10)).struck);
 /// broker.advance(Duration::from_secs(900));
 /// ```
-pub struct RigBroker {
-    rig: Arc<Rig>,
+pub struct FaultyBroker {
+    injector: Arc<FaultInjector>,
     address: SocketAddr,
     thread: Option<JoinHandle<()>>,
 }
 
-impl RigBroker {
+impl FaultyBroker {
     /// Starts a broker with the default configuration.
     ///
     /// # Panics
@@ -45,16 +45,16 @@ impl RigBroker {
     #[must_use]
     pub fn start_with(properties: &[(&str, &str)]) -> Self {
         let settings = settings(&[&SETTINGS, properties].concat());
-        let rig = Arc::new(Rig::default());
+        let injector = Arc::new(FaultInjector::default());
         let (ready, is_ready) = mpsc::channel();
-        let lives = live(settings, Arc::clone(&rig), move |address| {
+        let supervisor = supervise(settings, Arc::clone(&injector), move |address| {
             // This fails only if the test has stopped waiting.
             let _ = ready.send(address);
         });
-        let thread = on_thread(lives);
+        let thread = spawn_broker_thread(supervisor);
         let address =
             is_ready.recv_timeout(READY_TIMEOUT).expect("the broker did not become ready");
-        Self { rig, address, thread: Some(thread) }
+        Self { injector, address, thread: Some(thread) }
     }
 
     /// Returns the address to use as `bootstrap.servers`.
@@ -68,8 +68,9 @@ impl RigBroker {
     /// # Panics
     /// Panics if the fault does not exist.
     #[must_use]
-    pub fn wait_for(&self, fault: u64, patience: Duration) -> Known {
-        now(self.rig.struck(fault, patience)).expect("the fault does not exist on this broker")
+    pub fn wait_for(&self, fault: u64, timeout: Duration) -> FaultStatus {
+        block_on(self.injector.fired(fault, timeout))
+            .expect("the fault does not exist on this broker")
     }
 
     /// Crashes the broker as in a power loss, and waits until it is ready again.
@@ -77,8 +78,8 @@ impl RigBroker {
     /// # Panics
     /// Panics if the broker does not become ready.
     pub fn crash(&self) {
-        self.rig.crash(Duration::ZERO);
-        self.serves_again();
+        self.injector.crash(Duration::ZERO);
+        self.wait_until_ready();
     }
 
     /// Shuts the broker down cleanly, restarts it, and waits until it is ready.
@@ -86,18 +87,21 @@ impl RigBroker {
     /// # Panics
     /// Panics if the broker does not become ready.
     pub fn restart(&self) {
-        self.rig.restart();
-        self.serves_again();
+        self.injector.restart();
+        self.wait_until_ready();
     }
 
     /// Advances the broker's clocks immediately, which triggers transaction timeouts, session
     /// timeouts and retention.
     pub fn advance(&self, time: Duration) {
-        now(self.rig.advanced(time));
+        block_on(self.injector.advanced(time));
     }
 
-    fn serves_again(&self) {
-        assert!(now(self.rig.serves(READY_TIMEOUT)), "the broker did not become ready again");
+    fn wait_until_ready(&self) {
+        assert!(
+            block_on(self.injector.serves(READY_TIMEOUT)),
+            "the broker did not become ready again"
+        );
     }
 
     /// Registers a fault and returns its number.
@@ -105,21 +109,21 @@ impl RigBroker {
     /// # Panics
     /// Panics if the fault is invalid.
     pub fn fault(&self, fault: &Fault) -> u64 {
-        self.rig.fault(fault).expect("invalid fault")
+        self.injector.fault(fault).expect("invalid fault")
     }
 }
 
-impl Deref for RigBroker {
-    type Target = Rig;
+impl Deref for FaultyBroker {
+    type Target = FaultInjector;
 
-    fn deref(&self) -> &Rig {
-        &self.rig
+    fn deref(&self) -> &FaultInjector {
+        &self.injector
     }
 }
 
-impl Drop for RigBroker {
+impl Drop for FaultyBroker {
     fn drop(&mut self) {
-        self.rig.stop();
+        self.injector.stop();
         if let Some(thread) = self.thread.take() {
             // A panic of the broker thread has already been printed, and `drop` must not panic.
             let _ = thread.join();
@@ -128,7 +132,7 @@ impl Drop for RigBroker {
 }
 
 /// Blocks on a future. Uses a separate thread, because the caller may already be inside a runtime.
-fn now<T: Send>(future: impl Future<Output = T> + Send) -> T {
+fn block_on<T: Send>(future: impl Future<Output = T> + Send) -> T {
     let wait = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
         runtime.expect("failed to build a tokio runtime").block_on(future)

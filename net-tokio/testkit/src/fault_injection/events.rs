@@ -6,14 +6,14 @@ use std::sync::Arc;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::message::Message;
+use super::message::MessageAttributes;
 
 /// The maximum number of retained events. The oldest are discarded first.
-const KEPT_MAX: usize = 500_000;
+const RETAINED_MAX: usize = 500_000;
 
 /// An event with its timestamp.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Happened {
+pub struct TimedEvent {
     /// Microseconds since the fault injector was created.
     pub at_us: u64,
     /// The event.
@@ -27,12 +27,12 @@ pub struct Happened {
 #[non_exhaustive]
 pub enum Event {
     /// A request arrived.
-    Request(Passed),
+    Request(RequestInfo),
     /// A response was sent or dropped.
     Response {
         /// The request.
         #[serde(flatten)]
-        request: Passed,
+        request: RequestInfo,
         /// The Kafka name of the response's error code, if any.
         #[serde(skip_serializing_if = "Option::is_none")]
         error: Option<String>,
@@ -83,7 +83,7 @@ const fn is_nothing(ms: &u64) -> bool {
 
 /// The description of a request in an event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Passed {
+pub struct RequestInfo {
     /// The `client.id`.
     pub client: Arc<str>,
     /// The connection id.
@@ -100,18 +100,18 @@ pub struct Passed {
     pub group: Option<String>,
 }
 
-pub(super) struct Events {
+pub(super) struct EventLog {
     start: Instant,
     /// The number of the oldest retained event.
     first: u64,
-    kept: VecDeque<Happened>,
+    retained: VecDeque<TimedEvent>,
     counts: BTreeMap<(&'static str, Arc<str>), u64>,
 }
 
-impl Events {
+impl EventLog {
     pub(super) fn new() -> Self {
         let (kept, counts) = (VecDeque::new(), BTreeMap::new());
-        Self { start: Instant::now(), first: 0, kept, counts }
+        Self { start: Instant::now(), first: 0, retained: kept, counts }
     }
 
     pub(super) fn now_us(&self) -> u64 {
@@ -123,18 +123,18 @@ impl Events {
     }
 
     pub(super) fn add(&mut self, event: Event) {
-        if self.kept.len() == KEPT_MAX {
-            self.kept.pop_front();
+        if self.retained.len() == RETAINED_MAX {
+            self.retained.pop_front();
             self.first += 1;
         }
-        self.kept.push_back(Happened { at_us: self.now_us(), event });
+        self.retained.push_back(TimedEvent { at_us: self.now_us(), event });
     }
 
     /// Records the arrival of a request and returns its description.
-    pub(super) fn request(&mut self, connection: u64, message: &Message) -> Passed {
+    pub(super) fn request(&mut self, connection: u64, message: &MessageAttributes) -> RequestInfo {
         let count = self.counts.entry((message.api, Arc::clone(&message.client))).or_default();
         *count += 1;
-        let passed = Passed {
+        let info = RequestInfo {
             client: Arc::clone(&message.client),
             connection,
             api: message.api,
@@ -142,21 +142,21 @@ impl Events {
             id: message.id.clone(),
             group: message.group.clone(),
         };
-        self.add(Event::Request(passed.clone()));
-        passed
+        self.add(Event::Request(info.clone()));
+        info
     }
 
-    pub(super) fn from(&self, from: u64) -> (Vec<Happened>, u64) {
+    pub(super) fn since(&self, from: u64) -> (Vec<TimedEvent>, u64) {
         let skip = usize::try_from(from.saturating_sub(self.first)).unwrap_or(usize::MAX);
-        let next = self.first + self.kept.len() as u64;
-        (self.kept.iter().skip(skip).cloned().collect(), next)
+        let next = self.first + self.retained.len() as u64;
+        (self.retained.iter().skip(skip).cloned().collect(), next)
     }
 }
 
-impl Passed {
+impl RequestInfo {
     /// Returns the attributes that fault triggers match on.
-    pub(super) fn message(&self) -> Message {
+    pub(super) fn message(&self) -> MessageAttributes {
         let Self { client, api, id, group, .. } = self;
-        Message { api, client: Arc::clone(client), id: id.clone(), group: group.clone() }
+        MessageAttributes { api, client: Arc::clone(client), id: id.clone(), group: group.clone() }
     }
 }

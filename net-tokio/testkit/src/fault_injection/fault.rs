@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use verdict_core::marks::Mark;
 
-use super::parse::{Act, Place, known_mark};
+use super::parse::{FaultAction, Trigger, parse_mark};
 
 /// A fault that fires once.
 ///
@@ -93,7 +93,7 @@ impl Fault {
 
     /// Creates a fault that fires at a response of this API, after the request has taken effect.
     #[must_use]
-    pub fn at_answer(api: &str, act: &str) -> Self {
+    pub fn at_response(api: &str, act: &str) -> Self {
         Self::new(At { response: Some(api.to_owned()), ..At::default() }, act)
     }
 
@@ -129,21 +129,21 @@ impl Fault {
     /// # Errors
     /// Returns an error if the trigger or the action is invalid, or if they cannot be combined.
     pub fn check(&self) -> Result<(), BadFault> {
-        self.read().map(drop)
+        self.parse().map(drop)
     }
 
     /// Parses and validates the fault. Returns its trigger, its `after` mark and its action.
-    pub(super) fn read(&self) -> Result<(Place, Option<Mark>, Act), BadFault> {
-        let place = Place::read(&self.at)?;
-        let after = self.at.after.as_deref().map(known_mark).transpose()?;
-        let act: Act = self.act.parse()?;
+    pub(super) fn parse(&self) -> Result<(Trigger, Option<Mark>, FaultAction), BadFault> {
+        let trigger = Trigger::parse(&self.at)?;
+        let after = self.at.after.as_deref().map(parse_mark).transpose()?;
+        let act: FaultAction = self.act.parse()?;
         if self.nth == 0 {
             return Err(BadFault("nth must be at least 1".to_owned()));
         }
-        if !act.fits(&place) {
-            return Err(BadFault(format!("action `{}` cannot be applied {place}", self.act)));
+        if !act.is_valid_for(&trigger) {
+            return Err(BadFault(format!("action `{}` cannot be applied {trigger}", self.act)));
         }
-        Ok((place, after, act))
+        Ok((trigger, after, act))
     }
 }
 
@@ -160,9 +160,9 @@ mod tests {
 
     use super::*;
 
-    fn refusal(json: &str) -> String {
+    fn parse_error(json: &str) -> String {
         let fault: Fault = serde_json::from_str(json).expect("valid fault JSON");
-        fault.read().expect_err("invalid fault").to_string()
+        fault.parse().expect_err("invalid fault").to_string()
     }
 
     #[test]
@@ -170,13 +170,17 @@ mod tests {
         let json =
             r#"{"at":{"response":"EndTxn","client":"a b"},"nth":3,"do":"refuse NOT_COORDINATOR"}"#;
         let fault: Fault = serde_json::from_str(json).expect("valid fault JSON");
-        let expected = Fault::at_answer("EndTxn", "refuse NOT_COORDINATOR").of_client("a b").nth(3);
+        let expected =
+            Fault::at_response("EndTxn", "refuse NOT_COORDINATOR").of_client("a b").nth(3);
         assert_eq!(fault, expected);
-        assert_eq!(fault.read().expect("valid fault").2, Act::Refuse(ErrorCode::NotCoordinator));
+        assert_eq!(
+            fault.parse().expect("valid fault").2,
+            FaultAction::Reject(ErrorCode::NotCoordinator)
+        );
         assert_eq!(serde_json::to_string(&fault).expect("written"), json);
         assert_eq!(
             "pause a b 20".parse(),
-            Ok(Act::Pause("a b".to_owned(), Duration::from_millis(20)))
+            Ok(FaultAction::Pause("a b".to_owned(), Duration::from_millis(20)))
         );
     }
 
@@ -198,8 +202,8 @@ mod tests {
             (r#"{"do":"hold"}"#, "without a trigger"),
             (r#"{"do":"jump -9223372036854775807"}"#, "ten years"),
         ] {
-            let said = refusal(json);
-            assert!(said.contains(part), "{json}: {said}");
+            let message = parse_error(json);
+            assert!(message.contains(part), "{json}: {message}");
         }
     }
 }

@@ -5,59 +5,59 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use verdict_core::io::{FileError, FileOp, FileResult};
-use verdict_server::storage::{Files, MemoryFiles};
+use verdict_server::storage::{FileSystem, MemoryFiles};
 
-use super::Rig;
+use super::FaultInjector;
 use super::hooks::DECIDED;
-use super::parse::Act;
+use super::parse::FaultAction;
 
 /// The file system that the broker uses from one start until it stops or crashes.
-pub(super) struct RigFiles {
+pub(super) struct FaultyFileSystem {
     pub(super) files: MemoryFiles,
-    pub(super) rig: Arc<Rig>,
+    pub(super) injector: Arc<FaultInjector>,
 }
 
-impl Files for RigFiles {
+impl FileSystem for FaultyFileSystem {
     fn perform(&self, op: FileOp) -> FileResult {
-        self.rig.file(&op)?;
+        self.injector.before_file_op(&op)?;
         self.files.perform(op)
     }
 
     /// Reports a latency for mutating operations, so that they run on an I/O queue, where they may
     /// block.
     fn latency(&self, op: &FileOp) -> Option<Duration> {
-        changes(op).then_some(Duration::ZERO)
+        is_mutation(op).then_some(Duration::ZERO)
     }
 }
 
-const fn changes(op: &FileOp) -> bool {
+const fn is_mutation(op: &FileOp) -> bool {
     !matches!(op, FileOp::List { .. } | FileOp::Length { .. } | FileOp::Read { .. })
 }
 
-impl Rig {
+impl FaultInjector {
     /// Applies the faults for a file operation before it is performed. May block the calling
     /// thread.
-    fn file(&self, op: &FileOp) -> Result<(), FileError> {
-        let (acts, releases) = self.strike(|place| place.is_disk(op.name(), op.path()));
-        for act in acts {
-            match act {
-                Act::DiskIo | Act::DiskNoSpace => {
+    fn before_file_op(&self, op: &FileOp) -> Result<(), FileError> {
+        let (actions, releases) =
+            self.fire(|trigger| trigger.matches_file_op(op.name(), op.path()));
+        for action in actions {
+            match action {
+                FaultAction::DiskIo | FaultAction::DiskNoSpace => {
                     self.state().has_failed_disk = true;
-                    return Err(if act == Act::DiskIo {
+                    return Err(if action == FaultAction::DiskIo {
                         FileError::Io
                     } else {
                         FileError::NoSpace
                     });
                 }
-                Act::Hold => self.hold_at(op.name(), releases),
-                act => self.do_to_broker(&act),
+                FaultAction::Hold => self.hold_at(op.name(), releases),
+                action => self.apply_to_broker(&action),
             }
         }
-        if changes(op) {
-            let stands_still = |held: &'static str| held != DECIDED.name();
-            let held = self
-                .released
-                .wait_while(self.state(), |state| state.held.is_some_and(stands_still));
+        if is_mutation(op) {
+            let blocks_disk = |held: &'static str| held != DECIDED.name();
+            let held =
+                self.released.wait_while(self.state(), |state| state.held.is_some_and(blocks_disk));
             drop(held.unwrap_or_else(PoisonError::into_inner));
         }
         Ok(())

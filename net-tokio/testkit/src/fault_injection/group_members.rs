@@ -8,7 +8,7 @@ use serde::Serialize;
 use verdict_client::{Client, ClientError};
 use verdict_core::wire::{Request, Response};
 
-use super::OWN_CLIENT;
+use super::INJECTOR_CLIENT_ID;
 
 const CONSUMER_GROUP_DESCRIBE_VERSION: i16 = 0;
 const CONSUMER_GROUP_HEARTBEAT_VERSION: i16 = 0;
@@ -16,11 +16,11 @@ const DESCRIBE_GROUPS_VERSION: i16 = 5;
 const LEAVE_GROUP_VERSION: i16 = 5;
 
 /// The member epoch with which a member leaves a consumer group (KIP-848).
-const LEAVES: i32 = -1;
+const LEAVE_GROUP_MEMBER_EPOCH: i32 = -1;
 
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct Member {
+pub(crate) struct GroupMember {
     /// The member id.
     pub(crate) member: String,
     /// The member's `client.id`.
@@ -30,8 +30,8 @@ pub(crate) struct Member {
 }
 
 /// Returns the members of a group. The list is empty if the group does not exist.
-pub(crate) async fn of(broker: SocketAddr, group: &str) -> Result<Vec<Member>, ClientError> {
-    let mut client = Client::connect(&broker.to_string(), OWN_CLIENT).await?;
+pub(crate) async fn list(broker: SocketAddr, group: &str) -> Result<Vec<GroupMember>, ClientError> {
+    let mut client = Client::connect(&broker.to_string(), INJECTOR_CLIENT_ID).await?;
     members(&mut client, &name(group)).await
 }
 
@@ -40,54 +40,57 @@ pub(crate) async fn remove(
     broker: SocketAddr,
     group: &str,
     member: Option<&str>,
-) -> Result<Vec<Member>, ClientError> {
-    let mut client = Client::connect(&broker.to_string(), OWN_CLIENT).await?;
+) -> Result<Vec<GroupMember>, ClientError> {
+    let mut client = Client::connect(&broker.to_string(), INJECTOR_CLIENT_ID).await?;
     let group = name(group);
     let mut members = members(&mut client, &group).await?;
     members.retain(|one| member.is_none_or(|member| one.member == member));
     for one in &members {
-        let (version, request) = leave(&group, one);
+        let (version, request) = leave_request(&group, one);
         client.call(version, &request).await?;
     }
     Ok(members)
 }
 
-async fn members(client: &mut Client, group: &KafkaString) -> Result<Vec<Member>, ClientError> {
-    let asked =
+async fn members(
+    client: &mut Client,
+    group: &KafkaString,
+) -> Result<Vec<GroupMember>, ClientError> {
+    let data =
         kafka::ConsumerGroupDescribeRequestData::default().with_group_ids(vec![group.clone()]);
-    let request = Request::ConsumerGroupDescribe(asked);
-    let answer = client.call(CONSUMER_GROUP_DESCRIBE_VERSION, &request).await?;
-    if let Response::ConsumerGroupDescribe(answer) = answer
-        && answer.groups.iter().all(|group| group.error_code == 0)
+    let request = Request::ConsumerGroupDescribe(data);
+    let response = client.call(CONSUMER_GROUP_DESCRIBE_VERSION, &request).await?;
+    if let Response::ConsumerGroupDescribe(response) = response
+        && response.groups.iter().all(|group| group.error_code == 0)
     {
-        let all = answer.groups.into_iter().flat_map(|group| group.members);
+        let all = response.groups.into_iter().flat_map(|group| group.members);
         return Ok(all.map(|one| member(&one.member_id, &one.client_id, false)).collect());
     }
-    let asked = kafka::DescribeGroupsRequestData::default().with_groups(vec![group.clone()]);
-    let answer = client.call(DESCRIBE_GROUPS_VERSION, &Request::DescribeGroups(asked)).await?;
-    let Response::DescribeGroups(answer) = answer else { return Ok(Vec::new()) };
-    let all = answer.groups.into_iter().flat_map(|group| group.members);
+    let data = kafka::DescribeGroupsRequestData::default().with_groups(vec![group.clone()]);
+    let response = client.call(DESCRIBE_GROUPS_VERSION, &Request::DescribeGroups(data)).await?;
+    let Response::DescribeGroups(response) = response else { return Ok(Vec::new()) };
+    let all = response.groups.into_iter().flat_map(|group| group.members);
     Ok(all.map(|one| member(&one.member_id, &one.client_id, true)).collect())
 }
 
-fn member(member: &KafkaString, client: &KafkaString, is_classic: bool) -> Member {
-    Member { member: member.to_string(), client: client.to_string(), is_classic }
+fn member(member: &KafkaString, client: &KafkaString, is_classic: bool) -> GroupMember {
+    GroupMember { member: member.to_string(), client: client.to_string(), is_classic }
 }
 
-fn leave(group: &KafkaString, member: &Member) -> (i16, Request) {
+fn leave_request(group: &KafkaString, member: &GroupMember) -> (i16, Request) {
     let id = name(&member.member);
     if member.is_classic {
-        let leaves = MemberIdentity::default().with_member_id(id);
-        let asked = kafka::LeaveGroupRequestData::default()
+        let identity = MemberIdentity::default().with_member_id(id);
+        let data = kafka::LeaveGroupRequestData::default()
             .with_group_id(group.clone())
-            .with_members(vec![leaves]);
-        return (LEAVE_GROUP_VERSION, Request::LeaveGroup(asked));
+            .with_members(vec![identity]);
+        return (LEAVE_GROUP_VERSION, Request::LeaveGroup(data));
     }
-    let asked = kafka::ConsumerGroupHeartbeatRequestData::default()
+    let data = kafka::ConsumerGroupHeartbeatRequestData::default()
         .with_group_id(group.clone())
         .with_member_id(id)
-        .with_member_epoch(LEAVES);
-    (CONSUMER_GROUP_HEARTBEAT_VERSION, Request::ConsumerGroupHeartbeat(asked))
+        .with_member_epoch(LEAVE_GROUP_MEMBER_EPOCH);
+    (CONSUMER_GROUP_HEARTBEAT_VERSION, Request::ConsumerGroupHeartbeat(data))
 }
 
 fn name(name: &str) -> KafkaString {

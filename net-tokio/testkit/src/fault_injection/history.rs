@@ -7,24 +7,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use verdict_core::batch::{BatchHeader, Screened};
+use verdict_core::batch::{BatchHeader, ValidatedRecords};
 use verdict_core::wire::{Request, Response, code_of};
-use verdict_judge::history::{ClientId, Event, History, Outcome, Part, Txn};
+use verdict_judge::history::{ClientId, Event, History, OpOutcome, PartitionNumber, TxnNumber};
 
-use super::events::Passed;
+use super::events::RequestInfo;
 
 /// Assigns consecutive numbers to names in order of first use, starting at 1.
 #[derive(Clone, Debug)]
-pub(super) struct Numbers<T>(Vec<T>);
+pub(super) struct NameInterner<T>(Vec<T>);
 
-impl<T> Default for Numbers<T> {
+impl<T> Default for NameInterner<T> {
     fn default() -> Self {
         Self(Vec::new())
     }
 }
 
-impl<T: PartialEq> Numbers<T> {
-    pub(super) fn of(&mut self, name: T) -> u16 {
+impl<T: PartialEq> NameInterner<T> {
+    pub(super) fn intern(&mut self, name: T) -> u16 {
         let at = self.0.iter().position(|known| *known == name).unwrap_or_else(|| {
             self.0.push(name);
             self.0.len() - 1
@@ -35,49 +35,49 @@ impl<T: PartialEq> Numbers<T> {
 }
 
 /// The identity of a record: partition, producer id, producer epoch and sequence.
-type Identity = (Part, i64, i16, i32);
+type RecordIdentity = (PartitionNumber, i64, i16, i32);
 
 /// The open transaction of a producer id.
 #[derive(Clone, Copy, Debug)]
-struct Open {
-    txn: Txn,
+struct OpenTransaction {
+    txn: TxnNumber,
     epoch: i16,
     is_ending: bool,
 }
 
 /// Builds the history from intercepted requests and responses.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Recorder {
+pub(super) struct TrafficRecorder {
     pub(super) history: History,
-    clients: Numbers<String>,
-    ids: Numbers<String>,
+    clients: NameInterner<String>,
+    ids: NameInterner<String>,
     /// Partitions, by topic and index.
-    parts: Numbers<(String, i32)>,
+    parts: NameInterner<(String, i32)>,
     /// Topic names by topic id, for request versions that carry only the id.
-    names: BTreeMap<u128, String>,
-    open: BTreeMap<i64, Open>,
-    by_identity: BTreeMap<Identity, u64>,
+    topic_names: BTreeMap<u128, String>,
+    open: BTreeMap<i64, OpenTransaction>,
+    by_identity: BTreeMap<RecordIdentity, u64>,
     /// The records whose Produce response was dropped.
     in_doubt: BTreeSet<u64>,
     /// Topics that were deleted.
     pub(super) deleted: BTreeSet<String>,
     last_app: u64,
-    last_txn: Txn,
+    last_txn: TxnNumber,
 }
 
 /// The maximum length of a history. A history that reaches it is not checked, because a truncated
 /// history would produce false violations.
-const JUDGED_MAX: usize = 1_000_000;
+const HISTORY_EVENTS_MAX: usize = 1_000_000;
 
-impl Recorder {
+impl TrafficRecorder {
     /// Returns whether the history has reached its maximum length.
     pub(super) fn is_full(&self) -> bool {
-        self.history.entries.len() >= JUDGED_MAX
+        self.history.entries.len() >= HISTORY_EVENTS_MAX
     }
 
     /// Returns the number of a partition, assigning one if necessary.
-    pub(super) fn part(&mut self, topic: &str, partition: i32) -> Part {
-        self.parts.of((topic.to_owned(), partition))
+    pub(super) fn part(&mut self, topic: &str, partition: i32) -> PartitionNumber {
+        self.parts.intern((topic.to_owned(), partition))
     }
 
     /// Returns all partitions that clients have written to.
@@ -86,25 +86,25 @@ impl Recorder {
     }
 
     /// Returns the number of the `nth` record of a batch, if the recorder saw a client send it.
-    pub(super) fn app(&self, part: Part, header: &BatchHeader, nth: i32) -> Option<u64> {
+    pub(super) fn app(&self, part: PartitionNumber, header: &BatchHeader, nth: i32) -> Option<u64> {
         self.by_identity.get(&identity(part, header, nth)).copied()
     }
 
     /// Records a request that is about to be delivered to the broker.
-    pub(super) fn asked(&mut self, now_us: u64, passed: &Passed, request: &Request) {
+    pub(super) fn on_request(&mut self, now_us: u64, info: &RequestInfo, request: &Request) {
         if self.is_full() {
             return;
         }
-        let client = self.clients.of(passed.client.to_string());
+        let client = self.clients.intern(info.client.to_string());
         match request {
             Request::Produce(produce) => {
                 let id = produce.transactional_id.as_ref().map(ToString::to_string);
                 for topic in &produce.topics {
-                    let Some(name) = self.name(topic.name.as_str(), topic.topic_id.0) else {
+                    let Some(name) = self.topic_name(topic.name.as_str(), topic.topic_id.0) else {
                         continue;
                     };
                     for (partition, records) in &topic.partitions {
-                        if let Screened::Batch(batch) = records {
+                        if let ValidatedRecords::Batch(batch) = records {
                             let part = self.part(&name, *partition);
                             self.sent((now_us, client), id.as_deref(), part, batch.header());
                         }
@@ -117,8 +117,8 @@ impl Recorder {
                 if let Some(open) = open {
                     open.is_ending = true;
                     let txn = open.txn;
-                    let asked = Event::EndAsked { txn, commit: end.committed };
-                    self.history.push(now_us, client, asked);
+                    let requested = Event::EndAsked { txn, commit: end.committed };
+                    self.history.push(now_us, client, requested);
                 }
             }
             _ => {}
@@ -127,37 +127,40 @@ impl Recorder {
 
     /// Records a response. The last argument is false if a fault keeps the response from reaching
     /// the client.
-    pub(super) fn answered(
+    pub(super) fn on_response(
         &mut self,
         now_us: u64,
-        passed: &Passed,
+        info: &RequestInfo,
         (request, response): (&Request, &Response),
-        is_told: bool,
+        is_delivered: bool,
     ) {
         if self.is_full() {
             return;
         }
-        let client = self.clients.of(passed.client.to_string());
+        let client = self.clients.intern(info.client.to_string());
         match (request, response) {
-            (_, Response::Metadata(answer)) => {
-                for topic in &answer.topics {
+            (_, Response::Metadata(data)) => {
+                for topic in &data.topics {
                     if let Some(name) = &topic.name {
                         let id = verdict_core::types::TopicId::from(topic.topic_id).0;
-                        self.names.insert(id, name.to_string());
+                        self.topic_names.insert(id, name.to_string());
                     }
                 }
             }
-            (_, Response::InitProducerId(answer)) if answer.error_code == 0 => {
-                if let Some(id) = &passed.id {
-                    let (pid, epoch) = (answer.producer_id, answer.producer_epoch);
-                    let id = self.ids.of(id.clone()).into();
+            (_, Response::InitProducerId(data)) if data.error_code == 0 => {
+                if let Some(id) = &info.id {
+                    let (pid, epoch) = (data.producer_id, data.producer_epoch);
+                    let id = self.ids.intern(id.clone()).into();
                     self.history.push(now_us, client, Event::Initialized { id, pid, epoch });
                 }
             }
             (Request::DeleteTopics(delete), _) => {
                 let named = delete.topics.iter().map(|topic| {
                     let id = verdict_core::types::TopicId::from(topic.topic_id).0;
-                    self.name(&topic.name.as_ref().map(ToString::to_string).unwrap_or_default(), id)
+                    self.topic_name(
+                        &topic.name.as_ref().map(ToString::to_string).unwrap_or_default(),
+                        id,
+                    )
                 });
                 let older = delete.topic_names.iter().map(|name| Some(name.to_string()));
                 let all: Vec<String> = named.chain(older).flatten().collect();
@@ -166,25 +169,26 @@ impl Recorder {
             (Request::EndTxn(end), _) => {
                 let open = self.open.get(&end.producer_id).copied();
                 let ended = open.filter(|open| open.epoch == end.producer_epoch && open.is_ending);
-                if let Some(Open { txn, .. }) = ended.filter(|_| is_told && code_of(response) == 0)
+                if let Some(OpenTransaction { txn, .. }) =
+                    ended.filter(|_| is_delivered && code_of(response) == 0)
                 {
-                    let (commit, outcome) = (end.committed, Outcome::Ok);
+                    let (commit, outcome) = (end.committed, OpOutcome::Ok);
                     self.history.push(now_us, client, Event::Ended { txn, commit, outcome });
                     self.open.remove(&end.producer_id);
                 }
             }
-            (Request::Produce(produce), Response::Produce(answer)) => {
-                let asked = produce.topics.iter().flat_map(|topic| {
+            (Request::Produce(produce), Response::Produce(data)) => {
+                let requested = produce.topics.iter().flat_map(|topic| {
                     topic.partitions.iter().map(move |partition| (topic, partition))
                 });
-                let told = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
-                for ((topic, (partition, records)), told) in asked.zip(told) {
-                    let Some(name) = self.name(topic.name.as_str(), topic.topic_id.0) else {
+                let result = data.responses.iter().flat_map(|topic| &topic.partition_responses);
+                for ((topic, (partition, records)), result) in requested.zip(result) {
+                    let Some(name) = self.topic_name(topic.name.as_str(), topic.topic_id.0) else {
                         continue;
                     };
                     let part = self.part(&name, *partition);
-                    if let Screened::Batch(batch) = records {
-                        let outcome = (told.error_code, told.base_offset, is_told);
+                    if let ValidatedRecords::Batch(batch) = records {
+                        let outcome = (result.error_code, result.base_offset, is_delivered);
                         self.send_ended((now_us, client), part, batch.header(), outcome);
                     }
                 }
@@ -193,15 +197,15 @@ impl Recorder {
         }
     }
 
-    fn name(&self, name: &str, id: u128) -> Option<String> {
-        if name.is_empty() { self.names.get(&id).cloned() } else { Some(name.to_owned()) }
+    fn topic_name(&self, name: &str, id: u128) -> Option<String> {
+        if name.is_empty() { self.topic_names.get(&id).cloned() } else { Some(name.to_owned()) }
     }
 
     fn sent(
         &mut self,
         (now_us, client): (u64, ClientId),
         id: Option<&str>,
-        part: Part,
+        part: PartitionNumber,
         header: &BatchHeader,
     ) {
         let (pid, epoch) = (header.producer_id, header.producer_epoch);
@@ -215,8 +219,8 @@ impl Recorder {
                 _ => {
                     self.last_txn += 1;
                     let txn = self.last_txn;
-                    self.open.insert(pid, Open { txn, epoch, is_ending: false });
-                    let id = self.ids.of(id.to_owned()).into();
+                    self.open.insert(pid, OpenTransaction { txn, epoch, is_ending: false });
+                    let id = self.ids.intern(id.to_owned()).into();
                     self.history.push(now_us, client, Event::Begun { txn, id });
                     txn
                 }
@@ -236,29 +240,29 @@ impl Recorder {
     fn send_ended(
         &mut self,
         (now_us, client): (u64, ClientId),
-        part: Part,
+        part: PartitionNumber,
         header: &BatchHeader,
-        (code, base_offset, is_told): (i16, i64, bool),
+        (code, base_offset, is_delivered): (i16, i64, bool),
     ) {
         for nth in 0..header.record_count {
             let offset = (code == 0 && base_offset >= 0).then(|| base_offset + i64::from(nth));
             let app = self.by_identity.get(&identity(part, header, nth)).copied();
             let Some(app) = app else { continue };
-            if !is_told {
+            if !is_delivered {
                 self.in_doubt.insert(app);
                 continue;
             }
             let outcome = match code {
-                0 => Outcome::Ok,
-                _ if self.in_doubt.contains(&app) => Outcome::Maybe,
-                _ => Outcome::Failed,
+                0 => OpOutcome::Ok,
+                _ if self.in_doubt.contains(&app) => OpOutcome::Maybe,
+                _ => OpOutcome::Failed,
             };
             self.history.push(now_us, client, Event::SendEnded { app, outcome, offset });
         }
     }
 }
 
-fn identity(part: Part, header: &BatchHeader, nth: i32) -> Identity {
+fn identity(part: PartitionNumber, header: &BatchHeader, nth: i32) -> RecordIdentity {
     // Sequences wrap around to 0 after `i32::MAX`.
     let sequence = i64::from(header.base_sequence) + i64::from(nth);
     let sequence = sequence % (i64::from(i32::MAX) + 1);

@@ -7,19 +7,19 @@ use tokio::sync::watch;
 use tracing::Dispatch;
 use verdict_core::io::ConnId;
 use verdict_core::marks::Mark;
-use verdict_core::node::View;
+use verdict_core::node::NodeView;
 use verdict_core::types::{METADATA_TOPIC, TopicName};
 use verdict_core::wire::{Request, RequestHeader, Response};
 use verdict_server::hooks::{
-    Disposition, HookFuture, Hooks, InterceptedRequest, Moved, ResponseHook,
+    ClockOffset, Disposition, HookFuture, Hooks, InterceptedRequest, ResponseHook,
 };
 
-use super::message::Message;
-use super::parse::{Act, Place};
-use super::{Event, OWN_CLIENT, Passed, Rig, mark_subscriber};
+use super::message::MessageAttributes;
+use super::parse::{FaultAction, Trigger};
+use super::{Event, FaultInjector, INJECTOR_CLIENT_ID, RequestInfo, mark_subscriber};
 
 /// Returns whether a topic is internal to the broker.
-fn is_own(topic: &TopicName) -> bool {
+fn is_internal_topic(topic: &TopicName) -> bool {
     topic.is_internal() || topic.as_str() == METADATA_TOPIC
 }
 
@@ -27,7 +27,7 @@ fn is_own(topic: &TopicName) -> bool {
 /// the broker keeps serving. A `hold` at any other mark blocks all disk writes.
 pub(super) const DECIDED: Mark = Mark::TxnPreparePersisted;
 
-impl Hooks for Rig {
+impl Hooks for FaultInjector {
     fn connection_opened(&self) {
         self.state().connections += 1;
     }
@@ -44,42 +44,43 @@ impl Hooks for Rig {
         request: &'a Request,
     ) -> HookFuture<'a, Option<InterceptedRequest>> {
         Box::pin(async move {
-            if &*header.client_id == OWN_CLIENT {
+            if &*header.client_id == INJECTOR_CLIENT_ID {
                 return None;
             }
-            let message = Message::of(header, request);
-            let (event, disposition) = self.request(conn.0, &message, request).await;
+            let message = MessageAttributes::of(header, request);
+            let (event, disposition) = self.intercept_request(conn.0, &message, request).await;
             let response_hook = Box::new(ResponseInterceptor { injector: self, event });
             Some(InterceptedRequest { disposition, response_hook })
         })
     }
 
-    fn clock_offset(&self) -> watch::Receiver<Moved> {
-        self.moved.subscribe()
+    fn clock_offset(&self) -> watch::Receiver<ClockOffset> {
+        self.clock_offset.subscribe()
     }
 
     fn crashed_at_mark(&self) -> bool {
-        let mut died = false;
+        let mut crashed = false;
         for mark in mark_subscriber::take() {
-            let (acts, releases) = self.strike(|place| *place == Place::Mark(mark));
-            for act in acts {
-                match act {
-                    Act::Hold => self.hold_at(mark.name(), releases),
-                    act => {
-                        died |= matches!(act, Act::Crash(_));
-                        self.do_to_broker(&act);
+            let (actions, releases) = self.fire(|trigger| *trigger == Trigger::Mark(mark));
+            for action in actions {
+                match action {
+                    FaultAction::Hold => self.hold_at(mark.name(), releases),
+                    action => {
+                        crashed |= matches!(action, FaultAction::Crash(_));
+                        self.apply_to_broker(&action);
                     }
                 }
             }
-            self.state().faults.passed(mark);
+            self.state().faults.on_mark(mark);
         }
-        died
+        crashed
     }
 
     fn may_hold_markers(&self) -> bool {
-        let awaited =
-            |place: &Place, act: &Act| *place == Place::Mark(DECIDED) && *act == Act::Hold;
-        self.state().faults.is_awaited(awaited)
+        let is_marker_hold = |trigger: &Trigger, action: &FaultAction| {
+            *trigger == Trigger::Mark(DECIDED) && *action == FaultAction::Hold
+        };
+        self.state().faults.any_pending(is_marker_hold)
     }
 
     fn holds_markers(&self) -> bool {
@@ -87,18 +88,19 @@ impl Hooks for Rig {
     }
 
     fn mark_subscriber(&self) -> &Dispatch {
-        &self.ear
+        &self.mark_dispatch
     }
 
-    fn after_step(&self, view: &View<'_>) {
+    fn after_step(&self, view: &NodeView<'_>) {
         let mut state = self.state();
         let state = &mut *state;
-        for partition in view.partitions().filter(|one| !is_own(&one.topic().topic)) {
-            let of = partition.topic();
+        for partition in view.partitions().filter(|one| !is_internal_topic(&one.topic().topic)) {
+            let topic_partition = partition.topic();
             let now = (partition.last_stable_offset(), partition.log_end());
-            if state.offsets.get(of) != Some(&now) {
-                state.offsets.insert(of.clone(), now);
-                let (topic, partition) = (of.topic.to_string(), of.partition);
+            if state.offsets.get(topic_partition) != Some(&now) {
+                state.offsets.insert(topic_partition.clone(), now);
+                let (topic, partition) =
+                    (topic_partition.topic.to_string(), topic_partition.partition);
                 let (last_stable, end) = now;
                 state.events.add(Event::Offsets { topic, partition, last_stable, end });
             }
@@ -117,8 +119,8 @@ impl Hooks for Rig {
 
 /// Applies response faults to the response to one request.
 struct ResponseInterceptor {
-    injector: Arc<Rig>,
-    event: Passed,
+    injector: Arc<FaultInjector>,
+    event: RequestInfo,
 }
 
 impl ResponseHook for ResponseInterceptor {
@@ -127,11 +129,13 @@ impl ResponseHook for ResponseInterceptor {
         request: &'a Request,
         response: &'a Response,
     ) -> HookFuture<'a, Disposition> {
-        Box::pin(async move { self.injector.answer(self.event, request, response).await })
+        Box::pin(
+            async move { self.injector.intercept_response(self.event, request, response).await },
+        )
     }
 }
 
-impl Rig {
+impl FaultInjector {
     /// Holds the broker at the given point, unless it has been resumed since the fault fired, for
     /// example because it is about to stop.
     pub(super) fn hold_at(&self, at: &'static str, releases: u64) {
@@ -147,18 +151,18 @@ impl Rig {
 
     /// Fires the faults that are due at this occurrence of a trigger. Returns their actions and the
     /// current resume count.
-    pub(super) fn strike(&self, fits: impl Fn(&Place) -> bool) -> (Vec<Act>, u64) {
+    pub(super) fn fire(&self, is_match: impl Fn(&Trigger) -> bool) -> (Vec<FaultAction>, u64) {
         let mut state = self.state();
-        let striking = state.faults.strike(fits);
-        for (fault, _) in &striking {
+        let fired = state.faults.fire(is_match);
+        for (fault, _) in &fired {
             state.events.add(Event::Fault { fault: *fault });
         }
         let releases = state.releases;
         drop(state);
-        if !striking.is_empty() {
+        if !fired.is_empty() {
             self.wake();
         }
-        (striking.into_iter().map(|(_, act)| act).collect(), releases)
+        (fired.into_iter().map(|(_, action)| action).collect(), releases)
     }
 }
 
@@ -169,16 +173,16 @@ mod tests {
 
     #[test]
     fn hold_fired_just_before_shutdown_does_not_block_it() {
-        for (ends, held) in [(false, Some(DECIDED.name())), (true, None)] {
-            let rig = Rig::default();
-            rig.fault(&Fault::at_mark(DECIDED.name(), "hold")).expect("valid fault");
-            let (acts, releases) = rig.strike(|place| *place == Place::Mark(DECIDED));
-            assert_eq!(acts, [Act::Hold]);
-            if ends {
-                rig.stop();
+        for (stops, held) in [(false, Some(DECIDED.name())), (true, None)] {
+            let injector = FaultInjector::default();
+            injector.fault(&Fault::at_mark(DECIDED.name(), "hold")).expect("valid fault");
+            let (actions, releases) = injector.fire(|trigger| *trigger == Trigger::Mark(DECIDED));
+            assert_eq!(actions, [FaultAction::Hold]);
+            if stops {
+                injector.stop();
             }
-            rig.hold_at(DECIDED.name(), releases);
-            assert_eq!(rig.held_at(), held);
+            injector.hold_at(DECIDED.name(), releases);
+            assert_eq!(injector.held_at(), held);
         }
     }
 }

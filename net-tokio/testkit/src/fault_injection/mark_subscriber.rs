@@ -20,11 +20,11 @@ pub(super) fn take() -> Vec<Mark> {
 }
 
 /// Creates a dispatcher that collects marks and wraps the current default subscriber.
-pub(super) fn ear() -> Dispatch {
-    Dispatch::new(Ear(tracing::dispatcher::get_default(Clone::clone)))
+pub(super) fn dispatch() -> Dispatch {
+    Dispatch::new(MarkSubscriber(tracing::dispatcher::get_default(Clone::clone)))
 }
 
-struct Ear(Dispatch);
+struct MarkSubscriber(Dispatch);
 
 struct MarkField(Option<u64>);
 
@@ -38,7 +38,7 @@ impl Visit for MarkField {
     fn record_debug(&mut self, _field: &Field, _value: &dyn std::fmt::Debug) {}
 }
 
-impl Subscriber for Ear {
+impl Subscriber for MarkSubscriber {
     fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
         if metadata.target() == TARGET { Interest::always() } else { Interest::sometimes() }
     }
@@ -66,7 +66,7 @@ impl Subscriber for Ear {
         let mut field = MarkField(None);
         event.record(&mut field);
         let mark = field.0.and_then(|mark| Mark::ALL.get(usize::try_from(mark).ok()?));
-        PASSED.with_borrow_mut(|passed| passed.extend(mark));
+        PASSED.with_borrow_mut(|reached| reached.extend(mark));
     }
 
     fn enter(&self, span: &Id) {

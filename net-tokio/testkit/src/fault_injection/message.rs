@@ -7,16 +7,16 @@ use verdict_core::wire::{Request, RequestHeader, api_range};
 
 /// The direction of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Way {
+pub(crate) enum MessageDirection {
     /// From the client to the broker.
     Request,
     /// From the broker to the client.
-    Answer,
+    Response,
 }
 
 /// The attributes of a request, which also apply to its response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Message {
+pub(crate) struct MessageAttributes {
     /// The name of the API.
     pub(crate) api: &'static str,
     /// The `client.id`.
@@ -27,7 +27,7 @@ pub(crate) struct Message {
     pub(crate) group: Option<String>,
 }
 
-impl Message {
+impl MessageAttributes {
     pub(crate) fn of(header: &RequestHeader, request: &Request) -> Self {
         let text = |text: &KafkaString| Some(text.to_string());
         let (id, group) = match request {

@@ -11,20 +11,20 @@ use verdict_core::wire::{APIS, code_name};
 
 use super::JUMP_MAX;
 use super::fault::{At, BadFault};
-use super::message::{Message, Way};
+use super::message::{MessageAttributes, MessageDirection};
 
 /// The downtime after a `crash` action that specifies none.
-const DOWN: Duration = Duration::from_millis(50);
+const DEFAULT_DOWNTIME: Duration = Duration::from_millis(50);
 
 /// The wildcard that matches any API or file operation.
 const ANY: &str = "*";
 
 /// The condition on which a fault fires.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum Trigger {
     Now,
     Message {
-        way: Way,
+        direction: MessageDirection,
         api: String,
         client: Option<String>,
         id: Option<String>,
@@ -38,8 +38,8 @@ pub(super) enum Place {
     Ready,
 }
 
-impl Place {
-    pub(super) fn read(at: &At) -> Result<Self, BadFault> {
+impl Trigger {
+    pub(super) fn parse(at: &At) -> Result<Self, BadFault> {
         let named = [
             at.request.is_some(),
             at.response.is_some(),
@@ -52,10 +52,11 @@ impl Place {
                 "a fault can have only one of request, response, mark, disk and ready".to_owned(),
             ));
         }
-        let of_message = at.client.is_some() || at.id.is_some() || at.group.is_some();
-        let message = [(&at.request, Way::Request), (&at.response, Way::Answer)];
-        if let Some((api, way)) =
-            message.into_iter().find_map(|(api, way)| Some((api.clone()?, way)))
+        let has_message_filter = at.client.is_some() || at.id.is_some() || at.group.is_some();
+        let message =
+            [(&at.request, MessageDirection::Request), (&at.response, MessageDirection::Response)];
+        if let Some((api, direction)) =
+            message.into_iter().find_map(|(api, direction)| Some((api.clone()?, direction)))
         {
             if api != ANY && !APIS.iter().any(|known| known.name == api) {
                 return Err(BadFault(format!(
@@ -63,9 +64,9 @@ impl Place {
                 )));
             }
             let (client, id, group) = (at.client.clone(), at.id.clone(), at.group.clone());
-            return Ok(Self::Message { way, api, client, id, group });
+            return Ok(Self::Message { direction, api, client, id, group });
         }
-        if of_message {
+        if has_message_filter {
             return Err(BadFault(
                 "client, id and group require a request or response trigger".to_owned(),
             ));
@@ -82,35 +83,39 @@ impl Place {
             return Err(BadFault("path requires a disk trigger".to_owned()));
         }
         Ok(match &at.mark {
-            Some(mark) => Self::Mark(known_mark(mark)?),
+            Some(mark) => Self::Mark(parse_mark(mark)?),
             None if at.ready => Self::Ready,
             None => Self::Now,
         })
     }
 
-    pub(super) fn is_message(&self, other: Way, message: &Message) -> bool {
-        let Self::Message { way, api, client, id, group } = self else { return false };
-        let is = |wanted: &Option<String>, found: Option<&str>| {
-            wanted.as_deref().is_none_or(|wanted| found == Some(wanted))
+    pub(super) fn matches_message(
+        &self,
+        other: MessageDirection,
+        message: &MessageAttributes,
+    ) -> bool {
+        let Self::Message { direction, api, client, id, group } = self else { return false };
+        let is = |expected: &Option<String>, found: Option<&str>| {
+            expected.as_deref().is_none_or(|expected| found == Some(expected))
         };
-        *way == other
+        *direction == other
             && (api == ANY || api == message.api)
             && is(client, Some(&message.client))
             && is(id, message.id.as_deref())
             && is(group, message.group.as_deref())
     }
 
-    pub(super) fn is_disk(&self, name: &str, of: &str) -> bool {
-        matches!(self, Self::Disk { op, path } if (op == ANY || op == name) && of.starts_with(path.as_str()))
+    pub(super) fn matches_file_op(&self, name: &str, file_path: &str) -> bool {
+        matches!(self, Self::Disk { op, path } if (op == ANY || op == name) && file_path.starts_with(path.as_str()))
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Trigger {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Now => "without a trigger",
-            Self::Message { way: Way::Request, .. } => "to a request",
-            Self::Message { way: Way::Answer, .. } => "to a response",
+            Self::Message { direction: MessageDirection::Request, .. } => "to a request",
+            Self::Message { direction: MessageDirection::Response, .. } => "to a response",
             Self::Mark(_) => "at a mark",
             Self::Disk { .. } => "to the disk",
             Self::Ready => "when the broker becomes ready",
@@ -118,7 +123,7 @@ impl fmt::Display for Place {
     }
 }
 
-pub(super) fn known_mark(name: &str) -> Result<Mark, BadFault> {
+pub(super) fn parse_mark(name: &str) -> Result<Mark, BadFault> {
     let unknown = || {
         BadFault(format!("unknown mark `{name}`; expected a name such as `txn.prepare.persisted`"))
     };
@@ -127,13 +132,13 @@ pub(super) fn known_mark(name: &str) -> Result<Mark, BadFault> {
 
 /// The effect of a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Act {
+pub(super) enum FaultAction {
     /// Drops the message and closes its connection.
     Drop,
     /// Drops the message and leaves the connection open without ever responding.
     Silence,
     Delay(Duration),
-    Refuse(ErrorCode),
+    Reject(ErrorCode),
     /// Blocks until the test resumes the broker.
     Hold,
     Crash(Duration),
@@ -145,20 +150,20 @@ pub(super) enum Act {
     Jump(i64),
 }
 
-impl Act {
-    pub(super) fn fits(&self, place: &Place) -> bool {
+impl FaultAction {
+    pub(super) fn is_valid_for(&self, trigger: &Trigger) -> bool {
         match self {
-            Self::Drop | Self::Silence | Self::Delay(_) | Self::Refuse(_) => {
-                matches!(place, Place::Message { .. })
+            Self::Drop | Self::Silence | Self::Delay(_) | Self::Reject(_) => {
+                matches!(trigger, Trigger::Message { .. })
             }
-            Self::Hold => !matches!(place, Place::Now | Place::Ready),
-            Self::DiskIo | Self::DiskNoSpace => matches!(place, Place::Disk { .. }),
+            Self::Hold => !matches!(trigger, Trigger::Now | Trigger::Ready),
+            Self::DiskIo | Self::DiskNoSpace => matches!(trigger, Trigger::Disk { .. }),
             Self::Crash(_) | Self::Pause(..) | Self::Advance(_) | Self::Jump(_) => true,
         }
     }
 }
 
-impl FromStr for Act {
+impl FromStr for FaultAction {
     type Err = BadFault;
 
     fn from_str(text: &str) -> Result<Self, BadFault> {
@@ -176,22 +181,22 @@ impl FromStr for Act {
                 Ok(time)
             }
         };
-        let (verb, rest) = text.split_once(' ').unwrap_or((text, ""));
-        Ok(match (verb, rest) {
+        let (keyword, rest) = text.split_once(' ').unwrap_or((text, ""));
+        Ok(match (keyword, rest) {
             ("drop", "") => Self::Drop,
             ("silence", "") => Self::Silence,
             ("hold", "") => Self::Hold,
             ("io", "") => Self::DiskIo,
             ("no-space", "") => Self::DiskNoSpace,
-            ("crash", "") => Self::Crash(DOWN),
+            ("crash", "") => Self::Crash(DEFAULT_DOWNTIME),
             ("crash", down) => Self::Crash(ms(down)?),
-            ("delay", late) => Self::Delay(ms(late)?),
+            ("delay", delay) => Self::Delay(ms(delay)?),
             ("advance", time) => Self::Advance(ms(time)?),
             ("jump", time) => {
                 ms(time.strip_prefix('-').unwrap_or(time))?;
                 Self::Jump(time.parse().map_err(|_| unknown())?)
             }
-            ("refuse", name) => Self::Refuse(code(name)?),
+            ("refuse", name) => Self::Reject(parse_error_code(name)?),
             // A client id may contain spaces.
             ("pause", rest) => {
                 let (client, time) = rest.rsplit_once(' ').ok_or_else(unknown)?;
@@ -206,7 +211,7 @@ impl FromStr for Act {
 const CODE_MAX: i16 = 200;
 
 /// Looks up an error code by its Kafka name.
-fn code(name: &str) -> Result<ErrorCode, BadFault> {
+fn parse_error_code(name: &str) -> Result<ErrorCode, BadFault> {
     let mut codes = (-1..=CODE_MAX).filter(|code| *code != 0);
     let found = codes.find(|code| code_name(*code) == name).map(ErrorCode::from);
     found.ok_or_else(|| {

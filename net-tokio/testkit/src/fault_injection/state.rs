@@ -8,18 +8,18 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use verdict_core::marks::Mark;
 use verdict_core::types::{Offset, TopicPartition};
-use verdict_server::lifecycle::Phase;
+use verdict_server::lifecycle::LifecycleState;
 
-use super::Next;
-use super::events::Events;
+use super::AfterStop;
+use super::events::EventLog;
 use super::fault::Fault;
-use super::history::Recorder;
-use super::parse::{Act, Place};
+use super::history::TrafficRecorder;
+use super::parse::{FaultAction, Trigger};
 
-pub(super) struct State {
-    pub(super) faults: Faults,
-    pub(super) events: Events,
-    pub(super) recorder: Recorder,
+pub(super) struct InjectorState {
+    pub(super) faults: FaultRegistry,
+    pub(super) events: EventLog,
+    pub(super) recorder: TrafficRecorder,
     /// The paused clients, each with the time until which its messages are held.
     pub(super) paused: BTreeMap<String, Instant>,
     /// The point at which the broker is held.
@@ -27,39 +27,39 @@ pub(super) struct State {
     /// The number of times that held work has been resumed.
     pub(super) releases: u64,
     /// The channel that stops or kills the running broker, or `None` while the broker is down.
-    pub(super) life: Option<watch::Sender<Phase>>,
-    pub(super) next: Next,
+    pub(super) phase: Option<watch::Sender<LifecycleState>>,
+    pub(super) after_stop: AfterStop,
     /// Whether the broker must not be restarted.
-    pub(super) is_over: bool,
+    pub(super) is_stopped: bool,
     /// Whether delays and pauses end immediately.
-    pub(super) is_hurried: bool,
+    pub(super) skips_delays: bool,
     /// Whether a fault has made a file operation fail.
     pub(super) has_failed_disk: bool,
     /// The number of open client connections.
     pub(super) connections: usize,
-    pub(super) serves: bool,
+    pub(super) is_ready: bool,
     /// The last stable offset and log end offset of each partition.
     pub(super) offsets: BTreeMap<TopicPartition, (Offset, Offset)>,
     /// The clock offset up to which the broker has handled all expired timers.
     pub(super) caught_up: Duration,
 }
 
-impl State {
+impl InjectorState {
     pub(super) fn new() -> Self {
         Self {
-            faults: Faults::default(),
-            events: Events::new(),
-            recorder: Recorder::default(),
+            faults: FaultRegistry::default(),
+            events: EventLog::new(),
+            recorder: TrafficRecorder::default(),
             paused: BTreeMap::new(),
             held: None,
             releases: 0,
-            life: None,
-            next: Next::End,
-            is_over: false,
-            is_hurried: false,
+            phase: None,
+            after_stop: AfterStop::Exit,
+            is_stopped: false,
+            skips_delays: false,
             has_failed_disk: false,
             connections: 0,
-            serves: false,
+            is_ready: false,
             offsets: BTreeMap::new(),
             caught_up: Duration::ZERO,
         }
@@ -68,7 +68,7 @@ impl State {
 
 /// A registered fault and whether it has fired.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Known {
+pub struct FaultStatus {
     /// The number of the fault.
     pub fault: u64,
     /// The fault as it was specified.
@@ -84,71 +84,74 @@ fn serialize_fired<S: Serializer>(fired: &bool, serializer: S) -> Result<S::Ok, 
     serializer.collect_map([("fired", fired), ("struck", fired)])
 }
 
-struct Pin {
-    known: Known,
-    place: Place,
+struct RegisteredFault {
+    status: FaultStatus,
+    trigger: Trigger,
     /// The mark that the broker must reach before occurrences are counted.
     after: Option<Mark>,
-    act: Act,
+    action: FaultAction,
     /// The number of occurrences of the trigger so far.
-    seen: u64,
+    occurrences: u64,
 }
 
 /// The registered faults, by number.
 #[derive(Default)]
-pub(super) struct Faults {
+pub(super) struct FaultRegistry {
     last: u64,
-    pins: BTreeMap<u64, Pin>,
+    by_number: BTreeMap<u64, RegisteredFault>,
 }
 
-impl Faults {
+impl FaultRegistry {
     pub(super) fn add(
         &mut self,
-        asked: Fault,
-        (place, after, act): (Place, Option<Mark>, Act),
+        spec: Fault,
+        (trigger, after, action): (Trigger, Option<Mark>, FaultAction),
     ) -> u64 {
         self.last += 1;
-        let known = Known { fault: self.last, asked, struck: place == Place::Now };
-        self.pins.insert(self.last, Pin { known, place, after, act, seen: 0 });
+        let status = FaultStatus { fault: self.last, asked: spec, struck: trigger == Trigger::Now };
+        self.by_number
+            .insert(self.last, RegisteredFault { status, trigger, after, action, occurrences: 0 });
         self.last
     }
 
-    pub(super) fn known(&self) -> Vec<Known> {
-        self.pins.values().map(|pin| pin.known.clone()).collect()
+    pub(super) fn statuses(&self) -> Vec<FaultStatus> {
+        self.by_number.values().map(|entry| entry.status.clone()).collect()
     }
 
-    pub(super) fn forget(&mut self, number: Option<u64>) -> bool {
-        let before = self.pins.len();
-        self.pins.retain(|of, _| number.is_some_and(|number| number != *of));
-        self.pins.len() < before
+    pub(super) fn remove(&mut self, number: Option<u64>) -> bool {
+        let before = self.by_number.len();
+        self.by_number.retain(|of, _| number.is_some_and(|number| number != *of));
+        self.by_number.len() < before
     }
 
     /// Returns whether a fault that has not fired yet satisfies the predicate.
-    pub(super) fn is_awaited(&self, is: impl Fn(&Place, &Act) -> bool) -> bool {
-        self.pins.values().any(|pin| !pin.known.struck && is(&pin.place, &pin.act))
+    pub(super) fn any_pending(&self, predicate: impl Fn(&Trigger, &FaultAction) -> bool) -> bool {
+        self.by_number
+            .values()
+            .any(|entry| !entry.status.struck && predicate(&entry.trigger, &entry.action))
     }
 
-    pub(super) fn passed(&mut self, mark: Mark) {
-        for pin in self.pins.values_mut().filter(|pin| pin.after == Some(mark)) {
-            pin.after = None;
+    pub(super) fn on_mark(&mut self, mark: Mark) {
+        for entry in self.by_number.values_mut().filter(|entry| entry.after == Some(mark)) {
+            entry.after = None;
         }
     }
 
     /// Counts an occurrence for each matching trigger, and returns the numbers and actions of the
     /// faults that fire.
-    pub(super) fn strike(&mut self, fits: impl Fn(&Place) -> bool) -> Vec<(u64, Act)> {
-        let mut striking = Vec::new();
-        for (number, pin) in &mut self.pins {
-            if pin.known.struck || pin.after.is_some() || !fits(&pin.place) {
+    pub(super) fn fire(&mut self, is_match: impl Fn(&Trigger) -> bool) -> Vec<(u64, FaultAction)> {
+        let mut firing = Vec::new();
+        for (number, entry) in &mut self.by_number {
+            if entry.status.struck || entry.after.is_some() || !is_match(&entry.trigger) {
                 continue;
             }
-            pin.seen += 1;
-            if pin.seen == pin.known.asked.nth {
-                pin.known.struck = true;
-                striking.push((*number, pin.act.clone()));
+            entry.occurrences += 1;
+            if entry.occurrences == entry.status.asked.nth {
+                entry.status.struck = true;
+                firing.push((*number, entry.action.clone()));
             }
         }
-        striking
+        firing
     }
 }
 
@@ -159,22 +162,24 @@ mod tests {
     #[test]
     fn occurrences_are_counted_from_fault_registration() {
         let mark = Mark::TxnPreparePersisted;
-        let mut faults = Faults::default();
-        faults.passed(mark);
-        let mut asked = Fault::at_answer("EndTxn", "drop").nth(2);
-        asked.at.after = Some(mark.name().to_owned());
-        let read = asked.read().expect("valid fault");
-        faults.add(asked, read);
-        let mut strikes = || faults.strike(|place| matches!(place, Place::Message { .. })).len();
+        let mut faults = FaultRegistry::default();
+        faults.on_mark(mark);
+        let mut spec = Fault::at_response("EndTxn", "drop").nth(2);
+        spec.at.after = Some(mark.name().to_owned());
+        let read = spec.parse().expect("valid fault");
+        faults.add(spec, read);
+        let mut fire_count =
+            || faults.fire(|trigger| matches!(trigger, Trigger::Message { .. })).len();
         assert_eq!(
-            (strikes(), strikes(), strikes()),
+            (fire_count(), fire_count(), fire_count()),
             (0, 0, 0),
             "the mark has not been reached since registration"
         );
-        faults.passed(mark);
-        let mut strikes = || faults.strike(|place| matches!(place, Place::Message { .. })).len();
+        faults.on_mark(mark);
+        let mut fire_count =
+            || faults.fire(|trigger| matches!(trigger, Trigger::Message { .. })).len();
         assert_eq!(
-            (strikes(), strikes(), strikes()),
+            (fire_count(), fire_count(), fire_count()),
             (0, 1, 0),
             "fires once, at the second occurrence"
         );

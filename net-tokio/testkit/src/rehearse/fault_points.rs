@@ -2,66 +2,66 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::fault_injection::{Event, Fault, Happened, Passed};
+use crate::fault_injection::{Event, Fault, RequestInfo, TimedEvent};
 
 /// Advances the clock past the default `transaction.max.timeout.ms`.
-const TRANSACTION_OVER: &str = "advance 960000";
+const EXPIRE_TRANSACTION: &str = "advance 960000";
 /// Advances the clock past the default session timeout of most clients.
-const SESSION_OVER: &str = "advance 50000";
+const EXPIRE_SESSION: &str = "advance 50000";
 
 /// Whether a fault fires before or after the request takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum When {
+enum FaultTiming {
     Before,
     After,
 }
 
 /// The faults to try for each API, starting with those most likely to expose a bug.
-const TELLING: &[(&str, When, &str)] = &[
-    ("EndTxn", When::After, "drop"),
-    ("EndTxn", When::After, "delay 3000"),
-    ("EndTxn", When::After, "crash"),
-    ("Produce", When::After, "drop"),
-    ("EndTxn", When::Before, TRANSACTION_OVER),
-    ("OffsetCommit", When::After, "drop"),
-    ("TxnOffsetCommit", When::After, "drop"),
-    ("Produce", When::Before, SESSION_OVER),
-    ("EndTxn", When::Before, "drop"),
-    ("Produce", When::Before, "crash"),
-    ("OffsetCommit", When::Before, SESSION_OVER),
-    ("TxnOffsetCommit", When::Before, SESSION_OVER),
-    ("OffsetCommit", When::Before, "drop"),
-    ("Produce", When::After, "refuse REQUEST_TIMED_OUT"),
-    ("EndTxn", When::Before, "refuse NOT_COORDINATOR"),
-    ("InitProducerId", When::After, "drop"),
-    ("Produce", When::Before, "drop"),
-    ("Produce", When::Before, "delay 3000"),
-    ("TxnOffsetCommit", When::Before, "drop"),
-    ("AddPartitionsToTxn", When::After, "drop"),
-    ("AddOffsetsToTxn", When::After, "drop"),
-    ("JoinGroup", When::After, "drop"),
-    ("SyncGroup", When::After, "drop"),
-    ("ConsumerGroupHeartbeat", When::After, "drop"),
-    ("Heartbeat", When::Before, SESSION_OVER),
-    ("ConsumerGroupHeartbeat", When::Before, SESSION_OVER),
-    ("OffsetFetch", When::After, "drop"),
-    ("InitProducerId", When::Before, "crash"),
-    ("Fetch", When::Before, "crash"),
-    ("Fetch", When::After, "drop"),
-    ("FindCoordinator", When::After, "drop"),
-    ("Metadata", When::After, "drop"),
+const FAULT_TEMPLATES: &[(&str, FaultTiming, &str)] = &[
+    ("EndTxn", FaultTiming::After, "drop"),
+    ("EndTxn", FaultTiming::After, "delay 3000"),
+    ("EndTxn", FaultTiming::After, "crash"),
+    ("Produce", FaultTiming::After, "drop"),
+    ("EndTxn", FaultTiming::Before, EXPIRE_TRANSACTION),
+    ("OffsetCommit", FaultTiming::After, "drop"),
+    ("TxnOffsetCommit", FaultTiming::After, "drop"),
+    ("Produce", FaultTiming::Before, EXPIRE_SESSION),
+    ("EndTxn", FaultTiming::Before, "drop"),
+    ("Produce", FaultTiming::Before, "crash"),
+    ("OffsetCommit", FaultTiming::Before, EXPIRE_SESSION),
+    ("TxnOffsetCommit", FaultTiming::Before, EXPIRE_SESSION),
+    ("OffsetCommit", FaultTiming::Before, "drop"),
+    ("Produce", FaultTiming::After, "refuse REQUEST_TIMED_OUT"),
+    ("EndTxn", FaultTiming::Before, "refuse NOT_COORDINATOR"),
+    ("InitProducerId", FaultTiming::After, "drop"),
+    ("Produce", FaultTiming::Before, "drop"),
+    ("Produce", FaultTiming::Before, "delay 3000"),
+    ("TxnOffsetCommit", FaultTiming::Before, "drop"),
+    ("AddPartitionsToTxn", FaultTiming::After, "drop"),
+    ("AddOffsetsToTxn", FaultTiming::After, "drop"),
+    ("JoinGroup", FaultTiming::After, "drop"),
+    ("SyncGroup", FaultTiming::After, "drop"),
+    ("ConsumerGroupHeartbeat", FaultTiming::After, "drop"),
+    ("Heartbeat", FaultTiming::Before, EXPIRE_SESSION),
+    ("ConsumerGroupHeartbeat", FaultTiming::Before, EXPIRE_SESSION),
+    ("OffsetFetch", FaultTiming::After, "drop"),
+    ("InitProducerId", FaultTiming::Before, "crash"),
+    ("Fetch", FaultTiming::Before, "crash"),
+    ("Fetch", FaultTiming::After, "drop"),
+    ("FindCoordinator", FaultTiming::After, "drop"),
+    ("Metadata", FaultTiming::After, "drop"),
 ];
 
 /// The sender of a request, identified by the name that is most likely to be stable across runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Who<'a> {
+enum RequestOwner<'a> {
     Id(&'a str),
     Group(&'a str),
     Client(&'a str),
 }
 
-impl<'a> Who<'a> {
-    fn of(request: &'a Passed) -> Self {
+impl<'a> RequestOwner<'a> {
+    fn of(request: &'a RequestInfo) -> Self {
         match (&request.id, &request.group) {
             (Some(id), _) => Self::Id(id),
             (None, Some(group)) => Self::Group(group),
@@ -80,7 +80,7 @@ impl<'a> Who<'a> {
         })
     }
 
-    fn narrow(self, mut fault: Fault) -> Fault {
+    fn restrict(self, mut fault: Fault) -> Fault {
         match self {
             Self::Id(id) => fault.at.id = Some(id.to_owned()),
             Self::Group(group) => fault.at.group = Some(group.to_owned()),
@@ -96,30 +96,34 @@ const RANDOM_DIGITS: usize = 8;
 
 /// Returns one fault per fault point, in the order in which to try them. Every kind of fault is
 /// tried once before any kind is repeated.
-pub(super) fn points(events: &[Happened]) -> Vec<Fault> {
-    let mut counts: BTreeMap<&str, BTreeMap<Who<'_>, u64>> = BTreeMap::new();
-    for happened in events {
-        if let Event::Request(request) = &happened.event {
-            *counts.entry(request.api).or_default().entry(Who::of(request)).or_default() += 1;
+pub(super) fn points(events: &[TimedEvent]) -> Vec<Fault> {
+    let mut counts: BTreeMap<&str, BTreeMap<RequestOwner<'_>, u64>> = BTreeMap::new();
+    for timed in events {
+        if let Event::Request(request) = &timed.event {
+            *counts
+                .entry(request.api)
+                .or_default()
+                .entry(RequestOwner::of(request))
+                .or_default() += 1;
         }
     }
     let mut rounds: BTreeMap<(usize, usize), Fault> = BTreeMap::new();
-    for (kind, (api, when, act)) in TELLING.iter().enumerate() {
+    for (kind, (api, when, action)) in FAULT_TEMPLATES.iter().enumerate() {
         let Some(all) = counts.get(api) else { continue };
         // Filter by owner only if there are several owners and all their names are stable across
         // runs.
-        let is_named = all.len() > 1 && !all.keys().any(|who| who.is_random());
+        let filters_by_owner = all.len() > 1 && !all.keys().any(|owner| owner.is_random());
         let total = [(None, all.values().sum())];
-        let each = all.iter().map(|(who, count)| (Some(*who), *count));
-        let places: Vec<_> = if is_named { each.collect() } else { total.into() };
+        let each = all.iter().map(|(owner, count)| (Some(*owner), *count));
+        let targets: Vec<_> = if filters_by_owner { each.collect() } else { total.into() };
         let mut round = 0;
-        for (who, count) in places {
-            for nth in spread(count) {
+        for (owner, count) in targets {
+            for nth in bisection_order(count) {
                 let fault = match when {
-                    When::Before => Fault::at_request(api, act),
-                    When::After => Fault::at_answer(api, act),
+                    FaultTiming::Before => Fault::at_request(api, action),
+                    FaultTiming::After => Fault::at_response(api, action),
                 };
-                let fault = who.map_or(fault.clone(), |who| who.narrow(fault));
+                let fault = owner.map_or(fault.clone(), |owner| owner.restrict(fault));
                 rounds.insert((round, kind), fault.nth(nth));
                 round += 1;
             }
@@ -130,7 +134,7 @@ pub(super) fn points(events: &[Happened]) -> Vec<Fault> {
 
 /// Returns `1..=count` in bisection order: the first, the last, then the values between them at
 /// ever finer intervals.
-fn spread(count: u64) -> Vec<u64> {
+fn bisection_order(count: u64) -> Vec<u64> {
     let mut order = Vec::new();
     let mut seen = BTreeSet::new();
     let mut parts = 1;
@@ -150,10 +154,16 @@ fn spread(count: u64) -> Vec<u64> {
 mod tests {
     use super::*;
 
-    fn request(api: &'static str, client: &str) -> Happened {
-        let passed =
-            Passed { client: client.into(), connection: 1, api, nth: 1, id: None, group: None };
-        Happened { at_us: 0, event: Event::Request(passed) }
+    fn request(api: &'static str, client: &str) -> TimedEvent {
+        let info = RequestInfo {
+            client: client.into(),
+            connection: 1,
+            api,
+            nth: 1,
+            id: None,
+            group: None,
+        };
+        TimedEvent { at_us: 0, event: Event::Request(info) }
     }
 
     #[test]
@@ -162,8 +172,8 @@ mod tests {
             .map(|api| request(api, "a"))
             .into();
         let points = points(&events);
-        assert_eq!(points[0], Fault::at_answer("EndTxn", "drop"));
-        assert!(points.contains(&Fault::at_answer("EndTxn", "drop").nth(2)));
+        assert_eq!(points[0], Fault::at_response("EndTxn", "drop"));
+        assert!(points.contains(&Fault::at_response("EndTxn", "drop").nth(2)));
         let distinct: BTreeSet<_> = points.iter().map(|fault| format!("{fault:?}")).collect();
         assert_eq!(distinct.len(), points.len());
     }
@@ -171,24 +181,24 @@ mod tests {
     #[test]
     fn faults_are_filtered_by_client_when_there_are_several() {
         let points = points(&[request("EndTxn", "a"), request("EndTxn", "b")]);
-        assert_eq!(points[0], Fault::at_answer("EndTxn", "drop").of_client("a"));
-        assert!(points.contains(&Fault::at_answer("EndTxn", "drop").of_client("b")));
+        assert_eq!(points[0], Fault::at_response("EndTxn", "drop").of_client("a"));
+        assert!(points.contains(&Fault::at_response("EndTxn", "drop").of_client("b")));
     }
 
     #[test]
     fn random_client_ids_are_not_used_as_filters() {
         let names = ["app-6f1d2c3b-9a7e-4b21", "app-0b9e8d7c-1a2b-4c3d"];
         let points = points(&names.map(|name| request("EndTxn", name)));
-        assert_eq!(points[0], Fault::at_answer("EndTxn", "drop"));
-        assert!(points.contains(&Fault::at_answer("EndTxn", "drop").nth(2)));
-        assert!(!Who::Client("payments-service-1").is_random());
+        assert_eq!(points[0], Fault::at_response("EndTxn", "drop"));
+        assert!(points.contains(&Fault::at_response("EndTxn", "drop").nth(2)));
+        assert!(!RequestOwner::Client("payments-service-1").is_random());
     }
 
     #[test]
     fn occurrences_are_tried_in_bisection_order() {
-        assert_eq!(spread(1), [1]);
-        assert_eq!(spread(5), [1, 5, 3, 2, 4]);
-        assert_eq!(spread(100)[..3], [1, 100, 50]);
-        assert_eq!(spread(100).len(), 100);
+        assert_eq!(bisection_order(1), [1]);
+        assert_eq!(bisection_order(5), [1, 5, 3, 2, 4]);
+        assert_eq!(bisection_order(100)[..3], [1, 100, 50]);
+        assert_eq!(bisection_order(100).len(), 100);
     }
 }

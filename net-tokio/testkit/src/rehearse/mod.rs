@@ -15,7 +15,7 @@ mod search;
 mod timeline;
 mod violation;
 
-pub use self::plan::Plan;
-pub use self::run::Outcome;
+pub use self::plan::RehearsalPlan;
+pub use self::run::RunOutcome;
 pub use self::schedule::Schedule;
-pub use self::search::{Rehearsal, Report};
+pub use self::search::{Rehearsal, RehearsalReport};

@@ -12,46 +12,48 @@ use tokio::process::Command;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout};
 use verdict_client::ClientError;
-use verdict_server::lifecycle::{Phase, reached};
+use verdict_server::lifecycle::{LifecycleState, reached};
 
-use super::plan::Plan;
+use super::plan::RehearsalPlan;
 use super::schedule::Schedule;
-use crate::exactly_once_check::{Fate, Mismatch, Offsets, Reading, compare, offsets_behind};
-use crate::fault_injection::{Event, Happened, OWN_CLIENT, Rig};
+use crate::exactly_once_check::{
+    GroupOffsets, Mismatch, TopicReader, TxnOutcome, compare, offsets_behind,
+};
+use crate::fault_injection::{Event, FaultInjector, INJECTOR_CLIENT_ID, TimedEvent};
 use crate::{control, fault_injection};
 
 /// A clock jump that exceeds the default `transaction.max.timeout.ms`, so that the broker aborts
 /// any transaction that the command left open.
-const ALL_IS_OVER: Duration = Duration::from_secs(16 * 60);
+const EXPIRE_ALL_TRANSACTIONS: Duration = Duration::from_secs(16 * 60);
 /// The timeout for each step of settling the broker after the command has exited.
-const SETTLED_IN: Duration = Duration::from_secs(10);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of bytes to keep from the end of the command's output.
-const LAST_WORDS_BYTES: u64 = 4_000;
+const OUTPUT_TAIL_BYTES: u64 = 4_000;
 
 /// The outcome of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum RunOutcome {
     /// The command succeeded and processed every record exactly once.
-    Fine,
+    Passed,
     /// The command exited with a non-zero status or was killed by a signal.
     Failed(String),
     /// The command did not finish within this time.
     Hung(Duration),
     /// The output violates exactly-once processing.
-    Broken(Vec<Mismatch>),
+    Violated(Vec<Mismatch>),
 }
 
 /// The result of a run.
-pub(crate) struct Ran {
-    pub(crate) outcome: Outcome,
-    pub(crate) events: Vec<Happened>,
+pub(crate) struct RunResult {
+    pub(crate) outcome: RunOutcome,
+    pub(crate) events: Vec<TimedEvent>,
     /// Whether all faults of the schedule fired.
-    pub(crate) struck: bool,
+    pub(crate) all_fired: bool,
     /// The end of the command's stdout and stderr.
-    pub(crate) last_words: String,
-    pub(crate) took: Duration,
+    pub(crate) read_output_tail: String,
+    pub(crate) duration: Duration,
     /// The final committed offsets of the groups whose offsets are consistent with the output.
-    pub(crate) offsets: Offsets,
+    pub(crate) offsets: GroupOffsets,
 }
 
 /// An error that prevented a run from being completed or checked.
@@ -74,7 +76,7 @@ pub enum RunError {
 }
 
 /// The way in which the command ended.
-enum End {
+enum CommandEnd {
     Exit(ExitStatus),
     Hung(Duration),
 }
@@ -82,73 +84,87 @@ enum End {
 /// Runs the command under the faults of `schedule`. The committed offsets of `groups` must be
 /// consistent with the output.
 pub(super) async fn run(
-    plan: &Plan,
+    plan: &RehearsalPlan,
     schedule: &Schedule,
-    (hang, groups): (Duration, &BTreeSet<String>),
-    stop: &watch::Receiver<Phase>,
-) -> Result<Ran, RunError> {
-    let rig = Arc::new(Rig::default());
+    (hang_timeout, groups): (Duration, &BTreeSet<String>),
+    stop: &watch::Receiver<LifecycleState>,
+) -> Result<RunResult, RunError> {
+    let injector = Arc::new(FaultInjector::default());
     let (ready, is_ready) = oneshot::channel();
-    let lives = fault_injection::live(plan.settings.clone(), Arc::clone(&rig), |at| {
-        // This fails only if the run has been cancelled.
-        let _ = ready.send(at);
-    });
-    let lives = tokio::spawn(lives);
+    let supervisor =
+        fault_injection::supervise(plan.settings.clone(), Arc::clone(&injector), |at| {
+            // This fails only if the run has been cancelled.
+            let _ = ready.send(at);
+        });
+    let supervisor = tokio::spawn(supervisor);
     let Ok(broker) = is_ready.await else {
-        let why = match lives.await {
+        let reason = match supervisor.await {
             Ok(Err(error)) => error.to_string(),
             _ => "it stopped before it became ready".to_owned(),
         };
-        return Err(RunError::Broker(why));
+        return Err(RunError::Broker(reason));
     };
-    let unserved = |error: std::io::Error| RunError::Broker(error.to_string());
-    let listener = TcpListener::bind("127.0.0.1:0").await.map_err(unserved)?;
-    let at = listener.local_addr().map_err(unserved)?;
-    let control = tokio::spawn(control::serve(listener, Arc::clone(&rig), broker));
+    let broker_error = |error: std::io::Error| RunError::Broker(error.to_string());
+    let listener = TcpListener::bind("127.0.0.1:0").await.map_err(broker_error)?;
+    let at = listener.local_addr().map_err(broker_error)?;
+    let control = tokio::spawn(control::serve(listener, Arc::clone(&injector), broker));
     let addresses = [
         ("KAFKA_BOOTSTRAP_SERVERS", broker.to_string()),
         ("VERDICT_CONTROL", format!("http://{at}")),
     ];
-    let ran = async {
+    let result = async {
         for fault in &schedule.faults {
-            rig.fault(fault).map_err(|error| RunError::Broker(error.to_string()))?;
+            injector.fault(fault).map_err(|error| RunError::Broker(error.to_string()))?;
         }
-        let began = Instant::now();
-        let (end, last_words) = command(plan, &addresses, hang, stop).await?;
-        let took = began.elapsed();
-        let struck = rig.faults().iter().all(|known| known.struck);
-        let (events, _) = rig.events(0);
-        let (mismatches, offsets) =
-            left(plan, &rig, &broker.to_string(), (&events, groups, schedule.faults.is_empty()))
-                .await?;
-        Ok(Ran { outcome: judge(end, mismatches), events, struck, last_words, took, offsets })
+        let started = Instant::now();
+        let (end, output_tail) = run_command(plan, &addresses, hang_timeout, stop).await?;
+        let duration = started.elapsed();
+        let all_fired = injector.faults().iter().all(|status| status.struck);
+        let (events, _) = injector.events(0);
+        let (mismatches, offsets) = check_topics(
+            plan,
+            &injector,
+            &broker.to_string(),
+            (&events, groups, schedule.faults.is_empty()),
+        )
+        .await?;
+        Ok(RunResult {
+            outcome: classify(end, mismatches),
+            events,
+            all_fired,
+            read_output_tail: output_tail,
+            duration,
+            offsets,
+        })
     };
-    let ran = ran.await;
+    let result = result.await;
     control.abort();
-    rig.kill();
+    injector.kill();
     // The result of the run is already known, so a shutdown error is irrelevant.
-    let _ = lives.await;
-    ran
+    let _ = supervisor.await;
+    result
 }
 
 /// Returns the most severe outcome that applies. Missing output is a violation only if the command
 /// succeeded.
-fn judge(end: End, mismatches: Vec<Mismatch>) -> Outcome {
-    let is_undone = |mismatch: &Mismatch| matches!(mismatch, Mismatch::Missing { .. });
+fn classify(end: CommandEnd, mismatches: Vec<Mismatch>) -> RunOutcome {
+    let is_missing = |mismatch: &Mismatch| matches!(mismatch, Mismatch::Missing { .. });
     match end {
-        _ if !mismatches.iter().all(is_undone) => Outcome::Broken(mismatches),
-        End::Exit(status) if !status.success() => Outcome::Failed(format!("failed with {status}")),
-        End::Hung(time) => Outcome::Hung(time),
-        End::Exit(_) if !mismatches.is_empty() => Outcome::Broken(mismatches),
-        End::Exit(_) => Outcome::Fine,
+        _ if !mismatches.iter().all(is_missing) => RunOutcome::Violated(mismatches),
+        CommandEnd::Exit(status) if !status.success() => {
+            RunOutcome::Failed(format!("failed with {status}"))
+        }
+        CommandEnd::Hung(time) => RunOutcome::Hung(time),
+        CommandEnd::Exit(_) if !mismatches.is_empty() => RunOutcome::Violated(mismatches),
+        CommandEnd::Exit(_) => RunOutcome::Passed,
     }
 }
 
 /// The process group of the command. It is killed on drop, so that no child process outlives its
 /// run.
-struct Group(Option<Pid>);
+struct ProcessGroup(Option<Pid>);
 
-impl Drop for Group {
+impl Drop for ProcessGroup {
     fn drop(&mut self) {
         if let Some(group) = self.0 {
             // This usually fails because all processes of the group have already exited.
@@ -159,19 +175,21 @@ impl Drop for Group {
 
 /// Runs the command until it exits or hangs, restarting it as the plan allows, and kills any
 /// remaining child processes.
-async fn command(
-    plan: &Plan,
+async fn run_command(
+    plan: &RehearsalPlan,
     addresses: &[(&str, String)],
-    hang: Duration,
-    stop: &watch::Receiver<Phase>,
-) -> Result<(End, String), RunError> {
-    let refused = |error| RunError::Command { program: plan.command[0].clone(), error };
-    let mut output = tempfile::tempfile().map_err(refused)?;
+    hang_timeout: Duration,
+    stop: &watch::Receiver<LifecycleState>,
+) -> Result<(CommandEnd, String), RunError> {
+    let command_error = |error| RunError::Command { program: plan.command[0].clone(), error };
+    let mut output = tempfile::tempfile().map_err(command_error)?;
     let mut restarts = 0;
-    let over = Instant::now() + hang;
+    let deadline = Instant::now() + hang_timeout;
     let end = loop {
-        let (out, err) =
-            (output.try_clone().map_err(refused)?, output.try_clone().map_err(refused)?);
+        let (out, err) = (
+            output.try_clone().map_err(command_error)?,
+            output.try_clone().map_err(command_error)?,
+        );
         let mut child = Command::new(&plan.command[0])
             .args(&plan.command[1..])
             .envs(addresses.iter().map(|(name, value)| (name, value)))
@@ -181,82 +199,84 @@ async fn command(
             .process_group(0)
             .kill_on_drop(true)
             .spawn()
-            .map_err(refused)?;
-        let group = Group(child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)));
+            .map_err(command_error)?;
+        let group = ProcessGroup(child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)));
         let mut stop = stop.clone();
         let ended = tokio::select! {
             biased;
-            () = reached(&mut stop, Phase::Stop) => Err(RunError::Stopped),
-            status = child.wait() => status.map(End::Exit).map_err(refused),
-            () = tokio::time::sleep_until(over) => Ok(End::Hung(hang)),
+            () = reached(&mut stop, LifecycleState::Stop) => Err(RunError::Stopped),
+            status = child.wait() => status.map(CommandEnd::Exit).map_err(command_error),
+            () = tokio::time::sleep_until(deadline) => Ok(CommandEnd::Hung(hang_timeout)),
         };
         drop(group);
         match ended? {
-            End::Exit(status) if !status.success() && restarts < plan.restarts => restarts += 1,
+            CommandEnd::Exit(status) if !status.success() && restarts < plan.restarts => {
+                restarts += 1
+            }
             end => break end,
         }
     };
-    Ok((end, last_words(&mut output).unwrap_or_default()))
+    Ok((end, read_output_tail(&mut output).unwrap_or_default()))
 }
 
-fn last_words(output: &mut std::fs::File) -> std::io::Result<String> {
+fn read_output_tail(output: &mut std::fs::File) -> std::io::Result<String> {
     let length = output.seek(SeekFrom::End(0))?;
-    output.seek(SeekFrom::Start(length.saturating_sub(LAST_WORDS_BYTES)))?;
-    let mut words = Vec::new();
-    output.read_to_end(&mut words)?;
-    Ok(String::from_utf8_lossy(&words).into_owned())
+    output.seek(SeekFrom::Start(length.saturating_sub(OUTPUT_TAIL_BYTES)))?;
+    let mut tail = Vec::new();
+    output.read_to_end(&mut tail)?;
+    Ok(String::from_utf8_lossy(&tail).into_owned())
 }
 
 /// Lets the broker end all open transactions, then compares the input with the output.
-async fn left(
-    plan: &Plan,
-    rig: &Rig,
+async fn check_topics(
+    plan: &RehearsalPlan,
+    injector: &FaultInjector,
     broker: &str,
-    (events, groups, is_first): (&[Happened], &BTreeSet<String>, bool),
-) -> Result<(Vec<Mismatch>, Offsets), RunError> {
+    (events, groups, is_first): (&[TimedEvent], &BTreeSet<String>, bool),
+) -> Result<(Vec<Mismatch>, GroupOffsets), RunError> {
     // Requests that a fault has delayed must still take effect.
-    rig.all_left(SETTLED_IN).await;
-    if rig.has_failed_disk() {
+    injector.drain_connections(SETTLE_TIMEOUT).await;
+    if injector.has_failed_disk() {
         // The broker only recovers from a failed fsync by restarting.
-        rig.crash(Duration::ZERO);
+        injector.crash(Duration::ZERO);
     }
-    if !rig.serves(SETTLED_IN).await {
+    if !injector.serves(SETTLE_TIMEOUT).await {
         return Err(RunError::Broker("it did not become ready again after the run".to_owned()));
     }
-    rig.advanced(ALL_IS_OVER).await;
+    injector.advanced(EXPIRE_ALL_TRANSACTIONS).await;
     let read = async {
         loop {
-            let mut reading = Reading::begin(broker, OWN_CLIENT).await?;
-            let inputs = reading.records(&plan.pairing.from, &plan.pairing.by).await?;
-            let outputs = reading.records(&plan.pairing.to, &plan.pairing.by).await?;
-            if !inputs.iter().chain(&outputs).any(|found| found.fate == Fate::Open) {
-                return Ok::<_, ClientError>((inputs, outputs, reading));
+            let mut reader = TopicReader::connect(broker, INJECTOR_CLIENT_ID).await?;
+            let inputs = reader.records(&plan.check.from, &plan.check.by).await?;
+            let outputs = reader.records(&plan.check.to, &plan.check.by).await?;
+            if !inputs.iter().chain(&outputs).any(|found| found.outcome == TxnOutcome::Open) {
+                return Ok::<_, ClientError>((inputs, outputs, reader));
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    let read = timeout(SETTLED_IN, read).await.map_err(|_| ClientError::Timeout)?;
-    let (inputs, outputs, mut reading) = read?;
-    if !inputs.iter().any(|found| found.fate == Fate::Committed) && is_first {
-        return Err(RunError::Nothing(plan.pairing.from.join(" and ")));
+    let read = timeout(SETTLE_TIMEOUT, read).await.map_err(|_| ClientError::Timeout)?;
+    let (inputs, outputs, mut reader) = read?;
+    if !inputs.iter().any(|found| found.outcome == TxnOutcome::Committed) && is_first {
+        return Err(RunError::Nothing(plan.check.from.join(" and ")));
     }
-    let mut offsets = reading.offsets(&committing(events)).await?;
+    let mut offsets = reader.offsets(&committing_groups(events)).await?;
     let mut mismatches = compare(&inputs, &outputs);
-    let to_judge = offsets.iter().filter(|(group, _)| groups.contains(*group));
-    let to_judge = to_judge.map(|(group, offsets)| (group.clone(), offsets.clone())).collect();
-    mismatches.extend(offsets_behind(&inputs, &outputs, &to_judge));
+    let to_check = offsets.iter().filter(|(group, _)| groups.contains(*group));
+    let to_check = to_check.map(|(group, offsets)| (group.clone(), offsets.clone())).collect();
+    mismatches.extend(offsets_behind(&inputs, &outputs, &to_check));
     // Keep only the groups whose offsets cover all processed records. Later runs check these
     // groups.
     offsets.retain(|group, offsets| {
-        let one = Offsets::from([(group.clone(), offsets.clone())]);
+        let one = GroupOffsets::from([(group.clone(), offsets.clone())]);
         offsets_behind(&inputs, &outputs, &one).is_empty()
     });
     Ok((mismatches, offsets))
 }
 
 /// Returns the groups that sent an OffsetCommit or TxnOffsetCommit request.
-fn committing(events: &[Happened]) -> BTreeSet<String> {
-    let group = |happened: &Happened| match &happened.event {
+fn committing_groups(events: &[TimedEvent]) -> BTreeSet<String> {
+    let group = |timed: &TimedEvent| match &timed.event {
         Event::Request(request) if request.api.ends_with("OffsetCommit") => request.group.clone(),
         _ => None,
     };

@@ -26,11 +26,11 @@ pub struct Schedule {
 
 /// The error for an unreadable or invalid schedule file.
 #[derive(Debug, thiserror::Error)]
-pub enum BadSchedule {
+pub enum ScheduleError {
     #[error("{0}")]
     Io(#[from] std::io::Error),
     #[error("{0}")]
-    Form(#[from] toml::de::Error),
+    Syntax(#[from] toml::de::Error),
     #[error("{0}")]
     Fault(#[from] BadFault),
 }
@@ -41,7 +41,7 @@ impl Schedule {
     }
 
     /// Reads a schedule from a file and validates its faults.
-    pub fn read(path: &Path) -> Result<Self, BadSchedule> {
+    pub fn read(path: &Path) -> Result<Self, ScheduleError> {
         let schedule: Self = toml::from_str(&std::fs::read_to_string(path)?)?;
         schedule.faults.iter().try_for_each(Fault::check)?;
         Ok(schedule)
@@ -66,7 +66,7 @@ mod tests {
             came_in: Some((2, 3)),
             command: vec!["pytest".to_owned(), "-k".to_owned(), "x y".to_owned()],
             faults: vec![
-                Fault::at_answer("EndTxn", "drop").of_client("c").nth(2),
+                Fault::at_response("EndTxn", "drop").of_client("c").nth(2),
                 Fault::now("jump 5"),
             ],
         };

@@ -12,150 +12,163 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use clap::ValueEnum;
-use verdict_client::history_recorder::{Recorder, Summary};
+use verdict_client::history_recorder::{HistoryRecorder, HistorySummary};
 use verdict_client::workload;
-use verdict_client::workload::Target;
+use verdict_client::workload::WorkloadTarget;
 
-pub use self::nemesis::Death;
-use self::stalls::{Stuck, Waits};
-use super::{Deaths, Load, Torture, TortureError, life};
-use crate::local_cluster::{Crowd, Plan};
+pub use self::nemesis::Nemesis;
+use self::stalls::{StallTimes, StallTracker};
+use super::{KillCommands, RunningWorkload, Torture, TortureError, uptime};
+use crate::local_cluster::{LocalCluster, LocalClusterConfig};
 
 const LEASE: &str = "verdict.lease.ms";
 /// A lease that is shorter than the broker's default, because most rounds wait for it to expire.
 const LEASE_MS: u64 = 2_000;
 /// The time that a client may stall, in addition to two leases, before the run fails.
-const PATIENCE: Duration = Duration::from_secs(90);
+const STALL_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The options that a cluster needs in addition to a [`Torture`].
-pub struct Members {
+pub struct ClusterOptions {
     /// The number of brokers, at least two.
     pub count: u16,
     /// The bucket, or `None` for a temporary directory.
     pub bucket: Option<String>,
     /// The commands that kill and start the object store.
-    pub bucket_deaths: Option<Deaths>,
+    pub bucket_commands: Option<KillCommands>,
     /// The kinds of faults to cycle through. If empty, all applicable kinds are used.
-    pub deaths: Vec<Death>,
+    pub faults: Vec<Nemesis>,
 }
 
 /// The number of rounds and the longest stall for each kind of fault.
-type Toll = BTreeMap<Death, (u32, Stuck)>;
+type StallsByFault = BTreeMap<Nemesis, (u32, StallTimes)>;
 
 /// The result of a run without violations.
-pub struct Report {
-    toll: Toll,
+pub struct ClusterReport {
+    stalls: StallsByFault,
     lease: Duration,
-    summary: Summary,
+    summary: HistorySummary,
 }
 
 /// A run in progress.
-struct Trial<'a> {
+struct ClusterRun<'a> {
     torture: &'a Torture,
-    members: &'a Members,
+    options: &'a ClusterOptions,
     lease: Duration,
-    crowd: Crowd,
-    waits: Waits,
+    cluster: LocalCluster,
+    stalls: StallTracker,
 }
 
 /// Runs the torture test against a local cluster.
 pub async fn run(
     torture: &Torture,
-    members: &Members,
-    recorder: &Recorder,
-) -> Result<Report, TortureError> {
+    options: &ClusterOptions,
+    recorder: &HistoryRecorder,
+) -> Result<ClusterReport, TortureError> {
     let mut settings = vec![format!("{LEASE}={LEASE_MS}")];
     settings.extend_from_slice(&torture.settings);
     // If the lease is not a number, the brokers reject it at startup.
-    let given = settings.iter().filter_map(|setting| setting.split_once('='));
-    let given = given.rev().find(|(name, _)| name.trim() == LEASE);
-    let lease_ms = given.and_then(|(_, ms)| ms.trim().parse().ok()).unwrap_or(LEASE_MS);
+    let properties = settings.iter().filter_map(|setting| setting.split_once('='));
+    let properties = properties.rev().find(|(name, _)| name.trim() == LEASE);
+    let lease_ms = properties.and_then(|(_, ms)| ms.trim().parse().ok()).unwrap_or(LEASE_MS);
     let lease = Duration::from_millis(lease_ms);
-    let (program, bucket) = (torture.program.clone(), members.bucket.clone());
-    let crowd = Crowd::start(&Plan { program, members: members.count, bucket, settings }).await?;
-    let waits = Waits::new(recorder, torture.producers, members.count, 2 * lease + PATIENCE);
-    let mut trial = Trial { torture, members, lease, crowd, waits };
-    let deaths = trial.kinds()?;
-    let report = trial.run(&deaths, recorder).await;
+    let (program, bucket) = (torture.program.clone(), options.bucket.clone());
+    let cluster = LocalCluster::start(&LocalClusterConfig {
+        program,
+        brokers: options.count,
+        bucket,
+        settings,
+    })
+    .await?;
+    let stalls =
+        StallTracker::new(recorder, torture.producers, options.count, 2 * lease + STALL_TIMEOUT);
+    let mut cluster_run = ClusterRun { torture, options, lease, cluster, stalls };
+    let faults = cluster_run.fault_kinds()?;
+    let report = cluster_run.run(&faults, recorder).await;
     if report.is_err() {
-        let folder = trial.crowd.keep();
-        tracing::error!(log_dir = %folder.display(), "the run failed; keeping the broker logs");
+        let dir = cluster_run.cluster.keep_files();
+        tracing::error!(log_dir = %dir.display(), "the run failed; keeping the broker logs");
     }
     report
 }
 
-impl Trial<'_> {
+impl ClusterRun<'_> {
     /// Returns the kinds of faults to cycle through.
-    fn kinds(&self) -> io::Result<Vec<Death>> {
-        let asked = &self.members.deaths[..];
+    fn fault_kinds(&self) -> io::Result<Vec<Nemesis>> {
+        let requested = &self.options.faults[..];
         let mut kinds = Vec::new();
-        for &death in if asked.is_empty() { Death::value_variants() } else { asked } {
-            match self.lacks(death) {
-                None => kinds.push(death),
-                Some(what) if asked.is_empty() => {
-                    tracing::info!(%death, requires = what, "skipping an unavailable fault");
+        for &fault in if requested.is_empty() { Nemesis::value_variants() } else { requested } {
+            match self.missing_prerequisite(fault) {
+                None => kinds.push(fault),
+                Some(requirement) if requested.is_empty() => {
+                    tracing::info!(%fault, requires = requirement, "skipping an unavailable fault");
                 }
-                Some(what) => {
-                    return Err(io::Error::other(format!("fault `{death}` requires {what}")));
+                Some(requirement) => {
+                    return Err(io::Error::other(format!(
+                        "fault `{fault}` requires {requirement}"
+                    )));
                 }
             }
         }
         Ok(kinds)
     }
 
-    async fn run(&mut self, deaths: &[Death], recorder: &Recorder) -> Result<Report, TortureError> {
-        let (address, topic) = (self.crowd.bootstrap(), "torture".to_owned());
-        let target = Target { address, topic, partitions: self.members.count };
-        let load = Load::start(&target, recorder, self.torture.producers).await?;
-        self.waits.until_all_get_on().await?;
-        self.waits.take();
-        let mut toll = Toll::new();
-        for (round, &death) in (1..=self.torture.rounds).zip(deaths.iter().cycle()) {
-            let stuck = self.round(round, death).await;
-            let stuck = stuck.map_err(|error| {
-                io::Error::other(format!("round {round}, fault `{death}`: {error}"))
+    async fn run(
+        &mut self,
+        faults: &[Nemesis],
+        recorder: &HistoryRecorder,
+    ) -> Result<ClusterReport, TortureError> {
+        let (address, topic) = (self.cluster.bootstrap(), "torture".to_owned());
+        let target = WorkloadTarget { address, topic, partitions: self.options.count };
+        let load = RunningWorkload::start(&target, recorder, self.torture.producers).await?;
+        self.stalls.wait_for_progress().await?;
+        self.stalls.take();
+        let mut by_fault = StallsByFault::new();
+        for (round, &fault) in (1..=self.torture.rounds).zip(faults.iter().cycle()) {
+            let stall = self.round(round, fault).await;
+            let stall = stall.map_err(|error| {
+                io::Error::other(format!("round {round}, fault `{fault}`: {error}"))
             })?;
-            let (times, longest) = toll.entry(death).or_default();
-            *times += 1;
-            longest.raise(stuck);
+            let (count, longest) = by_fault.entry(fault).or_default();
+            *count += 1;
+            longest.update_max(stall);
         }
         load.stop().await?;
         let summary = workload::judge(&target, recorder, self.torture.producers).await?;
-        self.crowd.members.iter_mut().try_for_each(|member| member.living().map(drop))?;
-        Ok(Report { toll, lease: self.lease, summary })
+        self.cluster.brokers.iter_mut().try_for_each(|broker| broker.running_pid().map(drop))?;
+        Ok(ClusterReport { stalls: by_fault, lease: self.lease, summary })
     }
 
-    async fn round(&mut self, round: u32, death: Death) -> io::Result<Stuck> {
-        let at = fastrand::usize(..self.crowd.members.len());
-        let member = self.crowd.members[at].id;
-        tracing::debug!(round, %death, member, "injecting a fault");
-        self.strike(death, at).await?;
+    async fn round(&mut self, round: u32, fault: Nemesis) -> io::Result<StallTimes> {
+        let at = fastrand::usize(..self.cluster.brokers.len());
+        let broker = self.cluster.brokers[at].id;
+        tracing::debug!(round, %fault, broker, "injecting a fault");
+        self.inject(fault, at).await?;
         self.heal()?;
-        self.waits.healed();
-        self.crowd.until_all_serve().await?;
-        self.waits.until_all_get_on().await?;
-        tokio::time::sleep(life(round, self.torture.life_ms)).await;
+        self.stalls.mark_healed();
+        self.cluster.wait_until_ready().await?;
+        self.stalls.wait_for_progress().await?;
+        tokio::time::sleep(uptime(round, self.torture.life_ms)).await;
         // A broker that was paused or disconnected may only now discover that it has to rejoin.
-        self.crowd.until_all_serve().await?;
-        self.waits.until_all_get_on().await?;
-        let stuck = self.waits.take();
-        tracing::info!(round, %death, member, stall_ms = stuck.in_all.as_millis(), "clients recovered");
-        Ok(stuck)
+        self.cluster.wait_until_ready().await?;
+        self.stalls.wait_for_progress().await?;
+        let stall = self.stalls.take();
+        tracing::info!(round, %fault, broker, stall_ms = stall.total.as_millis(), "clients recovered");
+        Ok(stall)
     }
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for ClusterReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "fault           count  longest stall  after the fault")?;
-        let (mut deaths, mut longest) = (0, Stuck::default());
-        for (death, (times, stuck)) in &self.toll {
-            let (in_all, healed) = (stuck.in_all.as_secs_f64(), stuck.healed.as_secs_f64());
-            writeln!(f, "{death:<15} {times:>5} {in_all:>12.1} s {healed:>14.1} s")?;
-            deaths += times;
-            longest.raise(*stuck);
+        let (mut faults, mut longest) = (0, StallTimes::default());
+        for (fault, (count, stall)) in &self.stalls {
+            let (total, after_fault) = (stall.total.as_secs_f64(), stall.after_fault.as_secs_f64());
+            writeln!(f, "{fault:<15} {count:>5} {total:>12.1} s {after_fault:>14.1} s")?;
+            faults += count;
+            longest.update_max(*stall);
         }
-        let (longest, lease) = (longest.in_all.as_secs_f64(), self.lease.as_secs_f64());
+        let (longest, lease) = (longest.total.as_secs_f64(), self.lease.as_secs_f64());
         writeln!(f, "the longest client stall was {longest:.1} s; the lease is {lease:.1} s")?;
-        write!(f, "{deaths} faults survived: {}", self.summary)
+        write!(f, "{faults} faults survived: {}", self.summary)
     }
 }

@@ -7,13 +7,13 @@ use clap::ValueEnum;
 use rustix::process::Signal;
 use tokio::time::sleep;
 
-use super::Trial;
-use crate::external_broker::command;
-use crate::local_cluster::{Member, Way};
+use super::ClusterRun;
+use crate::external_broker::run_shell;
+use crate::local_cluster::{BrokerProcess, ProxyMode};
 
 /// A kind of fault that is injected into a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
-pub enum Death {
+pub enum Nemesis {
     /// Kill a broker (SIGKILL) and restart it immediately
     Crash,
     /// Kill a broker and restart it after the others have taken over
@@ -44,65 +44,71 @@ pub enum Death {
     Bucket,
 }
 
-impl fmt::Display for Death {
+impl fmt::Display for Nemesis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.to_possible_value().map_or(Ok(()), |value| f.pad(value.get_name()))
     }
 }
 
-impl Trial<'_> {
+impl ClusterRun<'_> {
     /// Returns the missing prerequisite of a fault, if any.
-    pub(super) fn lacks(&self, death: Death) -> Option<&'static str> {
-        match death {
-            Death::CutBucket if !self.crowd.relays_bucket() => {
+    pub(super) fn missing_prerequisite(&self, fault: Nemesis) -> Option<&'static str> {
+        match fault {
+            Nemesis::CutBucket if !self.cluster.has_bucket_proxies() => {
                 Some("an s3:// bucket with AWS_ENDPOINT set to http://HOST:PORT")
             }
-            Death::Bucket if self.members.bucket_deaths.is_none() => Some("--kill and --start"),
+            Nemesis::Bucket if self.options.bucket_commands.is_none() => Some("--kill and --start"),
             _ => None,
         }
     }
 
     /// Injects a fault into the broker at index `at`, and returns when the fault is due to be
     /// healed.
-    pub(super) async fn strike(&mut self, death: Death, at: usize) -> io::Result<()> {
-        let members = &mut self.crowd.members;
-        match death {
-            Death::Crash => members[at].kill()?,
-            Death::LongCrash => {
-                members[at].kill()?;
+    pub(super) async fn inject(&mut self, fault: Nemesis, at: usize) -> io::Result<()> {
+        let brokers = &mut self.cluster.brokers;
+        match fault {
+            Nemesis::Crash => brokers[at].kill()?,
+            Nemesis::LongCrash => {
+                brokers[at].kill()?;
                 self.until_taken_over().await?;
             }
-            Death::Pause => {
-                members[at].signal(Signal::STOP)?;
+            Nemesis::Pause => {
+                brokers[at].signal(Signal::STOP)?;
                 self.until_taken_over().await?;
             }
-            Death::LeasePause => {
-                members[at].signal(Signal::STOP)?;
-                sleep(share(self.lease, 0.9, 1.4)).await;
+            Nemesis::LeasePause => {
+                brokers[at].signal(Signal::STOP)?;
+                sleep(random_lease_multiple(self.lease, 0.9, 1.4)).await;
             }
-            Death::Restart => members[at].stop().await?,
-            Death::DuplicateId => self.twin(at).await?,
-            Death::TakeoverCrash => {
-                members[at].kill()?;
-                sleep(share(self.lease, 1.0, 1.4)).await;
-                let heir = (at + fastrand::usize(1..members.len())) % members.len();
-                members[heir].kill()?;
+            Nemesis::Restart => brokers[at].stop().await?,
+            Nemesis::DuplicateId => self.run_duplicate_id(at).await?,
+            Nemesis::TakeoverCrash => {
+                brokers[at].kill()?;
+                sleep(random_lease_multiple(self.lease, 1.0, 1.4)).await;
+                let successor = (at + fastrand::usize(1..brokers.len())) % brokers.len();
+                brokers[successor].kill()?;
             }
-            Death::CrashAll => members.iter_mut().try_for_each(Member::kill)?,
-            Death::CutPeers => {
-                let unreached = if fastrand::bool() { &members[at..=at] } else { &members[..] };
-                unreached.iter().for_each(|member| member.from_others.set(cut()));
-                sleep(share(self.lease, 0.1, 1.5)).await;
+            Nemesis::CrashAll => brokers.iter_mut().try_for_each(BrokerProcess::kill)?,
+            Nemesis::CutPeers => {
+                let unreachable_brokers =
+                    if fastrand::bool() { &brokers[at..=at] } else { &brokers[..] };
+                unreachable_brokers
+                    .iter()
+                    .for_each(|broker| broker.peer_proxy.set_mode(random_network_failure()));
+                sleep(random_lease_multiple(self.lease, 0.1, 1.5)).await;
             }
-            Death::CutBucket => {
-                members[at].to_bucket.iter().for_each(|relay| relay.set(cut()));
+            Nemesis::CutBucket => {
+                brokers[at]
+                    .bucket_proxy
+                    .iter()
+                    .for_each(|proxy| proxy.set_mode(random_network_failure()));
                 self.until_taken_over().await?;
             }
-            Death::Bucket => {
-                let Some(commands) = &self.members.bucket_deaths else { return Ok(()) };
-                command(&commands.kill).await?;
-                sleep(share(self.lease, 0.0, 1.5)).await;
-                command(&commands.start).await?;
+            Nemesis::Bucket => {
+                let Some(commands) = &self.options.bucket_commands else { return Ok(()) };
+                run_shell(&commands.kill).await?;
+                sleep(random_lease_multiple(self.lease, 0.0, 1.5)).await;
+                run_shell(&commands.start).await?;
             }
         }
         Ok(())
@@ -110,11 +116,11 @@ impl Trial<'_> {
 
     /// Restores all connections, and restarts or resumes all brokers.
     pub(super) fn heal(&mut self) -> io::Result<()> {
-        self.crowd.to_bucket(Way::Open);
-        for member in &mut self.crowd.members {
-            member.from_others.set(Way::Open);
-            member.start()?;
-            member.signal(Signal::CONT)?;
+        self.cluster.set_bucket_mode(ProxyMode::Open);
+        for broker in &mut self.cluster.brokers {
+            broker.peer_proxy.set_mode(ProxyMode::Open);
+            broker.start()?;
+            broker.signal(Signal::CONT)?;
         }
         Ok(())
     }
@@ -123,31 +129,33 @@ impl Trial<'_> {
     /// broker.
     async fn until_taken_over(&mut self) -> io::Result<()> {
         sleep(self.lease).await;
-        self.waits.until_all_get_on().await
+        self.stalls.wait_for_progress().await
     }
 
-    async fn twin(&mut self, at: usize) -> io::Result<()> {
-        let mut twin = self.crowd.another(self.crowd.members[at].id).await?;
-        twin.start()?;
-        sleep(share(self.lease, 0.0, 1.0)).await;
-        self.crowd.members[at].signal(Signal::STOP)?;
-        twin.until_it_serves().await?;
+    async fn run_duplicate_id(&mut self, at: usize) -> io::Result<()> {
+        let mut duplicate = self.cluster.new_broker(self.cluster.brokers[at].id).await?;
+        duplicate.start()?;
+        sleep(random_lease_multiple(self.lease, 0.0, 1.0)).await;
+        self.cluster.brokers[at].signal(Signal::STOP)?;
+        duplicate.wait_until_ready().await?;
         // Both processes now act as the broker with this node id.
-        self.crowd.members[at].signal(Signal::CONT)?;
-        sleep(share(self.lease, 0.0, 1.0)).await;
-        self.waits.until_all_get_on().await?;
-        twin.stop().await
+        self.cluster.brokers[at].signal(Signal::CONT)?;
+        sleep(random_lease_multiple(self.lease, 0.0, 1.0)).await;
+        self.stalls.wait_for_progress().await?;
+        duplicate.stop().await
     }
 }
 
 /// Returns a random duration between two multiples of the lease.
-fn share(lease: Duration, least: f64, most: f64) -> Duration {
-    lease.mul_f64(least + (most - least) * fastrand::f64())
+fn random_lease_multiple(lease: Duration, min: f64, max: f64) -> Duration {
+    lease.mul_f64(min + (max - min) * fastrand::f64())
 }
 
 /// Returns a random kind of network failure.
-fn cut() -> Way {
-    let way = fastrand::choice([Way::Silent, Way::Unanswered, Way::Broken]).unwrap_or(Way::Silent);
-    tracing::debug!(?way, "injecting a network failure");
-    way
+fn random_network_failure() -> ProxyMode {
+    let mode =
+        fastrand::choice([ProxyMode::Blocked, ProxyMode::ResponsesBlocked, ProxyMode::Broken])
+            .unwrap_or(ProxyMode::Blocked);
+    tracing::debug!(?mode, "injecting a network failure");
+    mode
 }

@@ -11,56 +11,66 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::ports::Ports;
-use super::proxy::Relay;
-use super::{Plan, endpoint};
+use super::ports::BrokerPorts;
+use super::proxy::TcpProxy;
+use super::{LocalClusterConfig, endpoint};
 
 /// The timeout for starting or stopping the broker.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The interval at which a starting or stopping broker is polled.
-const PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A broker process, which is killed on drop.
-pub struct Member {
+pub struct BrokerProcess {
     pub(crate) id: u16,
     /// The proxy through which the other brokers reach this one.
-    pub(crate) from_others: Relay,
+    pub(crate) peer_proxy: TcpProxy,
     /// The proxy through which the broker reaches the bucket, if the bucket's endpoint can be
     /// proxied.
-    pub(crate) to_bucket: Option<Relay>,
-    ports: Ports,
+    pub(crate) bucket_proxy: Option<TcpProxy>,
+    ports: BrokerPorts,
     command: Command,
     log: PathBuf,
     process: Option<Child>,
 }
 
-impl Member {
+impl BrokerProcess {
     /// Creates a broker without starting it. Its data directory and log file are placed in the
     /// given directory.
-    pub(super) async fn new(plan: &Plan, id: u16, folder: &Path) -> io::Result<Self> {
-        let (ports, [from_others, to_bucket]) = Ports::take().await?;
-        let Ports { clients, members, http, .. } = ports;
-        let data = folder.join(format!("member-{id}-at-{}", clients.port()));
+    pub(super) async fn new(config: &LocalClusterConfig, id: u16, dir: &Path) -> io::Result<Self> {
+        let (ports, [from_others, to_bucket]) = BrokerPorts::allocate().await?;
+        let BrokerPorts { clients, inter_broker, http, .. } = ports;
+        let data = dir.join(format!("member-{id}-at-{}", clients.port()));
         let log = data.with_extension("log");
-        let mut command = Command::new(&plan.program);
+        let mut command = Command::new(&config.program);
         command.args(["serve", "--node-id", &id.to_string(), "--data"]).arg(data);
-        command.args(plan.bucket.iter().flat_map(|bucket| ["--bucket", bucket]));
-        let own = [
-            format!("listeners=CLIENTS://{clients},MEMBERS://{members}"),
-            format!("advertised.listeners=CLIENTS://{clients},MEMBERS://{}", ports.from_others),
+        command.args(config.bucket.iter().flat_map(|bucket| ["--bucket", bucket]));
+        let overrides = [
+            format!("listeners=CLIENTS://{clients},MEMBERS://{inter_broker}"),
+            format!("advertised.listeners=CLIENTS://{clients},MEMBERS://{}", ports.peer_proxy),
             "listener.security.protocol.map=CLIENTS:PLAINTEXT,MEMBERS:PLAINTEXT".to_owned(),
             "inter.broker.listener.name=MEMBERS".to_owned(),
             format!("verdict.http.listen={http}"),
         ];
-        command.args(plan.settings.iter().chain(&own).flat_map(|setting| ["-o", setting]));
+        command.args(config.settings.iter().chain(&overrides).flat_map(|setting| ["-o", setting]));
         let file = File::options().create(true).append(true).open(&log)?;
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(file);
-        let to_bucket = plan.bucket.as_deref().and_then(endpoint::of).map(|server| {
-            command.envs(endpoint::NAMES.map(|name| (name, format!("http://{}", ports.to_bucket))));
-            Relay::start(to_bucket, server)
+        let to_bucket = config.bucket.as_deref().and_then(endpoint::for_bucket).map(|server| {
+            command.envs(
+                endpoint::ENV_VARS.map(|name| (name, format!("http://{}", ports.bucket_proxy))),
+            );
+            TcpProxy::start(to_bucket, server)
         });
-        let from_others = Relay::start(from_others, members.to_string());
-        Ok(Self { id, from_others, to_bucket, ports, command, log, process: None })
+        let from_others = TcpProxy::start(from_others, inter_broker.to_string());
+        Ok(Self {
+            id,
+            peer_proxy: from_others,
+            bucket_proxy: to_bucket,
+            ports,
+            command,
+            log,
+            process: None,
+        })
     }
 
     /// Returns the address of the client listener.
@@ -78,16 +88,16 @@ impl Member {
 
     /// Returns the process id. Returns an error if the process is not running, for example because
     /// it crashed or failed to start.
-    pub(crate) fn living(&mut self) -> io::Result<Pid> {
-        let Some(process) = &mut self.process else { return Err(self.failed("is not running")) };
+    pub(crate) fn running_pid(&mut self) -> io::Result<Pid> {
+        let Some(process) = &mut self.process else { return Err(self.error("is not running")) };
         match process.try_wait()? {
             None => Ok(Pid::from_child(process)),
-            Some(status) => Err(self.failed(&format!("exited unexpectedly ({status})"))),
+            Some(status) => Err(self.error(&format!("exited unexpectedly ({status})"))),
         }
     }
 
     pub(crate) fn signal(&mut self, signal: Signal) -> io::Result<()> {
-        Ok(kill_process(self.living()?, signal)?)
+        Ok(kill_process(self.running_pid()?, signal)?)
     }
 
     /// Kills the process with SIGKILL.
@@ -99,43 +109,43 @@ impl Member {
     /// Sends SIGTERM and waits for a clean exit.
     pub async fn stop(&mut self) -> io::Result<()> {
         self.signal(Signal::TERM)?;
-        let began = Instant::now();
+        let started = Instant::now();
         while let Some(process) = &mut self.process {
             match process.try_wait()? {
                 Some(status) if status.success() => self.process = None,
                 Some(status) => {
-                    return Err(self.failed(&format!("failed to shut down cleanly ({status})")));
+                    return Err(self.error(&format!("failed to shut down cleanly ({status})")));
                 }
-                None if began.elapsed() > PATIENCE => {
-                    return Err(self.failed("did not stop in time"));
+                None if started.elapsed() > TIMEOUT => {
+                    return Err(self.error("did not stop in time"));
                 }
-                None => sleep(PAUSE).await,
+                None => sleep(POLL_INTERVAL).await,
             }
         }
         Ok(())
     }
 
-    pub(crate) async fn until_it_serves(&mut self) -> io::Result<()> {
-        let began = Instant::now();
-        while self.page("/ready").await.is_err() {
-            self.living()?;
-            if began.elapsed() > PATIENCE {
-                return Err(self.failed("did not become ready in time"));
+    pub(crate) async fn wait_until_ready(&mut self) -> io::Result<()> {
+        let started = Instant::now();
+        while self.http_get("/ready").await.is_err() {
+            self.running_pid()?;
+            if started.elapsed() > TIMEOUT {
+                return Err(self.error("did not become ready in time"));
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
     /// Sends a GET request to the broker's HTTP endpoint, and returns the body if the status is
     /// 200.
-    pub async fn page(&self, path: &str) -> io::Result<String> {
+    pub async fn http_get(&self, path: &str) -> io::Result<String> {
         let mut stream = TcpStream::connect(self.ports.http).await?;
         let request = format!("GET {path} HTTP/1.0\r\nHost: {}\r\n\r\n", self.ports.http);
         stream.write_all(request.as_bytes()).await?;
-        let mut answer = String::new();
-        timeout(PATIENCE, stream.read_to_string(&mut answer)).await??;
-        match answer.split_once("\r\n\r\n") {
+        let mut response = String::new();
+        timeout(TIMEOUT, stream.read_to_string(&mut response)).await??;
+        match response.split_once("\r\n\r\n") {
             Some((head, body)) if head.split(' ').nth(1) == Some("200") => Ok(body.to_owned()),
             _ => Err(io::Error::other(format!(
                 "GET {path} on broker {} did not return status 200",
@@ -144,14 +154,14 @@ impl Member {
         }
     }
 
-    fn failed(&self, how: &str) -> io::Error {
+    fn error(&self, problem: &str) -> io::Error {
         let log = std::fs::read_to_string(&self.log).unwrap_or_default();
         let last = log.lines().next_back().unwrap_or("(empty log)");
-        io::Error::other(format!("broker {} {how}; its last log line was: {last}", self.id))
+        io::Error::other(format!("broker {} {problem}; its last log line was: {last}", self.id))
     }
 }
 
-impl Drop for Member {
+impl Drop for BrokerProcess {
     fn drop(&mut self) {
         // This fails if the process is not running any more.
         let _ = self.kill();

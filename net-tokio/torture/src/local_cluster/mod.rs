@@ -18,20 +18,20 @@ use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 use verdict_transport::entropy::entropy;
 
-pub use self::broker_process::Member;
-pub use self::proxy::Way;
+pub use self::broker_process::BrokerProcess;
+pub use self::proxy::ProxyMode;
 
 /// The valid numbers of brokers. One broker must remain to take over, and each broker needs its own
 /// ports.
-pub const MEMBERS: RangeInclusive<i64> = 2..=100;
+pub const BROKER_COUNT_RANGE: RangeInclusive<i64> = 2..=100;
 
 /// The configuration of a local cluster.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct LocalClusterConfig {
     /// The path of the `verdict` binary.
     pub program: PathBuf,
     /// The number of brokers.
-    pub members: u16,
+    pub brokers: u16,
     /// The bucket in which the cluster gets a new prefix, or `None` for a temporary directory.
     pub bucket: Option<String>,
     /// Properties for all brokers as `key=value`.
@@ -39,77 +39,84 @@ pub struct Plan {
 }
 
 /// A running cluster. Dropping it kills the processes and deletes their local files.
-pub struct Crowd {
+pub struct LocalCluster {
     /// The broker processes.
-    pub members: Vec<Member>,
+    pub brokers: Vec<BrokerProcess>,
     /// The configuration, with the bucket location that is passed to the brokers.
-    plan: Plan,
-    folder: TempDir,
+    config: LocalClusterConfig,
+    dir: TempDir,
 }
 
-impl Crowd {
+impl LocalCluster {
     /// Starts all brokers concurrently and waits until they are ready.
-    pub async fn start(plan: &Plan) -> io::Result<Self> {
-        let folder = Self::folder()?;
+    pub async fn start(config: &LocalClusterConfig) -> io::Result<Self> {
+        let dir = Self::dir()?;
         // Always use a new prefix, so that the brokers cannot join an existing cluster in the
         // bucket.
-        let bucket = match &plan.bucket {
+        let bucket = match &config.bucket {
             Some(name) => format!("{}/trial-{:08x}", name.trim_end_matches('/'), entropy()? as u32),
-            None => folder.path().join("bucket").display().to_string(),
+            None => dir.path().join("bucket").display().to_string(),
         };
-        tracing::info!(bucket, logs = %folder.path().display(), "starting a local cluster");
-        Self::begin(Plan { bucket: Some(bucket), ..plan.clone() }, folder).await
+        tracing::info!(bucket, logs = %dir.path().display(), "starting a local cluster");
+        Self::start_in(LocalClusterConfig { bucket: Some(bucket), ..config.clone() }, dir).await
     }
 
     /// Starts a single standalone broker instead of a cluster, as a baseline for comparison.
-    pub async fn alone(plan: &Plan) -> io::Result<Self> {
-        Self::begin(Plan { members: 1, bucket: None, ..plan.clone() }, Self::folder()?).await
+    pub async fn start_standalone(config: &LocalClusterConfig) -> io::Result<Self> {
+        Self::start_in(
+            LocalClusterConfig { brokers: 1, bucket: None, ..config.clone() },
+            Self::dir()?,
+        )
+        .await
     }
 
-    fn folder() -> io::Result<TempDir> {
+    fn dir() -> io::Result<TempDir> {
         tempfile::Builder::new().prefix("verdict-members-").tempdir()
     }
 
-    async fn begin(plan: Plan, folder: TempDir) -> io::Result<Self> {
-        let mut crowd = Self { members: Vec::new(), plan, folder };
-        for id in 1..=crowd.plan.members {
-            crowd.members.push(crowd.another(id).await?);
+    async fn start_in(config: LocalClusterConfig, dir: TempDir) -> io::Result<Self> {
+        let mut cluster = Self { brokers: Vec::new(), config, dir };
+        for id in 1..=cluster.config.brokers {
+            cluster.brokers.push(cluster.new_broker(id).await?);
         }
-        crowd.members.iter_mut().try_for_each(Member::start)?;
-        crowd.until_all_serve().await?;
-        Ok(crowd)
+        cluster.brokers.iter_mut().try_for_each(BrokerProcess::start)?;
+        cluster.wait_until_ready().await?;
+        Ok(cluster)
     }
 
     /// Creates a broker with its own ports, without starting it.
-    pub(crate) async fn another(&self, id: u16) -> io::Result<Member> {
-        Member::new(&self.plan, id, self.folder.path()).await
+    pub(crate) async fn new_broker(&self, id: u16) -> io::Result<BrokerProcess> {
+        BrokerProcess::new(&self.config, id, self.dir.path()).await
     }
 
-    pub(crate) async fn until_all_serve(&mut self) -> io::Result<()> {
-        for member in &mut self.members {
-            member.until_it_serves().await?;
+    pub(crate) async fn wait_until_ready(&mut self) -> io::Result<()> {
+        for broker in &mut self.brokers {
+            broker.wait_until_ready().await?;
         }
         Ok(())
     }
 
     /// Returns the comma-separated client addresses of the brokers.
     pub fn bootstrap(&self) -> String {
-        self.members.iter().map(Member::address).collect::<Vec<_>>().join(",")
+        self.brokers.iter().map(BrokerProcess::address).collect::<Vec<_>>().join(",")
     }
 
     /// Returns whether the brokers reach the bucket through proxies.
-    pub fn relays_bucket(&self) -> bool {
-        self.members.iter().all(|member| member.to_bucket.is_some())
+    pub fn has_bucket_proxies(&self) -> bool {
+        self.brokers.iter().all(|broker| broker.bucket_proxy.is_some())
     }
 
     /// Sets the mode of every broker's proxy to the bucket.
-    pub fn to_bucket(&self, way: Way) {
-        self.members.iter().flat_map(|member| &member.to_bucket).for_each(|relay| relay.set(way));
+    pub fn set_bucket_mode(&self, mode: ProxyMode) {
+        self.brokers
+            .iter()
+            .flat_map(|broker| &broker.bucket_proxy)
+            .for_each(|proxy| proxy.set_mode(mode));
     }
 
     /// Kills the processes, keeps their files, and returns the directory that holds them.
-    pub(crate) fn keep(self) -> PathBuf {
-        self.folder.keep()
+    pub(crate) fn keep_files(self) -> PathBuf {
+        self.dir.keep()
     }
 }
 

@@ -11,25 +11,25 @@ use std::ops::Range;
 use tokio::net::TcpListener;
 
 const RANGE: Range<u16> = 21_000..22_000;
-const ROW: usize = 5;
+const BLOCK_SIZE: usize = 5;
 
 /// The addresses of one broker.
 #[derive(Clone, Copy)]
-pub(super) struct Ports {
+pub(super) struct BrokerPorts {
     /// The address of the proxy through which the other brokers reach this one.
-    pub(super) from_others: SocketAddr,
+    pub(super) peer_proxy: SocketAddr,
     /// The address of the proxy through which the broker reaches the bucket.
-    pub(super) to_bucket: SocketAddr,
+    pub(super) bucket_proxy: SocketAddr,
     pub(super) clients: SocketAddr,
-    pub(super) members: SocketAddr,
+    pub(super) inter_broker: SocketAddr,
     pub(super) http: SocketAddr,
 }
 
-impl Ports {
+impl BrokerPorts {
     /// Allocates a free block. Returns its addresses and the listeners for the two proxies.
-    pub(super) async fn take() -> io::Result<(Self, [TcpListener; 2])> {
-        for first in RANGE.step_by(ROW) {
-            match Self::row(first).await {
+    pub(super) async fn allocate() -> io::Result<(Self, [TcpListener; 2])> {
+        for first in RANGE.step_by(BLOCK_SIZE) {
+            match Self::bind_block(first).await {
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
                 taken => return taken,
             }
@@ -37,14 +37,14 @@ impl Ports {
         Err(io::Error::other(format!("not enough free ports in the range {RANGE:?}")))
     }
 
-    async fn row(first: u16) -> io::Result<(Self, [TcpListener; 2])> {
-        let row: [SocketAddr; ROW] =
+    async fn bind_block(first: u16) -> io::Result<(Self, [TcpListener; 2])> {
+        let block: [SocketAddr; BLOCK_SIZE] =
             std::array::from_fn(|at| (Ipv4Addr::LOCALHOST, first + at as u16).into());
-        let [from_others, to_bucket, clients, members, http] = row;
-        let held = [TcpListener::bind(from_others).await?, TcpListener::bind(to_bucket).await?];
-        for address in [clients, members, http] {
+        let [peer_proxy, bucket_proxy, clients, inter_broker, http] = block;
+        let held = [TcpListener::bind(peer_proxy).await?, TcpListener::bind(bucket_proxy).await?];
+        for address in [clients, inter_broker, http] {
             TcpListener::bind(address).await?;
         }
-        Ok((Self { from_others, to_bucket, clients, members, http }, held))
+        Ok((Self { peer_proxy, bucket_proxy, clients, inter_broker, http }, held))
     }
 }

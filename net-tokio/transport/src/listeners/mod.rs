@@ -11,14 +11,14 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-use self::parse::{Found, items, read};
-pub use self::protocol::Protocol;
-use crate::config_error::Refusal;
+use self::parse::{ListenerEntry, items, read};
+pub use self::protocol::SecurityProtocol;
+use crate::config_error::InvalidConfig;
 use crate::properties::Properties;
 
 /// The raw values of the listener properties. An unset property is an empty string.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Listeners {
+pub struct ListenerProperties {
     listeners: String,
     advertised: String,
     controllers: String,
@@ -34,7 +34,7 @@ pub struct Listener {
     /// The listener name in upper case.
     pub name: String,
     /// The security protocol.
-    pub protocol: Protocol,
+    pub protocol: SecurityProtocol,
     /// The address to bind.
     pub listen: HostPort,
     /// The advertised address, if one is configured.
@@ -43,7 +43,7 @@ pub struct Listener {
 
 /// The listener that is selected when only one can be served.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Chosen {
+pub struct SelectedListener {
     /// The address to bind.
     pub listen: HostPort,
     /// The advertised address, if one is configured.
@@ -58,9 +58,9 @@ const ADVERTISED: &str = "advertised.listeners";
 const DEFAULT: &str = "PLAINTEXT://:9092";
 const PLAINTEXT: &str = "PLAINTEXT";
 /// The prefix of listener-specific properties.
-pub const OF_ONE: &str = "listener.name.";
+pub const LISTENER_PREFIX: &str = "listener.name.";
 
-impl Listeners {
+impl ListenerProperties {
     /// Sets a property. Returns false if it is not a listener property.
     pub fn set(&mut self, name: &str, value: &str) -> bool {
         let field = match name {
@@ -76,7 +76,7 @@ impl Listeners {
 
     /// Returns whether a name is one of the listener properties.
     #[must_use]
-    pub fn is_one(name: &str) -> bool {
+    pub fn is_listener_property(name: &str) -> bool {
         Self::default().set(name, "")
     }
 
@@ -90,69 +90,69 @@ impl Listeners {
     ///
     /// # Errors
     /// One error for each invalid or unsupported value.
-    pub fn all(&self) -> Result<Vec<Listener>, Vec<Refusal>> {
+    pub fn all(&self) -> Result<Vec<Listener>, Vec<InvalidConfig>> {
         if !self.are_set() {
             return Ok(Vec::new());
         }
-        let (found, mut refused) = read(LISTENERS, self.written());
-        let (advertised, unreadable) = read(ADVERTISED, &self.advertised);
-        refused.extend(unreadable);
-        refused.extend(parse::clashes(&found));
-        refused.extend(parse::misdirected(&advertised, &found));
-        let of_clients: Vec<Found> =
-            found.into_iter().filter(|listener| !self.is_controllers(&listener.name)).collect();
-        let spoken: Vec<Protocol> = of_clients
+        let (found, mut errors) = read(LISTENERS, self.listeners_or_default());
+        let (advertised, parse_errors) = read(ADVERTISED, &self.advertised);
+        errors.extend(parse_errors);
+        errors.extend(parse::conflicts(&found));
+        errors.extend(parse::advertised_errors(&advertised, &found));
+        let client_listeners: Vec<ListenerEntry> =
+            found.into_iter().filter(|listener| !self.is_controller(&listener.name)).collect();
+        let protocols: Vec<SecurityProtocol> = client_listeners
             .iter()
-            .filter_map(|listener| match self.spoken(&listener.name) {
+            .filter_map(|listener| match self.security_protocol(&listener.name) {
                 Ok(protocol) => Some(protocol),
-                Err(refusal) => {
-                    refused.push(refusal);
+                Err(error) => {
+                    errors.push(error);
                     None
                 }
             })
             .collect();
-        if of_clients.is_empty() && refused.is_empty() {
+        if client_listeners.is_empty() && errors.is_empty() {
             let reason = format!(
                 "{} contains no listener for clients; add one that is not in \
                  controller.listener.names",
-                self.written()
+                self.listeners_or_default()
             );
-            refused.push(Refusal::new(LISTENERS, reason));
+            errors.push(InvalidConfig::new(LISTENERS, reason));
         }
-        if !refused.is_empty() {
-            return Err(refused);
+        if !errors.is_empty() {
+            return Err(errors);
         }
-        let listener = |(Found { name, address }, protocol)| {
-            let told = advertised.iter().find(|other| other.name == name);
-            let advertise = told.map(|told| told.address.clone());
+        let listener = |(ListenerEntry { name, address }, protocol)| {
+            let entry = advertised.iter().find(|other| other.name == name);
+            let advertise = entry.map(|entry| entry.address.clone());
             Listener { advertise, listen: address, name, protocol }
         };
-        Ok(of_clients.into_iter().zip(spoken).map(listener).collect())
+        Ok(client_listeners.into_iter().zip(protocols).map(listener).collect())
     }
 
     /// Returns the first PLAINTEXT listener for clients, or `None` if no listeners are configured.
     ///
     /// # Errors
     /// Fails if a value cannot be parsed or there is no such listener.
-    pub fn choose(&self) -> Result<Option<Chosen>, String> {
+    pub fn choose(&self) -> Result<Option<SelectedListener>, String> {
         if !self.are_set() {
             return Ok(None);
         }
-        let (found, unreadable) = read(LISTENERS, self.written());
-        let (advertised, also) = read(ADVERTISED, &self.advertised);
-        if let Some(refusal) = unreadable.into_iter().chain(also).next() {
-            return Err(refusal.to_string());
+        let (found, parse_errors) = read(LISTENERS, self.listeners_or_default());
+        let (advertised, advertised_errors) = read(ADVERTISED, &self.advertised);
+        if let Some(error) = parse_errors.into_iter().chain(advertised_errors).next() {
+            return Err(error.to_string());
         }
-        let of_clients = found.into_iter().filter(|found| !self.is_controllers(&found.name));
+        let client_listeners = found.into_iter().filter(|found| !self.is_controller(&found.name));
         let (served, others): (Vec<_>, Vec<_>) =
-            of_clients.partition(|listener| self.protocol(&listener.name) == PLAINTEXT);
+            client_listeners.partition(|listener| self.protocol(&listener.name) == PLAINTEXT);
         let mut served = served.into_iter();
         let Some(first) = served.next() else {
-            let set = self.written();
+            let set = self.listeners_or_default();
             return Err(format!("listeners: {set} contains no PLAINTEXT listener for clients"));
         };
         let advertise = advertised.into_iter().find(|listener| listener.name == first.name);
-        Ok(Some(Chosen {
+        Ok(Some(SelectedListener {
             listen: first.address,
             advertise: advertise.map(|listener| listener.address),
             left_out: served.chain(others).map(|listener| listener.name).collect(),
@@ -161,27 +161,29 @@ impl Listeners {
 
     /// Returns a warning for each listener-specific prefix that matches no listener, because the
     /// operator may assume that those properties apply.
-    pub fn misnamed(&self, properties: &Properties) -> Vec<String> {
-        let (found, _) = read(LISTENERS, self.written());
-        let is_there = |name: &str| found.iter().any(|found| found.name.to_lowercase() == name);
-        let names: BTreeSet<&str> =
-            properties.below(OF_ONE).filter_map(|own| Some(own.split_once('.')?.0)).collect();
-        let misnamed = names.into_iter().filter(|name| !is_there(name));
-        misnamed
+    pub fn unknown_listener_warnings(&self, properties: &Properties) -> Vec<String> {
+        let (found, _) = read(LISTENERS, self.listeners_or_default());
+        let exists = |name: &str| found.iter().any(|found| found.name.to_lowercase() == name);
+        let names: BTreeSet<&str> = properties
+            .names_with_prefix(LISTENER_PREFIX)
+            .filter_map(|own| Some(own.split_once('.')?.0))
+            .collect();
+        let unknown = names.into_iter().filter(|name| !exists(name));
+        unknown
             .map(|name| {
                 format!(
-                    "{OF_ONE}{name}: matches no listener and is ignored; the listener name must be \
+                    "{LISTENER_PREFIX}{name}: matches no listener and is ignored; the listener name must be \
                  in lower case"
                 )
             })
             .collect()
     }
 
-    fn written(&self) -> &str {
+    fn listeners_or_default(&self) -> &str {
         if self.listeners.is_empty() { DEFAULT } else { &self.listeners }
     }
 
-    fn is_controllers(&self, name: &str) -> bool {
+    fn is_controller(&self, name: &str) -> bool {
         items(&self.controllers).any(|controller| controller.eq_ignore_ascii_case(name))
     }
 
@@ -194,21 +196,21 @@ impl Listeners {
     }
 
     /// Returns the security protocol of a listener.
-    fn spoken(&self, name: &str) -> Result<Protocol, Refusal> {
+    fn security_protocol(&self, name: &str) -> Result<SecurityProtocol, InvalidConfig> {
         let protocol = self.protocol(name);
-        Protocol::read(&protocol).ok_or_else(|| {
+        SecurityProtocol::read(&protocol).ok_or_else(|| {
             let reason = format!(
                 "no security protocol is defined for listener {name}; add {name}:PLAINTEXT \
                      (or SSL, SASL_PLAINTEXT, SASL_SSL) to listener.security.protocol.map, or \
                      add it to controller.listener.names if it is a controller listener"
             );
-            Refusal::new(LISTENERS, reason)
+            InvalidConfig::new(LISTENERS, reason)
         })
     }
 }
 
 /// Returns the address of a listener from a list in the format of `advertised.listeners`.
-pub fn told(list: &str, name: &str) -> Option<HostPort> {
+pub fn advertised_address(list: &str, name: &str) -> Option<HostPort> {
     let (found, _) = read(ADVERTISED, list);
     found.into_iter().find(|one| one.name.eq_ignore_ascii_case(name)).map(|one| one.address)
 }
@@ -237,7 +239,7 @@ pub fn reachable(text: &str) -> Result<HostPort, String> {
 
 /// Formats an address for binding. As in Apache Kafka, an empty host means all IPv4 and IPv6
 /// interfaces.
-pub fn to_listen((host, port): &HostPort) -> String {
+pub fn bind_address((host, port): &HostPort) -> String {
     if host.is_empty() { format!(":{port}") } else { address(&(host.clone(), *port)) }
 }
 

@@ -4,8 +4,8 @@ use super::*;
 
 type Properties<'a> = &'a [(&'a str, &'a str)];
 
-fn listeners(properties: Properties<'_>) -> Listeners {
-    let mut listeners = Listeners::default();
+fn listeners(properties: Properties<'_>) -> ListenerProperties {
+    let mut listeners = ListenerProperties::default();
     for (name, value) in properties {
         assert!(listeners.set(name, value), "{name}");
     }
@@ -19,10 +19,10 @@ const CONTROLLER: (&str, &str) = ("controller.listener.names", "CONTROLLER");
 fn served(properties: Properties<'_>) -> Vec<String> {
     let all = listeners(properties).all().expect("valid listeners");
     let line = |listener: &Listener| {
-        let told = listener.advertise.as_ref().map_or("-".to_owned(), address);
+        let text = listener.advertise.as_ref().map_or("-".to_owned(), address);
         let (name, protocol) = (&listener.name, listener.protocol);
-        let protocol = if protocol == Protocol::Plaintext { "" } else { protocol.name() };
-        format!("{name}{protocol} {} {told}", address(&listener.listen))
+        let protocol = if protocol == SecurityProtocol::Plaintext { "" } else { protocol.name() };
+        format!("{name}{protocol} {} {text}", address(&listener.listen))
     };
     all.iter().map(line).collect()
 }
@@ -102,11 +102,11 @@ fn all_invalid_listeners_are_reported_together() {
         ),
     ];
     for (properties, expected) in table {
-        let refused = listeners(properties).all().expect_err("refused");
-        let told: Vec<String> = refused.iter().map(ToString::to_string).collect();
-        assert_eq!(told.len(), expected.len(), "{told:?}");
-        for (told, expected) in told.iter().zip(expected) {
-            assert!(told.contains(expected), "{told}");
+        let errors = listeners(properties).all().expect_err("refused");
+        let text: Vec<String> = errors.iter().map(ToString::to_string).collect();
+        assert_eq!(text.len(), expected.len(), "{text:?}");
+        for (text, expected) in text.iter().zip(expected) {
+            assert!(text.contains(expected), "{text}");
         }
     }
 }

@@ -5,44 +5,44 @@ use std::time::Duration;
 
 use verdict_core::access::ScramMechanism;
 
-use super::Keys;
-use super::jaas::{self, Module};
-use super::oauthbearer::Validator;
-use super::oauthbearer::jwt_validator::Signed;
-use super::oauthbearer::unsecured::Unsigned;
-use super::plain::Users;
-use crate::config_error::Refusal;
-use crate::properties::{Properties, Scope};
+use super::JwksSource;
+use super::jaas::{self, JaasModule};
+use super::oauthbearer::TokenValidator;
+use super::oauthbearer::jwt_validator::JwtValidator;
+use super::oauthbearer::unsecured::UnsecuredValidator;
+use super::plain::PlainUsers;
+use crate::config_error::InvalidConfig;
+use crate::properties::{Properties, PropertyScope};
 
 /// The SASL configuration of one listener.
 #[derive(Debug)]
-pub struct Sasl {
+pub struct SaslConfig {
     /// The enabled mechanisms, sorted by name.
-    pub mechanisms: Vec<Mechanism>,
+    pub mechanisms: Vec<SaslMechanism>,
     /// The maximum frame size before authentication completes.
     pub receive_bytes_max: usize,
 }
 
 /// An enabled SASL mechanism.
 #[derive(Debug)]
-pub struct Mechanism {
+pub struct SaslMechanism {
     /// The mechanism's name in SaslHandshake.
     pub name: &'static str,
-    pub(super) check: Check,
+    pub(super) verifier: CredentialVerifier,
     /// The interval after which clients must re-authenticate (`connections.max.reauth.ms`). `None`
     /// if they never have to.
-    pub renewed_after: Option<Duration>,
+    pub max_session_lifetime: Option<Duration>,
 }
 
 /// The way in which a mechanism verifies credentials.
 #[derive(Debug)]
-pub enum Check {
+pub enum CredentialVerifier {
     /// PLAIN, with the configured users.
-    Plain(Users),
+    Plain(PlainUsers),
     /// SCRAM, with credentials from the cluster metadata.
     Scram(ScramMechanism),
     /// OAUTHBEARER, with its token validator.
-    Bearer(Arc<Validator>),
+    Bearer(Arc<TokenValidator>),
 }
 
 const ENABLED: &str = "sasl.enabled.mechanisms";
@@ -51,14 +51,14 @@ const JAAS: &str = "sasl.jaas.config";
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 const HANDLER: &str = "sasl.server.callback.handler.class";
 
-impl Sasl {
+impl SaslConfig {
     /// Reads the configuration of a listener and appends any warnings to `warnings`.
     pub fn read(
         listener: &str,
-        scope: &Scope<'_>,
+        scope: &PropertyScope<'_>,
         warnings: &mut Vec<String>,
-    ) -> Result<Self, Vec<Refusal>> {
-        let (mut mechanisms, mut refused) = (Vec::new(), Vec::new());
+    ) -> Result<Self, Vec<InvalidConfig>> {
+        let (mut mechanisms, mut errors) = (Vec::new(), Vec::new());
         let mut names: Vec<&str> = scope.list(ENABLED).collect();
         names.sort_unstable();
         names.dedup();
@@ -71,57 +71,59 @@ impl Sasl {
                 ));
                 continue;
             }
-            match Mechanism::read(name, listener, scope, warnings) {
+            match SaslMechanism::read(name, listener, scope, warnings) {
                 Ok(mechanism) => mechanisms.push(mechanism),
-                Err(refusal) => refused.push(refusal),
+                Err(error) => errors.push(error),
             }
         }
-        if mechanisms.is_empty() && refused.is_empty() {
+        if mechanisms.is_empty() && errors.is_empty() {
             let reason = format!(
                 "enables no supported mechanism for listener {listener}; set it to one or \
                      more of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER"
             );
-            refused.push(scope.refuse(ENABLED, reason));
+            errors.push(scope.invalid(ENABLED, reason));
         }
         let receive_bytes_max = scope.parsed("sasl.server.max.receive.size", 524_288_usize);
         match receive_bytes_max {
-            Ok(receive_bytes_max) if refused.is_empty() => {
+            Ok(receive_bytes_max) if errors.is_empty() => {
                 Ok(Self { mechanisms, receive_bytes_max })
             }
             other => {
-                refused.extend(other.err());
-                Err(refused)
+                errors.extend(other.err());
+                Err(errors)
             }
         }
     }
 
     /// Returns the mechanism with exactly this name.
-    pub fn mechanism(&self, name: &str) -> Option<&Mechanism> {
+    pub fn mechanism(&self, name: &str) -> Option<&SaslMechanism> {
         self.mechanisms.iter().find(|mechanism| mechanism.name == name)
     }
 
     /// Returns whether any mechanism accepts unsigned tokens, which let a client claim any
     /// identity.
-    pub fn believes_everybody(&self) -> bool {
-        self.mechanisms.iter().any(|mechanism| match &mechanism.check {
-            Check::Bearer(validator) => matches!(**validator, Validator::Unsigned(_)),
+    pub fn accepts_unsigned_tokens(&self) -> bool {
+        self.mechanisms.iter().any(|mechanism| match &mechanism.verifier {
+            CredentialVerifier::Bearer(validator) => {
+                matches!(**validator, TokenValidator::Unsigned(_))
+            }
             _ => false,
         })
     }
 
     /// Reuses the JWKS keys that a previous configuration fetched from the same URL. Otherwise
     /// tokens would be rejected until the endpoint responds.
-    pub fn keep_keys(&self, before: &Self) {
-        if let (Some(keys), Some(before)) = (self.remote_keys(), before.remote_keys()) {
-            keys.keep(before);
+    pub fn reuse_keys(&self, previous: &Self) {
+        if let (Some(keys), Some(previous)) = (self.remote_keys(), previous.remote_keys()) {
+            keys.reuse(previous);
         }
     }
 
     /// Returns the JWKS source that must be refreshed in the background, if any mechanism has one.
-    pub fn remote_keys(&self) -> Option<&Keys> {
-        self.mechanisms.iter().find_map(|mechanism| match &mechanism.check {
-            Check::Bearer(validator) => match &**validator {
-                Validator::Signed(signed) if signed.keys().are_remote() => Some(signed.keys()),
+    pub fn remote_keys(&self) -> Option<&JwksSource> {
+        self.mechanisms.iter().find_map(|mechanism| match &mechanism.verifier {
+            CredentialVerifier::Bearer(validator) => match &**validator {
+                TokenValidator::Signed(signed) if signed.keys().is_remote() => Some(signed.keys()),
                 _ => None,
             },
             _ => None,
@@ -129,21 +131,21 @@ impl Sasl {
     }
 }
 
-impl Mechanism {
+impl SaslMechanism {
     fn read(
         name: &str,
         listener: &str,
-        scope: &Scope<'_>,
+        scope: &PropertyScope<'_>,
         warnings: &mut Vec<String>,
-    ) -> Result<Self, Refusal> {
-        let scope = scope.of_mechanism(name);
-        let (name, own_handler) = match name {
+    ) -> Result<Self, InvalidConfig> {
+        let scope = scope.for_mechanism(name);
+        let (name, default_handler) = match name {
             "PLAIN" => ("PLAIN", "PlainServerCallbackHandler"),
             "SCRAM-SHA-256" => ("SCRAM-SHA-256", "ScramServerCallbackHandler"),
             "SCRAM-SHA-512" => ("SCRAM-SHA-512", "ScramServerCallbackHandler"),
             "OAUTHBEARER" => ("OAUTHBEARER", "OAuthBearerUnsecuredValidatorCallbackHandler"),
             _ => {
-                return Err(scope.refuse(
+                return Err(scope.invalid(
                     ENABLED,
                     format!(
                         "unsupported SASL mechanism `{name}`; use PLAIN, SCRAM-SHA-256, \
@@ -155,46 +157,46 @@ impl Mechanism {
         // As in Apache Kafka, the unprefixed property is ignored, because each listener and
         // mechanism has its own users.
         let module = match scope.own(JAAS) {
-            Some(text) => jaas::read(text).map_err(|reason| scope.refuse_own(JAAS, reason))?,
+            Some(text) => jaas::read(text).map_err(|reason| scope.invalid_own(JAAS, reason))?,
             None => {
                 let reason = format!(
                     "is not set, but is required because {name} is enabled on listener {listener}"
                 );
-                return Err(scope.refuse_own(JAAS, reason));
+                return Err(scope.invalid_own(JAAS, reason));
             }
         };
-        let check = match scope.own(HANDLER).map_or(own_handler, of_kafka) {
+        let verifier = match scope.own(HANDLER).map_or(default_handler, simple_class_name) {
             "OAuthBearerValidatorCallbackHandler" if name == "OAUTHBEARER" => {
                 let validator = "sasl.oauthbearer.jwt.validator.class";
-                let class = scope.get(validator).map_or("DefaultJwtValidator", of_kafka);
+                let class = scope.get(validator).map_or("DefaultJwtValidator", simple_class_name);
                 if !["BrokerJwtValidator", "DefaultJwtValidator"].contains(&class) {
                     let reason = format!(
                         "custom JWT validator class `{class}` is not supported; remove the \
                          property to use the built-in validator"
                     );
-                    return Err(scope.refuse(validator, reason));
+                    return Err(scope.invalid(validator, reason));
                 }
                 let options = properties(&module);
-                let signed = Signed::read(&scope, &options.of_listener(listener))?;
-                Check::Bearer(Arc::new(Validator::Signed(signed)))
+                let signed = JwtValidator::read(&scope, &options.for_listener(listener))?;
+                CredentialVerifier::Bearer(Arc::new(TokenValidator::Signed(signed)))
             }
-            other if other != own_handler => {
+            other if other != default_handler => {
                 let reason = format!(
                     "callback handler class `{other}` is not supported for this mechanism; \
                      remove the property to use the default handler"
                 );
-                return Err(scope.refuse_own(HANDLER, reason));
+                return Err(scope.invalid_own(HANDLER, reason));
             }
             _ => match name {
                 "PLAIN" if module.class != PLAIN_MODULE => {
                     // Apache Kafka would start and then reject every client.
                     let reason =
                         format!("must use the login module {PLAIN_MODULE} to define users");
-                    return Err(scope.refuse_own(JAAS, reason));
+                    return Err(scope.invalid_own(JAAS, reason));
                 }
-                "PLAIN" => Check::Plain(Users::of(&module)),
-                "SCRAM-SHA-256" => Check::Scram(ScramMechanism::Sha256),
-                "SCRAM-SHA-512" => Check::Scram(ScramMechanism::Sha512),
+                "PLAIN" => CredentialVerifier::Plain(PlainUsers::of(&module)),
+                "SCRAM-SHA-256" => CredentialVerifier::Scram(ScramMechanism::Sha256),
+                "SCRAM-SHA-512" => CredentialVerifier::Scram(ScramMechanism::Sha512),
                 _ => {
                     warnings.push(format!(
                         "listener {listener} accepts unsigned OAUTHBEARER tokens, so any \
@@ -202,27 +204,28 @@ impl Mechanism {
                              OAuthBearerValidatorCallbackHandler to verify them",
                         scope.own_name(HANDLER)
                     ));
-                    let unsigned = Unsigned::of(&module);
-                    let unsigned = unsigned.map_err(|reason| scope.refuse_own(JAAS, reason))?;
-                    Check::Bearer(Arc::new(Validator::Unsigned(unsigned)))
+                    let unsigned = UnsecuredValidator::of(&module);
+                    let unsigned = unsigned.map_err(|reason| scope.invalid_own(JAAS, reason))?;
+                    CredentialVerifier::Bearer(Arc::new(TokenValidator::Unsigned(unsigned)))
                 }
             },
         };
         let ms: i64 = scope.parsed("connections.max.reauth.ms", 0)?;
-        let renewed_after = u64::try_from(ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
-        Ok(Self { name, check, renewed_after })
+        let max_session_lifetime =
+            u64::try_from(ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
+        Ok(Self { name, verifier, max_session_lifetime })
     }
 }
 
 /// Returns the simple name of an Apache Kafka class. Other class names are returned unchanged.
-fn of_kafka(class: &str) -> &str {
+fn simple_class_name(class: &str) -> &str {
     let bare = class.strip_prefix("org.apache.kafka.").and_then(|rest| rest.rsplit('.').next());
     bare.unwrap_or(class)
 }
 
 /// Converts the options of a login module to properties.
-fn properties(module: &Module) -> Properties {
+fn properties(module: &JaasModule) -> Properties {
     let mut properties = Properties::default();
-    module.options.iter().for_each(|(name, value)| properties.note(name, value));
+    module.options.iter().for_each(|(name, value)| properties.set(name, value));
     properties
 }

@@ -1,8 +1,8 @@
 //! Fuzz targets for input from unauthenticated clients and for security configuration.
 
 use super::oauthbearer::jwk;
-use super::oauthbearer::jwt::Token;
-use super::scram::First;
+use super::oauthbearer::jwt::Jwt;
+use super::scram::ClientFirstMessage;
 use super::{jaas, oauthbearer};
 use crate::{principal_mapper, tls};
 
@@ -16,7 +16,7 @@ pub fn jaas(data: &[u8]) {
 
 /// Parses arbitrary bytes as a SCRAM client-first message.
 pub fn scram(data: &[u8]) {
-    if let Some(first) = First::read(data) {
+    if let Some(first) = ClientFirstMessage::read(data) {
         assert!(data.starts_with(b"n,") && !first.user.is_empty(), "{first:?}");
     }
 }
@@ -24,12 +24,12 @@ pub fn scram(data: &[u8]) {
 /// Parses arbitrary bytes as an OAUTHBEARER client message, a JWT and a JWKS.
 pub fn token(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
-    let shown = oauthbearer::read(data).map_or(&*text, |(_, token)| token);
-    if let Ok(token) = Token::read(shown) {
-        assert!(shown.starts_with(token.signed));
+    let jwt = oauthbearer::read(data).map_or(&*text, |(_, token)| token);
+    if let Ok(token) = Jwt::read(jwt) {
+        assert!(jwt.starts_with(token.signed));
         token.time_ms("exp").unwrap_or_default();
     }
-    jwk::KeySet::read(&text).unwrap_or_default();
+    jwk::JsonWebKeySet::read(&text).unwrap_or_default();
 }
 
 /// Parses arbitrary bytes as `ssl.principal.mapping.rules` and a certificate subject.

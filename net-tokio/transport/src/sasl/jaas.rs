@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 /// A JAAS login module and its options.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Module {
+pub struct JaasModule {
     /// The class name of the module.
     pub(crate) class: String,
     /// The options of the JAAS module.
@@ -16,8 +16,8 @@ pub struct Module {
 }
 
 /// Parses a JAAS configuration, which must contain exactly one login module.
-pub fn read(text: &str) -> Result<Module, String> {
-    let mut modules = Modules { words: Words::new(text) };
+pub fn read(text: &str) -> Result<JaasModule, String> {
+    let mut modules = JaasParser { words: JaasTokenizer::new(text) };
     let first = modules.next().ok_or("does not specify a login module")??;
     match modules.next() {
         None => Ok(first),
@@ -26,12 +26,12 @@ pub fn read(text: &str) -> Result<Module, String> {
     }
 }
 
-struct Modules<'a> {
-    words: Words<'a>,
+struct JaasParser<'a> {
+    words: JaasTokenizer<'a>,
 }
 
-impl Iterator for Modules<'_> {
-    type Item = Result<Module, String>;
+impl Iterator for JaasParser<'_> {
+    type Item = Result<JaasModule, String>;
 
     fn next(&mut self) -> Option<Self::Item> {
         let first = self.words.next()?;
@@ -39,13 +39,13 @@ impl Iterator for Modules<'_> {
     }
 }
 
-impl Modules<'_> {
-    fn module(&mut self, first: Word) -> Result<Module, String> {
-        let Word::Text(class) = first else {
+impl JaasParser<'_> {
+    fn module(&mut self, first: JaasToken) -> Result<JaasModule, String> {
+        let JaasToken::Text(class) = first else {
             return Err("does not specify a login module".to_owned());
         };
         let flag = match self.words.next() {
-            Some(Word::Text(flag)) => flag.to_uppercase(),
+            Some(JaasToken::Text(flag)) => flag.to_uppercase(),
             _ => return Err(format!("expected a control flag such as `required` after {class}")),
         };
         if !["REQUIRED", "REQUISITE", "SUFFICIENT", "OPTIONAL"].contains(&&*flag) {
@@ -57,11 +57,13 @@ impl Modules<'_> {
         loop {
             let name = match self.words.next() {
                 None => return Err("must end with a semicolon".to_owned()),
-                Some(Word::Sign(';')) => return Ok(Module { class, options }),
-                Some(Word::Text(name)) => name,
-                Some(Word::Sign(sign)) => return Err(format!("unexpected character `{sign}`")),
+                Some(JaasToken::Symbol(';')) => return Ok(JaasModule { class, options }),
+                Some(JaasToken::Text(name)) => name,
+                Some(JaasToken::Symbol(sign)) => {
+                    return Err(format!("unexpected character `{sign}`"));
+                }
             };
-            let (Some(Word::Sign('=')), Some(Word::Text(value))) =
+            let (Some(JaasToken::Symbol('=')), Some(JaasToken::Text(value))) =
                 (self.words.next(), self.words.next())
             else {
                 return Err(format!("missing value for option `{name}`"));
@@ -72,32 +74,32 @@ impl Modules<'_> {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Word {
+enum JaasToken {
     /// A quoted or unquoted word.
     Text(String),
-    Sign(char),
+    Symbol(char),
 }
 
-struct Words<'a> {
-    left: std::iter::Peekable<std::str::Chars<'a>>,
+struct JaasTokenizer<'a> {
+    chars: std::iter::Peekable<std::str::Chars<'a>>,
 }
 
-impl<'a> Words<'a> {
+impl<'a> JaasTokenizer<'a> {
     fn new(text: &'a str) -> Self {
-        Self { left: text.chars().peekable() }
+        Self { chars: text.chars().peekable() }
     }
 
     fn skip_line(&mut self) {
-        while self.left.next_if(|c| !matches!(c, '\n' | '\r')).is_some() {}
+        while self.chars.next_if(|c| !matches!(c, '\n' | '\r')).is_some() {}
     }
 
     /// Skips a comment. As in Java's tokenizer, a single slash also starts a line comment.
     fn skip_comment(&mut self) {
-        if self.left.next_if_eq(&'*').is_none() {
+        if self.chars.next_if_eq(&'*').is_none() {
             return self.skip_line();
         }
         let mut last = ' ';
-        for c in self.left.by_ref() {
+        for c in self.chars.by_ref() {
             if (last, c) == ('*', '/') {
                 return;
             }
@@ -108,7 +110,7 @@ impl<'a> Words<'a> {
     /// Reads the rest of a quoted string, which ends at the closing quote or the end of the line.
     fn quoted(&mut self, mark: char) -> String {
         let mut text = String::new();
-        while let Some(c) = self.left.next_if(|c| !matches!(c, '\n' | '\r')) {
+        while let Some(c) = self.chars.next_if(|c| !matches!(c, '\n' | '\r')) {
             match c {
                 _ if c == mark => break,
                 '\\' => text.extend(self.escaped()),
@@ -119,7 +121,7 @@ impl<'a> Words<'a> {
     }
 
     fn escaped(&mut self) -> Option<char> {
-        let first = self.left.next()?;
+        let first = self.chars.next()?;
         let Some(mut code) = first.to_digit(8) else {
             return Some(match first {
                 'a' => '\u{7}',
@@ -134,7 +136,7 @@ impl<'a> Words<'a> {
         };
         // Up to three octal digits. With three digits, the first must be at most 3.
         for _ in 0..if first <= '3' { 2 } else { 1 } {
-            let Some(digit) = self.left.next_if(|c| c.is_digit(8)) else { break };
+            let Some(digit) = self.chars.next_if(|c| c.is_digit(8)) else { break };
             code = code * 8 + digit.to_digit(8).unwrap_or(0);
         }
         char::from_u32(code)
@@ -142,28 +144,28 @@ impl<'a> Words<'a> {
 }
 
 /// Returns whether a character can be part of an unquoted word.
-fn is_of_a_word(c: char) -> bool {
+fn is_word_char(c: char) -> bool {
     c > ' ' && !matches!(c, ';' | '=' | '/' | '"' | '\'' | '\u{81}'..='\u{9f}')
 }
 
-impl Iterator for Words<'_> {
-    type Item = Word;
+impl Iterator for JaasTokenizer<'_> {
+    type Item = JaasToken;
 
-    fn next(&mut self) -> Option<Word> {
+    fn next(&mut self) -> Option<JaasToken> {
         loop {
-            let first = self.left.next()?;
+            let first = self.chars.next()?;
             match first {
                 '\0'..=' ' => {}
                 '/' => self.skip_comment(),
-                '"' | '\'' => return Some(Word::Text(self.quoted(first))),
-                _ if is_of_a_word(first) => {
+                '"' | '\'' => return Some(JaasToken::Text(self.quoted(first))),
+                _ if is_word_char(first) => {
                     let mut text = String::from(first);
-                    while let Some(c) = self.left.next_if(|c| is_of_a_word(*c)) {
+                    while let Some(c) = self.chars.next_if(|c| is_word_char(*c)) {
                         text.push(c);
                     }
-                    return Some(Word::Text(text));
+                    return Some(JaasToken::Text(text));
                 }
-                _ => return Some(Word::Sign(first)),
+                _ => return Some(JaasToken::Symbol(first)),
             }
         }
     }

@@ -13,26 +13,26 @@ pub mod fuzz;
 
 use verdict_core::access::{ScramCredential, ScramMechanism};
 
-pub use self::config::{Check, Mechanism, Sasl};
-use self::oauthbearer::Bearer;
-pub(crate) use self::oauthbearer::jwks_source::Keys;
-use self::scram::{Challenged, First};
+pub use self::config::{CredentialVerifier, SaslConfig, SaslMechanism};
+use self::oauthbearer::BearerExchange;
+pub(crate) use self::oauthbearer::jwks_source::JwksSource;
+use self::scram::{AwaitingProof, ClientFirstMessage};
 use crate::clock::wall_ms;
 
 /// An authentication failure, classified by what the client is sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refused {
+pub enum AuthenticationError {
     /// The client receives this error message.
-    Told(String),
+    Message(String),
     /// The client receives a generic message that does not reveal the cause.
     Hidden,
     /// The connection is closed without a response.
-    Unanswered,
+    Disconnect,
 }
 
 /// The result of a successful authentication.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Passed {
+pub struct Authenticated {
     /// The final token for the client.
     pub answer: Vec<u8>,
     /// The authenticated user name.
@@ -44,25 +44,25 @@ pub struct Passed {
 
 /// The result of processing a client's token.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum SaslStep {
     /// The client must respond to this challenge.
     Challenge(Vec<u8>),
     /// Authentication succeeded.
-    Passed(Passed),
+    Complete(Authenticated),
 }
 
 /// The server side of one SASL exchange.
 #[derive(Debug)]
-pub struct Exchange<'a> {
-    check: &'a Check,
-    bearer: Bearer,
-    challenged: Option<Challenged>,
+pub struct SaslExchange<'a> {
+    verifier: &'a CredentialVerifier,
+    bearer: BearerExchange,
+    challenged: Option<AwaitingProof>,
 }
 
-impl<'a> Exchange<'a> {
+impl<'a> SaslExchange<'a> {
     /// Starts an exchange with this mechanism.
-    pub fn new(mechanism: &'a Mechanism) -> Self {
-        Self { check: &mechanism.check, bearer: Bearer::default(), challenged: None }
+    pub fn new(mechanism: &'a SaslMechanism) -> Self {
+        Self { verifier: &mechanism.verifier, bearer: BearerExchange::default(), challenged: None }
     }
 
     /// Processes a token from the client. `credential` looks up a user's SCRAM credential.
@@ -70,16 +70,19 @@ impl<'a> Exchange<'a> {
         &mut self,
         token: &[u8],
         credential: impl AsyncFnOnce(ScramMechanism, &str) -> Option<ScramCredential>,
-    ) -> Result<Step, Refused> {
-        match self.check {
-            Check::Plain(users) => users.check(token).map(Step::Passed),
-            Check::Bearer(validator) => self.bearer.respond(token, validator, wall_ms()),
-            Check::Scram(mechanism) => match self.challenged.take() {
-                Some(challenged) => challenged.check(token).map(Step::Passed),
+    ) -> Result<SaslStep, AuthenticationError> {
+        match self.verifier {
+            CredentialVerifier::Plain(users) => users.check(token).map(SaslStep::Complete),
+            CredentialVerifier::Bearer(validator) => {
+                self.bearer.respond(token, validator, wall_ms())
+            }
+            CredentialVerifier::Scram(mechanism) => match self.challenged.take() {
+                Some(challenged) => challenged.check(token).map(SaslStep::Complete),
                 None => {
-                    let first = First::read(token).ok_or(Refused::Hidden)?;
-                    let known = credential(*mechanism, &first.user).await;
-                    let (step, challenged) = first.challenge(*mechanism, known)?;
+                    let first =
+                        ClientFirstMessage::read(token).ok_or(AuthenticationError::Hidden)?;
+                    let stored = credential(*mechanism, &first.user).await;
+                    let (step, challenged) = first.challenge(*mechanism, stored)?;
                     self.challenged = Some(challenged);
                     Ok(step)
                 }

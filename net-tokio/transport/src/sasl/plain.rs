@@ -5,25 +5,25 @@ use std::fmt;
 
 use subtle::ConstantTimeEq;
 
-use super::jaas::Module;
-use super::{Passed, Refused};
+use super::jaas::JaasModule;
+use super::{Authenticated, AuthenticationError};
 
 /// The prefix of a JAAS option that defines a user's password.
 const USER: &str = "user_";
 
 /// Users and their passwords.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Users(BTreeMap<String, String>);
+pub struct PlainUsers(BTreeMap<String, String>);
 
 /// Omits the passwords.
-impl fmt::Debug for Users {
+impl fmt::Debug for PlainUsers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.0.keys()).finish()
     }
 }
 
-impl Users {
-    pub(super) fn of(module: &Module) -> Self {
+impl PlainUsers {
+    pub(super) fn of(module: &JaasModule) -> Self {
         let user = |(name, password): (&String, &String)| {
             Some((name.strip_prefix(USER)?.to_owned(), password.clone()))
         };
@@ -31,31 +31,35 @@ impl Users {
     }
 
     /// Verifies a message of the form `[AUTHZID] NUL USER NUL PASSWORD`.
-    pub(super) fn check(&self, token: &[u8]) -> Result<Passed, Refused> {
+    pub(super) fn check(&self, token: &[u8]) -> Result<Authenticated, AuthenticationError> {
         let text = String::from_utf8_lossy(token);
         // Fields after the fourth are not counted.
         let fields: Vec<&str> = text.split('\0').take(4).collect();
-        let [acts_as, user, password] = fields[..] else {
+        let [authorization_id, user, password] = fields[..] else {
             let count = fields.len();
-            return Err(Refused::Told(format!(
+            return Err(AuthenticationError::Message(format!(
                 "Invalid SASL/PLAIN response: expected 3 tokens, got {count}"
             )));
         };
-        let refuse = |reason: &str| Err(Refused::Told(format!("Authentication failed: {reason}")));
+        let reject = |reason: &str| {
+            Err(AuthenticationError::Message(format!("Authentication failed: {reason}")))
+        };
         if user.is_empty() {
-            return refuse("username not specified");
+            return reject("username not specified");
         }
         if password.is_empty() {
-            return refuse("password not specified");
+            return reject("password not specified");
         }
-        let known = self.0.get(user);
-        if !known.is_some_and(|known| bool::from(known.as_bytes().ct_eq(password.as_bytes()))) {
-            return refuse("Invalid username or password");
+        let expected_password = self.0.get(user);
+        if !expected_password.is_some_and(|expected_password| {
+            bool::from(expected_password.as_bytes().ct_eq(password.as_bytes()))
+        }) {
+            return reject("Invalid username or password");
         }
-        if !acts_as.is_empty() && acts_as != user {
-            return refuse("Client requested an authorization id that is different from username");
+        if !authorization_id.is_empty() && authorization_id != user {
+            return reject("Client requested an authorization id that is different from username");
         }
-        Ok(Passed { answer: Vec::new(), user: user.to_owned(), ends_at_ms: None })
+        Ok(Authenticated { answer: Vec::new(), user: user.to_owned(), ends_at_ms: None })
     }
 }
 
@@ -67,7 +71,7 @@ mod tests {
     fn only_known_user_with_correct_password_is_authenticated() {
         let module =
             super::super::jaas::read("a required user_a=x username=b password=y user_c='';");
-        let users = Users::of(&module.expect("readable"));
+        let users = PlainUsers::of(&module.expect("readable"));
         for (token, expected) in [
             ("\0a\0x", Ok("a")),
             ("a\0a\0x", Ok("a")),
@@ -80,8 +84,8 @@ mod tests {
             ("\0a\0x\0\0\0", Err("expected 3 tokens, got 4")),
         ] {
             match (users.check(token.as_bytes()), expected) {
-                (Ok(passed), Ok(user)) => assert_eq!(passed.user, user),
-                (Err(Refused::Told(reason)), Err(expected)) => {
+                (Ok(authenticated), Ok(user)) => assert_eq!(authenticated.user, user),
+                (Err(AuthenticationError::Message(reason)), Err(expected)) => {
                     assert!(reason.contains(expected), "{reason}");
                 }
                 (found, _) => panic!("{token:?}: {found:?}"),

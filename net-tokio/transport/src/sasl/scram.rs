@@ -11,15 +11,15 @@ use regex::Regex;
 use subtle::ConstantTimeEq;
 use verdict_core::access::{ScramCredential, ScramMechanism};
 
-use super::{Passed, Refused, Step};
+use super::{Authenticated, AuthenticationError, SaslStep};
 use crate::base64_engines::LENIENT;
 use crate::entropy::entropy;
 
 /// The client-first message.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct First {
+pub(crate) struct ClientFirstMessage {
     pub(crate) user: String,
-    acts_as: String,
+    authorization_id: String,
     /// The client's nonce.
     nonce: String,
     /// The client-first-message-bare, which is the part that the proof covers.
@@ -33,27 +33,27 @@ const NONCE: &str = r"[\x21-\x7e&&[^,]]+";
 const EXTENSION: &str = r"[A-Za-z]+=[\x01-\x7f&&[^,]]+";
 const BASE64: &str = "(?:[a-zA-Z0-9/+]{4})*(?:[a-zA-Z0-9/+]{3}=|[a-zA-Z0-9/+]{2}==)?";
 
-static FIRST: LazyLock<Regex> = LazyLock::new(|| {
+static CLIENT_FIRST: LazyLock<Regex> = LazyLock::new(|| {
     let reserved = r"(?:m=[\x01-\x7f&&[^,]]+,)?";
     let extensions = format!("((?:,{EXTENSION})*)");
     pattern(&format!("n,(?:a=({NAME}))?,{reserved}n=({NAME}),r=({NONCE}){extensions}"))
 });
-static LAST: LazyLock<Regex> =
+static CLIENT_FINAL: LazyLock<Regex> =
     LazyLock::new(|| pattern(&format!("c=({BASE64}),r=({NONCE})(?:,{EXTENSION})*,p=({BASE64})")));
 
 fn pattern(whole: &str) -> Regex {
     Regex::new(&format!(r"\A(?:{whole})\z")).expect("the pattern is valid")
 }
 
-impl First {
+impl ClientFirstMessage {
     pub(crate) fn read(token: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(token).ok()?;
-        let found = FIRST.captures(text)?;
+        let found = CLIENT_FIRST.captures(text)?;
         let part = |index| found.get(index).map_or("", |part| part.as_str());
         let (name, nonce, extensions) = (part(2), part(3), part(4));
         Some(Self {
             user: name.replace("=2C", ",").replace("=3D", "="),
-            acts_as: part(1).to_owned(),
+            authorization_id: part(1).to_owned(),
             nonce: nonce.to_owned(),
             bare: format!("n={name},r={nonce}{extensions}"),
             is_token: extensions.split(',').any(|one| one.eq_ignore_ascii_case("tokenauth=true")),
@@ -65,31 +65,31 @@ impl First {
         self,
         mechanism: ScramMechanism,
         credential: Option<ScramCredential>,
-    ) -> Result<(Step, Challenged), Refused> {
+    ) -> Result<(SaslStep, AwaitingProof), AuthenticationError> {
         let Some(credential) = credential.filter(|_| !self.is_token) else {
-            return Err(Refused::Hidden);
+            return Err(AuthenticationError::Hidden);
         };
-        if !self.acts_as.is_empty() && self.acts_as != self.user {
+        if !self.authorization_id.is_empty() && self.authorization_id != self.user {
             let reason = "Authentication failed: Client requested an authorization id that is \
                           different from username";
-            return Err(Refused::Told(reason.to_owned()));
+            return Err(AuthenticationError::Message(reason.to_owned()));
         }
         if credential.iterations < ScramMechanism::ITERATIONS_MIN {
-            return Err(Refused::Hidden);
+            return Err(AuthenticationError::Hidden);
         }
-        let own = entropy().map_err(|_| Refused::Unanswered)?;
-        let nonce = format!("{}{own:032x}", self.nonce);
+        let server_nonce = entropy().map_err(|_| AuthenticationError::Disconnect)?;
+        let nonce = format!("{}{server_nonce:032x}", self.nonce);
         let (salt, iterations) = (LENIENT.encode(&credential.salt), credential.iterations);
         let challenge = format!("r={nonce},s={salt},i={iterations}");
         let signed = format!("{},{challenge}", self.bare);
-        let step = Step::Challenge(challenge.into_bytes());
-        Ok((step, Challenged { mechanism, user: self.user, nonce, signed, credential }))
+        let step = SaslStep::Challenge(challenge.into_bytes());
+        Ok((step, AwaitingProof { mechanism, user: self.user, nonce, signed, credential }))
     }
 }
 
 /// The state of an exchange that is waiting for the client's proof.
 #[derive(Debug)]
-pub(crate) struct Challenged {
+pub(crate) struct AwaitingProof {
     mechanism: ScramMechanism,
     user: String,
     nonce: String,
@@ -98,13 +98,13 @@ pub(crate) struct Challenged {
     credential: ScramCredential,
 }
 
-impl Challenged {
+impl AwaitingProof {
     /// Verifies the client-final message.
-    pub(super) fn check(self, token: &[u8]) -> Result<Passed, Refused> {
-        let text = std::str::from_utf8(token).map_err(|_| Refused::Hidden)?;
-        let found = LAST.captures(text).ok_or(Refused::Hidden)?;
+    pub(super) fn check(self, token: &[u8]) -> Result<Authenticated, AuthenticationError> {
+        let text = std::str::from_utf8(token).map_err(|_| AuthenticationError::Hidden)?;
+        let found = CLIENT_FINAL.captures(text).ok_or(AuthenticationError::Hidden)?;
         let (_, [binding, nonce, proof]) = found.extract();
-        let proof = LENIENT.decode(proof).map_err(|_| Refused::Hidden)?;
+        let proof = LENIENT.decode(proof).map_err(|_| AuthenticationError::Hidden)?;
         if nonce != self.nonce {
             // The client only sees an invalid credentials error, which is misleading, so log the
             // cause.
@@ -114,21 +114,21 @@ impl Challenged {
                          librdkafka before 2.6.1 does; upgrade the client"
                 );
             }
-            return Err(Refused::Hidden);
+            return Err(AuthenticationError::Hidden);
         }
         let signed = format!("{},c={binding},r={nonce}", self.signed);
         let mask = self.mechanism.hmac(&self.credential.stored_key, signed.as_bytes());
         if proof.len() != mask.len() {
-            return Err(Refused::Unanswered);
+            return Err(AuthenticationError::Disconnect);
         }
         let key: Vec<u8> = proof.iter().zip(&mask).map(|(one, other)| one ^ other).collect();
-        let is_right = self.mechanism.hash(&key).ct_eq(&self.credential.stored_key);
-        if !bool::from(is_right) {
-            return Err(Refused::Hidden);
+        let is_valid = self.mechanism.hash(&key).ct_eq(&self.credential.stored_key);
+        if !bool::from(is_valid) {
+            return Err(AuthenticationError::Hidden);
         }
         let signature = self.mechanism.hmac(&self.credential.server_key, signed.as_bytes());
-        let answer = format!("v={}", LENIENT.encode(signature)).into_bytes();
-        Ok(Passed { answer, user: self.user, ends_at_ms: None })
+        let server_final = format!("v={}", LENIENT.encode(signature)).into_bytes();
+        Ok(Authenticated { answer: server_final, user: self.user, ends_at_ms: None })
     }
 }
 
@@ -157,8 +157,8 @@ mod tests {
             ("n,,n=sam,r=abc\n", None),
             ("hello", None),
         ] {
-            let found = First::read(text.as_bytes());
-            let found = found.as_ref().map(|one| (&*one.user, &*one.acts_as, &*one.bare));
+            let found = ClientFirstMessage::read(text.as_bytes());
+            let found = found.as_ref().map(|one| (&*one.user, &*one.authorization_id, &*one.bare));
             assert_eq!(found, expected, "{text}");
         }
     }
@@ -166,15 +166,18 @@ mod tests {
     use ScramMechanism::{Sha256, Sha512};
 
     /// Returns a stored credential.
-    fn known(mechanism: ScramMechanism) -> ScramCredential {
+    fn stored_credential(mechanism: ScramMechanism) -> ScramCredential {
         ScramCredential::of_salted(mechanism, b"salt", b"salted", 4096)
     }
 
     /// Authenticates with a salted password, applying `change` to the client-final message.
-    fn tried(salted: &[u8], change: impl Fn(String) -> String) -> Result<Passed, Refused> {
-        let first = First::read(b"n,,n=sam,r=abc").expect("well formed");
-        let (step, challenged) = first.challenge(Sha256, Some(known(Sha256)))?;
-        let Step::Challenge(challenge) = step else { panic!("{step:?}") };
+    fn authenticate(
+        salted: &[u8],
+        change: impl Fn(String) -> String,
+    ) -> Result<Authenticated, AuthenticationError> {
+        let first = ClientFirstMessage::read(b"n,,n=sam,r=abc").expect("well formed");
+        let (step, challenged) = first.challenge(Sha256, Some(stored_credential(Sha256)))?;
+        let SaslStep::Challenge(challenge) = step else { panic!("{step:?}") };
         let challenge = String::from_utf8(challenge).expect("ASCII");
         let nonce = challenge[2..].split(',').next().expect("the challenge has a nonce");
         let last = format!("c=biws,r={nonce}");
@@ -189,36 +192,39 @@ mod tests {
     #[test]
     fn only_a_valid_proof_is_authenticated() {
         let same = |text: String| text;
-        let passed = tried(b"salted", same).expect("the password is correct");
-        assert_eq!(passed.user, "sam");
-        assert!(passed.answer.starts_with(b"v="));
-        assert_eq!(tried(b"other", same), Err(Refused::Hidden));
+        let authenticated = authenticate(b"salted", same).expect("the password is correct");
+        assert_eq!(authenticated.user, "sam");
+        assert!(authenticated.answer.starts_with(b"v="));
+        assert_eq!(authenticate(b"other", same), Err(AuthenticationError::Hidden));
         let other_nonce = |text: String| text.replace("r=abc", "r=abd");
-        assert_eq!(tried(b"salted", other_nonce), Err(Refused::Hidden));
+        assert_eq!(authenticate(b"salted", other_nonce), Err(AuthenticationError::Hidden));
         let repeated_nonce = |text: String| text.replace("r=abc", "r=abcabc");
-        assert_eq!(tried(b"salted", repeated_nonce), Err(Refused::Hidden));
+        assert_eq!(authenticate(b"salted", repeated_nonce), Err(AuthenticationError::Hidden));
         let short = |text: String| {
             format!("{}p=AAAA", text.split_once("p=").expect("the message has a proof").0)
         };
-        assert_eq!(tried(b"salted", short), Err(Refused::Unanswered));
-        assert_eq!(tried(b"salted", |_| "hello".to_owned()), Err(Refused::Hidden));
+        assert_eq!(authenticate(b"salted", short), Err(AuthenticationError::Disconnect));
+        assert_eq!(
+            authenticate(b"salted", |_| "hello".to_owned()),
+            Err(AuthenticationError::Hidden)
+        );
     }
 
     #[test]
     fn unknown_user_and_weak_credential_get_a_generic_error() {
-        let first = || First::read(b"n,,n=sam,r=abc").expect("well formed");
-        let weak = ScramCredential { iterations: 4095, ..known(Sha512) };
+        let first = || ClientFirstMessage::read(b"n,,n=sam,r=abc").expect("well formed");
+        let weak = ScramCredential { iterations: 4095, ..stored_credential(Sha512) };
         for credential in [None, Some(weak)] {
-            let refused = first().challenge(Sha512, credential).expect_err("refused");
-            assert_eq!(refused, Refused::Hidden);
+            let error = first().challenge(Sha512, credential).expect_err("refused");
+            assert_eq!(error, AuthenticationError::Hidden);
         }
     }
 
     proptest! {
         #[test]
         fn arbitrary_message_does_not_panic(text: String, begin in "(n,,(n=[a-z=,]*)?)?") {
-            First::read(format!("{begin}{text}").as_bytes());
-            LAST.captures(&text);
+            ClientFirstMessage::read(format!("{begin}{text}").as_bytes());
+            CLIENT_FINAL.captures(&text);
         }
     }
 }

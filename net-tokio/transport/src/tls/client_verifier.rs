@@ -15,12 +15,12 @@ use rustls::{DigitallySignedStruct, DistinguishedName, Error, RootCertStore, Sig
 
 /// The verifier for client certificates.
 #[derive(Debug)]
-pub(super) struct Clients {
+pub(super) struct ClientVerifier {
     trusted: Vec<CertificateDer<'static>>,
-    signed: Arc<dyn ClientCertVerifier>,
+    chain_verifier: Arc<dyn ClientCertVerifier>,
 }
 
-impl Clients {
+impl ClientVerifier {
     /// Creates a verifier that trusts these certificates. If `is_required`, clients without a
     /// certificate are rejected.
     pub(super) fn new(
@@ -37,21 +37,21 @@ impl Clients {
         let builder =
             WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider));
         let builder = if is_required { builder } else { builder.allow_unauthenticated() };
-        let signed = builder.build().map_err(|_| {
+        let chain_verifier = builder.build().map_err(|_| {
             "the trust store contains no trusted certificate; add one with `keytool \
                  -importcert`"
         })?;
-        Ok(Self { trusted, signed })
+        Ok(Self { trusted, chain_verifier })
     }
 }
 
-impl ClientCertVerifier for Clients {
+impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
-        self.signed.client_auth_mandatory()
+        self.chain_verifier.client_auth_mandatory()
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.signed.root_hint_subjects()
+        self.chain_verifier.root_hint_subjects()
     }
 
     fn verify_client_cert(
@@ -63,7 +63,7 @@ impl ClientCertVerifier for Clients {
         if self.trusted.iter().any(|trusted| trusted == end_entity) {
             return Ok(ClientCertVerified::assertion());
         }
-        self.signed.verify_client_cert(end_entity, intermediates, now)
+        self.chain_verifier.verify_client_cert(end_entity, intermediates, now)
     }
 
     fn verify_tls12_signature(
@@ -72,7 +72,7 @@ impl ClientCertVerifier for Clients {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.signed.verify_tls12_signature(message, certificate, signature)
+        self.chain_verifier.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -81,10 +81,10 @@ impl ClientCertVerifier for Clients {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.signed.verify_tls13_signature(message, certificate, signature)
+        self.chain_verifier.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.signed.supported_verify_schemes()
+        self.chain_verifier.supported_verify_schemes()
     }
 }

@@ -4,11 +4,11 @@ use rustls::crypto::aws_lc_rs::ALL_CIPHER_SUITES;
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
-use super::keystores::Passwords;
-use super::store_source::Source;
-use crate::config_error::Refusal;
-use crate::listeners::Protocol;
-use crate::properties::Scope;
+use super::keystores::StorePasswords;
+use super::store_source::StoreSource;
+use crate::config_error::InvalidConfig;
+use crate::listeners::SecurityProtocol;
+use crate::properties::PropertyScope;
 
 /// The value of `ssl.client.auth`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,11 +20,11 @@ pub(super) enum ClientAuth {
 
 /// The TLS properties of a listener.
 #[derive(Debug)]
-pub(super) struct Wanted {
+pub(super) struct TlsProperties {
     /// The key store with the broker's private key and certificates.
-    pub(super) identity: Source,
+    pub(super) identity: StoreSource,
     /// The trust store for client certificates. `None` selects the system's trust store.
-    pub(super) trusted: Option<Source>,
+    pub(super) trusted: Option<StoreSource>,
     pub(super) client_auth: ClientAuth,
     pub(super) versions: Vec<&'static SupportedProtocolVersion>,
     pub(super) suites: Vec<SupportedCipherSuite>,
@@ -32,18 +32,18 @@ pub(super) struct Wanted {
 
 const ENGINE: &str = "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory";
 
-impl Wanted {
+impl TlsProperties {
     /// Reads the properties and appends any warnings to `warnings`.
     pub(super) fn read(
         listener: &str,
-        scope: &Scope<'_>,
-        protocol: Protocol,
+        scope: &PropertyScope<'_>,
+        protocol: SecurityProtocol,
         warnings: &mut Vec<String>,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, InvalidConfig> {
         if scope.get("ssl.engine.factory.class").is_some_and(|class| class != ENGINE) {
             let reason = "custom SSL engine factories are not supported; remove the property to use \
                      the default";
-            return Err(scope.refuse("ssl.engine.factory.class", reason));
+            return Err(scope.invalid("ssl.engine.factory.class", reason));
         }
         Ok(Self {
             identity: identity(listener, scope)?,
@@ -55,86 +55,95 @@ impl Wanted {
     }
 }
 
-fn is_pem(scope: &Scope<'_>, property: &str) -> Result<bool, Refusal> {
+fn is_pem(scope: &PropertyScope<'_>, property: &str) -> Result<bool, InvalidConfig> {
     match scope.get(property).unwrap_or("JKS").to_uppercase().as_str() {
         "PEM" => Ok(true),
         "JKS" | "PKCS12" => Ok(false),
-        other => Err(scope
-            .refuse(property, format!("unsupported store type `{other}`; use PEM, PKCS12 or JKS"))),
+        other => Err(scope.invalid(
+            property,
+            format!("unsupported store type `{other}`; use PEM, PKCS12 or JKS"),
+        )),
     }
 }
 
-pub(super) fn identity(listener: &str, scope: &Scope<'_>) -> Result<Source, Refusal> {
+pub(super) fn identity(
+    listener: &str,
+    scope: &PropertyScope<'_>,
+) -> Result<StoreSource, InvalidConfig> {
     let (key, chain) = ("ssl.keystore.key", "ssl.keystore.certificate.chain");
     let (location, password) = ("ssl.keystore.location", "ssl.keystore.password");
     let is_pem = is_pem(scope, "ssl.keystore.type")?;
     let owned = |name| scope.get(name).map(str::to_owned);
-    let passwords = Passwords { store: owned(password), key: owned("ssl.key.password") };
+    let passwords = StorePasswords { store: owned(password), key: owned("ssl.key.password") };
     match (scope.get(location), scope.get(key), scope.get(chain)) {
         (None, None, None) => {
             let reason =
                 format!("is not set, but {listener} needs a private key and a certificate for TLS");
-            Err(scope.refuse(location, reason))
+            Err(scope.invalid(location, reason))
         }
         (Some(_), Some(_), _) => Err(scope
-            .refuse(key, format!("cannot be set together with {location}; remove one of them"))),
-        (_, Some(_), None) => Err(scope.refuse(chain, format!("is required when {key} is set"))),
-        (_, None, Some(_)) => Err(scope.refuse(key, format!("is required when {chain} is set"))),
+            .invalid(key, format!("cannot be set together with {location}; remove one of them"))),
+        (_, Some(_), None) => Err(scope.invalid(chain, format!("is required when {key} is set"))),
+        (_, None, Some(_)) => Err(scope.invalid(key, format!("is required when {chain} is set"))),
         (_, Some(_), Some(_)) if !is_pem => {
-            Err(scope.refuse("ssl.keystore.type", format!("must be PEM when {key} is set")))
+            Err(scope.invalid("ssl.keystore.type", format!("must be PEM when {key} is set")))
         }
         _ if is_pem && passwords.store.is_some() => {
             let reason = "cannot be used with a PEM key store; set ssl.key.password if the key is \
                  encrypted";
-            Err(scope.refuse(password, reason))
+            Err(scope.invalid(password, reason))
         }
         (None, Some(key_text), Some(chain)) => {
             let text = format!("{key_text}\n{chain}");
-            Ok(Source::text(scope.name_of(key), text, passwords))
+            Ok(StoreSource::text(scope.name_of(key), text, passwords))
         }
         (Some(path), ..) if is_pem || passwords.store.is_some() => {
-            Ok(Source::file(scope.name_of(location), path, is_pem, passwords))
+            Ok(StoreSource::file(scope.name_of(location), path, is_pem, passwords))
         }
-        _ => Err(scope.refuse(password, format!("is required when {location} is set"))),
+        _ => Err(scope.invalid(password, format!("is required when {location} is set"))),
     }
 }
 
-pub(super) fn trusted(scope: &Scope<'_>) -> Result<Option<Source>, Refusal> {
+pub(super) fn trusted(scope: &PropertyScope<'_>) -> Result<Option<StoreSource>, InvalidConfig> {
     let (certificates, location) = ("ssl.truststore.certificates", "ssl.truststore.location");
     let password = "ssl.truststore.password";
     let is_pem = is_pem(scope, "ssl.truststore.type")?;
-    let passwords = Passwords { store: scope.get(password).map(str::to_owned), key: None };
+    let passwords = StorePasswords { store: scope.get(password).map(str::to_owned), key: None };
     match (scope.get(location), scope.get(certificates)) {
         (Some(_), Some(_)) => {
             let reason = format!("cannot be set together with {location}; remove one of them");
-            Err(scope.refuse(certificates, reason))
+            Err(scope.invalid(certificates, reason))
         }
         (None, Some(_)) if !is_pem => {
             let reason = format!("must be PEM when {certificates} is set");
-            Err(scope.refuse("ssl.truststore.type", reason))
+            Err(scope.invalid("ssl.truststore.type", reason))
         }
         _ if is_pem && passwords.store.is_some() => {
             Err(scope
-                .refuse(password, "cannot be used with a PEM trust store, which has no password"))
+                .invalid(password, "cannot be used with a PEM trust store, which has no password"))
         }
         (None, None) if passwords.store.is_some() => {
-            Err(scope.refuse(password, format!("is set, but {location} is not")))
+            Err(scope.invalid(password, format!("is set, but {location} is not")))
         }
         (None, None) => Ok(None),
         (None, Some(text)) => {
-            Ok(Some(Source::text(scope.name_of(certificates), text.to_owned(), passwords)))
+            Ok(Some(StoreSource::text(scope.name_of(certificates), text.to_owned(), passwords)))
         }
         (Some(path), None) => {
-            Ok(Some(Source::file(scope.name_of(location), path, is_pem, passwords)))
+            Ok(Some(StoreSource::file(scope.name_of(location), path, is_pem, passwords)))
         }
     }
 }
 
 /// Reads `ssl.client.auth`. On a SASL_SSL listener, only the listener-prefixed property applies.
-fn client_auth(scope: &Scope<'_>, protocol: Protocol, warnings: &mut Vec<String>) -> ClientAuth {
+fn client_auth(
+    scope: &PropertyScope<'_>,
+    protocol: SecurityProtocol,
+    warnings: &mut Vec<String>,
+) -> ClientAuth {
     let name = "ssl.client.auth";
     let set = scope.get(name);
-    if protocol == Protocol::SaslSsl && scope.own(name).is_none() {
+    if protocol == SecurityProtocol::SaslSsl && scope.own(name).is_none() {
         if set.is_some_and(|set| !set.eq_ignore_ascii_case("none")) {
             warnings.push(format!(
                 "{name}: applies only to SSL listeners; set {} to enable it on this \
@@ -160,9 +169,9 @@ fn client_auth(scope: &Scope<'_>, protocol: Protocol, warnings: &mut Vec<String>
 }
 
 pub(super) fn versions(
-    scope: &Scope<'_>,
+    scope: &PropertyScope<'_>,
     warnings: &mut Vec<String>,
-) -> Result<Vec<&'static SupportedProtocolVersion>, Refusal> {
+) -> Result<Vec<&'static SupportedProtocolVersion>, InvalidConfig> {
     let name = "ssl.enabled.protocols";
     if scope.get(name).is_none() {
         return Ok(vec![&TLS12, &TLS13]);
@@ -178,48 +187,50 @@ pub(super) fn versions(
                     scope.name_of(name)
                 ));
             }
-            _ => return Err(scope.refuse(name, format!("unknown TLS version `{word}`"))),
+            _ => return Err(scope.invalid(name, format!("unknown TLS version `{word}`"))),
         }
     }
     if versions.is_empty() {
-        return Err(scope.refuse(name, "must include TLSv1.2 or TLSv1.3"));
+        return Err(scope.invalid(name, "must include TLSv1.2 or TLSv1.3"));
     }
     Ok(versions)
 }
 
 fn suites(
-    scope: &Scope<'_>,
+    scope: &PropertyScope<'_>,
     warnings: &mut Vec<String>,
-) -> Result<Vec<SupportedCipherSuite>, Refusal> {
+) -> Result<Vec<SupportedCipherSuite>, InvalidConfig> {
     let name = "ssl.cipher.suites";
     if scope.get(name).is_none() {
         return Ok(ALL_CIPHER_SUITES.to_vec());
     }
-    let (mut suites, mut unserved) = (Vec::new(), Vec::new());
+    let (mut suites, mut unsupported) = (Vec::new(), Vec::new());
     for word in scope.list(name) {
-        match ALL_CIPHER_SUITES.iter().find(|suite| in_java(**suite) == word) {
+        match ALL_CIPHER_SUITES.iter().find(|suite| java_name(**suite) == word) {
             Some(suite) => suites.push(*suite),
-            None => unserved.push(word),
+            None => unsupported.push(word),
         }
     }
     if suites.is_empty() {
-        let served: Vec<String> = ALL_CIPHER_SUITES.iter().copied().map(in_java).collect();
+        let supported: Vec<String> = ALL_CIPHER_SUITES.iter().copied().map(java_name).collect();
         let reason = format!(
             "contains no supported cipher suite; the supported suites are: {}",
-            served.join(", ")
+            supported.join(", ")
         );
-        return Err(scope.refuse(name, reason));
+        return Err(scope.invalid(name, reason));
     }
-    if !unserved.is_empty() {
+    if !unsupported.is_empty() {
         let name = scope.name_of(name);
-        warnings
-            .push(format!("{name}: ignoring unsupported cipher suites: {}", unserved.join(", ")));
+        warnings.push(format!(
+            "{name}: ignoring unsupported cipher suites: {}",
+            unsupported.join(", ")
+        ));
     }
     Ok(suites)
 }
 
 /// Returns the Java name of a cipher suite.
-fn in_java(suite: SupportedCipherSuite) -> String {
+fn java_name(suite: SupportedCipherSuite) -> String {
     let name = suite.suite().as_str().unwrap_or_default();
     name.replacen("TLS13_", "TLS_", 1)
 }

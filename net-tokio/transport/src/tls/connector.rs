@@ -12,42 +12,43 @@ use rustls::{
 };
 
 use super::config;
-use super::https::trusted_by_the_system;
-use crate::config_error::Refusal;
-use crate::properties::Scope;
+use super::https::system_roots;
+use crate::config_error::InvalidConfig;
+use crate::properties::PropertyScope;
 
 const TRUSTSTORE: &str = "ssl.truststore.location";
-const CHECK_OF_NAMES: &str = "ssl.endpoint.identification.algorithm";
+const ENDPOINT_IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
 
 /// Builds the TLS configuration from a client's properties.
-pub fn client(scope: &Scope<'_>) -> Result<Arc<ClientConfig>, Refusal> {
+pub fn client(scope: &PropertyScope<'_>) -> Result<Arc<ClientConfig>, InvalidConfig> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let trusted = match config::trusted(scope)? {
         Some(source) => source.trusted()?,
-        None => trusted_by_the_system(),
+        None => system_roots(),
     };
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(trusted.iter().cloned());
-    let signed =
+    let chain_verifier =
         WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
             .build()
-            .map_err(|error| scope.refuse(TRUSTSTORE, error.to_string()))?;
-    let checks_names = !scope.is_set_to_nothing(CHECK_OF_NAMES);
-    let servers = Servers { trusted, signed, checks_names };
+            .map_err(|error| scope.invalid(TRUSTSTORE, error.to_string()))?;
+    let verifies_hostname = !scope.is_set_to_empty(ENDPOINT_IDENTIFICATION);
+    let verifier = ServerVerifier { trusted, chain_verifier, verifies_hostname };
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&config::versions(scope, &mut Vec::new())?)
-        .map_err(|error| scope.refuse("ssl.enabled.protocols", error.to_string()))?
+        .map_err(|error| scope.invalid("ssl.enabled.protocols", error.to_string()))?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(servers));
-    let shows_one =
+        .with_custom_certificate_verifier(Arc::new(verifier));
+    let has_key_store =
         ["ssl.keystore.location", "ssl.keystore.key"].iter().any(|name| scope.get(name).is_some());
-    let config = if shows_one {
+    let config = if has_key_store {
         let source = config::identity("this client", scope)?;
-        let one = source.identities()?.into_iter().next();
-        let one = one.ok_or_else(|| source.refuse("the key store contains no private key"))?;
+        let identity = source.identities()?.into_iter().next();
+        let identity =
+            identity.ok_or_else(|| source.invalid("the key store contains no private key"))?;
         builder
-            .with_client_auth_cert(one.chain, one.key)
-            .map_err(|error| source.refuse(error.to_string()))?
+            .with_client_auth_cert(identity.chain, identity.key)
+            .map_err(|error| source.invalid(error.to_string()))?
     } else {
         builder.with_no_client_auth()
     };
@@ -57,13 +58,13 @@ pub fn client(scope: &Scope<'_>) -> Result<Arc<ClientConfig>, Refusal> {
 /// The verifier for server certificates. As in Java, a certificate that is in the trust store
 /// itself is accepted.
 #[derive(Debug)]
-struct Servers {
+struct ServerVerifier {
     trusted: Vec<CertificateDer<'static>>,
-    signed: Arc<WebPkiServerVerifier>,
-    checks_names: bool,
+    chain_verifier: Arc<WebPkiServerVerifier>,
+    verifies_hostname: bool,
 }
 
-impl ServerCertVerifier for Servers {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -77,13 +78,13 @@ impl ServerCertVerifier for Servers {
             verify_server_name(&ParsedCertificate::try_from(end_entity)?, name)
                 .map(|()| ServerCertVerified::assertion())
         } else {
-            self.signed.verify_server_cert(end_entity, intermediates, name, ocsp, now)
+            self.chain_verifier.verify_server_cert(end_entity, intermediates, name, ocsp, now)
         };
         match checked {
             // The host name is verified last, so this error means that all other checks passed.
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) if !self.checks_names => Ok(ServerCertVerified::assertion()),
+            )) if !self.verifies_hostname => Ok(ServerCertVerified::assertion()),
             checked => checked,
         }
     }
@@ -94,7 +95,7 @@ impl ServerCertVerifier for Servers {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.signed.verify_tls12_signature(message, certificate, signature)
+        self.chain_verifier.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -103,10 +104,10 @@ impl ServerCertVerifier for Servers {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.signed.verify_tls13_signature(message, certificate, signature)
+        self.chain_verifier.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.signed.supported_verify_schemes()
+        self.chain_verifier.supported_verify_schemes()
     }
 }

@@ -20,7 +20,7 @@ const NAMES: [(&str, &str); 9] = [
 
 const UTF8: u32 = 12;
 /// The tags of the other string types: Printable, T61, IA5, General, Universal and BMP.
-const TEXTS: [u32; 6] = [19, 20, 22, 27, 28, 30];
+const STRING_TAGS: [u32; 6] = [19, 20, 22, 27, 28, 30];
 
 /// Returns the subject of a certificate, or `None` if the certificate cannot be parsed.
 pub(super) fn subject(certificate: &[u8]) -> Option<String> {
@@ -28,8 +28,8 @@ pub(super) fn subject(certificate: &[u8]) -> Option<String> {
     let mut name = String::new();
     let parts: Vec<_> = certificate.subject().iter().collect();
     for (index, part) in parts.into_iter().rev().enumerate() {
-        for (place, attribute) in part.iter().enumerate() {
-            match (index, place) {
+        for (position, attribute) in part.iter().enumerate() {
+            match (index, position) {
                 (0, 0) => {}
                 (_, 0) => name.push(','),
                 _ => name.push('+'),
@@ -41,13 +41,13 @@ pub(super) fn subject(certificate: &[u8]) -> Option<String> {
 }
 
 fn append(name: &mut String, attribute: &AttributeTypeAndValue<'_>) {
-    let number = attribute.attr_type().to_id_string();
-    let known = NAMES.iter().find(|(known, _)| *known == number).map(|(_, name)| *name);
-    name.push_str(known.unwrap_or(&number));
+    let oid = attribute.attr_type().to_id_string();
+    let known = NAMES.iter().find(|(known, _)| *known == oid).map(|(_, name)| *name);
+    name.push_str(known.unwrap_or(&oid));
     name.push('=');
     let value = attribute.attr_value();
     let tag = value.header.tag().0;
-    if known.is_some() && (tag == UTF8 || TEXTS.contains(&tag)) {
+    if known.is_some() && (tag == UTF8 || STRING_TAGS.contains(&tag)) {
         escape(name, &String::from_utf8_lossy(value.data));
         return;
     }
@@ -78,8 +78,8 @@ fn escape(name: &mut String, value: &str) {
     let is_space = |c: char| matches!(c, ' ' | '\r');
     let begin = value.len() - value.trim_start_matches(is_space).len();
     let end = value.trim_end_matches(is_space).len();
-    for (place, c) in value.char_indices() {
-        let is_outer_space = is_space(c) && (place < begin || place >= end);
+    for (position, c) in value.char_indices() {
+        let is_outer_space = is_space(c) && (position < begin || position >= end);
         match c {
             '\0' => name.push_str("\\00"),
             _ if is_outer_space || ",=+<>#;\"\\".contains(c) => name.extend(['\\', c]),

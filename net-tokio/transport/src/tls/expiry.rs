@@ -6,9 +6,9 @@ use crate::clock::wall_ms;
 
 const DAY_S: i64 = 24 * 60 * 60;
 /// The number of days before expiry at which the warnings start.
-const DAYS: i64 = 30;
+const WARNING_DAYS: i64 = 30;
 
-/// Logs a warning for each certificate that has expired or expires within [`DAYS`] days.
+/// Logs a warning for each certificate that has expired or expires within [`WARNING_DAYS`] days.
 pub(super) fn warn<'a>(listener: &str, certificates: impl Iterator<Item = &'a [u8]>) {
     for certificate in certificates {
         if let Some(line) = warning(certificate, wall_ms() / 1000) {
@@ -23,7 +23,7 @@ pub(super) fn warning(certificate: &[u8], now_s: i64) -> Option<String> {
     let left_s = certificate.validity().not_after.timestamp() - now_s;
     let subject = certificate.subject();
     match left_s / DAY_S {
-        DAYS.. => None,
+        WARNING_DAYS.. => None,
         _ if left_s < 0 => Some(format!(
             "the certificate for {subject} has expired and clients will reject it; renew it"
         )),

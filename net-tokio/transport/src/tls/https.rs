@@ -9,8 +9,8 @@ use ureq::Agent;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use super::config;
-use crate::config_error::Refusal;
-use crate::properties::Scope;
+use crate::config_error::InvalidConfig;
+use crate::properties::PropertyScope;
 
 /// The timeout for a whole request.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -19,21 +19,21 @@ const BYTES_MAX: u64 = 1024 * 1024;
 
 /// The root certificates for verifying the server.
 #[derive(Clone)]
-pub(crate) struct Roots(RootCerts);
+pub(crate) struct TrustRoots(RootCerts);
 
-impl std::fmt::Debug for Roots {
+impl std::fmt::Debug for TrustRoots {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("TrustRoots")
     }
 }
 
-impl Roots {
+impl TrustRoots {
     /// Loads the trust store from the `ssl.truststore.` properties, or the system's trust store if
     /// they are not set.
-    pub(crate) fn read(scope: &Scope<'_>) -> Result<Self, Refusal> {
+    pub(crate) fn read(scope: &PropertyScope<'_>) -> Result<Self, InvalidConfig> {
         let trusted = match config::trusted(scope)? {
             Some(source) => source.trusted()?,
-            None => trusted_by_the_system(),
+            None => system_roots(),
         };
         let roots = trusted.iter().map(|one| Certificate::from_der(one).to_owned()).collect();
         Ok(Self(RootCerts::Specific(Arc::new(roots))))
@@ -41,19 +41,19 @@ impl Roots {
 }
 
 /// Returns the system's trusted CA certificates, which may be none.
-pub(super) fn trusted_by_the_system() -> Vec<CertificateDer<'static>> {
+pub(super) fn system_roots() -> Vec<CertificateDer<'static>> {
     rustls_native_certs::load_native_certs().certs
 }
 
 /// Sends a GET request and returns the response body.
-pub(crate) fn get(url: &str, roots: &Roots) -> Result<String, String> {
+pub(crate) fn get(url: &str, roots: &TrustRoots) -> Result<String, String> {
     let tls = TlsConfig::builder()
         .root_certs(roots.0.clone())
         .unversioned_rustls_crypto_provider(Arc::new(aws_lc_rs::default_provider()))
         .build();
     let agent: Agent =
         Agent::config_builder().tls_config(tls).timeout_global(Some(TIMEOUT)).build().into();
-    let mut answer = agent.get(url).call().map_err(|error| error.to_string())?;
-    let body = answer.body_mut().with_config().limit(BYTES_MAX).read_to_string();
+    let mut response = agent.get(url).call().map_err(|error| error.to_string())?;
+    let body = response.body_mut().with_config().limit(BYTES_MAX).read_to_string();
     body.map_err(|error| error.to_string())
 }

@@ -6,16 +6,16 @@ use rustls::crypto::CryptoProvider;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
-use super::keystores::Identity;
+use super::keystores::KeyAndChain;
 
 /// The certificates of a listener. As in Java, a client gets the first whose signature scheme it
 /// supports.
 #[derive(Debug)]
-pub(super) struct Identities(Vec<Arc<CertifiedKey>>);
+pub(super) struct CertificateResolver(Vec<Arc<CertifiedKey>>);
 
-impl Identities {
-    pub(super) fn new(all: Vec<Identity>, provider: &CryptoProvider) -> Result<Self, String> {
-        let certified = |Identity { key, chain }| {
+impl CertificateResolver {
+    pub(super) fn new(all: Vec<KeyAndChain>, provider: &CryptoProvider) -> Result<Self, String> {
+        let certified = |KeyAndChain { key, chain }| {
             CertifiedKey::from_der(chain, key, provider)
                 .map(Arc::new)
                 .map_err(|error| format!("cannot use the private key: {error}"))
@@ -34,7 +34,7 @@ impl Identities {
     }
 }
 
-impl ResolvesServerCert for Identities {
+impl ResolvesServerCert for CertificateResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let schemes = hello.signature_schemes();
         self.0.iter().find(|one| one.key.choose_scheme(schemes).is_some()).cloned()

@@ -16,27 +16,27 @@ const OCTET_STRING: u8 = 4;
 
 /// An entry of a JKS file.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Entry {
+pub(super) enum JksEntry {
     /// An encrypted private key and its certificate chain.
-    Key { hidden: Vec<u8>, chain: Vec<Vec<u8>> },
+    Key { encrypted: Vec<u8>, chain: Vec<Vec<u8>> },
     /// A trusted certificate.
     Trusted(Vec<u8>),
 }
 
 /// Parses all entries. As in Java, the integrity check is skipped if there is no password.
-pub(super) fn entries(file: &[u8], password: Option<&str>) -> Result<Vec<Entry>, String> {
-    let cut = || "the JKS file is truncated".to_owned();
-    let (content, digest) = file.split_last_chunk::<DIGEST_BYTES>().ok_or_else(cut)?;
+pub(super) fn entries(file: &[u8], password: Option<&str>) -> Result<Vec<JksEntry>, String> {
+    let truncated = || "the JKS file is truncated".to_owned();
+    let (content, digest) = file.split_last_chunk::<DIGEST_BYTES>().ok_or_else(truncated)?;
     if let Some(password) = password
-        && digest_of(&[&in_java(password), WHITENER, content]) != *digest
+        && digest_of(&[&to_utf16_be(password), WHITENER, content]) != *digest
     {
         return Err("the store password is wrong, or the file is corrupt".to_owned());
     }
-    let mut reader = Reader(content);
-    read(&mut reader).ok_or_else(cut)?
+    let mut reader = JksReader(content);
+    read(&mut reader).ok_or_else(truncated)?
 }
 
-fn read(reader: &mut Reader<'_>) -> Option<Result<Vec<Entry>, String>> {
+fn read(reader: &mut JksReader<'_>) -> Option<Result<Vec<JksEntry>, String>> {
     if reader.take(MAGIC.len())? != MAGIC {
         return Some(Err("not a JKS file".to_owned()));
     }
@@ -49,15 +49,15 @@ fn read(reader: &mut Reader<'_>) -> Option<Result<Vec<Entry>, String>> {
         reader.take(size_of::<u64>())?; // the creation time
         entries.push(match kind {
             1 => {
-                let hidden = reader.long()?.to_vec();
+                let encrypted = reader.long()?.to_vec();
                 let certificates = reader.number()?;
                 let mut chain = Vec::new();
                 for _ in 0..certificates {
                     chain.push(reader.certificate(version)?);
                 }
-                Entry::Key { hidden, chain }
+                JksEntry::Key { encrypted, chain }
             }
-            2 => Entry::Trusted(reader.certificate(version)?),
+            2 => JksEntry::Trusted(reader.certificate(version)?),
             _ => return Some(Err(format!("unsupported JKS entry type {kind}"))),
         });
     }
@@ -65,9 +65,9 @@ fn read(reader: &mut Reader<'_>) -> Option<Result<Vec<Entry>, String>> {
 }
 
 /// Decrypts a private key and returns it in PKCS#8 format.
-pub(super) fn reveal(hidden: &[u8], password: &str) -> Result<Vec<u8>, String> {
-    let begin = hidden.windows(KEY_ALGORITHM.len()).position(|window| window == KEY_ALGORITHM);
-    let after = begin.map_or(&[][..], |begin| &hidden[begin + KEY_ALGORITHM.len()..]);
+pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<Vec<u8>, String> {
+    let begin = encrypted.windows(KEY_ALGORITHM.len()).position(|window| window == KEY_ALGORITHM);
+    let after = begin.map_or(&[][..], |begin| &encrypted[begin + KEY_ALGORITHM.len()..]);
     // An optional NULL may separate the algorithm from the octet string.
     let after = after.strip_prefix(&[5, 0]).unwrap_or(after);
     let octets =
@@ -76,7 +76,7 @@ pub(super) fn reveal(hidden: &[u8], password: &str) -> Result<Vec<u8>, String> {
         rest.split_last_chunk::<DIGEST_BYTES>().map(|(body, check)| (salt, body, check))
     });
     let (salt, body, check) = parts.ok_or("the private key is truncated")?;
-    let password = in_java(password);
+    let password = to_utf16_be(password);
     let mut last = *salt;
     let mut key = Vec::with_capacity(body.len());
     for chunk in body.chunks(DIGEST_BYTES) {
@@ -110,13 +110,13 @@ fn digest_of(parts: &[&[u8]]) -> [u8; DIGEST_BYTES] {
 }
 
 /// Encodes a password as UTF-16BE, as Java does.
-fn in_java(password: &str) -> Vec<u8> {
+fn to_utf16_be(password: &str) -> Vec<u8> {
     password.encode_utf16().flat_map(u16::to_be_bytes).collect()
 }
 
-struct Reader<'a>(&'a [u8]);
+struct JksReader<'a>(&'a [u8]);
 
-impl<'a> Reader<'a> {
+impl<'a> JksReader<'a> {
     fn take(&mut self, count: usize) -> Option<&'a [u8]> {
         let (taken, rest) = self.0.split_at_checked(count)?;
         self.0 = rest;
@@ -160,7 +160,7 @@ mod tests {
                 file.splice(0..0, [0xfe, 0xed, 0xfe, 0xed, 0, 0, 0, 2, 0, 0, 0, 1, 0, 0, 0, 1]);
             }
             drop(entries(&file, None));
-            reveal(&[KEY_ALGORITHM, &file].concat(), "x").expect_err("random bytes are not a key");
+            decrypt_key(&[KEY_ALGORITHM, &file].concat(), "x").expect_err("random bytes are not a key");
         }
     }
 }

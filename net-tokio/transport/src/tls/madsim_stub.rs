@@ -17,11 +17,11 @@ pub(crate) struct Encrypted(Infallible);
 
 /// Stub that cannot be constructed.
 #[derive(Debug)]
-pub(crate) struct Tls(Infallible);
+pub(crate) struct ListenerTls(Infallible);
 
 /// Stub that cannot be constructed.
 #[derive(Clone, Debug)]
-pub(crate) struct Roots(Infallible);
+pub(crate) struct TrustRoots(Infallible);
 
 /// Stub that verifies no signature.
 #[derive(Debug, PartialEq, Eq)]
@@ -34,14 +34,14 @@ pub(crate) enum PublicKey {
 }
 
 impl PublicKey {
-    pub(crate) fn has_signed(&self, _: &str, _: &[u8], _: &[u8]) -> bool {
+    pub(crate) fn verify(&self, _: &str, _: &[u8], _: &[u8]) -> bool {
         false
     }
 }
 
-const ABSENT: &str = "TLS is not supported in madsim builds";
+const UNSUPPORTED: &str = "TLS is not supported in madsim builds";
 
-impl Tls {
+impl ListenerTls {
     pub(crate) fn read(
         _: &str,
         _: &Scope<'_>,
@@ -67,7 +67,7 @@ impl Tls {
     pub(crate) fn warn_of_expiry(&self) {}
 }
 
-impl Roots {
+impl TrustRoots {
     pub(crate) fn read(_: &Scope<'_>) -> Result<Self, Refusal> {
         Err(Refusal::new("sasl.oauthbearer.jwks.endpoint.url", ABSENT))
     }
@@ -75,7 +75,7 @@ impl Roots {
 
 pub(crate) fn fuzz(_: &[u8]) {}
 
-pub(crate) fn get(_: &str, roots: &Roots) -> Result<String, String> {
+pub(crate) fn get(_: &str, roots: &TrustRoots) -> Result<String, String> {
     match roots.0 {}
 }
 

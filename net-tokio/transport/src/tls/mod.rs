@@ -3,7 +3,7 @@
 //! The cryptography provider is `aws-lc-rs`. `ring` would build in a third of the time, but it has
 //! no post-quantum key exchange, and `rustls` has marked it as outdated for that reason.
 //!
-//! Certificates are reloaded when their files change ([`Tls::refresh`]). Existing connections are
+//! Certificates are reloaded when their files change ([`ListenerTls::refresh`]). Existing connections are
 //! not affected.
 
 mod client_verifier;
@@ -29,49 +29,49 @@ use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
-use self::client_verifier::Clients;
-use self::config::{ClientAuth, Wanted};
+use self::client_verifier::ClientVerifier;
+use self::config::{ClientAuth, TlsProperties};
 pub use self::connector::client;
-pub(crate) use self::https::{Roots, get};
-use self::identity::Identities;
+pub(crate) use self::https::{TrustRoots, get};
+use self::identity::CertificateResolver;
 pub(crate) use self::signature::PublicKey;
-use self::store_source::{Source, Stamp};
-use crate::config_error::Refusal;
-use crate::listeners::Protocol;
-use crate::properties::Scope;
+use self::store_source::{FileStamp, StoreSource};
+use crate::config_error::InvalidConfig;
+use crate::listeners::SecurityProtocol;
+use crate::properties::PropertyScope;
 
 /// The server side of a TLS connection.
 pub type Encrypted = tokio_rustls::server::TlsStream<TcpStream>;
 
 /// The TLS acceptor of one listener.
 #[derive(Debug)]
-pub struct Tls {
+pub struct ListenerTls {
     listener: String,
-    wanted: Wanted,
-    current: Mutex<Current>,
+    properties: TlsProperties,
+    current: Mutex<LoadedTlsConfig>,
 }
 
 #[derive(Clone, Debug)]
-struct Current {
+struct LoadedTlsConfig {
     config: Arc<ServerConfig>,
     /// The stamps of the key store and trust store when they were last read, even if they were
     /// invalid.
-    stamps: [Stamp; 2],
+    stamps: [FileStamp; 2],
 }
 
-impl Tls {
+impl ListenerTls {
     /// Reads a listener's properties and loads its files. Appends any warnings to `warnings`.
     pub fn read(
         listener: &str,
-        scope: &Scope<'_>,
-        protocol: Protocol,
+        scope: &PropertyScope<'_>,
+        protocol: SecurityProtocol,
         warnings: &mut Vec<String>,
-    ) -> Result<Self, Refusal> {
-        let wanted = Wanted::read(listener, scope, protocol, warnings)?;
-        let stamps = stamps(&wanted);
-        let config = config(listener, &wanted)?;
-        let current = Mutex::new(Current { config, stamps });
-        Ok(Self { listener: listener.to_owned(), wanted, current })
+    ) -> Result<Self, InvalidConfig> {
+        let properties = TlsProperties::read(listener, scope, protocol, warnings)?;
+        let stamps = stamps(&properties);
+        let config = config(listener, &properties)?;
+        let current = Mutex::new(LoadedTlsConfig { config, stamps });
+        Ok(Self { listener: listener.to_owned(), properties, current })
     }
 
     /// Performs the TLS handshake. Returns the stream, and the subject of the client certificate if
@@ -82,8 +82,8 @@ impl Tls {
     ) -> Result<(Encrypted, Option<String>), (io::Error, TcpStream)> {
         let config = Arc::clone(&self.current().config);
         let stream = TlsAcceptor::from(config).accept(stream).into_fallible().await?;
-        let own = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        match own.map(|own| distinguished_name::subject(own)) {
+        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        match certificate.map(|certificate| distinguished_name::subject(certificate)) {
             // A client that presents a certificate must never be treated as anonymous.
             Some(None) => {
                 let error = io::Error::other("cannot parse the subject of the client certificate");
@@ -95,17 +95,17 @@ impl Tls {
 
     /// Returns whether clients must present a certificate.
     pub fn requires_certificates(&self) -> bool {
-        self.wanted.client_auth == ClientAuth::Required
+        self.properties.client_auth == ClientAuth::Required
     }
 
     /// Reloads the files if they have changed. Keeps the current configuration if the new files are
     /// invalid.
     pub fn refresh(&self) {
-        let stamps = stamps(&self.wanted);
+        let stamps = stamps(&self.properties);
         if stamps == self.current().stamps {
             return;
         }
-        let config = config(&self.listener, &self.wanted);
+        let config = config(&self.listener, &self.properties);
         let mut current = self.current();
         current.stamps = stamps;
         match config {
@@ -123,13 +123,13 @@ impl Tls {
 
     /// Logs a warning for each certificate that expires soon.
     pub fn warn_of_expiry(&self) {
-        if let Ok(identities) = self.wanted.identity.identities() {
+        if let Ok(identities) = self.properties.identity.identities() {
             let chains = identities.iter().flat_map(|identity| &identity.chain);
             expiry::warn(&self.listener, chains.map(AsRef::as_ref));
         }
     }
 
-    fn current(&self) -> MutexGuard<'_, Current> {
+    fn current(&self) -> MutexGuard<'_, LoadedTlsConfig> {
         self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -139,33 +139,33 @@ pub(crate) fn fuzz(data: &[u8]) {
     keystores::fuzz(data);
 }
 
-fn stamps(wanted: &Wanted) -> [Stamp; 2] {
-    [wanted.identity.stamp(), wanted.trusted.as_ref().and_then(Source::stamp)]
+fn stamps(properties: &TlsProperties) -> [FileStamp; 2] {
+    [properties.identity.stamp(), properties.trusted.as_ref().and_then(StoreSource::stamp)]
 }
 
 /// Loads the files and builds the configuration for new connections.
-fn config(listener: &str, wanted: &Wanted) -> Result<Arc<ServerConfig>, Refusal> {
+fn config(listener: &str, properties: &TlsProperties) -> Result<Arc<ServerConfig>, InvalidConfig> {
     let provider = Arc::new(CryptoProvider {
-        cipher_suites: wanted.suites.clone(),
+        cipher_suites: properties.suites.clone(),
         ..aws_lc_rs::default_provider()
     });
-    let identities = Identities::new(wanted.identity.identities()?, &provider)
-        .map_err(|reason| wanted.identity.refuse(reason))?;
+    let identities = CertificateResolver::new(properties.identity.identities()?, &provider)
+        .map_err(|reason| properties.identity.invalid(reason))?;
     expiry::warn(listener, identities.certificates());
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
-        .with_protocol_versions(&wanted.versions)
-        .map_err(|error| Refusal::new("ssl.cipher.suites", error.to_string()))?;
-    let builder = if wanted.client_auth == ClientAuth::None {
+        .with_protocol_versions(&properties.versions)
+        .map_err(|error| InvalidConfig::new("ssl.cipher.suites", error.to_string()))?;
+    let builder = if properties.client_auth == ClientAuth::None {
         builder.with_no_client_auth()
     } else {
-        let is_required = wanted.client_auth == ClientAuth::Required;
-        let clients = match &wanted.trusted {
-            Some(source) => Clients::new(source.trusted()?, is_required, &provider)
-                .map_err(|reason| source.refuse(reason))?,
-            None => Clients::new(https::trusted_by_the_system(), is_required, &provider)
-                .map_err(|reason| Refusal::new("ssl.truststore.location", reason))?,
+        let is_required = properties.client_auth == ClientAuth::Required;
+        let verifier = match &properties.trusted {
+            Some(source) => ClientVerifier::new(source.trusted()?, is_required, &provider)
+                .map_err(|reason| source.invalid(reason))?,
+            None => ClientVerifier::new(https::system_roots(), is_required, &provider)
+                .map_err(|reason| InvalidConfig::new("ssl.truststore.location", reason))?,
         };
-        builder.with_client_cert_verifier(Arc::new(clients))
+        builder.with_client_cert_verifier(Arc::new(verifier))
     };
     Ok(Arc::new(builder.with_cert_resolver(Arc::new(identities))))
 }

@@ -6,7 +6,7 @@ use crate::base64_engines::LENIENT;
 
 /// The contents between a BEGIN line and its END line.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Block<'a> {
+pub(super) struct PemBlock<'a> {
     pub(super) label: &'a str,
     pub(super) der: Vec<u8>,
 }
@@ -16,7 +16,7 @@ const END: &str = "-----END ";
 const DASHES: &str = "-----";
 
 /// Parses all blocks. Text between the blocks is ignored.
-pub(super) fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
+pub(super) fn blocks(text: &str) -> Result<Vec<PemBlock<'_>>, String> {
     let (mut blocks, mut rest) = (Vec::new(), text);
     while let Some((_, after)) = rest.split_once(BEGIN) {
         let (label, after) =
@@ -34,7 +34,7 @@ pub(super) fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
         let der = LENIENT
             .decode(body)
             .map_err(|error| format!("invalid Base64 in the {label} block: {error}"))?;
-        blocks.push(Block { label, der });
+        blocks.push(PemBlock { label, der });
         rest = after;
     }
     Ok(blocks)
@@ -49,8 +49,8 @@ mod tests {
         let lines = "Bag Attributes\n-----BEGIN CERTIFICATE-----\nAQID\nBAU=\n-----END CERTIFICATE-----\n\
             \n-----BEGIN PRIVATE KEY-----\r\nBg==\r\n-----END PRIVATE KEY-----";
         let expected = [
-            Block { label: "CERTIFICATE", der: vec![1, 2, 3, 4, 5] },
-            Block { label: "PRIVATE KEY", der: vec![6] },
+            PemBlock { label: "CERTIFICATE", der: vec![1, 2, 3, 4, 5] },
+            PemBlock { label: "PRIVATE KEY", der: vec![6] },
         ];
         assert_eq!(blocks(lines).expect("readable"), expected);
         assert_eq!(blocks(&lines.replace(['\n', '\r'], " ")).expect("readable"), expected);

@@ -24,7 +24,7 @@ pub(crate) enum PublicKey {
 
 impl PublicKey {
     /// Returns whether `signature` is a valid signature of `text` for this key.
-    pub(crate) fn has_signed(&self, algorithm: &str, text: &[u8], signature: &[u8]) -> bool {
+    pub(crate) fn verify(&self, algorithm: &str, text: &[u8], signature: &[u8]) -> bool {
         let checked = |kind: &'static dyn VerificationAlgorithm, key: &[u8]| {
             UnparsedPublicKey::new(kind, key).verify(text, signature)
         };

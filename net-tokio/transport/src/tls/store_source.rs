@@ -7,77 +7,90 @@ use std::path::PathBuf;
 use rustls::pki_types::CertificateDer;
 
 use super::keystores;
-use super::keystores::{Identity, Passwords};
-use crate::config_error::Refusal;
+use super::keystores::{KeyAndChain, StorePasswords};
+use crate::config_error::InvalidConfig;
 
 /// The source of one store.
-pub(super) struct Source {
+pub(super) struct StoreSource {
     /// The property that configures the store.
     property: String,
-    place: Place,
-    passwords: Passwords,
+    location: StoreLocation,
+    passwords: StorePasswords,
 }
 
-enum Place {
+enum StoreLocation {
     File { path: PathBuf, is_pem: bool },
     Text(String),
 }
 
 /// The inode, length and modification time of a file, used to detect changes.
-pub(super) type Stamp = Option<(u64, u64, i64, i64)>;
+pub(super) type FileStamp = Option<(u64, u64, i64, i64)>;
 
 /// Shows only the property name, because the contents are secret.
-impl fmt::Debug for Source {
+impl fmt::Debug for StoreSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.property)
     }
 }
 
-impl Source {
-    pub(super) fn file(property: String, path: &str, is_pem: bool, passwords: Passwords) -> Self {
-        Self { property, place: Place::File { path: PathBuf::from(path), is_pem }, passwords }
+impl StoreSource {
+    pub(super) fn file(
+        property: String,
+        path: &str,
+        is_pem: bool,
+        passwords: StorePasswords,
+    ) -> Self {
+        Self {
+            property,
+            location: StoreLocation::File { path: PathBuf::from(path), is_pem },
+            passwords,
+        }
     }
 
-    pub(super) fn text(property: String, text: String, passwords: Passwords) -> Self {
-        Self { property, place: Place::Text(text), passwords }
+    pub(super) fn text(property: String, text: String, passwords: StorePasswords) -> Self {
+        Self { property, location: StoreLocation::Text(text), passwords }
     }
 
-    pub(super) fn identities(&self) -> Result<Vec<Identity>, Refusal> {
-        let of_pem =
+    pub(super) fn identities(&self) -> Result<Vec<KeyAndChain>, InvalidConfig> {
+        let parse_pem =
             |text: &str| keystores::identity_of_pem(text, &self.passwords).map(|one| vec![one]);
-        self.read(of_pem, |file| keystores::identities(file, &self.passwords))
+        self.read(parse_pem, |file| keystores::identities(file, &self.passwords))
     }
 
-    pub(super) fn trusted(&self) -> Result<Vec<CertificateDer<'static>>, Refusal> {
+    pub(super) fn trusted(&self) -> Result<Vec<CertificateDer<'static>>, InvalidConfig> {
         self.read(keystores::trusted_of_pem, |file| keystores::trusted(file, &self.passwords))
     }
 
     fn read<T>(
         &self,
-        of_pem: impl Fn(&str) -> Result<T, String>,
-        of_store: impl Fn(&[u8]) -> Result<T, String>,
-    ) -> Result<T, Refusal> {
-        let read = match &self.place {
-            Place::Text(text) => of_pem(text),
-            Place::File { path, is_pem } => {
+        parse_pem: impl Fn(&str) -> Result<T, String>,
+        parse_store: impl Fn(&[u8]) -> Result<T, String>,
+    ) -> Result<T, InvalidConfig> {
+        let read = match &self.location {
+            StoreLocation::Text(text) => parse_pem(text),
+            StoreLocation::File { path, is_pem } => {
                 let file = std::fs::read(path).map_err(|error| error.to_string());
                 let read = file.and_then(|file| {
-                    if *is_pem { of_pem(&String::from_utf8_lossy(&file)) } else { of_store(&file) }
+                    if *is_pem {
+                        parse_pem(&String::from_utf8_lossy(&file))
+                    } else {
+                        parse_store(&file)
+                    }
                 });
                 read.map_err(|reason| format!("{}: {reason}", path.display()))
             }
         };
-        read.map_err(|reason| self.refuse(reason))
+        read.map_err(|reason| self.invalid(reason))
     }
 
     /// Creates an error for the property that configures this store.
-    pub(super) fn refuse(&self, reason: impl Into<String>) -> Refusal {
-        Refusal::new(&self.property, reason)
+    pub(super) fn invalid(&self, reason: impl Into<String>) -> InvalidConfig {
+        InvalidConfig::new(&self.property, reason)
     }
 
     /// Returns a value that changes when the file is modified or replaced.
-    pub(super) fn stamp(&self) -> Stamp {
-        let Place::File { path, .. } = &self.place else { return None };
+    pub(super) fn stamp(&self) -> FileStamp {
+        let StoreLocation::File { path, .. } = &self.location else { return None };
         let file = std::fs::metadata(path).ok()?;
         Some((file.ino(), file.len(), file.mtime(), file.mtime_nsec()))
     }

@@ -11,8 +11,8 @@ fn file(name: &str) -> Vec<u8> {
     fs::read(path).expect("read the test file")
 }
 
-fn passwords(store: &str) -> keystores::Passwords {
-    keystores::Passwords { store: Some(store.to_owned()), key: None }
+fn passwords(store: &str) -> keystores::StorePasswords {
+    keystores::StorePasswords { store: Some(store.to_owned()), key: None }
 }
 
 fn text(name: &str) -> String {
@@ -32,7 +32,7 @@ fn same_key_is_loaded_from_every_format() {
     ] {
         let found = if name.ends_with("pem") {
             let key = Some("changeit".to_owned());
-            let passwords = keystores::Passwords { store: None, key };
+            let passwords = keystores::StorePasswords { store: None, key };
             vec![keystores::identity_of_pem(&text(name), &passwords).expect(name)]
         } else {
             keystores::identities(&file(name), &passwords("changeit")).expect(name)
@@ -49,13 +49,13 @@ fn same_key_is_loaded_from_every_format() {
 #[test]
 fn wrong_password_or_format_is_reported() {
     for name in ["openssl.p12", "openssl-legacy.p12", "keytool.p12", "keytool.jks"] {
-        let refused = keystores::identities(&file(name), &passwords("change")).expect_err(name);
-        assert!(refused.contains("password is wrong"), "{name}: {refused}");
+        let error = keystores::identities(&file(name), &passwords("change")).expect_err(name);
+        assert!(error.contains("password is wrong"), "{name}: {error}");
     }
-    let refused = keystores::identity_of_pem(&text("encrypted.pem"), &passwords("changeit"));
-    assert!(refused.expect_err("no key password").contains("set ssl.key.password"));
-    let refused = keystores::identities(&file("server.pem"), &passwords("changeit"));
-    assert!(refused.expect_err("PEM").contains("set the store type to PEM"));
+    let error = keystores::identity_of_pem(&text("encrypted.pem"), &passwords("changeit"));
+    assert!(error.expect_err("no key password").contains("set ssl.key.password"));
+    let error = keystores::identities(&file("server.pem"), &passwords("changeit"));
+    assert!(error.expect_err("PEM").contains("set the store type to PEM"));
 }
 
 #[test]
@@ -66,8 +66,9 @@ fn trusted_certificates_are_loaded_from_keytool_stores() {
         assert_eq!(trusted, ca, "{name}");
     }
     // Java also trusts the certificate of a key entry.
-    let own = keystores::trusted(&file("keytool.jks"), &passwords("changeit")).expect("readable");
-    assert_eq!(own.len(), 1);
+    let certificate =
+        keystores::trusted(&file("keytool.jks"), &passwords("changeit")).expect("readable");
+    assert_eq!(certificate.len(), 1);
 }
 
 #[test]
@@ -88,8 +89,8 @@ fn subject_format_matches_java() {
 
 #[test]
 fn expiry_warning_starts_thirty_days_before_expiry() {
-    let own = &keystores::trusted_of_pem(&text("server.pem")).expect("readable")[0];
-    let (_, read) = x509_parser::parse_x509_certificate(own).expect("readable");
+    let certificate = &keystores::trusted_of_pem(&text("server.pem")).expect("readable")[0];
+    let (_, read) = x509_parser::parse_x509_certificate(certificate).expect("readable");
     let end = read.validity().not_after.timestamp();
     const DAY_S: i64 = 24 * 60 * 60;
     for (before_s, expected) in [
@@ -98,7 +99,7 @@ fn expiry_warning_starts_thirty_days_before_expiry() {
         (1, Some("expires in 0 days")),
         (-1, Some("has expired")),
     ] {
-        let warning = expiry::warning(own, end - before_s).unwrap_or_default();
+        let warning = expiry::warning(certificate, end - before_s).unwrap_or_default();
         assert!(warning.contains(expected.unwrap_or_default()), "{warning}");
         assert_eq!(warning.is_empty(), expected.is_none(), "{warning}");
     }

@@ -28,13 +28,13 @@ impl BatchKind {
 
 /// A batch as a consumer sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Batch {
+pub struct ObservedBatch {
     /// Offset of the first record.
     pub base: i64,
     /// Offset of the last record.
     pub last: i64,
     /// The partition leader epoch, or -1 if unknown.
-    #[serde(default = "unknown")]
+    #[serde(default = "unknown_leader_epoch")]
     pub leader_epoch: i32,
     /// The producer id, or -1.
     pub pid: i64,
@@ -54,11 +54,11 @@ pub struct Batch {
     pub deltas: Vec<i64>,
 }
 
-const fn unknown() -> i32 {
+const fn unknown_leader_epoch() -> i32 {
     -1
 }
 
-impl Batch {
+impl ObservedBatch {
     /// Returns the fields that compaction preserves: producer id, epoch, sequence and kind.
     #[must_use]
     pub const fn identity(&self) -> (i64, i16, i32, BatchKind) {
@@ -79,14 +79,14 @@ impl Batch {
     }
 }
 
-const HEADER: usize = 61;
+const BATCH_HEADER_LEN: usize = 61;
 
 /// Decodes the complete batches in `bytes`. Returns `None` if a batch is malformed or its CRC is
 /// wrong. A truncated batch at the end is ignored, as in Kafka's clients.
 #[must_use]
-pub fn parse_batches(mut bytes: Bytes) -> Option<Vec<Batch>> {
+pub fn parse_batches(mut bytes: Bytes) -> Option<Vec<ObservedBatch>> {
     let mut batches = Vec::new();
-    while bytes.len() >= HEADER {
+    while bytes.len() >= BATCH_HEADER_LEN {
         let length = usize::try_from(i32::from_be_bytes(bytes[8..12].try_into().ok()?)).ok()? + 12;
         if bytes.len() < length {
             break;
@@ -96,8 +96,8 @@ pub fn parse_batches(mut bytes: Bytes) -> Option<Vec<Batch>> {
     Some(batches)
 }
 
-fn parse_batch(mut bytes: Bytes) -> Option<Batch> {
-    if bytes.len() < HEADER {
+fn parse_batch(mut bytes: Bytes) -> Option<ObservedBatch> {
+    if bytes.len() < BATCH_HEADER_LEN {
         return None;
     }
     let crc = crc32c::crc32c(&bytes[21..]);
@@ -112,7 +112,7 @@ fn parse_batch(mut bytes: Bytes) -> Option<Batch> {
     bytes.advance(16);
     let (pid, epoch, sequence) = (bytes.get_i64(), bytes.get_i16(), bytes.get_i32());
     let count = bytes.get_i32();
-    let mut batch = Batch {
+    let mut batch = ObservedBatch {
         base,
         last,
         leader_epoch,

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use super::{BatchKind, Fetch};
+use super::{BatchKind, ObservedFetch};
 
 /// A record that reached the application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Delivered {
+pub struct DeliveredRecord {
     /// Its offset.
     pub offset: i64,
     /// Its application id.
@@ -20,7 +20,7 @@ pub struct Delivered {
 /// batch, the entries at or below its last offset mark their producers as aborted, and an ABORT
 /// marker clears that. Batches of aborted producers and all markers are dropped.
 #[must_use]
-pub fn deliver(fetch: &Fetch) -> Vec<Delivered> {
+pub fn deliver(fetch: &ObservedFetch) -> Vec<DeliveredRecord> {
     let mut aborted = fetch.aborted.clone();
     aborted.sort_by_key(|&(_, first)| first);
     let mut aborted = aborted.into_iter().peekable();
@@ -43,7 +43,7 @@ pub fn deliver(fetch: &Fetch) -> Vec<Delivered> {
         }
         for (offset, app) in batch.records() {
             if offset >= fetch.from {
-                delivered.push(Delivered { offset, app });
+                delivered.push(DeliveredRecord { offset, app });
             }
         }
     }

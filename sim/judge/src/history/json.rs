@@ -1,6 +1,6 @@
 //! The text format of a history: one JSON object per line, in event order.
 //!
-//! Each line is an [`Entry`] with `at_us`, `client`, `event` (the event's name in snake case) and
+//! Each line is an [`HistoryEntry`] with `at_us`, `client`, `event` (the event's name in snake case) and
 //! the event's fields, named as in [`Event`](super::Event):
 //!
 //! ```json
@@ -10,24 +10,24 @@
 //!
 //! A fetch contains its batches in decoded form, so the checker needs neither a broker nor a codec.
 
-use super::{Entry, History};
+use super::{History, HistoryEntry};
 
 /// A line that could not be parsed as a history entry.
 #[derive(Debug)]
-pub struct BadLine {
+pub struct HistoryParseError {
     /// The line number, starting at 1.
     pub line: usize,
     /// The parse error.
     pub why: serde_json::Error,
 }
 
-impl core::fmt::Display for BadLine {
+impl core::fmt::Display for HistoryParseError {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         write!(f, "line {}: {}", self.line, self.why)
     }
 }
 
-impl core::error::Error for BadLine {}
+impl core::error::Error for HistoryParseError {}
 
 impl History {
     /// Parses a history, ignoring empty lines.
@@ -35,11 +35,11 @@ impl History {
     /// # Errors
     ///
     /// Returns an error for the first line that is not a valid entry.
-    pub fn from_json_lines(text: &str) -> Result<Self, BadLine> {
-        let mut entries: Vec<Entry> = Vec::new();
+    pub fn from_json_lines(text: &str) -> Result<Self, HistoryParseError> {
+        let mut entries: Vec<HistoryEntry> = Vec::new();
         for (at, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
             let entry = serde_json::from_str(line);
-            entries.push(entry.map_err(|why| BadLine { line: at + 1, why })?);
+            entries.push(entry.map_err(|why| HistoryParseError { line: at + 1, why })?);
         }
         Ok(Self { entries })
     }

@@ -5,14 +5,14 @@
 //! that was never fetched.
 
 /// The number of shared keys.
-const SHARED: u64 = 7;
+const SHARED_KEYS: u64 = 7;
 /// The bit that is set in every key that belongs to a single record.
-const OWN: u64 = 1 << 32;
+const UNIQUE_KEY_BIT: u64 = 1 << 32;
 
 /// Returns the key of a record.
 #[must_use]
 pub const fn key_of(app: u64) -> u64 {
-    if app.is_multiple_of(3) { OWN | app } else { app % SHARED }
+    if app.is_multiple_of(3) { UNIQUE_KEY_BIT | app } else { app % SHARED_KEYS }
 }
 
 /// Returns whether a record is a tombstone.

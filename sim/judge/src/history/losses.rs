@@ -8,7 +8,7 @@
 //! interval and completed inside it may or may not have been applied. All other checks are
 //! unchanged.
 
-use super::{Entry, Event, History};
+use super::{Event, History, HistoryEntry};
 
 impl History {
     /// Returns the history without the events that power losses invalidated, or `None` if there was
@@ -23,10 +23,10 @@ impl History {
         if losses.is_empty() {
             return None;
         }
-        let left = |entry: &Entry| {
+        let left = |entry: &HistoryEntry| {
             if losses.iter().any(|lost| lost.contains(&entry.at_us)) {
-                let event = left_of(&entry.event)?;
-                return Some(Entry { event, ..*entry });
+                let event = surviving_part(&entry.event)?;
+                return Some(HistoryEntry { event, ..*entry });
             }
             Some(entry.clone())
         };
@@ -36,7 +36,7 @@ impl History {
 
 /// Returns the part of an invalidated event that remains true: events of the broker itself, and the
 /// fact that an attempt has ended.
-fn left_of(event: &Event) -> Option<Event> {
+fn surviving_part(event: &Event) -> Option<Event> {
     match *event {
         Event::TxnAnswered { request, .. } => Some(Event::TxnSettled { request, arrived: true }),
         Event::TxnSettled { .. }
@@ -64,13 +64,13 @@ fn left_of(event: &Event) -> Option<Event> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::Outcome;
+    use crate::history::OpOutcome;
 
     fn acknowledged_at(at_us: u64, since_us: u64) -> History {
         let mut history = History::default();
         let (pid, epoch, sequence) = (1, 0, 0);
         history.push(10, 1, Event::Sent { app: 1, part: 0, txn: None, pid, epoch, sequence });
-        let ended = Event::SendEnded { app: 1, outcome: Outcome::Ok, offset: Some(0) };
+        let ended = Event::SendEnded { app: 1, outcome: OpOutcome::Ok, offset: Some(0) };
         history.push(at_us, 1, ended);
         history.push(40, 0, Event::Crashed);
         history.push(50, 0, Event::PowerLost { since_us, lost_us: 40, keeps_durable: true });

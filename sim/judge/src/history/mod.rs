@@ -9,12 +9,12 @@
 //!   the key ([`key_of`]) and whether the record is a tombstone ([`is_tombstone`]). The ids that
 //!   one client sends to one partition increase in send order.
 //! * Every transaction has a unique number, regardless of its transactional id.
-//! * An operation starts with an event such as [`Event::Sent`] and ends with an [`Outcome`]. `Ok`
+//! * An operation starts with an event such as [`Event::Sent`] and ends with an [`OpOutcome`]. `Ok`
 //!   and `Failed` are definite. `Maybe` is the outcome after a lost response, and of an operation
 //!   that never ended. `Failed` may be recorded only if the broker rejected the operation *and* no
 //!   earlier attempt can have been applied.
 //! * `at_us` is the observer's time. The whole history uses one clock, and events are ordered by
-//!   it. A [`Fetch`] also records when its request was sent.
+//!   it. A [`ObservedFetch`] also records when its request was sent.
 //! * At the end, when no client is active and no transaction is open, a consumer reads every
 //!   partition from start to end at both isolation levels. These fetches are marked as final.
 
@@ -24,9 +24,9 @@ mod json;
 mod keys;
 mod losses;
 
-pub use self::batches::{Batch, BatchKind, parse_batches};
-pub use self::filter::{Delivered, deliver};
-pub use self::json::BadLine;
+pub use self::batches::{BatchKind, ObservedBatch, parse_batches};
+pub use self::filter::{DeliveredRecord, deliver};
+pub use self::json::HistoryParseError;
 pub use self::keys::{is_tombstone, key_of};
 
 use serde::{Deserialize, Serialize};
@@ -34,7 +34,7 @@ use serde::{Deserialize, Serialize};
 /// The outcome of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Outcome {
+pub enum OpOutcome {
     /// The operation was applied and acknowledged.
     Ok,
     /// The operation was not applied and never will be.
@@ -54,15 +54,15 @@ pub enum GroupProtocol {
 }
 
 /// A partition, numbered by the writer of the history.
-pub type Part = u16;
+pub type PartitionNumber = u16;
 /// The number of a transaction.
-pub type Txn = u32;
+pub type TxnNumber = u32;
 /// A client, numbered by the writer of the history.
 pub type ClientId = u16;
 
 /// An event with its time and client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
+pub struct HistoryEntry {
     /// The time of the event, in microseconds.
     pub at_us: u64,
     /// The client that observed the event.
@@ -76,7 +76,7 @@ pub struct Entry {
 /// leader that contacts the coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum TxnAsk {
+pub enum TxnRequestKind {
     /// InitProducerId.
     Init {
         /// The transaction timeout, in milliseconds.
@@ -85,7 +85,7 @@ pub enum TxnAsk {
     /// AddPartitionsToTxn up to v3, for partitions of the workload topic.
     AddPartitions {
         /// The partitions.
-        parts: Vec<Part>,
+        parts: Vec<PartitionNumber>,
     },
     /// AddOffsetsToTxn.
     AddOffsets {
@@ -102,7 +102,7 @@ pub enum TxnAsk {
     /// A transactional Produce.
     Produce {
         /// The partition, or `None` if it belongs to another topic.
-        part: Option<Part>,
+        part: Option<PartitionNumber>,
         /// Whether the request implicitly adds its partition to the transaction (v12 and later).
         adds: bool,
     },
@@ -125,9 +125,9 @@ pub enum Event {
         /// The record's application id.
         app: u64,
         /// Its partition.
-        part: Part,
+        part: PartitionNumber,
         /// Its transaction, if any.
-        txn: Option<Txn>,
+        txn: Option<TxnNumber>,
         /// The producer id, or -1.
         pid: i64,
         /// The producer epoch, or -1.
@@ -140,7 +140,7 @@ pub enum Event {
         /// The record's application id.
         app: u64,
         /// The outcome.
-        outcome: Outcome,
+        outcome: OpOutcome,
         /// The record's offset, if the outcome is `Ok` and the response included it.
         offset: Option<i64>,
     },
@@ -157,12 +157,12 @@ pub enum Event {
         epoch: i16,
         /// The first record and the partition of the rejected batch. Set only if no earlier batch
         /// of the same producer was still in flight.
-        batch: Option<(u64, Part)>,
+        batch: Option<(u64, PartitionNumber)>,
     },
     /// A ListOffsets request for the latest offset completed.
     Listed {
         /// The partition.
-        part: Part,
+        part: PartitionNumber,
         /// Whether the request used read_committed.
         committed: bool,
         /// The returned offset.
@@ -174,14 +174,14 @@ pub enum Event {
     /// may take effect at any later time.
     MarkerAsked {
         /// The partition.
-        part: Part,
+        part: PartitionNumber,
         /// The producer id.
         pid: i64,
     },
     /// An OffsetForLeaderEpoch request completed.
     LeaderEpochEnded {
         /// The partition.
-        part: Part,
+        part: PartitionNumber,
         /// The requested epoch.
         asked: i32,
         /// The returned epoch: the latest one that is not greater than the requested one.
@@ -203,30 +203,30 @@ pub enum Event {
     /// The client began a transaction.
     Begun {
         /// The transaction.
-        txn: Txn,
+        txn: TxnNumber,
         /// The transactional id's number.
         id: u32,
     },
     /// The client requested the end of a transaction for the first time.
     EndAsked {
         /// The transaction.
-        txn: Txn,
+        txn: TxnNumber,
         /// True for a commit, false for an abort.
         commit: bool,
     },
     /// The client received the EndTxn response or gave up on it.
     Ended {
         /// The transaction.
-        txn: Txn,
+        txn: TxnNumber,
         /// True for a commit, false for an abort.
         commit: bool,
         /// The outcome.
-        outcome: Outcome,
+        outcome: OpOutcome,
     },
     /// The external database durably decided a two-phase commit transaction (KIP-939).
     Decided {
         /// The transaction.
-        txn: Txn,
+        txn: TxnNumber,
         /// True for a commit, false for an abort.
         commit: bool,
     },
@@ -239,7 +239,7 @@ pub enum Event {
         /// The producer epoch of the kept transaction.
         epoch: i16,
         /// The transaction that began with this producer id and epoch, or `None` if there is none.
-        txn: Option<Txn>,
+        txn: Option<TxnNumber>,
         /// When the request was sent.
         asked_us: u64,
     },
@@ -249,11 +249,11 @@ pub enum Event {
         /// The group's number.
         group: u16,
         /// The partition.
-        part: Part,
+        part: PartitionNumber,
         /// The offset.
         offset: i64,
         /// Its transaction, if any.
-        txn: Option<Txn>,
+        txn: Option<TxnNumber>,
         /// The committing member, if any, numbered as in [`Event::Held`].
         #[serde(default)]
         owner: Option<u32>,
@@ -263,18 +263,18 @@ pub enum Event {
         /// The group's number.
         group: u16,
         /// The partition.
-        part: Part,
+        part: PartitionNumber,
         /// The offset.
         offset: i64,
         /// The outcome. For a transactional commit, whether the broker accepted the pending offset.
-        outcome: Outcome,
+        outcome: OpOutcome,
     },
     /// A group's committed offset was fetched.
     OffsetSeen {
         /// The group's number.
         group: u16,
         /// The partition.
-        part: Part,
+        part: PartitionNumber,
         /// The offset, -1 for none.
         offset: i64,
         /// When the request was sent.
@@ -291,7 +291,7 @@ pub enum Event {
         /// A number that identifies the member id, or the instance id of a static member.
         owner: u32,
         /// The partitions.
-        parts: Vec<Part>,
+        parts: Vec<PartitionNumber>,
         /// When the assignment was requested.
         asked_us: u64,
     },
@@ -305,7 +305,7 @@ pub enum Event {
         /// The member epoch, or the generation.
         epoch: i32,
         /// All partitions that the member owns, including those that it still has to revoke.
-        parts: Vec<Part>,
+        parts: Vec<PartitionNumber>,
         /// When the request was sent.
         asked_us: u64,
         /// The earliest time at which the coordinator may remove the member if it receives no
@@ -320,7 +320,7 @@ pub enum Event {
         /// The member's number, or 0 if it has none yet.
         owner: u32,
         /// The partitions that the member still owns.
-        kept: Vec<Part>,
+        kept: Vec<PartitionNumber>,
         /// The member's group protocol.
         protocol: GroupProtocol,
     },
@@ -335,16 +335,16 @@ pub enum Event {
         from: u64,
     },
     /// A partition was read.
-    Fetched(Box<Fetch>),
+    Fetched(Box<ObservedFetch>),
     /// A shadow node was started next to the running node from only the data that was durable at
     /// that time. This is everything that it serves for one partition.
     Recovered {
         /// The partition.
-        part: Part,
+        part: PartitionNumber,
         /// The log start offset.
         log_start: i64,
         /// Its batches.
-        batches: Vec<Batch>,
+        batches: Vec<ObservedBatch>,
     },
     /// A shadow node failed to start or did not serve a partition.
     Unrecovered {
@@ -370,7 +370,7 @@ pub enum Event {
         /// True to grant, false to revoke.
         granted: bool,
         /// The outcome.
-        outcome: Outcome,
+        outcome: OpOutcome,
     },
     /// A request of the restricted client was served or denied.
     Tried {
@@ -402,7 +402,7 @@ pub enum Event {
         /// The producer epoch that was sent, or -1.
         epoch: i16,
         /// The kind of request.
-        ask: TxnAsk,
+        ask: TxnRequestKind,
     },
     /// The response to a transactional request arrived.
     TxnAnswered {
@@ -494,9 +494,9 @@ pub enum Event {
 
 /// A successful Fetch response for one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Fetch {
+pub struct ObservedFetch {
     /// The partition.
-    pub part: Part,
+    pub part: PartitionNumber,
     /// Whether the request used read_committed.
     pub committed: bool,
     /// The fetch offset.
@@ -512,7 +512,7 @@ pub struct Fetch {
     /// The aborted transactions: producer id and first offset.
     pub aborted: Vec<(i64, i64)>,
     /// The batches.
-    pub batches: Vec<Batch>,
+    pub batches: Vec<ObservedBatch>,
     /// Whether the fetch is part of the final read.
     pub is_final: bool,
     /// The broker that responded. A former leader may return stale offsets, but its offsets never
@@ -524,12 +524,12 @@ pub struct Fetch {
 #[derive(Clone, Debug, Default)]
 pub struct History {
     /// The entries.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<HistoryEntry>,
 }
 
 impl History {
     /// Adds an entry.
     pub fn push(&mut self, at_us: u64, client: ClientId, event: Event) {
-        self.entries.push(Entry { at_us, client, event });
+        self.entries.push(HistoryEntry { at_us, client, event });
     }
 }

@@ -4,24 +4,24 @@
 
 use std::collections::BTreeMap;
 
-use super::Facts;
-use crate::history::{Batch, Outcome, Part, is_tombstone, key_of};
+use super::HistoryIndex;
+use crate::history::{ObservedBatch, OpOutcome, PartitionNumber, is_tombstone, key_of};
 
 /// The offset of the latest existing record for each partition and key.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Newest(BTreeMap<(Part, u64), i64>);
+pub(super) struct LatestOffsets(BTreeMap<(PartitionNumber, u64), i64>);
 
-impl Newest {
+impl LatestOffsets {
     /// Adds an existing record.
-    pub(super) fn add(&mut self, part: Part, offset: i64, app: u64) {
+    pub(super) fn add(&mut self, part: PartitionNumber, offset: i64, app: u64) {
         let newest = self.0.entry((part, key_of(app))).or_insert(offset);
         *newest = (*newest).max(offset);
     }
 
     /// Builds the map from the batches of one partition.
-    pub(super) fn of(part: Part, batches: &[Batch]) -> Self {
+    pub(super) fn of(part: PartitionNumber, batches: &[ObservedBatch]) -> Self {
         let mut newest = Self::default();
-        for (offset, app) in batches.iter().flat_map(Batch::records) {
+        for (offset, app) in batches.iter().flat_map(ObservedBatch::records) {
             newest.add(part, offset, app);
         }
         newest
@@ -30,7 +30,7 @@ impl Newest {
 
 /// Returns whether one batch may be the compacted form of the other. Either order is possible,
 /// because a crash can undo a compaction.
-pub(super) fn agree(one: &Batch, other: &Batch) -> bool {
+pub(super) fn match_after_compaction(one: &ObservedBatch, other: &ObservedBatch) -> bool {
     let same = one.identity() == other.identity();
     let emptied = one.is_emptied_marker() || other.is_emptied_marker();
     let moved = || {
@@ -40,13 +40,18 @@ pub(super) fn agree(one: &Batch, other: &Batch) -> bool {
     one.base == other.base && one.last == other.last && (same || emptied) && !moved()
 }
 
-impl Facts<'_> {
+impl HistoryIndex<'_> {
     /// Returns whether compaction may have removed the record at offset `at`, given the latest
     /// offset of each key.
-    pub(super) fn may_be_cleaned(&self, app: u64, at: Option<i64>, newest: &Newest) -> bool {
+    pub(super) fn may_be_compacted(
+        &self,
+        app: u64,
+        at: Option<i64>,
+        newest: &LatestOffsets,
+    ) -> bool {
         let (Some(known), true) = (self.apps.get(&app), self.compacted) else { return false };
         let txn = known.txn.map(|txn| self.txns.get(&txn).and_then(|txn| txn.ended));
-        if txn.is_some_and(|ended| ended != Some((true, Outcome::Ok))) {
+        if txn.is_some_and(|ended| ended != Some((true, OpOutcome::Ok))) {
             return true;
         }
         let at = at.or(known.offset).unwrap_or(-1);
@@ -57,7 +62,7 @@ impl Facts<'_> {
         let above = |other: &u64| {
             let other = self.apps.get(other);
             other.is_some_and(|it| {
-                it.outcome != Outcome::Failed && it.offset.is_none_or(|offset| offset > at)
+                it.outcome != OpOutcome::Failed && it.offset.is_none_or(|offset| offset > at)
             })
         };
         self.tombstones_expire

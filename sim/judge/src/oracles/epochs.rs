@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::{Facts, Findings};
+use super::{HistoryIndex, Violations};
 use crate::history::BatchKind;
 
 #[derive(Clone, Copy)]
-struct Seen {
+struct ProducerEpochs {
     epoch: i16,
     coordinator_epoch: i32,
     /// The epoch of the last data batch.
@@ -17,18 +17,18 @@ struct Seen {
     marker: Option<(i16, BatchKind)>,
 }
 
-pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
-    for (part, log) in &facts.logs {
-        let mut producers: BTreeMap<i64, Seen> = BTreeMap::new();
+pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
+    for (part, log) in &index.logs {
+        let mut producers: BTreeMap<i64, ProducerEpochs> = BTreeMap::new();
         for batch in log.batches.iter().filter(|batch| batch.pid >= 0) {
-            let seen = producers.entry(batch.pid).or_insert(Seen {
+            let seen = producers.entry(batch.pid).or_insert(ProducerEpochs {
                 epoch: batch.epoch,
                 coordinator_epoch: -1,
                 data_epoch: -1,
                 marker: None,
             });
             if batch.epoch < seen.epoch {
-                findings.add(9, || {
+                violations.add(9, || {
                     format!(
                         "partition {part} offset {}: the epoch of producer {} decreased \
                              from {} to {}",
@@ -43,7 +43,7 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
                 continue;
             }
             if batch.coordinator_epoch < seen.coordinator_epoch {
-                findings.add(9, || {
+                violations.add(9, || {
                     format!(
                         "partition {part} offset {}: the coordinator epoch decreased from \
                              {} to {}",
@@ -54,11 +54,11 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
             seen.coordinator_epoch = seen.coordinator_epoch.max(batch.coordinator_epoch);
             // On a compacted topic, data between the two markers may have been removed.
             if let Some((epoch, kind)) = seen.marker
-                && !facts.compacted
+                && !index.compacted
                 && epoch == batch.epoch
                 && kind != batch.kind
             {
-                findings.add(9, || {
+                violations.add(9, || {
                     format!(
                         "partition {part} offset {}: producer {} epoch {epoch} has both a \
                              COMMIT and an ABORT marker",

@@ -2,37 +2,38 @@
 
 use std::collections::BTreeMap;
 
-use super::cleaning::Newest;
+use super::cleaning::LatestOffsets;
 use crate::history::{
-    Batch, BatchKind, Event, Fetch, History, Outcome, Part, Txn, deliver, is_tombstone, key_of,
+    BatchKind, Event, History, ObservedBatch, ObservedFetch, OpOutcome, PartitionNumber, TxnNumber,
+    deliver, is_tombstone, key_of,
 };
 
 /// The recorded state of one record.
 #[derive(Clone, Debug)]
-pub(super) struct App {
-    pub(super) part: Part,
-    pub(super) txn: Option<Txn>,
+pub(super) struct RecordInfo {
+    pub(super) part: PartitionNumber,
+    pub(super) txn: Option<TxnNumber>,
     pub(super) pid: i64,
     pub(super) epoch: i16,
     pub(super) sent_us: u64,
-    pub(super) outcome: Outcome,
+    pub(super) outcome: OpOutcome,
     pub(super) offset: Option<i64>,
 }
 
 /// The recorded state of one transaction.
 #[derive(Clone, Debug, Default)]
-pub(super) struct TxnFacts {
+pub(super) struct TxnInfo {
     pub(super) id: Option<u32>,
     /// When the commit was requested, if it was.
     pub(super) commit_asked_us: Option<u64>,
     /// The result of EndTxn: whether it was a commit, and the outcome.
-    pub(super) ended: Option<(bool, Outcome)>,
+    pub(super) ended: Option<(bool, OpOutcome)>,
     pub(super) apps: Vec<u64>,
 }
 
 /// The extent of a transaction in one partition's log.
 #[derive(Clone, Debug)]
-pub(super) struct Span {
+pub(super) struct TxnSpan {
     pub(super) pid: i64,
     pub(super) first: i64,
     /// The marker's offset and whether it is a commit.
@@ -43,21 +44,21 @@ pub(super) struct Span {
 
 /// The final contents of one partition's log.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Log {
+pub(super) struct FinalLog {
     /// The time of the last fetch of the final read.
     pub(super) read_us: u64,
     pub(super) start: i64,
     pub(super) end: i64,
-    pub(super) batches: Vec<Batch>,
+    pub(super) batches: Vec<ObservedBatch>,
     /// Transactions, by first offset.
-    pub(super) spans: Vec<Span>,
+    pub(super) spans: Vec<TxnSpan>,
     /// The offset and application id of every record that is visible with read_committed.
     pub(super) visible: Vec<(i64, u64)>,
 }
 
-impl Log {
+impl FinalLog {
     /// Returns the batch with the given base offset.
-    pub(super) fn batch_at(&self, base: i64) -> Option<&Batch> {
+    pub(super) fn batch_at(&self, base: i64) -> Option<&ObservedBatch> {
         let found = self.batches.binary_search_by_key(&base, |known| known.base);
         found.ok().and_then(|at| self.batches.get(at))
     }
@@ -65,19 +66,19 @@ impl Log {
 
 /// The history and its indexes.
 #[derive(Debug)]
-pub struct Facts<'h> {
+pub struct HistoryIndex<'h> {
     pub(super) history: &'h History,
-    pub(super) apps: BTreeMap<u64, App>,
-    pub(super) txns: BTreeMap<Txn, TxnFacts>,
-    pub(super) logs: BTreeMap<Part, Log>,
+    pub(super) apps: BTreeMap<u64, RecordInfo>,
+    pub(super) txns: BTreeMap<TxnNumber, TxnInfo>,
+    pub(super) logs: BTreeMap<PartitionNumber, FinalLog>,
     /// For each partition, the time of each acknowledgement and the highest acknowledged end offset
     /// up to then.
-    acknowledged: BTreeMap<Part, Vec<(u64, i64)>>,
-    first_sequences: BTreeMap<(i64, i16, Part), i32>,
+    acknowledged: BTreeMap<PartitionNumber, Vec<(u64, i64)>>,
+    first_sequences: BTreeMap<(i64, i16, PartitionNumber), i32>,
     /// Whether durable data was destroyed. The broker may omit that data but must not return wrong
     /// data.
     pub(super) damaged: bool,
-    records_rot: bool,
+    records_corrupted: bool,
     checkpoints_lost: bool,
     /// Whether more than one broker served fetches.
     pub(super) several_brokers: bool,
@@ -88,16 +89,16 @@ pub struct Facts<'h> {
     /// Whether tombstones may expire during the run.
     pub(super) tombstones_expire: bool,
     /// Tombstones that were sent, by partition and key.
-    pub(super) tombstones: BTreeMap<(Part, u64), Vec<u64>>,
+    pub(super) tombstones: BTreeMap<(PartitionNumber, u64), Vec<u64>>,
     /// The latest offset of each key that is visible with read_committed at the end.
-    pub(super) newest: Newest,
+    pub(super) latest_offsets: LatestOffsets,
 }
 
-impl<'h> Facts<'h> {
+impl<'h> HistoryIndex<'h> {
     /// Indexes a history.
     #[must_use]
     pub fn of(history: &'h History) -> Self {
-        let mut facts = Self {
+        let mut index = Self {
             history,
             apps: BTreeMap::new(),
             txns: BTreeMap::new(),
@@ -105,33 +106,33 @@ impl<'h> Facts<'h> {
             acknowledged: BTreeMap::new(),
             first_sequences: BTreeMap::new(),
             damaged: false,
-            records_rot: false,
+            records_corrupted: false,
             checkpoints_lost: false,
             several_brokers: false,
             bounds_first: false,
             compacted: false,
             tombstones_expire: false,
             tombstones: BTreeMap::new(),
-            newest: Newest::default(),
+            latest_offsets: LatestOffsets::default(),
         };
         for entry in &history.entries {
-            facts.learn(entry.at_us, &entry.event);
+            index.add_event(entry.at_us, &entry.event);
         }
-        if facts.damaged {
+        if index.damaged {
             // The final read may have stopped at the damage, so it proves nothing.
-            facts.logs.clear();
+            index.logs.clear();
         }
-        for (&part, log) in &mut facts.logs {
+        for (&part, log) in &mut index.logs {
             log.spans = spans(&log.batches);
             for &(offset, app) in &log.visible {
-                facts.newest.add(part, offset, app);
+                index.latest_offsets.add(part, offset, app);
             }
         }
-        facts
+        index
     }
 
     /// Returns the fetches, each with the time of its response.
-    pub(super) fn fetches(&self) -> impl Iterator<Item = (u64, &'h Fetch)> {
+    pub(super) fn fetches(&self) -> impl Iterator<Item = (u64, &'h ObservedFetch)> {
         self.history.entries.iter().filter_map(|entry| match &entry.event {
             Event::Fetched(fetch) => Some((entry.at_us, &**fetch)),
             _ => None,
@@ -140,22 +141,22 @@ impl<'h> Facts<'h> {
 
     /// Returns a lower bound for a partition's end offset, from the acknowledgements before
     /// `before_us`.
-    pub(super) fn ends_acknowledged(&self, part: Part, before_us: u64) -> i64 {
+    pub(super) fn acknowledged_end_offset(&self, part: PartitionNumber, before_us: u64) -> i64 {
         let ends = self.acknowledged.get(&part).map_or(&[][..], Vec::as_slice);
         let at = ends.partition_point(|&(at_us, _)| at_us < before_us);
         at.checked_sub(1).map_or(0, |at| ends[at].1)
     }
 
     /// Returns the sequence of the first batch that a producer sent to a partition in an epoch.
-    pub(super) fn first_sequence(&self, pid: i64, epoch: i16, part: Part) -> i32 {
+    pub(super) fn first_sequence(&self, pid: i64, epoch: i16, part: PartitionNumber) -> i32 {
         self.first_sequences.get(&(pid, epoch, part)).copied().unwrap_or(0)
     }
 
     /// Returns whether recovery may have truncated a log. Without a checkpoint or a snapshot that
     /// proves otherwise, corruption in the last segment is indistinguishable from a torn write
     /// (`docs/manual/known-limits.md`).
-    pub(super) const fn may_be_cut(&self) -> bool {
-        self.records_rot && self.checkpoints_lost
+    pub(super) const fn may_be_truncated(&self) -> bool {
+        self.records_corrupted && self.checkpoints_lost
     }
 
     /// Returns whether the final logs are available.
@@ -163,12 +164,13 @@ impl<'h> Facts<'h> {
         !self.logs.is_empty()
     }
 
-    fn learn(&mut self, at_us: u64, event: &Event) {
+    fn add_event(&mut self, at_us: u64, event: &Event) {
         match event {
             &Event::Sent { app, part, txn, pid, epoch, sequence } => {
                 self.first_sequences.entry((pid, epoch, part)).or_insert(sequence);
-                let outcome = Outcome::Maybe;
-                let known = App { part, txn, pid, epoch, sent_us: at_us, outcome, offset: None };
+                let outcome = OpOutcome::Maybe;
+                let known =
+                    RecordInfo { part, txn, pid, epoch, sent_us: at_us, outcome, offset: None };
                 self.apps.insert(app, known);
                 if is_tombstone(app) {
                     self.tombstones.entry((part, key_of(app))).or_default().push(app);
@@ -180,7 +182,7 @@ impl<'h> Facts<'h> {
             &Event::SendEnded { app, outcome, offset } => {
                 if let Some(known) = self.apps.get_mut(&app) {
                     (known.outcome, known.offset) = (outcome, offset);
-                    if let (Outcome::Ok, Some(offset)) = (outcome, offset) {
+                    if let (OpOutcome::Ok, Some(offset)) = (outcome, offset) {
                         let ends = self.acknowledged.entry(known.part).or_default();
                         let before = ends.last().map_or(0, |&(_, end)| end);
                         ends.push((at_us, before.max(offset + 1)));
@@ -196,7 +198,8 @@ impl<'h> Facts<'h> {
             }
             &Event::Damaged { records } => {
                 self.damaged = true;
-                let lost = if records { &mut self.records_rot } else { &mut self.checkpoints_lost };
+                let lost =
+                    if records { &mut self.records_corrupted } else { &mut self.checkpoints_lost };
                 *lost = true;
             }
             Event::BoundsFirst => self.bounds_first = true,
@@ -206,14 +209,14 @@ impl<'h> Facts<'h> {
             Event::Fetched(fetch) => {
                 self.several_brokers |= fetch.broker > 0;
                 if fetch.is_final {
-                    self.learn_log(at_us, fetch);
+                    self.add_final_fetch(at_us, fetch);
                 }
             }
             _ => {}
         }
     }
 
-    fn learn_log(&mut self, at_us: u64, fetch: &Fetch) {
+    fn add_final_fetch(&mut self, at_us: u64, fetch: &ObservedFetch) {
         let log = self.logs.entry(fetch.part).or_default();
         log.read_us = log.read_us.max(at_us);
         if fetch.committed {
@@ -234,10 +237,10 @@ impl<'h> Facts<'h> {
 
 /// Returns the transactions in a log. Each extends from a producer's first transactional batch to
 /// its next marker.
-fn spans(batches: &[Batch]) -> Vec<Span> {
-    let mut spans: Vec<Span> = Vec::new();
+fn spans(batches: &[ObservedBatch]) -> Vec<TxnSpan> {
+    let mut spans: Vec<TxnSpan> = Vec::new();
     let mut open: BTreeMap<i64, usize> = BTreeMap::new();
-    for (index, batch) in batches.iter().enumerate() {
+    for (batch_index, batch) in batches.iter().enumerate() {
         match batch.kind {
             BatchKind::Plain => {}
             // Compaction emptied this batch. It may belong to an aborted transaction whose marker
@@ -246,10 +249,10 @@ fn spans(batches: &[Batch]) -> Vec<Span> {
             BatchKind::Transactional => {
                 let at = *open.entry(batch.pid).or_insert_with(|| {
                     let (pid, first) = (batch.pid, batch.base);
-                    spans.push(Span { pid, first, marker: None, batches: Vec::new() });
+                    spans.push(TxnSpan { pid, first, marker: None, batches: Vec::new() });
                     spans.len() - 1
                 });
-                spans[at].batches.push(index);
+                spans[at].batches.push(batch_index);
             }
             BatchKind::CommitMarker | BatchKind::AbortMarker => {
                 if let Some(at) = open.remove(&batch.pid) {

@@ -2,25 +2,25 @@
 
 use std::collections::BTreeMap;
 
-use super::{Facts, Findings};
-use crate::history::{Event, Outcome};
+use super::{HistoryIndex, Violations};
+use crate::history::{Event, OpOutcome};
 
-pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
+pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     let mut fences: BTreeMap<i64, Vec<(u64, i16)>> = BTreeMap::new();
-    for entry in &facts.history.entries {
+    for entry in &index.history.entries {
         if let Event::Initialized { pid, epoch, .. } = entry.event {
             fences.entry(pid).or_default().push((entry.at_us, epoch));
         }
     }
-    for (app, known) in &facts.apps {
-        if known.txn.is_none() || known.outcome != Outcome::Ok {
+    for (app, known) in &index.apps {
+        if known.txn.is_none() || known.outcome != OpOutcome::Ok {
             continue;
         }
         let fence = fences.get(&known.pid).and_then(|fences| {
             fences.iter().find(|&&(at, epoch)| at < known.sent_us && epoch > known.epoch)
         });
         if let Some((at, epoch)) = fence {
-            findings.add(10, || {
+            violations.add(10, || {
                 format!(
                     "record {app} from producer {} epoch {} was sent at {} us and accepted, \
                          but epoch {epoch} had fenced that producer at {at} us",

@@ -2,40 +2,40 @@
 
 use std::collections::BTreeMap;
 
-use super::{Facts, Findings};
-use crate::history::{ClientId, Event, Outcome, Part, Txn};
+use super::{HistoryIndex, Violations};
+use crate::history::{ClientId, Event, OpOutcome, PartitionNumber, TxnNumber};
 
 #[derive(Clone, Copy)]
-struct Commit {
+struct OffsetCommit {
     client: ClientId,
     offset: i64,
-    asked_us: u64,
+    requested_us: u64,
     ended_us: u64,
-    outcome: Outcome,
-    txn: Option<Txn>,
+    outcome: OpOutcome,
+    txn: Option<TxnNumber>,
 }
 
-pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
+pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     // In request order.
-    let mut commits: BTreeMap<(u16, Part), Vec<Commit>> = BTreeMap::new();
-    let mut txn_ends: BTreeMap<Txn, u64> = BTreeMap::new();
-    for entry in &facts.history.entries {
+    let mut commits: BTreeMap<(u16, PartitionNumber), Vec<OffsetCommit>> = BTreeMap::new();
+    let mut txn_ends: BTreeMap<TxnNumber, u64> = BTreeMap::new();
+    for entry in &index.history.entries {
         match entry.event {
             Event::OffsetAsked { group, part, offset, txn, .. } => {
-                commits.entry((group, part)).or_default().push(Commit {
+                commits.entry((group, part)).or_default().push(OffsetCommit {
                     client: entry.client,
                     offset,
-                    asked_us: entry.at_us,
+                    requested_us: entry.at_us,
                     ended_us: u64::MAX,
-                    outcome: Outcome::Maybe,
+                    outcome: OpOutcome::Maybe,
                     txn,
                 });
             }
             Event::OffsetEnded { group, part, offset, outcome } => {
                 let of = commits.get_mut(&(group, part));
-                let open = |one: &&mut Commit| {
-                    let is_it = one.client == entry.client && one.offset == offset;
-                    is_it && one.ended_us == u64::MAX
+                let open = |one: &&mut OffsetCommit| {
+                    let is_match = one.client == entry.client && one.offset == offset;
+                    is_match && one.ended_us == u64::MAX
                 };
                 if let Some(commit) = of.and_then(|of| of.iter_mut().find(open)) {
                     (commit.ended_us, commit.outcome) = (entry.at_us, outcome);
@@ -47,9 +47,9 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
             Event::OffsetSeen { group, part, offset, asked_us, is_final } => {
                 let of = commits.get(&(group, part)).map_or(&[][..], Vec::as_slice);
                 let name = || format!("group {group} partition {part} at {} us", entry.at_us);
-                seen(facts, of, offset, entry.at_us, &name, findings);
-                if is_final && !facts.damaged {
-                    lost(facts, of, &txn_ends, offset, asked_us, &name, findings);
+                check_fetched_offset(index, of, offset, entry.at_us, &name, violations);
+                if is_final && !index.damaged {
+                    check_final_offset(index, of, &txn_ends, offset, asked_us, &name, violations);
                 }
             }
             _ => {}
@@ -59,28 +59,28 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
 
 /// Checks that a fetched offset was committed by some client and, if transactional, that its
 /// transaction committed.
-fn seen(
-    facts: &Facts<'_>,
-    commits: &[Commit],
+fn check_fetched_offset(
+    index: &HistoryIndex<'_>,
+    commits: &[OffsetCommit],
     offset: i64,
     at_us: u64,
     name: &dyn Fn() -> String,
-    findings: &mut Findings,
+    violations: &mut Violations,
 ) {
     if offset < 0 {
         return;
     }
-    let mut those = commits.iter().filter(|commit| commit.offset == offset).peekable();
-    let Some(&&first) = those.peek() else {
-        return findings.add(11, || {
+    let mut candidates = commits.iter().filter(|commit| commit.offset == offset).peekable();
+    let Some(&&first) = candidates.peek() else {
+        return violations.add(11, || {
             format!("{}: offset {offset} was returned, but no client committed it", name())
         });
     };
-    if those.any(|commit| may_be_there(facts, commit, at_us)) {
+    if candidates.any(|commit| may_be_visible(index, commit, at_us)) {
         return;
     }
-    findings.add(11, || match (first.outcome, first.txn) {
-        (Outcome::Failed, _) => {
+    violations.add(11, || match (first.outcome, first.txn) {
+        (OpOutcome::Failed, _) => {
             format!("{}: offset {offset} was returned, but its commit was rejected", name())
         }
         (_, txn) => {
@@ -93,42 +93,42 @@ fn seen(
 }
 
 /// Returns whether this commit may have been visible at `at_us`.
-fn may_be_there(facts: &Facts<'_>, commit: &Commit, at_us: u64) -> bool {
-    let txn = commit.txn.and_then(|txn| facts.txns.get(&txn));
+fn may_be_visible(index: &HistoryIndex<'_>, commit: &OffsetCommit, at_us: u64) -> bool {
+    let txn = commit.txn.and_then(|txn| index.txns.get(&txn));
     let decided = txn.is_none_or(|txn| {
-        let aborted = matches!(txn.ended, Some((false, Outcome::Ok)));
+        let aborted = matches!(txn.ended, Some((false, OpOutcome::Ok)));
         txn.commit_asked_us.is_some_and(|asked| asked <= at_us) && !aborted
     });
-    commit.outcome != Outcome::Failed && decided
+    commit.outcome != OpOutcome::Failed && decided
 }
 
 /// Checks that the final offset is not older than the latest acknowledged commit.
-fn lost(
-    facts: &Facts<'_>,
-    commits: &[Commit],
-    txn_ends: &BTreeMap<Txn, u64>,
+fn check_final_offset(
+    index: &HistoryIndex<'_>,
+    commits: &[OffsetCommit],
+    txn_ends: &BTreeMap<TxnNumber, u64>,
     offset: i64,
     asked_us: u64,
     name: &dyn Fn() -> String,
-    findings: &mut Findings,
+    violations: &mut Violations,
 ) {
-    let end_of = |commit: &Commit| match commit.txn {
+    let end_of = |commit: &OffsetCommit| match commit.txn {
         None => commit.ended_us,
         Some(txn) => txn_ends.get(&txn).copied().unwrap_or(u64::MAX),
     };
     // The end time of the last commit that could have written the fetched offset.
-    let those = commits.iter().filter(|commit| commit.offset == offset);
-    let those = those.filter(|commit| may_be_there(facts, commit, u64::MAX));
-    let seen_ended = those.map(end_of).max().unwrap_or(0);
+    let candidates = commits.iter().filter(|commit| commit.offset == offset);
+    let candidates = candidates.filter(|commit| may_be_visible(index, commit, u64::MAX));
+    let seen_ended = candidates.map(end_of).max().unwrap_or(0);
     for commit in commits.iter().filter(|commit| commit.offset != offset) {
         let committed = commit.txn.is_none_or(|txn| {
-            facts.txns.get(&txn).and_then(|known| known.ended) == Some((true, Outcome::Ok))
+            index.txns.get(&txn).and_then(|known| known.ended) == Some((true, OpOutcome::Ok))
         });
         // The commit of the fetched offset must have ended before this one started. Otherwise they
         // were concurrent.
-        let is_newer = end_of(commit) < asked_us && seen_ended < commit.asked_us;
-        if commit.outcome == Outcome::Ok && committed && is_newer {
-            return findings.add(11, || {
+        let is_newer = end_of(commit) < asked_us && seen_ended < commit.requested_us;
+        if commit.outcome == OpOutcome::Ok && committed && is_newer {
+            return violations.add(11, || {
                 format!(
                     "{}: expected the last committed offset {}, got {offset}",
                     name(),

@@ -5,15 +5,15 @@
 //! is too low, the consumer concludes that records it has read were truncated. If it is too high,
 //! the consumer misses a divergence.
 
-use super::facts::Log;
-use super::{Facts, Findings};
-use crate::history::{Event, Part};
+use super::facts::FinalLog;
+use super::{HistoryIndex, Violations};
+use crate::history::{Event, PartitionNumber};
 
-pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
-    for (part, log) in &facts.logs {
+pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
+    for (part, log) in &index.logs {
         let pairs = log.batches.iter().zip(log.batches.iter().skip(1));
         for (before, after) in pairs.filter(|(a, b)| b.leader_epoch < a.leader_epoch) {
-            findings.add(9, || {
+            violations.add(9, || {
                 format!(
                     "partition {part}: the batch at offset {} has leader epoch {}, but \
                          follows a batch with leader epoch {}",
@@ -22,35 +22,35 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
             });
         }
     }
-    for entry in &facts.history.entries {
+    for entry in &index.history.entries {
         let &Event::LeaderEpochEnded { part, asked, epoch, end, log_start } = &entry.event else {
             continue;
         };
-        if let Some(log) = facts.logs.get(&part) {
-            ended(part, log, asked, (epoch, end), log_start, findings);
+        if let Some(log) = index.logs.get(&part) {
+            check_end_offset(part, log, asked, (epoch, end), log_start, violations);
         }
     }
 }
 
-fn ended(
-    part: Part,
-    log: &Log,
+fn check_end_offset(
+    part: PartitionNumber,
+    log: &FinalLog,
     asked: i32,
     (epoch, end): (i32, i64),
     log_start: i64,
-    findings: &mut Findings,
+    violations: &mut Violations,
 ) {
-    let behind = log.batches.partition_point(|batch| batch.leader_epoch <= asked);
-    let Some(last) = behind.checked_sub(1).and_then(|at| log.batches.get(at)) else { return };
+    let next_index = log.batches.partition_point(|batch| batch.leader_epoch <= asked);
+    let Some(last) = next_index.checked_sub(1).and_then(|at| log.batches.get(at)) else { return };
     if last.leader_epoch != asked {
         return;
     }
     // Compaction may have removed the first records of the next epoch. The latest epoch may have
     // grown since the final read, through a marker that an operator sent.
-    let next = log.batches.get(behind).map_or(i64::MAX, |batch| batch.base);
+    let next = log.batches.get(next_index).map_or(i64::MAX, |batch| batch.base);
     // An epoch that is no longer in the log ends at the log start offset.
     if epoch != asked || end <= last.last || end > next.max(log_start) {
-        findings.add(9, || {
+        violations.add(9, || {
             format!(
                 "partition {part}: OffsetForLeaderEpoch for epoch {asked} returned end \
                      offset {end} and epoch {epoch}, but the epoch's last record is at offset {} \

@@ -1,20 +1,20 @@
 //! O14: after faults stop, all open transactions end and all clients make progress.
 
-use super::{Facts, Findings};
+use super::{HistoryIndex, Violations};
 use crate::history::Event;
 
-pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
-    if facts.damaged {
+pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
+    if index.damaged {
         return;
     }
-    for entry in &facts.history.entries {
+    for entry in &index.history.entries {
         if let Event::Stuck { reason } = &entry.event {
-            findings.add(14, || reason.clone());
+            violations.add(14, || reason.clone());
         }
     }
-    for (part, log) in &facts.logs {
+    for (part, log) in &index.logs {
         if let Some(span) = log.spans.iter().find(|span| span.marker.is_none()) {
-            findings.add(14, || {
+            violations.add(14, || {
                 format!(
                     "partition {part}: the transaction of producer {} starting at offset {} \
                          is still open at the end of the run",

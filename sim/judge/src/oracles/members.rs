@@ -3,26 +3,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Facts, Findings};
-use crate::history::{Event, GroupProtocol, Part};
+use super::{HistoryIndex, Violations};
+use crate::history::{Event, GroupProtocol, PartitionNumber};
 
-pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
-    if facts.damaged {
+pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
+    if index.damaged {
         return;
     }
-    let groups = owners(facts, findings);
-    positions(facts, &groups, findings);
-    once(facts, findings);
+    let groups = check_owners(index, violations);
+    check_offsets_monotonic(index, &groups, violations);
+    check_exactly_once(index, violations);
 }
 
 /// Checks groups that use only the classic protocol: a partition has one owner per generation, and
 /// generations never decrease. A group that changes protocol restarts its generations, so
 /// [`super::ownership`] checks it instead. Returns all groups that have members.
-fn owners(facts: &Facts<'_>, findings: &mut Findings) -> BTreeSet<u16> {
-    let entries = &facts.history.entries;
+fn check_owners(index: &HistoryIndex<'_>, violations: &mut Violations) -> BTreeSet<u16> {
+    let entries = &index.history.entries;
     let consumers: BTreeSet<u16> =
-        entries.iter().filter_map(|entry| consumers_of(&entry.event)).collect();
-    let mut owned: BTreeMap<(u16, i32, Part), u32> = BTreeMap::new();
+        entries.iter().filter_map(|entry| consumer_protocol_group(&entry.event)).collect();
+    let mut owned: BTreeMap<(u16, i32, PartitionNumber), u32> = BTreeMap::new();
     let mut seen: BTreeMap<u16, Vec<(u64, i32)>> = BTreeMap::new();
     for entry in entries {
         let Event::Assigned { group, generation, owner, parts, asked_us } = &entry.event else {
@@ -34,7 +34,7 @@ fn owners(facts: &Facts<'_>, findings: &mut Findings) -> BTreeSet<u16> {
         for part in parts {
             let first = *owned.entry((*group, *generation, *part)).or_insert(*owner);
             if first != *owner {
-                findings.add(11, || {
+                violations.add(11, || {
                     format!(
                         "group {group} generation {generation}: partition {part} is assigned to \
                          both member {first} and member {owner}"
@@ -46,7 +46,7 @@ fn owners(facts: &Facts<'_>, findings: &mut Findings) -> BTreeSet<u16> {
         let known = before.partition_point(|&(at, _)| at <= *asked_us);
         let highest = known.checked_sub(1).map_or(0, |at| before[at].1);
         if *generation < highest {
-            findings.add(11, || {
+            violations.add(11, || {
                 format!(
                     "group {group}: generation {generation} was returned after generation \
                      {highest}"
@@ -60,7 +60,7 @@ fn owners(facts: &Facts<'_>, findings: &mut Findings) -> BTreeSet<u16> {
 }
 
 /// Returns the group if the event comes from a member that uses the consumer protocol.
-const fn consumers_of(event: &Event) -> Option<u16> {
+const fn consumer_protocol_group(event: &Event) -> Option<u16> {
     match event {
         &Event::LetGo { group, protocol: GroupProtocol::Consumer, .. } => Some(group),
         _ => None,
@@ -68,9 +68,13 @@ const fn consumers_of(event: &Event) -> Option<u16> {
 }
 
 /// Checks that the committed offsets of a group with members never decrease.
-fn positions(facts: &Facts<'_>, groups: &BTreeSet<u16>, findings: &mut Findings) {
-    let mut seen: BTreeMap<(u16, Part), Vec<(u64, i64)>> = BTreeMap::new();
-    for entry in &facts.history.entries {
+fn check_offsets_monotonic(
+    index: &HistoryIndex<'_>,
+    groups: &BTreeSet<u16>,
+    violations: &mut Violations,
+) {
+    let mut seen: BTreeMap<(u16, PartitionNumber), Vec<(u64, i64)>> = BTreeMap::new();
+    for entry in &index.history.entries {
         let Event::OffsetSeen { group, part, offset, asked_us, .. } = entry.event else { continue };
         if !groups.contains(&group) {
             continue;
@@ -79,7 +83,7 @@ fn positions(facts: &Facts<'_>, groups: &BTreeSet<u16>, findings: &mut Findings)
         let known = before.partition_point(|&(at, _)| at <= asked_us);
         let highest = known.checked_sub(1).map_or(-1, |at| before[at].1);
         if offset < highest {
-            findings.add(11, || {
+            violations.add(11, || {
                 format!(
                     "group {group} partition {part}: the committed offset decreased from \
                      {highest} to {offset} at {} us",
@@ -94,25 +98,25 @@ fn positions(facts: &Facts<'_>, groups: &BTreeSet<u16>, findings: &mut Findings)
 
 /// Checks the final state: a record below the group's offset has exactly one visible output record.
 /// A record at or above that offset, or one that is not visible itself, has none.
-fn once(facts: &Facts<'_>, findings: &mut Findings) {
-    if !facts.has_logs() {
+fn check_exactly_once(index: &HistoryIndex<'_>, violations: &mut Violations) {
+    if !index.has_logs() {
         return;
     }
-    let shown: BTreeMap<u64, (Part, i64)> = facts
+    let visible: BTreeMap<u64, (PartitionNumber, i64)> = index
         .logs
         .iter()
         .flat_map(|(&part, log)| log.visible.iter().map(move |&(at, app)| (app, (part, at))))
         .collect();
-    let mut made: BTreeMap<u16, BTreeMap<u64, Vec<u64>>> = BTreeMap::new();
+    let mut outputs: BTreeMap<u16, BTreeMap<u64, Vec<u64>>> = BTreeMap::new();
     // Input records whose output may have been visible before compaction removed it.
     let mut cleaned: BTreeSet<(u16, u64)> = BTreeSet::new();
-    let mut ends: BTreeMap<(u16, Part), i64> = BTreeMap::new();
-    for entry in &facts.history.entries {
+    let mut ends: BTreeMap<(u16, PartitionNumber), i64> = BTreeMap::new();
+    for entry in &index.history.entries {
         match entry.event {
             Event::Derived { app, group, from } => {
-                let of = made.entry(group).or_default().entry(from).or_default();
-                of.extend(shown.contains_key(&app).then_some(app));
-                if facts.may_be_cleaned(app, None, &facts.newest) {
+                let of = outputs.entry(group).or_default().entry(from).or_default();
+                of.extend(visible.contains_key(&app).then_some(app));
+                if index.may_be_compacted(app, None, &index.latest_offsets) {
                     cleaned.insert((group, from));
                 }
             }
@@ -122,21 +126,21 @@ fn once(facts: &Facts<'_>, findings: &mut Findings) {
             _ => {}
         }
     }
-    for (group, made) in &made {
-        for (from, apps) in made {
+    for (group, outputs) in &outputs {
+        for (from, apps) in outputs {
             if apps.len() > 1 {
-                findings.add(2, || {
+                violations.add(2, || {
                     format!(
                         "group {group}: input record {from} has the visible output records \
                          {apps:?}, expected at most one"
                     )
                 });
             }
-            let Some(part) = facts.apps.get(from).map(|known| known.part) else { continue };
-            let Some(log) = facts.logs.get(&part) else { continue };
-            let gone = log.start > 0 || facts.may_be_cleaned(*from, None, &facts.newest);
-            if !gone && !apps.is_empty() && !shown.contains_key(from) {
-                findings.add(4, || {
+            let Some(part) = index.apps.get(from).map(|known| known.part) else { continue };
+            let Some(log) = index.logs.get(&part) else { continue };
+            let gone = log.start > 0 || index.may_be_compacted(*from, None, &index.latest_offsets);
+            if !gone && !apps.is_empty() && !visible.contains_key(from) {
+                violations.add(4, || {
                     format!(
                         "group {group}: input record {from} is not visible, but has the visible \
                          output records {apps:?}"
@@ -146,20 +150,20 @@ fn once(facts: &Facts<'_>, findings: &mut Findings) {
         }
         for (&(_, part), &end) in ends.iter().filter(|((of, _), _)| of == group) {
             let none = Vec::new();
-            for &(at, app) in facts.logs.get(&part).map_or(&none, |log| &log.visible) {
-                let count = made.get(&app).map_or(0, Vec::len);
+            for &(at, app) in index.logs.get(&part).map_or(&none, |log| &log.visible) {
+                let count = outputs.get(&app).map_or(0, Vec::len);
                 // The record may have been compacted away when the group read that offset, and be
                 // back now. Each broker in a cluster compacts the logs that it leads independently,
                 // so the next leader may still have it, and a crash undoes a compaction that no
                 // checkpoint recorded.
-                let unseen = facts.may_be_cleaned(app, Some(at), &facts.newest);
+                let unseen = index.may_be_compacted(app, Some(at), &index.latest_offsets);
                 let fits = if at < end {
                     count > 0 || unseen || cleaned.contains(&(*group, app))
                 } else {
                     count == 0
                 };
                 if !fits {
-                    findings.add(11, || {
+                    violations.add(11, || {
                         format!(
                             "group {group}: input record {app} at {part}-{at} has {count} \
                              output records, expected one below the committed offset {end} and \

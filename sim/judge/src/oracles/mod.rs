@@ -61,7 +61,7 @@ mod visibility;
 
 use core::fmt;
 
-pub use self::facts::Facts;
+pub use self::facts::HistoryIndex;
 use crate::history::History;
 
 /// The names of the oracles, starting with O1.
@@ -121,9 +121,9 @@ impl fmt::Display for Violation {
 
 /// Collects the violations that the oracles report.
 #[derive(Debug, Default)]
-pub(crate) struct Findings(Vec<Violation>);
+pub(crate) struct Violations(Vec<Violation>);
 
-impl Findings {
+impl Violations {
     /// Adds a violation. Only the first three of each oracle are kept.
     fn add(&mut self, oracle: u8, what: impl FnOnce() -> String) {
         if self.0.iter().filter(|found| found.oracle == oracle).count() < 3 {
@@ -134,31 +134,31 @@ impl Findings {
 
 /// Checks a history with all oracles and returns the violations, if any.
 #[must_use]
-pub fn judge(history: &History) -> Vec<Violation> {
+pub fn check_history(history: &History) -> Vec<Violation> {
     let without_losses = history.without_losses();
-    let facts = Facts::of(without_losses.as_ref().unwrap_or(history));
-    let mut findings = Findings::default();
-    durability::judge(&facts, &mut findings);
-    twice::judge(&facts, &mut findings);
-    order::judge(&facts, &mut findings);
-    visibility::judge(&facts, &mut findings);
-    lso::judge(&facts, &mut findings);
-    decision::judge(&facts, &mut findings);
-    epochs::judge(&facts, &mut findings);
-    leader_epochs::judge(&facts, &mut findings);
-    fence::judge(&facts, &mut findings);
-    group_offsets::judge(&facts, &mut findings);
-    members::judge(&facts, &mut findings);
-    ownership::judge(&facts, &mut findings);
-    shadow::judge(&facts, &mut findings);
-    refusals::judge(&facts, &mut findings);
-    two_phase::judge(&facts, &mut findings);
-    named_files::judge(&facts, &mut findings);
-    trespass::judge(&facts, &mut findings);
-    own_records::judge(&facts, &mut findings);
-    rights::judge(&facts, &mut findings);
-    alone::judge(&facts, &mut findings);
-    coordinator::judge(&facts, &mut findings);
-    liveness::judge(&facts, &mut findings);
-    findings.0
+    let index = HistoryIndex::of(without_losses.as_ref().unwrap_or(history));
+    let mut violations = Violations::default();
+    durability::check(&index, &mut violations);
+    twice::check(&index, &mut violations);
+    order::check(&index, &mut violations);
+    visibility::check(&index, &mut violations);
+    lso::check(&index, &mut violations);
+    decision::check(&index, &mut violations);
+    epochs::check(&index, &mut violations);
+    leader_epochs::check(&index, &mut violations);
+    fence::check(&index, &mut violations);
+    group_offsets::check(&index, &mut violations);
+    members::check(&index, &mut violations);
+    ownership::check(&index, &mut violations);
+    shadow::check(&index, &mut violations);
+    refusals::check(&index, &mut violations);
+    two_phase::check(&index, &mut violations);
+    named_files::check(&index, &mut violations);
+    trespass::check(&index, &mut violations);
+    own_records::check(&index, &mut violations);
+    rights::check(&index, &mut violations);
+    alone::check(&index, &mut violations);
+    coordinator::check(&index, &mut violations);
+    liveness::check(&index, &mut violations);
+    violations.0
 }

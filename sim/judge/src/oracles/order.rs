@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::{Facts, Findings};
+use super::{HistoryIndex, Violations};
 
 /// The idle time, in microseconds, after which some worlds expire a producer. The broker then
 /// accepts any sequence as the first, including the second of several in-flight batches if writing
 /// the first failed. Apache Kafka does the same.
-const SILENCE_US: u64 = 16_000_000;
+const PRODUCER_EXPIRY_US: u64 = 16_000_000;
 
-pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
-    for (part, log) in &facts.logs {
+pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
+    for (part, log) in &index.logs {
         let mut next: BTreeMap<(i64, i16), i32> = BTreeMap::new();
         let mut sent: BTreeMap<i64, u64> = BTreeMap::new();
         for batch in &log.batches {
@@ -21,22 +21,21 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
             // If the log start offset advanced, the first batches may have been deleted.
             let expected = match next.get(&key) {
                 Some(&expected) => expected,
-                None if log.start > 0 || facts.compacted => batch.sequence,
+                None if log.start > 0 || index.compacted => batch.sequence,
                 // Some producers start near the maximum sequence to test wraparound, if the log
                 // accepts that.
-                None => facts.first_sequence(batch.pid, batch.epoch, *part),
+                None => index.first_sequence(batch.pid, batch.epoch, *part),
             };
             let ahead = batch.sequence.wrapping_sub(expected) & i32::MAX;
             let sent_us =
-                batch.apps.first().and_then(|app| facts.apps.get(app)).map(|app| app.sent_us);
+                batch.apps.first().and_then(|app| index.apps.get(app)).map(|app| app.sent_us);
             let before_us = sent_us.and_then(|sent_us| sent.insert(batch.pid, sent_us));
-            let silent_us =
-                sent_us.zip(before_us).map_or(0, |(now, then)| now.saturating_sub(then));
+            let idle_us = sent_us.zip(before_us).map_or(0, |(now, then)| now.saturating_sub(then));
             // Compaction removes aborted batches. The remaining ones are still in order.
-            let may_lack = facts.compacted || silent_us > SILENCE_US;
-            let fits = ahead == 0 || (may_lack && ahead < i32::MAX / 2);
+            let may_have_gap = index.compacted || idle_us > PRODUCER_EXPIRY_US;
+            let fits = ahead == 0 || (may_have_gap && ahead < i32::MAX / 2);
             if !fits {
-                findings.add(3, || {
+                violations.add(3, || {
                     format!(
                         "partition {part} offset {}: producer {} epoch {} has sequence {}, \
                              expected {expected}",

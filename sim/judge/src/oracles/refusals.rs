@@ -13,54 +13,55 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Facts, Findings};
-use crate::history::{ClientId, Event, Outcome, Part};
+use super::{HistoryIndex, Violations};
+use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
 
 /// INVALID_PRODUCER_ID_MAPPING.
-const UNKNOWN_IDENTITY: i16 = 49;
+const INVALID_PRODUCER_ID_MAPPING: i16 = 49;
 
 #[derive(Default)]
-struct Seen {
+struct ProducerTracker {
     /// Unacknowledged records, by producer id, epoch and partition.
-    unsettled: BTreeMap<(i64, i16, Part), BTreeSet<u64>>,
+    unacknowledged: BTreeMap<(i64, i16, PartitionNumber), BTreeSet<u64>>,
     /// The clients that use each transactional id.
     users: BTreeMap<u32, BTreeSet<ClientId>>,
     /// The transactional ids and producer ids whose epoch was moved close to exhaustion.
-    near_end: BTreeSet<(u32, i64)>,
+    near_exhaustion: BTreeSet<(u32, i64)>,
 }
 
-pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
-    if facts.damaged {
+pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
+    if index.damaged {
         return;
     }
-    let mut seen = Seen::default();
-    for entry in &facts.history.entries {
+    let mut tracker = ProducerTracker::default();
+    for entry in &index.history.entries {
         if let Event::Begun { id, .. } | Event::Initialized { id, .. } = &entry.event {
-            seen.users.entry(*id).or_default().insert(entry.client);
+            tracker.users.entry(*id).or_default().insert(entry.client);
         }
     }
-    for entry in &facts.history.entries {
+    for entry in &index.history.entries {
         match entry.event {
             Event::Sent { app, part, pid, epoch, .. } => {
-                seen.unsettled.entry((pid, epoch, part)).or_default().insert(app);
+                tracker.unacknowledged.entry((pid, epoch, part)).or_default().insert(app);
             }
-            Event::SendEnded { app, outcome: Outcome::Ok, .. } => {
-                if let Some(known) = facts.apps.get(&app) {
+            Event::SendEnded { app, outcome: OpOutcome::Ok, .. } => {
+                if let Some(known) = index.apps.get(&app) {
                     let key = (known.pid, known.epoch, known.part);
-                    seen.unsettled.entry(key).or_default().remove(&app);
+                    tracker.unacknowledged.entry(key).or_default().remove(&app);
                 }
             }
             // The client is not notified of the change and may still be at epoch 0 (seed 39265).
             Event::EpochMoved { id, pid, .. } => {
-                seen.near_end.insert((id, pid));
+                tracker.near_exhaustion.insert((id, pid));
             }
             // Near epoch exhaustion, aborting a transaction changes the producer id.
-            Event::Refused { code: UNKNOWN_IDENTITY, id: Some(id), pid, epoch, .. }
-                if epoch < i16::MAX - 2
-                    && !seen.near_end.contains(&(id, pid))
-                    && seen.users.get(&id).is_none_or(|users| users.len() <= 1) =>
+            Event::Refused {
+                code: INVALID_PRODUCER_ID_MAPPING, id: Some(id), pid, epoch, ..
+            } if epoch < i16::MAX - 2
+                && !tracker.near_exhaustion.contains(&(id, pid))
+                && tracker.users.get(&id).is_none_or(|users| users.len() <= 1) =>
             {
-                findings.add(13, || {
+                violations.add(13, || {
                     format!(
                         "at {} us producer {pid} epoch {epoch} got INVALID_PRODUCER_ID_MAPPING, \
                          but no other client uses transactional id {id}",
@@ -69,9 +70,9 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
                 });
             }
             Event::Refused { code: 45 | 46 | 59, pid, epoch, batch: Some((app, part)), .. } => {
-                let before = seen.unsettled.get(&(pid, epoch, part));
+                let before = tracker.unacknowledged.get(&(pid, epoch, part));
                 if before.and_then(BTreeSet::first).is_none_or(|&first| first >= app) {
-                    findings.add(13, || {
+                    violations.add(13, || {
                         format!(
                             "at {} us record {app} from producer {pid} epoch {epoch} to \
                              partition {part} was rejected with a sequence error, but all \

@@ -5,42 +5,43 @@
 
 use std::collections::BTreeMap;
 
-use super::{Facts, Findings};
-use crate::history::{Event, Outcome};
+use super::{HistoryIndex, Violations};
+use crate::history::{Event, OpOutcome};
 
 /// The known state of the restricted client's read or write permission.
 #[derive(Clone, Copy, Debug)]
-struct Right {
+struct PermissionState {
     /// `None` while the state is unknown.
     is_granted: Option<bool>,
     since_us: u64,
 }
 
-pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
+pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     // The client starts without permissions.
-    let mut rights = [Right { is_granted: Some(false), since_us: 0 }; 2];
-    let mut guest = None;
+    let mut permissions = [PermissionState { is_granted: Some(false), since_us: 0 }; 2];
+    let mut restricted_client = None;
     let mut sent: BTreeMap<u64, u64> = BTreeMap::new();
-    for entry in &facts.history.entries {
+    for entry in &index.history.entries {
         match entry.event {
             Event::Sent { app, .. } => drop(sent.insert(app, entry.at_us)),
-            Event::RightAsked { write, .. } => rights[usize::from(write)].is_granted = None,
+            Event::RightAsked { write, .. } => permissions[usize::from(write)].is_granted = None,
             Event::RightEnded { write, granted, outcome } => {
-                let is_granted = (outcome == Outcome::Ok).then_some(granted);
-                rights[usize::from(write)] = Right { is_granted, since_us: entry.at_us };
+                let is_granted = (outcome == OpOutcome::Ok).then_some(granted);
+                permissions[usize::from(write)] =
+                    PermissionState { is_granted, since_us: entry.at_us };
             }
             Event::Tried { write, refused, asked_us } => {
-                guest = Some(entry.client);
-                let right = rights[usize::from(write)];
+                restricted_client = Some(entry.client);
+                let permission = permissions[usize::from(write)];
                 let verb = if write { "write" } else { "read" };
-                if right.since_us <= asked_us && right.is_granted == Some(refused) {
+                if permission.since_us <= asked_us && permission.is_granted == Some(refused) {
                     let told = if refused {
                         "was denied although the permission was granted"
                     } else {
                         "was served although the permission was not granted"
                     };
-                    let since_us = right.since_us;
-                    findings.add(19, || {
+                    let since_us = permission.since_us;
+                    violations.add(19, || {
                         format!(
                             "a {verb} {told} (unchanged since {since_us} us), at {} us",
                             entry.at_us
@@ -48,13 +49,14 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
                     });
                 }
             }
-            Event::Fetched(ref fetched) if guest == Some(entry.client) => {
-                let right = rights[0];
+            Event::Fetched(ref fetched) if restricted_client == Some(entry.client) => {
+                let permission = permissions[0];
                 let apps = fetched.batches.iter().flat_map(|batch| &batch.apps);
-                let later = apps.filter(|app| sent.get(app).is_some_and(|at| *at > right.since_us));
-                if right.is_granted == Some(false) && later.count() > 0 {
-                    findings.add(19, || format!("the read permission has been revoked since {} us, but a fetch at {} us \
-                         returned records that were sent after that", right.since_us, entry.at_us));
+                let later =
+                    apps.filter(|app| sent.get(app).is_some_and(|at| *at > permission.since_us));
+                if permission.is_granted == Some(false) && later.count() > 0 {
+                    violations.add(19, || format!("the read permission has been revoked since {} us, but a fetch at {} us \
+                         returned records that were sent after that", permission.since_us, entry.at_us));
                 }
             }
             _ => {}

@@ -9,20 +9,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Facts, Findings};
-use crate::history::{Event, Outcome, Txn};
+use super::{HistoryIndex, Violations};
+use crate::history::{Event, OpOutcome, TxnNumber};
 
-pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
-    if facts.damaged {
+pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
+    if index.damaged {
         return;
     }
-    let mut decided: BTreeMap<Txn, bool> = BTreeMap::new();
-    let mut ended: BTreeMap<Txn, u64> = BTreeMap::new();
+    let mut decided: BTreeMap<TxnNumber, bool> = BTreeMap::new();
+    let mut ended: BTreeMap<TxnNumber, u64> = BTreeMap::new();
     let mut ids: BTreeSet<u32> = BTreeSet::new();
-    for entry in &facts.history.entries {
+    for entry in &index.history.entries {
         match entry.event {
             Event::Decided { txn, commit } => {
-                ids.extend(facts.txns.get(&txn).and_then(|known| known.id));
+                ids.extend(index.txns.get(&txn).and_then(|known| known.id));
                 decided.insert(txn, commit);
             }
             Event::Kept { id, pid, epoch, txn, asked_us } => {
@@ -30,7 +30,7 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
                 let before = |txn| ended.get(&txn).is_some_and(|&at_us| at_us < asked_us);
                 if txn.is_none_or(before) {
                     let what = if txn.is_none() { "was never begun" } else { "had already ended" };
-                    findings.add(15, || {
+                    violations.add(15, || {
                         format!(
                             "at {} us InitProducerId kept a transaction of producer {pid} \
                                  epoch {epoch} that {what}",
@@ -39,37 +39,37 @@ pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
                     });
                 }
             }
-            Event::Ended { txn, outcome: Outcome::Ok, .. } => {
+            Event::Ended { txn, outcome: OpOutcome::Ok, .. } => {
                 ended.entry(txn).or_insert(entry.at_us);
             }
             _ => {}
         }
     }
-    if facts.has_logs() {
-        compare(facts, &decided, &ids, findings);
+    if index.has_logs() {
+        check_final_logs(index, &decided, &ids, violations);
     }
 }
 
 /// Checks that the final logs match the decisions of the external databases.
-fn compare(
-    facts: &Facts<'_>,
-    decided: &BTreeMap<Txn, bool>,
+fn check_final_logs(
+    index: &HistoryIndex<'_>,
+    decided: &BTreeMap<TxnNumber, bool>,
     ids: &BTreeSet<u32>,
-    findings: &mut Findings,
+    violations: &mut Violations,
 ) {
     let visible: BTreeSet<u64> =
-        facts.logs.values().flat_map(|log| log.visible.iter().map(|&(_, app)| app)).collect();
+        index.logs.values().flat_map(|log| log.visible.iter().map(|&(_, app)| app)).collect();
     for (txn, known) in
-        facts.txns.iter().filter(|(_, of)| of.id.is_some_and(|id| ids.contains(&id)))
+        index.txns.iter().filter(|(_, of)| of.id.is_some_and(|id| ids.contains(&id)))
     {
         if decided.get(txn) == Some(&true) {
             let missing = known.apps.iter().find(|&&app| {
                 !visible.contains(&app)
-                    && !is_deleted(facts, app)
-                    && !facts.may_be_cleaned(app, None, &facts.newest)
+                    && !is_deleted(index, app)
+                    && !index.may_be_compacted(app, None, &index.latest_offsets)
             });
             if let Some(app) = missing {
-                findings.add(15, || {
+                violations.add(15, || {
                     format!(
                         "the external database committed transaction {txn}, but its record \
                          {app} is not visible"
@@ -77,10 +77,10 @@ fn compare(
                 });
             }
         } else if let Some(app) = known.apps.iter().find(|app| visible.contains(app)) {
-            let said = if decided.contains_key(txn) { "aborted" } else { "never decided" };
-            findings.add(15, || {
+            let decision = if decided.contains_key(txn) { "aborted" } else { "never decided" };
+            violations.add(15, || {
                 format!(
-                    "the external database {said} transaction {txn}, but its record {app} is \
+                    "the external database {decision} transaction {txn}, but its record {app} is \
                      visible"
                 )
             });
@@ -89,9 +89,9 @@ fn compare(
 }
 
 /// Returns whether a record may be below the log start offset.
-fn is_deleted(facts: &Facts<'_>, app: u64) -> bool {
-    facts.apps.get(&app).is_some_and(|record| {
-        let start = facts.logs.get(&record.part).map_or(0, |log| log.start);
+fn is_deleted(index: &HistoryIndex<'_>, app: u64) -> bool {
+    index.apps.get(&app).is_some_and(|record| {
+        let start = index.logs.get(&record.part).map_or(0, |log| log.start);
         record.offset.map_or(start > 0, |offset| offset < start)
     })
 }

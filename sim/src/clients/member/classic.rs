@@ -4,19 +4,19 @@
 use verdict_core::wire::{Request, Response};
 
 use super::belong::{self, FENCED_INSTANCE_ID, GROUP_MAX_SIZE_REACHED, UNKNOWN_MEMBER_ID};
-use super::requests::{self as ask, assigned, spread};
-use super::{Member, Stage};
+use super::requests::{self as ask, assign_round_robin, decode_assignment};
+use super::{JoinStage, Member};
 use crate::choices::{Choices, Label};
-use crate::clients::session::Call;
+use crate::clients::session::ClientCall;
 use crate::history::Event;
 use crate::world::Env;
 
 /// The purpose of a request to the group coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ask {
+pub(super) enum ClassicCall {
     Join,
     Sync,
-    Beat,
+    Heartbeat,
     Leave,
 }
 
@@ -25,15 +25,15 @@ const REBALANCE_IN_PROGRESS: i16 = 27;
 const MEMBER_ID_REQUIRED: i16 = 79;
 
 impl Member {
-    pub(super) fn belong_classic(&mut self, env: &mut Env) {
+    pub(super) fn poll_classic(&mut self, env: &mut Env) {
         match self.stage {
-            Stage::Out => self.join(env),
-            Stage::Joined => {}
-            Stage::Member if env.now_us < self.next_beat_us => {
-                env.wake(self.client, self.next_beat_us);
+            JoinStage::Unjoined => self.join(env),
+            JoinStage::Joined => {}
+            JoinStage::Member if env.now_us < self.next_heartbeat_us => {
+                env.wake(self.client, self.next_heartbeat_us);
             }
-            Stage::Member if self.healed => self.beat(env),
-            Stage::Member => match env.choices.of(self.client).below(Label::Operation, 40) {
+            JoinStage::Member if self.healed => self.send_heartbeat(env),
+            JoinStage::Member => match env.choices.of(self.client).below(Label::Operation, 40) {
                 36 => self.leave(env),
                 // Rejoin with a changed subscription (37) or an unchanged one (38).
                 37 => {
@@ -50,63 +50,68 @@ impl Member {
                     let ms = u64::try_from(self.plan.timeouts.session_ms).unwrap_or(0);
                     self.sleep(env, ms + 300);
                 }
-                _ => self.beat(env),
+                _ => self.send_heartbeat(env),
             },
         }
     }
 
     fn join(&mut self, env: &mut Env) {
-        self.stage = Stage::Out;
-        self.let_go(env);
+        self.stage = JoinStage::Unjoined;
+        self.record_revocation(env);
         let request = ask::join(&self.membership, self.plan.timeouts, self.variant);
-        self.ask(env, Ask::Join, self.plan.join_version, request);
+        self.send_classic(env, ClassicCall::Join, self.plan.join_version, request);
     }
 
-    fn beat(&mut self, env: &mut Env) {
+    fn send_heartbeat(&mut self, env: &mut Env) {
         let interval_ms = self.plan.timeouts.session_ms.max(3) / 3;
-        self.next_beat_us = env.now_us + u64::try_from(interval_ms).unwrap_or(0) * 1_000;
-        self.ask(env, Ask::Beat, 3, ask::heartbeat(&self.membership));
+        self.next_heartbeat_us = env.now_us + u64::try_from(interval_ms).unwrap_or(0) * 1_000;
+        self.send_classic(env, ClassicCall::Heartbeat, 3, ask::heartbeat(&self.membership));
     }
 
     pub(super) fn leave_classic(&mut self, env: &mut Env) {
-        self.ask(env, Ask::Leave, 4, ask::leave(&self.membership));
+        self.send_classic(env, ClassicCall::Leave, 4, ask::leave(&self.membership));
     }
 
-    fn ask(&mut self, env: &mut Env, ask: Ask, version: i16, request: Request) {
-        self.coordinator.call(env, belong::Ask::Classic(ask), version, request);
+    fn send_classic(&mut self, env: &mut Env, ask: ClassicCall, version: i16, request: Request) {
+        self.coordinator.call(env, belong::GroupCall::Classic(ask), version, request);
     }
 
-    pub(super) fn unanswered_classic(&mut self, ask: Ask) {
+    pub(super) fn on_classic_timeout(&mut self, ask: ClassicCall) {
         match ask {
-            Ask::Join | Ask::Sync => self.stage = Stage::Out,
-            Ask::Beat => {}
-            Ask::Leave => self.begin_as_new(),
+            ClassicCall::Join | ClassicCall::Sync => self.stage = JoinStage::Unjoined,
+            ClassicCall::Heartbeat => {}
+            ClassicCall::Leave => self.reset_membership(),
         }
     }
 
-    pub(super) fn told_classic(
+    pub(super) fn on_classic_response(
         &mut self,
         env: &mut Env,
-        ask: Ask,
-        (place, call): (usize, Call<belong::Ask>),
+        ask: ClassicCall,
+        (index, call): (usize, ClientCall<belong::GroupCall>),
         code: i16,
         response: &Response,
     ) {
         match (ask, code) {
             // COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR.
-            (_, 14..=16) => return self.coordinator.retry(env, place, call),
-            (Ask::Leave, _) => return self.has_left(env),
-            (Ask::Join, 0) => return self.joined(env, response),
-            (Ask::Join, MEMBER_ID_REQUIRED) => return self.was_given_an_id(env, response),
-            (Ask::Sync, 0) => return self.synced(env, response, call.asked_us),
-            (Ask::Beat, 0) => return env.wake(self.client, self.next_beat_us),
-            (_, UNKNOWN_MEMBER_ID) => self.begin_as_new(),
-            (Ask::Beat | Ask::Sync, ILLEGAL_GENERATION | REBALANCE_IN_PROGRESS) => {
+            (_, 14..=16) => return self.coordinator.retry(env, index, call),
+            (ClassicCall::Leave, _) => return self.on_left(env),
+            (ClassicCall::Join, 0) => return self.on_joined(env, response),
+            (ClassicCall::Join, MEMBER_ID_REQUIRED) => {
+                return self.on_member_id_required(env, response);
+            }
+            (ClassicCall::Sync, 0) => return self.on_synced(env, response, call.asked_us),
+            (ClassicCall::Heartbeat, 0) => return env.wake(self.client, self.next_heartbeat_us),
+            (_, UNKNOWN_MEMBER_ID) => self.reset_membership(),
+            (
+                ClassicCall::Heartbeat | ClassicCall::Sync,
+                ILLEGAL_GENERATION | REBALANCE_IN_PROGRESS,
+            ) => {
                 self.lose_assignment();
             }
-            (_, FENCED_INSTANCE_ID) => return self.die(env),
+            (_, FENCED_INSTANCE_ID) => return self.crash(env),
             (_, GROUP_MAX_SIZE_REACHED) => {
-                self.begin_as_new();
+                self.reset_membership();
                 self.sleep(env, 700);
             }
             // Other causes: a rebalance started by this member's second JoinGroup, a protocol that
@@ -116,42 +121,46 @@ impl Member {
                 self.sleep(env, 100);
             }
         }
-        self.stage = Stage::Out;
+        self.stage = JoinStage::Unjoined;
     }
 
     /// Handles MEMBER_ID_REQUIRED. The member rejoins with the assigned ID, unless it crashes
     /// first.
-    fn was_given_an_id(&mut self, env: &mut Env, response: &Response) {
+    fn on_member_id_required(&mut self, env: &mut Env, response: &Response) {
         let Response::JoinGroup(data) = response else { return };
         data.member_id.as_str().clone_into(&mut self.membership.member);
         if !self.healed && env.choices.of(self.client).below(Label::Operation, 12) == 11 {
-            self.die(env);
+            self.crash(env);
         }
     }
 
-    fn joined(&mut self, env: &mut Env, response: &Response) {
+    fn on_joined(&mut self, env: &mut Env, response: &Response) {
         let Response::JoinGroup(data) = response else { return };
-        self.named(data.member_id.as_str());
+        self.set_member_id(data.member_id.as_str());
         self.membership.generation = data.generation_id;
-        self.stage = Stage::Joined;
+        self.stage = JoinStage::Joined;
         if !self.healed && env.choices.of(self.client).below(Label::Operation, 24) == 23 {
             // Crash before SyncGroup, so that the other members wait until a timeout expires.
-            return self.die(env);
+            return self.crash(env);
         }
-        let leads = data.leader.as_str() == data.member_id.as_str() && !data.skip_assignment;
+        let is_leader = data.leader.as_str() == data.member_id.as_str() && !data.skip_assignment;
         let members = data.members.iter().map(|one| one.member_id.as_str().to_owned());
-        let plan = if leads { spread(members.collect(), self.plan.inputs) } else { Vec::new() };
+        let plan = if is_leader {
+            assign_round_robin(members.collect(), self.plan.inputs)
+        } else {
+            Vec::new()
+        };
         let request = ask::sync(&self.membership, &plan);
         let version = if self.plan.join_version >= 7 { 5 } else { 3 };
-        self.ask(env, Ask::Sync, version, request);
+        self.send_classic(env, ClassicCall::Sync, version, request);
     }
 
-    fn synced(&mut self, env: &mut Env, response: &Response, asked_us: u64) {
+    fn on_synced(&mut self, env: &mut Env, response: &Response, asked_us: u64) {
         let Response::SyncGroup(data) = response else { return };
-        self.stage = Stage::Member;
+        self.stage = JoinStage::Member;
         self.lose_assignment();
-        let parts = assigned(data.assignment.clone());
-        parts.iter().for_each(|&part| self.begin_part(part));
+        let parts = decode_assignment(data.assignment.clone());
+        parts.iter().for_each(|&part| self.assign_partition(part));
         let event = Event::Assigned {
             group: self.plan.group,
             generation: self.membership.generation,
@@ -162,8 +171,8 @@ impl Member {
         env.note(self.client, event);
         // No expiry time can be derived. SyncGroup in a stable group does not reset the session
         // timeout, and a loading coordinator returns success for every heartbeat.
-        self.holds(env, parts, asked_us, asked_us);
-        self.next_beat_us = env.now_us + 100_000;
-        env.wake(self.client, self.next_beat_us);
+        self.record_ownership(env, parts, asked_us, asked_us);
+        self.next_heartbeat_us = env.now_us + 100_000;
+        env.wake(self.client, self.next_heartbeat_us);
     }
 }

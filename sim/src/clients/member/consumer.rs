@@ -9,17 +9,20 @@
 use verdict_core::wire::{Request, Response};
 
 use super::belong::{self, FENCED_INSTANCE_ID, GROUP_MAX_SIZE_REACHED, UNKNOWN_MEMBER_ID};
-use super::heartbeat::{self, ASSIGNORS, LEAVES, Partitions, Says, Subscription, WILL_BE_BACK};
-use super::{Member, Stage};
+use super::heartbeat::{
+    self, ASSIGNORS, HeartbeatFields, LEAVE_GROUP_MEMBER_EPOCH, LEAVE_GROUP_STATIC_MEMBER_EPOCH,
+    PartitionsByTopic, Subscription,
+};
+use super::{JoinStage, Member};
 use crate::choices::{Choices, Label};
-use crate::history::Part;
+use crate::history::PartitionNumber;
 use crate::world::Env;
 
 /// The purpose of a request to the group coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ask {
+pub(super) enum ConsumerCall {
     Join,
-    Beat,
+    Heartbeat,
     Leave,
     Describe,
 }
@@ -32,7 +35,7 @@ const INVALID_REGULAR_EXPRESSION: i16 = 128;
 
 /// A member's state for the consumer protocol.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Beats {
+pub(super) struct ConsumerProtocolState {
     /// The number of member IDs generated so far.
     ids: u32,
     interval_us: u64,
@@ -41,53 +44,53 @@ pub(super) struct Beats {
     assignor: u32,
     /// Whether the member has subscribed to other topics since the last response that revoked
     /// nothing.
-    strays: bool,
+    subscription_changed: bool,
     /// The target assignment from the coordinator.
-    target: Partitions,
+    target: PartitionsByTopic,
     /// The partitions that the member owns and has not reported as revoked.
-    owned: Partitions,
+    owned: PartitionsByTopic,
     /// Whether `owned` has changed since it was last reported.
-    owned_is_news: bool,
+    owned_changed: bool,
     /// Whether the next heartbeat sends all fields.
-    says_all: bool,
+    send_all_fields: bool,
     /// The pending revocation of the partitions that are not in `target`.
-    letting_go: Option<LettingGo>,
+    revocation: Option<Revocation>,
     /// The send time of the last request whose response revoked nothing.
-    calm_us: u64,
+    stable_since_us: u64,
 }
 
 /// A pending revocation.
 #[derive(Clone, Copy, Debug)]
-struct LettingGo {
+struct Revocation {
     at_us: u64,
     /// Whether to wait for the end of a transaction that reads a revoked partition.
-    patient: bool,
+    waits_for_txn: bool,
 }
 
-impl Beats {
+impl ConsumerProtocolState {
     /// Resets the state when the process exits.
-    pub(super) fn forget(&mut self) {
-        self.lose();
-        (self.subscription, self.assignor, self.strays) = (0, 0, false);
+    pub(super) fn reset(&mut self) {
+        self.clear_assignment();
+        (self.subscription, self.assignor, self.subscription_changed) = (0, 0, false);
     }
 
-    fn lose(&mut self) {
+    fn clear_assignment(&mut self) {
         self.target.clear();
         self.owned.clear();
-        self.letting_go = None;
-        (self.owned_is_news, self.says_all) = (false, false);
+        self.revocation = None;
+        (self.owned_changed, self.send_all_fields) = (false, false);
     }
 
     /// Subscribes to the main topic only and stops delaying a revocation. Called when fault
     /// injection ends.
-    pub(super) fn calm_down(&mut self) {
-        (self.subscription, self.assignor, self.says_all) = (0, 0, true);
-        if let Some(letting_go) = &mut self.letting_go {
-            letting_go.at_us = 0;
+    pub(super) fn stabilize(&mut self) {
+        (self.subscription, self.assignor, self.send_all_fields) = (0, 0, true);
+        if let Some(revocation) = &mut self.revocation {
+            revocation.at_us = 0;
         }
     }
 
-    fn owes(&self) -> bool {
+    fn must_revoke(&self) -> bool {
         self.owned.iter().any(|(topic, partitions)| {
             let target = self.target.get(topic);
             partitions.iter().any(|part| target.is_none_or(|target| !target.contains(part)))
@@ -96,52 +99,54 @@ impl Beats {
 }
 
 impl Member {
-    pub(super) fn belong_consumer(&mut self, env: &mut Env) {
+    pub(super) fn poll_consumer(&mut self, env: &mut Env) {
         if self.topic.is_none() {
             return;
         }
-        let sends_from_us = self.coordinator.sends_from_us();
-        if env.now_us < sends_from_us {
-            return env.wake(self.client, sends_from_us);
+        let next_send_us = self.coordinator.next_send_us();
+        if env.now_us < next_send_us {
+            return env.wake(self.client, next_send_us);
         }
-        if self.stage != Stage::Member {
+        if self.stage != JoinStage::Member {
             // Finish the open transaction before rejoining, as a real client does because it
             // rejoins inside `poll`. Epochs do not change when a static member is replaced, and
             // they restart when an empty group is deleted. A member that rejoins with the same ID
             // could thus get its old epoch, and its old transaction would be accepted.
-            if self.turn.is_some() {
+            if self.transform_txn.is_some() {
                 return;
             }
             return self.join_by_heartbeat(env);
         }
-        self.maybe_let_go(env);
-        if self.beats.owned_is_news {
-            return self.beat_once(env);
+        self.maybe_complete_revocation(env);
+        if self.consumer_state.owned_changed {
+            return self.send_consumer_heartbeat(env);
         }
-        if env.now_us < self.next_beat_us {
-            return env.wake(self.client, self.next_beat_us);
+        if env.now_us < self.next_heartbeat_us {
+            return env.wake(self.client, self.next_heartbeat_us);
         }
         if self.healed {
-            return self.beat_once(env);
+            return self.send_consumer_heartbeat(env);
         }
         match env.choices.of(self.client).below(Label::Operation, 40) {
             30 => {
-                self.next_beat_us = env.now_us + self.beats.interval_us;
+                self.next_heartbeat_us = env.now_us + self.consumer_state.interval_us;
                 let request = heartbeat::describe(&self.membership.group);
-                return self.ask_consumer(env, Ask::Describe, request);
+                return self.send_consumer(env, ConsumerCall::Describe, request);
             }
             31 | 32 => {
                 let count = Subscription::count(self.plan.heartbeat_version);
-                self.beats.subscription = env.choices.of(self.client).below(Label::Target, count);
-                self.beats.strays |= self.beats.subscription != 0;
-                self.beats.says_all = true;
+                self.consumer_state.subscription =
+                    env.choices.of(self.client).below(Label::Target, count);
+                self.consumer_state.subscription_changed |= self.consumer_state.subscription != 0;
+                self.consumer_state.send_all_fields = true;
             }
             33 => {
                 let count = ASSIGNORS.len() as u32;
-                self.beats.assignor = env.choices.of(self.client).below(Label::Target, count);
-                self.beats.says_all = true;
+                self.consumer_state.assignor =
+                    env.choices.of(self.client).below(Label::Target, count);
+                self.consumer_state.send_all_fields = true;
             }
-            34 | 35 => self.beats.says_all = true,
+            34 | 35 => self.consumer_state.send_all_fields = true,
             36 => return self.leave(env),
             // Rejoin with the same member ID.
             37 => return self.lose_membership(env),
@@ -152,167 +157,179 @@ impl Member {
             }
             _ => {}
         }
-        self.beat_once(env);
+        self.send_consumer_heartbeat(env);
     }
 
     fn join_by_heartbeat(&mut self, env: &mut Env) {
         if self.membership.member.is_empty() && self.plan.heartbeat_version >= 1 {
-            self.beats.ids += 1;
-            self.membership.member = format!("m{}-{}", self.client, self.beats.ids);
+            self.consumer_state.ids += 1;
+            self.membership.member = format!("m{}-{}", self.client, self.consumer_state.ids);
         }
-        self.stage = Stage::Out;
-        self.let_go(env);
-        self.beats.owned.clear();
-        let says = Says { about: Some(self.about()), owned: Some(&self.beats.owned) };
+        self.stage = JoinStage::Unjoined;
+        self.record_revocation(env);
+        self.consumer_state.owned.clear();
+        let fields = HeartbeatFields {
+            config: Some(self.heartbeat_config()),
+            owned: Some(&self.consumer_state.owned),
+        };
         let version = self.plan.heartbeat_version;
-        let request = heartbeat::heartbeat(&self.membership, 0, version, says);
-        self.ask_consumer(env, Ask::Join, request);
+        let request = heartbeat::heartbeat(&self.membership, 0, version, fields);
+        self.send_consumer(env, ConsumerCall::Join, request);
     }
 
-    fn about(&self) -> (i32, Subscription, Option<&'static str>, Option<&'static str>) {
+    fn heartbeat_config(&self) -> (i32, Subscription, Option<&'static str>, Option<&'static str>) {
         let rack = ["r0", "r1"].get(usize::from(self.client) % 3).copied();
-        let assignor = ASSIGNORS.get(self.beats.assignor as usize).copied().flatten();
-        let subscription = Subscription::nth(self.beats.subscription);
+        let assignor = ASSIGNORS.get(self.consumer_state.assignor as usize).copied().flatten();
+        let subscription = Subscription::nth(self.consumer_state.subscription);
         (self.plan.timeouts.rebalance_ms, subscription, rack, assignor)
     }
 
-    fn beat_once(&mut self, env: &mut Env) {
-        self.next_beat_us = env.now_us + self.beats.interval_us;
-        if self.beats.owned_is_news {
-            self.let_go(env);
+    fn send_consumer_heartbeat(&mut self, env: &mut Env) {
+        self.next_heartbeat_us = env.now_us + self.consumer_state.interval_us;
+        if self.consumer_state.owned_changed {
+            self.record_revocation(env);
         }
-        let all = core::mem::take(&mut self.beats.says_all);
-        let owned = core::mem::take(&mut self.beats.owned_is_news) || all;
-        let says =
-            Says { about: all.then(|| self.about()), owned: owned.then_some(&self.beats.owned) };
+        let all = core::mem::take(&mut self.consumer_state.send_all_fields);
+        let owned = core::mem::take(&mut self.consumer_state.owned_changed) || all;
+        let fields = HeartbeatFields {
+            config: all.then(|| self.heartbeat_config()),
+            owned: owned.then_some(&self.consumer_state.owned),
+        };
         let (epoch, version) = (self.membership.generation, self.plan.heartbeat_version);
-        let request = heartbeat::heartbeat(&self.membership, epoch, version, says);
-        self.ask_consumer(env, Ask::Beat, request);
+        let request = heartbeat::heartbeat(&self.membership, epoch, version, fields);
+        self.send_consumer(env, ConsumerCall::Heartbeat, request);
     }
 
     pub(super) fn leave_consumer(&mut self, env: &mut Env) {
         let is_static = self.membership.instance.is_some();
         let returns = is_static && env.choices.of(self.client).below(Label::Decision, 2) == 1;
-        let epoch = if returns { WILL_BE_BACK } else { LEAVES };
+        let epoch =
+            if returns { LEAVE_GROUP_STATIC_MEMBER_EPOCH } else { LEAVE_GROUP_MEMBER_EPOCH };
         let version = self.plan.heartbeat_version;
-        let request = heartbeat::heartbeat(&self.membership, epoch, version, Says::default());
-        self.ask_consumer(env, Ask::Leave, request);
+        let request =
+            heartbeat::heartbeat(&self.membership, epoch, version, HeartbeatFields::default());
+        self.send_consumer(env, ConsumerCall::Leave, request);
     }
 
     /// Sends a request without retries. After a failure the next heartbeat sends all fields.
-    fn ask_consumer(&mut self, env: &mut Env, ask: Ask, request: Request) {
+    fn send_consumer(&mut self, env: &mut Env, kind: ConsumerCall, request: Request) {
         let version = self.plan.heartbeat_version;
-        self.coordinator.call_within(env, belong::Ask::Consumer(ask), (version, request), 0);
+        self.coordinator.call_within(env, belong::GroupCall::Consumer(kind), (version, request), 0);
     }
 
-    pub(super) fn unanswered_consumer(&mut self, ask: Ask) {
-        match ask {
-            Ask::Join | Ask::Describe => {}
-            Ask::Beat => self.beats.says_all = true,
-            Ask::Leave => self.begin_as_new(),
+    pub(super) fn on_consumer_timeout(&mut self, kind: ConsumerCall) {
+        match kind {
+            ConsumerCall::Join | ConsumerCall::Describe => {}
+            ConsumerCall::Heartbeat => self.consumer_state.send_all_fields = true,
+            ConsumerCall::Leave => self.reset_membership(),
         }
     }
 
-    pub(super) fn told_consumer(
+    pub(super) fn on_consumer_response(
         &mut self,
         env: &mut Env,
-        ask: Ask,
+        kind: ConsumerCall,
         asked_us: u64,
         code: i16,
         response: &Response,
     ) {
-        match (ask, code) {
-            (Ask::Describe, _) => {}
-            (Ask::Leave, _) => self.has_left(env),
-            (Ask::Join | Ask::Beat, 0) => self.was_heard(env, asked_us, response),
+        match (kind, code) {
+            (ConsumerCall::Describe, _) => {}
+            (ConsumerCall::Leave, _) => self.on_left(env),
+            (ConsumerCall::Join | ConsumerCall::Heartbeat, 0) => {
+                self.on_heartbeat_success(env, asked_us, response)
+            }
             (_, UNKNOWN_MEMBER_ID | FENCED_MEMBER_EPOCH) => {
                 self.lose_membership(env);
-                if ask == Ask::Join {
+                if kind == ConsumerCall::Join {
                     self.sleep(env, 150);
                 }
             }
             // Fatal in the Java client. GROUP_ID_NOT_FOUND means that the group uses the other
             // protocol.
-            (_, FENCED_INSTANCE_ID | GROUP_ID_NOT_FOUND) => self.die(env),
-            (Ask::Join, UNRELEASED_INSTANCE_ID) => self.sleep(env, 200),
-            (_, UNSUPPORTED_ASSIGNOR) => (self.beats.assignor, self.beats.says_all) = (0, true),
-            (_, INVALID_REGULAR_EXPRESSION) => {
-                (self.beats.subscription, self.beats.says_all) = (0, true);
+            (_, FENCED_INSTANCE_ID | GROUP_ID_NOT_FOUND) => self.crash(env),
+            (ConsumerCall::Join, UNRELEASED_INSTANCE_ID) => self.sleep(env, 200),
+            (_, UNSUPPORTED_ASSIGNOR) => {
+                (self.consumer_state.assignor, self.consumer_state.send_all_fields) = (0, true)
             }
-            (Ask::Join, GROUP_MAX_SIZE_REACHED) => self.sleep(env, 700),
-            (Ask::Join, _) => self.sleep(env, 60),
+            (_, INVALID_REGULAR_EXPRESSION) => {
+                (self.consumer_state.subscription, self.consumer_state.send_all_fields) = (0, true);
+            }
+            (ConsumerCall::Join, GROUP_MAX_SIZE_REACHED) => self.sleep(env, 700),
+            (ConsumerCall::Join, _) => self.sleep(env, 60),
             // The coordinator has moved, is loading or failed to write. Keep the current assignment
             // and retry.
-            (Ask::Beat, _) => {
-                self.beats.says_all = true;
-                self.next_beat_us = env.now_us + 60_000;
-                env.wake(self.client, self.next_beat_us);
+            (ConsumerCall::Heartbeat, _) => {
+                self.consumer_state.send_all_fields = true;
+                self.next_heartbeat_us = env.now_us + 60_000;
+                env.wake(self.client, self.next_heartbeat_us);
             }
         }
     }
 
     /// Drops the membership and the assignment. The member then rejoins with the same ID.
     fn lose_membership(&mut self, env: &mut Env) {
-        self.stage = Stage::Out;
-        self.beats.lose();
+        self.stage = JoinStage::Unjoined;
+        self.consumer_state.clear_assignment();
         self.lose_assignment();
         env.wake(self.client, env.now_us);
     }
 
-    fn was_heard(&mut self, env: &mut Env, asked_us: u64, response: &Response) {
+    fn on_heartbeat_success(&mut self, env: &mut Env, asked_us: u64, response: &Response) {
         let Response::ConsumerGroupHeartbeat(data) = response else { return };
         if let Some(member) = &data.member_id {
-            self.named(member.as_str());
+            self.set_member_id(member.as_str());
         }
         self.membership.generation = data.member_epoch;
-        if self.stage != Stage::Member {
-            self.stage = Stage::Member;
-            self.beats.calm_us = asked_us;
+        if self.stage != JoinStage::Member {
+            self.stage = JoinStage::Member;
+            self.consumer_state.stable_since_us = asked_us;
         }
-        self.beats.interval_us = u64::try_from(data.heartbeat_interval_ms).unwrap_or(0) * 1_000;
-        self.next_beat_us = env.now_us + self.beats.interval_us;
+        self.consumer_state.interval_us =
+            u64::try_from(data.heartbeat_interval_ms).unwrap_or(0) * 1_000;
+        self.next_heartbeat_us = env.now_us + self.consumer_state.interval_us;
         if let Some(target) = heartbeat::assignment(data) {
-            self.beats.target = target;
+            self.consumer_state.target = target;
         }
-        let mine = self.parts_in(&self.beats.target);
+        let mine = self.parts_in(&self.consumer_state.target);
         self.parts.retain(|part, _| mine.contains(part));
         self.positions.retain(|part, _| mine.contains(part));
         self.drained.retain(|part| mine.contains(part));
-        if self.beats.owes() {
-            self.begin_to_let_go(env);
+        if self.consumer_state.must_revoke() {
+            self.start_revocation(env);
         } else {
-            self.beats.letting_go = None;
-            self.beats.calm_us = asked_us;
-            self.beats.strays = self.beats.subscription != 0;
-            self.take_over();
+            self.consumer_state.revocation = None;
+            self.consumer_state.stable_since_us = asked_us;
+            self.consumer_state.subscription_changed = self.consumer_state.subscription != 0;
+            self.apply_target_assignment();
         }
-        self.tell_what_it_holds(env, asked_us);
-        env.wake(self.client, self.next_beat_us);
+        self.record_owned_partitions(env, asked_us);
+        env.wake(self.client, self.next_heartbeat_us);
     }
 
     /// Records the owned partitions and the earliest time at which the coordinator may remove the
     /// member. The session timeout starts no earlier than this request was sent, and the rebalance
     /// timeout no earlier than the last request whose response revoked nothing.
-    fn tell_what_it_holds(&self, env: &mut Env, asked_us: u64) {
+    fn record_owned_partitions(&self, env: &mut Env, asked_us: u64) {
         let us = |ms: i32| u64::try_from(ms).unwrap_or(0) * 1_000;
         let session_over_us = asked_us + us(self.plan.consumer_session_ms);
-        let until_us =
-            session_over_us.min(self.beats.calm_us + us(self.plan.timeouts.rebalance_ms));
-        let mut parts = self.parts_in(&self.beats.target);
-        parts.extend(self.parts_in(&self.beats.owned));
+        let until_us = session_over_us
+            .min(self.consumer_state.stable_since_us + us(self.plan.timeouts.rebalance_ms));
+        let mut parts = self.parts_in(&self.consumer_state.target);
+        parts.extend(self.parts_in(&self.consumer_state.owned));
         parts.sort_unstable();
         parts.dedup();
-        self.holds(env, parts, asked_us, until_us);
+        self.record_ownership(env, parts, asked_us, until_us);
     }
 
-    fn parts_in(&self, partitions: &Partitions) -> Vec<Part> {
+    fn parts_in(&self, partitions: &PartitionsByTopic) -> Vec<PartitionNumber> {
         let of_topic = self.topic.and_then(|topic| partitions.get(&topic));
-        let parts = of_topic.into_iter().flatten().map(|&part| part as Part);
+        let parts = of_topic.into_iter().flatten().map(|&part| part as PartitionNumber);
         parts.filter(|part| *part < self.plan.inputs).collect()
     }
 
-    fn begin_to_let_go(&mut self, env: &mut Env) {
-        if self.beats.letting_go.is_some() {
+    fn start_revocation(&mut self, env: &mut Env) {
+        if self.consumer_state.revocation.is_some() {
             return;
         }
         let how =
@@ -324,33 +341,34 @@ impl Member {
         // delayed. Until then the coordinator (also in Apache Kafka) cannot distinguish the old
         // transaction from a new one, while another member may own the partition. A real client
         // changes its subscription between transactions, so wait for the transaction to end.
-        let patient = how < 2 || self.beats.strays;
-        self.beats.letting_go = Some(LettingGo { at_us, patient });
+        let waits_for_txn = how < 2 || self.consumer_state.subscription_changed;
+        self.consumer_state.revocation = Some(Revocation { at_us, waits_for_txn });
         env.wake(self.client, at_us);
     }
 
     /// Completes the pending revocation if it is due, and takes the target assignment.
-    fn maybe_let_go(&mut self, env: &Env) {
-        let Some(letting_go) = self.beats.letting_go else { return };
-        let in_use = self.part_of_turn().is_some_and(|part| {
-            self.parts_in(&self.beats.owned).contains(&part) && !self.parts.contains_key(&part)
+    fn maybe_complete_revocation(&mut self, env: &Env) {
+        let Some(revocation) = self.consumer_state.revocation else { return };
+        let in_use = self.txn_input_partition().is_some_and(|part| {
+            self.parts_in(&self.consumer_state.owned).contains(&part)
+                && !self.parts.contains_key(&part)
         });
-        if env.now_us < letting_go.at_us || (letting_go.patient && in_use) {
+        if env.now_us < revocation.at_us || (revocation.waits_for_txn && in_use) {
             return;
         }
-        self.beats.letting_go = None;
-        self.take_over();
+        self.consumer_state.revocation = None;
+        self.apply_target_assignment();
     }
 
-    fn take_over(&mut self) {
-        let beats = &mut self.beats;
-        if beats.owned != beats.target {
-            beats.owned.clone_from(&beats.target);
-            beats.owned_is_news = true;
+    fn apply_target_assignment(&mut self) {
+        let state = &mut self.consumer_state;
+        if state.owned != state.target {
+            state.owned.clone_from(&state.target);
+            state.owned_changed = true;
         }
-        for part in self.parts_in(&self.beats.target) {
+        for part in self.parts_in(&self.consumer_state.target) {
             if !self.parts.contains_key(&part) {
-                self.begin_part(part);
+                self.assign_partition(part);
             }
         }
     }

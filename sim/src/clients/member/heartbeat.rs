@@ -6,13 +6,13 @@ use kacrab_protocol::generated as k;
 use verdict_core::types::TopicId;
 use verdict_core::wire::{Request, Response};
 
-use super::requests::Membership;
+use super::requests::MemberIdentity;
 use crate::clients::requests::{offset_fetch_of, text};
 use crate::clients::{SIDE_TOPIC, TOPIC, metadata};
-use crate::history::Part;
+use crate::history::PartitionNumber;
 
 /// Partitions by topic ID.
-pub(super) type Partitions = BTreeMap<TopicId, BTreeSet<i32>>;
+pub(super) type PartitionsByTopic = BTreeMap<TopicId, BTreeSet<i32>>;
 
 /// A member's subscription.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -52,19 +52,24 @@ pub(super) const ASSIGNORS: [Option<&str>; 4] = [None, Some("range"), Some("unif
 
 /// The optional fields of a heartbeat. `None` means unchanged.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Says<'a> {
+pub(super) struct HeartbeatFields<'a> {
     /// The rebalance timeout in milliseconds, the subscription, the rack and the assignor.
-    pub(super) about: Option<(i32, Subscription, Option<&'static str>, Option<&'static str>)>,
-    pub(super) owned: Option<&'a Partitions>,
+    pub(super) config: Option<(i32, Subscription, Option<&'static str>, Option<&'static str>)>,
+    pub(super) owned: Option<&'a PartitionsByTopic>,
 }
 
 /// The member epoch for leaving the group.
-pub(super) const LEAVES: i32 = -1;
+pub(super) const LEAVE_GROUP_MEMBER_EPOCH: i32 = -1;
 /// The member epoch with which a static member leaves temporarily.
-pub(super) const WILL_BE_BACK: i32 = -2;
+pub(super) const LEAVE_GROUP_STATIC_MEMBER_EPOCH: i32 = -2;
 
-pub(super) fn heartbeat(of: &Membership, epoch: i32, version: i16, says: Says<'_>) -> Request {
-    let owned = says.owned.map(|owned| {
+pub(super) fn heartbeat(
+    membership: &MemberIdentity,
+    epoch: i32,
+    version: i16,
+    fields: HeartbeatFields<'_>,
+) -> Request {
+    let owned = fields.owned.map(|owned| {
         let topic = |(id, partitions): (&TopicId, &BTreeSet<i32>)| {
             k::consumer_group_heartbeat_request::TopicPartitions {
                 topic_id: id.to_kafka(),
@@ -75,15 +80,15 @@ pub(super) fn heartbeat(of: &Membership, epoch: i32, version: i16, says: Says<'_
         owned.iter().map(topic).collect()
     });
     let mut data = k::ConsumerGroupHeartbeatRequestData {
-        group_id: text(&of.group),
-        member_id: text(&of.member),
+        group_id: text(&membership.group),
+        member_id: text(&membership.member),
         member_epoch: epoch,
-        instance_id: of.instance.as_deref().map(text),
+        instance_id: membership.instance.as_deref().map(text),
         rebalance_timeout_ms: -1,
         topic_partitions: owned,
         ..Default::default()
     };
-    if let Some((rebalance_ms, subscription, rack, assignor)) = says.about {
+    if let Some((rebalance_ms, subscription, rack, assignor)) = fields.config {
         let topics = subscription.topics.unwrap_or(&[]);
         data.rebalance_timeout_ms = rebalance_ms;
         data.subscribed_topic_names = Some(topics.iter().map(|topic| text(topic)).collect());
@@ -97,7 +102,9 @@ pub(super) fn heartbeat(of: &Membership, epoch: i32, version: i16, says: Says<'_
 }
 
 /// Returns the assignment in a response, if there is one.
-pub(super) fn assignment(data: &k::ConsumerGroupHeartbeatResponseData) -> Option<Partitions> {
+pub(super) fn assignment(
+    data: &k::ConsumerGroupHeartbeatResponseData,
+) -> Option<PartitionsByTopic> {
     let assignment = data.assignment.as_ref()?;
     let topics = assignment.topic_partitions.iter();
     Some(
@@ -113,12 +120,12 @@ pub(super) fn describe(group: &str) -> Request {
 }
 
 /// Builds an OffsetFetch request that includes the member ID and epoch.
-pub(super) fn offset_fetch(of: &Membership, part: Part) -> Request {
-    let mut request = offset_fetch_of(TOPIC, &of.group, part, true);
+pub(super) fn offset_fetch(membership: &MemberIdentity, part: PartitionNumber) -> Request {
+    let mut request = offset_fetch_of(TOPIC, &membership.group, part, true);
     if let Request::OffsetFetch(data) = &mut request {
         for group in &mut data.groups {
-            group.member_id = Some(text(&of.member));
-            group.member_epoch = of.generation;
+            group.member_id = Some(text(&membership.member));
+            group.member_epoch = membership.generation;
         }
     }
     request

@@ -2,7 +2,7 @@
 //! `read_committed`, produces one record for each input record, and commits its offsets in the same
 //! transaction.
 //!
-//! Like the Java client it has two connections: one to the group coordinator ([`belong`]), using
+//! Like the Java client it has two connections: one to the group coordinator ([`poll_membership`]), using
 //! the [`classic`] or the [`consumer`] protocol, and one for everything else ([`work`]). Offsets
 //! are committed with the generation (or member epoch) in which the records were fetched, so a
 //! member that missed a rebalance is rejected (KIP-447).
@@ -25,18 +25,18 @@ use verdict_core::io::ConnId;
 use verdict_core::types::TopicId;
 use verdict_core::wire::Response;
 
-use self::belong::Ask;
-use self::consumer::Beats;
-use self::requests::Membership;
-pub use self::requests::Timeouts;
-pub use self::script::Script;
-use self::work::{Job, Turn};
+use self::belong::GroupCall;
+use self::consumer::ConsumerProtocolState;
+use self::requests::MemberIdentity;
+pub use self::requests::MemberTimeouts;
+pub use self::script::MemberScript;
+use self::work::{TransformCall, TransformTxn};
 use super::ProducerKind;
 use super::code_of;
-use super::codes::leaves_open;
-use super::session::Session;
+use super::codes::is_outcome_unknown;
+use super::session::ClientSession;
 use crate::choices::{Choices, Label};
-use crate::history::{ClientId, GroupProtocol, Part};
+use crate::history::{ClientId, GroupProtocol, PartitionNumber};
 use crate::world::Env;
 
 /// The configuration of a simulated group member.
@@ -45,9 +45,9 @@ pub struct MemberPlan {
     /// The group's number.
     pub group: u16,
     /// The number of input partitions, starting at partition 0.
-    pub inputs: Part,
+    pub inputs: PartitionNumber,
     /// The first output partition and the number of output partitions.
-    pub outputs: (Part, Part),
+    pub outputs: (PartitionNumber, PartitionNumber),
     /// The kind of producer: classic or version 2.
     pub kind: ProducerKind,
     /// The transactional ID and its number in the history.
@@ -64,7 +64,7 @@ pub struct MemberPlan {
     pub heartbeat_version: i16,
     /// The session and rebalance timeouts. The session timeout applies only to the classic
     /// protocol.
-    pub timeouts: Timeouts,
+    pub timeouts: MemberTimeouts,
     /// The broker's `group.consumer.session.timeout.ms`.
     pub consumer_session_ms: i32,
     /// The version of JoinGroup to use.
@@ -75,14 +75,14 @@ pub struct MemberPlan {
     /// Whether this is the member that processes all remaining input after fault injection ends.
     pub survives: bool,
     /// The times at which the member joins and leaves. Without a script they are random.
-    pub script: Option<Script>,
+    pub script: Option<MemberScript>,
 }
 
 /// A member's progress in joining the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum JoinStage {
     /// Not in the group.
-    Out,
+    Unjoined,
     /// JoinGroup has completed, but SyncGroup has not.
     Joined,
     Member,
@@ -93,52 +93,52 @@ enum Stage {
 pub struct Member {
     client: ClientId,
     plan: MemberPlan,
-    coordinator: Session<Ask>,
-    stage: Stage,
-    membership: Membership,
+    coordinator: ClientSession<GroupCall>,
+    stage: JoinStage,
+    membership: MemberIdentity,
     variant: i32,
     protocol: GroupProtocol,
     /// The state for the consumer protocol.
-    beats: Beats,
+    consumer_state: ConsumerProtocolState,
     /// The ID of the input topic.
     topic: Option<TopicId>,
     /// The number that identifies the member in the history, and the member ID that it stands for.
     owner: u32,
-    owner_of: String,
-    next_beat_us: u64,
-    work: Session<Job>,
+    owner_member_id: String,
+    next_heartbeat_us: u64,
+    work: ClientSession<TransformCall>,
     /// Incremented for each assigned partition. Used to ignore responses to requests from an
     /// earlier assignment.
     assignment: u64,
     /// The assigned partitions, each with the value of `assignment` when it was assigned.
-    parts: BTreeMap<Part, u64>,
-    positions: BTreeMap<Part, i64>,
-    drained: BTreeSet<Part>,
+    parts: BTreeMap<PartitionNumber, u64>,
+    positions: BTreeMap<PartitionNumber, i64>,
+    drained: BTreeSet<PartitionNumber>,
     round: usize,
-    found: bool,
+    coordinator_found: bool,
     identity: Option<(i64, i16)>,
-    sequences: BTreeMap<Part, i32>,
-    turn: Option<Turn>,
+    sequences: BTreeMap<PartitionNumber, i32>,
+    transform_txn: Option<TransformTxn>,
     next_fetch_us: u64,
     asleep_until_us: u64,
-    lives: u32,
+    restarts: u32,
     healed: bool,
-    proving: bool,
+    checking_liveness: bool,
     done: bool,
     last_code: i16,
 }
 
 /// A request timeout that is longer than any rebalance.
-const CALM_REQUEST_US: u64 = 10_000_000;
+const LONG_REQUEST_TIMEOUT_US: u64 = 10_000_000;
 
 /// The maximum number of restarts during fault injection.
-const MOST_LIVES: u32 = 8;
+const MAX_RESTARTS: u32 = 8;
 
 impl Member {
     /// Creates a member from a plan.
     #[must_use]
     pub fn new(client: ClientId, plan: MemberPlan) -> Self {
-        let membership = Membership {
+        let membership = MemberIdentity {
             group: format!("g{}", plan.group),
             member: String::new(),
             instance: plan.instance.map(|number| format!("inst-{number}")),
@@ -146,32 +146,32 @@ impl Member {
         };
         Self {
             client,
-            coordinator: Session::new(client, 1).with_request_timeout(plan.request_us),
+            coordinator: ClientSession::new(client, 1).with_request_timeout(plan.request_us),
             protocol: plan.protocol,
-            beats: Beats::default(),
+            consumer_state: ConsumerProtocolState::default(),
             topic: None,
             plan,
-            stage: Stage::Out,
+            stage: JoinStage::Unjoined,
             membership,
             variant: 0,
             owner: 0,
-            owner_of: String::new(),
-            next_beat_us: 0,
-            work: Session::new(client, 1),
+            owner_member_id: String::new(),
+            next_heartbeat_us: 0,
+            work: ClientSession::new(client, 1),
             assignment: 0,
             parts: BTreeMap::new(),
             positions: BTreeMap::new(),
             drained: BTreeSet::new(),
             round: 0,
-            found: false,
+            coordinator_found: false,
             identity: None,
             sequences: BTreeMap::new(),
-            turn: None,
+            transform_txn: None,
             next_fetch_us: 0,
             asleep_until_us: 0,
-            lives: 0,
+            restarts: 0,
             healed: false,
-            proving: false,
+            checking_liveness: false,
             done: false,
             last_code: 0,
         }
@@ -204,7 +204,7 @@ impl Member {
             self.plan.inputs,
             self.positions,
             self.drained,
-            self.proving,
+            self.checking_liveness,
             self.coordinator.calls().next().map(|call| &call.kind),
             self.work.calls().next().map(|call| &call.kind),
             self.last_code
@@ -218,75 +218,81 @@ impl Member {
         self.healed = true;
         self.plan.script = None;
         if self.plan.survives {
-            self.lives = 0;
+            self.restarts = 0;
             // An old JoinGroup version carries no member ID, so each retry adds another member to
             // the group (KIP-394).
-            self.coordinator.wait_for(CALM_REQUEST_US);
-            self.beats.calm_down();
+            self.coordinator.set_request_timeout(LONG_REQUEST_TIMEOUT_US);
+            self.consumer_state.stabilize();
             return env.wake(self.client, env.now_us);
         }
-        let leaves = self.stage == Stage::Member && self.coordinator.is_idle();
+        let leaves = self.stage == JoinStage::Member && self.coordinator.is_idle();
         if leaves && env.choices.of(self.client).below(Label::Decision, 2) == 1 {
             self.leave(env);
         } else {
             self.drop_membership(env);
         }
-        self.forget_work(env);
+        self.reset_producer(env);
         self.done = true;
     }
 
     /// Starts the liveness check, in which the member must process all remaining input.
-    pub fn prove_now(&mut self, env: &mut Env) {
-        self.proving = true;
+    pub fn start_liveness_check(&mut self, env: &mut Env) {
+        self.checking_liveness = true;
         self.drained.clear();
         env.wake(self.client, env.now_us);
     }
 
     pub(super) fn wake(&mut self, env: &mut Env) {
         if let Some(call) = self.coordinator.wake(env) {
-            self.unanswered(env, &call);
+            self.on_coordinator_timeout(env, &call);
         }
         if let Some(call) = self.work.wake(env) {
-            self.gave_up(env, &call);
+            self.on_deadline(env, &call);
         }
         if self.done || env.now_us < self.asleep_until_us || self.follow_script(env) {
             return;
         }
-        self.belong(env);
-        self.go_on(env);
+        self.poll_membership(env);
+        self.poll_transform(env);
     }
 
-    pub(super) fn cut(&mut self, env: &mut Env, conn: ConnId) {
-        self.coordinator.cut(env, conn);
-        self.work.cut(env, conn);
+    pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.coordinator.on_disconnect(env, conn);
+        self.work.on_disconnect(env, conn);
     }
 
-    pub(super) fn answer(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
+    pub(super) fn on_response(
+        &mut self,
+        env: &mut Env,
+        conn: ConnId,
+        corr: u32,
+        response: Response,
+    ) {
         let code = code_of(&response);
-        if let Some((place, call)) = self.coordinator.take(conn, corr) {
+        if let Some((index, call)) = self.coordinator.take(conn, corr) {
             self.last_code = code;
-            self.told(env, (place, call), code, &response);
-        } else if let Some((place, mut call)) = self.work.take(conn, corr) {
+            self.on_coordinator_response(env, (index, call), code, &response);
+        } else if let Some((index, mut call)) = self.work.take(conn, corr) {
             self.last_code = code;
-            call.unsure |= leaves_open(env, code);
-            self.worked(env, (place, call), code, &response);
+            call.maybe_applied |= is_outcome_unknown(env, code);
+            self.on_transform_response(env, (index, call), code, &response);
         }
         if !self.done && env.now_us >= self.asleep_until_us {
-            self.belong(env);
-            self.go_on(env);
+            self.poll_membership(env);
+            self.poll_transform(env);
         }
     }
 
     /// Crashes the member, which loses all its state and restarts after a random delay.
-    pub(super) fn die(&mut self, env: &mut Env) {
-        env.note_dead(self.client);
+    pub(super) fn crash(&mut self, env: &mut Env) {
+        env.note_client_crash(self.client);
         self.drop_membership(env);
         self.maybe_switch(env);
-        self.forget_work(env);
-        let away_ms = env.choices.of(self.client).between(Label::Away, 20, 4_000);
-        self.sleep(env, away_ms);
-        self.lives += 1;
-        self.done |= self.lives >= MOST_LIVES && !self.plan.survives;
+        self.reset_producer(env);
+        let downtime_ms = env.choices.of(self.client).between(Label::Away, 20, 4_000);
+        self.sleep(env, downtime_ms);
+        self.restarts += 1;
+        self.done |= self.restarts >= MAX_RESTARTS && !self.plan.survives;
     }
 
     fn sleep(&mut self, env: &mut Env, ms: u64) {
@@ -295,12 +301,12 @@ impl Member {
     }
 
     /// Crashes the member if a client fault fires now, and returns whether it did.
-    fn maybe_fault(&mut self, env: &mut Env) -> bool {
+    fn maybe_crash(&mut self, env: &mut Env) -> bool {
         if self.healed {
             return false;
         }
         if env.client_faults(self.client) {
-            self.die(env);
+            self.crash(env);
             return true;
         }
         false

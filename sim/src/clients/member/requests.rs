@@ -8,14 +8,14 @@ use verdict_core::wire::{
 
 use crate::clients::TOPIC;
 use crate::clients::requests::text;
-use crate::history::Part;
+use crate::history::PartitionNumber;
 
 /// The name of the only assignor.
 const PROTOCOL: &str = "spread";
 
 /// A member's view of its identity in the group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Membership {
+pub(super) struct MemberIdentity {
     pub(super) group: String,
     /// The member ID, empty until the coordinator assigns one.
     pub(super) member: String,
@@ -25,7 +25,7 @@ pub(super) struct Membership {
 
 /// A member's session and rebalance timeouts, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Timeouts {
+pub struct MemberTimeouts {
     /// `session.timeout.ms`.
     pub session_ms: i32,
     /// `max.poll.interval.ms`, which is the rebalance timeout.
@@ -34,7 +34,7 @@ pub struct Timeouts {
 
 /// Builds a JoinGroup request. `variant` goes into the user data, so the coordinator sees each
 /// value as a different subscription.
-pub(super) fn join(of: &Membership, timeouts: Timeouts, variant: i32) -> Request {
+pub(super) fn join(membership: &MemberIdentity, timeouts: MemberTimeouts, variant: i32) -> Request {
     let mut metadata = BytesMut::new();
     metadata.put_i16(0);
     metadata.put_i32(1);
@@ -48,11 +48,11 @@ pub(super) fn join(of: &Membership, timeouts: Timeouts, variant: i32) -> Request
         ..Default::default()
     };
     Request::JoinGroup(k::JoinGroupRequestData {
-        group_id: text(&of.group),
+        group_id: text(&membership.group),
         session_timeout_ms: timeouts.session_ms,
         rebalance_timeout_ms: timeouts.rebalance_ms,
-        member_id: text(&of.member),
-        group_instance_id: of.instance.as_deref().map(text),
+        member_id: text(&membership.member),
+        group_instance_id: membership.instance.as_deref().map(text),
         protocol_type: text("consumer"),
         protocols: vec![protocol],
         ..Default::default()
@@ -60,7 +60,10 @@ pub(super) fn join(of: &Membership, timeouts: Timeouts, variant: i32) -> Request
 }
 
 /// Builds a SyncGroup request. `plan` is the leader's assignment for each member.
-pub(super) fn sync(of: &Membership, plan: &[(String, Vec<Part>)]) -> Request {
+pub(super) fn sync(
+    membership: &MemberIdentity,
+    plan: &[(String, Vec<PartitionNumber>)],
+) -> Request {
     let assignments =
         plan.iter().map(|(member, parts)| k::sync_group_request::SyncGroupRequestAssignment {
             member_id: text(member),
@@ -68,10 +71,10 @@ pub(super) fn sync(of: &Membership, plan: &[(String, Vec<Part>)]) -> Request {
             ..Default::default()
         });
     Request::SyncGroup(k::SyncGroupRequestData {
-        group_id: text(&of.group),
-        generation_id: of.generation,
-        member_id: text(&of.member),
-        group_instance_id: of.instance.as_deref().map(text),
+        group_id: text(&membership.group),
+        generation_id: membership.generation,
+        member_id: text(&membership.member),
+        group_instance_id: membership.instance.as_deref().map(text),
         protocol_type: Some(text("consumer")),
         protocol_name: Some(text(PROTOCOL)),
         assignments: assignments.collect(),
@@ -79,24 +82,24 @@ pub(super) fn sync(of: &Membership, plan: &[(String, Vec<Part>)]) -> Request {
     })
 }
 
-pub(super) fn heartbeat(of: &Membership) -> Request {
+pub(super) fn heartbeat(membership: &MemberIdentity) -> Request {
     Request::Heartbeat(k::HeartbeatRequestData {
-        group_id: text(&of.group),
-        generation_id: of.generation,
-        member_id: text(&of.member),
-        group_instance_id: of.instance.as_deref().map(text),
+        group_id: text(&membership.group),
+        generation_id: membership.generation,
+        member_id: text(&membership.member),
+        group_instance_id: membership.instance.as_deref().map(text),
         ..Default::default()
     })
 }
 
-pub(super) fn leave(of: &Membership) -> Request {
+pub(super) fn leave(membership: &MemberIdentity) -> Request {
     let member = k::leave_group_request::MemberIdentity {
-        member_id: text(&of.member),
-        group_instance_id: of.instance.as_deref().map(text),
+        member_id: text(&membership.member),
+        group_instance_id: membership.instance.as_deref().map(text),
         ..Default::default()
     };
     Request::LeaveGroup(k::LeaveGroupRequestData {
-        group_id: text(&of.group),
+        group_id: text(&membership.group),
         members: vec![member],
         ..Default::default()
     })
@@ -106,18 +109,18 @@ pub(super) fn leave(of: &Membership) -> Request {
 pub(super) fn txn_offset_commit(
     id: &str,
     (pid, epoch): (i64, i16),
-    of: &Membership,
-    part: Part,
+    membership: &MemberIdentity,
+    part: PartitionNumber,
     offset: i64,
 ) -> Request {
     Request::TxnOffsetCommit(TxnOffsetCommitRequest {
         transactional_id: text(id),
-        group_id: text(&of.group),
+        group_id: text(&membership.group),
         producer_id: pid,
         producer_epoch: epoch,
-        generation_id: of.generation,
-        member_id: text(&of.member),
-        group_instance_id: of.instance.as_deref().map(text),
+        generation_id: membership.generation,
+        member_id: text(&membership.member),
+        group_instance_id: membership.instance.as_deref().map(text),
         topics: vec![TxnOffsetCommitTopic {
             name: TOPIC.into(),
             topic_id: verdict_core::types::TopicId(0),
@@ -133,7 +136,7 @@ pub(super) fn txn_offset_commit(
 
 /// Encodes a `ConsumerProtocolAssignment` of version 0, which the coordinator parses when it
 /// converts a group to the consumer protocol.
-fn assignment(parts: &[Part]) -> Bytes {
+fn assignment(parts: &[PartitionNumber]) -> Bytes {
     let mut bytes = BytesMut::with_capacity(20 + parts.len() * 4);
     bytes.put_i16(0);
     bytes.put_i32(1);
@@ -146,7 +149,7 @@ fn assignment(parts: &[Part]) -> Bytes {
 }
 
 /// Decodes the main topic's partitions from an assignment. An empty assignment has none.
-pub(super) fn assigned(mut bytes: Bytes) -> Vec<Part> {
+pub(super) fn decode_assignment(mut bytes: Bytes) -> Vec<PartitionNumber> {
     let mut parts = Vec::new();
     let Ok(_version) = bytes.try_get_i16() else { return parts };
     for _ in 0..bytes.try_get_i32().unwrap_or(0) {
@@ -155,7 +158,7 @@ pub(super) fn assigned(mut bytes: Bytes) -> Vec<Part> {
         for _ in 0..bytes.try_get_i32().unwrap_or(0) {
             let Ok(part) = bytes.try_get_i32() else { return parts };
             if topic == TOPIC.as_bytes() {
-                parts.push(part as Part);
+                parts.push(part as PartitionNumber);
             }
         }
     }
@@ -163,7 +166,10 @@ pub(super) fn assigned(mut bytes: Bytes) -> Vec<Part> {
 }
 
 /// Assigns the partitions to the members round-robin.
-pub(super) fn spread(mut members: Vec<String>, parts: Part) -> Vec<(String, Vec<Part>)> {
+pub(super) fn assign_round_robin(
+    mut members: Vec<String>,
+    parts: PartitionNumber,
+) -> Vec<(String, Vec<PartitionNumber>)> {
     members.sort();
     let count = members.len();
     let parts_of = |at: usize| (0..parts).filter(|&part| usize::from(part) % count == at).collect();
@@ -176,16 +182,17 @@ mod tests {
 
     #[test]
     fn each_partition_is_assigned_to_one_member() {
-        let plan = spread(vec!["b".to_owned(), "a".to_owned()], 3);
+        let plan = assign_round_robin(vec!["b".to_owned(), "a".to_owned()], 3);
         assert_eq!(plan, [("a".to_owned(), vec![0, 2]), ("b".to_owned(), vec![1])]);
     }
 
     #[test]
     fn assignment_round_trips() {
-        let of = Membership::default();
-        let Request::SyncGroup(request) = sync(&of, &[("a".to_owned(), vec![0, 258])]) else {
+        let membership = MemberIdentity::default();
+        let Request::SyncGroup(request) = sync(&membership, &[("a".to_owned(), vec![0, 258])])
+        else {
             panic!("expected a SyncGroup request");
         };
-        assert_eq!(assigned(request.assignments[0].assignment.clone()), [0, 258]);
+        assert_eq!(decode_assignment(request.assignments[0].assignment.clone()), [0, 258]);
     }
 }

@@ -15,11 +15,11 @@ use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
 
 use super::code_of;
-use super::codes::{Asked, Reaction, leaves_open, react};
-use super::ops::Op;
-use super::session::{Call, Session};
+use super::codes::{ErrorReaction, ProducerApi, is_outcome_unknown, react};
+use super::ops::ClientOp;
+use super::session::{ClientCall, ClientSession};
 use crate::choices::{Choices, Label};
-use crate::history::{ClientId, Event, Outcome, Part, Txn};
+use crate::history::{ClientId, Event, OpOutcome, PartitionNumber, TxnNumber};
 use crate::world::Env;
 
 /// The kind of producer.
@@ -41,24 +41,24 @@ impl ProducerKind {
 
 /// The purpose of a request.
 #[derive(Clone, Debug)]
-enum Kind {
+enum ProducerCall {
     Find,
     /// FindCoordinator for a group.
     FindGroup(u16),
     Init,
-    Add(Part),
+    Add(PartitionNumber),
     Produce {
-        part: Part,
+        part: PartitionNumber,
         apps: Vec<u64>,
     },
     AddOffsets(u16),
     Offsets {
         group: u16,
-        part: Part,
+        part: PartitionNumber,
         offset: i64,
     },
     End {
-        txn: Txn,
+        txn: TxnNumber,
         commit: bool,
     },
     CoordinatorEpoch,
@@ -68,26 +68,26 @@ enum Kind {
     },
     /// A commit of an aborted transaction, which must be rejected.
     Contradict {
-        txn: Txn,
+        txn: TxnNumber,
     },
     /// A request whose result is ignored.
     Other,
 }
 
-impl Kind {
-    const fn asked(&self) -> Asked {
+impl ProducerCall {
+    const fn api(&self) -> ProducerApi {
         match self {
-            Self::Init => Asked::InitProducerId,
-            Self::Add(_) | Self::AddOffsets(_) => Asked::AddToTxn,
-            Self::Produce { .. } => Asked::Produce,
-            Self::Offsets { .. } => Asked::TxnOffsetCommit,
-            Self::End { .. } => Asked::EndTxn,
+            Self::Init => ProducerApi::InitProducerId,
+            Self::Add(_) | Self::AddOffsets(_) => ProducerApi::AddToTxn,
+            Self::Produce { .. } => ProducerApi::Produce,
+            Self::Offsets { .. } => ProducerApi::TxnOffsetCommit,
+            Self::End { .. } => ProducerApi::EndTxn,
             Self::Find
             | Self::FindGroup(_)
             | Self::CoordinatorEpoch
             | Self::Plain { .. }
             | Self::Contradict { .. }
-            | Self::Other => Asked::Other,
+            | Self::Other => ProducerApi::Other,
         }
     }
 
@@ -99,9 +99,9 @@ impl Kind {
 
 /// The producer's open transaction.
 #[derive(Clone, Debug)]
-struct Open {
-    txn: Txn,
-    parts: BTreeSet<Part>,
+struct OpenTransaction {
+    txn: TxnNumber,
+    parts: BTreeSet<PartitionNumber>,
     groups: BTreeSet<u16>,
     /// Whether a request was sent, so that the coordinator may know about the transaction.
     touched: bool,
@@ -116,16 +116,16 @@ pub struct Producer {
     /// The transactional ID and its number in the history.
     id: Option<(String, u32)>,
     timeout_ms: i32,
-    session: Session<Kind>,
-    ops: VecDeque<Op>,
-    found: bool,
+    session: ClientSession<ProducerCall>,
+    ops: VecDeque<ClientOp>,
+    coordinator_found: bool,
     /// The groups whose coordinator has been found.
     groups_found: BTreeSet<u16>,
     identity: Option<(i64, i16)>,
-    sequences: BTreeMap<Part, i32>,
+    sequences: BTreeMap<PartitionNumber, i32>,
     /// The partitions that have accepted a batch with the current producer ID and epoch.
-    taken: BTreeSet<Part>,
-    open: Option<Open>,
+    accepted_parts: BTreeSet<PartitionNumber>,
+    open: Option<OpenTransaction>,
     /// Whether the epoch must be bumped, because an abort left the sequence numbers uncertain.
     bump: bool,
     /// Whether to skip the remaining operations of a transaction that a restart interrupted.
@@ -135,45 +135,45 @@ pub struct Producer {
     /// epoch of its markers.
     last_ends: [Option<(bool, (i64, i16))>; 2],
     /// The sequence numbers for the side topic.
-    side_sequences: BTreeMap<Part, i32>,
+    side_sequences: BTreeMap<PartitionNumber, i32>,
     /// Whether it uses Produce v9, which predates TRANSACTION_ABORTABLE.
-    old: bool,
+    uses_old_produce: bool,
     /// The time for which a batch is retried (`delivery.timeout.ms`), in microseconds.
     delivery_us: u64,
     /// The `timeout_ms` field of Produce requests.
     produce_timeout_ms: i32,
     /// Whether it uses a transaction version that the cluster does not support, so that it is
     /// always rejected.
-    misfit: bool,
+    unsupported_version: bool,
     /// A partition that only this client writes to.
-    own: Option<Part>,
+    own_partition: Option<PartitionNumber>,
     /// Whether its second producer ID starts near the maximum sequence number, in logs that accept
     /// that.
-    high: bool,
+    high_sequences: bool,
     /// The partitions that contain records from this client.
-    held: BTreeSet<Part>,
+    written_parts: BTreeSet<PartitionNumber>,
     /// The last completed transaction, and whether it was committed.
-    last_txn: Option<(Txn, bool)>,
+    last_txn: Option<(TxnNumber, bool)>,
     asleep_until_us: u64,
     slept: bool,
-    lives: u32,
+    restarts: u32,
     done: bool,
-    proof: Proof,
+    liveness: LivenessCheck,
     last_code: i16,
 }
 
 /// The state of the liveness check: after fault injection ends, a producer must complete one more
 /// write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Proof {
-    NotAsked,
+enum LivenessCheck {
+    NotRequested,
     Waiting,
     Running,
-    Given,
+    Passed,
 }
 
 /// The maximum number of restarts of a producer.
-const MOST_LIVES: u32 = 6;
+const MAX_RESTARTS: u32 = 6;
 
 impl Producer {
     /// Creates a producer that runs the given operations.
@@ -183,54 +183,54 @@ impl Producer {
         kind: ProducerKind,
         id: Option<(String, u32)>,
         timeout_ms: i32,
-        ops: Vec<Op>,
+        ops: Vec<ClientOp>,
     ) -> Self {
         Self {
             client,
             kind,
             id,
             timeout_ms,
-            session: Session::new(client, 5),
+            session: ClientSession::new(client, 5),
             ops: ops.into(),
-            found: false,
+            coordinator_found: false,
             groups_found: BTreeSet::new(),
             identity: None,
             sequences: BTreeMap::new(),
-            taken: BTreeSet::new(),
+            accepted_parts: BTreeSet::new(),
             open: None,
             bump: false,
             skip: false,
             coordinator_epoch: None,
             last_ends: [None; 2],
             side_sequences: BTreeMap::new(),
-            old: false,
+            uses_old_produce: false,
             delivery_us: 12_000_000,
             produce_timeout_ms: 5_000,
-            misfit: false,
-            own: None,
-            high: false,
-            held: BTreeSet::new(),
+            unsupported_version: false,
+            own_partition: None,
+            high_sequences: false,
+            written_parts: BTreeSet::new(),
             last_txn: None,
             asleep_until_us: 0,
             slept: false,
-            lives: 0,
+            restarts: 0,
             done: false,
-            proof: Proof::NotAsked,
+            liveness: LivenessCheck::NotRequested,
             last_code: 0,
         }
     }
 
     /// Returns the remaining operations.
-    pub fn ops(&self) -> impl ExactSizeIterator<Item = &Op> {
+    pub fn ops(&self) -> impl ExactSizeIterator<Item = &ClientOp> {
         self.ops.iter()
     }
 
     /// Removes the operations at the given indexes.
-    pub fn leave_out(&mut self, places: &BTreeSet<u32>) {
+    pub fn leave_out(&mut self, indexes: &BTreeSet<u32>) {
         let mut at = 0;
         self.ops.retain(|_| {
             at += 1;
-            !places.contains(&(at - 1))
+            !indexes.contains(&(at - 1))
         });
     }
 
@@ -252,7 +252,7 @@ impl Producer {
     /// Sets whether a classic producer uses Produce v9.
     #[must_use]
     pub fn with_old_produce(mut self, old: bool) -> Self {
-        self.old = old && self.kind == ProducerKind::Classic;
+        self.uses_old_produce = old && self.kind == ProducerKind::Classic;
         self
     }
 
@@ -273,22 +273,22 @@ impl Producer {
     /// Sets whether the cluster lacks the producer's transaction version, which exempts the
     /// producer from the liveness check.
     #[must_use]
-    pub fn with_misfit(mut self, misfit: bool) -> Self {
-        self.misfit = misfit;
+    pub fn with_unsupported_version(mut self, misfit: bool) -> Self {
+        self.unsupported_version = misfit;
         self
     }
 
     /// Sets a partition that no other client writes to.
     #[must_use]
-    pub fn with_own_partition(mut self, own: Option<Part>) -> Self {
-        self.own = own;
+    pub fn with_own_partition(mut self, own: Option<PartitionNumber>) -> Self {
+        self.own_partition = own;
         self
     }
 
     /// Sets whether sequence numbers start near the maximum from the second producer ID on.
     #[must_use]
     pub fn with_high_sequences(mut self, high: bool) -> Self {
-        self.high = high;
+        self.high_sequences = high;
         self
     }
 
@@ -301,7 +301,7 @@ impl Producer {
     }
 
     pub(super) fn is_done(&self) -> bool {
-        self.done && !matches!(self.proof, Proof::Waiting | Proof::Running)
+        self.done && !matches!(self.liveness, LivenessCheck::Waiting | LivenessCheck::Running)
     }
 
     pub(super) fn waits_for(&self) -> String {
@@ -318,9 +318,9 @@ impl Producer {
     /// Called when fault injection ends. The producer finishes its current transaction and starts
     /// no new one.
     pub(super) fn heal(&mut self, env: &mut Env) {
-        self.lives = self.lives.min(MOST_LIVES - 3);
+        self.restarts = self.restarts.min(MAX_RESTARTS - 3);
         // Drop the rest of the plan, which adds little without faults.
-        let cut = self.ops.iter().position(|op| *op == Op::Begin).unwrap_or(self.ops.len());
+        let cut = self.ops.iter().position(|op| *op == ClientOp::Begin).unwrap_or(self.ops.len());
         let keep = if self.open.is_some() || self.skip { cut } else { 0 };
         self.ops.truncate(keep);
         self.asleep_until_us = self.asleep_until_us.min(env.now_us);
@@ -330,57 +330,69 @@ impl Producer {
 
     /// Starts the liveness check, in which one more write must succeed. Producers are checked one
     /// at a time, because two with the same transactional ID would fence each other.
-    pub fn prove_now(&mut self, env: &mut Env) {
-        if self.misfit {
+    pub fn start_liveness_check(&mut self, env: &mut Env) {
+        if self.unsupported_version {
             return env.wake(self.client, env.now_us);
         }
-        self.proof = Proof::Waiting;
-        self.lives = self.lives.min(MOST_LIVES - 3);
+        self.liveness = LivenessCheck::Waiting;
+        self.restarts = self.restarts.min(MAX_RESTARTS - 3);
         self.done = false;
         env.wake(self.client, env.now_us);
     }
 
     pub(super) fn wake(&mut self, env: &mut Env) {
         if let Some(call) = self.session.wake(env) {
-            self.gave_up(env, call);
+            self.on_deadline(env, call);
         }
         self.step(env);
     }
 
-    pub(super) fn cut(&mut self, env: &mut Env, conn: ConnId) {
-        self.session.cut(env, conn);
+    pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.session.on_disconnect(env, conn);
     }
 
-    pub(super) fn answer(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
-        let Some((place, mut call)) = self.session.take(conn, corr) else { return };
+    pub(super) fn on_response(
+        &mut self,
+        env: &mut Env,
+        conn: ConnId,
+        corr: u32,
+        response: Response,
+    ) {
+        let Some((index, mut call)) = self.session.take(conn, corr) else { return };
         let code = code_of(&response);
         self.last_code = code;
-        if let (&Kind::Contradict { txn }, super::codes::NONE) = (&call.kind, code) {
-            let (commit, outcome) = (true, Outcome::Ok);
+        if let (&ProducerCall::Contradict { txn }, super::codes::NONE) = (&call.kind, code) {
+            let (commit, outcome) = (true, OpOutcome::Ok);
             env.note(self.client, Event::Ended { txn, commit, outcome });
         }
-        if let Kind::Other | Kind::Plain { .. } | Kind::Contradict { .. } = call.kind {
-            self.ended(env, &call, Outcome::Failed);
+        if let ProducerCall::Other | ProducerCall::Plain { .. } | ProducerCall::Contradict { .. } =
+            call.kind
+        {
+            self.record_outcome(env, &call, OpOutcome::Failed);
             return self.step(env);
         }
-        call.unsure |= leaves_open(env, code);
-        let mut reaction = react(call.kind.asked(), code);
-        if code == super::codes::OUT_OF_ORDER_SEQUENCE_NUMBER && place > 0 {
-            reaction = Reaction::Retry;
+        call.maybe_applied |= is_outcome_unknown(env, code);
+        let mut reaction = react(call.kind.api(), code);
+        if code == super::codes::OUT_OF_ORDER_SEQUENCE_NUMBER && index > 0 {
+            reaction = ErrorReaction::Retry;
         }
         if code == super::codes::DUPLICATE_SEQUENCE_NUMBER {
-            reaction = Reaction::Done;
+            reaction = ErrorReaction::Done;
         }
-        if reaction != Reaction::Retry {
-            self.note_refusal(env, &call.kind, code);
+        if reaction != ErrorReaction::Retry {
+            self.record_rejection(env, &call.kind, code);
         }
         match reaction {
-            Reaction::Retry => self.session.retry(env, place, call),
-            Reaction::Done => self.answered(env, call, &response),
-            Reaction::Abort => self.abortable(env, call),
-            Reaction::Fatal => {
-                self.ended(env, &call, if call.unsure { Outcome::Maybe } else { Outcome::Failed });
-                self.begin_anew(env);
+            ErrorReaction::Retry => self.session.retry(env, index, call),
+            ErrorReaction::Done => self.on_success(env, call, &response),
+            ErrorReaction::Abort => self.on_abortable_error(env, call),
+            ErrorReaction::Fatal => {
+                self.record_outcome(
+                    env,
+                    &call,
+                    if call.maybe_applied { OpOutcome::Maybe } else { OpOutcome::Failed },
+                );
+                self.restart(env);
             }
         }
         self.step(env);
@@ -388,7 +400,7 @@ impl Producer {
 
     /// Records a rejection for O13, unless producer state or transactional IDs expire in this
     /// world.
-    fn note_refusal(&self, env: &mut Env, kind: &Kind, code: i16) {
+    fn record_rejection(&self, env: &mut Env, kind: &ProducerCall, code: i16) {
         let Some((pid, epoch)) = self.identity else { return };
         if !matches!(code, 45 | 46 | 49 | 59) || env.forgets_producers() || env.forgets_ids() {
             return;
@@ -400,11 +412,11 @@ impl Producer {
         // A deposed coordinator that has not been notified yet does not know newer IDs. A deposed
         // leader does not know the batches that its successor accepted, and rejects a sequence
         // above 0 if its own log is empty. Neither accepts a write.
-        if env.is_answered_by_old() {
+        if env.is_response_stale() {
             return;
         }
         let batch = match kind {
-            Kind::Produce { part, apps } => apps.first().map(|&app| (app, *part)),
+            ProducerCall::Produce { part, apps } => apps.first().map(|&app| (app, *part)),
             _ => None,
         };
         let id = self.id.as_ref().map(|&(_, id)| id);
@@ -413,68 +425,73 @@ impl Producer {
 
     /// Crashes the producer. It restarts after a random delay, unless it has reached the restart
     /// limit.
-    fn die(&mut self, env: &mut Env) {
-        env.note_dead(self.client);
-        let away = env.choices.of(self.client).between(Label::Away, 20, 4_000);
-        self.begin_anew(env);
-        self.asleep_until_us = env.now_us + away * 1_000;
+    fn crash(&mut self, env: &mut Env) {
+        env.note_client_crash(self.client);
+        let downtime_ms = env.choices.of(self.client).between(Label::Away, 20, 4_000);
+        self.restart(env);
+        self.asleep_until_us = env.now_us + downtime_ms * 1_000;
         env.wake(self.client, self.asleep_until_us);
     }
 
     /// Crashes the producer in a power loss, after which the logs may have lost its records.
     pub(super) fn lose_power(&mut self, env: &mut Env) {
-        self.held.clear();
+        self.written_parts.clear();
         self.coordinator_epoch = None;
         self.last_txn = None;
         if self.is_done() {
-            self.begin_anew(env);
+            self.restart(env);
         } else {
-            self.die(env);
+            self.crash(env);
         }
     }
 
     /// Discards all producer state. Requests that were in flight may or may not have been applied.
-    fn begin_anew(&mut self, env: &mut Env) {
+    fn restart(&mut self, env: &mut Env) {
         for call in self.session.abandon(env) {
-            let outcome = if call.unsure { Outcome::Maybe } else { Outcome::Failed };
-            self.ended(env, &call, outcome);
+            let outcome = if call.maybe_applied { OpOutcome::Maybe } else { OpOutcome::Failed };
+            self.record_outcome(env, &call, outcome);
         }
         self.skip = self.open.take().is_some();
         self.identity = None;
-        self.found = false;
+        self.coordinator_found = false;
         self.groups_found.clear();
         self.sequences.clear();
-        self.taken.clear();
+        self.accepted_parts.clear();
         self.side_sequences.clear();
         self.last_ends = [None; 2];
         self.bump = false;
-        self.lives += 1;
-        if self.proof == Proof::Running {
-            self.proof = Proof::Waiting;
+        self.restarts += 1;
+        if self.liveness == LivenessCheck::Running {
+            self.liveness = LivenessCheck::Waiting;
             self.ops.clear();
             self.skip = false;
         }
-        if self.lives >= MOST_LIVES && self.proof == Proof::NotAsked {
+        if self.restarts >= MAX_RESTARTS && self.liveness == LivenessCheck::NotRequested {
             self.ops.clear();
             self.done = true;
         }
     }
 
     /// Records the outcome of a call in the history.
-    fn ended(&mut self, env: &mut Env, call: &Call<Kind>, outcome: Outcome) {
+    fn record_outcome(
+        &mut self,
+        env: &mut Env,
+        call: &ClientCall<ProducerCall>,
+        outcome: OpOutcome,
+    ) {
         match &call.kind {
-            Kind::Produce { apps, .. } => {
+            ProducerCall::Produce { apps, .. } => {
                 for &app in apps {
                     env.note(self.client, Event::SendEnded { app, outcome, offset: None });
                 }
             }
-            &Kind::Plain { app } => {
+            &ProducerCall::Plain { app } => {
                 env.note(self.client, Event::SendEnded { app, outcome, offset: None });
             }
-            &Kind::Offsets { group, part, offset } => {
+            &ProducerCall::Offsets { group, part, offset } => {
                 env.note(self.client, Event::OffsetEnded { group, part, offset, outcome });
             }
-            &Kind::End { txn, commit } => {
+            &ProducerCall::End { txn, commit } => {
                 env.note(self.client, Event::Ended { txn, commit, outcome });
                 self.open = None;
             }
@@ -482,9 +499,9 @@ impl Producer {
         }
     }
 
-    fn maybe_fault(&mut self, env: &mut Env) -> bool {
+    fn maybe_crash(&mut self, env: &mut Env) -> bool {
         if env.client_faults(self.client) {
-            self.die(env);
+            self.crash(env);
             return true;
         }
         false

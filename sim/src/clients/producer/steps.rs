@@ -1,19 +1,19 @@
 //! Executes a producer's operations.
 
-use super::answers::UNHEARD_OF;
-use super::{Kind, MOST_LIVES, Open, Producer, ProducerKind, Proof};
+use super::answers::NO_COORDINATOR_EPOCH;
+use super::{LivenessCheck, MAX_RESTARTS, OpenTransaction, Producer, ProducerCall, ProducerKind};
 use crate::clients::SIDE_TOPIC;
-use crate::clients::ops::Op;
-use crate::clients::records::{Writer, batch, screened};
+use crate::clients::ops::ClientOp;
+use crate::clients::records::{BatchProducer, batch, validated};
 use crate::clients::requests as ask;
-use crate::history::{Event, Part};
+use crate::history::{Event, PartitionNumber};
 use crate::world::Env;
 
 /// Longer than the producer ID expiration in worlds where producers expire during a run.
 const LONG_SLEEP_US: u64 = 16_000_000;
 
 /// The result of executing an operation.
-enum Step {
+enum OpProgress {
     Next,
     /// The operation must wait, usually for a response, and is executed again afterwards.
     Wait,
@@ -26,24 +26,24 @@ impl Producer {
                 return;
             }
             let Some(op) = self.ops.front().cloned() else {
-                if !self.session.is_idle() || !self.prove(env) {
+                if !self.session.is_idle() || !self.advance_liveness_check(env) {
                     return;
                 }
                 continue;
             };
             if self.skip {
-                self.skip = !matches!(op, Op::Commit | Op::Abort);
+                self.skip = !matches!(op, ClientOp::Commit | ClientOp::Abort);
                 self.ops.pop_front();
                 continue;
             }
-            if self.proof == Proof::NotAsked && self.maybe_fault(env) {
+            if self.liveness == LivenessCheck::NotRequested && self.maybe_crash(env) {
                 return;
             }
-            match self.begin(env, &op) {
-                Step::Next => {
+            match self.execute(env, &op) {
+                OpProgress::Next => {
                     self.ops.pop_front();
                 }
-                Step::Wait => return,
+                OpProgress::Wait => return,
             }
         }
     }
@@ -54,149 +54,158 @@ impl Producer {
 
     /// Advances the liveness check after the last operation. Returns whether it queued more
     /// operations.
-    fn prove(&mut self, _env: &mut Env) -> bool {
-        match self.proof {
-            Proof::NotAsked | Proof::Given => {
+    fn advance_liveness_check(&mut self, _env: &mut Env) -> bool {
+        match self.liveness {
+            LivenessCheck::NotRequested | LivenessCheck::Passed => {
                 self.done = true;
                 false
             }
-            Proof::Running => {
-                self.proof = Proof::Given;
+            LivenessCheck::Running => {
+                self.liveness = LivenessCheck::Passed;
                 self.done = true;
                 false
             }
-            Proof::Waiting if self.lives > MOST_LIVES + 2 => false,
-            Proof::Waiting => {
-                self.proof = Proof::Running;
-                let send = Op::Send { part: 0, count: 1 };
+            LivenessCheck::Waiting if self.restarts > MAX_RESTARTS + 2 => false,
+            LivenessCheck::Waiting => {
+                self.liveness = LivenessCheck::Running;
+                let send = ClientOp::Send { part: 0, count: 1 };
                 if self.kind == ProducerKind::Idempotent {
-                    self.ops.extend([send, Op::Flush]);
+                    self.ops.extend([send, ClientOp::Flush]);
                 } else {
-                    self.ops.extend([Op::Begin, send, Op::Commit]);
+                    self.ops.extend([ClientOp::Begin, send, ClientOp::Commit]);
                 }
                 true
             }
         }
     }
 
-    fn begin(&mut self, env: &mut Env, op: &Op) -> Step {
+    fn execute(&mut self, env: &mut Env, op: &ClientOp) -> OpProgress {
         match *op {
-            Op::Sleep { ms } => return self.sleep(env, env.now_us + ms * 1_000),
-            Op::Until { ms } => return self.sleep(env, ms * 1_000),
-            Op::Die => {
+            ClientOp::Sleep { ms } => return self.sleep(env, env.now_us + ms * 1_000),
+            ClientOp::Until { ms } => return self.sleep(env, ms * 1_000),
+            ClientOp::Die => {
                 self.ops.pop_front();
-                self.die(env);
+                self.crash(env);
                 self.skip = false;
-                return Step::Wait;
+                return OpProgress::Wait;
             }
-            Op::Init => {
+            ClientOp::Init => {
                 self.ops.pop_front();
                 self.identity = None;
                 self.open = None;
-                self.ops.push_front(Op::Flush);
-                return Step::Wait.also(|| self.identify(env));
+                self.ops.push_front(ClientOp::Flush);
+                return OpProgress::Wait.also(|| self.init_producer(env));
             }
-            Op::Flush => {
-                return if self.session.is_idle() { Step::Next } else { Step::Wait };
+            ClientOp::Flush => {
+                return if self.session.is_idle() { OpProgress::Next } else { OpProgress::Wait };
             }
             _ => {}
         }
         if self.identity.is_none() || (self.bump && self.open.is_none()) {
             if self.session.is_idle() {
-                self.identify(env);
+                self.init_producer(env);
             }
-            return Step::Wait;
+            return OpProgress::Wait;
         }
         let failed = self.open.as_ref().is_some_and(|open| open.failed);
         match *op {
-            Op::Begin => self.begin_transaction(env),
-            Op::Send { .. } | Op::Offsets { .. } | Op::Straggler { .. } if failed => Step::Next,
-            Op::Send { part, count } => self.send(env, part, count),
-            Op::Offsets { group, part } => self.offsets(env, group, part),
-            Op::Commit => self.end(env, !failed),
-            Op::Abort => self.end(env, false),
-            Op::Describe => self.describe(env),
-            Op::Bump => {
-                self.bump |= self.kind == ProducerKind::Classic && self.open.is_none();
-                Step::Next
+            ClientOp::Begin => self.begin_transaction(env),
+            ClientOp::Send { .. } | ClientOp::Offsets { .. } | ClientOp::Straggler { .. }
+                if failed =>
+            {
+                OpProgress::Next
             }
-            Op::Contradict => self.contradict(env),
-            Op::Plain { part } => self.plain(env, part),
-            Op::Side { part } => self.side(env, part),
-            Op::AddBad { part } => self.add_bad(env, part),
-            Op::Straggler { part, us } => self.straggler(env, part, us),
-            Op::LateMarker { part, ms, epoch_delta, older } => {
+            ClientOp::Send { part, count } => self.send(env, part, count),
+            ClientOp::Offsets { group, part } => self.offsets(env, group, part),
+            ClientOp::Commit => self.end(env, !failed),
+            ClientOp::Abort => self.end(env, false),
+            ClientOp::Describe => self.describe(env),
+            ClientOp::Bump => {
+                self.bump |= self.kind == ProducerKind::Classic && self.open.is_none();
+                OpProgress::Next
+            }
+            ClientOp::Contradict => self.commit_aborted(env),
+            ClientOp::Plain { part } => self.send_non_transactional(env, part),
+            ClientOp::Side { part } => self.send_to_side_topic(env, part),
+            ClientOp::AddBad { part } => self.add_bad(env, part),
+            ClientOp::Straggler { part, us } => self.send_straggler(env, part, us),
+            ClientOp::LateMarker { part, ms, epoch_delta, older } => {
                 self.late_marker(env, part, ms, epoch_delta, older)
             }
-            Op::Marker { part, commit, epoch_delta, version } => {
+            ClientOp::Marker { part, commit, epoch_delta, version } => {
                 self.marker(env, part, commit, epoch_delta, version)
             }
-            _ => Step::Next,
+            _ => OpProgress::Next,
         }
     }
 
-    fn sleep(&mut self, env: &mut Env, until_us: u64) -> Step {
+    fn sleep(&mut self, env: &mut Env, until_us: u64) -> OpProgress {
         if core::mem::take(&mut self.slept) || until_us <= env.now_us {
             if env.forgets_producers() && until_us > env.now_us + LONG_SLEEP_US {
                 // The producer has expired, so the logs accept any first sequence number again.
-                self.taken.clear();
+                self.accepted_parts.clear();
             }
-            return Step::Next;
+            return OpProgress::Next;
         }
         self.slept = true;
         self.asleep_until_us = until_us;
         env.wake(self.client, until_us);
-        Step::Wait
+        OpProgress::Wait
     }
 
     /// Finds the transaction coordinator, then sends InitProducerId.
-    fn identify(&mut self, env: &mut Env) {
+    fn init_producer(&mut self, env: &mut Env) {
         let id = self.id.as_ref().map(|(id, _)| id.as_str());
         if let Some(id) = id
-            && !self.found
+            && !self.coordinator_found
         {
-            return self.session.call(env, Kind::Find, 4, ask::find_coordinator(id, 1));
+            return self.session.call(env, ProducerCall::Find, 4, ask::find_coordinator(id, 1));
         }
         let known = if self.bump { self.identity.unwrap_or((-1, -1)) } else { (-1, -1) };
         let request = ask::init_producer_id(id, self.timeout_ms, known);
-        self.session.call(env, Kind::Init, 4, request);
+        self.session.call(env, ProducerCall::Init, 4, request);
     }
 
-    fn begin_transaction(&mut self, env: &mut Env) -> Step {
-        let Some(&(_, id)) = self.id.as_ref() else { return Step::Next };
+    fn begin_transaction(&mut self, env: &mut Env) -> OpProgress {
+        let Some(&(_, id)) = self.id.as_ref() else { return OpProgress::Next };
         let txn = env.next_txn();
         env.note(self.client, Event::Begun { txn, id });
-        self.open = Some(Open {
+        self.open = Some(OpenTransaction {
             txn,
             parts: std::collections::BTreeSet::new(),
             groups: std::collections::BTreeSet::new(),
             touched: false,
             failed: false,
         });
-        Step::Next
+        OpProgress::Next
     }
 
-    fn send(&mut self, env: &mut Env, part: Part, count: u32) -> Step {
-        let Some((pid, epoch)) = self.identity else { return Step::Wait };
+    fn send(&mut self, env: &mut Env, part: PartitionNumber, count: u32) -> OpProgress {
+        let Some((pid, epoch)) = self.identity else { return OpProgress::Wait };
         let id = self.id.as_ref().map(|(id, _)| id.as_str());
         if let (Some(open), Some(id)) = (&mut self.open, id) {
             open.touched = true;
             if self.kind == ProducerKind::Classic && !open.parts.contains(&part) {
                 let request = ask::add_partition(id, (pid, epoch), part);
-                self.session.call(env, Kind::Add(part), 3, request);
-                return Step::Wait;
+                self.session.call(env, ProducerCall::Add(part), 3, request);
+                return OpProgress::Wait;
             }
         }
         // A log accepts any first sequence number from an expired or unknown producer
         // (`docs/protocol.md` §2.2, rule 6). Classic and idempotent producers therefore wait for
         // the first batch before they send the second.
-        let overtakes = self.own == Some(part) && env.is_pioneer(part, pid);
-        let first = self.kind != ProducerKind::V2 && !self.taken.contains(&part) && !overtakes;
+        let overtakes = self.own_partition == Some(part) && env.is_first_producer(part, pid);
+        let first =
+            self.kind != ProducerKind::V2 && !self.accepted_parts.contains(&part) && !overtakes;
         if first && !self.session.is_idle() {
-            return Step::Wait;
+            return OpProgress::Wait;
         }
         let transactional = self.open.is_some();
-        let first = if self.high && self.held.contains(&part) { i32::MAX - 3 } else { 0 };
+        let first = if self.high_sequences && self.written_parts.contains(&part) {
+            i32::MAX - 3
+        } else {
+            0
+        };
         let next = self.sequences.entry(part).or_insert(first);
         let sequence = *next;
         *next = sequence.wrapping_add(count as i32) & i32::MAX;
@@ -206,115 +215,115 @@ impl Producer {
             let sequence = sequence.wrapping_add(index) & i32::MAX;
             env.note(self.client, Event::Sent { app, part, txn, pid, epoch, sequence });
         }
-        let writer = Writer { pid, epoch, sequence, transactional };
-        let version = if self.old { 9 } else { self.kind.produce_version() };
-        let records = screened(batch(writer, env.wall_ms(), &apps), version);
+        let writer = BatchProducer { pid, epoch, sequence, transactional };
+        let version = if self.uses_old_produce { 9 } else { self.kind.produce_version() };
+        let records = validated(batch(writer, env.wall_ms(), &apps), version);
         let id = id.filter(|_| transactional);
         let request = ask::produce(id, part, records, self.produce_timeout_ms);
-        let kind = Kind::Produce { part, apps };
+        let kind = ProducerCall::Produce { part, apps };
         self.session.call_within(env, kind, (version, request), self.delivery_us);
-        Step::Next
+        OpProgress::Next
     }
 
     /// Sends a batch and abandons it immediately. The transaction must then be aborted and the
     /// epoch bumped. Waits for all earlier responses first, so that the batch overtakes nothing.
-    fn straggler(&mut self, env: &mut Env, part: Part, us: u64) -> Step {
+    fn send_straggler(&mut self, env: &mut Env, part: PartitionNumber, us: u64) -> OpProgress {
         let (Some((pid, epoch)), Some((id, _)), Some(open)) =
             (self.identity, &self.id, &mut self.open)
         else {
-            return Step::Next;
+            return OpProgress::Next;
         };
         if self.kind != ProducerKind::Classic {
-            return Step::Next;
+            return OpProgress::Next;
         }
         if !self.session.is_idle() {
-            return Step::Wait;
+            return OpProgress::Wait;
         }
         open.touched = true;
         if !open.parts.contains(&part) {
             let request = ask::add_partition(id, (pid, epoch), part);
-            self.session.call(env, Kind::Add(part), 3, request);
-            return Step::Wait;
+            self.session.call(env, ProducerCall::Add(part), 3, request);
+            return OpProgress::Wait;
         }
         open.failed = true;
         self.bump = true;
         let (app, txn) = (env.next_app(), Some(open.txn));
         let sequence = self.sequences.get(&part).copied().unwrap_or(0);
         env.note(self.client, Event::Sent { app, part, txn, pid, epoch, sequence });
-        let writer = Writer { pid, epoch, sequence, transactional: true };
+        let writer = BatchProducer { pid, epoch, sequence, transactional: true };
         let version = self.kind.produce_version();
-        let records = screened(batch(writer, env.wall_ms(), &[app]), version);
+        let records = validated(batch(writer, env.wall_ms(), &[app]), version);
         let request = ask::produce(Some(id), part, records, self.produce_timeout_ms);
-        env.send_aside(self.client, version, request, us);
-        Step::Next
+        env.send_detached(self.client, version, request, us);
+        OpProgress::Next
     }
 
     /// Sends a non-transactional batch to a partition in which this producer has an open
     /// transaction. Only for transaction version 2, where the next epoch rejects the batch if it
     /// arrives late.
-    fn plain(&mut self, env: &mut Env, part: Part) -> Step {
-        let Some((pid, epoch)) = self.identity else { return Step::Wait };
+    fn send_non_transactional(&mut self, env: &mut Env, part: PartitionNumber) -> OpProgress {
+        let Some((pid, epoch)) = self.identity else { return OpProgress::Wait };
         if !self.session.is_idle() {
-            return Step::Wait;
+            return OpProgress::Wait;
         }
         let open = self.open.as_ref().is_some_and(|open| !open.failed);
-        if self.kind != ProducerKind::V2 || !open || !self.taken.contains(&part) {
-            return Step::Next;
+        if self.kind != ProducerKind::V2 || !open || !self.accepted_parts.contains(&part) {
+            return OpProgress::Next;
         }
         let sequence = self.sequences.get(&part).copied().unwrap_or(0);
         let app = env.next_app();
         env.note(self.client, Event::Sent { app, part, txn: None, pid, epoch, sequence });
-        let writer = Writer { pid, epoch, sequence, transactional: false };
-        let records = screened(batch(writer, env.wall_ms(), &[app]), 12);
+        let writer = BatchProducer { pid, epoch, sequence, transactional: false };
+        let records = validated(batch(writer, env.wall_ms(), &[app]), 12);
         let request = ask::produce(None, part, records, self.produce_timeout_ms);
-        self.session.call(env, Kind::Plain { app }, 12, request);
-        Step::Next
+        self.session.call(env, ProducerCall::Plain { app }, 12, request);
+        OpProgress::Next
     }
 
     /// Tries to commit the transaction that was just aborted.
-    fn contradict(&mut self, env: &mut Env) -> Step {
+    fn commit_aborted(&mut self, env: &mut Env) -> OpProgress {
         let (Some(identity), Some((id, _)), Some((txn, false))) =
             (self.identity, &self.id, self.last_txn.take())
         else {
-            return Step::Next;
+            return OpProgress::Next;
         };
         if self.kind == ProducerKind::Classic {
             let request = ask::end_txn(id, identity, true);
-            self.session.call(env, Kind::Contradict { txn }, 4, request);
+            self.session.call(env, ProducerCall::Contradict { txn }, 4, request);
         }
-        Step::Next
+        OpProgress::Next
     }
 
     /// Sends AddPartitionsToTxn with one existing and one nonexistent partition.
-    fn add_bad(&mut self, env: &mut Env, part: Part) -> Step {
+    fn add_bad(&mut self, env: &mut Env, part: PartitionNumber) -> OpProgress {
         let (Some(identity), Some((id, _)), Some(_)) = (self.identity, &self.id, &self.open) else {
-            return Step::Next;
+            return OpProgress::Next;
         };
         if self.kind == ProducerKind::Classic {
             let request = ask::add_partitions(id, identity, &[part, 9_999]);
-            self.session.call(env, Kind::Other, 3, request);
+            self.session.call(env, ProducerCall::Other, 3, request);
         }
-        Step::Next
+        OpProgress::Next
     }
 
-    fn side(&mut self, env: &mut Env, part: Part) -> Step {
+    fn send_to_side_topic(&mut self, env: &mut Env, part: PartitionNumber) -> OpProgress {
         let (Some((pid, epoch)), Some((id, _)), Some(open)) =
             (self.identity, &self.id, &mut self.open)
         else {
-            return Step::Next;
+            return OpProgress::Next;
         };
         if self.kind != ProducerKind::V2 {
-            return Step::Next;
+            return OpProgress::Next;
         }
         open.touched = true;
         let next = self.side_sequences.entry(part).or_insert(0);
         let sequence = *next;
         *next += 1;
-        let writer = Writer { pid, epoch, sequence, transactional: true };
-        let records = screened(batch(writer, env.wall_ms(), &[0]), 12);
+        let writer = BatchProducer { pid, epoch, sequence, transactional: true };
+        let records = validated(batch(writer, env.wall_ms(), &[0]), 12);
         let request = ask::produce_to(SIDE_TOPIC, Some(id), part, records, self.produce_timeout_ms);
-        self.session.call(env, Kind::Other, 12, request);
-        Step::Next
+        self.session.call(env, ProducerCall::Other, 12, request);
+        OpProgress::Next
     }
 
     /// Sends a delayed duplicate marker. Only for transaction version 2, because a classic marker
@@ -322,124 +331,134 @@ impl Producer {
     fn late_marker(
         &mut self,
         env: &mut Env,
-        part: Part,
+        part: PartitionNumber,
         ms: u64,
         epoch_delta: i16,
         older: i32,
-    ) -> Step {
+    ) -> OpProgress {
         let [Some((mut commit, (pid, mut epoch))), before] = self.last_ends else {
-            return Step::Next;
+            return OpProgress::Next;
         };
         if epoch_delta < 0 {
             // Use the marker of the previous transaction, with that transaction's decision.
-            let Some((other, identity)) = before else { return Step::Next };
+            let Some((other, identity)) = before else { return OpProgress::Next };
             if identity != (pid, epoch - 1) {
-                return Step::Next;
+                return OpProgress::Next;
             }
             (commit, epoch) = (other, epoch - 1);
         }
         // When a producer expires, so does its coordinator epoch, and the log would accept an epoch
         // from before a restart.
         if self.kind != ProducerKind::V2 || env.forgets_producers() {
-            return Step::Next;
+            return OpProgress::Next;
         }
         // If producers expire, a cached coordinator epoch may be older than any that the log knows.
-        let heard = self.coordinator_epoch;
+        let cached = self.coordinator_epoch;
         if env.forgets_producers() {
             self.coordinator_epoch = None;
         }
-        let Some(coordinator_epoch) = heard else {
-            self.session.call(env, Kind::CoordinatorEpoch, 0, ask::describe_producers(part));
-            return Step::Wait;
+        let Some(coordinator_epoch) = cached else {
+            self.session.call(
+                env,
+                ProducerCall::CoordinatorEpoch,
+                0,
+                ask::describe_producers(part),
+            );
+            return OpProgress::Wait;
         };
         let identity = (pid, epoch);
-        if coordinator_epoch == UNHEARD_OF {
+        if coordinator_epoch == NO_COORDINATOR_EPOCH {
             self.coordinator_epoch = None;
-            return Step::Next;
+            return OpProgress::Next;
         }
         let coordinator_epoch = (coordinator_epoch - older).max(0);
         env.note(self.client, Event::MarkerAsked { part, pid });
         let request = ask::write_marker(identity, commit, coordinator_epoch, 2, part);
-        env.send_aside(self.client, 2, request, ms * 1_000);
-        Step::Next
+        env.send_detached(self.client, 2, request, ms * 1_000);
+        OpProgress::Next
     }
 
-    fn offsets(&mut self, env: &mut Env, group: u16, part: Part) -> Step {
+    fn offsets(&mut self, env: &mut Env, group: u16, part: PartitionNumber) -> OpProgress {
         let (Some(identity), Some((id, _)), Some(open)) = (self.identity, &self.id, &mut self.open)
         else {
-            return Step::Next;
+            return OpProgress::Next;
         };
         open.touched = true;
         let name = format!("g{group}");
         if self.kind == ProducerKind::Classic && !open.groups.contains(&group) {
             let request = ask::add_offsets(id, identity, &name);
-            self.session.call(env, Kind::AddOffsets(group), 3, request);
-            return Step::Wait;
+            self.session.call(env, ProducerCall::AddOffsets(group), 3, request);
+            return OpProgress::Wait;
         }
         if env.finds_groups() && !self.groups_found.contains(&group) {
             let request = ask::find_coordinator(&name, 0);
-            self.session.call(env, Kind::FindGroup(group), 4, request);
-            return Step::Wait;
+            self.session.call(env, ProducerCall::FindGroup(group), 4, request);
+            return OpProgress::Wait;
         }
         let offset = env.next_offset();
         let txn = Some(open.txn);
         env.note(self.client, Event::OffsetAsked { group, part, offset, txn, owner: None });
         let request = ask::txn_offset_commit(id, identity, &name, part, offset);
         let version = if self.kind == ProducerKind::V2 { 5 } else { 3 };
-        self.session.call(env, Kind::Offsets { group, part, offset }, version, request);
-        Step::Next
+        self.session.call(env, ProducerCall::Offsets { group, part, offset }, version, request);
+        OpProgress::Next
     }
 
-    fn end(&mut self, env: &mut Env, commit: bool) -> Step {
+    fn end(&mut self, env: &mut Env, commit: bool) -> OpProgress {
         if !self.session.is_idle() {
-            return Step::Wait;
+            return OpProgress::Wait;
         }
         let (Some(identity), Some((id, _)), Some(open)) = (self.identity, &self.id, &self.open)
         else {
-            return Step::Next;
+            return OpProgress::Next;
         };
         if !open.touched {
             self.open = None;
-            return Step::Next;
+            return OpProgress::Next;
         }
         let txn = open.txn;
         env.note(self.client, Event::EndAsked { txn, commit });
         let version = if self.kind == ProducerKind::V2 { 5 } else { 4 };
         let request = ask::end_txn(id, identity, commit);
-        self.session.call(env, Kind::End { txn, commit }, version, request);
-        Step::Next
+        self.session.call(env, ProducerCall::End { txn, commit }, version, request);
+        OpProgress::Next
     }
 
-    fn describe(&mut self, env: &mut Env) -> Step {
+    fn describe(&mut self, env: &mut Env) -> OpProgress {
         if let Some((id, _)) = &self.id {
-            self.session.call(env, Kind::Other, 0, ask::describe_transaction(id));
+            self.session.call(env, ProducerCall::Other, 0, ask::describe_transaction(id));
         }
-        Step::Next
+        OpProgress::Next
     }
 
     fn marker(
         &mut self,
         env: &mut Env,
-        part: Part,
+        part: PartitionNumber,
         commit: bool,
         epoch_delta: i16,
         version: i8,
-    ) -> Step {
-        let Some((pid, epoch)) = self.identity else { return Step::Wait };
+    ) -> OpProgress {
+        let Some((pid, epoch)) = self.identity else { return OpProgress::Wait };
         let Some(coordinator_epoch) = self.coordinator_epoch.take() else {
-            self.session.call(env, Kind::CoordinatorEpoch, 0, ask::describe_producers(part));
-            return Step::Wait;
+            self.session.call(
+                env,
+                ProducerCall::CoordinatorEpoch,
+                0,
+                ask::describe_producers(part),
+            );
+            return OpProgress::Wait;
         };
         let identity = (pid, epoch.saturating_add(epoch_delta));
         env.note(self.client, Event::MarkerAsked { part, pid });
         let request = ask::write_marker(identity, commit, coordinator_epoch, version, part);
         let api_version = if version >= 2 { 2 } else { 1 };
-        self.session.call(env, Kind::Other, api_version, request);
-        Step::Next
+        self.session.call(env, ProducerCall::Other, api_version, request);
+        OpProgress::Next
     }
 }
 
-impl Step {
+impl OpProgress {
     fn also(self, act: impl FnOnce()) -> Self {
         act();
         self

@@ -2,7 +2,7 @@
 
 use verdict_core::config::Durability;
 use verdict_core::marks::Mark;
-use verdict_page::Kind;
+use verdict_page::StepKind;
 
 use super::Broker;
 use crate::choices::{Choices, Fault, Label};
@@ -12,57 +12,60 @@ use crate::world::env::Env;
 
 /// A point at which an operation is only partly durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Moment {
+pub(super) enum CrashWindow {
     /// The node has become ready.
     Started,
     /// A log directory is created, or compaction renames its output files.
-    Named,
+    DirEntryChanged,
 }
 
 impl Broker {
     /// May schedule another crash shortly after a restart.
-    pub(super) fn plan_death(&mut self, env: &mut Env) {
-        self.inputs_to_live = None;
+    pub(super) fn schedule_repeat_crash(&mut self, env: &mut Env) {
+        self.inputs_until_crash = None;
         let again = env.profile.rate(Fault::CrashAgain);
-        if self.life > 1 && env.choices.chance(Label::CrashAgain, again) {
-            self.inputs_to_live = Some(env.choices.between(Label::CrashInputs, 1, 40));
+        if self.incarnation > 1 && env.choices.chance(Label::CrashAgain, again) {
+            self.inputs_until_crash = Some(env.choices.between(Label::CrashInputs, 1, 40));
         }
     }
 
     /// Usually schedules a crash while the transaction with a producer's last epoch ends, since
     /// epoch exhaustion happens only once per id. Applies only if epochs were advanced and crashes
     /// are enabled.
-    pub(super) fn may_die_soon(&mut self, env: &mut Env) {
-        let dies = env.has_aged_epochs && env.profile.rate(Fault::Crash) > 0;
-        if dies && self.inputs_to_live.is_none() && env.choices.below(Label::CrashInputs, 4) > 0 {
-            self.inputs_to_live = Some(env.choices.between(Label::CrashInputs, 1, 6));
+    pub(super) fn maybe_crash_on_epoch_exhaustion(&mut self, env: &mut Env) {
+        let can_crash = env.has_aged_epochs && env.profile.rate(Fault::Crash) > 0;
+        if can_crash
+            && self.inputs_until_crash.is_none()
+            && env.choices.below(Label::CrashInputs, 4) > 0
+        {
+            self.inputs_until_crash = Some(env.choices.between(Label::CrashInputs, 1, 6));
         }
     }
 
     /// Often schedules a crash after compaction has reduced a producer's last marker to an empty
     /// batch, which is rare. The node restarts without snapshots and must read that batch. Applies
     /// only while faults are enabled.
-    pub(super) fn may_die_cleaned(&mut self, env: &mut Env) {
+    pub(super) fn maybe_crash_after_compaction(&mut self, env: &mut Env) {
         let emptied = marks::count(Mark::CleanedMarkerStays);
-        let more = core::mem::replace(&mut self.emptied, emptied) < emptied;
-        let dies = !self.is_member() && env.profile.on().next().is_some();
+        let more = core::mem::replace(&mut self.emptied_markers, emptied) < emptied;
+        let can_crash = !self.is_clustered() && env.profile.on().next().is_some();
         if more {
-            self.say(env, || "compaction reduced a marker to an empty batch".to_owned());
+            self.trace_line(env, || "compaction reduced a marker to an empty batch".to_owned());
         }
-        if more && dies && self.inputs_to_live.is_none() {
-            self.dies_cleaned = env.choices.below(Label::CrashInputs, 2) == 1;
-            if self.dies_cleaned {
-                self.inputs_to_live = Some(env.choices.between(Label::CrashInputs, 5, 60));
+        if more && can_crash && self.inputs_until_crash.is_none() {
+            self.crash_after_compaction = env.choices.below(Label::CrashInputs, 2) == 1;
+            if self.crash_after_compaction {
+                self.inputs_until_crash = Some(env.choices.between(Label::CrashInputs, 5, 60));
             }
         }
     }
 
     /// Occasionally schedules a power loss right after a checkpoint, while the turns after it are
     /// not durable. Applies only while faults are enabled.
-    fn may_lose_power_soon(&mut self, env: &mut Env) {
-        let dies = env.profile.rate(Fault::Crash) > 0 && self.inputs_to_live.is_none();
-        if dies && env.choices.below(Label::PowerSoon, 8) == 7 {
-            self.inputs_to_live = Some(env.choices.between(Label::PowerSoon, 1, 8));
+    fn maybe_lose_power_soon(&mut self, env: &mut Env) {
+        let can_crash = env.profile.rate(Fault::Crash) > 0 && self.inputs_until_crash.is_none();
+        if can_crash && env.choices.below(Label::PowerSoon, 8) == 7 {
+            self.inputs_until_crash = Some(env.choices.between(Label::PowerSoon, 1, 8));
             self.loses_power_next = true;
         }
     }
@@ -72,16 +75,16 @@ impl Broker {
     ///
     /// In those worlds the partial state left by one crash affects the next: recovery may read data
     /// without making it durable, or reuse a name or number that was lost.
-    pub(super) fn may_die_between(&mut self, env: &mut Env, moment: Moment) {
-        let dies = env.loses_power && env.profile.rate(Fault::Crash) > 0;
-        if !dies || self.inputs_to_live.is_some() {
+    pub(super) fn maybe_crash_in_window(&mut self, env: &mut Env, window: CrashWindow) {
+        let can_crash = env.loses_power && env.profile.rate(Fault::Crash) > 0;
+        if !can_crash || self.inputs_until_crash.is_some() {
             return;
         }
-        let odds = if moment == Moment::Started { 4 } else { 6 };
+        let odds = if window == CrashWindow::Started { 4 } else { 6 };
         if env.choices.below(Label::DeathSoon, odds) + 1 < odds {
             return;
         }
-        self.inputs_to_live = Some(env.choices.between(Label::DeathSoon, 1, 10));
+        self.inputs_until_crash = Some(env.choices.between(Label::DeathSoon, 1, 10));
         self.loses_power_next = env.choices.below(Label::DeathSoon, 2) == 1;
     }
 
@@ -91,16 +94,16 @@ impl Broker {
     /// unsynced data, which then appears durable. If `os` and `fsync` incarnations alternate,
     /// losses are reported as for `os`, and nothing that an `fsync` incarnation persisted may be
     /// lost.
-    pub(super) fn lose(&mut self, env: &mut Env) {
-        if !self.harms.is_empty() {
+    pub(super) fn apply_data_loss(&mut self, env: &mut Env) {
+        if !self.pending_damage.is_empty() {
             // Only the scripted damage applies to this crash.
             return self.disk.kill(&mut env.choices);
         }
         if self.config.verdict_durability == Durability::Fsync {
             let is_lost = env.choices.below(Label::Death, 4) < 3 || self.disk.has_failed_sync();
             let disk = &mut self.disk;
-            let die = if is_lost { SimDisk::crash } else { SimDisk::kill };
-            return die(disk, &mut env.choices);
+            let apply = if is_lost { SimDisk::crash } else { SimDisk::kill };
+            return apply(disk, &mut env.choices);
         }
         let faults = env.profile.on().next().is_some();
         let is_due = core::mem::take(&mut self.loses_power_next);
@@ -108,24 +111,26 @@ impl Broker {
         if !(env.loses_power && (loses || self.disk.has_failed_sync())) {
             return self.disk.kill(&mut env.choices);
         }
-        self.head(env, Kind::Fault, || "loses power, along with all clients".to_owned());
+        self.trace_heading(env, StepKind::Fault, || {
+            "loses power, along with all clients".to_owned()
+        });
         self.disk.crash(&mut env.choices);
-        self.turns.lose_power(env.now_us);
+        self.turn_tracker.lose_power(env.now_us);
         env.lose_power();
     }
 
     /// Records when turns were created, in worlds where that determines what a power loss discards.
-    pub(super) fn look_at_turns(&mut self, env: &mut Env) {
+    pub(super) fn track_turns(&mut self, env: &mut Env) {
         let Some(node) = self.node.as_ref().filter(|_| env.loses_power) else { return };
-        if let Some(event) = self.turns.look(self.life, env.now_us, node) {
-            self.say(env, || format!("{event:?}"));
+        if let Some(event) = self.turn_tracker.observe(self.incarnation, env.now_us, node) {
+            self.trace_line(env, || format!("{event:?}"));
             env.history.push(env.now_us, 0, event);
         }
         if self.syncs {
-            self.turns.write_back(node);
+            self.turn_tracker.write_back(node);
         }
-        if self.turns.take_checkpointed() {
-            self.may_lose_power_soon(env);
+        if self.turn_tracker.take_checkpointed() {
+            self.maybe_lose_power_soon(env);
         }
     }
 
@@ -134,7 +139,7 @@ impl Broker {
     pub(in crate::world) fn write_back(&mut self) {
         self.disk.write_back();
         if let Some(node) = &self.node {
-            self.turns.write_back(node);
+            self.turn_tracker.write_back(node);
         }
     }
 }

@@ -7,47 +7,47 @@ mod tampering;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use verdict_core::clean::JobDone;
+use verdict_core::clean::CleanerJobResult;
 use verdict_core::config::{BrokerConfig, Durability};
-use verdict_core::io::{ConnId, FileError, FileOp, Input, Lane, Output, RequestId, Ticket};
+use verdict_core::io::{ConnId, FileError, FileOp, Input, IoQueue, Output, RequestId, Ticket};
 use verdict_core::marks::Mark;
 use verdict_core::node::Node;
 use verdict_core::time::{Now, Timestamp};
 use verdict_core::txn::OpenTransaction;
 use verdict_core::wire::Request;
-use verdict_page::Kind;
+use verdict_page::StepKind;
 
-use self::deaths::Moment;
+use self::deaths::CrashWindow;
 use super::env::{EPOCH_MS, Env};
-use super::names::{answer_numbers, api_name};
-use super::pins::{Act, Harm};
+use super::names::{api_name, response_hash_inputs};
+use super::pins::{DiskDamage, FaultAction};
 use super::plan::set_property;
-use super::queue::Happening;
-use super::turns::Turns;
+use super::queue::ScheduledEvent;
+use super::turns::TurnTracker;
 use super::{named_files, shadow};
 use crate::choices::{Choices, Fault, Label};
 use crate::disk::{DiskFault, SimDisk, op_name, op_path};
 use crate::history::Event;
 use crate::marks;
-use crate::trace::{What, hash_bytes, mix};
+use crate::trace::{TraceEventKind, hash_bytes, mix};
 
 /// A queued request (correlation id, version, body). A connection passes one request at a time to
 /// the node.
-type Waiting = (u32, i16, Box<Request>);
+type QueuedRequest = (u32, i16, Box<Request>);
 
 /// The progress of a clean shutdown.
 #[derive(Clone, Copy, Debug, Default)]
-enum Stopping {
+enum ShutdownState {
     #[default]
-    No,
-    Asked,
+    NotRequested,
+    Requested,
     Done,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Connection {
-    busy: Option<RequestId>,
-    waiting: VecDeque<Waiting>,
+struct BrokerConnection {
+    in_flight: Option<RequestId>,
+    queued: VecDeque<QueuedRequest>,
 }
 
 /// Truncates a journal write to its first `frames` frames. The length of a frame is at byte 4 and
@@ -69,7 +69,7 @@ fn tear(op: &mut FileOp, frames: u64) {
 /// epoch (fixed by KIP-890). AddPartitionsToTxn and AddOffsetsToTxn would begin a transaction,
 /// OffsetCommit would restore an older offset, and ConsumerGroupHeartbeat would join, leave or
 /// release partitions again.
-pub(super) fn is_protected(request: &Request, version: i16) -> bool {
+pub(super) fn is_safe_when_late(request: &Request, version: i16) -> bool {
     match request {
         Request::EndTxn(_) | Request::TxnOffsetCommit(_) => version >= 5,
         // Version 4 and later is sent by brokers, which add with the transaction's epoch or only
@@ -91,11 +91,11 @@ pub(super) fn is_protected(request: &Request, version: i16) -> bool {
 
 /// The deployment mode of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub(super) enum BrokerMode {
     /// A standalone broker.
-    Sole,
+    Standalone,
     /// A clustered broker. The world assigns the leaders and stores the logs.
-    Member,
+    Clustered,
     /// A clustered broker that stores its logs in a bucket.
     InBucket,
 }
@@ -106,11 +106,11 @@ pub(super) struct Broker {
     pub(super) index: usize,
     pub(super) node: Option<Node>,
     pub(super) disk: SimDisk,
-    pub(super) life: u32,
+    pub(super) incarnation: u32,
     pub(super) ready: bool,
-    pub(super) faulted: Option<String>,
+    pub(super) fatal_error: Option<String>,
     /// Tracks when turns were created, in worlds with power loss.
-    turns: Turns,
+    turn_tracker: TurnTracker,
     /// Whether a journal write failed in this incarnation. The next one may still recover the data
     /// of that write.
     journal_failed: bool,
@@ -118,14 +118,14 @@ pub(super) struct Broker {
     config: BrokerConfig,
     /// The client id of all requests.
     client_id: Arc<str>,
-    role: Role,
+    role: BrokerMode,
     /// Whether the disk has bit rot. Only set for clustered brokers, whose disk is not the only
     /// copy.
     has_rot: bool,
     /// `group.max.size` from the second incarnation on.
-    later_group_size: Option<i32>,
+    restart_group_size: Option<i32>,
     /// Property overrides for every second incarnation.
-    later: Vec<(String, String)>,
+    restart_overrides: Vec<(String, String)>,
     /// Whether this incarnation uses `durability=fsync`, so that persisted data is durable.
     syncs: bool,
     started_us: u64,
@@ -136,53 +136,53 @@ pub(super) struct Broker {
     tick_at_us: Option<u64>,
     ticks_in_a_row: (u64, u32),
     paused_until_us: u64,
-    conns: BTreeMap<ConnId, Connection>,
+    conns: BTreeMap<ConnId, BrokerConnection>,
     /// The number of queued requests on all connections.
-    waiting: usize,
+    queued_requests: usize,
     requests: BTreeMap<RequestId, (ConnId, u32, &'static str)>,
     next_request: u64,
-    inputs_to_live: Option<u64>,
+    inputs_until_crash: Option<u64>,
     /// The number of markers that compaction had emptied at the last check.
-    emptied: u64,
+    emptied_markers: u64,
     /// Whether a crash is scheduled because compaction emptied a marker in this incarnation.
-    dies_cleaned: bool,
+    crash_after_compaction: bool,
     /// Whether the next crash is a power loss.
     loses_power_next: bool,
     marks_seen: u64,
     crash_when_done: Option<(Ticket, u64)>,
-    stopping: Stopping,
+    stopping: ShutdownState,
     /// Disk damage that a scenario applies before the next start.
-    pub(super) harms: Vec<Harm>,
+    pub(super) pending_damage: Vec<DiskDamage>,
     /// Set by a conformance check to fail the next journal write with a disk-full error.
     pub(super) fails_next_turn: bool,
 }
 
 impl Broker {
     /// Creates the broker with the given index.
-    pub(super) fn new(index: usize, mut config: BrokerConfig, role: Role) -> Self {
+    pub(super) fn new(index: usize, mut config: BrokerConfig, mode: BrokerMode) -> Self {
         // Simulated responses are small, so lower the threshold to exercise zero-copy fetches.
         config.verdict_sendfile_min_bytes = 1;
-        if role != Role::Sole {
+        if mode != BrokerMode::Standalone {
             config.node_id = index as i32 + 1;
             config.advertised_host = format!("b{index}");
             config.advertised_port = 9092 + index as i32;
         }
         Self {
-            role,
+            role: mode,
             has_rot: false,
             index,
             node: None,
             disk: SimDisk::default(),
-            life: 0,
+            incarnation: 0,
             ready: false,
-            faulted: None,
+            fatal_error: None,
             client_id: "sim".into(),
-            turns: Turns::default(),
+            turn_tracker: TurnTracker::default(),
             journal_failed: false,
             inputs: 0,
             config,
-            later_group_size: None,
-            later: Vec::new(),
+            restart_group_size: None,
+            restart_overrides: Vec::new(),
             syncs: false,
             started_us: 0,
             wall_jump_ms: 0,
@@ -192,48 +192,48 @@ impl Broker {
             ticks_in_a_row: (0, 0),
             paused_until_us: 0,
             conns: BTreeMap::new(),
-            waiting: 0,
+            queued_requests: 0,
             requests: BTreeMap::new(),
             next_request: 1,
-            inputs_to_live: None,
-            emptied: 0,
-            dies_cleaned: false,
+            inputs_until_crash: None,
+            emptied_markers: 0,
+            crash_after_compaction: false,
             loses_power_next: false,
             marks_seen: 0,
             crash_when_done: None,
-            stopping: Stopping::No,
-            harms: Vec::new(),
+            stopping: ShutdownState::NotRequested,
+            pending_damage: Vec::new(),
             fails_next_turn: false,
         }
     }
 
     /// Sets the `group.max.size` to use from the second incarnation on.
-    pub(super) fn with_later_group_size(mut self, size: Option<i32>) -> Self {
-        self.later_group_size = size;
+    pub(super) fn with_restart_group_size(mut self, size: Option<i32>) -> Self {
+        self.restart_group_size = size;
         self
     }
 
     /// Sets the property overrides for every second incarnation. The caller has validated them.
-    pub(super) fn with_later(mut self, later: Vec<(String, String)>) -> Self {
-        self.later = later;
+    pub(super) fn with_restart_overrides(mut self, overrides: Vec<(String, String)>) -> Self {
+        self.restart_overrides = overrides;
         self
     }
 
-    fn is_member(&self) -> bool {
-        self.role != Role::Sole
+    fn is_clustered(&self) -> bool {
+        self.role != BrokerMode::Standalone
     }
 
     /// Sets a property for all subsequent incarnations.
     pub(super) fn configure(&mut self, name: &str, value: &str) {
         set_property(&mut self.config, name, value)
             .expect("conformance checks use valid properties");
-        self.later.retain(|(key, _)| key != name);
-        self.later_group_size = None;
+        self.restart_overrides.retain(|(key, _)| key != name);
+        self.restart_group_size = None;
     }
 
     /// Requests a clean shutdown. The broker restarts afterwards.
     pub(super) fn stop(&mut self, env: &mut Env) {
-        self.stopping = Stopping::Asked;
+        self.stopping = ShutdownState::Requested;
         self.handle(env, Input::Stop);
     }
 
@@ -255,8 +255,8 @@ impl Broker {
 
     /// Restarts the node after the crash of the given incarnation, unless it has already been
     /// restarted.
-    pub(super) fn restart(&mut self, env: &mut Env, life: u32) {
-        if self.life == life && self.node.is_none() {
+    pub(super) fn restart(&mut self, env: &mut Env, incarnation: u32) {
+        if self.incarnation == incarnation && self.node.is_none() {
             self.start(env);
         }
     }
@@ -265,14 +265,14 @@ impl Broker {
     pub(super) fn start(&mut self, env: &mut Env) {
         self.upgrade(env);
         self.started_us = env.now_us;
-        self.life += 1;
-        if let Some(size) = self.later_group_size.filter(|_| self.life > 1) {
+        self.incarnation += 1;
+        if let Some(size) = self.restart_group_size.filter(|_| self.incarnation > 1) {
             self.config.group_max_size = size;
         }
         self.ready = false;
         self.journal_failed = false;
-        if self.faulted.take().is_some() && self.has_rot {
-            self.say(env, || "replaces its corrupt disk with an empty one".to_owned());
+        if self.fatal_error.take().is_some() && self.has_rot {
+            self.trace_line(env, || "replaces its corrupt disk with an empty one".to_owned());
             self.disk = SimDisk::default();
             self.has_rot = false;
         }
@@ -280,29 +280,31 @@ impl Broker {
         self.tick_at_us = None;
         let entropy = |env: &mut Env| u128::from(env.choices.below(Label::Entropy, u32::MAX));
         self.config.entropy =
-            (0..4).fold(u128::from(self.life), |all, _| (all << 32) ^ entropy(env));
-        if self.role == Role::InBucket {
+            (0..4).fold(u128::from(self.incarnation), |all, _| (all << 32) ^ entropy(env));
+        if self.role == BrokerMode::InBucket {
             // The data directory is only a cache. Entropy must differ between brokers, even with
             // default choices.
             self.disk = SimDisk::default();
             self.config.entropy ^= (self.index as u128) << 96;
         }
-        let config = self.config_of_life();
+        let config = self.incarnation_config();
         self.syncs = config.verdict_durability == Durability::Fsync;
         self.node = Some(match self.role {
-            Role::Sole => Node::new(config),
-            Role::Member => Node::member(config),
-            Role::InBucket => Node::in_bucket(config),
+            BrokerMode::Standalone => Node::new(config),
+            BrokerMode::Clustered => Node::member(config),
+            BrokerMode::InBucket => Node::in_bucket(config),
         });
-        self.plan_death(env);
-        self.head(env, Kind::Note, || "starts".to_owned());
+        self.schedule_repeat_crash(env);
+        self.trace_heading(env, StepKind::Note, || "starts".to_owned());
         self.handle(env, Input::Start);
     }
 
     /// Returns the configuration of the current incarnation.
-    fn config_of_life(&self) -> BrokerConfig {
+    fn incarnation_config(&self) -> BrokerConfig {
         let mut config = self.config.clone();
-        for (key, value) in self.later.iter().filter(|_| self.life.is_multiple_of(2)) {
+        for (key, value) in
+            self.restart_overrides.iter().filter(|_| self.incarnation.is_multiple_of(2))
+        {
             set_property(&mut config, key, value)
                 .expect("the overrides were validated in World::new");
         }
@@ -312,8 +314,8 @@ impl Broker {
     /// Occasionally upgrades the broker on restart to the highest supported `transaction.version`.
     fn upgrade(&mut self, env: &mut Env) {
         let rate = env.profile.rate(Fault::Upgraded);
-        if self.life > 0 && env.choices.chance(Label::Upgrade, rate) {
-            self.say(env, || "is upgraded to transaction.version 2".to_owned());
+        if self.incarnation > 0 && env.choices.chance(Label::Upgrade, rate) {
+            self.trace_line(env, || "is upgraded to transaction.version 2".to_owned());
             env.profile.set(Fault::Upgraded, 0);
             // 2 is the highest supported level, so this cannot fail.
             let _ = self.config.set("verdict.feature.transaction.version", "2");
@@ -323,12 +325,12 @@ impl Broker {
 
     /// Ends the faults of this broker, and restarts it if it has had a fatal error.
     pub(super) fn heal(&mut self, env: &mut Env) {
-        self.inputs_to_live = None;
+        self.inputs_until_crash = None;
         if core::mem::replace(&mut self.wall_jump_ms, self.highest_jump_ms) != self.wall_jump_ms {
             env.history.push(env.now_us, 0, Event::ClockJumped);
         }
         self.disk.fill_until(0);
-        if self.faulted.is_some() {
+        if self.fatal_error.is_some() {
             self.crash(env, 10_000);
         }
     }
@@ -336,39 +338,45 @@ impl Broker {
     /// Reads the node's metrics, as an operator may at any time, and asserts that there is no
     /// hanging transaction: every producer that holds back the last stable offset is known to the
     /// coordinator.
-    fn watch(&self) {
-        let Some(node) = self.node.as_ref().filter(|_| self.ready && !self.is_member()) else {
+    fn assert_no_hanging_transaction(&self) {
+        let Some(node) = self.node.as_ref().filter(|_| self.ready && !self.is_clustered()) else {
             return;
         };
-        let seen = node.view().figures();
-        for held in &seen.held {
+        let metrics = node.view().metrics();
+        for held in &metrics.held {
             let is_its = |open: &OpenTransaction| open.producer_id == held.producer.producer_id;
-            let has_owner = !seen.knows_transactions || seen.transactions.iter().any(is_its);
+            let has_owner = !metrics.knows_transactions || metrics.transactions.iter().any(is_its);
             assert!(has_owner, "hanging transaction, unknown to the coordinator: {held:?}");
         }
     }
 
     /// Crashes the node and schedules its restart after `back_after_us`.
-    pub(super) fn crash(&mut self, env: &mut Env, back_after_us: u64) {
-        self.look_at_turns(env);
-        self.watch();
+    pub(super) fn crash(&mut self, env: &mut Env, restart_after_us: u64) {
+        self.track_turns(env);
+        self.assert_no_hanging_transaction();
         if self.node.take().is_none() {
             return;
         }
-        self.head(env, Kind::Crash, || format!("crashes, restarts in {back_after_us} us"));
-        env.trace.event(env.now_us, What::Life, [0, self.life.into(), back_after_us, 0]);
+        self.trace_heading(env, StepKind::Crash, || {
+            format!("crashes, restarts in {restart_after_us} us")
+        });
+        env.trace.event(
+            env.now_us,
+            TraceEventKind::Life,
+            [0, self.incarnation.into(), restart_after_us, 0],
+        );
         env.history.push(env.now_us, 0, Event::Crashed);
         self.ready = false;
-        self.lose(env);
-        env.note_death();
-        self.tamper(env);
+        self.apply_data_loss(env);
+        env.note_crash();
+        self.damage_disk(env);
         self.requests.clear();
-        self.waiting = 0;
+        self.queued_requests = 0;
         for conn in core::mem::take(&mut self.conns).into_keys() {
             env.break_link(conn);
         }
-        let restart = Happening::Restart { broker: self.index, life: self.life };
-        env.queue.push(env.now_us + back_after_us.max(1), restart);
+        let restart = ScheduledEvent::Restart { broker: self.index, incarnation: self.incarnation };
+        env.queue.push(env.now_us + restart_after_us.max(1), restart);
     }
 
     pub(super) fn arrive(
@@ -384,38 +392,44 @@ impl Broker {
         if env.is_dead(conn) {
             return env.note_lost(conn, corr);
         }
-        if env.was_reset(conn) && (late_produce || !is_protected(&request, version)) {
+        if env.was_reset(conn) && (late_produce || !is_safe_when_late(&request, version)) {
             return env.note_lost(conn, corr);
         }
         if self.node.is_none() {
             env.note_lost(conn, corr);
             return env.break_link(conn);
         }
-        env.trace.tell(|teller| teller.arrives(env.now_us, (conn, corr, false)));
+        env.trace
+            .update_timeline(|timeline| timeline.mark_arrived(env.now_us, (conn, corr, false)));
         env.records_deleted |= matches!(&*request, Request::DeleteRecords(_));
         let connection = self.conns.entry(conn).or_default();
-        if connection.busy.is_some() {
-            connection.waiting.push_back((corr, version, request));
-            self.waiting += 1;
+        if connection.in_flight.is_some() {
+            connection.queued.push_back((corr, version, request));
+            self.queued_requests += 1;
         } else {
-            self.hand_over(env, conn, (corr, version, request));
+            self.dispatch_request(env, conn, (corr, version, request));
         }
     }
 
-    fn hand_over(&mut self, env: &mut Env, conn: ConnId, (corr, version, request): Waiting) {
+    fn dispatch_request(
+        &mut self,
+        env: &mut Env,
+        conn: ConnId,
+        (corr, version, request): QueuedRequest,
+    ) {
         let id = RequestId(self.next_request);
         self.next_request += 1;
         let api = api_name(&request);
         env.note_begun(self.index, (conn, corr), &request);
         self.requests.insert(id, (conn, corr, api));
-        self.conns.entry(conn).or_default().busy = Some(id);
-        self.say(env, || {
-            let about = super::names::request_text(&request);
-            format!("< {api} v{version} from connection {}{about}", conn.0)
+        self.conns.entry(conn).or_default().in_flight = Some(id);
+        self.trace_line(env, || {
+            let details = super::names::request_text(&request);
+            format!("< {api} v{version} from connection {}{details}", conn.0)
         });
         env.trace.event(
             env.now_us,
-            What::Input,
+            TraceEventKind::Input,
             [1, conn.0, corr.into(), hash_bytes(api.as_bytes())],
         );
         if let Some(principal) = env.principal(conn) {
@@ -426,10 +440,10 @@ impl Broker {
     }
 
     pub(super) fn conn_closed(&mut self, env: &mut Env, conn: ConnId) {
-        env.forget_link(conn);
-        if let Some(gone) = self.conns.remove(&conn) {
-            self.waiting -= gone.waiting.len();
-            gone.waiting.iter().for_each(|(corr, ..)| env.note_lost(conn, *corr));
+        env.remove_link(conn);
+        if let Some(closed) = self.conns.remove(&conn) {
+            self.queued_requests -= closed.queued.len();
+            closed.queued.iter().for_each(|(corr, ..)| env.note_lost(conn, *corr));
             self.requests.retain(|_, (of, ..)| *of != conn);
             self.handle(env, Input::ConnectionClosed { conn });
         }
@@ -445,33 +459,39 @@ impl Broker {
                 assert!(self.ticks_in_a_row.1 < 10_000, "the node's next timeout does not advance");
                 self.handle(env, Input::Tick);
             }
-            Some(due) => self.plan_tick(env, due),
+            Some(due) => self.schedule_tick(env, due),
             None => {}
         }
     }
 
-    pub(super) fn file_done(&mut self, env: &mut Env, lane: Lane) {
+    pub(super) fn file_done(&mut self, env: &mut Env, lane: IoQueue) {
         let done = self.disk.complete(env.now_us, lane, &env.profile, &mut env.choices);
         let Some((ticket, op, result)) = done else { return };
         if let Err(error) = &result {
             let text = || format!("{} {} fails: {error}", op_name(&op), op_path(&op));
             if *error == FileError::NotFound {
                 // Expected on the first start.
-                self.say(env, text);
+                self.trace_line(env, text);
             } else {
-                self.mark(env, Kind::Fault, text);
+                self.trace_notable(env, StepKind::Fault, text);
             }
-            self.journal_failed |= lane == Lane::Journal && matches!(op, FileOp::Write { .. });
+            self.journal_failed |= lane == IoQueue::Journal && matches!(op, FileOp::Write { .. });
         }
-        env.trace.event(env.now_us, What::File, [ticket.0, result.is_ok().into(), 0, 0]);
-        if let Some((_, back_us)) = self.crash_when_done.take_if(|(pinned, _)| *pinned == ticket) {
-            return self.crash(env, back_us);
+        env.trace.event(env.now_us, TraceEventKind::File, [ticket.0, result.is_ok().into(), 0, 0]);
+        if let Some((_, restart_us)) =
+            self.crash_when_done.take_if(|(scripted, _)| *scripted == ticket)
+        {
+            return self.crash(env, restart_us);
         }
         self.handle(env, Input::FileDone { ticket, result });
     }
 
-    pub(super) fn job_done(&mut self, env: &mut Env, ticket: Ticket, done: JobDone) {
-        env.trace.event(env.now_us, What::Input, [3, ticket.0, done.piece.is_ok().into(), 0]);
+    pub(super) fn job_done(&mut self, env: &mut Env, ticket: Ticket, done: CleanerJobResult) {
+        env.trace.event(
+            env.now_us,
+            TraceEventKind::Input,
+            [3, ticket.0, done.piece.is_ok().into(), 0],
+        );
         self.handle(env, Input::JobDone { ticket, done });
     }
 
@@ -482,68 +502,70 @@ impl Broker {
         self.clock_faults(env);
         let stops = env.choices.chance(Label::Stop, env.profile.rate(Fault::Stopped));
         self.inputs += 1;
-        if self.is_member()
+        if self.is_clustered()
             && env.choices.chance(Label::LeaderMoves, env.profile.rate(Fault::LeaderMoves))
         {
-            env.move_something();
+            env.move_random_leader();
         }
-        self.may_die_cleaned(env);
-        let mut outputs_to_live = self.doomed(env);
+        self.maybe_crash_after_compaction(env);
+        let mut outputs_until_crash = self.draw_crash_point(env);
         let now = self.now(env);
         let rotated = marks::count(Mark::TxnPidRotated);
         if let Some(node) = &mut self.node {
             node.handle(now, input);
         }
-        self.tell_state(env, now);
+        self.update_timeline(env, now);
         if marks::count(Mark::TxnPidRotated) > rotated {
-            self.may_die_soon(env);
+            self.maybe_crash_on_epoch_exhaustion(env);
         }
         loop {
-            match self.pinned_mark(env) {
-                Some(Act::Crash(back_us)) => return self.crash(env, back_us),
-                Some(act) => env.queue.push(env.now_us, Happening::Pinned { act }),
+            match self.scripted_fault_at_mark(env) {
+                Some(FaultAction::Crash(restart_us)) => return self.crash(env, restart_us),
+                Some(action) => {
+                    env.queue.push(env.now_us, ScheduledEvent::ScriptedFault { act: action })
+                }
                 None => {}
             }
-            if let Some(left) = &mut outputs_to_live {
+            if let Some(left) = &mut outputs_until_crash {
                 if *left == 0 {
-                    let back_us = env.choices.between(Label::RestartDelay, 10_000, 2_000_000);
-                    return self.crash(env, back_us);
+                    let restart_us = env.choices.between(Label::RestartDelay, 10_000, 2_000_000);
+                    return self.crash(env, restart_us);
                 }
                 *left -= 1;
             }
             let Some(output) = self.node.as_mut().and_then(|node| node.poll_output(now)) else {
                 break;
             };
-            self.tell_state(env, now);
+            self.update_timeline(env, now);
             self.output(env, output);
             if self.node.is_none() {
                 return;
             }
         }
-        if outputs_to_live.is_some() {
-            let back_us = env.choices.between(Label::RestartDelay, 10_000, 2_000_000);
-            return self.crash(env, back_us);
+        if outputs_until_crash.is_some() {
+            let restart_us = env.choices.between(Label::RestartDelay, 10_000, 2_000_000);
+            return self.crash(env, restart_us);
         }
-        self.look_at_turns(env);
+        self.track_turns(env);
         self.due = self.node.as_ref().and_then(Node::next_timeout);
         if let Some(due) = self.due {
-            self.plan_tick(env, due);
+            self.schedule_tick(env, due);
         }
         if env.choices.chance(Label::Shadow, env.profile.rate(Fault::Shadow)) {
-            self.recover_beside(env);
-            self.turns.look_away();
+            self.run_shadow_recovery(env);
+            self.turn_tracker.ignore_shadow_checkpoints();
         }
         self.next_requests(env);
-        if stops && !matches!(self.stopping, Stopping::Asked) {
-            self.stopping = Stopping::Asked;
-            self.say(env, || "begins a clean shutdown".to_owned());
+        if stops && !matches!(self.stopping, ShutdownState::Requested) {
+            self.stopping = ShutdownState::Requested;
+            self.trace_line(env, || "begins a clean shutdown".to_owned());
             self.handle(env, Input::Stop);
         }
     }
 
     /// Records what a second node would serve if this one lost power now. In a cluster, records
     /// what a new leader would serve.
-    fn recover_beside(&self, env: &mut Env) {
+    fn run_shadow_recovery(&self, env: &mut Env) {
         let wall_ms = self.now(env).wall_ms;
         let events = match (env.bucket(), &env.cluster) {
             (Some(bucket), _) => {
@@ -565,33 +587,33 @@ impl Broker {
         // checkpoint could not be written: the journal is then left as it is. Data from a failed
         // journal write also remains after the last checkpoint. Replaying it would overwrite
         // records that are edited on disk while the node is down.
-        let orderly = self.ready && self.faulted.is_none() && !self.journal_failed;
-        self.stopping = if orderly { Stopping::Done } else { Stopping::No };
-        let back_us = env.choices.between(Label::RestartDelay, 10_000, 2_000_000);
-        self.crash(env, back_us);
+        let is_clean = self.ready && self.fatal_error.is_none() && !self.journal_failed;
+        self.stopping = if is_clean { ShutdownState::Done } else { ShutdownState::NotRequested };
+        let restart_us = env.choices.between(Label::RestartDelay, 10_000, 2_000_000);
+        self.crash(env, restart_us);
     }
 
     /// Decides whether the node crashes while handling this input, and returns after how many
     /// outputs.
-    fn doomed(&mut self, env: &mut Env) -> Option<u32> {
-        let mut dies = env.choices.chance(Label::Crash, env.profile.rate(Fault::Crash));
-        if let Some(left) = &mut self.inputs_to_live {
+    fn draw_crash_point(&mut self, env: &mut Env) -> Option<u32> {
+        let mut crashes = env.choices.chance(Label::Crash, env.profile.rate(Fault::Crash));
+        if let Some(left) = &mut self.inputs_until_crash {
             *left -= 1;
-            dies |= *left == 0;
+            crashes |= *left == 0;
         }
-        if !dies {
+        if !crashes {
             return None;
         }
-        self.inputs_to_live = None;
+        self.inputs_until_crash = None;
         Some(env.choices.below(Label::CrashOutput, 8))
     }
 
-    fn pinned_mark(&mut self, env: &mut Env) -> Option<Act> {
-        if env.pins.is_empty() || self.marks_seen == marks::total() {
+    fn scripted_fault_at_mark(&mut self, env: &mut Env) -> Option<FaultAction> {
+        if env.scripted_faults.is_empty() || self.marks_seen == marks::total() {
             return None;
         }
         self.marks_seen = marks::total();
-        env.pins.marks(|mark: Mark| marks::count(mark))
+        env.scripted_faults.marks(|mark: Mark| marks::count(mark))
     }
 
     fn clock_faults(&mut self, env: &mut Env) {
@@ -603,33 +625,33 @@ impl Broker {
         }
         if env.choices.chance(Label::NodePaused, env.profile.rate(Fault::NodePaused)) {
             let us = env.choices.between(Label::NodePause, 10_000, 3_000_000);
-            self.head(env, Kind::Fault, || format!("is paused for {us} us"));
+            self.trace_heading(env, StepKind::Fault, || format!("is paused for {us} us"));
             self.paused_until_us = env.now_us + us;
         }
     }
 
     pub(super) fn jump(&mut self, env: &mut Env, by_ms: i64) {
-        self.head(env, Kind::Fault, || format!("wall clock jumps by {by_ms} ms"));
-        env.trace.event(env.now_us, What::Clock, [by_ms.cast_unsigned(), 0, 0, 0]);
+        self.trace_heading(env, StepKind::Fault, || format!("wall clock jumps by {by_ms} ms"));
+        env.trace.event(env.now_us, TraceEventKind::Clock, [by_ms.cast_unsigned(), 0, 0, 0]);
         self.wall_jump_ms += by_ms;
         self.highest_jump_ms = self.highest_jump_ms.max(self.wall_jump_ms);
-        env.clocks_differ |= self.is_member();
+        env.clocks_differ |= self.is_clustered();
         env.history.push(env.now_us, 0, Event::ClockJumped);
     }
 
     fn output(&mut self, env: &mut Env, output: Output) {
         match output {
             Output::Respond { id, mut response } => {
-                let (code, number) = answer_numbers(&response);
+                let (code, number) = response_hash_inputs(&response);
                 let numbers = [id.0, code.cast_unsigned().into(), number.cast_unsigned(), 1];
-                env.trace.event(env.now_us, What::Output, numbers);
-                if let Err(what) = named_files::fill(&mut response, &self.disk) {
+                env.trace.event(env.now_us, TraceEventKind::Output, numbers);
+                if let Err(what) = named_files::read_regions(&mut response, &self.disk) {
                     env.history.push(env.now_us, 0, Event::Misnamed { what });
                 }
                 if let Some((conn, corr, api)) = self.finish(id) {
-                    self.say(env, || {
-                        let about = super::names::answer_text(&response);
-                        format!("> {api} code {code} to connection {}{about}", conn.0)
+                    self.trace_line(env, || {
+                        let details = super::names::response_text(&response);
+                        format!("> {api} code {code} to connection {}{details}", conn.0)
                     });
                     env.respond(conn, corr, api, response);
                 }
@@ -639,7 +661,7 @@ impl Broker {
             }
             Output::Disconnect { id, reason } => {
                 if let Some((conn, ..)) = self.finish(id) {
-                    self.say(env, || format!("closes connection {}: {reason}", conn.0));
+                    self.trace_line(env, || format!("closes connection {}: {reason}", conn.0));
                     env.break_link(conn);
                 }
             }
@@ -650,26 +672,37 @@ impl Broker {
                 // random.
                 let done = Box::new(job.run());
                 let us = env.choices.between(Label::DiskLatency, 5, 3_000);
-                let (broker, life) = (self.index, self.life);
-                let happening = Happening::JobDone { broker, life, ticket, done };
-                env.queue.push(env.now_us + us, happening);
+                let (broker, incarnation) = (self.index, self.incarnation);
+                let event = ScheduledEvent::JobDone { broker, incarnation, ticket, done };
+                env.queue.push(env.now_us + us, event);
             }
             Output::Ready => {
                 self.ready = true;
-                env.member_is_ready(self.index);
-                self.mark(env, Kind::Ready, || "is ready".to_owned());
-                env.trace.event(env.now_us, What::Life, [1, self.life.into(), 0, 0]);
+                env.on_broker_ready(self.index);
+                self.trace_notable(env, StepKind::Ready, || "is ready".to_owned());
+                env.trace.event(
+                    env.now_us,
+                    TraceEventKind::Life,
+                    [1, self.incarnation.into(), 0, 0],
+                );
                 env.history.push(env.now_us, 0, Event::Served);
-                self.may_die_between(env, Moment::Started);
-                if let Some(Act::Crash(back_us)) = env.pins.ready() {
-                    self.crash(env, back_us);
+                self.maybe_crash_in_window(env, CrashWindow::Started);
+                if let Some(FaultAction::Crash(restart_us)) = env.scripted_faults.ready() {
+                    self.crash(env, restart_us);
                 }
             }
             Output::Fault { reason } => {
-                self.head(env, Kind::Fault, || format!("reports a fatal error: {reason}"));
-                env.trace.event(env.now_us, What::Life, [2, self.life.into(), 0, 0]);
-                self.faulted = Some(reason);
-                let kill = Happening::Kill { broker: self.index, life: self.life };
+                self.trace_heading(env, StepKind::Fault, || {
+                    format!("reports a fatal error: {reason}")
+                });
+                env.trace.event(
+                    env.now_us,
+                    TraceEventKind::Life,
+                    [2, self.incarnation.into(), 0, 0],
+                );
+                self.fatal_error = Some(reason);
+                let kill =
+                    ScheduledEvent::Kill { broker: self.index, incarnation: self.incarnation };
                 let after = env.choices.between(Label::RestartDelay, 100_000, 2_000_000);
                 env.queue.push(env.now_us + after, kill);
             }
@@ -687,7 +720,7 @@ impl Broker {
         let path_hash = hash_bytes(path.as_bytes());
         env.trace.event(
             env.now_us,
-            What::Output,
+            TraceEventKind::Output,
             [ticket.0, hash_bytes(name.as_bytes()), path_hash, data],
         );
         if env.trace.wants_files() {
@@ -696,29 +729,30 @@ impl Broker {
             } else {
                 String::new()
             };
-            self.say(env, || format!("{name} {path} {size}"));
+            self.trace_line(env, || format!("{name} {path} {size}"));
         }
         let is_name = matches!(&op, FileOp::CreateFolder { .. } | FileOp::Rename { .. });
         if self.ready && is_name && !path.ends_with(".tmp") {
-            self.may_die_between(env, Moment::Named);
+            self.maybe_crash_in_window(env, CrashWindow::DirEntryChanged);
         }
-        if op.lane() == Lane::Journal && core::mem::take(&mut self.fails_next_turn) {
+        if op.lane() == IoQueue::Journal && core::mem::take(&mut self.fails_next_turn) {
             self.disk.pin(ticket, DiskFault::NoSpace);
         }
-        let pinned = env.pins.disk(name, path);
-        match pinned {
-            Some(Act::DiskIo) => self.disk.pin(ticket, DiskFault::Io),
-            Some(Act::Tear(frames, _)) => tear(&mut op, frames),
-            Some(Act::DiskNoSpace) => self.disk.pin(ticket, DiskFault::NoSpace),
+        let scripted = env.scripted_faults.disk(name, path);
+        match scripted {
+            Some(FaultAction::DiskIo) => self.disk.pin(ticket, DiskFault::Io),
+            Some(FaultAction::Tear(frames, _)) => tear(&mut op, frames),
+            Some(FaultAction::DiskNoSpace) => self.disk.pin(ticket, DiskFault::NoSpace),
             _ => {}
         }
         let (lane, end_us) =
             self.disk.submit(env.now_us, ticket, op, &env.profile, &mut env.choices);
-        let done = Happening::FileDone { broker: self.index, life: self.life, lane };
+        let done =
+            ScheduledEvent::FileDone { broker: self.index, incarnation: self.incarnation, lane };
         env.queue.push(end_us, done);
-        if let Some(Act::Crash(back_us) | Act::Tear(_, back_us)) = pinned {
+        if let Some(FaultAction::Crash(restart_us) | FaultAction::Tear(_, restart_us)) = scripted {
             // Crash after the operation completes on disk and before the node sees the result.
-            self.crash_when_done = Some((ticket, back_us));
+            self.crash_when_done = Some((ticket, restart_us));
         }
     }
 
@@ -726,61 +760,67 @@ impl Broker {
     fn finish(&mut self, id: RequestId) -> Option<(ConnId, u32, &'static str)> {
         let done = self.requests.remove(&id)?;
         if let Some(connection) = self.conns.get_mut(&done.0) {
-            connection.busy = None;
+            connection.in_flight = None;
         }
         Some(done)
     }
 
     fn next_requests(&mut self, env: &mut Env) {
-        if self.waiting == 0 {
+        if self.queued_requests == 0 {
             return;
         }
         let next = self.conns.iter_mut().find_map(|(&conn, connection)| {
-            if connection.busy.is_some() {
+            if connection.in_flight.is_some() {
                 return None;
             }
-            connection.waiting.pop_front().map(|waiting| (conn, waiting))
+            connection.queued.pop_front().map(|waiting| (conn, waiting))
         });
         if let Some((conn, waiting)) = next {
-            self.waiting -= 1;
+            self.queued_requests -= 1;
             // The client may have abandoned the request while it was queued.
-            if env.was_reset(conn) && !is_protected(&waiting.2, waiting.1) {
+            if env.was_reset(conn) && !is_safe_when_late(&waiting.2, waiting.1) {
                 env.note_lost(conn, waiting.0);
                 return self.next_requests(env);
             }
-            self.hand_over(env, conn, waiting);
+            self.dispatch_request(env, conn, waiting);
         }
     }
 
-    fn plan_tick(&mut self, env: &mut Env, due: Timestamp) {
+    fn schedule_tick(&mut self, env: &mut Env, due: Timestamp) {
         let at_us = (self.started_us + due.0).max(env.now_us);
         if self.tick_at_us.is_none_or(|planned| at_us < planned) {
             self.tick_at_us = Some(at_us);
-            env.queue.push(at_us, Happening::Tick { broker: self.index, life: self.life });
+            env.queue.push(
+                at_us,
+                ScheduledEvent::Tick { broker: self.index, incarnation: self.incarnation },
+            );
         }
     }
 
-    fn head(&self, env: &mut Env, kind: Kind, text: impl Fn() -> String) {
+    fn trace_heading(&self, env: &mut Env, kind: StepKind, text: impl Fn() -> String) {
         if env.trace.wants_lines() {
             env.trace.heading(env.now_us, &format!("b{}", self.index), &text());
         }
-        env.trace.tell(|teller| teller.broker(env.now_us, self.index, kind, &text()));
+        env.trace
+            .update_timeline(|timeline| timeline.broker(env.now_us, self.index, kind, &text()));
     }
 
     /// Adds an event to both the trace and the HTML timeline.
-    fn mark(&self, env: &mut Env, kind: Kind, text: impl Fn() -> String) {
-        self.say(env, &text);
-        env.trace.tell(|teller| teller.broker(env.now_us, self.index, kind, &text()));
+    fn trace_notable(&self, env: &mut Env, kind: StepKind, text: impl Fn() -> String) {
+        self.trace_line(env, &text);
+        env.trace
+            .update_timeline(|timeline| timeline.broker(env.now_us, self.index, kind, &text()));
     }
 
     /// Updates the timeline with the node's current state.
-    fn tell_state(&self, env: &mut Env, now: Now) {
+    fn update_timeline(&self, env: &mut Env, now: Now) {
         let Some(node) = &self.node else { return };
-        let me = (self.index, self.life);
-        env.trace.tell(|teller| teller.look(env.now_us, me, node.view(), now.wall_ms));
+        let me = (self.index, self.incarnation);
+        env.trace
+            .update_timeline(|timeline| timeline.observe(env.now_us, me, node.view(), now.wall_ms));
     }
 
-    fn say(&self, env: &mut Env, text: impl FnOnce() -> String) {
+    fn trace_line(&self, env: &mut Env, text: impl FnOnce() -> String) {
         if env.trace.wants_lines() {
             env.trace.line(env.now_us, &format!("b{}", self.index), &text());
         }

@@ -5,15 +5,15 @@ use bytes::Bytes;
 use verdict_core::batch::batches;
 use verdict_core::types::PartitionId;
 
-use super::Cluster;
-use crate::choices::{Choices, Label, Source};
+use super::SimCluster;
+use crate::choices::{ChoiceSource, Choices, Label};
 use crate::disk::{AgedEpochs, age_epochs_of};
 use crate::world::env::Env;
 
-impl Cluster {
+impl SimCluster {
     /// Advances the epochs of completed transactions to near exhaustion, as a long series of
     /// producer instances would.
-    fn age_epochs(&mut self, id: PartitionId, choices: &mut Source) -> AgedEpochs {
+    fn age_epochs(&mut self, id: PartitionId, choices: &mut ChoiceSource) -> AgedEpochs {
         let mut aged = AgedEpochs::new();
         for batch in &mut self.logs.entry(id).or_default().batches {
             let mut bytes = batch.to_bytes().to_vec();
@@ -30,9 +30,9 @@ impl Cluster {
 impl Env {
     /// May advance the producer epochs when a coordinator partition changes leader, at most once
     /// per run.
-    pub(super) fn maybe_age(&mut self, id: PartitionId) {
+    pub(super) fn maybe_age_epochs(&mut self, id: PartitionId) {
         if !self.epochs_to_age
-            || !self.coordinates_ids(id)
+            || !self.is_txn_coordinator_partition(id)
             || self.choices.below(Label::Move, 2) == 0
         {
             return;

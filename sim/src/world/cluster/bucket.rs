@@ -4,55 +4,56 @@
 use std::collections::BTreeMap;
 
 use verdict_core::cluster::{
-    BucketOp, BucketOutcome, BucketResult, BucketSilent, BucketTicket, ClusterInput, Leader,
+    BucketOp, BucketOutcome, BucketResult, BucketTicket, ClusterInput, PartitionLeader,
+    UnknownOutcome,
 };
 use verdict_core::memory;
 use verdict_core::types::PartitionId;
-use verdict_page::Kind;
+use verdict_page::StepKind;
 
 use super::PlacedTopic;
-use super::ledger::Ledger;
+use super::ledger::BucketInvariants;
 use crate::choices::{Choices, Fault, Label};
 use crate::history::Event;
 use crate::world::env::Env;
-use crate::world::pins::Act;
-use crate::world::queue::Happening;
+use crate::world::pins::FaultAction;
+use crate::world::queue::ScheduledEvent;
 
 /// The maximum time that a broker waits for a lost response, in microseconds.
-const PATIENCE_US: u64 = 1_000_000;
+const TIMEOUT_US: u64 = 1_000_000;
 /// The maximum delay after which such an operation can still take effect, in microseconds.
-const LATE_US: u64 = 40_000_000;
+const MAX_LATE_APPLY_US: u64 = 40_000_000;
 
 /// The simulated outcome of a bucket operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::world) enum Fate {
+pub(in crate::world) enum BucketOpFate {
     /// The operation is applied and the broker receives the response.
-    Plain,
+    Success,
     /// The operation is applied but the response is lost.
-    Unheard,
+    ResponseLost,
     /// The PUT is applied but reports an existing object, because it was retried in transit.
     Repeated,
     /// The PUT is not applied and reports an existing object, because of a concurrent request for
     /// the same key.
     Conflict,
     /// The request is lost.
-    Lost,
+    RequestLost,
 }
 
 /// An in-memory bucket with invariant checks.
 #[derive(Clone, Debug, Default)]
-pub(in crate::world) struct Bucket {
-    pub(in crate::world) memory: memory::Bucket,
-    ledger: Ledger,
+pub(in crate::world) struct SimBucket {
+    pub(in crate::world) memory: memory::InMemoryBucket,
+    invariants: BucketInvariants,
     /// Per broker: the time until which it cannot reach the bucket.
     cut_until_us: BTreeMap<usize, u64>,
 }
 
-impl Bucket {
+impl SimBucket {
     /// Performs an operation.
     pub(in crate::world) fn perform(&mut self, op: BucketOp) -> BucketOutcome {
         if let BucketOp::Delete { key } = &op {
-            self.ledger.may_delete(&self.memory, key);
+            self.invariants.assert_deletable(&self.memory, key);
         }
         self.memory.perform(op)
     }
@@ -60,7 +61,7 @@ impl Bucket {
     /// Returns the topics and their current leaders, according to the metadata in the bucket.
     fn topics(&self) -> Vec<PlacedTopic> {
         let mut topics: Vec<PlacedTopic> = Vec::new();
-        for (name, id, leader) in self.ledger.observer.leaders() {
+        for (name, id, leader) in self.invariants.observer.leaders() {
             if topics.last().is_none_or(|last| last.id != id.topic_id) {
                 topics.push(PlacedTopic {
                     name: name.clone(),
@@ -69,7 +70,7 @@ impl Bucket {
                     leaders: Vec::new(),
                 });
             }
-            let leader = leader.unwrap_or(Leader { node: 1, epoch: -1 });
+            let leader = leader.unwrap_or(PartitionLeader { node: 1, epoch: -1 });
             topics.last_mut().expect("a topic was pushed above").leaders.push(leader);
         }
         topics
@@ -83,45 +84,47 @@ impl Env {
     }
 
     /// Sends a broker's operation to the bucket.
-    pub(in crate::world) fn ask_bucket(
+    pub(in crate::world) fn send_to_bucket(
         &mut self,
-        (broker, life): (usize, u32),
+        (broker, incarnation): (usize, u32),
         ticket: BucketTicket,
         op: BucketOp,
     ) {
         let mut at = self.now_us + self.choices.between(Label::Latency, 200, 5_000);
         let mut fate = self.bucket_fate(broker, &op);
-        match self.pins.bucket(op.name(), op.key(), broker) {
-            Some(Act::Unheard(us)) => (fate, at) = (Fate::Unheard, at + us),
-            Some(Act::Delay(us)) => at += us,
-            Some(Act::Repeated) => fate = Fate::Repeated,
-            Some(Act::Conflict) => fate = Fate::Conflict,
-            Some(Act::Drop) => fate = Fate::Lost,
-            Some(Act::Cut(us)) => {
+        match self.scripted_faults.bucket(op.name(), op.key(), broker) {
+            Some(FaultAction::Unheard(us)) => (fate, at) = (BucketOpFate::ResponseLost, at + us),
+            Some(FaultAction::Delay(us)) => at += us,
+            Some(FaultAction::Repeated) => fate = BucketOpFate::Repeated,
+            Some(FaultAction::Conflict) => fate = BucketOpFate::Conflict,
+            Some(FaultAction::Drop) => fate = BucketOpFate::RequestLost,
+            Some(FaultAction::Cut(us)) => {
                 self.cut_off(broker, us);
-                fate = Fate::Lost;
+                fate = BucketOpFate::RequestLost;
             }
-            Some(act) => self.queue.push(self.now_us, Happening::Pinned { act }),
+            Some(action) => {
+                self.queue.push(self.now_us, ScheduledEvent::ScriptedFault { act: action })
+            }
             None => {}
         }
-        if fate == Fate::Unheard && self.choices.below(Label::BucketFate, 3) == 2 {
+        if fate == BucketOpFate::ResponseLost && self.choices.below(Label::BucketFate, 3) == 2 {
             // An operation that timed out can still take effect much later.
-            at += self.choices.between(Label::BucketFate, 100_000, LATE_US);
+            at += self.choices.between(Label::BucketFate, 100_000, MAX_LATE_APPLY_US);
         }
         if self.choices.chance(Label::ConfirmDelayed, self.profile.rate(Fault::ConfirmDelayed)) {
             at += self.choices.between(Label::ConfirmFate, 10_000, 900_000);
         }
-        if matches!(fate, Fate::Unheard | Fate::Lost) {
-            let until = self.now_us + self.choices.between(Label::BucketFate, 10_000, PATIENCE_US);
-            self.tell_of_bucket((broker, life), until, ticket, Err(BucketSilent));
+        if matches!(fate, BucketOpFate::ResponseLost | BucketOpFate::RequestLost) {
+            let until = self.now_us + self.choices.between(Label::BucketFate, 10_000, TIMEOUT_US);
+            self.schedule_bucket_result((broker, incarnation), until, ticket, Err(UnknownOutcome));
         }
-        if fate != Fate::Lost {
+        if fate != BucketOpFate::RequestLost {
             let op = Box::new(op);
-            self.queue.push(at, Happening::Bucket { broker, life, ticket, op, fate });
+            self.queue.push(at, ScheduledEvent::Bucket { broker, incarnation, ticket, op, fate });
         }
     }
 
-    fn bucket_fate(&mut self, broker: usize, op: &BucketOp) -> Fate {
+    fn bucket_fate(&mut self, broker: usize, op: &BucketOp) -> BucketOpFate {
         let (now_us, cut) = (self.now_us, self.profile.rate(Fault::BucketCut));
         if self.choices.chance(Label::BucketCut, cut) {
             let us = self.choices.between(Label::BucketFate, 100_000, 8_000_000);
@@ -129,17 +132,17 @@ impl Env {
         }
         let cut_until = self.bucket_mut().and_then(|bucket| bucket.cut_until_us.get(&broker));
         if cut_until.is_some_and(|until| *until > now_us) {
-            return Fate::Lost;
+            return BucketOpFate::RequestLost;
         }
         if !self.choices.chance(Label::BucketFails, self.profile.rate(Fault::BucketFails)) {
-            return Fate::Plain;
+            return BucketOpFate::Success;
         }
-        let is_creation = matches!(op, BucketOp::Create { .. });
-        match self.choices.below(Label::BucketFate, if is_creation { 4 } else { 2 }) {
-            0 => Fate::Unheard,
-            1 => Fate::Lost,
-            2 => Fate::Repeated,
-            _ => Fate::Conflict,
+        let is_put = matches!(op, BucketOp::Create { .. });
+        match self.choices.below(Label::BucketFate, if is_put { 4 } else { 2 }) {
+            0 => BucketOpFate::ResponseLost,
+            1 => BucketOpFate::RequestLost,
+            2 => BucketOpFate::Repeated,
+            _ => BucketOpFate::Conflict,
         }
     }
 
@@ -150,63 +153,63 @@ impl Env {
             bucket.cut_until_us.insert(broker, until);
         }
         let now_us = self.now_us;
-        self.trace.tell(|teller| {
-            teller.broker(now_us, broker, Kind::Fault, "cannot reach the bucket");
+        self.trace.update_timeline(|timeline| {
+            timeline.broker(now_us, broker, StepKind::Fault, "cannot reach the bucket");
         });
         if self.trace.wants_lines() {
             self.trace.line(now_us, &format!("b{broker}"), "cannot reach the bucket");
         }
     }
 
-    fn bucket_mut(&mut self) -> Option<&mut Bucket> {
+    fn bucket_mut(&mut self) -> Option<&mut SimBucket> {
         self.cluster.as_mut()?.bucket.as_mut()
     }
 
-    fn tell_of_bucket(
+    fn schedule_bucket_result(
         &mut self,
-        (broker, life): (usize, u32),
+        (broker, incarnation): (usize, u32),
         at: u64,
         ticket: BucketTicket,
         result: BucketResult,
     ) {
         let input = Box::new(ClusterInput::Bucket { ticket, result });
-        self.queue.push(at, Happening::News { broker, life, input });
+        self.queue.push(at, ScheduledEvent::ClusterInput { broker, incarnation, input });
     }
 
     /// Applies an operation that has reached the bucket, even if the broker has crashed since.
-    pub(in crate::world) fn reach_bucket(
+    pub(in crate::world) fn apply_bucket_op(
         &mut self,
-        (broker, life): (usize, u32),
+        (broker, incarnation): (usize, u32),
         ticket: BucketTicket,
-        (op, fate): (BucketOp, Fate),
+        (op, fate): (BucketOp, BucketOpFate),
     ) {
         let Some(bucket) = self.bucket_mut() else { return };
         let outcome = match fate {
-            Fate::Conflict => BucketOutcome::Exists,
-            Fate::Repeated => {
+            BucketOpFate::Conflict => BucketOutcome::Exists,
+            BucketOpFate::Repeated => {
                 bucket.perform(op);
                 BucketOutcome::Exists
             }
             _ => bucket.perform(op),
         };
-        if bucket.ledger.observe(&bucket.memory) {
-            self.metadata_grew();
+        if bucket.invariants.observe(&bucket.memory) {
+            self.on_new_metadata();
         }
-        if fate != Fate::Unheard {
+        if fate != BucketOpFate::ResponseLost {
             let at = self.now_us + self.choices.between(Label::Latency, 200, 5_000);
-            self.tell_of_bucket((broker, life), at, ticket, Ok(outcome));
+            self.schedule_bucket_result((broker, incarnation), at, ticket, Ok(outcome));
         }
     }
 
     /// Updates the leaders after new metadata was written to the bucket.
-    fn metadata_grew(&mut self) {
+    fn on_new_metadata(&mut self) {
         let Some(cluster) = &mut self.cluster else { return };
         let Some(bucket) = &cluster.bucket else { return };
-        let before = cluster.led();
+        let before = cluster.leaders();
         cluster.topics = bucket.topics();
-        let before: BTreeMap<PartitionId, Leader> = before.into_iter().collect();
+        let before: BTreeMap<PartitionId, PartitionLeader> = before.into_iter().collect();
         let moved = cluster
-            .led()
+            .leaders()
             .into_iter()
             .filter(|(id, leader)| before.get(id).is_some_and(|before| before != leader));
         for (id, leader) in moved.collect::<Vec<_>>() {
@@ -218,8 +221,8 @@ impl Env {
                 );
                 self.trace.line(self.now_us, "world", &text);
             }
-            self.note_moved(id);
-            if self.coordinates_ids(id) {
+            self.note_leader_change(id);
+            if self.is_txn_coordinator_partition(id) {
                 // The new coordinator recomputes the ages of transactions with its own clock.
                 self.history.push(self.now_us, 0, Event::Served);
             }
@@ -234,7 +237,7 @@ impl Env {
     }
 
     /// Returns the bucket, if the world has one.
-    pub(in crate::world) fn bucket(&self) -> Option<&Bucket> {
+    pub(in crate::world) fn bucket(&self) -> Option<&SimBucket> {
         self.cluster.as_ref()?.bucket.as_ref()
     }
 }

@@ -5,21 +5,21 @@
 
 use std::collections::BTreeSet;
 
-use verdict_core::cluster::moving::{Departure, DepartureError};
-use verdict_core::cluster::{BucketOp, Observer};
-use verdict_core::memory::Bucket;
+use verdict_core::cluster::moving::{BucketDownload, BucketDownloadError};
+use verdict_core::cluster::{BucketOp, MetadataObserver};
+use verdict_core::memory::InMemoryBucket;
 
 /// The state of a bucket as derived from its metadata.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Ledger {
-    pub(super) observer: Observer,
+pub(super) struct BucketInvariants {
+    pub(super) observer: MetadataObserver,
     /// The key of the seal that fences each ended incarnation.
     seals: BTreeSet<String>,
 }
 
-impl Ledger {
+impl BucketInvariants {
     /// Reads new metadata objects and returns whether there were any.
-    pub(super) fn observe(&mut self, bucket: &Bucket) -> bool {
+    pub(super) fn observe(&mut self, bucket: &InMemoryBucket) -> bool {
         let mut is_new = false;
         while let Some(object) = bucket.objects.get(&self.observer.next_key()) {
             assert!(
@@ -28,10 +28,10 @@ impl Ledger {
             );
             is_new = true;
         }
-        while let Some((life, seal)) = self.observer.next_ended(|op| bucket.look(&op)) {
+        while let Some((incarnation, seal)) = self.observer.next_ended(|op| bucket.peek(&op)) {
             assert!(
                 seal.is_some(),
-                "{life:?} has ended according to the metadata, but its journal is not sealed"
+                "{incarnation:?} has ended according to the metadata, but its journal is not sealed"
             );
             self.seals.extend(seal);
         }
@@ -39,7 +39,7 @@ impl Ledger {
     }
 
     /// Asserts that an object is safe to delete.
-    pub(super) fn may_delete(&mut self, bucket: &Bucket, key: &str) {
+    pub(super) fn assert_deletable(&mut self, bucket: &InMemoryBucket, key: &str) {
         self.observe(bucket);
         assert!(
             !key.starts_with("metadata/"),
@@ -50,7 +50,7 @@ impl Ledger {
             "seal {key} was deleted, so the fenced incarnation could write again"
         );
         if key.starts_with("segments/") && bucket.objects.contains_key(key) {
-            let needed = self.observer.pieces(|op| bucket.look(&op));
+            let needed = self.observer.pieces(|op| bucket.peek(&op));
             assert!(
                 !needed.contains(key),
                 "remote segment {key} was deleted, but the next leader needs it"
@@ -61,21 +61,21 @@ impl Ledger {
 
 /// Asserts that the bucket holds exactly the remote segments that the logs refer to. Called after a
 /// single broker has collected the garbage and shut down.
-pub(in crate::world) fn is_tidy(bucket: &Bucket) {
-    let mut perform = |op: BucketOp| Ok::<_, DepartureError>(bucket.look(&op));
-    let departure = Departure::read(&mut perform)
+pub(in crate::world) fn assert_no_garbage(bucket: &InMemoryBucket) {
+    let mut perform = |op: BucketOp| Ok::<_, BucketDownloadError>(bucket.peek(&op));
+    let download = BucketDownload::read(&mut perform)
         .expect("the bucket is readable after all brokers have shut down");
-    for log in departure.logs {
-        let named: BTreeSet<&str> = log.pieces.iter().map(|(read, _)| read.key()).collect();
-        let folder = format!("segments/{:032x}/{}", log.id.topic_id.0, log.id.partition);
-        let (known, pieces): (BTreeSet<&str>, BTreeSet<&str>) = bucket
-            .in_folder(&folder)
+    for log in download.logs {
+        let referenced: BTreeSet<&str> = log.pieces.iter().map(|(read, _)| read.key()).collect();
+        let prefix = format!("segments/{:032x}/{}", log.id.topic_id.0, log.id.partition);
+        let (snapshots, pieces): (BTreeSet<&str>, BTreeSet<&str>) = bucket
+            .with_prefix(&prefix)
             .map(|(key, _)| key.as_str())
             .partition(|key| key.contains("/known-"));
         assert!(
-            pieces == named && known.len() <= 1,
-            "topic {} refers to remote segments {named:?}, but the bucket has {pieces:?} \
-                 and state snapshots {known:?}",
+            pieces == referenced && snapshots.len() <= 1,
+            "topic {} refers to remote segments {referenced:?}, but the bucket has {pieces:?} \
+                 and state snapshots {snapshots:?}",
             log.topic
         );
     }

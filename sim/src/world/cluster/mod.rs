@@ -21,8 +21,8 @@ use std::sync::Arc;
 
 use verdict_core::batch::StoredBatch;
 use verdict_core::cluster::{
-    Change, ClusterInput, ConfirmId, Lead, Leader, Member, PeerRequestId, PlacedTopic, Placement,
-    SharedChange,
+    BrokerEndpoint, ClusterInput, ClusterPlacement, ConfirmId, LeaderAssignment, LogChange,
+    PartitionLeader, PeerRequestId, PlacedTopic, SharedChange,
 };
 use verdict_core::io::ConnId;
 use verdict_core::types::{
@@ -30,19 +30,19 @@ use verdict_core::types::{
 };
 use verdict_core::wire::Request;
 
-use self::answers::Answering;
-use self::bucket::Bucket;
-use self::routes::{Routes, coordinated};
+use self::answers::StaleResponseTracker;
+use self::bucket::SimBucket;
+use self::routes::{ClientRoutes, coordinator_key};
 use super::env::Env;
-use super::queue::Happening;
+use super::queue::ScheduledEvent;
 use crate::choices::{Choices, Fault, Label};
 use crate::clients::{SIDE_PARTS, SIDE_TOPIC, TOPIC};
-use crate::history::Part;
+use crate::history::PartitionNumber;
 
 /// The timeout of an inter-broker request, in microseconds.
 const PEER_TIMEOUT_US: u64 = 1_000_000;
 /// The size of a producer id block.
-const PRODUCER_IDS: i64 = 20;
+const PRODUCER_ID_BLOCK_SIZE: i64 = 20;
 /// The first id of inter-broker connections.
 const FIRST_PEER_CONN: u64 = 1 << 40;
 /// The FindCoordinator key types.
@@ -59,9 +59,9 @@ struct SharedLog {
 
 /// An inter-broker request in flight.
 #[derive(Clone, Debug)]
-struct Peer {
+struct PeerRequest {
     from: usize,
-    life: u32,
+    incarnation: u32,
     id: PeerRequestId,
     to: usize,
     /// Whether the sender has stopped waiting for the response.
@@ -70,34 +70,34 @@ struct Peer {
 
 /// The true state of the cluster, which brokers cannot access directly.
 #[derive(Clone, Debug)]
-pub(super) struct Cluster {
+pub(super) struct SimCluster {
     pub(super) size: usize,
     topics: Vec<PlacedTopic>,
     logs: BTreeMap<PartitionId, SharedLog>,
     /// Per broker: the leader epochs of the partitions sent to its current incarnation.
-    given: Vec<BTreeMap<PartitionId, i32>>,
+    sent_epochs: Vec<BTreeMap<PartitionId, i32>>,
     /// Per broker: the arrival times of the last messages to and from the store. Later messages
     /// arrive after them.
-    on_the_way_us: Vec<(u64, u64)>,
+    store_arrivals_us: Vec<(u64, u64)>,
     next_producer_id: i64,
     next_conn: u64,
-    peers: BTreeMap<ConnId, Peer>,
+    peers: BTreeMap<ConnId, PeerRequest>,
     /// Per broker: the leaders in its last update.
-    told: Vec<BTreeMap<PartitionId, Leader>>,
+    known_leaders: Vec<BTreeMap<PartitionId, PartitionLeader>>,
     /// The time until which a partition's new leader is hidden from a broker.
-    hidden: BTreeMap<(usize, PartitionId), u64>,
+    hidden_until_us: BTreeMap<(usize, PartitionId), u64>,
     /// Per broker: the time of its next leader update.
-    next_tell_us: Vec<Option<u64>>,
+    next_update_us: Vec<Option<u64>>,
     /// The time until which messages from one broker to another are dropped.
-    cuts: BTreeMap<(usize, usize), u64>,
+    cut_until_us: BTreeMap<(usize, usize), u64>,
     /// The older brokers that do not support WriteTxnMarkers v2.
-    of_old: Vec<usize>,
-    routes: Routes,
-    answering: Answering,
+    legacy_brokers: Vec<usize>,
+    routes: ClientRoutes,
+    stale_tracker: StaleResponseTracker,
     internal_partitions: (i32, i32),
     /// The bucket that stores the logs. Without one, the world assigns the leaders and stores the
     /// logs.
-    bucket: Option<Bucket>,
+    bucket: Option<SimBucket>,
 }
 
 const fn id_of(topic: &PlacedTopic, partition: i32) -> PartitionId {
@@ -115,13 +115,13 @@ fn configs_of(topic: &str) -> Vec<(String, String)> {
     configs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
-impl Cluster {
+impl SimCluster {
     /// Creates a cluster of `size` brokers. Leaders are assigned round-robin, starting with broker
     /// `first`.
     pub(super) fn new(
         size: usize,
-        of_old: Vec<usize>,
-        parts: Part,
+        legacy_brokers: Vec<usize>,
+        parts: PartitionNumber,
         internal_partitions: (i32, i32),
         first: usize,
     ) -> Self {
@@ -134,7 +134,7 @@ impl Cluster {
             leaders: (0..partitions)
                 .map(|_| {
                     next += 1;
-                    Leader { node: ((next - 1) % size) as i32 + 1, epoch: 0 }
+                    PartitionLeader { node: ((next - 1) % size) as i32 + 1, epoch: 0 }
                 })
                 .collect(),
         };
@@ -148,44 +148,44 @@ impl Cluster {
             size,
             topics,
             logs: BTreeMap::new(),
-            given: vec![BTreeMap::new(); size],
-            on_the_way_us: vec![(0, 0); size],
+            sent_epochs: vec![BTreeMap::new(); size],
+            store_arrivals_us: vec![(0, 0); size],
             next_producer_id: 0,
             next_conn: FIRST_PEER_CONN,
             peers: BTreeMap::new(),
-            told: vec![BTreeMap::new(); size],
-            hidden: BTreeMap::new(),
-            next_tell_us: vec![None; size],
-            cuts: BTreeMap::new(),
-            of_old,
-            routes: Routes::default(),
-            answering: Answering::new(size),
+            known_leaders: vec![BTreeMap::new(); size],
+            hidden_until_us: BTreeMap::new(),
+            next_update_us: vec![None; size],
+            cut_until_us: BTreeMap::new(),
+            legacy_brokers,
+            routes: ClientRoutes::default(),
+            stale_tracker: StaleResponseTracker::new(size),
             internal_partitions,
             bucket: None,
         }
     }
 
     /// Sets whether the brokers store their logs in a bucket. Such a cluster starts without topics.
-    pub(super) fn in_bucket(mut self, is_so: bool) -> Self {
-        if is_so {
+    pub(super) fn in_bucket(mut self, enabled: bool) -> Self {
+        if enabled {
             self.topics.clear();
-            self.bucket = Some(Bucket::default());
+            self.bucket = Some(SimBucket::default());
         }
         self
     }
 
     /// Sets whether clients discover leaders by querying the brokers.
-    pub(super) fn asked_by_clients(mut self, asks: bool) -> Self {
-        self.routes = Routes::new(asks);
+    pub(super) fn with_leader_discovery(mut self, enabled: bool) -> Self {
+        self.routes = ClientRoutes::new(enabled);
         self
     }
 
-    fn leader(&self, id: PartitionId) -> Option<Leader> {
+    fn leader(&self, id: PartitionId) -> Option<PartitionLeader> {
         let topic = self.topics.iter().find(|topic| topic.id == id.topic_id)?;
         topic.leaders.get(usize::try_from(id.partition).ok()?).copied()
     }
 
-    fn leader_mut(&mut self, id: PartitionId) -> Option<&mut Leader> {
+    fn leader_mut(&mut self, id: PartitionId) -> Option<&mut PartitionLeader> {
         let topic = self.topics.iter_mut().find(|topic| topic.id == id.topic_id)?;
         topic.leaders.get_mut(usize::try_from(id.partition).ok()?)
     }
@@ -195,29 +195,34 @@ impl Cluster {
         (usize::try_from(partition).ok()? < topic.leaders.len()).then(|| id_of(topic, partition))
     }
 
-    fn placement(&mut self, broker: usize, now_us: u64) -> Placement {
+    fn placement(&mut self, broker: usize, now_us: u64) -> ClusterPlacement {
         let mut topics = self.topics.clone();
         for topic in &mut topics {
             for (partition, leader) in (0..).zip(&mut topic.leaders) {
                 let id = PartitionId { topic_id: topic.id, partition };
-                let hidden = self.hidden.get(&(broker, id)).is_some_and(|&until| until > now_us);
+                let hidden =
+                    self.hidden_until_us.get(&(broker, id)).is_some_and(|&until| until > now_us);
                 if hidden
                     && leader.node != broker as i32 + 1
-                    && let Some(&old) = self.told[broker].get(&id)
+                    && let Some(&old) = self.known_leaders[broker].get(&id)
                 {
                     *leader = old;
                 }
-                self.told[broker].insert(id, *leader);
+                self.known_leaders[broker].insert(id, *leader);
             }
         }
         let members = (0..self.size)
-            .map(|at| Member { id: at as i32 + 1, host: format!("b{at}"), port: 9092 + at as i32 })
+            .map(|at| BrokerEndpoint {
+                id: at as i32 + 1,
+                host: format!("b{at}"),
+                port: 9092 + at as i32,
+            })
             .collect();
-        Placement { members, topics }
+        ClusterPlacement { members, topics }
     }
 
     /// Returns all partitions with their leaders.
-    fn led(&self) -> Vec<(PartitionId, Leader)> {
+    fn leaders(&self) -> Vec<(PartitionId, PartitionLeader)> {
         let of_topic = |topic: &PlacedTopic| {
             let id = topic.id;
             let leaders = (0..).zip(topic.leaders.clone());
@@ -228,30 +233,30 @@ impl Cluster {
     }
 
     /// Returns the inputs that bring a broker up to date with the leader assignments.
-    pub(super) fn news_for(
+    pub(super) fn updates_for(
         &mut self,
         broker: usize,
         now_us: u64,
-        again: bool,
+        resend: bool,
     ) -> Vec<ClusterInput> {
-        self.next_tell_us[broker] = None;
-        let mut news = vec![ClusterInput::Placement(Arc::new(self.placement(broker, now_us)))];
-        for (partition, leader) in self.led() {
-            let given = self.given[broker].get(&partition);
-            let known = given.is_some_and(|&at| at >= leader.epoch) && !again;
+        self.next_update_us[broker] = None;
+        let mut inputs = vec![ClusterInput::Placement(Arc::new(self.placement(broker, now_us)))];
+        for (partition, leader) in self.leaders() {
+            let sent = self.sent_epochs[broker].get(&partition);
+            let known = sent.is_some_and(|&at| at >= leader.epoch) && !resend;
             if leader.node != broker as i32 + 1 || known {
                 continue;
             }
-            self.given[broker].insert(partition, leader.epoch);
+            self.sent_epochs[broker].insert(partition, leader.epoch);
             let log = self.logs.entry(partition).or_default();
-            news.push(ClusterInput::Lead(Lead {
+            inputs.push(ClusterInput::Lead(LeaderAssignment {
                 partition,
                 epoch: leader.epoch,
                 log_start: log.log_start,
                 batches: log.batches.clone(),
             }));
         }
-        news
+        inputs
     }
 
     /// Applies the changes of a turn to the store. Returns the partitions for which the broker was
@@ -260,7 +265,7 @@ impl Cluster {
         let mut fenced = Vec::new();
         for SharedChange { partition, epoch, what } in changes {
             let Some(leader) = self.leader_mut(partition).copied() else { continue };
-            if leader != (Leader { node: broker as i32 + 1, epoch }) {
+            if leader != (PartitionLeader { node: broker as i32 + 1, epoch }) {
                 if !fenced.contains(&partition) {
                     fenced.push(partition);
                 }
@@ -268,7 +273,7 @@ impl Cluster {
             }
             let log = self.logs.entry(partition).or_default();
             match what {
-                Change::Append(batch) => {
+                LogChange::Append(batch) => {
                     assert_eq!(
                         batch.base_offset(),
                         log.log_end,
@@ -278,7 +283,7 @@ impl Cluster {
                     log.log_end = batch.last_offset() + 1;
                     log.batches.push(batch);
                 }
-                Change::LogStart(offset) => log.log_start = log.log_start.max(offset),
+                LogChange::LogStart(offset) => log.log_start = log.log_start.max(offset),
             }
         }
         fenced
@@ -286,7 +291,7 @@ impl Cluster {
 
     /// Returns the partition whose leader must handle a request, or `None` if any broker can.
     fn target(&self, request: &Request) -> Option<PartitionId> {
-        if let Some((kind, key)) = coordinated(request) {
+        if let Some((kind, key)) = coordinator_key(request) {
             return self.coordinated_by(kind, key);
         }
         let (topic, partition) = match request {
@@ -302,8 +307,8 @@ impl Cluster {
                 let topic = list.topics.first()?;
                 (topic.name.as_str(), topic.partitions.first()?.partition_index)
             }
-            Request::OffsetForLeaderEpoch(asked) => {
-                let topic = asked.topics.first()?;
+            Request::OffsetForLeaderEpoch(lookup) => {
+                let topic = lookup.topics.first()?;
                 (topic.topic.as_str(), topic.partitions.first()?.partition)
             }
             Request::DeleteRecords(delete) => {
@@ -338,7 +343,7 @@ impl Cluster {
     /// Returns the inputs that make a single broker the leader of every partition of the clients'
     /// topic, with the committed data.
     pub(super) fn committed(&self) -> Vec<ClusterInput> {
-        let itself = Leader { node: 1, epoch: 1 };
+        let itself = PartitionLeader { node: 1, epoch: 1 };
         let of_clients = self.topics.iter().filter(|topic| topic.name.as_str() == TOPIC);
         let mut topics: Vec<PlacedTopic> = of_clients.cloned().collect();
         let mut leads = Vec::new();
@@ -348,11 +353,16 @@ impl Cluster {
                 let partition = PartitionId { topic_id: topic.id, partition };
                 let log = self.logs.get(&partition).cloned().unwrap_or_default();
                 let (epoch, log_start, batches) = (leader.epoch, log.log_start, log.batches);
-                leads.push(ClusterInput::Lead(Lead { partition, epoch, log_start, batches }));
+                leads.push(ClusterInput::Lead(LeaderAssignment {
+                    partition,
+                    epoch,
+                    log_start,
+                    batches,
+                }));
             }
         }
-        let members = vec![Member { id: 1, host: "shadow".to_owned(), port: 9092 }];
-        let placement = Placement { members, topics };
+        let members = vec![BrokerEndpoint { id: 1, host: "shadow".to_owned(), port: 9092 }];
+        let placement = ClusterPlacement { members, topics };
         let mut inputs = vec![ClusterInput::Placement(Arc::new(placement))];
         inputs.extend(leads);
         inputs
@@ -361,51 +371,51 @@ impl Cluster {
 
 /// Operations on the shared store.
 impl Env {
-    fn cluster_mut(&mut self) -> &mut Cluster {
+    fn cluster_mut(&mut self) -> &mut SimCluster {
         self.cluster.as_mut().expect("cluster operations require a clustered world")
     }
 
     /// Sends a broker's commit request to the store.
     pub(super) fn confirm(
         &mut self,
-        (broker, life): (usize, u32),
+        (broker, incarnation): (usize, u32),
         id: ConfirmId,
         changes: Vec<SharedChange>,
     ) {
-        let mut travel = self.choices.between(Label::Latency, 50, 500);
+        let mut latency_us = self.choices.between(Label::Latency, 50, 500);
         if self.choices.chance(Label::ConfirmDelayed, self.profile.rate(Fault::ConfirmDelayed)) {
-            travel += self.choices.between(Label::ConfirmFate, 10_000, 2_000_000);
+            latency_us += self.choices.between(Label::ConfirmFate, 10_000, 2_000_000);
         }
         let now_us = self.now_us;
-        let on_the_way = &mut self.cluster_mut().on_the_way_us[broker].0;
-        let at = (now_us + travel).max(*on_the_way + 1);
-        *on_the_way = at;
-        self.queue.push(at, Happening::Confirm { broker, life, id, changes });
+        let last_arrival = &mut self.cluster_mut().store_arrivals_us[broker].0;
+        let at = (now_us + latency_us).max(*last_arrival + 1);
+        *last_arrival = at;
+        self.queue.push(at, ScheduledEvent::Confirm { broker, incarnation, id, changes });
     }
 
     /// Applies a commit request that has reached the store, even if the broker has crashed since.
     pub(super) fn commit(
         &mut self,
-        (broker, life): (usize, u32),
+        (broker, incarnation): (usize, u32),
         id: ConfirmId,
         changes: Vec<SharedChange>,
     ) {
         let fenced = self.cluster_mut().commit(broker, changes);
-        let travel = self.choices.between(Label::Latency, 50, 500);
+        let latency_us = self.choices.between(Label::Latency, 50, 500);
         let now_us = self.now_us;
-        let on_the_way = &mut self.cluster_mut().on_the_way_us[broker].1;
-        let at = (now_us + travel).max(*on_the_way + 1);
-        *on_the_way = at;
+        let last_arrival = &mut self.cluster_mut().store_arrivals_us[broker].1;
+        let at = (now_us + latency_us).max(*last_arrival + 1);
+        *last_arrival = at;
         let input = Box::new(ClusterInput::Confirmed { id, fenced });
-        self.queue.push(at, Happening::News { broker, life, input });
+        self.queue.push(at, ScheduledEvent::ClusterInput { broker, incarnation, input });
     }
 
     /// Allocates a block of producer ids to a broker.
-    pub(super) fn give_producer_ids(&mut self, broker: usize, life: u32) {
+    pub(super) fn allocate_producer_ids(&mut self, broker: usize, incarnation: u32) {
         let at = self.now_us + self.choices.between(Label::Latency, 50, 1_000);
         let first = self.cluster_mut().next_producer_id;
-        self.cluster_mut().next_producer_id += PRODUCER_IDS;
-        let input = Box::new(ClusterInput::ProducerIds { first, count: PRODUCER_IDS });
-        self.queue.push(at, Happening::News { broker, life, input });
+        self.cluster_mut().next_producer_id += PRODUCER_ID_BLOCK_SIZE;
+        let input = Box::new(ClusterInput::ProducerIds { first, count: PRODUCER_ID_BLOCK_SIZE });
+        self.queue.push(at, ScheduledEvent::ClusterInput { broker, incarnation, input });
     }
 }

@@ -5,17 +5,17 @@ use kacrab_protocol::generated::AlterPartitionReassignmentsRequestData;
 use kacrab_protocol::generated::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
-use verdict_core::cluster::{Leader, PeerRequestId};
+use verdict_core::cluster::{PartitionLeader, PeerRequestId};
 use verdict_core::types::{PartitionId, TRANSACTION_STATE_TOPIC};
 use verdict_core::wire::Request;
-use verdict_page::Kind;
+use verdict_page::StepKind;
 
 use crate::choices::{Choices, Fault, Label};
 use crate::world::env::Env;
-use crate::world::queue::Happening;
+use crate::world::queue::ScheduledEvent;
 
 /// An incarnation that no broker has. Responses addressed to it are dropped.
-const NO_LIFE: u32 = u32::MAX;
+const NO_INCARNATION: u32 = u32::MAX;
 
 impl Env {
     /// Changes the leader of a partition. The old leader and the other brokers are notified after
@@ -26,7 +26,7 @@ impl Env {
         }
         let Some(leader) = self.cluster_mut().leader_mut(id) else { return };
         let old = leader.node as usize - 1;
-        *leader = Leader { node: to as i32 + 1, epoch: leader.epoch + 1 };
+        *leader = PartitionLeader { node: to as i32 + 1, epoch: leader.epoch + 1 };
         let epoch = leader.epoch;
         let now_us = self.now_us;
         if self.trace.wants_lines() {
@@ -34,25 +34,25 @@ impl Env {
             self.trace.line(now_us, "world", &text);
         }
         let topic = self.cluster_mut().topic_of(id).to_owned();
-        self.trace.tell(|teller| {
+        self.trace.update_timeline(|timeline| {
             let partition = format!("{topic}-{}", id.partition);
             if old == to {
-                teller.broker_minor(now_us, to, &format!("leads {partition}"));
+                timeline.broker_minor(now_us, to, &format!("leads {partition}"));
             } else {
                 let text = format!("replaces b{old} as leader of {partition}");
-                teller.broker(now_us, to, Kind::Note, &text);
+                timeline.broker(now_us, to, StepKind::Note, &text);
             }
         });
-        self.maybe_age(id);
-        self.note_moved(id);
-        self.tell(to);
+        self.maybe_age_epochs(id);
+        self.note_leader_change(id);
+        self.schedule_leader_update(to);
         for other in (0..self.cluster_mut().size).filter(|other| *other != to) {
             if self.choices.chance(Label::NewsLate, self.profile.rate(Fault::NewsLate)) {
                 let until = now_us + self.choices.between(Label::News, 100_000, 6_000_000);
-                self.cluster_mut().hidden.insert((other, id), until);
-                self.queue.push(until, Happening::Tell { broker: other });
+                self.cluster_mut().hidden_until_us.insert((other, id), until);
+                self.queue.push(until, ScheduledEvent::LeaderUpdate { broker: other });
             } else {
-                self.tell(other);
+                self.schedule_leader_update(other);
             }
         }
     }
@@ -71,22 +71,22 @@ impl Env {
             vec![ReassignableTopic { name, partitions: vec![partition], ..Default::default() }];
         let data = AlterPartitionReassignmentsRequestData { topics, ..Default::default() };
         let request = Box::new(Request::AlterPartitionReassignments(data));
-        self.send_to_peer((to, NO_LIFE), PeerRequestId(0), node, 1, request);
+        self.send_to_peer((to, NO_INCARNATION), PeerRequestId(0), node, 1, request);
     }
 
     /// Returns whether the leader of a partition is a transaction coordinator.
-    pub(in crate::world) fn coordinates_ids(&self, id: PartitionId) -> bool {
+    pub(in crate::world) fn is_txn_coordinator_partition(&self, id: PartitionId) -> bool {
         let cluster = self.cluster.as_ref();
         cluster.is_some_and(|cluster| cluster.topic_of(id) == TRANSACTION_STATE_TOPIC)
     }
 
     /// Schedules a leader update for a broker.
-    fn tell(&mut self, broker: usize) {
+    fn schedule_leader_update(&mut self, broker: usize) {
         let at = self.now_us + self.choices.between(Label::News, 100, 10_000);
-        let planned = &mut self.cluster_mut().next_tell_us[broker];
+        let planned = &mut self.cluster_mut().next_update_us[broker];
         if planned.is_none_or(|planned| planned > at) {
             *planned = Some(at);
-            self.queue.push(at, Happening::Tell { broker });
+            self.queue.push(at, ScheduledEvent::LeaderUpdate { broker });
         }
     }
 
@@ -96,17 +96,17 @@ impl Env {
         let Some(cluster) = self.cluster.as_mut().filter(|cluster| cluster.bucket.is_none()) else {
             return;
         };
-        cluster.hidden.clear();
-        cluster.cuts.clear();
+        cluster.hidden_until_us.clear();
+        cluster.cut_until_us.clear();
         for broker in 0..cluster.size {
-            cluster.next_tell_us[broker] = None;
-            self.queue.push(self.now_us, Happening::Tell { broker });
+            cluster.next_update_us[broker] = None;
+            self.queue.push(self.now_us, ScheduledEvent::LeaderUpdate { broker });
         }
     }
 
     /// Moves the leadership of a random partition to a random broker.
-    pub(in crate::world) fn move_something(&mut self) {
-        let led = self.cluster_mut().led();
+    pub(in crate::world) fn move_random_leader(&mut self) {
+        let led = self.cluster_mut().leaders();
         if led.is_empty() {
             return;
         }
@@ -114,14 +114,15 @@ impl Env {
         // Half of the moves are restricted to the transaction coordinators' partitions.
         let internal = self.choices.below(Label::Move, 2) == 0;
         let (_, transactions) = self.cluster_mut().internal_partitions;
-        let among = if internal { &led[..led.len().min(transactions as usize)] } else { &led[..] };
-        let (id, _) = among[self.choices.below(Label::Move, among.len() as u32) as usize];
+        let candidates =
+            if internal { &led[..led.len().min(transactions as usize)] } else { &led[..] };
+        let (id, _) = candidates[self.choices.below(Label::Move, candidates.len() as u32) as usize];
         let to = self.choices.below(Label::Move, size) as usize;
         self.move_leader(id, to);
     }
 
     /// Changes the leader of the given partition. The other brokers are notified after `late_us`.
-    pub(in crate::world) fn move_named(
+    pub(in crate::world) fn move_leader_by_name(
         &mut self,
         topic: &str,
         partition: i32,
@@ -132,25 +133,25 @@ impl Env {
         let Some(id) = cluster.partition_named(topic, partition) else { return };
         let until = self.now_us + late_us;
         for other in (0..cluster.size).filter(|other| late_us > 0 && *other != to) {
-            cluster.hidden.insert((other, id), until);
-            self.queue.push(until, Happening::Tell { broker: other });
+            cluster.hidden_until_us.insert((other, id), until);
+            self.queue.push(until, ScheduledEvent::LeaderUpdate { broker: other });
         }
         self.move_leader(id, to);
     }
 
     /// Handles a broker becoming ready: each partition that it led gets a new leader epoch, and
     /// sometimes a new leader.
-    pub(in crate::world) fn member_is_ready(&mut self, broker: usize) {
+    pub(in crate::world) fn on_broker_ready(&mut self, broker: usize) {
         if self.cluster.is_none() || self.has_bucket() {
             return;
         }
-        self.cluster_mut().given[broker].clear();
-        self.cluster_mut().told[broker].clear();
-        self.cluster_mut().answering.forget(broker);
-        self.cluster_mut().next_tell_us[broker] = None;
+        self.cluster_mut().sent_epochs[broker].clear();
+        self.cluster_mut().known_leaders[broker].clear();
+        self.cluster_mut().stale_tracker.reset_broker(broker);
+        self.cluster_mut().next_update_us[broker] = None;
         let moves =
             self.choices.chance(Label::LeaderMoves, self.profile.rate(Fault::LeaderMoves) * 20);
-        for (id, leader) in self.cluster_mut().led() {
+        for (id, leader) in self.cluster_mut().leaders() {
             if leader.node == broker as i32 + 1 {
                 let size = self.cluster_mut().size as u32;
                 let to =
@@ -158,13 +159,13 @@ impl Env {
                 self.move_leader(id, to);
             }
         }
-        self.tell(broker);
+        self.schedule_leader_update(broker);
     }
 
     /// Handles a broker resigning as the leader of a partition.
     pub(in crate::world) fn resigned(&mut self, broker: usize, id: PartitionId, epoch: i32) {
         let led = self.cluster_mut().leader_mut(id).copied();
-        if led == Some(Leader { node: broker as i32 + 1, epoch }) {
+        if led == Some(PartitionLeader { node: broker as i32 + 1, epoch }) {
             let size = self.cluster_mut().size as u32;
             let to = self.choices.below(Label::Move, size) as usize;
             self.move_leader(id, to);

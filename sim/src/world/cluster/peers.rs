@@ -4,56 +4,60 @@ use verdict_core::cluster::{ClusterInput, PeerError, PeerRequestId};
 use verdict_core::io::ConnId;
 use verdict_core::wire::{Request, Response};
 
-use super::{PEER_TIMEOUT_US, Peer};
+use super::{PEER_TIMEOUT_US, PeerRequest};
 use crate::choices::{Choices, Fault, Label};
 use crate::history::ClientId;
 use crate::world::env::Env;
 use crate::world::names::api_name;
 use crate::world::pins;
-use crate::world::queue::Happening;
+use crate::world::queue::ScheduledEvent;
 
 impl Env {
     /// Sends an inter-broker request, which the network may drop or delay.
     pub(in crate::world) fn send_to_peer(
         &mut self,
-        (from, life): (usize, u32),
+        (from, incarnation): (usize, u32),
         id: PeerRequestId,
         to: i32,
         version: i16,
         request: Box<Request>,
     ) {
         let to = to as usize - 1;
-        let travel = self.choices.between(Label::Latency, 50, 1_000);
+        let latency_us = self.choices.between(Label::Latency, 50, 1_000);
         let markers = matches!(&*request, Request::WriteTxnMarkers(_));
-        if markers && version >= 2 && self.cluster_mut().of_old.contains(&to) {
+        if markers && version >= 2 && self.cluster_mut().legacy_brokers.contains(&to) {
             let result = Err(PeerError::UnsupportedVersion);
             let input = Box::new(ClusterInput::Answer { id, result });
-            return self
-                .queue
-                .push(self.now_us + travel, Happening::News { broker: from, life, input });
+            return self.queue.push(
+                self.now_us + latency_us,
+                ScheduledEvent::ClusterInput { broker: from, incarnation, input },
+            );
         }
         let cluster = self.cluster_mut();
         let conn = ConnId(cluster.next_conn);
         cluster.next_conn += 1;
-        cluster.peers.insert(conn, Peer { from, life, id, to, given_up: false });
-        self.queue.push(self.now_us + PEER_TIMEOUT_US, Happening::PeerTimeout { conn });
+        cluster.peers.insert(conn, PeerRequest { from, incarnation, id, to, given_up: false });
+        self.queue.push(self.now_us + PEER_TIMEOUT_US, ScheduledEvent::PeerTimeout { conn });
         self.maybe_cut(from, to);
         let api = api_name(&request);
-        let pinned = self.pins.request(&format!("peer {api}"), from as ClientId);
-        let mut delay = if let Some(pins::Act::Delay(us)) = pinned { us } else { 0 };
-        if pinned == Some(pins::Act::Drop) || self.is_cut(from, to) {
+        let scripted = self.scripted_faults.request(&format!("peer {api}"), from as ClientId);
+        let mut delay = if let Some(pins::FaultAction::Delay(us)) = scripted { us } else { 0 };
+        if scripted == Some(pins::FaultAction::Drop) || self.is_cut(from, to) {
             let now_us = self.now_us;
-            self.trace.tell(|teller| teller.broker_asks(now_us, (from, to), conn, &request, None));
+            self.trace.update_timeline(|timeline| {
+                timeline.broker_request(now_us, (from, to), conn, &request, None)
+            });
             return;
         }
         if self.choices.chance(Label::PeerDelayed, self.profile.rate(Fault::PeerDelayed)) {
             delay += self.choices.between(Label::PeerFate, 100_000, 4_000_000);
         }
-        let at = self.now_us + travel + delay;
-        self.trace
-            .tell(|teller| teller.broker_asks(self.now_us, (from, to), conn, &request, Some(at)));
+        let at = self.now_us + latency_us + delay;
+        self.trace.update_timeline(|timeline| {
+            timeline.broker_request(self.now_us, (from, to), conn, &request, Some(at))
+        });
         let corr = 0;
-        self.queue.push(at, Happening::Arrive { conn, corr, version, request });
+        self.queue.push(at, ScheduledEvent::RequestArrives { conn, corr, version, request });
     }
 
     /// Occasionally partitions the network between two brokers for a while, in one or both
@@ -63,25 +67,25 @@ impl Env {
             return;
         }
         let until = self.now_us + self.choices.between(Label::PeerFate, 100_000, 5_000_000);
-        let ways: &[_] = match self.choices.below(Label::PeerFate, 3) {
+        let directions: &[_] = match self.choices.below(Label::PeerFate, 3) {
             0 => &[(from, to)],
             1 => &[(to, from)],
             _ => &[(from, to), (to, from)],
         };
-        for way in ways {
-            self.cluster_mut().cuts.insert(*way, until);
+        for direction in directions {
+            self.cluster_mut().cut_until_us.insert(*direction, until);
         }
     }
 
     fn is_cut(&mut self, from: usize, to: usize) -> bool {
         let now_us = self.now_us;
-        let until = self.cluster_mut().cuts.get(&(from, to)).copied();
+        let until = self.cluster_mut().cut_until_us.get(&(from, to)).copied();
         until.is_some_and(|until| until > now_us)
             || self.choices.chance(Label::PeerLost, self.profile.rate(Fault::PeerLost))
     }
 
     /// Removes a closed inter-broker connection.
-    pub(in crate::world) fn forget_peer(&mut self, conn: ConnId) {
+    pub(in crate::world) fn remove_peer(&mut self, conn: ConnId) {
         if let Some(cluster) = &mut self.cluster {
             cluster.peers.remove(&conn);
         }
@@ -107,16 +111,16 @@ impl Env {
     ) -> bool {
         let Some(cluster) = &self.cluster else { return false };
         let Some(peer) = cluster.peers.get(&conn).cloned() else { return false };
-        let pinned = self.pins.response(&format!("peer {api}"), peer.from as ClientId);
-        let lost = pinned == Some(pins::Act::Drop) || self.is_cut(peer.to, peer.from);
+        let scripted = self.scripted_faults.response(&format!("peer {api}"), peer.from as ClientId);
+        let lost = scripted == Some(pins::FaultAction::Drop) || self.is_cut(peer.to, peer.from);
         let mut arrives_us = None;
         if !lost {
-            arrives_us = self.end_peer(conn, &Ok(response.clone()));
-            self.queue.push(self.now_us + 1, Happening::ConnClosed { conn });
+            arrives_us = self.complete_peer_request(conn, &Ok(response.clone()));
+            self.queue.push(self.now_us + 1, ScheduledEvent::ConnClosed { conn });
         }
-        let way = (peer.to, peer.from);
-        self.trace.tell(|teller| {
-            teller.broker_answers(self.now_us, way, conn, (api, response), arrives_us);
+        let direction = (peer.to, peer.from);
+        self.trace.update_timeline(|timeline| {
+            timeline.broker_response(self.now_us, direction, conn, (api, response), arrives_us);
         });
         // If the response is lost, the sender's request times out.
         true
@@ -127,25 +131,29 @@ impl Env {
     pub(in crate::world) fn break_peer(&mut self, conn: ConnId) -> bool {
         let is_peer = self.peer_broker(conn).is_some();
         if is_peer {
-            self.end_peer(conn, &Err(PeerError::Disconnected));
+            self.complete_peer_request(conn, &Err(PeerError::Disconnected));
         }
         is_peer
     }
 
     /// Schedules the result for the sender and returns its arrival time, or `None` if the sender
     /// has stopped waiting.
-    fn end_peer(&mut self, conn: ConnId, result: &Result<Response, PeerError>) -> Option<u64> {
+    fn complete_peer_request(
+        &mut self,
+        conn: ConnId,
+        result: &Result<Response, PeerError>,
+    ) -> Option<u64> {
         let peer = self.cluster_mut().peers.get_mut(&conn)?;
         if std::mem::replace(&mut peer.given_up, true) {
             return None;
         }
-        let (broker, life, id) = (peer.from, peer.life, peer.id);
+        let (broker, incarnation, id) = (peer.from, peer.incarnation, peer.id);
         let mut at = self.now_us + self.choices.between(Label::Latency, 50, 1_000);
         if self.choices.chance(Label::PeerSlow, self.profile.rate(Fault::PeerSlow)) {
             at += self.choices.between(Label::PeerFate, 1_000, 80_000);
         }
         let input = Box::new(ClusterInput::Answer { id, result: result.clone() });
-        self.queue.push(at, Happening::News { broker, life, input });
+        self.queue.push(at, ScheduledEvent::ClusterInput { broker, incarnation, input });
         Some(at)
     }
 }

@@ -15,33 +15,33 @@ use crate::history::ClientId;
 use crate::world::env::Env;
 
 /// The timeout of a lookup, in microseconds.
-const PATIENCE_US: u64 = 500_000;
+const LOOKUP_TIMEOUT_US: u64 = 500_000;
 /// The backoff before a lookup is retried, in microseconds.
 const BACKOFF_US: u64 = 30_000;
 
 /// A lookup that is in flight or backing off.
 #[derive(Clone, Copy, Debug)]
-struct Asked {
+struct LeaderLookup {
     conn: Option<ConnId>,
     until_us: u64,
 }
 
 /// The clients' cached leaders and pending lookups.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Routes {
+pub(super) struct ClientRoutes {
     /// Whether clients query the brokers. Otherwise the world provides the leaders.
-    asks: bool,
+    uses_lookups: bool,
     known: BTreeMap<(ClientId, PartitionId), usize>,
-    asked: BTreeMap<(ClientId, PartitionId), Asked>,
+    lookups: BTreeMap<(ClientId, PartitionId), LeaderLookup>,
 }
 
-impl Routes {
-    pub(super) fn new(asks: bool) -> Self {
-        Self { asks, ..Self::default() }
+impl ClientRoutes {
+    pub(super) fn new(uses_lookups: bool) -> Self {
+        Self { uses_lookups, ..Self::default() }
     }
 
     fn of_conn(&self, conn: ConnId) -> Option<(ClientId, PartitionId)> {
-        self.asked.iter().find(|(_, asked)| asked.conn == Some(conn)).map(|(key, _)| *key)
+        self.lookups.iter().find(|(_, lookup)| lookup.conn == Some(conn)).map(|(key, _)| *key)
     }
 }
 
@@ -64,7 +64,7 @@ fn leader_in(response: &Response, partition: i32) -> Option<i32> {
 
 /// Returns the key type (0 for a group, 1 for a transactional id) and the key of the coordinator
 /// that must handle a request.
-pub(super) fn coordinated(request: &Request) -> Option<(i8, &str)> {
+pub(super) fn coordinator_key(request: &Request) -> Option<(i8, &str)> {
     Some(match request {
         Request::InitProducerId(init) => {
             (TRANSACTIONAL_ID, init.transactional_id.as_ref()?.as_str())
@@ -79,9 +79,9 @@ pub(super) fn coordinated(request: &Request) -> Option<(i8, &str)> {
         Request::OffsetFetch(fetch) => (GROUP, fetch.groups.first()?.group_id.as_str()),
         Request::JoinGroup(join) => (GROUP, join.group_id.as_str()),
         Request::SyncGroup(sync) => (GROUP, sync.group_id.as_str()),
-        Request::Heartbeat(beat) => (GROUP, beat.group_id.as_str()),
+        Request::Heartbeat(heartbeat) => (GROUP, heartbeat.group_id.as_str()),
         Request::LeaveGroup(leave) => (GROUP, leave.group_id.as_str()),
-        Request::ConsumerGroupHeartbeat(beat) => (GROUP, beat.group_id.as_str()),
+        Request::ConsumerGroupHeartbeat(heartbeat) => (GROUP, heartbeat.group_id.as_str()),
         Request::ConsumerGroupDescribe(describe) => (GROUP, describe.group_ids.first()?.as_str()),
         _ => return None,
     })
@@ -98,8 +98,8 @@ impl Env {
         if let Some(&known) = cluster.routes.known.get(&(client, id)) {
             return Some(known);
         }
-        if cluster.routes.asks {
-            self.ask_who_leads(client, id, request);
+        if cluster.routes.uses_lookups {
+            self.start_lookup(client, id, request);
             return None;
         }
         let leader = self.leader_now(id);
@@ -123,51 +123,51 @@ impl Env {
 
     /// Invalidates a client's cached routes to a broker that is no longer the leader or does not
     /// respond.
-    pub(crate) fn forget_routes(&mut self, client: ClientId, broker: usize) {
+    pub(crate) fn invalidate_routes(&mut self, client: ClientId, broker: usize) {
         if let Some(cluster) = &mut self.cluster {
             cluster.routes.known.retain(|(of, _), to| *of != client || *to != broker);
         }
     }
 
     /// Invalidates the cached routes to the broker that a request would be sent to.
-    pub(crate) fn doubt_route(&mut self, client: ClientId, request: &Request) {
+    pub(crate) fn invalidate_route_for(&mut self, client: ClientId, request: &Request) {
         if self.cluster.is_some() {
             let broker = self.route_now(client, request);
-            self.forget_routes(client, broker);
+            self.invalidate_routes(client, broker);
         }
     }
 
-    fn ask_who_leads(&mut self, client: ClientId, id: PartitionId, request: &Request) {
+    fn start_lookup(&mut self, client: ClientId, id: PartitionId, request: &Request) {
         let now_us = self.now_us;
         let Some(cluster) = &self.cluster else { return };
-        if let Some(asked) = cluster.routes.asked.get(&(client, id)).copied() {
-            if asked.until_us > now_us {
+        if let Some(lookup) = cluster.routes.lookups.get(&(client, id)).copied() {
+            if lookup.until_us > now_us {
                 // A wake-up is already scheduled for that time.
                 return;
             }
-            if let Some(conn) = asked.conn {
+            if let Some(conn) = lookup.conn {
                 self.close(conn);
             }
         }
         let Some(cluster) = &self.cluster else { return };
         let (size, topic) = (cluster.size as u32, cluster.topic_of(id));
-        let (version, question) = match coordinated(request) {
+        let (version, lookup_request) = match coordinator_key(request) {
             Some((kind, key)) => (4, find_coordinator(key, kind)),
             None => (12, metadata(topic)),
         };
         let broker = self.choices.of(client).below(Label::Asked, size) as usize;
         let conn = self.connect(client, broker);
-        let asked = Asked { conn: Some(conn), until_us: now_us + PATIENCE_US };
+        let lookup = LeaderLookup { conn: Some(conn), until_us: now_us + LOOKUP_TIMEOUT_US };
         if let Some(cluster) = &mut self.cluster {
-            cluster.routes.asked.insert((client, id), asked);
+            cluster.routes.lookups.insert((client, id), lookup);
         }
-        self.send(conn, 0, version, question);
-        self.wake(client, asked.until_us);
+        self.send(conn, 0, version, lookup_request);
+        self.wake(client, lookup.until_us);
     }
 
     /// Handles the response to a lookup and wakes the client. Returns `false` if the connection is
     /// not for a lookup.
-    pub(in crate::world) fn was_told_who_leads(
+    pub(in crate::world) fn handle_lookup_response(
         &mut self,
         conn: ConnId,
         response: &Response,
@@ -175,29 +175,29 @@ impl Env {
         let Some(cluster) = &mut self.cluster else { return false };
         let Some(key) = cluster.routes.of_conn(conn) else { return false };
         if let Some(node) = leader_in(response, key.1.partition) {
-            cluster.routes.asked.remove(&key);
+            cluster.routes.lookups.remove(&key);
             cluster.routes.known.insert(key, node as usize - 1);
             self.wake(key.0, self.now_us);
         } else {
-            self.asks_later(key);
+            self.retry_lookup_later(key);
         }
         self.close(conn);
         true
     }
 
     /// Schedules a retry if a closed connection was for a lookup, and returns whether it was.
-    pub(in crate::world) fn was_asking(&mut self, conn: ConnId) -> bool {
-        let asking = self.cluster.as_ref().and_then(|cluster| cluster.routes.of_conn(conn));
-        if let Some(key) = asking {
-            self.asks_later(key);
+    pub(in crate::world) fn handle_lookup_disconnect(&mut self, conn: ConnId) -> bool {
+        let lookup_key = self.cluster.as_ref().and_then(|cluster| cluster.routes.of_conn(conn));
+        if let Some(key) = lookup_key {
+            self.retry_lookup_later(key);
         }
-        asking.is_some()
+        lookup_key.is_some()
     }
 
-    fn asks_later(&mut self, key: (ClientId, PartitionId)) {
+    fn retry_lookup_later(&mut self, key: (ClientId, PartitionId)) {
         let until_us = self.now_us + BACKOFF_US;
         if let Some(cluster) = &mut self.cluster {
-            cluster.routes.asked.insert(key, Asked { conn: None, until_us });
+            cluster.routes.lookups.insert(key, LeaderLookup { conn: None, until_us });
         }
         self.wake(key.0, until_us);
     }

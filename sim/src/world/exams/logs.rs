@@ -4,33 +4,39 @@
 use kacrab_protocol::generated as k;
 use verdict_core::wire::{Request, Response};
 
-use super::desk::{holds, request, same};
+use super::desk::{check_eq, check_that, request};
 use super::say::{create, produce, text};
-use super::{Desk, Graded, HOUR_MS, Wrong};
-use crate::clients::records::Writer;
+use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
+use crate::clients::records::BatchProducer;
 use crate::clients::{self, read_fetch};
 use crate::disk::BYSTANDER;
-use crate::history::{Fetch, Part};
+use crate::history::{ObservedFetch, PartitionNumber};
 
-type Partition<'a> = (&'a str, i32);
+type TopicPartitionRef<'a> = (&'a str, i32);
 
-const NOBODY: Writer = Writer { pid: -1, epoch: -1, sequence: -1, transactional: false };
+const NO_PRODUCER: BatchProducer =
+    BatchProducer { pid: -1, epoch: -1, sequence: -1, transactional: false };
 
 /// A produced batch: its base offset, timestamp and record ids.
 #[derive(Clone, Debug)]
-struct Written {
+struct ProducedBatch {
     base: i64,
     at_ms: i64,
     apps: Vec<u64>,
 }
 
-impl Written {
-    fn next(&self) -> i64 {
+impl ProducedBatch {
+    fn end_offset(&self) -> i64 {
         self.base + self.apps.len() as i64
     }
 }
 
-fn fetch((topic, partition): Partition<'_>, from: i64, max: i32, committed: bool) -> Request {
+fn fetch(
+    (topic, partition): TopicPartitionRef<'_>,
+    from: i64,
+    max: i32,
+    committed: bool,
+) -> Request {
     let partition = k::fetch_request::FetchPartition {
         partition,
         current_leader_epoch: -1,
@@ -58,73 +64,81 @@ fn fetch((topic, partition): Partition<'_>, from: i64, max: i32, committed: bool
 
 /// Fetches from the given offset.
 pub(super) fn read(
-    desk: &mut Desk<'_>,
-    at: Partition<'_>,
+    harness: &mut BrokerHarness<'_>,
+    at: TopicPartitionRef<'_>,
     from: i64,
     max: i32,
     committed: bool,
-) -> Graded<Fetch> {
-    let told = desk.ask(12, fetch(at, from, max, committed))?;
-    match read_fetch(&told, (at.1 as u16, from, committed), 0) {
+) -> CheckResult<ObservedFetch> {
+    let actual = harness.request(12, fetch(at, from, max, committed))?;
+    match read_fetch(&actual, (at.1 as u16, from, committed), 0) {
         Ok(Some(fetch)) => Ok(fetch),
-        other => Err(Wrong(format!(
-            "failed to parse the Fetch response from offset {from}: {other:?}, {told:?}"
+        other => Err(CheckFailure(format!(
+            "failed to parse the Fetch response from offset {from}: {other:?}, {actual:?}"
         ))),
     }
 }
 
 /// Sends ListOffsets and returns the result for the partition.
-pub(super) fn list(
-    desk: &mut Desk<'_>,
-    (topic, partition): Partition<'_>,
+pub(super) fn list_offset(
+    harness: &mut BrokerHarness<'_>,
+    (topic, partition): TopicPartitionRef<'_>,
     timestamp: i64,
     committed: bool,
-) -> Graded<k::list_offsets_response::ListOffsetsPartitionResponse> {
-    let request = clients::list(topic, partition as Part, timestamp, committed);
-    let Response::ListOffsets(mut told) = desk.ask(7, request)? else {
-        return Err(Wrong("expected a ListOffsets response".to_owned()));
+) -> CheckResult<k::list_offsets_response::ListOffsetsPartitionResponse> {
+    let request = clients::list(topic, partition as PartitionNumber, timestamp, committed);
+    let Response::ListOffsets(mut actual) = harness.request(7, request)? else {
+        return Err(CheckFailure("expected a ListOffsets response".to_owned()));
     };
-    let told = told.topics.pop().and_then(|mut topic| topic.partitions.pop());
-    let told =
-        told.ok_or_else(|| Wrong("ListOffsets response contains no partition".to_owned()))?;
-    same("error code of ListOffsets", told.error_code, 0)?;
-    Ok(told)
+    let actual = actual.topics.pop().and_then(|mut topic| topic.partitions.pop());
+    let actual = actual
+        .ok_or_else(|| CheckFailure("ListOffsets response contains no partition".to_owned()))?;
+    check_eq("error code of ListOffsets", actual.error_code, 0)?;
+    Ok(actual)
 }
 
 /// Returns the leader epoch of the batch that contains the offset.
-fn epoch_at(desk: &mut Desk<'_>, at: Partition<'_>, offset: i64) -> Graded<i32> {
-    let fetched = read(desk, at, offset, 1, false)?;
+fn epoch_at(
+    harness: &mut BrokerHarness<'_>,
+    at: TopicPartitionRef<'_>,
+    offset: i64,
+) -> CheckResult<i32> {
+    let fetched = read(harness, at, offset, 1, false)?;
     fetched
         .batches
         .first()
         .map(|batch| batch.leader_epoch)
-        .ok_or_else(|| Wrong("Fetch response contains no batch".to_owned()))
+        .ok_or_else(|| CheckFailure("Fetch response contains no batch".to_owned()))
 }
 
 /// Produces batches of various sizes, with occasional broker crashes in between.
-fn write(desk: &mut Desk<'_>, at: Partition<'_>, count: u32) -> Graded<Vec<Written>> {
-    let now_ms = desk.wall_ms();
-    let mut log: Vec<Written> = Vec::new();
+fn write(
+    harness: &mut BrokerHarness<'_>,
+    at: TopicPartitionRef<'_>,
+    count: u32,
+) -> CheckResult<Vec<ProducedBatch>> {
+    let now_ms = harness.wall_ms();
+    let mut log: Vec<ProducedBatch> = Vec::new();
     for nth in 0..count {
-        let base = log.last().map_or(0, Written::next);
-        let apps: Vec<u64> = (0..=u64::from(desk.pick(4))).map(|app| app + 1_000).collect();
+        let base = log.last().map_or(0, ProducedBatch::end_offset);
+        let apps: Vec<u64> = (0..=u64::from(harness.pick(4))).map(|app| app + 1_000).collect();
         // Timestamps are distinct and mostly increasing.
-        let at_ms = now_ms - 100_000 + i64::from(nth) * 1_000 - i64::from(desk.pick(3)) * 1_700;
+        let at_ms = now_ms - 100_000 + i64::from(nth) * 1_000 - i64::from(harness.pick(3)) * 1_700;
         // A batch must fit in the smallest possible segment.
-        let pad = [0, 40, 90][desk.pick(3) as usize];
-        let told = desk.ask(11, produce(None, at, NOBODY, at_ms, (&apps, pad)))?;
-        let Response::Produce(told) = told else {
-            return Err(Wrong("expected a Produce response".to_owned()));
+        let pad = [0, 40, 90][harness.pick(3) as usize];
+        let actual = harness.request(11, produce(None, at, NO_PRODUCER, at_ms, (&apps, pad)))?;
+        let Response::Produce(actual) = actual else {
+            return Err(CheckFailure("expected a Produce response".to_owned()));
         };
-        let told = &told.responses[0].partition_responses[0];
-        same(
+        let actual = &actual.responses[0].partition_responses[0];
+        check_eq(
             "error code and base offset of Produce",
-            (told.error_code, told.base_offset),
+            (actual.error_code, actual.base_offset),
             (0, base),
         )?;
-        log.push(Written { base, at_ms, apps });
-        if desk.pick(12) == 11 {
-            desk.reopen(10)?;
+        log.push(ProducedBatch { base, at_ms, apps });
+        if harness.pick(12) == 11 {
+            harness.restart(10)?;
         }
     }
     Ok(log)
@@ -132,148 +146,170 @@ fn write(desk: &mut Desk<'_>, at: Partition<'_>, count: u32) -> Graded<Vec<Writt
 
 /// Checks that a fetch of any size returns the batch that contains the offset, followed by the next
 /// ones in order.
-fn is_read(desk: &mut Desk<'_>, at: Partition<'_>, log: &[Written], from: i64) -> Graded {
-    let max = [1, 150, 1_000, 20_000][desk.pick(4) as usize];
-    let told = read(desk, at, from, max, desk_isolation(from))?;
-    let end = log.last().map_or(0, Written::next);
-    same(
+fn check_fetch(
+    harness: &mut BrokerHarness<'_>,
+    at: TopicPartitionRef<'_>,
+    log: &[ProducedBatch],
+    from: i64,
+) -> CheckResult {
+    let max = [1, 150, 1_000, 20_000][harness.pick(4) as usize];
+    let actual = read(harness, at, from, max, uses_read_committed(from))?;
+    let end = log.last().map_or(0, ProducedBatch::end_offset);
+    check_eq(
         "high watermark and last stable offset",
-        (told.high_watermark, told.last_stable),
+        (actual.high_watermark, actual.last_stable),
         (end, end),
     )?;
-    let mut right = log.iter().filter(|batch| batch.next() > from);
+    let mut expected = log.iter().filter(|batch| batch.end_offset() > from);
     if from < end {
-        holds("a fetch below the log end offset must return a batch", !told.batches.is_empty())?;
+        check_that(
+            "a fetch below the log end offset must return a batch",
+            !actual.batches.is_empty(),
+        )?;
     }
-    for batch in &told.batches {
-        let right = right.next().map(|right| (right.base, right.apps.clone()));
-        same(
+    for batch in &actual.batches {
+        let expected = expected.next().map(|expected| (expected.base, expected.apps.clone()));
+        check_eq(
             "base offset and records of a fetched batch",
             Some((batch.base, batch.apps.clone())),
-            right,
+            expected,
         )?;
     }
     Ok(())
 }
 
-const fn desk_isolation(from: i64) -> bool {
+const fn uses_read_committed(from: i64) -> bool {
     from % 2 == 0
 }
 
 /// Checks that Fetch and ListOffsets find every record, by offset and by timestamp.
-pub(super) fn reading(desk: &mut Desk<'_>) -> Graded {
+pub(super) fn fetch_and_list_offsets(harness: &mut BrokerHarness<'_>) -> CheckResult {
     // Sometimes the topic's name collides with an unknown directory, which must not be modified.
-    let topic = if desk.pick(2) == 1 { BYSTANDER.to_owned() } else { desk.name("read") };
-    create(desk, &topic, 1, &[("cleanup.policy", "delete"), ("retention.ms", "-1")])?;
+    let topic = if harness.pick(2) == 1 { BYSTANDER.to_owned() } else { harness.name("read") };
+    create(harness, &topic, 1, &[("cleanup.policy", "delete"), ("retention.ms", "-1")])?;
     let at = (topic.as_str(), 0);
-    let count = 8 + desk.pick(16);
-    let log = write(desk, at, count)?;
-    desk.may_move()?;
-    let end = log.last().map_or(0, Written::next);
+    let count = 8 + harness.pick(16);
+    let log = write(harness, at, count)?;
+    harness.maybe_restart_or_migrate()?;
+    let end = log.last().map_or(0, ProducedBatch::end_offset);
     for _ in 0..8 {
-        let from = i64::from(desk.pick(end as u32 + 1));
-        is_read(desk, at, &log, from)?;
+        let from = i64::from(harness.pick(end as u32 + 1));
+        check_fetch(harness, at, &log, from)?;
     }
-    desk.code(12, fetch(at, end + 1, 1_000, false), 1)?;
+    harness.expect_code(12, fetch(at, end + 1, 1_000, false), 1)?;
     for _ in 0..6 {
-        let wanted = log[desk.pick(count) as usize].at_ms + i64::from(desk.pick(3)) - 1;
-        is_listed(desk, at, &log, wanted)?;
+        let target_ms = log[harness.pick(count) as usize].at_ms + i64::from(harness.pick(3)) - 1;
+        check_timestamp_lookup(harness, at, &log, target_ms)?;
     }
     let newest = log.iter().rev().max_by_key(|batch| batch.at_ms);
-    let newest = newest.map(|batch| (batch.at_ms, batch.base..batch.next()));
-    let told = list(desk, at, -3, false)?;
-    let is_it =
-        newest.is_some_and(|(at_ms, of)| told.timestamp == at_ms && of.contains(&told.offset));
-    holds(
+    let newest = newest.map(|batch| (batch.at_ms, batch.base..batch.end_offset()));
+    let actual = list_offset(harness, at, -3, false)?;
+    let is_newest =
+        newest.is_some_and(|(at_ms, of)| actual.timestamp == at_ms && of.contains(&actual.offset));
+    check_that(
         &format!(
             "ListOffsets with MAX_TIMESTAMP must return the record with the largest timestamp, got \
-         {told:?}"
+         {actual:?}"
         ),
-        is_it,
+        is_newest,
     )?;
-    same("log start offset", list(desk, at, -2, false)?.offset, 0)
+    check_eq("log start offset", list_offset(harness, at, -2, false)?.offset, 0)
 }
 
 /// Checks that ListOffsets returns the first record with a timestamp of at least `wanted_ms`.
-fn is_listed(desk: &mut Desk<'_>, at: Partition<'_>, log: &[Written], wanted_ms: i64) -> Graded {
-    let told = list(desk, at, wanted_ms, false)?;
-    let right = log.iter().find(|batch| batch.at_ms >= wanted_ms);
-    let right = right.map_or((-1, -1), |batch| (batch.base, batch.at_ms));
-    same(
-        &format!("offset and timestamp from ListOffsets for timestamp {wanted_ms}"),
-        (told.offset, told.timestamp),
-        right,
+fn check_timestamp_lookup(
+    harness: &mut BrokerHarness<'_>,
+    at: TopicPartitionRef<'_>,
+    log: &[ProducedBatch],
+    target_ms: i64,
+) -> CheckResult {
+    let actual = list_offset(harness, at, target_ms, false)?;
+    let expected = log.iter().find(|batch| batch.at_ms >= target_ms);
+    let expected = expected.map_or((-1, -1), |batch| (batch.base, batch.at_ms));
+    check_eq(
+        &format!("offset and timestamp from ListOffsets for timestamp {target_ms}"),
+        (actual.offset, actual.timestamp),
+        expected,
     )?;
-    let epoch = if right.0 < 0 { -1 } else { epoch_at(desk, at, right.0)? };
-    same("leader epoch from ListOffsets", told.leader_epoch, epoch)
+    let epoch = if expected.0 < 0 { -1 } else { epoch_at(harness, at, expected.0)? };
+    check_eq("leader epoch from ListOffsets", actual.leader_epoch, epoch)
 }
 
 /// Checks that DeleteRecords and retention delete exactly the expected records.
-pub(super) fn keeping(desk: &mut Desk<'_>) -> Graded {
-    let topic = desk.name("kept");
+pub(super) fn deletion_and_retention(harness: &mut BrokerHarness<'_>) -> CheckResult {
+    let topic = harness.name("kept");
     let days = ("retention.ms", "180000000");
-    let settings = [("cleanup.policy", "delete"), days, ("message.timestamp.type", "CreateTime")];
-    create(desk, &topic, 1, &settings)?;
+    let configs = [("cleanup.policy", "delete"), days, ("message.timestamp.type", "CreateTime")];
+    create(harness, &topic, 1, &configs)?;
     let at = (topic.as_str(), 0);
-    let count = 6 + desk.pick(10);
-    let log = write(desk, at, count)?;
-    let end = log.last().map_or(0, Written::next);
-    let start = i64::from(desk.pick(end as u32 + 1));
-    let low = delete_to(desk, at, start)?;
-    same("low watermark of DeleteRecords", low, start)?;
-    desk.code(2, deletion(at, end + 1), 1)?;
-    desk.may_move()?;
-    same("log start offset after DeleteRecords", list(desk, at, -2, false)?.offset, start)?;
-    if start > 0 {
-        desk.code(12, fetch(at, start - 1, 1_000, false), 1)?;
-    }
-    is_read(desk, at, &log, start)?;
-    desk.reopen(48 * HOUR_MS)?;
-    desk.rest(1_500)?;
-    same(
-        "log start offset after 48 hours, with a retention of 50 hours",
-        list(desk, at, -2, false)?.offset,
+    let count = 6 + harness.pick(10);
+    let log = write(harness, at, count)?;
+    let end = log.last().map_or(0, ProducedBatch::end_offset);
+    let start = i64::from(harness.pick(end as u32 + 1));
+    let low = delete_to(harness, at, start)?;
+    check_eq("low watermark of DeleteRecords", low, start)?;
+    harness.expect_code(2, delete_records_request(at, end + 1), 1)?;
+    harness.maybe_restart_or_migrate()?;
+    check_eq(
+        "log start offset after DeleteRecords",
+        list_offset(harness, at, -2, false)?.offset,
         start,
     )?;
-    desk.reopen(3 * HOUR_MS)?;
-    desk.rest(1_500)?;
-    same(
+    if start > 0 {
+        harness.expect_code(12, fetch(at, start - 1, 1_000, false), 1)?;
+    }
+    check_fetch(harness, at, &log, start)?;
+    harness.restart(48 * HOUR_MS)?;
+    harness.sleep(1_500)?;
+    check_eq(
+        "log start offset after 48 hours, with a retention of 50 hours",
+        list_offset(harness, at, -2, false)?.offset,
+        start,
+    )?;
+    harness.restart(3 * HOUR_MS)?;
+    harness.sleep(1_500)?;
+    check_eq(
         "log start offset after 51 hours, with a retention of 50 hours",
-        list(desk, at, -2, false)?.offset,
+        list_offset(harness, at, -2, false)?.offset,
         end,
     )?;
-    same("log end offset after retention", list(desk, at, -1, false)?.offset, end)?;
-    let told = desk.ask(11, produce(None, at, NOBODY, desk.wall_ms(), (&[1], 0)))?;
-    let Response::Produce(told) = told else {
-        return Err(Wrong("expected a Produce response".to_owned()));
+    check_eq("log end offset after retention", list_offset(harness, at, -1, false)?.offset, end)?;
+    let actual =
+        harness.request(11, produce(None, at, NO_PRODUCER, harness.wall_ms(), (&[1], 0)))?;
+    let Response::Produce(actual) = actual else {
+        return Err(CheckFailure("expected a Produce response".to_owned()));
     };
-    let told = &told.responses[0].partition_responses[0];
-    same(
+    let actual = &actual.responses[0].partition_responses[0];
+    check_eq(
         "base offset and log start offset of Produce after retention",
-        (told.base_offset, told.log_start_offset),
+        (actual.base_offset, actual.log_start_offset),
         (end, end),
     )
 }
 
-fn deletion((topic, partition): Partition<'_>, offset: i64) -> Request {
-    clients::delete_records(topic, partition as Part, offset)
+fn delete_records_request((topic, partition): TopicPartitionRef<'_>, offset: i64) -> Request {
+    clients::delete_records(topic, partition as PartitionNumber, offset)
 }
 
-fn delete_to(desk: &mut Desk<'_>, at: Partition<'_>, offset: i64) -> Graded<i64> {
-    match desk.ask(2, deletion(at, offset))? {
-        Response::DeleteRecords(told) => {
-            let told = &told.topics[0].partitions[0];
-            same("error code of DeleteRecords", told.error_code, 0)?;
-            Ok(told.low_watermark)
+fn delete_to(
+    harness: &mut BrokerHarness<'_>,
+    at: TopicPartitionRef<'_>,
+    offset: i64,
+) -> CheckResult<i64> {
+    match harness.request(2, delete_records_request(at, offset))? {
+        Response::DeleteRecords(actual) => {
+            let actual = &actual.topics[0].partitions[0];
+            check_eq("error code of DeleteRecords", actual.error_code, 0)?;
+            Ok(actual.low_watermark)
         }
-        other => Err(Wrong(format!("expected a DeleteRecords response, got {other:?}"))),
+        other => Err(CheckFailure(format!("expected a DeleteRecords response, got {other:?}"))),
     }
 }
 
 /// Deletes and recreates a topic while a producer writes to it. That producer continues with its
 /// next sequence, and a new producer must start at 0.
-pub(super) fn again(desk: &mut Desk<'_>) -> Graded {
-    let topic = desk.name("again");
+pub(super) fn recreated_topic(harness: &mut BrokerHarness<'_>) -> CheckResult {
+    let topic = harness.name("again");
     let (mut pids, mut next) = ([0; 3], 0);
     for pid in &mut pids {
         let request = k::InitProducerIdRequestData {
@@ -281,39 +317,47 @@ pub(super) fn again(desk: &mut Desk<'_>) -> Graded {
             producer_epoch: -1,
             ..Default::default()
         };
-        *pid = request!(desk, 4, InitProducerId(request)).producer_id;
+        *pid = request!(harness, 4, InitProducerId(request)).producer_id;
     }
-    let settings = [("cleanup.policy", "delete"), ("message.timestamp.after.max.ms", "60000")];
-    let mut send = |desk: &mut Desk<'_>, who: usize, sequence: i32, late_ms: i64, right: i16| {
+    let configs = [("cleanup.policy", "delete"), ("message.timestamp.after.max.ms", "60000")];
+    let mut send = |harness: &mut BrokerHarness<'_>,
+                    producer: usize,
+                    sequence: i32,
+                    late_ms: i64,
+                    expected: i16| {
         next += 1;
-        let writer = Writer { pid: pids[who], epoch: 0, sequence, transactional: false };
-        let at_ms = desk.wall_ms() + late_ms;
-        desk.code(11, produce(None, (&topic, 0), writer, at_ms, (&[next], 0)), right)
-            .map_err(|Wrong(what)| Wrong(format!("producer {who}, sequence {sequence}: {what}")))
+        let writer =
+            BatchProducer { pid: pids[producer], epoch: 0, sequence, transactional: false };
+        let at_ms = harness.wall_ms() + late_ms;
+        harness
+            .expect_code(11, produce(None, (&topic, 0), writer, at_ms, (&[next], 0)), expected)
+            .map_err(|CheckFailure(what)| {
+                CheckFailure(format!("producer {producer}, sequence {sequence}: {what}"))
+            })
     };
-    create(desk, &topic, 1, &settings)?;
+    create(harness, &topic, 1, &configs)?;
     for sequence in 0..3 {
-        send(desk, 0, sequence, 0, 0)?;
+        send(harness, 0, sequence, 0, 0)?;
     }
     // A log that has never held a record rejects a batch that arrives out of order.
-    super::say::delete(desk, &topic)?;
-    create(desk, &topic, 1, &settings)?;
-    send(desk, 1, 1, 0, 45)?;
+    super::say::delete(harness, &topic)?;
+    create(harness, &topic, 1, &configs)?;
+    send(harness, 1, 1, 0, 45)?;
     // After a non-retriable rejection, the next batch does not have to wait for that sequence.
-    send(desk, 1, 0, 100_000_000, 32)?;
-    send(desk, 0, 4, 0, 45)?;
-    if desk.pick(2) == 1 {
+    send(harness, 1, 0, 100_000_000, 32)?;
+    send(harness, 0, 4, 0, 45)?;
+    if harness.pick(2) == 1 {
         // These sequences expire after `producer.id.expiration.ms`, like other producer state.
-        desk.set_clock(11 * HOUR_MS);
-        desk.rest(1_000)?;
-        send(desk, 1, 2, 0, 45)?;
-        desk.set_clock(2 * HOUR_MS);
-        desk.rest(1_000)?;
-        send(desk, 0, 3, 0, 45)?;
-        send(desk, 1, 1, 0, 45)?;
-        return send(desk, 2, 0, 0, 0);
+        harness.advance_clock(11 * HOUR_MS);
+        harness.sleep(1_000)?;
+        send(harness, 1, 2, 0, 45)?;
+        harness.advance_clock(2 * HOUR_MS);
+        harness.sleep(1_000)?;
+        send(harness, 0, 3, 0, 45)?;
+        send(harness, 1, 1, 0, 45)?;
+        return send(harness, 2, 0, 0, 0);
     }
-    send(desk, 1, 1, 0, 0)?;
-    send(desk, 2, 0, 0, 0)?;
-    send(desk, 2, 2, 0, 45)
+    send(harness, 1, 1, 0, 0)?;
+    send(harness, 2, 0, 0, 0)?;
+    send(harness, 2, 2, 0, 45)
 }

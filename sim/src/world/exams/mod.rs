@@ -25,68 +25,71 @@ mod settings;
 mod storage;
 mod transactions;
 
-use super::{Env, Phase, World};
+use super::{Env, RunPhase, World};
 use crate::choices::{Choices, Label};
-use crate::clients::{Client, Examiner};
+use crate::clients::{Client, ConformanceClient};
 use crate::history::{ClientId, Event};
 
-use self::desk::Desk;
+use self::desk::BrokerHarness;
 
 /// The description of a failed check.
 #[derive(Clone, Debug)]
-pub(super) struct Wrong(String);
+pub(super) struct CheckFailure(String);
 
 /// The result of a check, which stops at the first failure.
-type Graded<T = ()> = Result<T, Wrong>;
+type CheckResult<T = ()> = Result<T, CheckFailure>;
 
 /// A conformance check that runs against the broker.
-type Exam = fn(&mut Desk<'_>) -> Graded;
+type BrokerCheck = fn(&mut BrokerHarness<'_>) -> CheckResult;
 
 /// All broker checks. Append new ones at the end, because recorded runs refer to them by index.
-const EXAMS: [(&str, Exam); 21] = [
-    ("classic group lifecycle", classic::life),
-    ("classic group static membership", classic::statics),
-    ("consumer group lifecycle", consumers::life),
-    ("consumer group regex subscriptions and static membership", consumers::patterns),
-    ("committed offset lifecycle", offsets::life),
-    ("transaction lifecycle", transactions::life),
-    ("producer id and transactional id expiration", transactions::idle),
-    ("Fetch and ListOffsets", logs::reading),
-    ("DeleteRecords and retention", logs::keeping),
-    ("group protocol migration", mixed::life),
-    ("dynamic topic and group configuration", settings::life),
-    ("consumer group offset commits", offsets::of_consumers),
-    ("producer sequences in a recreated topic", logs::again),
-    ("consumer group membership churn", consumers::churn::life),
-    ("consumer group heartbeat handling", consumers::beats::life),
-    ("regex subscription refresh", consumers::beats::patterns),
-    ("classic group rebalances", classic::rounds::life),
-    ("group protocol migration of static members", mixed::statics::life),
-    ("record validation", records::refused),
-    ("log compaction scheduling", records::cleaned),
-    ("producer epoch exhaustion", transactions::epochs::life),
+const BROKER_CHECKS: [(&str, BrokerCheck); 21] = [
+    ("classic group lifecycle", classic::lifecycle),
+    ("classic group static membership", classic::static_membership),
+    ("consumer group lifecycle", consumers::lifecycle),
+    (
+        "consumer group regex subscriptions and static membership",
+        consumers::regex_and_static_members,
+    ),
+    ("committed offset lifecycle", offsets::lifecycle),
+    ("transaction lifecycle", transactions::lifecycle),
+    ("producer id and transactional id expiration", transactions::expiration),
+    ("Fetch and ListOffsets", logs::fetch_and_list_offsets),
+    ("DeleteRecords and retention", logs::deletion_and_retention),
+    ("group protocol migration", mixed::upgrade_and_downgrade),
+    ("dynamic topic and group configuration", settings::topic_and_group_config),
+    ("consumer group offset commits", offsets::consumer_group_offsets),
+    ("producer sequences in a recreated topic", logs::recreated_topic),
+    ("consumer group membership churn", consumers::churn::random_changes),
+    ("consumer group heartbeat handling", consumers::beats::heartbeat_handling),
+    ("regex subscription refresh", consumers::beats::regex_refresh),
+    ("classic group rebalances", classic::rounds::rebalances),
+    ("group protocol migration of static members", mixed::statics::rolling_migration),
+    ("record validation", records::validation),
+    ("log compaction scheduling", records::compaction_schedule),
+    ("producer epoch exhaustion", transactions::epochs::epoch_exhaustion),
 ];
 
 /// The index of the first short check. A world runs one long check followed by one short check.
-const FIRST_SHORT: u32 = 13;
+const FIRST_SHORT_CHECK: u32 = 13;
 
 /// A check of one component of the core, which needs no broker.
-type Drill = fn(&mut Env) -> Graded;
+type ComponentCheck = fn(&mut Env) -> CheckResult;
 
 /// The number of the first component check.
-const FIRST_DRILL: u32 = 1_000;
+const FIRST_COMPONENT_CHECK: u32 = 1_000;
 
 /// All component checks, with their weights for random selection.
-const DRILLS: [(&str, Drill, usize); 5] = [
-    ("storage model without faults", storage::good_days, 5),
-    ("storage model with faults", storage::bad_days, 3),
+const COMPONENT_CHECKS: [(&str, ComponentCheck, usize); 5] = [
+    ("storage model without faults", storage::without_faults, 5),
+    ("storage model with faults", storage::with_faults, 3),
     ("storage recovery without checkpoints", storage::without_checkpoints, 3),
     ("storage recovery with lost journal frames", storage::lost_frames, 1),
-    ("import of an Apache Kafka log", imports::life, 4),
+    ("import of an Apache Kafka log", imports::import_log, 4),
 ];
 
 /// The broker's configuration during checks: low limits, and expiration times of up to a day.
-pub(super) const SETTINGS: [(&str, &str); 22] = [
+pub(super) const CHECK_CONFIG: [(&str, &str); 22] = [
     ("group.initial.rebalance.delay.ms", "200"),
     ("group.min.session.timeout.ms", "300"),
     ("group.max.session.timeout.ms", "60000"),
@@ -118,90 +121,110 @@ const HOUR_MS: u64 = 3_600_000;
 
 impl World {
     /// Runs the conformance checks of this world, if it has any and the run completed.
-    pub(super) fn examine(&mut self) {
-        let examiner = self.clients.iter().enumerate().find_map(|(at, client)| match client {
-            Client::Examiner(examiner) => Some((at as ClientId, examiner.exams().to_vec())),
+    pub(super) fn run_conformance_checks(&mut self) {
+        let checker = self.clients.iter().enumerate().find_map(|(at, client)| match client {
+            Client::Examiner(checker) => Some((at as ClientId, checker.checks().to_vec())),
             _ => None,
         });
-        let Some((client, exams)) = examiner.filter(|_| self.phase == Phase::Over) else { return };
+        let Some((client, checks)) = checker.filter(|_| self.phase == RunPhase::Over) else {
+            return;
+        };
         if self.is_stuck {
             return;
         }
-        self.enter(Phase::Examine);
+        self.enter(RunPhase::Conformance);
         // Stop damaging the disk on restarts.
-        self.env.holes_rot = 0;
+        self.env.checkpoint_loss_rate_with_hole = 0;
         self.env.epochs_to_age = false;
         // Drop the other clients' messages, so that the oracles do not check responses that arrive
         // days later.
-        self.env.forget_what_is_under_way();
-        let (drills, exams): (Vec<u32>, _) = exams.iter().partition(|exam| **exam >= FIRST_DRILL);
-        let graded = self.hold(client, &exams).and_then(|()| self.drill(client, &drills));
-        if let Err(Wrong(what)) = graded {
+        self.env.drop_in_flight();
+        let (component_checks, checks): (Vec<u32>, _) =
+            checks.iter().partition(|check| **check >= FIRST_COMPONENT_CHECK);
+        let result = self
+            .run_broker_checks(client, &checks)
+            .and_then(|()| self.run_component_checks(client, &component_checks));
+        if let Err(CheckFailure(what)) = result {
             self.env.note(client, Event::Misanswered { what });
         }
-        self.enter(Phase::Over);
+        self.enter(RunPhase::Over);
     }
 
-    fn hold(&mut self, client: ClientId, exams: &[u32]) -> Graded {
-        if exams.is_empty() {
+    fn run_broker_checks(&mut self, client: ClientId, checks: &[u32]) -> CheckResult {
+        if checks.is_empty() {
             return Ok(());
         }
-        let mut desk = Desk::new(self, client);
-        desk.open()?;
-        for exam in exams {
-            let (name, exam) = EXAMS[*exam as usize % EXAMS.len()];
-            desk.begin(name);
-            exam(&mut desk).map_err(|Wrong(what)| Wrong(format!("{name}: {what}")))?;
+        let mut harness = BrokerHarness::new(self, client);
+        harness.set_up()?;
+        for check in checks {
+            let (name, check) = BROKER_CHECKS[*check as usize % BROKER_CHECKS.len()];
+            harness.begin(name);
+            check(&mut harness)
+                .map_err(|CheckFailure(what)| CheckFailure(format!("{name}: {what}")))?;
         }
-        desk.close()
+        harness.tear_down()
     }
 
-    fn drill(&mut self, client: ClientId, drills: &[u32]) -> Graded {
-        drills.iter().try_for_each(|drill| {
-            let (name, drill, _) = DRILLS[(drill - FIRST_DRILL) as usize % DRILLS.len()];
-            self.env.say(client, || format!("conformance check: {name}"));
-            crate::marks::aside(|| drill(&mut self.env))
-                .map_err(|Wrong(what)| Wrong(format!("{name}: {what}")))
+    fn run_component_checks(&mut self, client: ClientId, component_checks: &[u32]) -> CheckResult {
+        component_checks.iter().try_for_each(|check| {
+            let (name, check, _) =
+                COMPONENT_CHECKS[(check - FIRST_COMPONENT_CHECK) as usize % COMPONENT_CHECKS.len()];
+            self.env.trace_line(client, || format!("conformance check: {name}"));
+            crate::marks::without_counting(|| check(&mut self.env))
+                .map_err(|CheckFailure(what)| CheckFailure(format!("{name}: {what}")))
         })
     }
 }
 
 /// Chooses the checks of a world. Three in eight worlds run broker checks, if `may_be_asked` allows
 /// it. Almost all others run a component check.
-pub(super) fn draw(choices: &mut impl Choices, may_be_asked: bool) -> Option<Examiner> {
-    if may_be_asked && choices.below(Label::Exam, 8) >= 5 {
-        let long = choices.below(Label::Exam, FIRST_SHORT);
-        let short = FIRST_SHORT + choices.below(Label::Exam, EXAMS.len() as u32 - FIRST_SHORT);
-        return Some(Examiner::new(vec![long, short]));
+pub(super) fn draw(
+    choices: &mut impl Choices,
+    allow_broker_checks: bool,
+) -> Option<ConformanceClient> {
+    if allow_broker_checks && choices.below(Label::Exam, 8) >= 5 {
+        let long = choices.below(Label::Exam, FIRST_SHORT_CHECK);
+        let short = FIRST_SHORT_CHECK
+            + choices.below(Label::Exam, BROKER_CHECKS.len() as u32 - FIRST_SHORT_CHECK);
+        return Some(ConformanceClient::new(vec![long, short]));
     }
-    let lots = (FIRST_DRILL..).zip(DRILLS).flat_map(|(at, (.., lots))| vec![at; lots]);
-    let lots: Vec<u32> = lots.collect();
-    let drawn = choices.below(Label::Exam, 1 + lots.len() as u32) as usize;
-    Some(Examiner::new(vec![lots[drawn.checked_sub(1)?]]))
+    let weights = (FIRST_COMPONENT_CHECK..)
+        .zip(COMPONENT_CHECKS)
+        .flat_map(|(at, (.., weights))| vec![at; weights]);
+    let weights: Vec<u32> = weights.collect();
+    let drawn = choices.below(Label::Exam, 1 + weights.len() as u32) as usize;
+    Some(ConformanceClient::new(vec![weights[drawn.checked_sub(1)?]]))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::choices::{Profile, Source};
+    use crate::choices::{ChoiceSource, FaultProfile};
     use crate::explore::run_world;
     use crate::trace::Trace;
-    use crate::world::pins::Pins;
+    use crate::world::pins::ScriptedFaults;
     use crate::world::{Plan, base_properties};
 
     #[test]
     fn all_checks_pass_in_a_world_without_faults() {
         let mut failures = Vec::new();
-        for exam in (0..EXAMS.len() as u32).chain((FIRST_DRILL..).take(DRILLS.len())) {
+        for check in (0..BROKER_CHECKS.len() as u32)
+            .chain((FIRST_COMPONENT_CHECK..).take(COMPONENT_CHECKS.len()))
+        {
             for seed in 0..6 {
                 let run = run_world(|| {
                     let plan = Plan {
                         properties: base_properties(),
-                        clients: vec![Client::Examiner(Examiner::new(vec![exam]))],
-                        profile: Profile::dull(),
+                        clients: vec![Client::Examiner(ConformanceClient::new(vec![check]))],
+                        profile: FaultProfile::no_faults(),
                         ..Plan::dull()
                     };
-                    World::new(plan, Source::seeded(seed), Trace::quiet(), Pins::default())
+                    World::new(
+                        plan,
+                        ChoiceSource::seeded(seed),
+                        Trace::quiet(),
+                        ScriptedFaults::default(),
+                    )
                 });
                 failures.extend(run.failure.map(|failure| format!("seed {seed}: {failure}")));
             }

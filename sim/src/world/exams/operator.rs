@@ -3,52 +3,62 @@
 use kacrab_protocol::generated as k;
 use verdict_core::batch;
 use verdict_core::group::summary::GroupSummary;
-use verdict_core::node::{Figures, GroupFigures};
+use verdict_core::node::{BrokerMetrics, GroupMetrics};
 
-use super::desk::{holds, request, same};
-use super::offsets::all_of;
+use super::desk::{check_eq, check_that, request};
+use super::offsets::fetch_offsets;
 use super::say::text;
-use super::{Desk, Graded, classic};
+use super::{BrokerHarness, CheckResult, classic};
 use crate::disk::SimDisk;
 
 /// Returns the metrics of the current check's groups. Other groups can change at any time.
-fn own(desk: &Desk<'_>, figures: Figures) -> Vec<GroupFigures> {
-    let prefix = desk.name("");
-    figures.group_figures.into_iter().filter(|seen| seen.group.id.starts_with(&prefix)).collect()
+fn own_groups(harness: &BrokerHarness<'_>, metrics: BrokerMetrics) -> Vec<GroupMetrics> {
+    let prefix = harness.name("");
+    metrics
+        .group_figures
+        .into_iter()
+        .filter(|observed| observed.group.id.starts_with(&prefix))
+        .collect()
 }
 
 /// Checks that the broker's metrics show the groups, members, offsets and open transactions of the
 /// current check.
-pub(super) fn sees_what_clients_do(desk: &mut Desk<'_>) -> Graded {
-    let prefix = desk.name("");
-    let mut listed = request!(desk, 5, ListGroups(Default::default())).groups;
+pub(super) fn check_metrics(harness: &mut BrokerHarness<'_>) -> CheckResult {
+    let prefix = harness.name("");
+    let mut listed = request!(harness, 5, ListGroups(Default::default())).groups;
     listed.retain(|group| group.group_id.as_str().starts_with(&prefix));
     let every = k::ListTransactionsRequestData { duration_filter: -1, ..Default::default() };
-    let ids = request!(desk, 2, ListTransactions(every)).transaction_states;
-    let figures = desk.figures();
-    holds(
+    let ids = request!(harness, 2, ListTransactions(every)).transaction_states;
+    let metrics = harness.metrics();
+    check_that(
         "metrics must include the state of groups and transactions",
-        figures.knows_groups && figures.knows_transactions,
+        metrics.knows_groups && metrics.knows_transactions,
     )?;
     for id in ids.iter().filter(|id| id.transactional_id.as_str().starts_with(&prefix)) {
-        let seen = figures.transactions.iter().find(|open| open.producer_id == id.producer_id);
-        let right = (id.transaction_state.as_str() == "Ongoing").then_some(true);
-        same("open transaction in the metrics", seen.map(|open| open.timeout_ms.is_some()), right)?;
-    }
-    let groups = own(desk, figures);
-    same("number of groups in the metrics", groups.len(), listed.len())?;
-    for seen in groups {
-        let told = listed.iter().find(|told| told.group_id.as_str() == &*seen.group.id);
-        let told = told.map(|it| (it.group_state.as_str(), it.group_type.as_str() == "consumer"));
-        same(
-            "state and type of a group in the metrics",
-            Some((seen.group.state, seen.group.is_consumer)),
-            told,
+        let observed = metrics.transactions.iter().find(|open| open.producer_id == id.producer_id);
+        let expected = (id.transaction_state.as_str() == "Ongoing").then_some(true);
+        check_eq(
+            "open transaction in the metrics",
+            observed.map(|open| open.timeout_ms.is_some()),
+            expected,
         )?;
-        has_its_members(desk, &seen)?;
-        let offsets = all_of(desk, &seen.group.id, false)?.unwrap_or_default();
-        let shown: Vec<i64> = seen.offsets.iter().map(|one| one.offset).collect();
-        same(
+    }
+    let groups = own_groups(harness, metrics);
+    check_eq("number of groups in the metrics", groups.len(), listed.len())?;
+    for observed in groups {
+        let reported =
+            listed.iter().find(|reported| reported.group_id.as_str() == &*observed.group.id);
+        let reported =
+            reported.map(|it| (it.group_state.as_str(), it.group_type.as_str() == "consumer"));
+        check_eq(
+            "state and type of a group in the metrics",
+            Some((observed.group.state, observed.group.is_consumer)),
+            reported,
+        )?;
+        check_members(harness, &observed)?;
+        let offsets = fetch_offsets(harness, &observed.group.id, false)?.unwrap_or_default();
+        let shown: Vec<i64> = observed.offsets.iter().map(|one| one.offset).collect();
+        check_eq(
             "offsets of a group in the metrics",
             shown,
             offsets.iter().map(|one| one.offset).collect(),
@@ -57,53 +67,65 @@ pub(super) fn sees_what_clients_do(desk: &mut Desk<'_>) -> Graded {
     Ok(())
 }
 
-fn has_its_members(desk: &mut Desk<'_>, seen: &GroupFigures) -> Graded {
-    let right: Vec<(String, bool)> = if seen.group.is_consumer {
-        let group_ids = vec![text(&seen.group.id)];
+fn check_members(harness: &mut BrokerHarness<'_>, observed: &GroupMetrics) -> CheckResult {
+    let expected: Vec<(String, bool)> = if observed.group.is_consumer {
+        let group_ids = vec![text(&observed.group.id)];
         let request = k::ConsumerGroupDescribeRequestData { group_ids, ..Default::default() };
-        let told = request!(desk, 1, ConsumerGroupDescribe(request)).groups;
-        let members = told.iter().flat_map(|group| &group.members);
+        let reported = request!(harness, 1, ConsumerGroupDescribe(request)).groups;
+        let members = reported.iter().flat_map(|group| &group.members);
         members
             .map(|it| (it.member_id.as_str().to_owned(), it.assignment.topic_partitions.is_empty()))
             .collect()
     } else {
-        let told = classic::describe(desk, &seen.group.id)?;
-        let is_unreadable = told.protocol_type.as_str() != "consumer";
-        told.members.iter().map(|it| (it.member_id.as_str().to_owned(), is_unreadable)).collect()
+        let reported = classic::describe(harness, &observed.group.id)?;
+        let is_unreadable = reported.protocol_type.as_str() != "consumer";
+        reported
+            .members
+            .iter()
+            .map(|it| (it.member_id.as_str().to_owned(), is_unreadable))
+            .collect()
     };
-    same("member count of a group in the metrics", seen.group.members, right.len())?;
-    holds(
+    check_eq("member count of a group in the metrics", observed.group.members, expected.len())?;
+    check_that(
         "members in the metrics must have their client id",
-        seen.members.iter().all(|one| &*one.client_id == "sim"),
+        observed.members.iter().all(|one| &*one.client_id == "sim"),
     )?;
-    let shown = seen.members.iter().map(|one| (one.id.to_string(), one.partitions.is_empty()));
-    same("members in the metrics, and whether each has no partitions", shown.collect(), right)
+    let shown = observed.members.iter().map(|one| (one.id.to_string(), one.partitions.is_empty()));
+    check_eq(
+        "members in the metrics, and whether each has no partitions",
+        shown.collect(),
+        expected,
+    )
 }
 
 /// Checks that an import summary of the stopped broker's logs lists every group that had members.
-pub(super) fn reads_of_groups(desk: &Desk<'_>, disk: &SimDisk, before: Figures) -> Graded {
-    let mut groups = own(desk, before);
-    groups.retain(|seen| seen.group.members > 0);
+pub(super) fn check_import_summary(
+    harness: &BrokerHarness<'_>,
+    disk: &SimDisk,
+    before: BrokerMetrics,
+) -> CheckResult {
+    let mut groups = own_groups(harness, before);
+    groups.retain(|observed| observed.group.members > 0);
     if groups.is_empty() {
         return Ok(());
     }
     let mut summary = GroupSummary::default();
-    holds("a new group summary must be empty", summary.is_empty())?;
-    for name in disk.folders().filter(|name| name.starts_with("__consumer_offsets")) {
-        let batches = batch::batches(disk.folder(name).batches()).flatten();
+    check_that("a new group summary must be empty", summary.is_empty())?;
+    for name in disk.dir_names().filter(|name| name.starts_with("__consumer_offsets")) {
+        let batches = batch::batches(disk.copy_dir(name).batches()).flatten();
         for record in batches.flat_map(|batch| batch::records(&batch)).flatten() {
             summary.replay(&record.key.unwrap_or_default(), record.value.as_ref());
         }
     }
-    let told = summary.to_string();
-    same(
+    let reported = summary.to_string();
+    check_eq(
         "group count and empty flag of the import summary",
         (summary.len(), summary.is_empty()),
-        (told.lines().count(), false),
+        (reported.lines().count(), false),
     )?;
-    groups.iter().try_for_each(|GroupFigures { group, offsets, .. }| {
+    groups.iter().try_for_each(|GroupMetrics { group, offsets, .. }| {
         let kind = if group.is_consumer { "consumer" } else { "classic" };
         let line = format!("group {} ({kind}): {} offsets\n", group.id, offsets.len());
-        holds(&format!("import summary must contain {line:?}"), told.contains(&line))
+        check_that(&format!("import summary must contain {line:?}"), reported.contains(&line))
     })
 }

@@ -6,19 +6,19 @@ use verdict_core::types::TopicId;
 use verdict_core::wire::{ProduceRequest, ProduceTopic, Request};
 
 use super::desk::request;
-use super::{Desk, Graded};
-use crate::clients::records::{Writer, padded, screened};
+use super::{BrokerHarness, CheckResult};
+use crate::clients::records::{BatchProducer, padded, validated};
 pub(super) use crate::clients::text;
 
 /// Creates a topic with the given configuration and returns its id.
 pub(super) fn create(
-    desk: &mut Desk<'_>,
+    harness: &mut BrokerHarness<'_>,
     name: &str,
     partitions: i32,
-    settings: &[(&str, &str)],
-) -> Graded<KafkaUuid> {
+    overrides: &[(&str, &str)],
+) -> CheckResult<KafkaUuid> {
     let configs =
-        settings.iter().map(|(name, value)| k::create_topics_request::CreatableTopicConfig {
+        overrides.iter().map(|(name, value)| k::create_topics_request::CreatableTopicConfig {
             name: text(name),
             value: Some(text(value)),
             ..Default::default()
@@ -32,18 +32,18 @@ pub(super) fn create(
     };
     let request =
         k::CreateTopicsRequestData { topics: vec![topic], timeout_ms: 5_000, ..Default::default() };
-    let told = request!(desk, 7, CreateTopics(request));
-    super::desk::same("error code of CreateTopics", told.topics[0].error_code, 0)?;
-    Ok(told.topics[0].topic_id)
+    let response = request!(harness, 7, CreateTopics(request));
+    super::desk::check_eq("error code of CreateTopics", response.topics[0].error_code, 0)?;
+    Ok(response.topics[0].topic_id)
 }
 
-pub(super) fn delete(desk: &mut Desk<'_>, name: &str) -> Graded {
+pub(super) fn delete(harness: &mut BrokerHarness<'_>, name: &str) -> CheckResult {
     let request = k::DeleteTopicsRequestData {
         topic_names: vec![text(name)],
         timeout_ms: 5_000,
         ..Default::default()
     };
-    desk.code(5, Request::DeleteTopics(request), 0)
+    harness.expect_code(5, Request::DeleteTopics(request), 0)
 }
 
 /// Builds a Produce request with one batch of records with the given ids, each padded by `pad`
@@ -51,7 +51,7 @@ pub(super) fn delete(desk: &mut Desk<'_>, name: &str) -> Graded {
 pub(super) fn produce(
     id: Option<&str>,
     (topic, partition): (&str, i32),
-    writer: Writer,
+    writer: BatchProducer,
     at_ms: i64,
     (apps, pad): (&[u64], usize),
 ) -> Request {
@@ -64,7 +64,7 @@ pub(super) fn produce_bytes(
     (topic, partition): (&str, i32),
     batch: bytes::Bytes,
 ) -> Request {
-    let records = screened(batch, 11);
+    let records = validated(batch, 11);
     Request::Produce(ProduceRequest {
         transactional_id: id.map(text),
         acks: -1,

@@ -24,7 +24,7 @@ const REBALANCE_MS: i32 = 30_000;
 
 /// The identity and protocols that a test member joins with.
 #[derive(Clone, Debug)]
-struct As {
+struct TestMember {
     member: MemberId,
     instance: Option<&'static str>,
     protocols: &'static [(&'static str, &'static str)],
@@ -32,8 +32,8 @@ struct As {
 }
 
 /// Returns a dynamic member whose client supports the latest request versions.
-fn member(id: &str) -> As {
-    As {
+fn member(id: &str) -> TestMember {
+    TestMember {
         member: Arc::from(id),
         instance: None,
         protocols: &[("range", "m"), ("sticky", "m")],
@@ -41,24 +41,24 @@ fn member(id: &str) -> As {
     }
 }
 
-fn static_member(id: &str, instance: &'static str) -> As {
-    As { instance: Some(instance), ..member(id) }
+fn static_member(id: &str, instance: &'static str) -> TestMember {
+    TestMember { instance: Some(instance), ..member(id) }
 }
 
 /// A record of the offsets log. No value means a tombstone.
 type KeyValue = (Bytes, Option<Bytes>);
 
 #[derive(Clone, Debug)]
-struct World {
+struct ClassicHarness {
     groups: GroupCoordinator,
     now: Now,
     /// The persisted records.
     log: Vec<KeyValue>,
     /// The in-flight appends.
-    waiting: Vec<(AppendId, Vec<KeyValue>)>,
-    answers: BTreeMap<RequestId, GroupReply>,
-    asked: u64,
-    persists: bool,
+    in_flight: Vec<(AppendId, Vec<KeyValue>)>,
+    responses: BTreeMap<RequestId, GroupReply>,
+    last_request_id: u64,
+    auto_persist: bool,
     /// The protocol type for JoinGroup requests.
     protocol_type: &'static str,
     /// The group id and client id for JoinGroup requests.
@@ -66,7 +66,7 @@ struct World {
     client_id: Arc<str>,
 }
 
-impl World {
+impl ClassicHarness {
     fn new() -> Self {
         Self::with(|_| {})
     }
@@ -82,10 +82,10 @@ impl World {
             groups,
             now,
             log: vec![],
-            waiting: vec![],
-            answers: BTreeMap::new(),
-            asked: 0,
-            persists: true,
+            in_flight: vec![],
+            responses: BTreeMap::new(),
+            last_request_id: 0,
+            auto_persist: true,
             protocol_type: "consumer",
             group: "g".into(),
             client_id: "c".into(),
@@ -111,18 +111,18 @@ impl World {
         next
     }
 
-    fn settle(&mut self) {
+    fn run_effects(&mut self) {
         loop {
             while let Some(effect) = self.groups.poll_effect() {
                 match effect {
-                    GroupEffect::Append { id, records, .. } => self.waiting.push((id, records)),
+                    GroupEffect::Append { id, records, .. } => self.in_flight.push((id, records)),
                     GroupEffect::Reply { to, reply } => {
-                        let before = self.answers.insert(to, reply);
+                        let before = self.responses.insert(to, reply);
                         assert_eq!(before, None, "a request must get only one response");
                     }
                 }
             }
-            if !self.persists || self.waiting.is_empty() {
+            if !self.auto_persist || self.in_flight.is_empty() {
                 return;
             }
             self.persist();
@@ -131,7 +131,7 @@ impl World {
 
     /// Persists the oldest in-flight append.
     fn persist(&mut self) {
-        let (id, records) = self.waiting.remove(0);
+        let (id, records) = self.in_flight.remove(0);
         let base = self.log.len() as Offset;
         self.log.extend(records);
         self.groups.appended(self.now, id, Ok(base));
@@ -139,119 +139,120 @@ impl World {
 
     /// Fails the oldest in-flight append.
     fn fail(&mut self) {
-        let (id, _) = self.waiting.remove(0);
+        let (id, _) = self.in_flight.remove(0);
         self.groups.appended(self.now, id, Err(ErrorCode::KafkaStorageError));
-        self.settle();
+        self.run_effects();
     }
 
-    fn pass_ms(&mut self, ms: u64) {
+    fn advance_ms(&mut self, ms: u64) {
         let end = self.now.at.after_ms(ms);
         while let Some(at) = self.groups.next_timeout().filter(|at| *at <= end) {
             self.now.wall_ms += i64::try_from(at.ms_since(self.now.at)).unwrap();
             self.now.at = at;
             self.groups.tick(self.now);
-            self.settle();
+            self.run_effects();
         }
         self.now.wall_ms += i64::try_from(end.ms_since(self.now.at)).unwrap();
         self.now.at = end;
     }
 
-    fn ask(&mut self) -> RequestId {
-        self.asked += 1;
-        RequestId(self.asked)
+    fn next_request_id(&mut self) -> RequestId {
+        self.last_request_id += 1;
+        RequestId(self.last_request_id)
     }
 
-    fn join(&mut self, who: &As) -> RequestId {
-        let to = self.ask();
-        let protocols = who.protocols.iter().map(|(name, metadata)| Protocol {
+    fn join(&mut self, client: &TestMember) -> RequestId {
+        let to = self.next_request_id();
+        let protocols = client.protocols.iter().map(|(name, metadata)| JoinProtocol {
             name: Arc::from(*name),
             metadata: Bytes::from(metadata.to_string()),
         });
         let join = JoinGroup {
             group: self.group.clone(),
-            member: who.member.clone(),
-            instance: who.instance.map(Arc::from),
+            member: client.member.clone(),
+            instance: client.instance.map(Arc::from),
             client_id: self.client_id.clone(),
             client_host: Arc::from("/h"),
             session_timeout_ms: SESSION_MS,
             rebalance_timeout_ms: REBALANCE_MS,
             protocol_type: Arc::from(self.protocol_type),
             protocols: protocols.collect(),
-            knows_member_id_required: who.new_client,
-            knows_skip_assignment: who.new_client,
+            knows_member_id_required: client.new_client,
+            knows_skip_assignment: client.new_client,
         };
         self.groups.join(self.now, to, join);
-        self.settle();
+        self.run_effects();
         to
     }
 
     fn sync(
         &mut self,
-        who: &As,
+        client: &TestMember,
         generation: i32,
-        given: &[(&MemberId, &'static str)],
+        assignments: &[(&MemberId, &'static str)],
     ) -> RequestId {
-        let to = self.ask();
-        let given =
-            given.iter().map(|(id, bytes)| ((*id).clone(), Bytes::from_static(bytes.as_bytes())));
+        let to = self.next_request_id();
+        let assignments = assignments
+            .iter()
+            .map(|(id, bytes)| ((*id).clone(), Bytes::from_static(bytes.as_bytes())));
         let sync = SyncGroup {
             group: Arc::from("g"),
             generation,
-            member: who.member.clone(),
-            instance: who.instance.map(Arc::from),
+            member: client.member.clone(),
+            instance: client.instance.map(Arc::from),
             protocol_type: None,
             protocol: None,
-            assignments: given.collect(),
+            assignments: assignments.collect(),
         };
         self.groups.sync(self.now, to, sync);
-        self.settle();
+        self.run_effects();
         to
     }
 
-    fn beat(&mut self, who: &As, generation: i32) -> Result<(), GroupError> {
-        let beat = Heartbeat {
+    fn heartbeat(&mut self, client: &TestMember, generation: i32) -> Result<(), GroupError> {
+        let request = Heartbeat {
             group: Arc::from("g"),
             generation,
-            member: who.member.clone(),
-            instance: who.instance.map(Arc::from),
+            member: client.member.clone(),
+            instance: client.instance.map(Arc::from),
         };
-        let result = self.groups.heartbeat(self.now, &beat);
-        self.settle();
+        let result = self.groups.heartbeat(self.now, &request);
+        self.run_effects();
         result
     }
 
-    fn leave(&mut self, who: &As) -> RequestId {
-        let to = self.ask();
+    fn leave(&mut self, client: &TestMember) -> RequestId {
+        let to = self.next_request_id();
         let leaving =
-            LeavingMember { id: who.member.clone(), instance: who.instance.map(Arc::from) };
+            LeavingMember { id: client.member.clone(), instance: client.instance.map(Arc::from) };
         self.groups.leave(self.now, to, &Arc::from("g"), vec![leaving]);
-        self.settle();
+        self.run_effects();
         to
     }
 
     fn joined(&mut self, to: RequestId) -> JoinReply {
-        match self.answers.remove(&to) {
+        match self.responses.remove(&to) {
             Some(GroupReply::Join(reply)) => *reply,
             other => panic!("expected a JoinGroup response, got {other:?}"),
         }
     }
 
     fn synced(&mut self, to: RequestId) -> Result<Bytes, GroupError> {
-        match self.answers.remove(&to) {
+        match self.responses.remove(&to) {
             Some(GroupReply::Sync(result)) => result.map(|synced| synced.assignment),
             other => panic!("expected a SyncGroup response, got {other:?}"),
         }
     }
 
     fn left(&mut self, to: RequestId) -> Result<(), GroupError> {
-        match self.answers.remove(&to) {
+        match self.responses.remove(&to) {
             Some(GroupReply::Leave(reply)) => reply.result.and(reply.members[0].1),
             other => panic!("expected a LeaveGroup response, got {other:?}"),
         }
     }
 
-    fn waits(&self, to: RequestId) -> bool {
-        !self.answers.contains_key(&to)
+    fn is_pending(&self, to: RequestId) -> bool {
+        !self.responses.contains_key(&to)
     }
 
     fn state(&self) -> Option<GroupState> {
@@ -260,33 +261,33 @@ impl World {
 
     /// Joins a new member, retrying with the assigned id after MEMBER_ID_REQUIRED. Returns the
     /// member and its pending JoinGroup request.
-    fn enter(&mut self, who: &As) -> (As, RequestId) {
-        let to = self.join(who);
-        if who.instance.is_some() || !who.new_client {
-            return (who.clone(), to);
+    fn join_new(&mut self, client: &TestMember) -> (TestMember, RequestId) {
+        let to = self.join(client);
+        if client.instance.is_some() || !client.new_client {
+            return (client.clone(), to);
         }
         let reply = self.joined(to);
         assert_eq!(reply.result, Err(GroupError::MemberIdRequired));
-        let who = As { member: reply.member, ..who.clone() };
-        let to = self.join(&who);
-        (who, to)
+        let client = TestMember { member: reply.member, ..client.clone() };
+        let to = self.join(&client);
+        (client, to)
     }
 
     /// Creates a Stable group with two members in generation 1. Returns the leader and the
     /// follower.
-    fn two(&mut self) -> (As, As) {
-        let (a, join_a) = self.enter(&member(""));
-        let (b, join_b) = self.enter(&member(""));
-        self.pass_ms(6_000);
+    fn stable_group_of_two(&mut self) -> (TestMember, TestMember) {
+        let (a, join_a) = self.join_new(&member(""));
+        let (b, join_b) = self.join_new(&member(""));
+        self.advance_ms(6_000);
         let (reply_a, reply_b) = (self.joined(join_a), self.joined(join_b));
         assert_eq!((reply_a.result, reply_b.result), (Ok(()), Ok(())));
-        let leads = reply_a.leader == a.member;
-        let (leader, other) = if leads { (a, b) } else { (b, a) };
+        let a_is_leader = reply_a.leader == a.member;
+        let (leader, other) = if a_is_leader { (a, b) } else { (b, a) };
         let waiting = self.sync(&other, 1, &[]);
-        assert!(self.waits(waiting));
-        let given = [(&leader.member, "L"), (&other.member, "O")];
-        let led = self.sync(&leader, 1, &given);
-        assert_eq!(self.synced(led), Ok(Bytes::from_static(b"L")));
+        assert!(self.is_pending(waiting));
+        let assignments = [(&leader.member, "L"), (&other.member, "O")];
+        let leader_sync = self.sync(&leader, 1, &assignments);
+        assert_eq!(self.synced(leader_sync), Ok(Bytes::from_static(b"L")));
         assert_eq!(self.synced(waiting), Ok(Bytes::from_static(b"O")));
         assert_eq!(self.state(), Some(GroupState::Stable));
         (leader, other)

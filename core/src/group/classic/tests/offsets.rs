@@ -1,7 +1,7 @@
 //! Tests for offset commit, deletion and expiry in a group with members.
 
 use super::*;
-use crate::group::classic::Classic;
+use crate::group::classic::ClassicGroup;
 use crate::group::metadata_record::GroupMetadata;
 use crate::group::{CommitPartition, OffsetCommit, TxnOffsets};
 use crate::types::{TopicId, TopicName, TopicPartition};
@@ -33,8 +33,8 @@ pub(super) fn commit(
     }
 }
 
-pub(super) fn code(world: &mut World, to: RequestId) -> ErrorCode {
-    match world.answers.remove(&to) {
+pub(super) fn code(harness: &mut ClassicHarness, to: RequestId) -> ErrorCode {
+    match harness.responses.remove(&to) {
         Some(GroupReply::Commit(parts)) => {
             parts[0].1.as_ref().err().map_or(ErrorCode::None, ErrorCode::from)
         }
@@ -48,99 +48,100 @@ fn commit_validation_for_group_with_members_p21() {
         FencedInstanceId as Fenced, IllegalGeneration as Illegal, None as Ok,
         UnknownMemberId as Unknown,
     };
-    let mut world = World::new();
-    let to = world.join(&static_member("", "i"));
-    world.pass_ms(4_000);
-    let who = world.joined(to).member;
-    let sync = world.sync(&static_member(&who, "i"), 1, &[]);
-    world.synced(sync).unwrap();
+    let mut harness = ClassicHarness::new();
+    let to = harness.join(&static_member("", "i"));
+    harness.advance_ms(4_000);
+    let client = harness.joined(to).member;
+    let sync = harness.sync(&static_member(&client, "i"), 1, &[]);
+    harness.synced(sync).unwrap();
     // member id, instance id, generation, transactional result, non-transactional result
     let table = [
-        (&*who, Some("i"), 1, Ok, Ok),
-        (&*who, None, 1, Ok, Ok),
-        (&*who, Some("i"), 0, Illegal, Illegal),
-        (&*who, Some("i"), 2, Illegal, Illegal),
+        (&*client, Some("i"), 1, Ok, Ok),
+        (&*client, None, 1, Ok, Ok),
+        (&*client, Some("i"), 0, Illegal, Illegal),
+        (&*client, Some("i"), 2, Illegal, Illegal),
         ("made-up", None, 1, Unknown, Unknown),
         ("", None, 1, Unknown, Unknown),
-        (&*who, None, -1, Illegal, Illegal),
+        (&*client, None, -1, Illegal, Illegal),
         ("made-up", None, -1, Unknown, Unknown),
         ("made-up", Some("i"), 1, Fenced, Fenced),
-        (&*who, Some("j"), 1, Unknown, Unknown),
+        (&*client, Some("j"), 1, Unknown, Unknown),
         ("", None, -1, Ok, Unknown),
     ];
     for row in table {
         let (member, instance, generation, transactional, plain) = row;
         let commit = commit(member, instance, generation, 3);
-        let to = world.ask();
+        let to = harness.next_request_id();
         let txn = TxnOffsets { producer_id: 5, producer_epoch: 0, guard: None };
-        world.groups.commit_txn(world.now, to, &commit, txn);
-        world.settle();
-        assert_eq!(code(&mut world, to), transactional, "{row:?}");
-        let to = world.ask();
-        world.groups.commit(world.now, to, &commit);
-        world.settle();
-        assert_eq!(code(&mut world, to), plain, "{row:?}");
+        harness.groups.commit_txn(harness.now, to, &commit, txn);
+        harness.run_effects();
+        assert_eq!(code(&mut harness, to), transactional, "{row:?}");
+        let to = harness.next_request_id();
+        harness.groups.commit(harness.now, to, &commit);
+        harness.run_effects();
+        assert_eq!(code(&mut harness, to), plain, "{row:?}");
     }
 }
 
 #[test]
 fn only_transactional_commits_succeed_in_completing_rebalance() {
-    let mut world = World::new();
-    let (who, join) = world.enter(&member(""));
-    world.pass_ms(4_000);
-    world.joined(join);
-    let commit = commit(&who.member, None, 1, 9);
-    let (plain, staged) = (world.ask(), world.ask());
-    world.groups.commit(world.now, plain, &commit);
+    let mut harness = ClassicHarness::new();
+    let (client, join) = harness.join_new(&member(""));
+    harness.advance_ms(4_000);
+    harness.joined(join);
+    let commit = commit(&client.member, None, 1, 9);
+    let (plain, transactional_commit) = (harness.next_request_id(), harness.next_request_id());
+    harness.groups.commit(harness.now, plain, &commit);
     let txn = TxnOffsets { producer_id: 5, producer_epoch: 0, guard: None };
-    world.groups.commit_txn(world.now, staged, &commit, txn);
-    world.settle();
-    assert_eq!(code(&mut world, plain), ErrorCode::RebalanceInProgress);
-    assert_eq!(code(&mut world, staged), ErrorCode::None);
+    harness.groups.commit_txn(harness.now, transactional_commit, &commit, txn);
+    harness.run_effects();
+    assert_eq!(code(&mut harness, plain), ErrorCode::RebalanceInProgress);
+    assert_eq!(code(&mut harness, transactional_commit), ErrorCode::None);
 }
 
 /// A `ConsumerProtocolSubscription` (version 0) for the topic `in`.
 const SUBSCRIBED: &str = "\0\0\0\0\0\x01\0\x02in\0\0\0\0";
 
 /// Creates a Stable group with one member in generation 1, and commits offset 5 for `in`.
-fn alone_with_an_offset(world: &mut World, who: &As) -> As {
-    let (who, join) = world.enter(who);
-    world.pass_ms(4_000);
-    world.joined(join);
-    let sync = world.sync(&who, 1, &[]);
-    world.synced(sync).unwrap();
-    let to = world.ask();
-    world.groups.commit(world.now, to, &commit(&who.member, None, 1, 9));
-    world.settle();
-    who
+fn single_member_with_offset(harness: &mut ClassicHarness, client: &TestMember) -> TestMember {
+    let (client, join) = harness.join_new(client);
+    harness.advance_ms(4_000);
+    harness.joined(join);
+    let sync = harness.sync(&client, 1, &[]);
+    harness.synced(sync).unwrap();
+    let to = harness.next_request_id();
+    harness.groups.commit(harness.now, to, &commit(&client.member, None, 1, 9));
+    harness.run_effects();
+    client
 }
 
 #[test]
 fn subscribed_offsets_are_retained_and_expire_after_group_empties() {
-    let mut world = World::new();
+    let mut harness = ClassicHarness::new();
     let day_ms = 24 * 3_600_000;
-    let consumer = As { protocols: &[("range", SUBSCRIBED)], ..member("") };
-    let who = alone_with_an_offset(&mut world, &consumer);
-    world.now.wall_ms += 8 * day_ms;
-    world.groups.expire_offsets(world.now);
-    world.settle();
-    let fetch =
-        |world: &World| world.groups.fetch_all("g", |_: &TopicName| TopicId(7), false).unwrap();
-    assert_eq!(fetch(&world).len(), 1, "a member subscribes to the topic");
-    let to = world.ask();
-    world.groups.delete_offsets(world.now, to, &Arc::from("g"), vec![in0()]);
-    let refused = Ok(vec![(in0(), Err(GroupError::SubscribedToTopic))]);
-    world.settle();
-    assert_eq!(world.answers.remove(&to), Some(GroupReply::OffsetsDeleted(refused)));
-    world.leave(&who);
-    world.now.wall_ms += 6 * day_ms;
-    world.groups.expire_offsets(world.now);
-    world.settle();
-    assert_eq!(fetch(&world).len(), 1, "the group has been empty for only six days");
-    world.now.wall_ms += day_ms;
-    world.groups.expire_offsets(world.now);
-    world.settle();
-    assert_eq!(world.state(), None);
+    let consumer = TestMember { protocols: &[("range", SUBSCRIBED)], ..member("") };
+    let client = single_member_with_offset(&mut harness, &consumer);
+    harness.now.wall_ms += 8 * day_ms;
+    harness.groups.expire_offsets(harness.now);
+    harness.run_effects();
+    let fetch = |harness: &ClassicHarness| {
+        harness.groups.fetch_all("g", |_: &TopicName| TopicId(7), false).unwrap()
+    };
+    assert_eq!(fetch(&harness).len(), 1, "a member subscribes to the topic");
+    let to = harness.next_request_id();
+    harness.groups.delete_offsets(harness.now, to, &Arc::from("g"), vec![in0()]);
+    let rejected = Ok(vec![(in0(), Err(GroupError::SubscribedToTopic))]);
+    harness.run_effects();
+    assert_eq!(harness.responses.remove(&to), Some(GroupReply::OffsetsDeleted(rejected)));
+    harness.leave(&client);
+    harness.now.wall_ms += 6 * day_ms;
+    harness.groups.expire_offsets(harness.now);
+    harness.run_effects();
+    assert_eq!(fetch(&harness).len(), 1, "the group has been empty for only six days");
+    harness.now.wall_ms += day_ms;
+    harness.groups.expire_offsets(harness.now);
+    harness.run_effects();
+    assert_eq!(harness.state(), None);
 }
 
 /// Returns whether a Stable group with one member still has its offset for `in` after eight days.
@@ -148,14 +149,14 @@ fn keeps_its_offset(
     protocols: &'static [(&'static str, &'static str)],
     kind: &'static str,
 ) -> bool {
-    let mut world = World::new();
-    world.protocol_type = kind;
-    alone_with_an_offset(&mut world, &As { protocols, ..member("") });
-    world.now.wall_ms += 8 * 24 * 3_600_000;
-    world.groups.expire_offsets(world.now);
-    world.settle();
-    assert_eq!(world.state(), Some(GroupState::Stable));
-    !world.groups.fetch_all("g", |_: &TopicName| TopicId(7), false).unwrap().is_empty()
+    let mut harness = ClassicHarness::new();
+    harness.protocol_type = kind;
+    single_member_with_offset(&mut harness, &TestMember { protocols, ..member("") });
+    harness.now.wall_ms += 8 * 24 * 3_600_000;
+    harness.groups.expire_offsets(harness.now);
+    harness.run_effects();
+    assert_eq!(harness.state(), Some(GroupState::Stable));
+    !harness.groups.fetch_all("g", |_: &TopicName| TopicId(7), false).unwrap().is_empty()
 }
 
 #[test]
@@ -172,35 +173,35 @@ fn stable_group_expires_only_offsets_of_unsubscribed_topics() {
 
 #[test]
 fn group_with_members_and_no_offsets_survives_expiry_and_restart() {
-    let mut world = World::new();
-    let (leader, _) = world.two();
-    world.groups.expire_offsets(world.now);
-    world.settle();
-    let mut next = world.crash();
+    let mut harness = ClassicHarness::new();
+    let (leader, _) = harness.stable_group_of_two();
+    harness.groups.expire_offsets(harness.now);
+    harness.run_effects();
+    let mut next = harness.crash();
     assert_eq!(next.state(), Some(GroupState::Stable));
-    assert_eq!(next.beat(&leader, 1), Ok(()));
+    assert_eq!(next.heartbeat(&leader, 1), Ok(()));
 }
 
 #[test]
 fn retention_of_empty_group_continues_across_restart() {
-    let mut world = World::new();
+    let mut harness = ClassicHarness::new();
     let day_ms = 24 * 3_600_000;
-    let who = alone_with_an_offset(&mut world, &member(""));
-    world.now.wall_ms += 8 * day_ms;
-    world.leave(&who);
-    let mut world = world.crash();
-    world.now.wall_ms += 6 * day_ms;
-    world.groups.expire_offsets(world.now);
-    world.settle();
+    let client = single_member_with_offset(&mut harness, &member(""));
+    harness.now.wall_ms += 8 * day_ms;
+    harness.leave(&client);
+    let mut harness = harness.crash();
+    harness.now.wall_ms += 6 * day_ms;
+    harness.groups.expire_offsets(harness.now);
+    harness.run_effects();
     assert_eq!(
-        world.state(),
+        harness.state(),
         Some(GroupState::Empty),
         "the group has been empty for only six days"
     );
-    world.now.wall_ms += day_ms;
-    world.groups.expire_offsets(world.now);
-    world.settle();
-    assert_eq!(world.state(), None);
+    harness.now.wall_ms += day_ms;
+    harness.groups.expire_offsets(harness.now);
+    harness.run_effects();
+    assert_eq!(harness.state(), None);
 }
 
 #[test]
@@ -213,28 +214,28 @@ fn unknown_state_timestamp_round_trips() {
         state_timestamp_ms,
         members: vec![],
     };
-    assert_eq!(Classic::from_record(record(-1)).state_since_ms, None);
-    assert_eq!(Classic::from_record(record(7)).state_since_ms, Some(7));
-    let again = Classic::from_record(record(-1)).record(|_, _| Bytes::new());
+    assert_eq!(ClassicGroup::from_record(record(-1)).state_since_ms, None);
+    assert_eq!(ClassicGroup::from_record(record(7)).state_since_ms, Some(7));
+    let again = ClassicGroup::from_record(record(-1)).record(|_, _| Bytes::new());
     assert_eq!(again, record(-1));
 }
 
 #[test]
 fn offset_delete_succeeds_without_subscribers() {
-    let mut world = World::new();
-    let to = world.ask();
-    world.groups.delete_offsets(world.now, to, &Arc::from("g"), vec![in0()]);
+    let mut harness = ClassicHarness::new();
+    let to = harness.next_request_id();
+    harness.groups.delete_offsets(harness.now, to, &Arc::from("g"), vec![in0()]);
     let unknown = GroupReply::OffsetsDeleted(Err(GroupError::GroupIdNotFound));
-    world.settle();
-    assert_eq!(world.answers.remove(&to), Some(unknown));
-    let to = world.ask();
-    world.groups.commit(world.now, to, &commit("", None, -1, 9));
-    world.settle();
-    let to = world.ask();
+    harness.run_effects();
+    assert_eq!(harness.responses.remove(&to), Some(unknown));
+    let to = harness.next_request_id();
+    harness.groups.commit(harness.now, to, &commit("", None, -1, 9));
+    harness.run_effects();
+    let to = harness.next_request_id();
     let other = TopicPartition::new("other", 1);
-    world.groups.delete_offsets(world.now, to, &Arc::from("g"), vec![in0(), other.clone()]);
-    world.settle();
+    harness.groups.delete_offsets(harness.now, to, &Arc::from("g"), vec![in0(), other.clone()]);
+    harness.run_effects();
     let done = Ok(vec![(in0(), Ok(())), (other, Ok(()))]);
-    assert_eq!(world.answers.remove(&to), Some(GroupReply::OffsetsDeleted(done)));
-    assert_eq!(world.groups.fetch_all("g", |_: &TopicName| TopicId(7), false), Ok(vec![]));
+    assert_eq!(harness.responses.remove(&to), Some(GroupReply::OffsetsDeleted(done)));
+    assert_eq!(harness.groups.fetch_all("g", |_: &TopicName| TopicId(7), false), Ok(vec![]));
 }

@@ -6,121 +6,122 @@ use proptest::prelude::*;
 use super::*;
 
 #[derive(Clone, Debug)]
-enum Step {
-    Join { who: usize, changed: bool },
-    Restart { who: usize },
-    Sync { who: usize },
-    Beat { who: usize },
-    Leave { who: usize },
-    Pass { ms: u64 },
+enum ClassicModelStep {
+    Join { index: usize, changed: bool },
+    Restart { index: usize },
+    Sync { index: usize },
+    Heartbeat { index: usize },
+    Leave { index: usize },
+    Advance { ms: u64 },
     Persist,
     Fail,
     Crash,
 }
 
-fn step() -> impl Strategy<Value = Step> {
-    let who = 0..4_usize;
+fn step() -> impl Strategy<Value = ClassicModelStep> {
+    let index = 0..4_usize;
     prop_oneof![
-        6 => (who.clone(), any::<bool>()).prop_map(|(who, changed)| Step::Join { who, changed }),
-        1 => who.clone().prop_map(|who| Step::Restart { who }),
-        6 => who.clone().prop_map(|who| Step::Sync { who }),
-        4 => who.clone().prop_map(|who| Step::Beat { who }),
-        2 => who.prop_map(|who| Step::Leave { who }),
-        5 => (0..20_000_u64).prop_map(|ms| Step::Pass { ms }),
-        6 => Just(Step::Persist),
-        1 => Just(Step::Fail),
-        1 => Just(Step::Crash),
+        6 => (index.clone(), any::<bool>()).prop_map(|(index, changed)| ClassicModelStep::Join { index: index, changed }),
+        1 => index.clone().prop_map(|index| ClassicModelStep::Restart { index: index }),
+        6 => index.clone().prop_map(|index| ClassicModelStep::Sync { index: index }),
+        4 => index.clone().prop_map(|index| ClassicModelStep::Heartbeat { index: index }),
+        2 => index.prop_map(|index| ClassicModelStep::Leave { index: index }),
+        5 => (0..20_000_u64).prop_map(|ms| ClassicModelStep::Advance { ms }),
+        6 => Just(ClassicModelStep::Persist),
+        1 => Just(ClassicModelStep::Fail),
+        1 => Just(ClassicModelStep::Crash),
     ]
 }
 
 /// Four clients, the last two static, each with the last generation that it saw.
-struct Clients {
-    world: World,
-    clients: Vec<(As, i32)>,
-    asked: Vec<(RequestId, usize)>,
+struct ClassicClients {
+    harness: ClassicHarness,
+    clients: Vec<(TestMember, i32)>,
+    pending: Vec<(RequestId, usize)>,
     /// The leader of each generation since the last crash, and the latest generation in a response.
     leaders: BTreeMap<i32, MemberId>,
     newest: i32,
 }
 
-impl Clients {
+impl ClassicClients {
     fn new() -> Self {
         let dynamic = (member(""), -1);
         let statics = [(static_member("", "i"), -1), (static_member("", "j"), -1)];
         let clients = [dynamic.clone(), dynamic].into_iter().chain(statics).collect();
-        let mut world = World::new();
-        world.persists = false;
-        Self { world, clients, asked: vec![], leaders: BTreeMap::new(), newest: 0 }
+        let mut harness = ClassicHarness::new();
+        harness.auto_persist = false;
+        Self { harness, clients, pending: vec![], leaders: BTreeMap::new(), newest: 0 }
     }
 
-    fn run(&mut self, step: &Step) {
+    fn run(&mut self, step: &ClassicModelStep) {
         match *step {
-            Step::Join { who, changed } => {
+            ClassicModelStep::Join { index, changed } => {
                 let protocols: &[_] =
                     if changed { &[("range", "x")] } else { &[("range", "m"), ("sticky", "m")] };
-                let to = self.world.join(&As { protocols, ..self.clients[who].0.clone() });
-                self.asked.push((to, who));
+                let to =
+                    self.harness.join(&TestMember { protocols, ..self.clients[index].0.clone() });
+                self.pending.push((to, index));
             }
-            Step::Restart { who } => self.clients[who].0.member = Arc::from(""),
-            Step::Sync { who } => {
-                let (client, generation) = self.clients[who].clone();
-                let to = self.world.sync(&client, generation, &[]);
-                self.asked.push((to, who));
+            ClassicModelStep::Restart { index } => self.clients[index].0.member = Arc::from(""),
+            ClassicModelStep::Sync { index } => {
+                let (client, generation) = self.clients[index].clone();
+                let to = self.harness.sync(&client, generation, &[]);
+                self.pending.push((to, index));
             }
-            Step::Beat { who } => {
-                let (client, generation) = self.clients[who].clone();
-                let _ = self.world.beat(&client, generation);
+            ClassicModelStep::Heartbeat { index } => {
+                let (client, generation) = self.clients[index].clone();
+                let _ = self.harness.heartbeat(&client, generation);
             }
-            Step::Leave { who } => {
-                let to = self.world.leave(&self.clients[who].0.clone());
-                self.asked.push((to, who));
+            ClassicModelStep::Leave { index } => {
+                let to = self.harness.leave(&self.clients[index].0.clone());
+                self.pending.push((to, index));
             }
-            Step::Pass { ms } => self.world.pass_ms(ms),
-            Step::Persist if !self.world.waiting.is_empty() => {
-                self.world.persist();
-                self.world.settle();
+            ClassicModelStep::Advance { ms } => self.harness.advance_ms(ms),
+            ClassicModelStep::Persist if !self.harness.in_flight.is_empty() => {
+                self.harness.persist();
+                self.harness.run_effects();
             }
-            Step::Fail if !self.world.waiting.is_empty() => self.world.fail(),
-            Step::Persist | Step::Fail => {}
-            Step::Crash => {
-                self.world = self.world.clone().crash();
-                self.world.persists = false;
-                self.asked.clear();
+            ClassicModelStep::Fail if !self.harness.in_flight.is_empty() => self.harness.fail(),
+            ClassicModelStep::Persist | ClassicModelStep::Fail => {}
+            ClassicModelStep::Crash => {
+                self.harness = self.harness.clone().crash();
+                self.harness.auto_persist = false;
+                self.pending.clear();
                 self.leaders.clear();
                 self.newest = 0;
             }
         }
-        self.hear();
+        self.process_responses();
     }
 
-    fn hear(&mut self) {
-        let asked = core::mem::take(&mut self.asked);
-        for (to, who) in asked {
-            match self.world.answers.remove(&to) {
-                None => self.asked.push((to, who)),
-                Some(GroupReply::Join(reply)) => self.joined(who, *reply),
+    fn process_responses(&mut self) {
+        let pending = core::mem::take(&mut self.pending);
+        for (to, index) in pending {
+            match self.harness.responses.remove(&to) {
+                None => self.pending.push((to, index)),
+                Some(GroupReply::Join(reply)) => self.joined(index, *reply),
                 Some(_) => {}
             }
         }
     }
 
-    fn joined(&mut self, who: usize, reply: JoinReply) {
+    fn joined(&mut self, index: usize, reply: JoinReply) {
         match reply.result {
             Ok(()) => {
                 assert!(reply.generation >= self.newest, "the generation must not decrease");
                 self.newest = reply.generation;
-                self.clients[who].0.member = reply.member.clone();
-                self.clients[who].1 = reply.generation;
+                self.clients[index].0.member = reply.member.clone();
+                self.clients[index].1 = reply.generation;
                 // A static leader that rejoins under a new id still leads the same generation.
-                if !reply.members.is_empty() && self.clients[who].0.instance.is_none() {
+                if !reply.members.is_empty() && self.clients[index].0.instance.is_none() {
                     let leader =
                         self.leaders.entry(reply.generation).or_insert(reply.leader.clone());
                     assert_eq!(*leader, reply.member, "a generation must have only one leader");
                 }
             }
-            Err(GroupError::MemberIdRequired) => self.clients[who].0.member = reply.member,
+            Err(GroupError::MemberIdRequired) => self.clients[index].0.member = reply.member,
             Err(GroupError::UnknownMember | GroupError::FencedInstance) => {
-                self.clients[who].0.member = Arc::from("");
+                self.clients[index].0.member = Arc::from("");
             }
             Err(_) => {}
         }
@@ -130,38 +131,38 @@ impl Clients {
 proptest! {
     #[test]
     fn every_request_gets_a_response(steps in proptest::collection::vec(step(), 1..120)) {
-        let mut clients = Clients::new();
+        let mut clients = ClassicClients::new();
         for step in &steps {
             clients.run(step);
         }
         // Without further failures, every pending request must complete as time passes.
-        clients.world.persists = true;
-        clients.world.settle();
+        clients.harness.auto_persist = true;
+        clients.harness.run_effects();
         for _ in 0..8 {
-            while !clients.world.waiting.is_empty() {
-                clients.world.persist();
-                clients.world.settle();
+            while !clients.harness.in_flight.is_empty() {
+                clients.harness.persist();
+                clients.harness.run_effects();
             }
-            clients.world.pass_ms(400_000);
+            clients.harness.advance_ms(400_000);
         }
-        clients.hear();
-        prop_assert!(clients.asked.is_empty(), "requests without a response: {:?}", clients.asked);
-        prop_assert_eq!(clients.world.groups.next_timeout(), None);
+        clients.process_responses();
+        prop_assert!(clients.pending.is_empty(), "requests without a response: {:?}", clients.pending);
+        prop_assert_eq!(clients.harness.groups.next_timeout(), None);
     }
 
     #[test]
     fn restarted_coordinator_accepts_new_members(
         steps in proptest::collection::vec(step(), 1..60),
     ) {
-        let mut clients = Clients::new();
+        let mut clients = ClassicClients::new();
         for step in &steps {
             clients.run(step);
         }
-        let mut world = clients.world.crash();
-        world.persists = true;
-        world.pass_ms(100_000);
-        let (who, join) = world.enter(&member(""));
-        world.pass_ms(100_000);
+        let mut world = clients.harness.crash();
+        world.auto_persist = true;
+        world.advance_ms(100_000);
+        let (who, join) = world.join_new(&member(""));
+        world.advance_ms(100_000);
         let reply = world.joined(join);
         prop_assert_eq!(reply.leader, who.member);
     }

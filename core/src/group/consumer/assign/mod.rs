@@ -14,7 +14,7 @@ mod uniform_mixed;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 
-use super::member::Partitions;
+use super::member::PartitionsByTopicId;
 use crate::group::MemberId;
 use crate::types::TopicId;
 
@@ -23,23 +23,23 @@ const RANGE: &str = "range";
 
 /// A member, as input to an assignor.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Subscriber {
+pub(super) struct MemberSpec {
     pub(super) instance: Option<Arc<str>>,
     /// The subscribed topics that exist.
     pub(super) topics: BTreeSet<TopicId>,
     /// The previous target assignment.
-    pub(super) target: Partitions,
+    pub(super) target: PartitionsByTopicId,
 }
 
 /// The input of an assignor: the members and the partitions to assign.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Group {
-    pub(super) members: BTreeMap<MemberId, Subscriber>,
+pub(super) struct GroupSpec {
+    pub(super) members: BTreeMap<MemberId, MemberSpec>,
     /// The partition count of each subscribed topic.
     pub(super) partitions: BTreeMap<TopicId, i32>,
 }
 
-impl Group {
+impl GroupSpec {
     fn partitions_of(&self, topic: TopicId) -> i32 {
         self.partitions.get(&topic).copied().unwrap_or(0).max(0)
     }
@@ -53,7 +53,7 @@ impl Group {
 }
 
 /// Computes the new target assignment of each member.
-pub(super) fn assign(assignor: &str, group: &Group) -> BTreeMap<MemberId, Partitions> {
+pub(super) fn assign(assignor: &str, group: &GroupSpec) -> BTreeMap<MemberId, PartitionsByTopicId> {
     match assignor {
         RANGE => range::assign(group),
         _ if group.is_homogeneous() => uniform::assign(group),

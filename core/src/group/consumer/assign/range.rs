@@ -5,13 +5,13 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::{Group, Subscriber};
+use super::{GroupSpec, MemberSpec};
 use crate::group::MemberId;
-use crate::group::consumer::member::Partitions;
+use crate::group::consumer::member::PartitionsByTopicId;
 use crate::types::TopicId;
 
-pub(super) fn assign(group: &Group) -> BTreeMap<MemberId, Partitions> {
-    let mut members: Vec<(&MemberId, &Subscriber)> = group.members.iter().collect();
+pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, PartitionsByTopicId> {
+    let mut members: Vec<(&MemberId, &MemberSpec)> = group.members.iter().collect();
     members.sort_by_key(|(id, member)| (member.instance.is_none(), &member.instance, *id));
     let mut subscribers: BTreeMap<TopicId, Vec<&MemberId>> = BTreeMap::new();
     for (id, member) in &members {
@@ -19,8 +19,8 @@ pub(super) fn assign(group: &Group) -> BTreeMap<MemberId, Partitions> {
             subscribers.entry(*topic).or_default().push(id);
         }
     }
-    let mut targets: BTreeMap<MemberId, Partitions> =
-        group.members.keys().map(|id| (id.clone(), Partitions::new())).collect();
+    let mut targets: BTreeMap<MemberId, PartitionsByTopicId> =
+        group.members.keys().map(|id| (id.clone(), PartitionsByTopicId::new())).collect();
     for (topic, subscribers) in subscribers {
         let mut next = 0;
         let mut left = i32::try_from(subscribers.len()).unwrap_or(i32::MAX);

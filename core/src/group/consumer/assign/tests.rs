@@ -10,27 +10,30 @@ use super::*;
 const UNIFORM: &str = "uniform";
 
 /// Builds a group from each member's subscribed topics and each topic's partition count.
-fn group(members: &[Vec<u128>], partitions: &[i32]) -> Group {
+fn group(members: &[Vec<u128>], partitions: &[i32]) -> GroupSpec {
     let members = members.iter().enumerate().map(|(index, topics)| {
         let topics = topics.iter().map(|topic| TopicId(*topic)).collect();
-        (Arc::from(format!("m{index:03}")), Subscriber { topics, ..Subscriber::default() })
+        (Arc::from(format!("m{index:03}")), MemberSpec { topics, ..MemberSpec::default() })
     });
     let partitions = (0..).map(TopicId).zip(partitions.iter().copied());
-    Group { members: members.collect(), partitions: partitions.collect() }
+    GroupSpec { members: members.collect(), partitions: partitions.collect() }
 }
 
-fn with_targets(mut group: Group, targets: &BTreeMap<MemberId, Partitions>) -> Group {
+fn with_targets(
+    mut group: GroupSpec,
+    targets: &BTreeMap<MemberId, PartitionsByTopicId>,
+) -> GroupSpec {
     for (id, member) in &mut group.members {
         member.target = targets.get(id).cloned().unwrap_or_default();
     }
     group
 }
 
-fn load(target: &Partitions) -> usize {
+fn load(target: &PartitionsByTopicId) -> usize {
     target.values().map(BTreeSet::len).sum()
 }
 
-fn owners(targets: &BTreeMap<MemberId, Partitions>) -> BTreeMap<(TopicId, i32), MemberId> {
+fn owners(targets: &BTreeMap<MemberId, PartitionsByTopicId>) -> BTreeMap<(TopicId, i32), MemberId> {
     let mut owners = BTreeMap::new();
     for (id, target) in targets {
         for at in target.iter().flat_map(|(topic, all)| all.iter().map(|at| (*topic, *at))) {
@@ -42,7 +45,7 @@ fn owners(targets: &BTreeMap<MemberId, Partitions>) -> BTreeMap<(TopicId, i32), 
 
 /// Asserts that every partition of a subscribed topic has exactly one owner, which subscribes to
 /// it.
-fn assert_whole(group: &Group, targets: &BTreeMap<MemberId, Partitions>) {
+fn assert_complete(group: &GroupSpec, targets: &BTreeMap<MemberId, PartitionsByTopicId>) {
     let owners = owners(targets);
     let mut wanted = BTreeSet::new();
     for topic in group.members.values().flat_map(|member| &member.topics) {
@@ -60,14 +63,14 @@ fn assert_whole(group: &Group, targets: &BTreeMap<MemberId, Partitions>) {
 
 /// Asserts that no member has at least two partitions more than another member that could take one
 /// of them.
-fn assert_balanced(group: &Group, targets: &BTreeMap<MemberId, Partitions>) {
-    for (poor, member) in &group.members {
-        for (rich, target) in targets {
+fn assert_balanced(group: &GroupSpec, targets: &BTreeMap<MemberId, PartitionsByTopicId>) {
+    for (receiver, member) in &group.members {
+        for (donor, target) in targets {
             let could_give = target.keys().any(|topic| member.topics.contains(topic));
-            let (rich_load, poor_load) = (load(target), load(&targets[poor]));
+            let (donor_load, receiver_load) = (load(target), load(&targets[receiver]));
             assert!(
-                !could_give || rich_load <= poor_load + 1,
-                "unbalanced: {rich} has {rich_load} partitions, {poor} has {poor_load}"
+                !could_give || donor_load <= receiver_load + 1,
+                "unbalanced: {donor} has {donor_load} partitions, {receiver} has {receiver_load}"
             );
         }
     }
@@ -87,14 +90,14 @@ proptest! {
     fn uniform_is_complete_and_balanced((members, partitions) in subscriptions()) {
         let group = group(&members, &partitions);
         let targets = assign(UNIFORM, &group);
-        assert_whole(&group, &targets);
+        assert_complete(&group, &targets);
         assert_balanced(&group, &targets);
     }
 
     #[test]
     fn range_is_complete((members, partitions) in subscriptions()) {
         let group = group(&members, &partitions);
-        assert_whole(&group, &assign(RANGE, &group));
+        assert_complete(&group, &assign(RANGE, &group));
     }
 
     #[test]
@@ -114,7 +117,7 @@ proptest! {
         let before = assign(UNIFORM, &group(&all[..members], &partitions));
         let grown = with_targets(group(&all, &partitions), &before);
         let after = assign(UNIFORM, &grown);
-        assert_whole(&grown, &after);
+        assert_complete(&grown, &after);
         assert_balanced(&grown, &after);
         let former = owners(&before);
         let moved = owners(&after).iter().filter(|(at, owner)| former[*at] != **owner).count();
@@ -130,7 +133,7 @@ proptest! {
         let targets = assign(UNIFORM, &former);
         let group = with_targets(group(&members, &partitions), &targets);
         for assignor in [UNIFORM, RANGE] {
-            assert_whole(&group, &assign(assignor, &group));
+            assert_complete(&group, &assign(assignor, &group));
         }
     }
 }

@@ -4,12 +4,12 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use super::Group;
+use super::GroupSpec;
 use crate::group::MemberId;
-use crate::group::consumer::member::Partitions;
+use crate::group::consumer::member::PartitionsByTopicId;
 use crate::types::TopicId;
 
-pub(super) fn assign(group: &Group) -> BTreeMap<MemberId, Partitions> {
+pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, PartitionsByTopicId> {
     let Some(topics) = group.members.values().next().map(|member| &member.topics) else {
         return BTreeMap::new();
     };
@@ -21,7 +21,7 @@ pub(super) fn assign(group: &Group) -> BTreeMap<MemberId, Partitions> {
     // The number of members that get one extra partition. Members that already have one take
     // priority.
     let mut extra = unassigned.len() % members;
-    let mut targets: BTreeMap<MemberId, Partitions> = BTreeMap::new();
+    let mut targets: BTreeMap<MemberId, PartitionsByTopicId> = BTreeMap::new();
     let mut unfilled: Vec<(&MemberId, usize)> = Vec::new();
     for (index, (id, member)) in group.members.iter().enumerate() {
         let former = member.target.iter();

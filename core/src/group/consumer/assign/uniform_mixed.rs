@@ -6,41 +6,41 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use super::Group;
+use super::GroupSpec;
 use crate::group::MemberId;
-use crate::group::consumer::member::Partitions;
+use crate::group::consumer::member::PartitionsByTopicId;
 use crate::types::TopicId;
 
 /// Maximum number of balancing passes over all topics. Moving partitions of one topic can unbalance
 /// another.
 const PASSES_MAX: usize = 16;
 
-pub(super) fn assign(group: &Group) -> BTreeMap<MemberId, Partitions> {
-    let mut work = Work::new(group);
-    work.keep(group);
-    let topics = work.topics_in_order(group);
+pub(super) fn assign(group: &GroupSpec) -> BTreeMap<MemberId, PartitionsByTopicId> {
+    let mut builder = HeterogeneousAssignmentBuilder::new(group);
+    builder.retain_previous(group);
+    let topics = builder.topics_in_order(group);
     for topic in &topics {
-        work.hand_out(group, *topic);
+        builder.assign_remaining(group, *topic);
     }
     for _ in 0..PASSES_MAX {
-        let moved: usize = topics.iter().map(|topic| work.balance(*topic)).sum();
+        let moved: usize = topics.iter().map(|topic| builder.balance(*topic)).sum();
         if moved == 0 {
             break;
         }
     }
-    work.finish()
+    builder.finish()
 }
 
 /// An assignment being built. Members are identified by their index in id order.
-struct Work {
+struct HeterogeneousAssignmentBuilder {
     ids: Vec<MemberId>,
     loads: Vec<usize>,
     owned: BTreeMap<TopicId, BTreeMap<usize, BTreeSet<i32>>>,
     subscribers: BTreeMap<TopicId, Vec<usize>>,
 }
 
-impl Work {
-    fn new(group: &Group) -> Self {
+impl HeterogeneousAssignmentBuilder {
+    fn new(group: &GroupSpec) -> Self {
         let mut subscribers: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
         for (index, member) in group.members.values().enumerate() {
             for topic in &member.topics {
@@ -51,15 +51,15 @@ impl Work {
         Self { loads: alloc::vec![0; ids.len()], ids, owned: BTreeMap::new(), subscribers }
     }
 
-    fn keep(&mut self, group: &Group) {
+    fn retain_previous(&mut self, group: &GroupSpec) {
         let mut taken = BTreeSet::new();
         for (index, member) in group.members.values().enumerate() {
             for (topic, partitions) in &member.target {
                 if !member.topics.contains(topic) {
                     continue;
                 }
-                let there = 0..group.partitions_of(*topic);
-                for partition in partitions.iter().filter(|at| there.contains(at)) {
+                let existing = 0..group.partitions_of(*topic);
+                for partition in partitions.iter().filter(|at| existing.contains(at)) {
                     if taken.insert((*topic, *partition)) {
                         self.give(*topic, *partition, index);
                     }
@@ -75,7 +75,7 @@ impl Work {
 
     /// Returns the topics in assignment order: most partitions per subscriber first, then fewest
     /// subscribers, since those leave the least choice.
-    fn topics_in_order(&self, group: &Group) -> Vec<TopicId> {
+    fn topics_in_order(&self, group: &GroupSpec) -> Vec<TopicId> {
         let mut topics: Vec<(TopicId, u64, u64)> = self
             .subscribers
             .iter()
@@ -98,7 +98,7 @@ impl Work {
         subscribers.map(|index| (self.loads[*index], *index)).collect()
     }
 
-    fn hand_out(&mut self, group: &Group, topic: TopicId) {
+    fn assign_remaining(&mut self, group: &GroupSpec, topic: TopicId) {
         let owned = self.owned.get(&topic).into_iter().flat_map(BTreeMap::values);
         let owned: BTreeSet<i32> = owned.flatten().copied().collect();
         let mut by_load = self.by_load(topic);
@@ -114,12 +114,12 @@ impl Work {
         let mut by_load = self.by_load(topic);
         let mut moved = 0;
         // The members that own partitions of this topic, ordered by load.
-        let mut givers: BTreeSet<(usize, usize)> = by_load
+        let mut donors: BTreeSet<(usize, usize)> = by_load
             .iter()
             .filter(|(_, index)| self.owned.get(&topic).is_some_and(|all| all.contains_key(index)))
             .copied()
             .collect();
-        while let (Some(most), Some(least)) = (givers.last().copied(), by_load.first().copied()) {
+        while let (Some(most), Some(least)) = (donors.last().copied(), by_load.first().copied()) {
             if most.0 <= least.0 + 1 {
                 break;
             }
@@ -133,19 +133,20 @@ impl Work {
             moved += 1;
             for one in [most, least] {
                 by_load.remove(&one);
-                givers.remove(&one);
+                donors.remove(&one);
                 let now = (self.loads[one.1], one.1);
                 by_load.insert(now);
                 if self.owned.get(&topic).is_some_and(|all| all.contains_key(&one.1)) {
-                    givers.insert(now);
+                    donors.insert(now);
                 }
             }
         }
         moved
     }
 
-    fn finish(self) -> BTreeMap<MemberId, Partitions> {
-        let mut targets: Vec<Partitions> = self.ids.iter().map(|_| Partitions::new()).collect();
+    fn finish(self) -> BTreeMap<MemberId, PartitionsByTopicId> {
+        let mut targets: Vec<PartitionsByTopicId> =
+            self.ids.iter().map(|_| PartitionsByTopicId::new()).collect();
         for (topic, owners) in self.owned {
             for (index, partitions) in owners.into_iter().filter(|(_, all)| !all.is_empty()) {
                 targets[index].insert(topic, partitions);

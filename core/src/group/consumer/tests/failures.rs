@@ -3,140 +3,144 @@
 use super::*;
 use crate::group::consumer::member::MemberState;
 
-impl World {
+impl ConsumerHarness {
     /// Asserts that a restarted coordinator loads the same group, unless appends are in flight.
     pub(super) fn check_recovery(&self) {
-        if self.waiting.is_empty() {
-            let loaded = World::consumer_of(&self.reloaded());
-            assert_eq!(World::consumer_of(&self.groups), loaded);
+        if self.in_flight.is_empty() {
+            let loaded = ConsumerHarness::consumer_of(&self.reloaded());
+            assert_eq!(ConsumerHarness::consumer_of(&self.groups), loaded);
         }
     }
 }
 
 #[test]
 fn response_waits_for_own_and_earlier_appends() {
-    let mut world = World::new();
-    world.persists = false;
-    let first = world.start(&joining("m1", &["a"]));
-    let second = world.start(&joining("m2", &["a"]));
+    let mut harness = ConsumerHarness::new();
+    harness.auto_persist = false;
+    let first = harness.send_heartbeat(&join_request("m1", &["a"]));
+    let second = harness.send_heartbeat(&join_request("m2", &["a"]));
     // This heartbeat changes nothing, but its response exposes unpersisted state.
-    let third = world.start(&beating("m1", 2));
-    assert_eq!(world.answers.len(), 0);
-    assert!(world.groups.list().unwrap().is_empty(), "unpersisted state must not be visible");
-    world.persist();
-    world.settle();
+    let third = harness.send_heartbeat(&heartbeat_request("m1", 2));
+    assert_eq!(harness.responses.len(), 0);
+    assert!(harness.groups.list().unwrap().is_empty(), "unpersisted state must not be visible");
+    harness.persist();
+    harness.run_effects();
     for to in [first, second, third] {
-        assert!(world.answer(to).unwrap().is_ok());
+        assert!(harness.take_response(to).unwrap().is_ok());
     }
-    world.check_recovery();
+    harness.check_recovery();
 }
 
 #[test]
 fn failed_append_rolls_back_update() {
-    let mut world = World::new();
-    world.join("m1", &["a"]);
-    let before = world.consumer();
-    world.persists = false;
-    let joins = world.start(&joining("m2", &["a"]));
-    let told = world.start(&beating("m1", 2));
-    world.fail();
+    let mut harness = ConsumerHarness::new();
+    harness.join("m1", &["a"]);
+    let before = harness.consumer();
+    harness.auto_persist = false;
+    let joins = harness.send_heartbeat(&join_request("m2", &["a"]));
+    let heartbeat = harness.send_heartbeat(&heartbeat_request("m1", 2));
+    harness.fail();
     let failed = Some(Err(GroupError::Log(ErrorCode::KafkaStorageError)));
-    assert_eq!(world.answer(joins), failed);
-    assert_eq!(world.answer(told), failed, "the response depended on the failed update");
-    assert_eq!(world.consumer(), before);
-    world.persists = true;
-    world.check_recovery();
-    world.join("m2", &["a"]);
+    assert_eq!(harness.take_response(joins), failed);
+    assert_eq!(
+        harness.take_response(heartbeat),
+        failed,
+        "the response depended on the failed update"
+    );
+    assert_eq!(harness.consumer(), before);
+    harness.auto_persist = true;
+    harness.check_recovery();
+    harness.join("m2", &["a"]);
 }
 
 #[test]
 fn rollback_keeps_earlier_in_flight_updates() {
-    let mut world = World::new();
-    world.persists = false;
-    let first = world.start(&joining("m1", &["a"]));
-    let second = world.start(&joining("m2", &["a"]));
-    world.fail_from(1);
-    assert!(world.answer(second).unwrap().is_err());
-    assert_eq!(world.consumer().members.len(), 1);
-    assert!(world.groups.list().unwrap().is_empty(), "the first update is not persisted yet");
-    let told = world.start(&beating("m1", 2));
-    assert_eq!(world.answer(told), None, "the response waits for the first update");
-    world.persist();
-    world.settle();
-    assert_eq!(world.answer(first).unwrap().unwrap().epoch, 2);
-    assert!(world.answer(told).unwrap().is_ok());
-    world.check_recovery();
+    let mut harness = ConsumerHarness::new();
+    harness.auto_persist = false;
+    let first = harness.send_heartbeat(&join_request("m1", &["a"]));
+    let second = harness.send_heartbeat(&join_request("m2", &["a"]));
+    harness.fail_from(1);
+    assert!(harness.take_response(second).unwrap().is_err());
+    assert_eq!(harness.consumer().members.len(), 1);
+    assert!(harness.groups.list().unwrap().is_empty(), "the first update is not persisted yet");
+    let heartbeat = harness.send_heartbeat(&heartbeat_request("m1", 2));
+    assert_eq!(harness.take_response(heartbeat), None, "the response waits for the first update");
+    harness.persist();
+    harness.run_effects();
+    assert_eq!(harness.take_response(first).unwrap().unwrap().epoch, 2);
+    assert!(harness.take_response(heartbeat).unwrap().is_ok());
+    harness.check_recovery();
 }
 
 #[test]
 fn group_is_not_created_if_append_fails() {
-    let mut world = World::new();
-    world.persists = false;
-    let joins = world.start(&joining("m1", &["a"]));
-    world.fail();
-    assert!(world.answer(joins).unwrap().is_err());
-    assert!(!world.is_consumer());
-    assert_eq!(world.groups.list(), Ok(vec![]));
+    let mut harness = ConsumerHarness::new();
+    harness.auto_persist = false;
+    let joins = harness.send_heartbeat(&join_request("m1", &["a"]));
+    harness.fail();
+    assert!(harness.take_response(joins).unwrap().is_err());
+    assert!(!harness.is_consumer());
+    assert_eq!(harness.groups.list(), Ok(vec![]));
 }
 
 #[test]
 fn member_times_out_again_after_failed_removal() {
-    let mut world = World::new();
-    world.join("m1", &["a"]);
-    world.persists = false;
-    world.later(45_500);
-    world.fail();
-    assert_eq!(world.consumer().members.len(), 1);
-    world.persists = true;
-    world.later(45_500);
-    assert_eq!(world.consumer().members.len(), 0);
-    world.check_recovery();
+    let mut harness = ConsumerHarness::new();
+    harness.join("m1", &["a"]);
+    harness.auto_persist = false;
+    harness.advance_ms(45_500);
+    harness.fail();
+    assert_eq!(harness.consumer().members.len(), 1);
+    harness.auto_persist = true;
+    harness.advance_ms(45_500);
+    assert_eq!(harness.consumer().members.len(), 0);
+    harness.check_recovery();
 }
 
 #[test]
 fn restarted_coordinator_loads_members_and_starts_sessions() {
-    let mut world = World::new();
-    world.join("m1", &["a"]);
-    world.join("m2", &["a"]);
-    world.keep("m1").unwrap();
-    let before = world.consumer();
-    world.restart();
-    assert_eq!(world.consumer(), before);
-    assert_eq!(world.confirm("m1").unwrap().epoch, 3);
-    assert_eq!(world.keep("m2").unwrap().epoch, 3);
-    assert_eq!(world.assigned("m2").len(), 2);
-    world.later(45_500);
-    assert_eq!(world.consumer().state(), ConsumerState::Empty);
+    let mut harness = ConsumerHarness::new();
+    harness.join("m1", &["a"]);
+    harness.join("m2", &["a"]);
+    harness.keep_alive("m1").unwrap();
+    let before = harness.consumer();
+    harness.restart();
+    assert_eq!(harness.consumer(), before);
+    assert_eq!(harness.acknowledge("m1").unwrap().epoch, 3);
+    assert_eq!(harness.keep_alive("m2").unwrap().epoch, 3);
+    assert_eq!(harness.assigned("m2").len(), 2);
+    harness.advance_ms(45_500);
+    assert_eq!(harness.consumer().state(), ConsumerState::Empty);
 }
 
 #[test]
 fn restarted_coordinator_starts_rebalance_timer_only_for_revoking_members() {
-    let mut world = World::new();
-    world.join("m1", &["a"]);
-    world.confirm("m1").unwrap();
-    world.join("m2", &["a"]);
-    world.keep("m1").unwrap();
-    assert_eq!(world.consumer().members["m1"].holding.state, MemberState::Unrevoked);
-    world.restart();
+    let mut harness = ConsumerHarness::new();
+    harness.join("m1", &["a"]);
+    harness.acknowledge("m1").unwrap();
+    harness.join("m2", &["a"]);
+    harness.keep_alive("m1").unwrap();
+    assert_eq!(harness.consumer().members["m1"].current.state, MemberState::Unrevoked);
+    harness.restart();
     for _ in 0..2 * REBALANCE_MS / 4_000 {
-        world.later(4_000);
-        world.keep("m2").unwrap();
-        if world.consumer().members.contains_key("m1") {
-            world.keep("m1").unwrap();
+        harness.advance_ms(4_000);
+        harness.keep_alive("m2").unwrap();
+        if harness.consumer().members.contains_key("m1") {
+            harness.keep_alive("m1").unwrap();
         }
     }
-    let left = world.consumer();
+    let left = harness.consumer();
     let members: Vec<&str> = left.members.keys().map(|id| &**id).collect();
     assert_eq!(members, ["m2"], "m1 did not revoke its partitions in time");
 }
 
 #[test]
 fn resign_fails_pending_heartbeats() {
-    let mut world = World::new();
-    world.persists = false;
-    let joins = world.start(&joining("m1", &["a"]));
-    world.groups.resign(0);
-    world.settle();
-    assert_eq!(world.answer(joins), Some(Err(GroupError::NotCoordinator)));
-    assert_eq!(world.groups.next_timeout(), None);
+    let mut harness = ConsumerHarness::new();
+    harness.auto_persist = false;
+    let joins = harness.send_heartbeat(&join_request("m1", &["a"]));
+    harness.groups.resign(0);
+    harness.run_effects();
+    assert_eq!(harness.take_response(joins), Some(Err(GroupError::NotCoordinator)));
+    assert_eq!(harness.groups.next_timeout(), None);
 }

@@ -16,14 +16,14 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::member::Epochs;
+use super::member::AssignmentEpochs;
 use super::*;
 use crate::batch::BatchHeader;
 use crate::error::ErrorCode;
 use crate::group::records::GroupKey;
 use crate::group::{
     AppendId, GroupConfig, GroupCoordinator, GroupEffect, GroupError, GroupId, GroupReply,
-    LoadedBatch, MemberId, Phase, Protocol,
+    JoinProtocol, LoadedBatch, MemberId, ShardState,
 };
 use crate::io::RequestId;
 use crate::time::{Now, Timestamp};
@@ -44,7 +44,7 @@ fn group() -> GroupId {
 }
 
 #[derive(Clone, Debug)]
-struct World {
+struct ConsumerHarness {
     groups: GroupCoordinator,
     config: GroupConfig,
     now: Now,
@@ -53,13 +53,13 @@ struct World {
     /// The persisted records.
     log: Vec<KeyValue>,
     /// The in-flight appends.
-    waiting: Vec<(AppendId, Vec<KeyValue>)>,
-    answers: BTreeMap<RequestId, GroupReply>,
-    asked: u64,
-    persists: bool,
+    in_flight: Vec<(AppendId, Vec<KeyValue>)>,
+    responses: BTreeMap<RequestId, GroupReply>,
+    last_request_id: u64,
+    auto_persist: bool,
 }
 
-impl World {
+impl ConsumerHarness {
     /// Creates a harness with topics "a" (4 partitions) and "b" (2 partitions), and an assignment
     /// interval of 0.
     fn new() -> Self {
@@ -72,23 +72,23 @@ impl World {
         config.initial_rebalance_delay_ms = 0;
         change(&mut config);
         let now = Now { at: Timestamp(1), wall_ms: 1_000_000 };
-        let mut world = Self {
+        let mut harness = Self {
             groups: GroupCoordinator::new(config),
             config,
             now,
             topics: BTreeMap::new(),
             changes: 0,
             log: vec![],
-            waiting: vec![],
-            answers: BTreeMap::new(),
-            asked: 0,
-            persists: true,
+            in_flight: vec![],
+            responses: BTreeMap::new(),
+            last_request_id: 0,
+            auto_persist: true,
         };
-        world.groups.load(0);
-        world.groups.loaded(now, 0);
-        world.topic("a", 4);
-        world.topic("b", 2);
-        world
+        harness.groups.load(0);
+        harness.groups.loaded(now, 0);
+        harness.topic("a", 4);
+        harness.topic("b", 2);
+        harness
     }
 
     fn topic(&mut self, name: &'static str, partitions: i32) {
@@ -106,10 +106,10 @@ impl World {
 
     /// Restarts the coordinator from the persisted log.
     fn restart(&mut self) {
-        self.waiting.clear();
-        self.answers.clear();
+        self.in_flight.clear();
+        self.responses.clear();
         self.groups = self.reloaded();
-        self.settle();
+        self.run_effects();
     }
 
     fn reloaded(&self) -> GroupCoordinator {
@@ -132,12 +132,12 @@ impl World {
         groups
     }
 
-    fn consumer_of(groups: &GroupCoordinator) -> Option<Arc<Consumer>> {
-        let Some(Phase::Active(shard)) = groups.shards.get(&0) else { return None };
+    fn consumer_of(groups: &GroupCoordinator) -> Option<Arc<ConsumerGroup>> {
+        let Some(ShardState::Active(shard)) = groups.shards.get(&0) else { return None };
         shard.group("g").and_then(|found| found.consumer.clone())
     }
 
-    fn consumer(&self) -> Arc<Consumer> {
+    fn consumer(&self) -> Arc<ConsumerGroup> {
         Self::consumer_of(&self.groups).expect("the group is a consumer group")
     }
 
@@ -145,15 +145,15 @@ impl World {
         Self::consumer_of(&self.groups).is_some()
     }
 
-    fn settle(&mut self) {
+    fn run_effects(&mut self) {
         while let Some(effect) = self.groups.poll_effect() {
             match effect {
                 GroupEffect::Reply { to, reply } => {
-                    assert!(self.answers.insert(to, reply).is_none(), "{to:?} got two responses");
+                    assert!(self.responses.insert(to, reply).is_none(), "{to:?} got two responses");
                 }
                 GroupEffect::Append { id, records, .. } => {
-                    self.waiting.push((id, records));
-                    if self.persists {
+                    self.in_flight.push((id, records));
+                    if self.auto_persist {
                         self.persist();
                     }
                 }
@@ -163,7 +163,7 @@ impl World {
 
     /// Persists all in-flight appends.
     fn persist(&mut self) {
-        for (id, records) in core::mem::take(&mut self.waiting) {
+        for (id, records) in core::mem::take(&mut self.in_flight) {
             let base = self.log.len() as Offset;
             self.log.extend(records);
             self.groups.appended(self.now, id, Ok(base));
@@ -176,69 +176,77 @@ impl World {
 
     /// Fails all in-flight appends except the first `first`.
     fn fail_from(&mut self, first: usize) {
-        let from = first.min(self.waiting.len());
-        for (id, _) in self.waiting.split_off(from) {
+        let from = first.min(self.in_flight.len());
+        for (id, _) in self.in_flight.split_off(from) {
             self.groups.appended(self.now, id, Err(ErrorCode::KafkaStorageError));
         }
-        self.settle();
+        self.run_effects();
     }
 
-    fn ask(&mut self, ask: impl FnOnce(&mut GroupCoordinator, Now, RequestId)) -> RequestId {
-        self.asked += 1;
-        let to = RequestId(self.asked);
-        ask(&mut self.groups, self.now, to);
-        self.settle();
+    fn send(&mut self, call: impl FnOnce(&mut GroupCoordinator, Now, RequestId)) -> RequestId {
+        self.last_request_id += 1;
+        let to = RequestId(self.last_request_id);
+        call(&mut self.groups, self.now, to);
+        self.run_effects();
         to
     }
 
-    fn start(&mut self, beat: &ConsumerHeartbeat) -> RequestId {
-        self.ask(|groups, now, to| groups.consumer_heartbeat(now, to, beat))
+    fn send_heartbeat(&mut self, request: &ConsumerHeartbeat) -> RequestId {
+        self.send(|groups, now, to| groups.consumer_heartbeat(now, to, request))
     }
 
-    fn answer(&mut self, to: RequestId) -> Option<Result<ConsumerBeat, GroupError>> {
-        match self.answers.remove(&to) {
+    fn take_response(
+        &mut self,
+        to: RequestId,
+    ) -> Option<Result<ConsumerHeartbeatReply, GroupError>> {
+        match self.responses.remove(&to) {
             Some(GroupReply::ConsumerHeartbeat(result)) => Some(*result),
             None => None,
             other => panic!("expected a ConsumerGroupHeartbeat response, got {other:?}"),
         }
     }
 
-    fn beat(&mut self, beat: &ConsumerHeartbeat) -> Result<ConsumerBeat, GroupError> {
-        let to = self.start(beat);
-        self.answer(to).expect("the heartbeat gets a response")
+    fn heartbeat(
+        &mut self,
+        request: &ConsumerHeartbeat,
+    ) -> Result<ConsumerHeartbeatReply, GroupError> {
+        let to = self.send_heartbeat(request);
+        self.take_response(to).expect("the heartbeat gets a response")
     }
 
     /// Joins with a subscription to these topics and returns the member epoch.
     fn join(&mut self, member: &str, topics: &[&str]) -> i32 {
-        self.beat(&joining(member, topics)).unwrap().epoch
+        self.heartbeat(&join_request(member, topics)).unwrap().epoch
     }
 
     /// Sends a heartbeat with the member's current epoch and no changes.
-    fn keep(&mut self, member: &str) -> Result<ConsumerBeat, GroupError> {
-        let holding = self.consumer().members[member].holding.clone();
-        self.beat(&beating(member, holding.epoch))
+    fn keep_alive(&mut self, member: &str) -> Result<ConsumerHeartbeatReply, GroupError> {
+        let current = self.consumer().members[member].current.clone();
+        self.heartbeat(&heartbeat_request(member, current.epoch))
     }
 
     /// Sends a heartbeat that reports exactly the assigned partitions as owned.
-    fn confirm(&mut self, member: &str) -> Result<ConsumerBeat, GroupError> {
-        let holding = self.consumer().members[member].holding.clone();
-        let owned = member::without_epochs(&holding.assigned);
+    fn acknowledge(&mut self, member: &str) -> Result<ConsumerHeartbeatReply, GroupError> {
+        let current = self.consumer().members[member].current.clone();
+        let owned = member::without_epochs(&current.assigned);
         let owned = owned.into_iter().map(|(topic, one)| (topic, one.into_iter().collect()));
-        let beat =
-            ConsumerHeartbeat { owned: Some(owned.collect()), ..beating(member, holding.epoch) };
-        self.beat(&beat)
+        let request = ConsumerHeartbeat {
+            owned: Some(owned.collect()),
+            ..heartbeat_request(member, current.epoch)
+        };
+        self.heartbeat(&request)
     }
 
-    fn later(&mut self, ms: u64) {
+    fn advance_ms(&mut self, ms: u64) {
         self.now.at = self.now.at.after_ms(ms);
         self.now.wall_ms += ms as i64;
         self.groups.tick(self.now);
-        self.settle();
+        self.run_effects();
     }
 
     fn assigned(&self, member: &str) -> Vec<(&'static str, i32)> {
-        let holding = &self.consumer().members[member].holding;
-        named(&holding.assigned)
+        let current = &self.consumer().members[member].current;
+        named(&current.assigned)
     }
 
     fn records_since(&self, start: usize) -> Vec<i16> {
@@ -247,21 +255,21 @@ impl World {
     }
 }
 
-fn named(epochs: &Epochs) -> Vec<(&'static str, i32)> {
+fn named(epochs: &AssignmentEpochs) -> Vec<(&'static str, i32)> {
     let name = |id: &TopicId| *["a", "b", "c"].iter().find(|n| topic_id(n) == *id).unwrap();
     epochs.iter().flat_map(|(id, one)| one.keys().map(move |at| (name(id), *at))).collect()
 }
 
-fn joining(member: &str, topics: &[&str]) -> ConsumerHeartbeat {
+fn join_request(member: &str, topics: &[&str]) -> ConsumerHeartbeat {
     ConsumerHeartbeat {
         rebalance_timeout_ms: REBALANCE_MS,
         topics: Some(topics.iter().map(|name| TopicName::from(*name)).collect()),
         owned: Some(vec![]),
-        ..beating(member, 0)
+        ..heartbeat_request(member, 0)
     }
 }
 
-fn beating(member: &str, epoch: i32) -> ConsumerHeartbeat {
+fn heartbeat_request(member: &str, epoch: i32) -> ConsumerHeartbeat {
     ConsumerHeartbeat {
         version: 1,
         group: group(),
@@ -279,6 +287,6 @@ fn beating(member: &str, epoch: i32) -> ConsumerHeartbeat {
     }
 }
 
-fn by_instance(instance: &str, beat: ConsumerHeartbeat) -> ConsumerHeartbeat {
-    ConsumerHeartbeat { instance: Some(Arc::from(instance)), ..beat }
+fn with_instance(instance: &str, request: ConsumerHeartbeat) -> ConsumerHeartbeat {
+    ConsumerHeartbeat { instance: Some(Arc::from(instance)), ..request }
 }

@@ -5,8 +5,10 @@ use alloc::string::String;
 use proptest::prelude::*;
 
 use super::*;
-use crate::group::consumer::member::{About, ClassicMember, Holding, MemberState};
-use crate::group::consumer::record::Resolved;
+use crate::group::consumer::member::{
+    ClassicMemberMetadata, ConsumerMemberMetadata, CurrentAssignment, MemberState,
+};
+use crate::group::consumer::record::ResolvedRegex;
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| alloc::format!("{byte:02x}")).collect()
@@ -16,8 +18,8 @@ fn id() -> MemberId {
     Arc::from("m")
 }
 
-fn epochs(topic: u128, partitions: &[(i32, i32)]) -> Epochs {
-    Epochs::from([(TopicId(topic), partitions.iter().copied().collect())])
+fn epochs(topic: u128, partitions: &[(i32, i32)]) -> AssignmentEpochs {
+    AssignmentEpochs::from([(TopicId(topic), partitions.iter().copied().collect())])
 }
 
 #[test]
@@ -31,15 +33,15 @@ fn key_encodings_match_kafka() {
         (ConsumerKey::Current(id()), "000800016700016d"),
         (ConsumerKey::Regex(id()), "001000016700016d"),
     ];
-    for (what, golden) in table {
-        let key = GroupKey::Consumer { group: Arc::from("g"), what };
+    for (consumer_key, golden) in table {
+        let key = GroupKey::Consumer { group: Arc::from("g"), what: consumer_key };
         assert_eq!(hex(&key.encode()), golden, "{key:?}");
         assert_eq!(GroupKey::decode(&key.encode()), Ok(key));
     }
 }
 
-fn about() -> About {
-    About {
+fn member_metadata() -> ConsumerMemberMetadata {
+    ConsumerMemberMetadata {
         instance: Some(Arc::from("i")),
         client_id: Arc::from("c"),
         client_host: Arc::from("/h"),
@@ -47,25 +49,25 @@ fn about() -> About {
         regex: Some(Arc::from("x.*")),
         rebalance_timeout_ms: 7,
         assignor: Some(Arc::from("range")),
-        ..About::default()
+        ..ConsumerMemberMetadata::default()
     }
 }
 
-fn about_classic() -> About {
-    let protocol = Protocol { name: Arc::from("range"), metadata: Bytes::from_static(&[1, 2]) };
-    About {
+fn classic_member_metadata() -> ConsumerMemberMetadata {
+    let protocol = JoinProtocol { name: Arc::from("range"), metadata: Bytes::from_static(&[1, 2]) };
+    ConsumerMemberMetadata {
         rack: Some(Arc::from("r")),
         client_id: Arc::from("c"),
         client_host: Arc::from("/h"),
         rebalance_timeout_ms: 7,
-        classic: Some(ClassicMember { session_timeout_ms: 6, protocols: vec![protocol] }),
-        ..About::default()
+        classic: Some(ClassicMemberMetadata { session_timeout_ms: 6, protocols: vec![protocol] }),
+        ..ConsumerMemberMetadata::default()
     }
 }
 
 #[test]
 fn value_encodings_match_kafka() {
-    let holding = Holding {
+    let current = CurrentAssignment {
         epoch: 4,
         previous_epoch: 3,
         state: MemberState::Unrevoked,
@@ -73,10 +75,10 @@ fn value_encodings_match_kafka() {
         revoking: epochs(15, &[(2, 4)]),
     };
     let topics = BTreeSet::from([TopicName::from("in")]);
-    let target = Partitions::from([(TopicId(15), BTreeSet::from([0, 1]))]);
+    let target = PartitionsByTopicId::from([(TopicId(15), BTreeSet::from([0, 1]))]);
     let group = |topics_hash| ConsumerRecord::Group { epoch: 3, topics_hash };
-    let resolved = Resolved { topics, version: 5, at_ms: 9 };
-    let member = |about| (ConsumerKey::Member(id()), ConsumerRecord::Member(Arc::new(about)));
+    let resolved = ResolvedRegex { topics, version: 5, at_ms: 9 };
+    let member = |metadata| (ConsumerKey::Member(id()), ConsumerRecord::Member(Arc::new(metadata)));
     let table = [
         ((ConsumerKey::Group, group(9)), "0000000000030100080000000000000009"),
         ((ConsumerKey::Group, group(0)), "00000000000300"),
@@ -84,9 +86,12 @@ fn value_encodings_match_kafka() {
             (ConsumerKey::TargetEpoch, ConsumerRecord::TargetEpoch { epoch: 3, at_ms: 9 }),
             "0000000000030100080000000000000009",
         ),
-        (member(about()), "00000269000263032f680203696e04782e2a000000070672616e676501000100"),
         (
-            member(about_classic()),
+            member(member_metadata()),
+            "00000269000263032f680203696e04782e2a000000070672616e676501000100",
+        ),
+        (
+            member(classic_member_metadata()),
             "00000002720263032f68010100000007000100110100000006020672616e67650301020000",
         ),
         (
@@ -94,7 +99,7 @@ fn value_encodings_match_kafka() {
             "0000020000000000000000000000000000000f0300000000000000010000",
         ),
         (
-            (ConsumerKey::Current(id()), ConsumerRecord::Current(Arc::new(holding))),
+            (ConsumerKey::Current(id()), ConsumerRecord::Current(Arc::new(current))),
             concat!(
                 "000000000004000000030102",
                 "0000000000000000000000000000000f030000000000000001",
@@ -125,19 +130,19 @@ fn missing_assignment_epochs_default_to_member_epoch() {
         .step_by(2)
         .map(|at| u8::from_str_radix(&bytes[at..at + 2], 16).unwrap())
         .collect();
-    let Ok(ConsumerRecord::Current(holding)) =
+    let Ok(ConsumerRecord::Current(current)) =
         ConsumerRecord::decode(&ConsumerKey::Current(id()), &bytes)
     else {
         panic!("expected a current assignment record")
     };
-    assert_eq!(holding.assigned, epochs(15, &[(0, 4)]));
-    assert_eq!(holding.revoking, epochs(15, &[(2, 4)]));
+    assert_eq!(current.assigned, epochs(15, &[(0, 4)]));
+    assert_eq!(current.revoking, epochs(15, &[(2, 4)]));
 }
 
 #[test]
 fn unknown_value_version_is_rejected() {
     let read = ConsumerRecord::decode(&ConsumerKey::Group, &[0, 1, 0, 0, 0, 1, 0]);
-    assert_eq!(read, Err(crate::codec::RecordFault::UnknownVersion(1)));
+    assert_eq!(read, Err(crate::codec::RecordDecodeError::UnknownVersion(1)));
 }
 
 proptest! {

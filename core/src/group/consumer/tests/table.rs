@@ -3,66 +3,66 @@
 use super::*;
 
 /// Creates a group with a second member and with member "m" (instance "i") in the given state.
-fn in_state(state: &str) -> World {
-    let mut world = World::new();
+fn in_state(state: &str) -> ConsumerHarness {
+    let mut harness = ConsumerHarness::new();
     if state == "unknown group" {
-        return world;
+        return harness;
     }
-    world.join("other", &["a"]);
+    harness.join("other", &["a"]);
     if state == "unknown" {
-        return world;
+        return harness;
     }
-    world.beat(&by_instance("i", joining("m", &["a"]))).unwrap();
+    harness.heartbeat(&with_instance("i", join_request("m", &["a"]))).unwrap();
     if state == "unreleased" {
-        return world;
+        return harness;
     }
-    world.keep("other").unwrap();
-    world.confirm("other").unwrap();
-    world.beat(&by_instance("i", beating("m", 3))).unwrap();
+    harness.keep_alive("other").unwrap();
+    harness.acknowledge("other").unwrap();
+    harness.heartbeat(&with_instance("i", heartbeat_request("m", 3))).unwrap();
     match state {
         "stable" => {}
         "unrevoked" => {
-            world.beat(&beating("other", -1)).unwrap();
-            world.keep("m").unwrap();
-            world.join("third", &["a"]);
-            world.keep("m").unwrap();
+            harness.heartbeat(&heartbeat_request("other", -1)).unwrap();
+            harness.keep_alive("m").unwrap();
+            harness.join("third", &["a"]);
+            harness.keep_alive("m").unwrap();
         }
         "left to return" => {
-            world.beat(&by_instance("i", beating("m", -2))).unwrap();
+            harness.heartbeat(&with_instance("i", heartbeat_request("m", -2))).unwrap();
         }
         _ => panic!("unknown state {state}"),
     }
-    world
+    harness
 }
 
 /// The expected results, in order, of: a join; a join under another member id; a heartbeat with the
 /// current epoch, a later one and an earlier one; the current epoch under another member id; a
 /// leave; a temporary leave.
-type Answers = [Result<(), GroupError>; 8];
+type ExpectedResults = [Result<(), GroupError>; 8];
 
-fn asked(its_epoch: i32) -> [ConsumerHeartbeat; 8] {
+fn requests(its_epoch: i32) -> [ConsumerHeartbeat; 8] {
     [
-        joining("m", &["a"]),
-        joining("m2", &["a"]),
-        beating("m", its_epoch),
-        beating("m", its_epoch + 1),
-        beating("m", 1),
-        beating("m2", its_epoch),
-        beating("m", -1),
-        beating("m", -2),
+        join_request("m", &["a"]),
+        join_request("m2", &["a"]),
+        heartbeat_request("m", its_epoch),
+        heartbeat_request("m", its_epoch + 1),
+        heartbeat_request("m", 1),
+        heartbeat_request("m2", its_epoch),
+        heartbeat_request("m", -1),
+        heartbeat_request("m", -2),
     ]
 }
 
 /// Returns the results for an unknown member, which can only join.
-fn unknown(error: GroupError) -> Answers {
-    let mut answers = [Err(error); 8];
-    answers[..2].fill(Ok(()));
-    answers
+fn unknown(error: GroupError) -> ExpectedResults {
+    let mut results = [Err(error); 8];
+    results[..2].fill(Ok(()));
+    results
 }
 
 /// Returns the results for a known member: `joins` for a join, and `its_epoch` for a heartbeat with
 /// its own epoch.
-fn known(joins: Result<(), GroupError>, its_epoch: Result<(), GroupError>) -> Answers {
+fn known(joins: Result<(), GroupError>, its_epoch: Result<(), GroupError>) -> ExpectedResults {
     let fenced = Err(GroupError::FencedMemberEpoch);
     let other = Err(GroupError::FencedInstance);
     [joins, joins, its_epoch, fenced, fenced, other, Ok(()), Ok(())]
@@ -72,7 +72,7 @@ fn known(joins: Result<(), GroupError>, its_epoch: Result<(), GroupError>) -> An
 fn heartbeat_results_in_every_member_state() {
     use GroupError::{FencedMemberEpoch, GroupIdNotFound, UnknownMember, UnreleasedInstance};
     let here = known(Err(UnreleasedInstance), Ok(()));
-    let table: [(&str, Answers); 6] = [
+    let table: [(&str, ExpectedResults); 6] = [
         ("unknown group", unknown(GroupIdNotFound)),
         ("unknown", unknown(UnknownMember)),
         ("unreleased", here),
@@ -82,21 +82,21 @@ fn heartbeat_results_in_every_member_state() {
         ("left to return", known(Ok(()), Err(FencedMemberEpoch))),
     ];
     for (state, expected) in table {
-        let world = in_state(state);
-        let epoch = World::consumer_of(&world.groups)
-            .and_then(|group| group.members.get("m").map(|member| member.holding.epoch))
+        let harness = in_state(state);
+        let epoch = ConsumerHarness::consumer_of(&harness.groups)
+            .and_then(|group| group.members.get("m").map(|member| member.current.epoch))
             .filter(|epoch| *epoch > 0)
             .unwrap_or(3);
-        for (asked, expected) in asked(epoch).into_iter().zip(expected) {
-            let mut world = world.clone();
-            let answer = world.beat(&by_instance("i", asked.clone()));
-            let (member, epoch) = (&asked.member, asked.epoch);
+        for (request, expected) in requests(epoch).into_iter().zip(expected) {
+            let mut harness = harness.clone();
+            let result = harness.heartbeat(&with_instance("i", request.clone()));
+            let (member, epoch) = (&request.member, request.epoch);
             assert_eq!(
-                answer.map(|_| ()),
+                result.map(|_| ()),
                 expected,
                 "{state}: heartbeat from {member} with epoch {epoch}"
             );
-            world.check_recovery();
+            harness.check_recovery();
         }
     }
 }
@@ -104,26 +104,26 @@ fn heartbeat_results_in_every_member_state() {
 #[test]
 fn invalid_heartbeat_is_rejected_without_writing_records() {
     let bad = |change: fn(&mut ConsumerHeartbeat)| {
-        let mut beat = joining("m", &["a"]);
-        change(&mut beat);
-        beat
+        let mut heartbeat = join_request("m", &["a"]);
+        change(&mut heartbeat);
+        heartbeat
     };
     let table = [
-        bad(|beat| beat.group = Arc::from("")),
-        bad(|beat| beat.member = Arc::from(" ")),
-        bad(|beat| beat.instance = Some(Arc::from(""))),
-        bad(|beat| beat.rack = Some(Arc::from(""))),
-        bad(|beat| beat.rebalance_timeout_ms = -1),
-        bad(|beat| beat.owned = None),
-        bad(|beat| beat.owned = Some(vec![(topic_id("a"), vec![0])])),
-        bad(|beat| beat.topics = None),
-        bad(|beat| beat.epoch = -2),
-        bad(|beat| beat.epoch = -3),
-        bad(|beat| beat.member = Arc::from("m".repeat(40_000))),
+        bad(|heartbeat| heartbeat.group = Arc::from("")),
+        bad(|heartbeat| heartbeat.member = Arc::from(" ")),
+        bad(|heartbeat| heartbeat.instance = Some(Arc::from(""))),
+        bad(|heartbeat| heartbeat.rack = Some(Arc::from(""))),
+        bad(|heartbeat| heartbeat.rebalance_timeout_ms = -1),
+        bad(|heartbeat| heartbeat.owned = None),
+        bad(|heartbeat| heartbeat.owned = Some(vec![(topic_id("a"), vec![0])])),
+        bad(|heartbeat| heartbeat.topics = None),
+        bad(|heartbeat| heartbeat.epoch = -2),
+        bad(|heartbeat| heartbeat.epoch = -3),
+        bad(|heartbeat| heartbeat.member = Arc::from("m".repeat(40_000))),
     ];
-    let mut world = World::new();
-    for beat in table {
-        assert_eq!(world.beat(&beat), Err(GroupError::InvalidRequest), "{beat:?}");
+    let mut harness = ConsumerHarness::new();
+    for heartbeat in table {
+        assert_eq!(harness.heartbeat(&heartbeat), Err(GroupError::InvalidRequest), "{heartbeat:?}");
     }
-    assert!(world.log.is_empty());
+    assert!(harness.log.is_empty());
 }

@@ -20,17 +20,17 @@ use tokio::sync::{Notify, Semaphore};
 use verdict_core::time::Timestamp;
 use verdict_transport::runtime;
 
-use crate::dispatch::combiner::queue::{Inbox, Left, Next, Pushed};
+use crate::dispatch::combiner::queue::{InputQueue, LeaveOutcome, PushOutcome, QueuedInput};
 
-/// A state machine that a [`Driven`] can run.
-pub(crate) trait Machine {
+/// A state machine that a [`Combiner`] can run.
+pub(crate) trait StateMachine {
     /// Inputs with high priority and an unbounded queue.
     type Urgent;
     /// Inputs with low priority and a bounded queue.
     type Event;
 
     /// Handles one input completely, and then runs the timers if one is due.
-    fn handle(&mut self, input: Next<Self::Urgent, Self::Event>);
+    fn handle(&mut self, input: QueuedInput<Self::Urgent, Self::Event>);
     /// Takes the next internal input, which the state machine queued for itself.
     fn own(&mut self) -> Option<Self::Urgent>;
     /// Returns whether an internal input is queued.
@@ -45,76 +45,81 @@ pub(crate) trait Machine {
 
 /// The error returned when an input is submitted after the combiner was closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Gone;
+pub(crate) struct CombinerClosed;
 
 /// A state machine and its input queues, driven by one thread at a time.
-pub(crate) struct Driven<M: Machine> {
-    inbox: Mutex<Inbox<M::Urgent, M::Event>>,
+pub(crate) struct Combiner<M: StateMachine> {
+    inbox: Mutex<InputQueue<M::Urgent, M::Event>>,
     /// Locked by the thread that the input queue designates as the driver. Only `close` ever waits
     /// for this lock.
     machine: Mutex<Option<M>>,
-    room: Semaphore,
+    capacity: Semaphore,
     owner: Notify,
 }
 
-impl<M: Machine> Driven<M> {
+impl<M: StateMachine> Combiner<M> {
     /// Creates a combiner that queues up to `capacity` events. Inputs wait until the owner calls
-    /// [`Self::begin`].
-    pub(crate) fn new(room: usize) -> Self {
+    /// [`Self::install`].
+    pub(crate) fn new(capacity: usize) -> Self {
         Self {
-            inbox: Mutex::new(Inbox::new()),
+            inbox: Mutex::new(InputQueue::new()),
             machine: Mutex::new(None),
-            room: Semaphore::new(room.min(Semaphore::MAX_PERMITS)),
+            capacity: Semaphore::new(capacity.min(Semaphore::MAX_PERMITS)),
             owner: Notify::new(),
         }
     }
 
     /// Submits an event, waiting while the queue is full, and drives for at most `budget` inputs.
-    pub(crate) async fn tell(&self, event: M::Event, budget: u32) -> Result<(), Gone> {
+    pub(crate) async fn submit(&self, event: M::Event, budget: u32) -> Result<(), CombinerClosed> {
         // The permit is returned when the event is dequeued.
-        self.room.acquire().await.map_err(|_| Gone)?.forget();
-        let pushed = self.inbox().push(Next::Event(event));
-        self.after(pushed, budget)
+        self.capacity.acquire().await.map_err(|_| CombinerClosed)?.forget();
+        let pushed = self.inbox().push(QueuedInput::Event(event));
+        self.after_push(pushed, budget)
     }
 
     /// Submits an urgent input and drives for at most `budget` inputs.
-    pub(crate) fn urge(&self, input: M::Urgent, budget: u32) -> Result<(), Gone> {
-        let pushed = self.inbox().push(Next::Urgent(input));
-        self.after(pushed, budget)
+    pub(crate) fn submit_urgent(
+        &self,
+        input: M::Urgent,
+        budget: u32,
+    ) -> Result<(), CombinerClosed> {
+        let pushed = self.inbox().push(QueuedInput::Urgent(input));
+        self.after_push(pushed, budget)
     }
 
     /// Submits an urgent input without driving. The current driver or the owner handles it.
-    pub(crate) fn urge_owner(&self, input: M::Urgent) -> Result<(), Gone> {
-        let pushed = self.inbox().push_for_owner(Next::Urgent(input));
-        self.after(pushed, 0)
+    pub(crate) fn submit_to_owner(&self, input: M::Urgent) -> Result<(), CombinerClosed> {
+        let pushed = self.inbox().push_for_owner(QueuedInput::Urgent(input));
+        self.after_push(pushed, 0)
     }
 
-    fn after(&self, pushed: Pushed, budget: u32) -> Result<(), Gone> {
+    fn after_push(&self, pushed: PushOutcome, budget: u32) -> Result<(), CombinerClosed> {
         match pushed {
-            Pushed::Seen => {}
-            Pushed::Drive => {
-                let left = runtime::unforgiving(|| self.drive(Some(budget)));
+            PushOutcome::Queued => {}
+            PushOutcome::Drive => {
+                let outcome = runtime::abort_on_panic(|| self.drive(Some(budget)));
                 // Wake the owner only after the state machine is unlocked, or it would block on the
                 // lock.
-                if matches!(left, Left::WakeOwner | Left::Over) {
+                if matches!(outcome, LeaveOutcome::WakeOwner | LeaveOutcome::Stopped) {
                     self.owner.notify_one();
                 }
             }
-            Pushed::WakeOwner => self.owner.notify_one(),
-            Pushed::Closed => return Err(Gone),
+            PushOutcome::WakeOwner => self.owner.notify_one(),
+            PushOutcome::Closed => return Err(CombinerClosed),
         }
         Ok(())
     }
 
     /// Installs the state machine. The owner calls this before the first [`Self::drive_as_owner`].
-    pub(crate) fn begin(&self, machine: M) {
+    pub(crate) fn install(&self, machine: M) {
         *self.machine() = Some(machine);
     }
 
     /// Drives until the queues are empty, unless a submitter is driving. Returns whether the state
     /// machine has stopped.
     pub(crate) fn drive_as_owner(&self) -> bool {
-        self.inbox().enter() && runtime::unforgiving(|| self.drive(None)) == Left::Over
+        self.inbox().enter()
+            && runtime::abort_on_panic(|| self.drive(None)) == LeaveOutcome::Stopped
     }
 
     /// Returns the time until which the owner may sleep.
@@ -123,8 +128,8 @@ impl<M: Machine> Driven<M> {
     }
 
     /// Clears the alarm. The owner calls this when its sleep ends.
-    pub(crate) fn rang(&self) {
-        self.inbox().rang();
+    pub(crate) fn clear_alarm(&self) {
+        self.inbox().clear_alarm();
     }
 
     /// Waits until the owner must drive or its alarm has moved earlier.
@@ -136,49 +141,49 @@ impl<M: Machine> Driven<M> {
     /// current driver has finished its input.
     pub(crate) fn close(&self) {
         let dropped = self.inbox().close();
-        self.room.close();
+        self.capacity.close();
         drop(dropped);
         let machine = self.machine().take();
         drop(machine);
     }
 
     /// Drives until the queues are empty, or until the budget is spent and the owner takes over.
-    fn drive(&self, budget: Option<u32>) -> Left {
+    fn drive(&self, budget: Option<u32>) -> LeaveOutcome {
         let mut machine = self.machine();
         // `None` means that the combiner was closed in the meantime.
-        let Some(machine) = machine.as_mut() else { return Left::Over };
+        let Some(machine) = machine.as_mut() else { return LeaveOutcome::Stopped };
         let mut handled = 0;
         loop {
             if machine.is_over() {
                 self.inbox().keep_for_owner();
-                return Left::Over;
+                return LeaveOutcome::Stopped;
             }
             if budget.is_some_and(|budget| handled >= budget)
                 && self.inbox().hand_over(machine.has_own())
             {
-                return Left::WakeOwner;
+                return LeaveOutcome::WakeOwner;
             }
             if let Some(input) = self.next(machine) {
                 machine.handle(input);
                 handled += 1;
             } else if !machine.tick_when_due() {
-                let left = self.inbox().leave(machine.next_timeout());
-                if left != Left::Not {
-                    return left;
+                let outcome = self.inbox().leave(machine.next_timeout());
+                if outcome != LeaveOutcome::KeepDriving {
+                    return outcome;
                 }
             }
         }
     }
 
-    fn next(&self, machine: &mut M) -> Option<Next<M::Urgent, M::Event>> {
-        let next = machine.own().map(Next::Urgent).or_else(|| self.inbox().next());
-        if matches!(next, Some(Next::Event(_))) {
-            self.room.add_permits(1);
+    fn next(&self, machine: &mut M) -> Option<QueuedInput<M::Urgent, M::Event>> {
+        let next = machine.own().map(QueuedInput::Urgent).or_else(|| self.inbox().next());
+        if matches!(next, Some(QueuedInput::Event(_))) {
+            self.capacity.add_permits(1);
         }
         next
     }
 
-    fn inbox(&self) -> MutexGuard<'_, Inbox<M::Urgent, M::Event>> {
+    fn inbox(&self) -> MutexGuard<'_, InputQueue<M::Urgent, M::Event>> {
         self.inbox.lock().expect("no code panics while holding the queue lock")
     }
 

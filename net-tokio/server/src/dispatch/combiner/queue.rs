@@ -22,20 +22,20 @@ use verdict_core::time::Timestamp;
 
 /// The thread that drives the state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Driver {
+enum CurrentDriver {
     /// The queues are empty, and the next submitter becomes the driver.
-    Nobody,
+    Idle,
     /// The thread that pushed an input while the state machine was idle.
-    Guest,
+    Submitter,
     /// The owner thread, which is driving or has been woken to do so.
     Owner,
 }
 
 /// The action that a submitter must take after a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Pushed {
+pub(crate) enum PushOutcome {
     /// Do nothing, because the current driver will handle the input.
-    Seen,
+    Queued,
     /// Drive the state machine.
     Drive,
     /// Wake the owner.
@@ -46,125 +46,125 @@ pub(crate) enum Pushed {
 
 /// The action that a driver must take after it tries to stop driving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Left {
+pub(crate) enum LeaveOutcome {
     /// Do nothing. There is no work until the alarm, unless another thread drives.
-    Quietly,
+    Released,
     /// Wake the owner.
     WakeOwner,
     /// Keep driving, because more inputs have arrived.
-    Not,
+    KeepDriving,
     /// Notify the owner that the state machine has stopped.
-    Over,
+    Stopped,
 }
 
 /// The input queues of a state machine. Urgent inputs `U` take priority over events `E`.
-pub(crate) struct Inbox<U, E> {
+pub(crate) struct InputQueue<U, E> {
     urgent: VecDeque<U>,
     events: VecDeque<E>,
-    driver: Driver,
+    driver: CurrentDriver,
     /// The time at which the owner wakes up. If `None`, it sleeps until it is notified.
     alarm: Option<Timestamp>,
     closed: bool,
 }
 
 /// An input of either priority.
-pub(crate) enum Next<U, E> {
+pub(crate) enum QueuedInput<U, E> {
     Urgent(U),
     Event(E),
 }
 
-impl<U, E> Inbox<U, E> {
+impl<U, E> InputQueue<U, E> {
     /// Creates empty queues with the owner as the driver.
     pub(crate) fn new() -> Self {
         Self {
             urgent: VecDeque::new(),
             events: VecDeque::new(),
-            driver: Driver::Owner,
+            driver: CurrentDriver::Owner,
             alarm: None,
             closed: false,
         }
     }
 
     /// Queues an input.
-    pub(crate) fn push(&mut self, input: Next<U, E>) -> Pushed {
+    pub(crate) fn push(&mut self, input: QueuedInput<U, E>) -> PushOutcome {
         if self.closed {
-            return Pushed::Closed;
+            return PushOutcome::Closed;
         }
         match input {
-            Next::Urgent(input) => self.urgent.push_back(input),
-            Next::Event(input) => self.events.push_back(input),
+            QueuedInput::Urgent(input) => self.urgent.push_back(input),
+            QueuedInput::Event(input) => self.events.push_back(input),
         }
         match self.driver {
-            Driver::Nobody => {
-                self.driver = Driver::Guest;
-                Pushed::Drive
+            CurrentDriver::Idle => {
+                self.driver = CurrentDriver::Submitter;
+                PushOutcome::Drive
             }
-            Driver::Guest | Driver::Owner => Pushed::Seen,
+            CurrentDriver::Submitter | CurrentDriver::Owner => PushOutcome::Queued,
         }
     }
 
     /// Queues an input. If the state machine is idle, makes the owner the driver instead of the
     /// caller.
-    pub(crate) fn push_for_owner(&mut self, input: Next<U, E>) -> Pushed {
+    pub(crate) fn push_for_owner(&mut self, input: QueuedInput<U, E>) -> PushOutcome {
         match self.push(input) {
-            Pushed::Drive => {
-                self.driver = Driver::Owner;
-                Pushed::WakeOwner
+            PushOutcome::Drive => {
+                self.driver = CurrentDriver::Owner;
+                PushOutcome::WakeOwner
             }
             other => other,
         }
     }
 
     /// Dequeues the next input for the driver.
-    pub(crate) fn next(&mut self) -> Option<Next<U, E>> {
-        let urgent = self.urgent.pop_front().map(Next::Urgent);
-        urgent.or_else(|| self.events.pop_front().map(Next::Event))
+    pub(crate) fn next(&mut self) -> Option<QueuedInput<U, E>> {
+        let urgent = self.urgent.pop_front().map(QueuedInput::Urgent);
+        urgent.or_else(|| self.events.pop_front().map(QueuedInput::Event))
     }
 
     /// Stops driving if the queues are empty. `timeout` is the time at which the next timer is due.
-    pub(crate) fn leave(&mut self, timeout: Option<Timestamp>) -> Left {
-        if self.is_waited_for() {
-            return Left::Not;
+    pub(crate) fn leave(&mut self, timeout: Option<Timestamp>) -> LeaveOutcome {
+        if self.has_inputs() {
+            return LeaveOutcome::KeepDriving;
         }
-        let was_owner = self.driver == Driver::Owner;
-        self.driver = Driver::Nobody;
+        let was_owner = self.driver == CurrentDriver::Owner;
+        self.driver = CurrentDriver::Idle;
         if was_owner {
             // The owner reads the alarm next, so it needs no notification.
             self.alarm = timeout;
-            return Left::Quietly;
+            return LeaveOutcome::Released;
         }
         let is_earlier = timeout.is_some_and(|at| self.alarm.is_none_or(|alarm| at < alarm));
         if is_earlier {
             self.alarm = timeout;
-            return Left::WakeOwner;
+            return LeaveOutcome::WakeOwner;
         }
-        Left::Quietly
+        LeaveOutcome::Released
     }
 
     /// Makes the owner the driver if there is more work, and returns whether it did. `has_own`
     /// indicates that the state machine has internal inputs.
     pub(crate) fn hand_over(&mut self, has_own: bool) -> bool {
-        let has_work = has_own || self.is_waited_for();
+        let has_work = has_own || self.has_inputs();
         if has_work {
-            self.driver = Driver::Owner;
+            self.driver = CurrentDriver::Owner;
         }
         has_work
     }
 
     /// Makes the owner the driver of a state machine that has stopped.
     pub(crate) fn keep_for_owner(&mut self) {
-        self.driver = Driver::Owner;
+        self.driver = CurrentDriver::Owner;
     }
 
     /// Makes the owner the driver and returns true, unless a submitter is driving. In that case the
     /// submitter updates the alarm when it leaves.
     pub(crate) fn enter(&mut self) -> bool {
         match self.driver {
-            Driver::Nobody | Driver::Owner => {
-                self.driver = Driver::Owner;
+            CurrentDriver::Idle | CurrentDriver::Owner => {
+                self.driver = CurrentDriver::Owner;
                 true
             }
-            Driver::Guest => false,
+            CurrentDriver::Submitter => false,
         }
     }
 
@@ -174,7 +174,7 @@ impl<U, E> Inbox<U, E> {
     }
 
     /// Clears the alarm, so that the next driver to leave sets it again.
-    pub(crate) fn rang(&mut self) {
+    pub(crate) fn clear_alarm(&mut self) {
         self.alarm = None;
     }
 
@@ -184,7 +184,7 @@ impl<U, E> Inbox<U, E> {
         (std::mem::take(&mut self.urgent), std::mem::take(&mut self.events))
     }
 
-    fn is_waited_for(&self) -> bool {
+    fn has_inputs(&self) -> bool {
         !self.urgent.is_empty() || !self.events.is_empty()
     }
 }

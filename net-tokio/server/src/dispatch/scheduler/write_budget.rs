@@ -17,7 +17,7 @@ pub(super) const BYTES_MAX: u64 = 8 << 20;
 const TIME_MIN_US: u64 = 300;
 
 /// The write budget and the measurements from which it is derived.
-pub(super) struct Portion {
+pub(super) struct WriteBudget {
     bytes: u64,
     /// The estimated latency of an uncontended small write.
     small_us: Option<u64>,
@@ -25,7 +25,7 @@ pub(super) struct Portion {
     write: Option<(Timestamp, u64)>,
 }
 
-impl Portion {
+impl WriteBudget {
     pub(super) const fn new() -> Self {
         Self { bytes: BYTES_MIN, small_us: None, write: None }
     }
@@ -35,24 +35,25 @@ impl Portion {
     }
 
     /// Records the start of a write, or an additional part of the write in flight.
-    pub(super) fn writes(&mut self, now: Timestamp, bytes: u64) {
+    pub(super) fn on_write_started(&mut self, now: Timestamp, bytes: u64) {
         self.write.get_or_insert((now, 0)).1 += bytes;
     }
 
     /// Records the completion of the write in flight and returns its start time.
-    pub(super) fn written(&mut self, now: Timestamp) -> Option<Timestamp> {
-        let (began, bytes) = self.write.take()?;
-        let took_us = now.0.saturating_sub(began.0);
+    pub(super) fn on_write_completed(&mut self, now: Timestamp) -> Option<Timestamp> {
+        let (start, bytes) = self.write.take()?;
+        let took_us = now.0.saturating_sub(start.0);
         if bytes < LARGE_BYTES {
-            let known = self.small_us.unwrap_or(took_us);
-            self.small_us = Some(took_us.clamp(known - known / 8, known + known / 64 + 1));
-            return Some(began);
+            let estimate = self.small_us.unwrap_or(took_us);
+            self.small_us =
+                Some(took_us.clamp(estimate - estimate / 8, estimate + estimate / 64 + 1));
+            return Some(start);
         }
         let small_us = self.small_us.unwrap_or(0);
         let allowed_us = TIME_MIN_US.max(2 * small_us);
         let fits = bytes.saturating_mul(allowed_us) / took_us.saturating_sub(small_us).max(1);
-        let near = fits.clamp(self.bytes - self.bytes / 8, self.bytes + self.bytes / 16);
-        self.bytes = near.clamp(BYTES_MIN, BYTES_MAX);
-        Some(began)
+        let adjusted = fits.clamp(self.bytes - self.bytes / 8, self.bytes + self.bytes / 16);
+        self.bytes = adjusted.clamp(BYTES_MIN, BYTES_MAX);
+        Some(start)
     }
 }

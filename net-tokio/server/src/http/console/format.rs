@@ -3,34 +3,34 @@
 use std::fmt::Write;
 
 /// The maximum number of characters of a name to display.
-const SHOWN_MAX: usize = 160;
+const NAME_CHARS_MAX: usize = 160;
 
 /// Returns whether a character is invisible or changes how other characters are displayed.
-pub(super) fn is_hidden(character: char) -> bool {
+pub(super) fn is_invisible(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}')
         || matches!(character, '\u{2060}'..='\u{2069}' | '\u{feff}')
 }
 
 /// Formats a client-chosen name: escapes invisible characters and truncates long names.
-pub(super) fn shown(name: &str) -> String {
+pub(super) fn display_name(name: &str) -> String {
     if name.is_empty() {
         return "(empty)".to_owned();
     }
-    let mut shown = String::new();
+    let mut escaped = String::new();
     for (at, character) in name.chars().enumerate() {
-        if at == SHOWN_MAX {
-            shown.push('…');
+        if at == NAME_CHARS_MAX {
+            escaped.push('…');
             break;
         }
-        if is_hidden(character) {
+        if is_invisible(character) {
             // Writing to a `String` cannot fail.
-            let _ = write!(shown, "\\u{{{:x}}}", u32::from(character));
+            let _ = write!(escaped, "\\u{{{:x}}}", u32::from(character));
         } else {
-            shown.push(character);
+            escaped.push(character);
         }
     }
-    shown
+    escaped
 }
 
 /// Formats a number with thousands separators.
@@ -52,9 +52,9 @@ pub(super) fn offset(offset: i64) -> String {
 }
 
 /// Formats a count with the singular or plural noun.
-pub(super) fn count(count: impl TryInto<u64>, one: &str, several: &str) -> String {
+pub(super) fn count(count: impl TryInto<u64>, singular: &str, plural: &str) -> String {
     let count = count.try_into().unwrap_or(0);
-    format!("{} {}", number(count), if count == 1 { one } else { several })
+    format!("{} {}", number(count), if count == 1 { singular } else { plural })
 }
 
 /// Formats a size with a binary unit.
@@ -74,7 +74,7 @@ pub(super) fn bytes(bytes: u64) -> String {
 }
 
 /// Formats a duration with its two largest units.
-pub(super) fn span(ms: i64) -> String {
+pub(super) fn duration(ms: i64) -> String {
     let seconds = ms.max(0) / 1_000;
     let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
     let (large, small) = match seconds {
@@ -88,7 +88,7 @@ pub(super) fn span(ms: i64) -> String {
 }
 
 /// Formats a timestamp in UTC. Includes the date if it differs from the date of `now_ms`.
-pub(super) fn clock(ms: i64, now_ms: i64) -> String {
+pub(super) fn timestamp(ms: i64, now_ms: i64) -> String {
     const DAY_MS: i64 = 86_400_000;
     let seconds = ms.rem_euclid(DAY_MS) / 1_000;
     let time = format!("{:02}:{:02}:{:02} UTC", seconds / 3_600, seconds / 60 % 60, seconds % 60);
@@ -120,9 +120,9 @@ mod tests {
 
     #[test]
     fn invisible_characters_are_escaped() {
-        assert_eq!(shown("a\u{202e}b\nc"), "a\\u{202e}b\\u{a}c");
-        assert_eq!(shown(""), "(empty)");
-        assert_eq!(shown(&"é".repeat(1_000)).chars().count(), SHOWN_MAX + 1);
+        assert_eq!(display_name("a\u{202e}b\nc"), "a\\u{202e}b\\u{a}c");
+        assert_eq!(display_name(""), "(empty)");
+        assert_eq!(display_name(&"é".repeat(1_000)).chars().count(), NAME_CHARS_MAX + 1);
     }
 
     #[test]
@@ -133,16 +133,19 @@ mod tests {
         );
         assert_eq!([offset(i64::MIN), offset(1_000)], ["-9223372036854775808", "1,000"]);
         assert_eq!([bytes(1_023), bytes(1_536), bytes(5 << 40)], ["1023 B", "1.5 KiB", "5.0 TiB"]);
-        assert_eq!([span(-5), span(59_999), span(3_599_000)], ["0 s", "59 s", "59 min 59 s"]);
-        assert_eq!([span(7_260_000), span(180_000_000)], ["2 h 1 min", "2 d 2 h"]);
-        assert_eq!(span(600_000), "10 min");
+        assert_eq!(
+            [duration(-5), duration(59_999), duration(3_599_000)],
+            ["0 s", "59 s", "59 min 59 s"]
+        );
+        assert_eq!([duration(7_260_000), duration(180_000_000)], ["2 h 1 min", "2 d 2 h"]);
+        assert_eq!(duration(600_000), "10 min");
     }
 
     #[test]
     fn timestamp_includes_the_date_unless_it_is_today() {
         let leap_day = 1_709_210_096_000;
-        assert_eq!(clock(leap_day, leap_day), "12:34:56 UTC");
-        assert_eq!(clock(leap_day, 0), "2024-02-29 12:34:56 UTC");
-        assert_eq!(clock(-1, leap_day), "1969-12-31 23:59:59 UTC");
+        assert_eq!(timestamp(leap_day, leap_day), "12:34:56 UTC");
+        assert_eq!(timestamp(leap_day, 0), "2024-02-29 12:34:56 UTC");
+        assert_eq!(timestamp(-1, leap_day), "1969-12-31 23:59:59 UTC");
     }
 }

@@ -3,38 +3,38 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use verdict_core::group::SeenMember;
-use verdict_core::node::GroupFigures;
+use verdict_core::group::MemberView;
+use verdict_core::node::GroupMetrics;
 use verdict_core::types::TopicPartition;
 
-use super::View;
-use super::format::{number, offset, shown};
-use super::groups::reason;
-use super::layout::{pages, table};
-use super::query::ROWS;
+use super::PageContext;
+use super::format::{display_name, number, offset};
+use super::groups::lag_reason;
+use super::layout::{pagination, table};
+use super::query::ROWS_PER_PAGE;
 
 /// A group's progress in one partition.
 #[derive(Default)]
-struct Place<'a> {
+struct PartitionProgress<'a> {
     /// The committed offset, or `None` if the partition is assigned but has no committed offset.
     committed: Option<i64>,
     lag: u64,
     end: Option<i64>,
-    reader: Option<&'a SeenMember>,
-    is_held: bool,
+    consumer: Option<&'a MemberView>,
+    is_blocked: bool,
 }
 
-pub(super) fn page(view: &View<'_>) -> Option<(String, Markup)> {
-    let groups = &view.seen.figures.group_figures;
+pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
+    let groups = &context.snapshot.broker_metrics.group_figures;
     let at =
-        groups.binary_search_by(|group| (*group.group.id).cmp(view.asked.name.as_str())).ok()?;
-    let (group, behind) = (&groups[at], view.seen.behind[at]);
-    let name = shown(&group.group.id);
-    let places = places(view, group);
+        groups.binary_search_by(|group| (*group.group.id).cmp(context.query.name.as_str())).ok()?;
+    let (group, group_lag) = (&groups[at], context.snapshot.group_lags[at]);
+    let name = display_name(&group.group.id);
+    let rows = partition_progress(context, group);
     let content = html! {
         h1 { "Group " bdi { (name) } }
         p {
-            strong { "Total lag: " (number(behind.lag)) ". " } (reason(group, behind)) ". "
+            strong { "Total lag: " (number(group_lag.lag)) ". " } (lag_reason(group, group_lag)) ". "
             "State: " (group.group.state) "."
         }
         @if group.is_cut {
@@ -42,11 +42,11 @@ pub(super) fn page(view: &View<'_>) -> Option<(String, Markup)> {
                  offsets to list." }
         }
         h2 { "Partitions" }
-        @if places.is_empty() {
+        @if rows.is_empty() {
             p { "The group has no assigned partitions and no committed offsets." }
         } @else {
-            (pages("/group", &view.asked, places.len(), "partition", "partitions"))
-            (place_table(view.asked.rows(&places)))
+            (pagination("/group", &context.query, rows.len(), "partition", "partitions"))
+            (partition_table(context.query.rows(&rows)))
         }
         (members(group))
     };
@@ -55,45 +55,53 @@ pub(super) fn page(view: &View<'_>) -> Option<(String, Markup)> {
 
 /// Returns the partitions that are assigned or have a committed offset: blocked ones first, then by
 /// descending lag.
-fn places<'a>(view: &View<'a>, group: &'a GroupFigures) -> Vec<(TopicPartition, Place<'a>)> {
-    let mut places: BTreeMap<TopicPartition, Place<'a>> = BTreeMap::new();
+fn partition_progress<'a>(
+    context: &PageContext<'a>,
+    group: &'a GroupMetrics,
+) -> Vec<(TopicPartition, PartitionProgress<'a>)> {
+    let mut rows: BTreeMap<TopicPartition, PartitionProgress<'a>> = BTreeMap::new();
     for offset in &group.offsets {
         let committed = Some(offset.offset);
-        let place =
-            Place { committed, lag: offset.lag(), end: Some(offset.end), ..Place::default() };
-        places.insert(offset.partition.clone(), place);
+        let progress = PartitionProgress {
+            committed,
+            lag: offset.lag(),
+            end: Some(offset.end),
+            ..PartitionProgress::default()
+        };
+        rows.insert(offset.partition.clone(), progress);
     }
     for member in &group.members {
         for (topic, partition) in
             member.partitions.iter().flat_map(|(t, at)| at.iter().map(move |p| (t, p)))
         {
             let partition = TopicPartition { topic: topic.clone(), partition: *partition };
-            let end = end_of(view, &partition);
-            let place = places.entry(partition).or_default();
-            place.reader = Some(member);
-            place.end = place.end.or(end);
+            let end = high_watermark(context, &partition);
+            let progress = rows.entry(partition).or_default();
+            progress.consumer = Some(member);
+            progress.end = progress.end.or(end);
         }
     }
-    for held in &view.seen.figures.held {
-        if let Some(place) = places.get_mut(&held.partition) {
-            let stands = |committed| place.lag > 0 && committed >= held.last_stable_offset;
-            place.is_held = place.committed.is_none_or(stands);
+    for blocked in &context.snapshot.broker_metrics.held {
+        if let Some(progress) = rows.get_mut(&blocked.partition) {
+            let is_stalled =
+                |committed| progress.lag > 0 && committed >= blocked.last_stable_offset;
+            progress.is_blocked = progress.committed.is_none_or(is_stalled);
         }
     }
-    let mut places: Vec<_> = places.into_iter().collect();
-    places.sort_by_key(|(_, place)| std::cmp::Reverse((place.is_held, place.lag)));
-    places
+    let mut rows: Vec<_> = rows.into_iter().collect();
+    rows.sort_by_key(|(_, progress)| std::cmp::Reverse((progress.is_blocked, progress.lag)));
+    rows
 }
 
 /// Returns the high watermark of a partition.
-fn end_of(view: &View<'_>, partition: &TopicPartition) -> Option<i64> {
-    let topics = &view.seen.figures.topics;
+fn high_watermark(context: &PageContext<'_>, partition: &TopicPartition) -> Option<i64> {
+    let topics = &context.snapshot.broker_metrics.topics;
     let at = topics.binary_search_by(|topic| topic.name.cmp(&partition.topic)).ok()?;
     let partitions = &topics[at].partitions;
     partitions.get(usize::try_from(partition.partition).ok()?).map(|one| one.high_watermark)
 }
 
-fn place_table(rows: &[(TopicPartition, Place<'_>)]) -> Markup {
+fn partition_table(rows: &[(TopicPartition, PartitionProgress<'_>)]) -> Markup {
     table(
         "Partitions",
         &html! {
@@ -108,11 +116,11 @@ fn place_table(rows: &[(TopicPartition, Place<'_>)]) -> Markup {
                     th scope="row" {
                         (partition)
                         div.why {
-                            @match place.reader {
-                                Some(member) => { "assigned to " bdi { (shown(&member.client_id)) } }
+                            @match place.consumer {
+                                Some(member) => { "assigned to " bdi { (display_name(&member.client_id)) } }
                                 None => { "unassigned" }
                             }
-                            @if place.is_held {
+                            @if place.is_blocked {
                             ", blocked by " strong { a href="/#held" { "an open transaction" } }
                         }
                         }
@@ -131,7 +139,7 @@ fn place_table(rows: &[(TopicPartition, Place<'_>)]) -> Markup {
     )
 }
 
-fn members(group: &GroupFigures) -> Markup {
+fn members(group: &GroupMetrics) -> Markup {
     html! {
         h2 { "Members" }
         @if group.members.is_empty() {
@@ -139,14 +147,14 @@ fn members(group: &GroupFigures) -> Markup {
         } @else {
             (table("Members", &html! {
                 thead { tr { th scope="col" { "Client id" } th.number scope="col" { "Partitions" } } }
-                tbody { @for member in group.members.iter().take(ROWS) {
+                tbody { @for member in group.members.iter().take(ROWS_PER_PAGE) {
                     tr {
                         th scope="row" {
-                            bdi { (shown(&member.client_id)) }
+                            bdi { (display_name(&member.client_id)) }
                             div.why {
                                 "host " (member.client_host.trim_start_matches('/'))
                                 @if let Some(instance) = &member.instance {
-                                    ", instance id " bdi { (shown(instance)) }
+                                    ", instance id " bdi { (display_name(instance)) }
                                 }
                                 @if !member.partitions.is_empty() { ", topics " (topics(member)) }
                             }
@@ -155,16 +163,16 @@ fn members(group: &GroupFigures) -> Markup {
                     }
                 } }
             }))
-            @if group.members.len() > ROWS { p { "and " (group.members.len() - ROWS) " more" } }
+            @if group.members.len() > ROWS_PER_PAGE { p { "and " (group.members.len() - ROWS_PER_PAGE) " more" } }
         }
     }
 }
 
 /// Formats the names of the first few topics assigned to a member.
-fn topics(member: &SeenMember) -> String {
-    const NAMED_MAX: usize = 3;
+fn topics(member: &MemberView) -> String {
+    const LISTED_TOPICS_MAX: usize = 3;
     let topics = member.partitions.iter().map(|(topic, _)| topic.as_str());
-    let more = topics.len().saturating_sub(NAMED_MAX);
-    let named = topics.take(NAMED_MAX).collect::<Vec<_>>().join(", ");
+    let more = topics.len().saturating_sub(LISTED_TOPICS_MAX);
+    let named = topics.take(LISTED_TOPICS_MAX).collect::<Vec<_>>().join(", ");
     if more > 0 { format!("{named} and {more} more") } else { named }
 }

@@ -3,10 +3,10 @@
 use axum::http::Uri;
 use maud::{DOCTYPE, Markup, html};
 
-use super::format::{clock, count};
-use super::query::{Asked, ROWS};
+use super::format::{count, timestamp};
+use super::query::{PageQuery, ROWS_PER_PAGE};
 
-const PLACES: [(&str, &str); 4] = [
+const NAV_LINKS: [(&str, &str); 4] = [
     ("/", "Overview"),
     ("/topics", "Topics"),
     ("/groups", "Groups"),
@@ -14,16 +14,16 @@ const PLACES: [(&str, &str); 4] = [
 ];
 
 /// Renders a complete HTML document. `wall_ms` is the time of the snapshot.
-pub(super) fn whole(
+pub(super) fn document(
     uri: &Uri,
     title: &str,
     content: &Markup,
     broker: &str,
     wall_ms: Option<i64>,
 ) -> Markup {
-    let is_here =
+    let is_current =
         |path: &str| path == uri.path() || (path != "/" && path == format!("{}s", uri.path()));
-    let again = uri.path_and_query().map_or("/", |path| path.as_str());
+    let refresh_url = uri.path_and_query().map_or("/", |path| path.as_str());
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -40,8 +40,8 @@ pub(super) fn whole(
                     p.brand { strong { "Verdict" } " " span.broker { (broker) } }
                     nav aria-label="Pages" {
                         ul {
-                            @for (path, name) in PLACES {
-                                li { a href=(path) aria-current=[is_here(path).then_some("page")] { (name) } }
+                            @for (path, name) in NAV_LINKS {
+                                li { a href=(path) aria-current=[is_current(path).then_some("page")] { (name) } }
                             }
                         }
                     }
@@ -49,7 +49,7 @@ pub(super) fn whole(
                 main #content { (content) }
                 footer {
                     @if let Some(wall_ms) = wall_ms {
-                        p { "As of " (clock(wall_ms, wall_ms)) ". " a href=(again) { "Refresh" } }
+                        p { "As of " (timestamp(wall_ms, wall_ms)) ". " a href=(refresh_url) { "Refresh" } }
                     }
                 }
             }
@@ -67,13 +67,13 @@ pub(super) fn table(caption: &str, table: &Markup) -> Markup {
 }
 
 /// Renders a form that filters the current page by name.
-pub(super) fn search(path: &str, asked: &Asked, what: &str) -> Markup {
+pub(super) fn search_form(path: &str, query: &PageQuery, label_text: &str) -> Markup {
     html! {
         form.search role="search" action=(path) {
-            label for="search" { (what) }
-            input #search type="search" name="search" value=(asked.search) autocomplete="off"
+            label for="search" { (label_text) }
+            input #search type="search" name="search" value=(query.search) autocomplete="off"
                 autocapitalize="off" spellcheck="false";
-            @if !asked.sort.is_empty() { input type="hidden" name="sort" value=(asked.sort); }
+            @if !query.sort.is_empty() { input type="hidden" name="sort" value=(query.sort); }
             button { "Search" }
         }
     }
@@ -81,28 +81,40 @@ pub(super) fn search(path: &str, asked: &Asked, what: &str) -> Markup {
 
 /// Renders a column header that links to sorting by that column. `is_default` marks the column used
 /// if the query specifies none.
-pub(super) fn sorting(path: &str, asked: &Asked, by: &str, is_first: bool, head: &str) -> Markup {
-    let is_it = asked.sort == by || (is_first && asked.sort.is_empty());
-    let asked = Asked { sort: by.to_owned(), page: 0, ..asked.clone() };
+pub(super) fn sort_header(
+    path: &str,
+    query: &PageQuery,
+    by: &str,
+    is_default: bool,
+    head: &str,
+) -> Markup {
+    let is_sorted = query.sort == by || (is_default && query.sort.is_empty());
+    let query = PageQuery { sort: by.to_owned(), page: 0, ..query.clone() };
     let order = if by == "name" { "ascending" } else { "descending" };
     html! {
-        th scope="col" .number[by != "name"] aria-sort=[is_it.then_some(order)] {
-            a href=(format!("{path}?{}", asked.query())) { (head) }
+        th scope="col" .number[by != "name"] aria-sort=[is_sorted.then_some(order)] {
+            a href=(format!("{path}?{}", query.encode())) { (head) }
         }
     }
 }
 
 /// Renders the row count and the pagination links.
-pub(super) fn pages(path: &str, asked: &Asked, rows: usize, one: &str, several: &str) -> Markup {
-    let last = rows.saturating_sub(1) / ROWS;
-    let to = |page: usize| format!("{path}?{}", Asked { page, ..asked.clone() }.query());
+pub(super) fn pagination(
+    path: &str,
+    query: &PageQuery,
+    rows: usize,
+    singular: &str,
+    plural: &str,
+) -> Markup {
+    let last = rows.saturating_sub(1) / ROWS_PER_PAGE;
+    let to = |page: usize| format!("{path}?{}", PageQuery { page, ..query.clone() }.encode());
     html! {
         nav.pages aria-label="Pagination" {
-            span { (count(rows, one, several)) }
+            span { (count(rows, singular, plural)) }
             @if last > 0 {
-                @if asked.page > 0 { a rel="prev" href=(to(asked.page.min(last + 1) - 1)) { "Previous" } }
-                span { "page " (asked.page + 1) " of " (last + 1) }
-                @if asked.page < last { a rel="next" href=(to(asked.page + 1)) { "Next" } }
+                @if query.page > 0 { a rel="prev" href=(to(query.page.min(last + 1) - 1)) { "Previous" } }
+                span { "page " (query.page + 1) " of " (last + 1) }
+                @if query.page < last { a rel="next" href=(to(query.page + 1)) { "Next" } }
             }
         }
     }

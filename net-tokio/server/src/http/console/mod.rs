@@ -28,10 +28,10 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use maud::{Markup, html};
 
-use self::query::Asked;
-use super::Watched;
-use super::one_minute_rates::Pace;
-use super::snapshot::Seen;
+use self::query::PageQuery;
+use super::AppState;
+use super::one_minute_rates::MinuteRates;
+use super::snapshot::BrokerSnapshot;
 
 /// The Content Security Policy: no external resources, no scripts and no framing.
 const POLICY: &str = "default-src 'none'; style-src 'self'; form-action 'self'; base-uri 'none'; \
@@ -40,51 +40,52 @@ const POLICY: &str = "default-src 'none'; style-src 'self'; form-action 'self'; 
 const STYLE: &str = include_str!("style.css");
 
 /// The inputs for rendering a page.
-struct View<'a> {
-    seen: &'a Seen,
-    watched: &'a Watched,
-    pace: Pace,
-    asked: Asked,
+struct PageContext<'a> {
+    snapshot: &'a BrokerSnapshot,
+    state: &'a AppState,
+    rates: MinuteRates,
+    query: PageQuery,
 }
 
 /// A function that renders a page's title and content. It returns `None` if the topic or group does
 /// not exist.
-type Page = fn(&View<'_>) -> Option<(String, Markup)>;
+type PageRenderer = fn(&PageContext<'_>) -> Option<(String, Markup)>;
 
-const PAGES: [(&str, Page); 6] = [
+const PAGES: [(&str, PageRenderer); 6] = [
     ("/", overview::page),
     ("/topics", topics::list),
-    ("/topic", topics::one),
+    ("/topic", topics::page),
     ("/groups", groups::list),
     ("/group", group::page),
     ("/transactions", transactions::list),
 ];
 
-pub(super) fn routes() -> Router<Watched> {
+pub(super) fn routes() -> Router<AppState> {
     let style = || async { ([(CONTENT_TYPE, "text/css"), (CACHE_CONTROL, "max-age=600")], STYLE) };
     let routes = Router::new().route("/style.css", get(style));
     PAGES.into_iter().fold(routes, |routes, (path, page)| {
-        let answer = move |State(watched): State<Watched>, uri: Uri| async move {
-            answer(&watched, &uri, page).await
+        let handler = move |State(state): State<AppState>, uri: Uri| async move {
+            respond(&state, &uri, page).await
         };
-        routes.route(path, get(answer))
+        routes.route(path, get(handler))
     })
 }
 
-async fn answer(watched: &Watched, uri: &Uri, page: Page) -> Response {
-    let is_ready = *watched.ready.borrow();
-    let seen: Option<Arc<Seen>> = watched.seen.get().await.flatten().filter(|_| is_ready);
-    let (status, title, content) = match &seen {
+async fn respond(state: &AppState, uri: &Uri, page: PageRenderer) -> Response {
+    let is_ready = *state.ready.borrow();
+    let snapshot: Option<Arc<BrokerSnapshot>> =
+        state.snapshot.get().await.flatten().filter(|_| is_ready);
+    let (status, title, content) = match &snapshot {
         None => {
-            let says =
+            let message =
                 if is_ready { "The broker is not responding" } else { "The broker is starting" };
-            let content = html! { h1 { (says) } p { "Reload this page in a moment." } };
-            (StatusCode::SERVICE_UNAVAILABLE, says.to_owned(), content)
+            let content = html! { h1 { (message) } p { "Reload this page in a moment." } };
+            (StatusCode::SERVICE_UNAVAILABLE, message.to_owned(), content)
         }
-        Some(seen) => {
-            let asked = Asked::read(uri.query().unwrap_or(""));
-            let pace = watched.minute.pace();
-            match page(&View { seen, watched, pace, asked }) {
+        Some(snapshot) => {
+            let query = PageQuery::parse(uri.query().unwrap_or(""));
+            let rates = state.rates.rates_between();
+            match page(&PageContext { snapshot, state, rates, query }) {
                 Some((title, content)) => (StatusCode::OK, title, content),
                 None => {
                     let content = html! {
@@ -96,8 +97,9 @@ async fn answer(watched: &Watched, uri: &Uri, page: Page) -> Response {
             }
         }
     };
-    let wall_ms = seen.as_ref().map(|seen| seen.wall_ms);
-    let whole = layout::whole(uri, &title, &content, &watched.about.bootstrap, wall_ms);
+    let wall_ms = snapshot.as_ref().map(|snapshot| snapshot.wall_ms);
+    let document =
+        layout::document(uri, &title, &content, &state.bootstrap_info.bootstrap, wall_ms);
     let headers = [
         (CONTENT_TYPE, "text/html; charset=utf-8"),
         (CONTENT_SECURITY_POLICY, POLICY),
@@ -105,5 +107,5 @@ async fn answer(watched: &Watched, uri: &Uri, page: Page) -> Response {
         (REFERRER_POLICY, "no-referrer"),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
     ];
-    (status, headers, whole.into_string()).into_response()
+    (status, headers, document.into_string()).into_response()
 }

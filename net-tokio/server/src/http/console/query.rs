@@ -3,11 +3,11 @@
 use form_urlencoded::{Serializer, parse};
 
 /// The number of table rows per page.
-pub(super) const ROWS: usize = 50;
+pub(super) const ROWS_PER_PAGE: usize = 50;
 
 /// The parsed query parameters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Asked {
+pub(super) struct PageQuery {
     /// The name of the topic or group to show.
     pub(super) name: String,
     /// The substring that names must contain.
@@ -18,24 +18,26 @@ pub(super) struct Asked {
     pub(super) page: usize,
 }
 
-impl Asked {
+impl PageQuery {
     /// Parses a query string, ignoring unknown parameters.
-    pub(super) fn read(query: &str) -> Self {
-        let mut asked = Self::default();
+    pub(super) fn parse(query: &str) -> Self {
+        let mut page_query = Self::default();
         for (key, value) in parse(query.as_bytes()) {
             match &*key {
-                "name" => asked.name = value.into_owned(),
-                "search" => asked.search = value.into_owned(),
-                "sort" => asked.sort = value.into_owned(),
-                "page" => asked.page = value.parse::<usize>().map_or(0, |page| page.max(1) - 1),
+                "name" => page_query.name = value.into_owned(),
+                "search" => page_query.search = value.into_owned(),
+                "sort" => page_query.sort = value.into_owned(),
+                "page" => {
+                    page_query.page = value.parse::<usize>().map_or(0, |page| page.max(1) - 1)
+                }
                 _ => {}
             }
         }
-        asked
+        page_query
     }
 
     /// Encodes the parameters as a query string.
-    pub(super) fn query(&self) -> String {
+    pub(super) fn encode(&self) -> String {
         let mut query = Serializer::new(String::new());
         for (key, value) in [("name", &self.name), ("search", &self.search), ("sort", &self.sort)] {
             if !value.is_empty() {
@@ -49,7 +51,7 @@ impl Asked {
     }
 
     /// Returns whether `name` contains the search text, ignoring ASCII case.
-    pub(super) fn finds(&self, name: &str) -> bool {
+    pub(super) fn matches(&self, name: &str) -> bool {
         let (name, search) = (name.as_bytes(), self.search.as_bytes());
         search.is_empty()
             || name.windows(search.len()).any(|part| part.eq_ignore_ascii_case(search))
@@ -57,15 +59,15 @@ impl Asked {
 
     /// Returns the rows of the current page.
     pub(super) fn rows<'a, T>(&self, rows: &'a [T]) -> &'a [T] {
-        let from = self.page.saturating_mul(ROWS).min(rows.len());
-        &rows[from..rows.len().min(from + ROWS)]
+        let from = self.page.saturating_mul(ROWS_PER_PAGE).min(rows.len());
+        &rows[from..rows.len().min(from + ROWS_PER_PAGE)]
     }
 }
 
 /// Returns the URL of the page for one topic or group.
-pub(super) fn about(path: &str, name: &str) -> String {
-    let asked = Asked { name: name.to_owned(), ..Asked::default() };
-    format!("{path}?{}", asked.query())
+pub(super) fn detail_url(path: &str, name: &str) -> String {
+    let page_query = PageQuery { name: name.to_owned(), ..PageQuery::default() };
+    format!("{path}?{}", page_query.encode())
 }
 
 #[cfg(test)]
@@ -74,29 +76,29 @@ mod tests {
 
     #[test]
     fn query_string_round_trips() {
-        let asked = Asked {
+        let page_query = PageQuery {
             name: "a&b=c d/é\n\"<".to_owned(),
             search: "100%".to_owned(),
             sort: "lag".to_owned(),
             page: 6,
         };
-        assert_eq!(Asked::read(&asked.query()), asked);
-        assert_eq!(Asked::read("page=0&page=x&%zz=%ff&&="), Asked::default());
+        assert_eq!(PageQuery::parse(&page_query.encode()), page_query);
+        assert_eq!(PageQuery::parse("page=0&page=x&%zz=%ff&&="), PageQuery::default());
     }
 
     #[test]
     fn page_beyond_the_last_has_no_rows() {
         let rows: Vec<usize> = (0..120).collect();
-        let page = |page| Asked { page, ..Asked::default() }.rows(&rows).len();
+        let page = |page| PageQuery { page, ..PageQuery::default() }.rows(&rows).len();
         assert_eq!([page(0), page(2), page(3), page(usize::MAX)], [50, 20, 0, 0]);
     }
 
     #[test]
     fn search_matches_any_substring() {
-        let finds = |search: &str, name| {
-            Asked { search: search.to_owned(), ..Asked::default() }.finds(name)
+        let is_match = |search: &str, name| {
+            PageQuery { search: search.to_owned(), ..PageQuery::default() }.matches(name)
         };
-        assert!(finds("", "a") && finds("ORD", "my-orders") && finds("é", "café"));
-        assert!(!finds("orders", "order"));
+        assert!(is_match("", "a") && is_match("ORD", "my-orders") && is_match("é", "café"));
+        assert!(!is_match("orders", "order"));
     }
 }

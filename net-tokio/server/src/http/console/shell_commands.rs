@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 /// Quotes `text` as a single bash argument.
-pub(super) fn word(text: &str) -> String {
+pub(super) fn quote(text: &str) -> String {
     let is_plain = |character: char| {
         character.is_ascii_alphanumeric() || matches!(character, '-' | '_' | '.' | ':' | '/' | ',')
     };
@@ -11,12 +11,12 @@ pub(super) fn word(text: &str) -> String {
         return text.to_owned();
     }
     // Escape invisible characters, so that the operator sees everything that is copied.
-    if text.chars().any(super::format::is_hidden) {
+    if text.chars().any(super::format::is_invisible) {
         let mut quoted = "$'".to_owned();
         for character in text.chars() {
             match character {
                 '\'' | '\\' => quoted.extend(['\\', character]),
-                _ if super::format::is_hidden(character) => {
+                _ if super::format::is_invisible(character) => {
                     let mut bytes = [0; 4];
                     for byte in character.encode_utf8(&mut bytes).bytes() {
                         // An octal escape ends after three digits, regardless of the next
@@ -53,7 +53,7 @@ mod tests {
             "!event; rm *?",
         ];
         for text in texts {
-            let command = format!("printf %s {}", word(text));
+            let command = format!("printf %s {}", quote(text));
             let output = Command::new("bash").args(["-c", &command]).output().expect("bash runs");
             assert_eq!(String::from_utf8_lossy(&output.stdout), text, "{command}");
         }

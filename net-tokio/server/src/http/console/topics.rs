@@ -1,51 +1,56 @@
 //! The topic list and the page of one topic.
 
 use maud::{Markup, html};
-use verdict_core::node::{CommittedOffset, TopicFigures};
+use verdict_core::node::{CommittedOffset, TopicMetrics};
 
-use super::View;
+use super::PageContext;
 use super::format::{bytes, number};
 use super::groups::link;
-use super::layout::{pages, search, sorting, table};
-use super::query::{ROWS, about};
+use super::layout::{pagination, search_form, sort_header, table};
+use super::query::{ROWS_PER_PAGE, detail_url};
 
 const PATH: &str = "/topics";
 
 /// Returns a topic's number of records, its size in bytes, and the number of records above the last
 /// stable offset.
-fn sums(topic: &TopicFigures) -> (u64, u64, u64) {
-    topic.partitions.iter().fold((0, 0, 0), |(records, bytes, hidden), partition| {
-        let there = u64::try_from(partition.high_watermark - partition.log_start).unwrap_or(0);
+fn totals(topic: &TopicMetrics) -> (u64, u64, u64) {
+    topic.partitions.iter().fold((0, 0, 0), |(records, bytes, blocked), partition| {
+        let count = u64::try_from(partition.high_watermark - partition.log_start).unwrap_or(0);
         let open = partition.high_watermark - partition.last_stable_offset;
-        (records + there, bytes + partition.bytes, hidden + u64::try_from(open).unwrap_or(0))
+        (records + count, bytes + partition.bytes, blocked + u64::try_from(open).unwrap_or(0))
     })
 }
 
 /// Renders the list of all topics.
-pub(super) fn list(view: &View<'_>) -> Option<(String, Markup)> {
-    let asked = &view.asked;
-    let topics = view.seen.figures.topics.iter().filter(|topic| asked.finds(topic.name.as_str()));
-    let mut rows: Vec<_> = topics.map(|topic| (topic, sums(topic))).collect();
-    match &*asked.sort {
+pub(super) fn list(context: &PageContext<'_>) -> Option<(String, Markup)> {
+    let query = &context.query;
+    let topics = context
+        .snapshot
+        .broker_metrics
+        .topics
+        .iter()
+        .filter(|topic| query.matches(topic.name.as_str()));
+    let mut rows: Vec<_> = topics.map(|topic| (topic, totals(topic))).collect();
+    match &*query.sort {
         "size" => rows.sort_by_key(|(_, (_, bytes, _))| std::cmp::Reverse(*bytes)),
         "records" => rows.sort_by_key(|(_, (records, ..))| std::cmp::Reverse(*records)),
         _ => {}
     }
     let content = html! {
         h1 { "Topics" }
-        (search(PATH, asked, "Filter by topic name"))
-        (pages(PATH, asked, rows.len(), "topic", "topics"))
+        (search_form(PATH, query, "Filter by topic name"))
+        (pagination(PATH, query, rows.len(), "topic", "topics"))
         (table("Topics", &html! {
             thead { tr {
-                (sorting(PATH, asked, "name", true, "Topic"))
+                (sort_header(PATH, query, "name", true, "Topic"))
                 th.number.wide scope="col" { "Partitions" }
-                (sorting(PATH, asked, "records", false, "Records"))
-                (sorting(PATH, asked, "size", false, "Size"))
+                (sort_header(PATH, query, "records", false, "Records"))
+                (sort_header(PATH, query, "size", false, "Size"))
                 th.number scope="col" { "Blocked" }
             } }
-            tbody { @for (topic, (records, size, hidden)) in asked.rows(&rows) {
+            tbody { @for (topic, (records, size, hidden)) in query.rows(&rows) {
                 tr {
-                    th scope="row" { a href=(about("/topic", topic.name.as_str())) { (topic.name) } }
+                    th scope="row" { a href=(detail_url("/topic", topic.name.as_str())) { (topic.name) } }
                     td.number.wide { (number(topic.partitions.len() as u64)) }
                     td.number { (number(*records)) }
                     td.number { (bytes(*size)) }
@@ -63,12 +68,12 @@ pub(super) fn list(view: &View<'_>) -> Option<(String, Markup)> {
 }
 
 /// Renders the page of one topic.
-pub(super) fn one(view: &View<'_>) -> Option<(String, Markup)> {
-    let figures = &view.seen.figures;
-    let name = view.asked.name.as_str();
-    let at = figures.topics.binary_search_by(|topic| topic.name.as_str().cmp(name)).ok()?;
-    let topic = &figures.topics[at];
-    let (records, size, _) = sums(topic);
+pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
+    let metrics = &context.snapshot.broker_metrics;
+    let name = context.query.name.as_str();
+    let at = metrics.topics.binary_search_by(|topic| topic.name.as_str().cmp(name)).ok()?;
+    let topic = &metrics.topics[at];
+    let (records, size, _) = totals(topic);
     let rows: Vec<_> = topic.partitions.iter().enumerate().collect();
     let content = html! {
         h1 { "Topic " (topic.name) }
@@ -76,9 +81,9 @@ pub(super) fn one(view: &View<'_>) -> Option<(String, Markup)> {
             (number(records)) " records, " (bytes(size)) " on disk. "
             (number(topic.traffic.messages_in)) " records produced since the broker started."
         }
-        (readers(view, name))
+        (consumer_groups(context, name))
         h2 { "Partitions" }
-        (pages("/topic", &view.asked, rows.len(), "partition", "partitions"))
+        (pagination("/topic", &context.query, rows.len(), "partition", "partitions"))
         (table("Partitions", &html! {
             thead { tr {
                 th scope="col" { "Partition" }
@@ -87,7 +92,7 @@ pub(super) fn one(view: &View<'_>) -> Option<(String, Markup)> {
                 th.number scope="col" { "High watermark" }
                 th.number scope="col" { "Size" }
             } }
-            tbody { @for (index, partition) in view.asked.rows(&rows) {
+            tbody { @for (index, partition) in context.query.rows(&rows) {
                 tr {
                     th scope="row" { (index) }
                     @if partition.is_led {
@@ -117,27 +122,27 @@ pub(super) fn one(view: &View<'_>) -> Option<(String, Markup)> {
 }
 
 /// Renders the groups that have committed offsets for a topic.
-fn readers(view: &View<'_>, name: &str) -> Markup {
-    let groups = view.seen.figures.group_figures.iter().filter_map(|group| {
+fn consumer_groups(context: &PageContext<'_>, name: &str) -> Markup {
+    let groups = context.snapshot.broker_metrics.group_figures.iter().filter_map(|group| {
         let of_topic = group.offsets.iter().filter(|one| one.partition.topic.as_str() == name);
         let lags: Vec<u64> = of_topic.map(CommittedOffset::lag).collect();
         (!lags.is_empty()).then(|| (group, lags.iter().sum::<u64>()))
     });
-    let mut readers: Vec<_> = groups.collect();
-    readers.sort_by_key(|(_, lag)| std::cmp::Reverse(*lag));
+    let mut consumers: Vec<_> = groups.collect();
+    consumers.sort_by_key(|(_, lag)| std::cmp::Reverse(*lag));
     html! {
         h2 { "Consumer groups" }
-        @if readers.is_empty() {
+        @if consumers.is_empty() {
             p { "No group has committed an offset for this topic." }
         } @else {
             ul.places {
-                @for (group, lag) in readers.iter().take(ROWS) {
+                @for (group, lag) in consumers.iter().take(ROWS_PER_PAGE) {
                     li {
                         (link(group))
                         @if *lag > 0 { ": lag " (number(*lag)) } @else { ": caught up" }
                     }
                 }
-                @if readers.len() > ROWS { li { "and " (readers.len() - ROWS) " more" } }
+                @if consumers.len() > ROWS_PER_PAGE { li { "and " (consumers.len() - ROWS_PER_PAGE) " more" } }
             }
         }
     }

@@ -4,48 +4,49 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 
-use super::View;
-use super::blocking_transactions::{Hold, holds, next};
-use super::format::{clock, count, number, shown, span};
-use super::layout::{pages, search};
+use super::PageContext;
+use super::blocking_transactions::{BlockingTransaction, blocking_transactions, next_step};
+use super::format::{count, display_name, duration, number, timestamp};
+use super::layout::{pagination, search_form};
 
 const PATH: &str = "/transactions";
 
 /// Renders the open transactions, oldest first, each with the command that aborts it.
-pub(super) fn list(view: &View<'_>) -> Option<(String, Markup)> {
-    let (figures, asked, now_ms) = (&view.seen.figures, &view.asked, view.seen.wall_ms);
-    let open = figures.transactions.iter().filter(|open| asked.finds(&open.transactional_id));
+pub(super) fn list(context: &PageContext<'_>) -> Option<(String, Markup)> {
+    let (metrics, query, now_ms) =
+        (&context.snapshot.broker_metrics, &context.query, context.snapshot.wall_ms);
+    let open = metrics.transactions.iter().filter(|open| query.matches(&open.transactional_id));
     let rows: Vec<_> = open.collect();
-    let holds: BTreeMap<&str, Hold<'_>> = holds(figures)
+    let blocking_by_id: BTreeMap<&str, BlockingTransaction<'_>> = blocking_transactions(metrics)
         .into_iter()
-        .filter_map(|hold| Some((&*hold.transaction?.transactional_id, hold)))
+        .filter_map(|blocking| Some((&*blocking.transaction?.transactional_id, blocking)))
         .collect();
     let content = html! {
         h1 { "Open transactions" }
         p {
-            (number(figures.transactional_ids as u64)) " known transactional ids. "
+            (number(metrics.transactional_ids as u64)) " known transactional ids. "
             "Transactions are listed oldest first. "
             "Long-running transactions that block consumers are shown in "
             a href="/#held" { "the overview" } "."
         }
-        (search(PATH, asked, "Filter by transactional id"))
-        (pages(PATH, asked, rows.len(), "open transaction", "open transactions"))
-        @for open in asked.rows(&rows) {
+        (search_form(PATH, query, "Filter by transactional id"))
+        (pagination(PATH, query, rows.len(), "open transaction", "open transactions"))
+        @for open in query.rows(&rows) {
             details.open {
                 summary {
-                    bdi { (shown(&open.transactional_id)) } ": "
-                    (span(now_ms.saturating_sub(open.start_ms)))
+                    bdi { (display_name(&open.transactional_id)) } ": "
+                    (duration(now_ms.saturating_sub(open.start_ms)))
                 }
-                @match holds.get(&*open.transactional_id) {
-                    Some(hold) => { (hold.details(view)) }
+                @match blocking_by_id.get(&*open.transactional_id) {
+                    Some(hold) => { (hold.details(context)) }
                     None => {
                         p {
-                            "Open since " (clock(open.start_ms, now_ms)) " in "
+                            "Open since " (timestamp(open.start_ms, now_ms)) " in "
                             (count(open.partitions, "partition", "partitions"))
                             ". It blocks no records. Producer id " (open.producer_id)
                             ", epoch " (open.producer_epoch) "."
                         }
-                        (next(open, view))
+                        (next_step(open, context))
                     }
                 }
             }

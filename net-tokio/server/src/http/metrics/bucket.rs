@@ -2,9 +2,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::requests::summary;
-use crate::http::exposition::Exposition;
-use crate::metrics::bucket::{BucketMeter, RESULTS};
+use super::requests::write_summary;
+use crate::http::exposition::MetricsWriter;
+use crate::metrics::bucket::{BucketMetrics, RESULTS};
 
 /// Returns the S3 Standard list price of one million operations, in US dollars.
 fn price(op: &str) -> f64 {
@@ -15,15 +15,15 @@ fn price(op: &str) -> f64 {
     }
 }
 
-pub(super) fn write(out: &mut Exposition, meter: &BucketMeter) {
-    let known: Vec<_> = meter.ops().collect();
+pub(super) fn write(out: &mut MetricsWriter, metrics: &BucketMetrics) {
+    let ops: Vec<_> = metrics.ops().collect();
     // Joining a cluster requires bucket operations, so a broker without any is standalone.
-    if known.iter().all(|(.., results)| results.iter().all(|count| *count == 0)) {
+    if ops.iter().all(|(.., results)| results.iter().all(|count| *count == 0)) {
         return;
     }
     let help = "1 if this broker has joined its cluster. While it is 0, other brokers lead its \
          partitions.";
-    let joined = u8::from(meter.was_member());
+    let joined = u8::from(metrics.has_joined());
     out.single("verdict_cluster_joined", "gauge", help, joined);
     out.single(
         "verdict_cluster_member",
@@ -31,8 +31,8 @@ pub(super) fn write(out: &mut Exposition, meter: &BucketMeter) {
         "Deprecated: use verdict_cluster_joined.",
         joined,
     );
-    let lag = meter.lag();
-    let [sent, read] = [&meter.sent_bytes, &meter.read_bytes].map(|bytes| bytes.load(Relaxed));
+    let lag = metrics.lag();
+    let [sent, read] = [&metrics.sent_bytes, &metrics.read_bytes].map(|bytes| bytes.load(Relaxed));
     for (name, kind, help, value) in [
         (
             "verdict_bucket_lag_bytes",
@@ -57,20 +57,20 @@ pub(super) fn write(out: &mut Exposition, meter: &BucketMeter) {
     ] {
         out.single(name, kind, help, value);
     }
-    let costs = known.iter().map(|(op, _, results)| price(op) * results.iter().sum::<u64>() as f64);
+    let costs = ops.iter().map(|(op, _, results)| price(op) * results.iter().sum::<u64>() as f64);
     let help = "Estimated cost of the bucket operations at S3 Standard list prices, in US dollars.";
     out.single("verdict_bucket_cost_dollars_total", "counter", help, costs.sum::<f64>() / 1e6);
     let name = "verdict_bucket_operations_total";
     out.family(name, "counter", "Number of bucket operations, by operation and result.");
-    for (op, _, results) in &known {
+    for (op, _, results) in &ops {
         for (result, count) in RESULTS.iter().zip(results) {
             out.sample(name, &[("operation", op), ("result", result)], count);
         }
     }
     let name = "verdict_bucket_operation_time_ms";
     out.family(name, "summary", "Latency of bucket operations, in ms.");
-    for (op, times, _) in &known {
-        summary(out, name, Some(("operation", op)), &times.summary());
+    for (op, times, _) in &ops {
+        write_summary(out, name, Some(("operation", op)), &times.summary());
     }
 }
 
@@ -84,17 +84,17 @@ mod tests {
 
     #[test]
     fn bucket_operations_are_counted_by_result_and_omitted_when_standalone() {
-        let text = |meter: &BucketMeter| {
-            let mut out = Exposition::default();
-            write(&mut out, meter);
+        let text = |metrics: &BucketMetrics| {
+            let mut out = MetricsWriter::default();
+            write(&mut out, metrics);
             out.into_text()
         };
-        let meter = BucketMeter::default();
-        assert_eq!(text(&meter), "");
-        meter.add("create", Some(&BucketOutcome::Done), Duration::from_millis(4));
-        meter.add("create", Some(&BucketOutcome::Exists), Duration::from_millis(4));
-        meter.add("get", None, Duration::from_millis(4));
-        let text = text(&meter);
+        let metrics = BucketMetrics::default();
+        assert_eq!(text(&metrics), "");
+        metrics.record("create", Some(&BucketOutcome::Done), Duration::from_millis(4));
+        metrics.record("create", Some(&BucketOutcome::Exists), Duration::from_millis(4));
+        metrics.record("get", None, Duration::from_millis(4));
+        let text = text(&metrics);
         for line in [
             "verdict_cluster_joined 0",
             "verdict_cluster_member 0",

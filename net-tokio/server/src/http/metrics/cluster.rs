@@ -1,12 +1,12 @@
 //! Cluster-level metrics. A standalone broker reports a cluster of one.
 
-use verdict_core::node::Figures;
+use verdict_core::node::BrokerMetrics;
 
-use crate::http::exposition::Exposition;
-use crate::metrics::bucket::BucketMeter;
+use crate::http::exposition::MetricsWriter;
+use crate::metrics::bucket::BucketMetrics;
 
 /// Replication metrics, which are always 0 because Verdict has no replicas.
-const NEVER: [(&str, &str); 6] = [
+const ALWAYS_ZERO: [(&str, &str); 6] = [
     ("kafka_controller_controllerstats_uncleanleaderelections_total", "counter"),
     ("kafka_controller_controllerstats_uncleanleaderelectionspersec", "counter"),
     ("kafka_controller_kafkacontroller_preferredreplicaimbalancecount", "gauge"),
@@ -15,19 +15,19 @@ const NEVER: [(&str, &str); 6] = [
     ("kafka_server_replicamanager_underreplicatedpartitions", "gauge"),
 ];
 
-pub(super) fn write(out: &mut Exposition, figures: &Figures, bucket: &BucketMeter) {
-    let partitions = || figures.topics.iter().flat_map(|topic| &topic.partitions);
+pub(super) fn write(out: &mut MetricsWriter, metrics: &BrokerMetrics, bucket: &BucketMetrics) {
+    let partitions = || metrics.topics.iter().flat_map(|topic| &topic.partitions);
     let led = partitions().filter(|partition| partition.is_led).count();
-    let elsewhere = partitions().filter(|partition| partition.is_led_elsewhere).count();
-    let here = partitions().count() - elsewhere;
+    let remote = partitions().filter(|partition| partition.is_led_elsewhere).count();
+    let local = partitions().count() - remote;
     // Logs that are still being loaded at startup do not count as offline.
-    let missing = if figures.knows_logs { here.saturating_sub(led) } else { 0 };
-    let (brokers, is_first) = bucket.members();
+    let offline = if metrics.knows_logs { local.saturating_sub(led) } else { 0 };
+    let (brokers, has_lowest_id) = bucket.brokers();
     for (name, help, value) in [
         (
             "kafka_server_replicamanager_partitioncount",
             "Number of partitions assigned to this broker.",
-            here,
+            local,
         ),
         (
             "kafka_server_replicamanager_leadercount",
@@ -37,23 +37,23 @@ pub(super) fn write(out: &mut Exposition, figures: &Figures, bucket: &BucketMete
         (
             "kafka_server_replicamanager_offlinereplicacount",
             "Number of offline partitions on this broker.",
-            missing,
+            offline,
         ),
         (
             "kafka_controller_kafkacontroller_activecontrollercount",
             "1 on a standalone broker and on the clustered broker with the lowest id, \
                  otherwise 0.",
-            usize::from(is_first),
+            usize::from(has_lowest_id),
         ),
         (
             "kafka_controller_kafkacontroller_offlinepartitionscount",
             "Number of offline partitions on this broker.",
-            missing,
+            offline,
         ),
         (
             "kafka_controller_kafkacontroller_globaltopiccount",
             "Number of topics.",
-            figures.topics.len(),
+            metrics.topics.len(),
         ),
         (
             "kafka_controller_kafkacontroller_globalpartitioncount",
@@ -64,7 +64,7 @@ pub(super) fn write(out: &mut Exposition, figures: &Figures, bucket: &BucketMete
     ] {
         out.single(name, "gauge", help, value);
     }
-    for (name, kind) in NEVER {
+    for (name, kind) in ALWAYS_ZERO {
         out.single(
             name,
             kind,

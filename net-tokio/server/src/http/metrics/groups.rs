@@ -4,38 +4,38 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use verdict_core::node::{CommittedOffset, Figures, GroupFigures};
+use verdict_core::node::{BrokerMetrics, CommittedOffset, GroupMetrics};
 
-use super::EACH_MAX;
-use crate::http::exposition::Exposition;
+use super::SERIES_MAX;
+use crate::http::exposition::MetricsWriter;
 
 /// The classic group states for which Kafka reports a count.
 const STATES: [&str; 5] = ["PreparingRebalance", "CompletingRebalance", "Stable", "Dead", "Empty"];
 
-pub(super) fn write(out: &mut Exposition, figures: &Figures) {
-    let begins = "kafka_coordinator_group_groupmetadatamanager_numgroups";
-    out.single(begins, "gauge", "Number of groups.", figures.groups);
+pub(super) fn write(out: &mut MetricsWriter, metrics: &BrokerMetrics) {
+    let prefix = "kafka_coordinator_group_groupmetadatamanager_numgroups";
+    out.single(prefix, "gauge", "Number of groups.", metrics.groups);
     for state in STATES {
-        let of_state = |group: &&GroupFigures| {
+        let is_in_state = |group: &&GroupMetrics| {
             !group.group.is_consumer && group.group.state.eq_ignore_ascii_case(state)
         };
-        let count = figures.group_figures.iter().filter(of_state).count();
-        let name = format!("{begins}{}", state.to_ascii_lowercase());
+        let count = metrics.group_figures.iter().filter(is_in_state).count();
+        let name = format!("{prefix}{}", state.to_ascii_lowercase());
         out.single(&name, "gauge", "Number of classic groups in this state.", count);
     }
     let name = "kafka_consumergroup_members";
     out.family(name, "gauge", "Number of members in the group.");
-    for group in figures.group_figures.iter().take(EACH_MAX) {
+    for group in metrics.group_figures.iter().take(SERIES_MAX) {
         out.sample(name, &[("consumergroup", &group.group.id)], group.group.members);
     }
-    offsets(out, figures);
-    sums(out, figures);
+    write_offsets(out, metrics);
+    write_topic_sums(out, metrics);
 }
 
 /// A metric of a committed offset: its name, help text and accessor.
-type OfOffset = (&'static str, &'static str, fn(&CommittedOffset) -> i64);
+type OffsetMetric = (&'static str, &'static str, fn(&CommittedOffset) -> i64);
 
-const OF_OFFSETS: [OfOffset; 2] = [
+const OFFSET_METRICS: [OffsetMetric; 2] = [
     ("kafka_consumergroup_current_offset", "Committed offset of the group.", |one| one.offset),
     (
         "kafka_consumergroup_lag",
@@ -48,20 +48,20 @@ fn lag(offset: &CommittedOffset) -> i64 {
     i64::try_from(offset.lag()).unwrap_or(i64::MAX)
 }
 
-fn offsets(out: &mut Exposition, figures: &Figures) {
-    let all = figures
+fn write_offsets(out: &mut MetricsWriter, metrics: &BrokerMetrics) {
+    let all = metrics
         .group_figures
         .iter()
         .flat_map(|group| group.offsets.iter().map(move |offset| (&group.group.id, offset)));
-    let mut each: Vec<_> = all.collect();
-    if each.len() > EACH_MAX {
+    let mut series: Vec<_> = all.collect();
+    if series.len() > SERIES_MAX {
         // Keep the offsets with the highest lag.
-        each.sort_by_key(|(_, offset)| Reverse(offset.lag()));
-        each.truncate(EACH_MAX);
+        series.sort_by_key(|(_, offset)| Reverse(offset.lag()));
+        series.truncate(SERIES_MAX);
     }
-    for (name, help, value) in OF_OFFSETS {
+    for (name, help, value) in OFFSET_METRICS {
         out.family(name, "gauge", help);
-        for (group, offset) in &each {
+        for (group, offset) in &series {
             let partition = offset.partition.partition.to_string();
             let labels = [
                 ("consumergroup", group.as_ref()),
@@ -74,11 +74,11 @@ fn offsets(out: &mut Exposition, figures: &Figures) {
 }
 
 /// Writes the sums per topic. They need fewer series, so the limit covers more groups.
-fn sums(out: &mut Exposition, figures: &Figures) {
-    for (name, help, value) in OF_OFFSETS {
+fn write_topic_sums(out: &mut MetricsWriter, metrics: &BrokerMetrics) {
+    for (name, help, value) in OFFSET_METRICS {
         let name = format!("{name}_sum");
         out.family(&name, "gauge", help);
-        let each = figures.group_figures.iter().flat_map(|group| {
+        let series = metrics.group_figures.iter().flat_map(|group| {
             let mut topics: BTreeMap<&str, i64> = BTreeMap::new();
             for offset in &group.offsets {
                 let sum = topics.entry(offset.partition.topic.as_str()).or_default();
@@ -87,7 +87,7 @@ fn sums(out: &mut Exposition, figures: &Figures) {
             }
             topics.into_iter().map(move |(topic, sum)| (&group.group.id, topic, sum))
         });
-        for (group, topic, sum) in each.take(EACH_MAX) {
+        for (group, topic, sum) in series.take(SERIES_MAX) {
             out.sample(&name, &[("consumergroup", group), ("topic", topic)], sum);
         }
     }

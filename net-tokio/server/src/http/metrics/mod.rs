@@ -14,26 +14,30 @@ mod server;
 mod topics;
 mod transactions;
 
-use super::exposition::Exposition;
-use super::one_minute_rates::Pace;
-use super::snapshot::Seen;
-use crate::metrics::Meters;
+use super::exposition::MetricsWriter;
+use super::one_minute_rates::MinuteRates;
+use super::snapshot::BrokerSnapshot;
+use crate::metrics::ServerMetrics;
 
 /// The maximum number of topics, partitions, groups or committed offsets that get their own series
 /// in a metric.
-const EACH_MAX: usize = 2_000;
+const SERIES_MAX: usize = 2_000;
 
 /// Renders all metrics.
-pub(super) fn text(seen: &Seen, meters: &Meters, pace: &Pace) -> String {
-    let mut out = Exposition::default();
-    topics::write(&mut out, &seen.figures);
-    cluster::write(&mut out, &seen.figures, &meters.bucket);
-    bucket::write(&mut out, &meters.bucket);
-    partitions::write(&mut out, &seen.figures, seen.wall_ms);
-    groups::write(&mut out, &seen.figures);
-    transactions::write(&mut out, &seen.figures, seen.wall_ms);
-    requests::write(&mut out, &meters.requests);
-    server::write(&mut out, meters, pace);
+pub(super) fn render(
+    snapshot: &BrokerSnapshot,
+    server_metrics: &ServerMetrics,
+    rates: &MinuteRates,
+) -> String {
+    let mut out = MetricsWriter::default();
+    topics::write(&mut out, &snapshot.broker_metrics);
+    cluster::write(&mut out, &snapshot.broker_metrics, &server_metrics.bucket);
+    bucket::write(&mut out, &server_metrics.bucket);
+    partitions::write(&mut out, &snapshot.broker_metrics, snapshot.wall_ms);
+    groups::write(&mut out, &snapshot.broker_metrics);
+    transactions::write(&mut out, &snapshot.broker_metrics, snapshot.wall_ms);
+    requests::write(&mut out, &server_metrics.requests);
+    server::write(&mut out, server_metrics, rates);
     process::write(&mut out);
     out.into_text()
 }

@@ -1,14 +1,14 @@
-//! Per-partition metrics, for up to [`EACH_MAX`] partitions.
+//! Per-partition metrics, for up to [`SERIES_MAX`] partitions.
 
-use verdict_core::node::{Figures, PartitionFigures};
+use verdict_core::node::{BrokerMetrics, PartitionMetrics};
 
-use super::{EACH_MAX, seconds};
-use crate::http::exposition::Exposition;
+use super::{SERIES_MAX, seconds};
+use crate::http::exposition::MetricsWriter;
 
 /// A partition gauge: its name, help text and accessor.
-type Gauge = (&'static str, &'static str, fn(&PartitionFigures) -> u64);
+type PartitionGauge = (&'static str, &'static str, fn(&PartitionMetrics) -> u64);
 
-const GAUGES: [Gauge; 10] = [
+const GAUGES: [PartitionGauge; 10] = [
     ("kafka_log_log_size", "Size of the partition's segments, in bytes.", |log| log.bytes),
     ("kafka_log_log_logstartoffset", "Log start offset of the partition.", |log| {
         offset(log.log_start)
@@ -37,16 +37,16 @@ fn offset(offset: i64) -> u64 {
     u64::try_from(offset).unwrap_or(0)
 }
 
-pub(super) fn write(out: &mut Exposition, figures: &Figures, wall_ms: i64) {
+pub(super) fn write(out: &mut MetricsWriter, metrics: &BrokerMetrics, wall_ms: i64) {
     let all = || {
-        let each = figures.topics.iter().flat_map(|topic| {
+        let each = metrics.topics.iter().flat_map(|topic| {
             topic.partitions.iter().enumerate().map(move |(index, log)| (&topic.name, index, log))
         });
         each.filter(|(.., log)| log.is_led)
     };
     for (name, help, value) in GAUGES {
         out.family(name, "gauge", help);
-        for (topic, index, log) in all().take(EACH_MAX) {
+        for (topic, index, log) in all().take(SERIES_MAX) {
             let index = index.to_string();
             out.sample(name, &[("topic", topic.as_str()), ("partition", &index)], value(log));
         }
@@ -57,14 +57,14 @@ pub(super) fn write(out: &mut Exposition, figures: &Figures, wall_ms: i64) {
         "gauge",
         "Time since the last write of the transaction that blocks the last stable offset.",
     );
-    for (topic, index, log) in all().filter(|(.., log)| log.held_since_ms >= 0).take(EACH_MAX) {
+    for (topic, index, log) in all().filter(|(.., log)| log.held_since_ms >= 0).take(SERIES_MAX) {
         let index = index.to_string();
         let labels = [("topic", topic.as_str()), ("partition", index.as_str())];
         out.sample(name, &labels, seconds(wall_ms - log.held_since_ms));
     }
     let name = "kafka_topic_partitions";
     out.family(name, "gauge", "Number of partitions of the topic.");
-    for topic in figures.topics.iter().take(EACH_MAX) {
+    for topic in metrics.topics.iter().take(SERIES_MAX) {
         out.sample(name, &[("topic", topic.name.as_str())], topic.partitions.len());
     }
 }

@@ -2,10 +2,10 @@
 
 use rustix::process::{Resource, getrlimit};
 
-use crate::http::exposition::Exposition;
+use crate::http::exposition::MetricsWriter;
 use crate::metrics::process;
 
-pub(super) fn write(out: &mut Exposition) {
+pub(super) fn write(out: &mut MetricsWriter) {
     if let Some(usage) = process::usage(std::process::id()) {
         let (cpu, memory) = (usage.cpu.as_secs_f64(), usage.resident_kib * 1_024);
         out.single(
@@ -24,8 +24,13 @@ pub(super) fn write(out: &mut Exposition) {
     if let Some(files) = process::own_open_files() {
         out.single("process_open_fds", "gauge", "Number of open file descriptors.", files);
     }
-    if let Some(most) = getrlimit(Resource::Nofile).current {
-        out.single("process_max_fds", "gauge", "Maximum number of open file descriptors.", most);
+    if let Some(max_files) = getrlimit(Resource::Nofile).current {
+        out.single(
+            "process_max_fds",
+            "gauge",
+            "Maximum number of open file descriptors.",
+            max_files,
+        );
     }
     if let Some(start) = process::own_start_seconds() {
         let name = "process_start_time_seconds";

@@ -1,33 +1,36 @@
 //! Metrics for fsync latency, thread utilization and connections.
 
-use super::requests::summary;
-use crate::http::exposition::Exposition;
-use crate::http::one_minute_rates::Pace;
-use crate::metrics::Meters;
+use super::requests::write_summary;
+use crate::http::exposition::MetricsWriter;
+use crate::http::one_minute_rates::MinuteRates;
+use crate::metrics::ServerMetrics;
 
-pub(super) fn write(out: &mut Exposition, meters: &Meters, pace: &Pace) {
-    let syncs = meters.syncs.summary();
+pub(super) fn write(out: &mut MetricsWriter, metrics: &ServerMetrics, rates: &MinuteRates) {
+    let syncs = metrics.syncs.summary();
     let name = "kafka_log_logflushstats_logflushrateandtimems";
     out.family(name, "summary", "Latency of file syncs, in ms.");
-    summary(out, name, None, &syncs);
+    write_summary(out, name, None, &syncs);
     let name = "verdict_node_busy_seconds_total";
     let help = "Time spent processing requests. The node is single-threaded, so a rate of 1 means that \
          it is saturated.";
-    out.single(name, "counter", help, meters.busy().as_secs_f64());
+    out.single(name, "counter", help, metrics.busy_time().as_secs_f64());
     for (name, idle) in [
-        ("kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent", pace.node_idle),
-        ("kafka_server_kafkarequesthandlerpool_requesthandleravgidlepercent_total", pace.node_idle),
-        ("kafka_network_socketserver_networkprocessoravgidle_percent", pace.network_idle),
-        ("kafka_network_socketserver_networkprocessoravgidlepercent", pace.network_idle),
+        ("kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent", rates.node_idle),
+        (
+            "kafka_server_kafkarequesthandlerpool_requesthandleravgidlepercent_total",
+            rates.node_idle,
+        ),
+        ("kafka_network_socketserver_networkprocessoravgidle_percent", rates.network_idle),
+        ("kafka_network_socketserver_networkprocessoravgidlepercent", rates.network_idle),
     ] {
         out.single(name, "gauge", "Fraction of the last minute spent idle, from 0 to 1.", idle);
     }
-    connections(out, meters, pace);
-    software(out, meters);
+    write_connections(out, metrics, rates);
+    write_client_software(out, metrics);
 }
 
 /// The metric and label names for client software, which differ between exporters.
-const SOFTWARE: [(&str, [&str; 2]); 2] = [
+const SOFTWARE_METRICS: [(&str, [&str; 2]); 2] = [
     (
         "kafka_server_socket_server_metrics_connections_software",
         ["clientSoftwareName", "clientSoftwareVersion"],
@@ -38,37 +41,39 @@ const SOFTWARE: [(&str, [&str; 2]); 2] = [
     ),
 ];
 
-fn software(out: &mut Exposition, meters: &Meters) {
-    let counts = meters.software.counts();
-    for (metric, [name, version]) in SOFTWARE {
+fn write_client_software(out: &mut MetricsWriter, metrics: &ServerMetrics) {
+    let counts = metrics.software.counts();
+    for (metric, [name, version]) in SOFTWARE_METRICS {
         out.family(metric, "gauge", "Number of connections, by client software name and version.");
-        for ((is, of), count) in &counts {
-            out.sample(metric, &[(name, is), (version, of)], count);
+        for ((software_name, software_version), count) in &counts {
+            out.sample(metric, &[(name, software_name), (version, software_version)], count);
         }
     }
 }
 
 /// The prefixes of the connection metrics, which differ between exporters.
-const CONNECTIONS: [&str; 2] =
+const CONNECTION_PREFIXES: [&str; 2] =
     ["kafka_server_socket_server_metrics", "kafka_server_socketservermetrics"];
 
-fn connections(out: &mut Exposition, meters: &Meters, pace: &Pace) {
-    for begins in CONNECTIONS {
-        let name = format!("{begins}_connection_count");
+fn write_connections(out: &mut MetricsWriter, metrics: &ServerMetrics, rates: &MinuteRates) {
+    for prefix in CONNECTION_PREFIXES {
+        let name = format!("{prefix}_connection_count");
         out.family(&name, "gauge", "Number of open connections on the listener.");
-        for door in &meters.doors {
-            let (opened, closed) = door.counts();
-            out.sample(&name, &[("listener", &door.name)], opened - closed);
+        for listener in &metrics.listeners {
+            let (opened, closed) = listener.counts();
+            out.sample(&name, &[("listener", &listener.name)], opened - closed);
         }
         for (name, help, is_close) in [
             ("creation", "Connections opened per second, averaged over the last minute.", false),
             ("close", "Connections closed per second, averaged over the last minute.", true),
         ] {
-            let name = format!("{begins}_connection_{name}_rate");
+            let name = format!("{prefix}_connection_{name}_rate");
             out.family(&name, "gauge", help);
-            for (door, (came, went)) in meters.doors.iter().zip(&pace.doors) {
-                let rate = if is_close { went } else { came };
-                out.sample(&name, &[("listener", &door.name)], rate);
+            for (listener, (open_rate, close_rate)) in
+                metrics.listeners.iter().zip(&rates.listeners)
+            {
+                let rate = if is_close { close_rate } else { open_rate };
+                out.sample(&name, &[("listener", &listener.name)], rate);
             }
         }
     }

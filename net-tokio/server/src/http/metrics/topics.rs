@@ -1,14 +1,14 @@
 //! Produce and fetch traffic per topic (Kafka's `BrokerTopicMetrics`).
 
-use verdict_core::node::{Figures, TopicFigures};
+use verdict_core::node::{BrokerMetrics, TopicMetrics};
 
-use super::EACH_MAX;
-use crate::http::exposition::Exposition;
+use super::SERIES_MAX;
+use crate::http::exposition::MetricsWriter;
 
 /// A topic counter: its name, help text and accessor.
-type Counter = (&'static str, &'static str, fn(&TopicFigures) -> u64);
+type TopicCounter = (&'static str, &'static str, fn(&TopicMetrics) -> u64);
 
-const COUNTERS: [Counter; 7] = [
+const COUNTERS: [TopicCounter; 7] = [
     ("messagesin", "Number of records produced.", |topic| topic.traffic.messages_in),
     ("bytesin", "Number of bytes produced.", |topic| topic.traffic.bytes_in),
     ("bytesout", "Number of bytes fetched.", |topic| topic.traffic.bytes_out),
@@ -31,15 +31,15 @@ const COUNTERS: [Counter; 7] = [
 ];
 
 /// The suffixes that different exporters append to these counters.
-const ENDINGS: [&str; 2] = ["_total", "persec"];
+const SUFFIXES: [&str; 2] = ["_total", "persec"];
 
-pub(super) fn write(out: &mut Exposition, figures: &Figures) {
+pub(super) fn write(out: &mut MetricsWriter, metrics: &BrokerMetrics) {
     for (name, help, value) in COUNTERS {
-        for ending in ENDINGS {
-            let name = format!("kafka_server_brokertopicmetrics_{name}{ending}");
+        for suffix in SUFFIXES {
+            let name = format!("kafka_server_brokertopicmetrics_{name}{suffix}");
             out.family(&name, "counter", help);
-            out.sample(&name, &[], figures.topics.iter().map(value).sum::<u64>());
-            for topic in figures.topics.iter().take(EACH_MAX) {
+            out.sample(&name, &[], metrics.topics.iter().map(value).sum::<u64>());
+            for topic in metrics.topics.iter().take(SERIES_MAX) {
                 out.sample(&name, &[("topic", topic.name.as_str())], value(topic));
             }
         }

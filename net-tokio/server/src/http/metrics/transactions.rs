@@ -1,23 +1,23 @@
 //! Metrics for open transactions.
 
-use verdict_core::node::Figures;
+use verdict_core::node::BrokerMetrics;
 
 use super::seconds;
-use crate::http::exposition::Exposition;
+use crate::http::exposition::MetricsWriter;
 
-pub(super) fn write(out: &mut Exposition, figures: &Figures, wall_ms: i64) {
-    let open = figures.open_since_ms.len();
+pub(super) fn write(out: &mut MetricsWriter, metrics: &BrokerMetrics, wall_ms: i64) {
+    let open = metrics.open_since_ms.len();
     out.single("verdict_open_transactions", "gauge", "Number of open transactions.", open);
     let oldest =
-        figures.open_since_ms.first().map_or(0.0, |since| seconds(wall_ms.saturating_sub(*since)));
+        metrics.open_since_ms.first().map_or(0.0, |since| seconds(wall_ms.saturating_sub(*since)));
     let name = "verdict_oldest_open_transaction_seconds";
     out.single(name, "gauge", "Age of the oldest open transaction, in seconds.", oldest);
-    let held = figures.held.len();
+    let blocked = metrics.held.len();
     let name = "verdict_held_partitions";
     out.single(
         name,
         "gauge",
         "Number of partitions in which an open transaction blocks read_committed consumers.",
-        held,
+        blocked,
     );
 }

@@ -14,298 +14,352 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use verdict_core::access::Principal;
 use verdict_core::error::ErrorCode;
-use verdict_core::wire::{self, Decoded, FrameParts, Request, RequestHeader, Response};
+use verdict_core::wire::{self, DecodedRequest, FrameParts, Request, RequestHeader, Response};
 use verdict_transport::clock::wall_ms;
-use verdict_transport::sasl::{Exchange, Mechanism, Passed, Refused, Sasl, Step};
+use verdict_transport::sasl::{
+    Authenticated, AuthenticationError, SaslConfig, SaslExchange, SaslMechanism, SaslStep,
+};
 
-use super::close_reason::End;
-use super::{Connection, Held};
-use crate::dispatch::events::{Ask, Event};
-use crate::dispatch::pending_requests::Answer;
-use crate::dispatch::scheduler::Weight;
-use crate::lifecycle::{Phase, reached};
-use crate::network::memory_pool::Drawn;
-use crate::network::response_send::Outgoing;
+use super::close_reason::CloseReason;
+use super::{Connection, QueuedRequest};
+use crate::dispatch::events::{NodeEvent, RequestEnvelope};
+use crate::dispatch::pending_requests::RequestOutcome;
+use crate::dispatch::scheduler::SizeClass;
+use crate::lifecycle::{LifecycleState, reached};
+use crate::network::memory_pool::MemoryReservation;
+use crate::network::response_send::ResponseSend;
 
 /// The API keys that are allowed before authentication.
 const SASL_HANDSHAKE: i16 = 17;
 const API_VERSIONS: i16 = 18;
 
 /// The minimum interval between two re-authentications of a connection.
-const RENEWAL_REST: Duration = Duration::from_secs(1);
+const REAUTHENTICATION_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// The SASL session of an authenticated client.
-pub(super) struct Login {
+pub(super) struct SaslSession {
     principal: Principal,
     mechanism: &'static str,
     /// The time at which the session expires. `None` if it never does.
-    ends: Option<Instant>,
+    expires_at: Option<Instant>,
     /// The time at which the last re-authentication started.
-    renewed: Option<Instant>,
+    reauthenticated_at: Option<Instant>,
 }
 
-impl Login {
+impl SaslSession {
     /// Returns whether a SaslHandshake request starts a re-authentication. Otherwise it goes to the
     /// node, which rejects it.
-    fn may_be_renewed(&self, now: Instant) -> bool {
-        self.ends.is_some() && self.renewed.is_none_or(|last| now - last >= RENEWAL_REST)
+    fn may_reauthenticate(&self, now: Instant) -> bool {
+        self.expires_at.is_some()
+            && self
+                .reauthenticated_at
+                .is_none_or(|last| now - last >= REAUTHENTICATION_INTERVAL_MIN)
     }
 }
 
 /// The version and correlation id of the SaslAuthenticate request, or `None` if the client sends
 /// raw tokens.
-type Wrapping = Option<(i16, i32)>;
+type TokenFraming = Option<(i16, i32)>;
 
-fn refuse<T>(reason: impl Into<Cow<'static, str>>) -> Result<T, End> {
-    Err(End::Login(reason.into()))
+fn reject<T>(reason: impl Into<Cow<'static, str>>) -> Result<T, CloseReason> {
+    Err(CloseReason::AuthenticationFailed(reason.into()))
 }
 
 impl<'s> Connection<'s> {
     /// Authenticates the client, if the listener uses SASL.
-    pub(super) async fn log_in(&mut self) -> Result<(), End> {
-        let gate = self.gate;
-        let Some(sasl) = &gate.guard.sasl else { return Ok(()) };
-        self.frames.limit(sasl.receive_bytes_max);
-        let Ok(login) = timeout(self.shared.login_time(), self.first_login(sasl)).await else {
-            return refuse("the client did not complete authentication in time");
+    pub(super) async fn authenticate(&mut self) -> Result<(), CloseReason> {
+        let listener = self.listener;
+        let Some(sasl) = &listener.security.sasl else { return Ok(()) };
+        self.frames.set_max_bytes(sasl.receive_bytes_max);
+        let Ok(session) =
+            timeout(self.context.authentication_timeout(), self.initial_authentication(sasl)).await
+        else {
+            return reject("the client did not complete authentication in time");
         };
-        self.frames.limit(self.shared.limits.max_request_bytes as usize);
-        self.login = Some(login?);
+        self.frames.set_max_bytes(self.context.limits.max_request_bytes as usize);
+        self.session = Some(session?);
         Ok(())
     }
 
-    async fn first_login(&mut self, sasl: &'s Sasl) -> Result<Login, End> {
+    async fn initial_authentication(
+        &mut self,
+        sasl: &'s SaslConfig,
+    ) -> Result<SaslSession, CloseReason> {
         let mut knows_versions = false;
         loop {
-            let (frame, _drawn) = self.next_of_login(None).await?;
+            let (frame, _reservation) = self.next_auth_frame(None).await?;
             // Other request types are rejected without being decoded.
-            let is_fit = match frame.first_chunk().map(|key| i16::from_be_bytes(*key)) {
+            let is_allowed = match frame.first_chunk().map(|key| i16::from_be_bytes(*key)) {
                 Some(API_VERSIONS) => !knows_versions,
                 Some(SASL_HANDSHAKE) => true,
                 _ => false,
             };
-            if !is_fit {
-                return refuse("unexpected request before the SASL handshake");
+            if !is_allowed {
+                return reject("unexpected request before the SASL handshake");
             }
-            let decoded = wire::decode_request(frame, &self.shared.limits)?;
-            self.last = Some(decoded.header.clone());
+            let decoded = wire::decode_request(frame, &self.context.limits)?;
+            self.last_header = Some(decoded.header.clone());
             if decoded.header.api_key == SASL_HANDSHAKE {
-                return self.shake_hands(sasl, decoded, None).await;
+                return self.handle_handshake(sasl, decoded, None).await;
             }
-            knows_versions = self.tell_versions(decoded).await?;
+            knows_versions = self.handle_api_versions(decoded).await?;
         }
     }
 
     /// Reads the next frame of an authentication. A re-authentication (`previous` is set) uses the
     /// request memory pool, so that unauthenticated clients cannot delay it.
-    async fn next_of_login(&mut self, before: Option<&Login>) -> Result<(Bytes, Drawn<'s>), End> {
+    async fn next_auth_frame(
+        &mut self,
+        previous: Option<&SaslSession>,
+    ) -> Result<(Bytes, MemoryReservation<'s>), CloseReason> {
         let length = self.next_length().await?;
-        let shared = self.shared;
-        let budget = if before.is_some() { &shared.requests } else { &shared.logins };
-        self.next_frame(length, budget).await
+        let context = self.context;
+        let pool =
+            if previous.is_some() { &context.request_pool } else { &context.unauthenticated_pool };
+        self.next_frame(length, pool).await
     }
 
     /// Passes an ApiVersions request to the node and sends the response. Returns whether it
     /// succeeded.
-    async fn tell_versions(&mut self, decoded: Decoded) -> Result<bool, End> {
-        let Decoded { header, request } = decoded;
+    async fn handle_api_versions(&mut self, decoded: DecodedRequest) -> Result<bool, CloseReason> {
+        let DecodedRequest { header, request } = decoded;
         let RequestHeader { version, correlation_id, client_id, .. } = header;
-        self.note_software(&request);
-        let (answer, answered) = oneshot::channel();
-        let ask = Ask { conn: self.id, version, client_id, request, weight: Weight::Other, answer };
-        self.shared.tell(Event::Ask(Box::new(ask))).await.map_err(|_| End::Stop)?;
-        let (response, opened) = match answered.await.map_err(|_| End::Stop)?.answer {
-            Answer::Respond(response, opened) => (response, opened),
-            Answer::Silent => return Ok(false),
-            Answer::Disconnect(reason) => return Err(End::Node(reason)),
+        self.record_client_software(&request);
+        let (reply, completion) = oneshot::channel();
+        let envelope = RequestEnvelope {
+            conn: self.id,
+            version,
+            client_id,
+            request,
+            size_class: SizeClass::Other,
+            reply,
         };
-        let is_good = matches!(&response, Response::ApiVersions(data) if data.error_code == 0);
-        self.respond(version, correlation_id, response, opened).await?;
-        Ok(is_good)
+        self.context
+            .submit(NodeEvent::RequestEnvelope(Box::new(envelope)))
+            .await
+            .map_err(|_| CloseReason::Shutdown)?;
+        let (response, regions) = match completion.await.map_err(|_| CloseReason::Shutdown)?.outcome
+        {
+            RequestOutcome::Respond(response, regions) => (response, regions),
+            RequestOutcome::NoResponse => return Ok(false),
+            RequestOutcome::Disconnect(reason) => return Err(CloseReason::Node(reason)),
+        };
+        let succeeded = matches!(&response, Response::ApiVersions(data) if data.error_code == 0);
+        self.respond(version, correlation_id, response, regions).await?;
+        Ok(succeeded)
     }
 
     /// Checks a request against the SASL session. Re-authenticates the client if the request is a
     /// handshake, and closes the connection if the session has expired. Returns the request if it
     /// should go to the node.
-    pub(super) async fn with_login(&mut self, held: Held<'s>) -> Result<Option<Held<'s>>, End> {
+    pub(super) async fn check_session(
+        &mut self,
+        queued: QueuedRequest<'s>,
+    ) -> Result<Option<QueuedRequest<'s>>, CloseReason> {
         let now = Instant::now();
-        let Some(login) = &self.login else { return Ok(Some(held)) };
-        if matches!(held.decoded.request, Request::SaslHandshake(_)) && login.may_be_renewed(now) {
-            self.log_in_again(held, now).await?;
+        let Some(session) = &self.session else { return Ok(Some(queued)) };
+        if matches!(queued.decoded.request, Request::SaslHandshake(_))
+            && session.may_reauthenticate(now)
+        {
+            self.reauthenticate(queued, now).await?;
             return Ok(None);
         }
-        if login.ends.is_some_and(|ends| ends < now) {
+        if session.expires_at.is_some_and(|expires_at| expires_at < now) {
             // Close the connection after the pending responses have been sent.
-            self.refused = Some(End::LoginOver);
+            self.deferred_close = Some(CloseReason::SessionExpired);
             return Ok(None);
         }
-        Ok(Some(held))
+        Ok(Some(queued))
     }
 
-    async fn log_in_again(&mut self, held: Held<'s>, began: Instant) -> Result<(), End> {
+    async fn reauthenticate(
+        &mut self,
+        queued: QueuedRequest<'s>,
+        start: Instant,
+    ) -> Result<(), CloseReason> {
         // Use the current configuration, so that a removed user cannot stay connected by
         // re-authenticating.
-        let gate = Arc::clone(&self.gates.0.borrow().doors[self.gates.1]);
-        let (Some(sasl), Some(before)) = (&gate.guard.sasl, self.login.take()) else {
+        let listener =
+            Arc::clone(&self.listener_states.0.borrow().listeners[self.listener_states.1]);
+        let (Some(sasl), Some(previous)) = (&listener.security.sasl, self.session.take()) else {
             return Ok(());
         };
-        let Held { decoded, drawn, .. } = held;
-        self.frames.limit(sasl.receive_bytes_max);
+        let QueuedRequest { decoded, reservation, .. } = queued;
+        self.frames.set_max_bytes(sasl.receive_bytes_max);
         // Release the handshake's memory now, so that other connections do not wait for it.
-        drop(drawn);
-        let time = self.shared.login_time();
-        let login = timeout(time, self.shake_hands(sasl, decoded, Some(&before))).await;
-        let login = login.map_err(|_| End::Slow)??;
-        self.frames.limit(self.shared.limits.max_request_bytes as usize);
-        self.login = Some(Login { renewed: Some(began), ..login });
+        drop(reservation);
+        let time = self.context.authentication_timeout();
+        let session = timeout(time, self.handle_handshake(sasl, decoded, Some(&previous))).await;
+        let session = session.map_err(|_| CloseReason::SlowPeer)??;
+        self.frames.set_max_bytes(self.context.limits.max_request_bytes as usize);
+        self.session = Some(SaslSession { reauthenticated_at: Some(start), ..session });
         Ok(())
     }
 
     /// Responds to a SaslHandshake request and exchanges tokens until the client is authenticated.
     /// `previous` is the current session in a re-authentication.
-    async fn shake_hands(
+    async fn handle_handshake(
         &mut self,
-        sasl: &Sasl,
-        handshake: Decoded,
-        before: Option<&Login>,
-    ) -> Result<Login, End> {
-        let Decoded { header, request: Request::SaslHandshake(wanted) } = handshake else {
-            return refuse("unexpected request before the SASL handshake");
+        sasl: &SaslConfig,
+        handshake: DecodedRequest,
+        previous: Option<&SaslSession>,
+    ) -> Result<SaslSession, CloseReason> {
+        let DecodedRequest { header, request: Request::SaslHandshake(request) } = handshake else {
+            return reject("unexpected request before the SASL handshake");
         };
-        let mechanism = sasl.mechanism(wanted.mechanism.as_str());
+        let mechanism = sasl.mechanism(request.mechanism.as_str());
         let error_code = match mechanism {
             Some(_) => ErrorCode::None,
             None => ErrorCode::UnsupportedSaslMechanism,
         };
         let names = sasl.mechanisms.iter().map(|one| KafkaString::from_static(one.name));
-        let answer = Response::SaslHandshake(SaslHandshakeResponseData {
+        let reply = Response::SaslHandshake(SaslHandshakeResponseData {
             error_code: error_code.code(),
             mechanisms: names.collect(),
             ..Default::default()
         });
         if mechanism.is_none() {
-            self.hold_back().await;
+            self.delay_failure().await;
         }
-        self.respond(header.version, header.correlation_id, answer, Vec::new()).await?;
+        self.respond(header.version, header.correlation_id, reply, Vec::new()).await?;
         let Some(mechanism) = mechanism else {
-            return refuse(format!(
+            return reject(format!(
                 "the client requested SASL mechanism {:?}, which is not enabled",
-                wanted.mechanism.as_str()
+                request.mechanism.as_str()
             ));
         };
-        if before.is_some_and(|before| before.mechanism != mechanism.name) {
+        if previous.is_some_and(|previous| previous.mechanism != mechanism.name) {
             // The handshake has already succeeded, so the client sees the failure on its next
             // request.
-            self.next_of_login(before).await?;
-            self.hold_back().await;
-            return refuse("the client tried to re-authenticate with a different SASL mechanism");
+            self.next_auth_frame(previous).await?;
+            self.delay_failure().await;
+            return reject("the client tried to re-authenticate with a different SASL mechanism");
         }
         // Clients older than Kafka 1.0 send raw tokens.
         let is_wrapped = header.version >= 1;
-        self.exchange(mechanism, is_wrapped, before).await
+        self.exchange(mechanism, is_wrapped, previous).await
     }
 
     async fn exchange(
         &mut self,
-        mechanism: &Mechanism,
+        mechanism: &SaslMechanism,
         is_wrapped: bool,
-        before: Option<&Login>,
-    ) -> Result<Login, End> {
-        let mut exchange = Exchange::new(mechanism);
+        previous: Option<&SaslSession>,
+    ) -> Result<SaslSession, CloseReason> {
+        let mut exchange = SaslExchange::new(mechanism);
         loop {
-            let (frame, _drawn) = self.next_of_login(before).await?;
-            let (token, wrapping) =
-                if is_wrapped { self.unwrap(frame).await? } else { (frame, None) };
-            let shared = self.shared;
-            let credential = async |mechanism, user: &str| shared.credential(mechanism, user).await;
+            let (frame, _reservation) = self.next_auth_frame(previous).await?;
+            let (token, framing) =
+                if is_wrapped { self.unwrap_token(frame).await? } else { (frame, None) };
+            let context = self.context;
+            let credential =
+                async |mechanism, user: &str| context.credential(mechanism, user).await;
             let reason = match exchange.respond(&token, credential).await {
-                Ok(Step::Challenge(answer)) => {
-                    self.answer(wrapping, answer, Duration::ZERO).await?;
+                Ok(SaslStep::Challenge(reply)) => {
+                    self.send_token(framing, reply, Duration::ZERO).await?;
                     continue;
                 }
-                Ok(Step::Passed(passed)) => {
-                    let principal = Principal::user(&passed.user);
-                    match before.filter(|before| before.principal != principal) {
-                        None => return self.let_in(mechanism, principal, passed, wrapping).await,
-                        Some(before) => changed(&before.principal, &principal),
+                Ok(SaslStep::Complete(authenticated)) => {
+                    let principal = Principal::user(&authenticated.user);
+                    match previous.filter(|previous| previous.principal != principal) {
+                        None => {
+                            return self
+                                .complete_authentication(
+                                    mechanism,
+                                    principal,
+                                    authenticated,
+                                    framing,
+                                )
+                                .await;
+                        }
+                        Some(previous) => {
+                            principal_changed_message(&previous.principal, &principal)
+                        }
                     }
                 }
-                Err(Refused::Told(reason)) => reason,
-                Err(Refused::Hidden) => {
-                    let again = if before.is_some() { "re-" } else { "" };
+                Err(AuthenticationError::Message(reason)) => reason,
+                Err(AuthenticationError::Hidden) => {
+                    let again = if previous.is_some() { "re-" } else { "" };
                     let name = mechanism.name;
                     format!(
                         "Authentication failed during {again}authentication due to invalid \
                          credentials with SASL mechanism {name}"
                     )
                 }
-                Err(Refused::Unanswered) => return refuse("malformed SASL token"),
+                Err(AuthenticationError::Disconnect) => return reject("malformed SASL token"),
             };
-            self.hold_back().await;
-            if let Some((version, correlation_id)) = wrapping {
+            self.delay_failure().await;
+            if let Some((version, correlation_id)) = framing {
                 let data = SaslAuthenticateResponseData {
                     error_code: ErrorCode::SaslAuthenticationFailed.code(),
                     error_message: Some(KafkaString::from(reason.clone())),
                     ..Default::default()
                 };
-                let answer = Response::SaslAuthenticate(data);
-                self.respond(version, correlation_id, answer, Vec::new()).await?;
+                let reply = Response::SaslAuthenticate(data);
+                self.respond(version, correlation_id, reply, Vec::new()).await?;
             }
-            return refuse(reason);
+            return reject(reason);
         }
     }
 
     /// Extracts the token from a SaslAuthenticate request. Any other request gets
     /// `ILLEGAL_SASL_STATE`.
-    async fn unwrap(&mut self, frame: Bytes) -> Result<(Bytes, Wrapping), End> {
-        let Decoded { header, request } = wire::decode_request(frame, &self.shared.limits)?;
+    async fn unwrap_token(&mut self, frame: Bytes) -> Result<(Bytes, TokenFraming), CloseReason> {
+        let DecodedRequest { header, request } = wire::decode_request(frame, &self.context.limits)?;
         let RequestHeader { version, correlation_id, .. } = header;
-        self.last = Some(header);
+        self.last_header = Some(header);
         if let Request::SaslAuthenticate(data) = request {
             return Ok((data.auth_bytes, Some((version, correlation_id))));
         }
-        self.hold_back().await;
-        let answer = wire::error_response(&request, version, ErrorCode::IllegalSaslState);
-        if let Some(answer) = answer {
-            self.respond(version, correlation_id, answer, Vec::new()).await?;
+        self.delay_failure().await;
+        let reply = wire::error_response(&request, version, ErrorCode::IllegalSaslState);
+        if let Some(reply) = reply {
+            self.respond(version, correlation_id, reply, Vec::new()).await?;
         }
-        refuse("expected a SaslAuthenticate request but received another request type")
+        reject("expected a SaslAuthenticate request but received another request type")
     }
 
     /// Completes a successful authentication: notifies the node and sends the final response.
-    async fn let_in(
+    async fn complete_authentication(
         &mut self,
-        mechanism: &Mechanism,
+        mechanism: &SaslMechanism,
         principal: Principal,
-        passed: Passed,
-        wrapping: Wrapping,
-    ) -> Result<Login, End> {
-        let left = passed.ends_at_ms.map(|ends| {
-            Duration::from_millis(u64::try_from(ends.saturating_sub(wall_ms())).unwrap_or(0))
+        authenticated: Authenticated,
+        framing: TokenFraming,
+    ) -> Result<SaslSession, CloseReason> {
+        let remaining = authenticated.ends_at_ms.map(|expires_at| {
+            Duration::from_millis(u64::try_from(expires_at.saturating_sub(wall_ms())).unwrap_or(0))
         });
-        let lifetime = left.into_iter().chain(mechanism.renewed_after).min();
+        let lifetime = remaining.into_iter().chain(mechanism.max_session_lifetime).min();
         // A lifetime that overflows the clock never expires.
-        let ends = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
-        self.shared
-            .tell(Event::LoggedIn(self.id, principal.clone()))
+        let expires_at = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
+        self.context
+            .submit(NodeEvent::Authenticated(self.id, principal.clone()))
             .await
-            .map_err(|_| End::Stop)?;
-        self.answer(wrapping, passed.answer, lifetime.unwrap_or_default()).await?;
-        Ok(Login { principal, mechanism: mechanism.name, ends, renewed: None })
+            .map_err(|_| CloseReason::Shutdown)?;
+        self.send_token(framing, authenticated.answer, lifetime.unwrap_or_default()).await?;
+        Ok(SaslSession {
+            principal,
+            mechanism: mechanism.name,
+            expires_at,
+            reauthenticated_at: None,
+        })
     }
 
-    async fn answer(
+    async fn send_token(
         &mut self,
-        wrapping: Wrapping,
+        framing: TokenFraming,
         token: Vec<u8>,
         lifetime: Duration,
-    ) -> Result<(), End> {
+    ) -> Result<(), CloseReason> {
         let auth_bytes = Bytes::from(token);
-        let Some((version, correlation_id)) = wrapping else {
+        let Some((version, correlation_id)) = framing else {
             let length =
                 u32::try_from(auth_bytes.len()).expect("token length fits in u32").to_be_bytes();
             let parts = vec![Bytes::copy_from_slice(&length), auth_bytes];
-            return self.write(Outgoing::new(FrameParts { parts, files_at: vec![] }, vec![])).await;
+            return self
+                .write(ResponseSend::new(FrameParts { parts, files_at: vec![] }, vec![]))
+                .await;
         };
         let session_lifetime_ms = i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX);
         let data =
@@ -315,17 +369,17 @@ impl<'s> Connection<'s> {
 
     /// Waits for `connection.failed.authentication.delay.ms`, which slows down brute-force
     /// attempts.
-    async fn hold_back(&mut self) {
+    async fn delay_failure(&mut self) {
         tokio::select! {
             biased;
-            () = reached(&mut self.phase, Phase::Stop) => {}
-            () = tokio::time::sleep(self.gate.guard.refusal_delay) => {}
+            () = reached(&mut self.phase, LifecycleState::Stop) => {}
+            () = tokio::time::sleep(self.listener.security.failed_authentication_delay) => {}
         }
     }
 }
 
-fn changed(before: &Principal, now: &Principal) -> String {
+fn principal_changed_message(previous: &Principal, now: &Principal) -> String {
     let dotted = |principal: &Principal| principal.as_str().replacen(':', ".", 1);
-    let (before, now) = (dotted(before), dotted(now));
-    format!("Cannot change principals during re-authentication from {before}: {now}")
+    let (previous, now) = (dotted(previous), dotted(now));
+    format!("Cannot change principals during re-authentication from {previous}: {now}")
 }

@@ -7,7 +7,7 @@ use verdict_transport::framing::FrameError;
 
 /// The reason for which a connection is closed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum End {
+pub(super) enum CloseReason {
     /// The peer closed the connection between requests or while a request was in flight.
     #[error("closed by the peer")]
     Peer,
@@ -16,13 +16,13 @@ pub(super) enum End {
     Idle,
     /// The broker is shutting down.
     #[error("the broker is shutting down")]
-    Stop,
+    Shutdown,
     /// The transport or the framing failed.
     #[error("{0}")]
     Frame(#[from] FrameError),
     /// The request is invalid and gets no response.
     #[error("{0}")]
-    Refused(#[from] WireError),
+    InvalidRequest(#[from] WireError),
     /// A response cannot be encoded in the requested version.
     #[error("failed to encode the response: {0}")]
     Unencodable(WireError),
@@ -31,24 +31,24 @@ pub(super) enum End {
     Node(&'static str),
     /// Receiving a request or sending a response took too long.
     #[error("the peer was too slow to send a request or read a response")]
-    Slow,
+    SlowPeer,
     /// A test hook requested the disconnect.
     #[error("closed by an injected fault")]
     Hook,
     /// SASL authentication failed.
     #[error("SASL authentication failed: {0}")]
-    Login(Cow<'static, str>),
+    AuthenticationFailed(Cow<'static, str>),
     /// The SASL session expired and the client did not re-authenticate.
     #[error("the SASL session expired without re-authentication")]
-    LoginOver,
+    SessionExpired,
 }
 
-impl End {
+impl CloseReason {
     /// Returns whether the close is logged as a warning.
-    pub(super) fn is_notable(&self) -> bool {
+    pub(super) fn is_warning(&self) -> bool {
         !matches!(
             self,
-            Self::Peer | Self::Idle | Self::Stop | Self::Hook | Self::Frame(FrameError::Io(_))
+            Self::Peer | Self::Idle | Self::Shutdown | Self::Hook | Self::Frame(FrameError::Io(_))
         )
     }
 }

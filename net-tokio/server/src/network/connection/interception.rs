@@ -6,8 +6,8 @@ use verdict_core::error::ErrorCode;
 use verdict_core::wire::{self, Request, RequestHeader};
 
 use super::Connection;
-use super::close_reason::End;
-use crate::dispatch::pending_requests::Answer;
+use super::close_reason::CloseReason;
+use crate::dispatch::pending_requests::RequestOutcome;
 use crate::hooks::{Disposition, InterceptedRequest, ResponseHook};
 
 /// The state needed to intercept the response to a request in flight.
@@ -22,7 +22,7 @@ pub(super) struct PendingInterception {
 pub(super) struct HookOutcome {
     pub(super) interception: Option<Box<PendingInterception>>,
     /// The error response to send instead of passing the request to the node.
-    pub(super) rejection: Option<Answer>,
+    pub(super) rejection: Option<RequestOutcome>,
 }
 
 impl Connection<'_> {
@@ -32,8 +32,8 @@ impl Connection<'_> {
         &mut self,
         header: &RequestHeader,
         request: &Request,
-    ) -> Result<HookOutcome, End> {
-        let Some(hooks) = &self.shared.hooks else { return Ok(HookOutcome::default()) };
+    ) -> Result<HookOutcome, CloseReason> {
+        let Some(hooks) = &self.context.hooks else { return Ok(HookOutcome::default()) };
         let Some(InterceptedRequest { disposition, response_hook: hook }) =
             Arc::clone(hooks).on_request(self.id, header, request).await
         else {
@@ -49,30 +49,30 @@ impl Connection<'_> {
     pub(super) async fn intercept_response(
         &mut self,
         PendingInterception { hook, version, request }: PendingInterception,
-        outcome: Answer,
-    ) -> Result<Answer, End> {
-        let Answer::Respond(response, _) = &outcome else { return Ok(outcome) };
+        outcome: RequestOutcome,
+    ) -> Result<RequestOutcome, CloseReason> {
+        let RequestOutcome::Respond(response, _) = &outcome else { return Ok(outcome) };
         let disposition = hook.on_response(&request, response).await;
         Ok(self.apply(disposition).await?.map_or(outcome, |code| reject(&request, version, code)))
     }
 
     /// Returns the error code to respond with, if any, or the reason to close the connection.
-    async fn apply(&mut self, disposition: Disposition) -> Result<Option<ErrorCode>, End> {
+    async fn apply(&mut self, disposition: Disposition) -> Result<Option<ErrorCode>, CloseReason> {
         match disposition {
             Disposition::Deliver => Ok(None),
             Disposition::Reject(code) => Ok(Some(code)),
-            Disposition::Disconnect => Err(End::Hook),
+            Disposition::Disconnect => Err(CloseReason::Hook),
             Disposition::Hang => {
-                self.frames.watch(&mut self.stream).await;
-                Err(End::Peer)
+                self.frames.wait_for_disconnect(&mut self.stream).await;
+                Err(CloseReason::Peer)
             }
         }
     }
 }
 
-fn reject(request: &Request, version: i16, code: ErrorCode) -> Answer {
+fn reject(request: &Request, version: i16, code: ErrorCode) -> RequestOutcome {
     match wire::error_response(request, version, code) {
-        Some(response) => Answer::Respond(response, Vec::new()),
-        None => Answer::Silent,
+        Some(response) => RequestOutcome::Respond(response, Vec::new()),
+        None => RequestOutcome::NoResponse,
     }
 }

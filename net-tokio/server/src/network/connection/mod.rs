@@ -25,29 +25,29 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout};
 use verdict_core::access::Principal;
 use verdict_core::io::ConnId;
-use verdict_core::wire::{self, Decoded, Request, RequestHeader, Response};
+use verdict_core::wire::{self, DecodedRequest, Request, RequestHeader, Response};
 use verdict_transport::framing::{FrameError, FrameReader, READ_AHEAD_BYTES};
-use verdict_transport::listeners::Protocol;
+use verdict_transport::listeners::SecurityProtocol;
 
-use self::authenticator::Login;
-use self::close_reason::End;
-pub(crate) use self::context::Shared;
+use self::authenticator::SaslSession;
+use self::close_reason::CloseReason;
+pub(crate) use self::context::ConnectionContext;
 use self::interception::PendingInterception;
-use crate::config::listener_security::Guard;
-use crate::dispatch::combiner::Gone;
-use crate::dispatch::events::{Ask, Event};
-use crate::dispatch::pending_requests::{Answer, Answered};
-use crate::dispatch::scheduler::{Scales, Weight};
-use crate::lifecycle::{Phase, reached};
-use crate::metrics::client_software::Connected;
-use crate::metrics::requests::Way;
-use crate::network::advertised_listener::Advertised;
-use crate::network::memory_pool::{Budget, Drawn};
-use crate::network::reconfiguration::Gates;
-use crate::network::response_send::Outgoing;
-use crate::network::slow_peer::{Pace, WINDOW};
-use crate::network::stream::Stream;
-use crate::storage::file_regions::Opened;
+use crate::config::listener_security::ListenerSecurity;
+use crate::dispatch::combiner::CombinerClosed;
+use crate::dispatch::events::{NodeEvent, RequestEnvelope};
+use crate::dispatch::pending_requests::{Completion, RequestOutcome};
+use crate::dispatch::scheduler::{SizeClass, SizeClassifier};
+use crate::lifecycle::{LifecycleState, reached};
+use crate::metrics::client_software::ClientSoftwareGuard;
+use crate::metrics::requests::RequestTimestamps;
+use crate::network::advertised_listener::AdvertisedListener;
+use crate::network::memory_pool::{MemoryPool, MemoryReservation};
+use crate::network::reconfiguration::ListenerStates;
+use crate::network::response_send::ResponseSend;
+use crate::network::slow_peer::{ProgressWindow, WINDOW};
+use crate::network::stream::ConnectionStream;
+use crate::storage::file_regions::OpenRegions;
 
 /// The base timeout for receiving a request or sending a response.
 const TRANSFER_GRACE: Duration = Duration::from_secs(30);
@@ -55,7 +55,7 @@ const TRANSFER_GRACE: Duration = Duration::from_secs(30);
 const TRANSFER_BYTES_PER_SECOND: u64 = 64 * 1024;
 
 /// The initial buffer capacity for a response. The buffer grows as needed.
-const ANSWER_BYTES: usize = 512;
+const RESPONSE_BUFFER_BYTES: usize = 512;
 
 /// The maximum number of Produce requests in flight on one connection. The Java producer sends up
 /// to five.
@@ -64,46 +64,52 @@ const PIPELINE_MAX: usize = 8;
 /// The number of requests and responses after which a connection yields to other tasks. Without it,
 /// a producer that always had a request ready kept its thread for tokio's budget of 128 operations,
 /// which delayed other connections by 4 ms.
-const STEPS_AT_ONCE: u32 = 16;
+const STEPS_PER_YIELD: u32 = 16;
 
 /// The timeout for the TLS handshake, and separately for SASL authentication.
 /// `connections.max.idle.ms` applies instead if it is shorter.
-const LOGIN_TIME: Duration = Duration::from_secs(30);
+const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for sending the TLS `close_notify`.
-const GOODBYE_TIME: Duration = Duration::from_secs(1);
+const CLOSE_NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The configuration of a listener, as its connections use it.
-pub(crate) struct Gate {
+pub(crate) struct ListenerState {
     pub(crate) name: String,
-    pub(crate) guard: Arc<Guard>,
+    pub(crate) security: Arc<ListenerSecurity>,
     /// The address to advertise instead of the node's own. `None` for the first listener.
-    pub(crate) advertised: Option<Advertised>,
+    pub(crate) advertised: Option<AdvertisedListener>,
 }
 
 /// Serves a connection until it closes, and then notifies the node.
 pub(crate) async fn serve(
-    shared: Arc<Shared>,
+    context: Arc<ConnectionContext>,
     id: ConnId,
     (stream, peer): (TcpStream, SocketAddr),
-    (mut gates, door): (watch::Receiver<Gates>, usize),
-    phase: watch::Receiver<Phase>,
+    (mut listener_states, listener_index): (watch::Receiver<ListenerStates>, usize),
+    phase: watch::Receiver<LifecycleState>,
 ) {
     // Responses are written whole, so Nagle's algorithm would only add latency. A failure is
     // harmless.
     let _ = stream.set_nodelay(true);
-    let mut cut = phase.clone();
-    let greeting = async {
+    let mut lifecycle = phase.clone();
+    let handshake = async {
         // The timeout keeps a client from holding a connection slot while the listener is blocked.
-        let gate = timeout(shared.login_time(), wait_for_listener(&mut gates, door)).await.ok()?;
-        let greeted = greet(&gate.guard, stream, shared.login_time()).await;
-        Some((gate, greeted))
+        let listener = timeout(
+            context.authentication_timeout(),
+            wait_for_listener(&mut listener_states, listener_index),
+        )
+        .await
+        .ok()?;
+        let accepted =
+            accept_tls(&listener.security, stream, context.authentication_timeout()).await;
+        Some((listener, accepted))
     };
-    let greeted = tokio::select! {
+    let accepted = tokio::select! {
         biased;
-        () = reached(&mut cut, Phase::Stop) => return,
-        greeted = greeting => greeted,
+        () = reached(&mut lifecycle, LifecycleState::Stop) => return,
+        greeted = handshake => greeted,
     };
-    let Some((gate, greeted)) = greeted else {
+    let Some((listener, accepted)) = accepted else {
         tracing::warn!(
             %peer,
             reason = "the listener's dynamic configuration has not been applied yet",
@@ -111,8 +117,8 @@ pub(crate) async fn serve(
         );
         return;
     };
-    let (stream, principal) = match greeted {
-        Ok(greeted) => greeted,
+    let (stream, principal) = match accepted {
+        Ok(accepted) => accepted,
         Err(reason) => {
             tracing::warn!(%peer, reason, "closed connection");
             return;
@@ -120,63 +126,72 @@ pub(crate) async fn serve(
     };
     let host = Arc::from(format!("/{}", peer.ip()));
     // If the node has stopped, the first request fails and closes the connection.
-    let _ = shared.tell(Event::Opened(id, host)).await;
+    let _ = context.submit(NodeEvent::Opened(id, host)).await;
     if let Some(principal) = principal {
-        let _ = shared.tell(Event::LoggedIn(id, principal)).await;
+        let _ = context.submit(NodeEvent::Authenticated(id, principal)).await;
     }
     let mut conn = Connection {
-        shared: &shared,
-        gate: &gate,
-        gates: (gates, door),
+        context: &context,
+        listener: &listener,
+        listener_states: (listener_states, listener_index),
         id,
         stream,
-        frames: FrameReader::new(shared.limits.max_request_bytes as usize),
+        frames: FrameReader::new(context.limits.max_request_bytes as usize),
         phase,
-        login: None,
-        last: None,
+        session: None,
+        last_header: None,
         software: None,
-        in_node: VecDeque::new(),
-        held: None,
-        scales: Scales::default(),
+        in_flight: VecDeque::new(),
+        queued: None,
+        classifier: SizeClassifier::default(),
         muted: None,
-        refused: None,
+        deferred_close: None,
         out: BytesMut::new(),
     };
-    shared.hooks.iter().for_each(|hooks| hooks.connection_opened());
-    let end = tokio::select! {
+    context.hooks.iter().for_each(|hooks| hooks.connection_opened());
+    let close_reason = tokio::select! {
         biased;
-        () = reached(&mut cut, Phase::Kill) => End::Stop,
+        () = reached(&mut lifecycle, LifecycleState::Kill) => CloseReason::Shutdown,
         end = conn.run() => end,
     };
-    let last = conn.last.take();
-    if gate.guard.protocol.is_encrypted() {
+    let last = conn.last_header.take();
+    if listener.security.protocol.is_encrypted() {
         // The connection is closed even if this times out.
-        let _ = timeout(GOODBYE_TIME, conn.stream.say_goodbye()).await;
+        let _ = timeout(CLOSE_NOTIFY_TIMEOUT, conn.stream.send_close_notify()).await;
     }
     // Close the socket first, because notifying the node may have to wait.
     drop(conn);
-    if end.is_notable() {
+    if close_reason.is_warning() {
         let (client, api, version) = last.map_or((Arc::from(""), -1, -1), |header| {
             (header.client_id, header.api_key, header.version)
         });
-        tracing::warn!(%peer, %client, api, version, reason = %end, "closed connection");
+        tracing::warn!(%peer, %client, api, version, reason = %close_reason, "closed connection");
     } else {
-        tracing::debug!(%peer, reason = %end, "closed connection");
+        tracing::debug!(%peer, reason = %close_reason, "closed connection");
     }
     // This fails only if the node has already stopped.
-    let _ = shared.tell(Event::Closed(id)).await;
-    shared.hooks.iter().for_each(|hooks| hooks.connection_closed());
+    let _ = context.submit(NodeEvent::Closed(id)).await;
+    context.hooks.iter().for_each(|hooks| hooks.connection_closed());
 }
 
 /// Returns the current state of a listener. For a listener with TLS or SASL, first waits until its
 /// dynamic configuration has been applied.
-async fn wait_for_listener(gates: &mut watch::Receiver<Gates>, door: usize) -> Arc<Gate> {
-    let is_known = |gates: &Gates| {
-        gates.are_settled[door] || gates.doors[door].guard.protocol == Protocol::Plaintext
+async fn wait_for_listener(
+    listener_states: &mut watch::Receiver<ListenerStates>,
+    listener_index: usize,
+) -> Arc<ListenerState> {
+    let is_configured = |listener_states: &ListenerStates| {
+        listener_states.are_configured[listener_index]
+            || listener_states.listeners[listener_index].security.protocol
+                == SecurityProtocol::Plaintext
     };
-    let gate = gates.wait_for(is_known).await.map(|gates| Arc::clone(&gates.doors[door])).ok();
-    match gate {
-        Some(gate) => gate,
+    let listener = listener_states
+        .wait_for(is_configured)
+        .await
+        .map(|listener_states| Arc::clone(&listener_states.listeners[listener_index]))
+        .ok();
+    match listener {
+        Some(listener) => listener,
         // The sender is dropped only at shutdown, which cancels this future.
         None => std::future::pending().await,
     }
@@ -184,27 +199,27 @@ async fn wait_for_listener(gates: &mut watch::Receiver<Gates>, door: usize) -> A
 
 /// Performs the TLS handshake if the listener requires one. Returns the stream, and the principal
 /// if the client certificate determines it.
-async fn greet(
-    guard: &Guard,
+async fn accept_tls(
+    security: &ListenerSecurity,
     stream: TcpStream,
     time: Duration,
-) -> Result<(Stream, Option<Principal>), String> {
-    let Some(tls) = &guard.tls else { return Ok((Stream::Plain(stream), None)) };
+) -> Result<(ConnectionStream, Option<Principal>), String> {
+    let Some(tls) = &security.tls else { return Ok((ConnectionStream::Plain(stream), None)) };
     let (stream, subject) = match timeout(time, tls.accept(stream)).await {
         Ok(Ok(accepted)) => accepted,
         Ok(Err((error, stream))) => {
             // Delay the close, as for a wrong password, to slow down brute-force attempts.
-            tokio::time::sleep(guard.refusal_delay).await;
+            tokio::time::sleep(security.failed_authentication_delay).await;
             drop(stream);
             return Err(format!("TLS handshake failed: {error}"));
         }
         Err(_) => return Err("TLS handshake timed out".to_owned()),
     };
-    let stream = Stream::Encrypted(Box::new(stream));
+    let stream = ConnectionStream::Encrypted(Box::new(stream));
     // With SASL, the principal comes from SASL, so the certificate's subject needs no mapping rule.
-    match subject.filter(|_| guard.sasl.is_none()) {
+    match subject.filter(|_| security.sasl.is_none()) {
         None => Ok((stream, None)),
-        Some(subject) => match guard.principal(&subject) {
+        Some(subject) => match security.principal(&subject) {
             Some(principal) => Ok((stream, Some(principal))),
             None => Err(format!(
                 "no rule in ssl.principal.mapping.rules matches the certificate subject {subject}"
@@ -214,203 +229,212 @@ async fn greet(
 }
 
 /// A request that the node is handling, with its memory reservation.
-struct InNode<'s> {
+struct InFlightRequest<'s> {
     version: i16,
     correlation_id: i32,
     is_produce: bool,
     api_key: i16,
-    asked: Instant,
-    answer: oneshot::Receiver<Answered>,
-    drawn: Drawn<'s>,
+    submitted_at: Instant,
+    completion: oneshot::Receiver<Completion>,
+    reservation: MemoryReservation<'s>,
     /// Set if the test hooks want to see the response.
     interception: Option<Box<PendingInterception>>,
 }
 
 /// A request that has been read but not yet submitted to the node.
-struct Held<'s> {
-    decoded: Decoded,
-    weight: Weight,
-    drawn: Drawn<'s>,
+struct QueuedRequest<'s> {
+    decoded: DecodedRequest,
+    size_class: SizeClass,
+    reservation: MemoryReservation<'s>,
 }
 
 /// The state of a connection that is muted because its client exceeded a quota.
-struct Muted {
+struct MuteState {
     until: Instant,
     /// Whether a large, partly received request may still be read, so that its memory is released
     /// for other connections.
-    may_end_frame: bool,
+    may_finish_frame: bool,
 }
 
 struct Connection<'s> {
-    shared: &'s Shared,
-    gate: &'s Gate,
+    context: &'s ConnectionContext,
+    listener: &'s ListenerState,
     /// The current listener states and the index of this connection's listener.
-    gates: (watch::Receiver<Gates>, usize),
+    listener_states: (watch::Receiver<ListenerStates>, usize),
     id: ConnId,
-    stream: Stream,
+    stream: ConnectionStream,
     frames: FrameReader,
-    phase: watch::Receiver<Phase>,
+    phase: watch::Receiver<LifecycleState>,
     /// The SASL session, on a listener that uses SASL.
-    login: Option<Login>,
+    session: Option<SaslSession>,
     /// The last request header that was decoded, for logging.
-    last: Option<RequestHeader>,
+    last_header: Option<RequestHeader>,
     /// The client software name and version from ApiVersions.
-    software: Option<Connected<'s>>,
+    software: Option<ClientSoftwareGuard<'s>>,
     /// The requests in flight, oldest first: one request of any type, or several Produce requests.
-    in_node: VecDeque<InNode<'s>>,
-    held: Option<Held<'s>>,
-    scales: Scales,
-    muted: Option<Muted>,
+    in_flight: VecDeque<InFlightRequest<'s>>,
+    queued: Option<QueuedRequest<'s>>,
+    classifier: SizeClassifier,
+    muted: Option<MuteState>,
     /// The reason to close the connection once the requests in flight have been responded to.
-    refused: Option<End>,
+    deferred_close: Option<CloseReason>,
     out: BytesMut,
 }
 
 impl<'s> Connection<'s> {
-    async fn run(&mut self) -> End {
-        if let Err(end) = self.log_in().await {
-            return end;
+    async fn run(&mut self) -> CloseReason {
+        if let Err(close_reason) = self.authenticate().await {
+            return close_reason;
         }
         let mut steps = 0_u32;
         loop {
             steps = steps.wrapping_add(1);
-            if steps.is_multiple_of(STEPS_AT_ONCE) {
+            if steps.is_multiple_of(STEPS_PER_YIELD) {
                 tokio::task::yield_now().await;
             }
-            let done = match self.in_node.pop_front() {
-                None => self.take_in().await,
-                Some(oldest) => self.read_on_or_answer(oldest).await,
+            let done = match self.in_flight.pop_front() {
+                None => self.read_and_submit().await,
+                Some(oldest) => self.read_ahead_or_respond(oldest).await,
             };
-            if let Err(end) = done {
-                return end;
+            if let Err(close_reason) = done {
+                return close_reason;
             }
         }
     }
 
     /// Reads the next request and submits it to the node. Called when no request is in flight.
-    async fn take_in(&mut self) -> Result<(), End> {
-        if let Some(end) = self.refused.take() {
-            return Err(end);
+    async fn read_and_submit(&mut self) -> Result<(), CloseReason> {
+        if let Some(close_reason) = self.deferred_close.take() {
+            return Err(close_reason);
         }
         self.wait_while_muted().await?;
-        if self.held.is_none() {
+        if self.queued.is_none() {
             let length = self.next_length().await?;
-            self.held = Some(self.next_request(length).await?);
+            self.queued = Some(self.next_request(length).await?);
         }
-        self.hand_over().await
+        self.submit_queued().await
     }
 
     /// Waits until the connection is no longer muted. A request that has already been read is not
     /// delayed.
-    async fn wait_while_muted(&mut self) -> Result<(), End> {
-        let may_go_on = |muted: &mut Muted| std::mem::take(&mut muted.may_end_frame);
-        if self.held.is_some() || self.muted.as_mut().is_some_and(may_go_on) {
+    async fn wait_while_muted(&mut self) -> Result<(), CloseReason> {
+        let may_continue = |muted: &mut MuteState| std::mem::take(&mut muted.may_finish_frame);
+        if self.queued.is_some() || self.muted.as_mut().is_some_and(may_continue) {
             return Ok(());
         }
-        let Some(Muted { until, .. }) = self.muted.take() else { return Ok(()) };
+        let Some(MuteState { until, .. }) = self.muted.take() else { return Ok(()) };
         tokio::select! {
             biased;
-            () = reached(&mut self.phase, Phase::Stop) => Err(End::Stop),
+            () = reached(&mut self.phase, LifecycleState::Stop) => Err(CloseReason::Shutdown),
             () = tokio::time::sleep_until(until) => Ok(()),
-            () = self.frames.watch(&mut self.stream) => Err(End::Peer),
+            () = self.frames.wait_for_disconnect(&mut self.stream) => Err(CloseReason::Peer),
         }
     }
 
     /// Sends the response to the oldest request as soon as it completes. Until then reads ahead,
     /// which also detects that the peer has disconnected.
-    async fn read_on_or_answer(&mut self, mut oldest: InNode<'s>) -> Result<(), End> {
-        let may_read = self.held.is_none()
-            && self.refused.is_none()
+    async fn read_ahead_or_respond(
+        &mut self,
+        mut oldest: InFlightRequest<'s>,
+    ) -> Result<(), CloseReason> {
+        let may_read = self.queued.is_none()
+            && self.deferred_close.is_none()
             && self.muted.is_none()
-            && self.in_node.len() + 1 < PIPELINE_MAX;
-        let answer = if may_read {
+            && self.in_flight.len() + 1 < PIPELINE_MAX;
+        let outcome = if may_read {
             tokio::select! {
                 biased;
-                answer = &mut oldest.answer => answer,
+                answer = &mut oldest.completion => answer,
                 read = self.read_ahead() => {
                     match read {
-                        Ok(held) => self.held = Some(held),
-                        Err(end @ End::Refused(_)) => self.refused = Some(end),
+                        Ok(held) => self.queued = Some(held),
+                        Err(end @ CloseReason::InvalidRequest(_)) => self.deferred_close = Some(end),
                         Err(end) => return Err(end),
                     }
-                    self.in_node.push_front(oldest);
-                    return self.hand_over().await;
+                    self.in_flight.push_front(oldest);
+                    return self.submit_queued().await;
                 }
             }
         } else {
             tokio::select! {
                 biased;
-                answer = &mut oldest.answer => answer,
+                answer = &mut oldest.completion => answer,
                 // An `acks=0` producer may send more requests and then close the connection.
-                () = self.frames.watch(&mut self.stream), if !oldest.is_produce => return Err(End::Peer),
+                () = self.frames.wait_for_disconnect(&mut self.stream), if !oldest.is_produce => return Err(CloseReason::Peer),
             }
         };
-        let Answered { answer, muted_until, in_node } = answer.map_err(|_| End::Stop)?;
+        let Completion { outcome, muted_until, node_times: in_node } =
+            outcome.map_err(|_| CloseReason::Shutdown)?;
         let seen = Instant::now();
         if let Some(until) = muted_until {
-            let may_end_frame = self.frames.buffered() > READ_AHEAD_BYTES;
-            self.muted.get_or_insert(Muted { until, may_end_frame }).until = until;
+            let may_finish_frame = self.frames.buffered() > READ_AHEAD_BYTES;
+            self.muted.get_or_insert(MuteState { until, may_finish_frame }).until = until;
         }
-        let answer = match oldest.interception {
-            Some(interception) => self.intercept_response(*interception, answer).await?,
-            None => answer,
+        let outcome = match oldest.interception {
+            Some(interception) => self.intercept_response(*interception, outcome).await?,
+            None => outcome,
         };
-        match answer {
-            Answer::Respond(response, opened) => {
-                self.respond(oldest.version, oldest.correlation_id, response, opened).await?;
+        match outcome {
+            RequestOutcome::Respond(response, regions) => {
+                self.respond(oldest.version, oldest.correlation_id, response, regions).await?;
             }
-            Answer::Silent => {}
-            Answer::Disconnect(reason) => return Err(End::Node(reason)),
+            RequestOutcome::NoResponse => {}
+            RequestOutcome::Disconnect(reason) => return Err(CloseReason::Node(reason)),
         }
-        let way = Way { asked: oldest.asked, in_node, seen, sent: Instant::now() };
-        self.shared.meters.requests.add(oldest.api_key, oldest.version, &way);
-        drop(oldest.drawn);
-        self.hand_over().await
+        let timestamps = RequestTimestamps {
+            received: oldest.submitted_at,
+            in_node,
+            dequeued: seen,
+            sent: Instant::now(),
+        };
+        self.context.metrics.requests.add(oldest.api_key, oldest.version, &timestamps);
+        drop(oldest.reservation);
+        self.submit_queued().await
     }
 
     /// Reads the next request while others are in flight. Neither the idle timeout nor shutdown
     /// interrupts this, so that the pending responses are still sent. Cancel safe.
-    async fn read_ahead(&mut self) -> Result<Held<'s>, End> {
-        let length = self.frames.length(&mut self.stream).await?.ok_or(End::Peer)?;
+    async fn read_ahead(&mut self) -> Result<QueuedRequest<'s>, CloseReason> {
+        let length = self.frames.length(&mut self.stream).await?.ok_or(CloseReason::Peer)?;
         self.next_request(length).await
     }
 
     /// Reads and decodes a request of the given length. Cancel safe.
-    async fn next_request(&mut self, length: usize) -> Result<Held<'s>, End> {
-        let (frame, drawn) = self.next_frame(length, &self.shared.requests).await?;
-        let decoded = wire::decode_request(frame, &self.shared.limits)?;
-        self.last = Some(decoded.header.clone());
-        let weight = self.scales.weigh(&decoded.request, length as u64);
-        Ok(Held { decoded, weight, drawn })
+    async fn next_request(&mut self, length: usize) -> Result<QueuedRequest<'s>, CloseReason> {
+        let (frame, reservation) = self.next_frame(length, &self.context.request_pool).await?;
+        let decoded = wire::decode_request(frame, &self.context.limits)?;
+        self.last_header = Some(decoded.header.clone());
+        let size_class = self.classifier.classify(&decoded.request, length as u64);
+        Ok(QueuedRequest { decoded, size_class, reservation })
     }
 
     /// Reads a frame of the given length, reserving memory from a pool as it arrives. Cancel safe.
     async fn next_frame(
         &mut self,
         length: usize,
-        budget: &'s Budget,
-    ) -> Result<(Bytes, Drawn<'s>), End> {
-        let mut drawn = budget.nothing();
-        let (mut reading, mut pace) = (Duration::ZERO, Pace::default());
+        pool: &'s MemoryPool,
+    ) -> Result<(Bytes, MemoryReservation<'s>), CloseReason> {
+        let mut reservation = pool.empty_reservation();
+        let (mut reading, mut progress) = (Duration::ZERO, ProgressWindow::default());
         loop {
             let missing = self.frames.missing(length);
             let arrived = length.saturating_sub(missing);
-            drawn.cover(arrived + self.frames.step(length)).await;
+            reservation.grow_to(arrived + self.frames.step(length)).await;
             if missing == 0 {
                 break;
             }
-            let began = Instant::now();
+            let start = Instant::now();
             let read = self.frames.read_some(&mut self.stream, length);
             if let Ok(read) = timeout(WINDOW, read).await {
                 read?;
             }
-            reading += began.elapsed();
-            let unfair = pace.was_slow(reading, arrived) && budget.is_wanted();
-            if unfair || reading > transfer_time(arrived) {
-                return Err(End::Slow);
+            reading += start.elapsed();
+            let is_blocking_others = progress.was_slow(reading, arrived) && pool.has_waiters();
+            if is_blocking_others || reading > transfer_timeout(arrived) {
+                return Err(CloseReason::SlowPeer);
             }
         }
-        Ok((self.frames.take(length), drawn))
+        Ok((self.frames.take(length), reservation))
     }
 
     /// Submits the queued request to the node, if ordering allows it.
@@ -418,80 +442,89 @@ impl<'s> Connection<'s> {
     /// Apache Kafka has one request per connection in flight. Here a Produce request may follow
     /// other Produce requests immediately, because the node appends in submission order. One sync
     /// then covers all of them.
-    async fn hand_over(&mut self) -> Result<(), End> {
-        let produce = |held: &Held<'_>| matches!(held.decoded.request, Request::Produce(_));
-        let beside = self.in_node.iter().all(|other| other.is_produce)
-            && self.held.as_ref().is_some_and(produce);
-        if !self.in_node.is_empty() && !beside {
+    async fn submit_queued(&mut self) -> Result<(), CloseReason> {
+        let produce =
+            |queued: &QueuedRequest<'_>| matches!(queued.decoded.request, Request::Produce(_));
+        let can_pipeline = self.in_flight.iter().all(|other| other.is_produce)
+            && self.queued.as_ref().is_some_and(produce);
+        if !self.in_flight.is_empty() && !can_pipeline {
             return Ok(());
         }
-        let Some(held) = self.held.take() else { return Ok(()) };
-        let held = if self.login.is_some() { self.with_login(held).await? } else { Some(held) };
-        let Some(Held { decoded: Decoded { header, request }, weight, drawn }) = held else {
+        let Some(queued) = self.queued.take() else { return Ok(()) };
+        let queued =
+            if self.session.is_some() { self.check_session(queued).await? } else { Some(queued) };
+        let Some(QueuedRequest {
+            decoded: DecodedRequest { header, request },
+            size_class,
+            reservation,
+        }) = queued
+        else {
             return Ok(());
         };
-        self.note_software(&request);
-        let (answer, answered) = oneshot::channel();
-        let passed = self.intercept_request(&header, &request).await?;
-        let in_node = InNode {
+        self.record_client_software(&request);
+        let (outcome, completion) = oneshot::channel();
+        let hook_outcome = self.intercept_request(&header, &request).await?;
+        let in_node = InFlightRequest {
             version: header.version,
             correlation_id: header.correlation_id,
             is_produce: matches!(request, Request::Produce(_)),
             api_key: header.api_key,
-            asked: Instant::now(),
-            answer: answered,
-            drawn,
-            interception: passed.interception,
+            submitted_at: Instant::now(),
+            completion,
+            reservation,
+            interception: hook_outcome.interception,
         };
-        let ask = Ask {
+        let envelope = RequestEnvelope {
             conn: self.id,
             version: header.version,
             client_id: header.client_id,
             request,
-            weight,
-            answer,
+            size_class,
+            reply: outcome,
         };
-        match passed.rejection {
-            Some(refused) => {
+        match hook_outcome.rejection {
+            Some(rejection) => {
                 // This cannot fail, because this connection holds the receiver.
-                let _ = ask.answer.send(Answered::at_once(refused));
+                let _ = envelope.reply.send(Completion::immediate(rejection));
             }
             None => {
-                let asked = self.shared.tell(Event::Ask(Box::new(ask))).await;
-                asked.map_err(|Gone| End::Stop)?;
+                let submitted =
+                    self.context.submit(NodeEvent::RequestEnvelope(Box::new(envelope))).await;
+                submitted.map_err(|CombinerClosed| CloseReason::Shutdown)?;
             }
         }
-        self.in_node.push_back(in_node);
+        self.in_flight.push_back(in_node);
         // Reading and validating a large request takes as long as many small ones, which may be
         // waiting for this thread.
-        if matches!(weight, Weight::Large(_)) && self.shared.lights.wish().is_gentle {
+        if matches!(size_class, SizeClass::Large(_)) && self.context.io_hints.policy().expects_small
+        {
             tokio::task::yield_now().await;
         }
         Ok(())
     }
 
     /// Records the client software name and version from an ApiVersions request.
-    fn note_software(&mut self, request: &Request) {
-        if let Request::ApiVersions(said) = request {
-            self.software = Some(self.shared.meters.software.connected(said));
+    fn record_client_software(&mut self, request: &Request) {
+        if let Request::ApiVersions(api_versions) = request {
+            self.software = Some(self.context.metrics.software.register(api_versions));
         }
     }
 
     /// Waits for the length prefix of the next request. The idle timeout or shutdown closes the
     /// connection during this wait.
-    async fn next_length(&mut self) -> Result<usize, End> {
+    async fn next_length(&mut self) -> Result<usize, CloseReason> {
         let length = self.frames.length(&mut self.stream);
         let idle = async {
-            match self.shared.max_idle {
+            match self.context.max_idle {
                 Some(limit) => tokio::time::sleep(limit).await,
                 None => std::future::pending().await,
             }
         };
         tokio::select! {
             biased;
-            () = reached(&mut self.phase, Phase::Stop) => Err(End::Stop),
-            length = length => length?.ok_or(End::Peer),
-            () = idle => Err(End::Idle),
+            () = reached(&mut self.phase, LifecycleState::Stop) => Err(CloseReason::Shutdown),
+            length = length => length?.ok_or(CloseReason::Peer),
+            () = idle => Err(CloseReason::Idle),
         }
     }
 
@@ -500,33 +533,35 @@ impl<'s> Connection<'s> {
         version: i16,
         correlation_id: i32,
         mut response: Response,
-        opened: Opened,
-    ) -> Result<(), End> {
-        if let Some(advertised) = &self.gate.advertised {
-            advertised.put_into(&mut response);
+        regions: OpenRegions,
+    ) -> Result<(), CloseReason> {
+        if let Some(advertised) = &self.listener.advertised {
+            advertised.rewrite(&mut response);
         }
-        let mut drawn = self.shared.answers.nothing();
-        drawn.cover(record_bytes(&response)).await;
-        self.out.reserve(ANSWER_BYTES);
+        let mut reservation = self.context.response_pool.empty_reservation();
+        reservation.grow_to(record_bytes(&response)).await;
+        self.out.reserve(RESPONSE_BUFFER_BYTES);
         let out = wire::encode_response_parts(version, correlation_id, &response, &mut self.out)
-            .map_err(End::Unencodable)?;
+            .map_err(CloseReason::Unencodable)?;
         drop(response);
-        self.write(Outgoing::new(out, opened)).await?;
-        drop(drawn);
+        self.write(ResponseSend::new(out, regions)).await?;
+        drop(reservation);
         Ok(())
     }
 
-    async fn write(&mut self, mut out: Outgoing) -> Result<(), End> {
-        let (bytes, began, mut pace) = (out.left(), Instant::now(), Pace::default());
+    async fn write(&mut self, mut out: ResponseSend) -> Result<(), CloseReason> {
+        let (bytes, start, mut progress) =
+            (out.remaining(), Instant::now(), ProgressWindow::default());
         let written = loop {
             // `write_to` is cancel safe, because it removes the written bytes from `out`.
             if let Ok(written) = timeout(WINDOW, out.write_to(&mut self.stream)).await {
                 break written;
             }
-            let (spent, crossed) = (began.elapsed(), bytes - out.left());
-            let unfair = pace.was_slow(spent, crossed) && self.shared.answers.is_wanted();
-            if unfair || spent > transfer_time(bytes) {
-                return Err(End::Slow);
+            let (elapsed, transferred) = (start.elapsed(), bytes - out.remaining());
+            let is_blocking_others =
+                progress.was_slow(elapsed, transferred) && self.context.response_pool.has_waiters();
+            if is_blocking_others || elapsed > transfer_timeout(bytes) {
+                return Err(CloseReason::SlowPeer);
             }
         };
         Ok(written.map_err(FrameError::Io)?)
@@ -535,7 +570,7 @@ impl<'s> Connection<'s> {
 
 /// Returns the time that a peer may take to transfer `bytes`, which is the size of a response or
 /// the part of a request that has arrived.
-fn transfer_time(bytes: usize) -> Duration {
+fn transfer_timeout(bytes: usize) -> Duration {
     TRANSFER_GRACE + Duration::from_secs(bytes as u64 / TRANSFER_BYTES_PER_SECOND)
 }
 

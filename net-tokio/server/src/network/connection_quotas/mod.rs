@@ -11,23 +11,23 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use self::rates::Rates;
-use self::slots::Limit;
-pub(crate) use self::slots::Permit;
-use crate::config::connection_limits::Limits;
+use self::rates::ConnectionRates;
+use self::slots::SlotLimit;
+pub(crate) use self::slots::SlotPermit;
+use crate::config::connection_limits::ConnectionLimits;
 
 /// The connection limits of a broker and the current counts.
-pub(crate) struct Admission {
-    all: Arc<Limit>,
-    doors: Vec<Arc<Limit>>,
-    counts: Arc<Mutex<Counts>>,
+pub(crate) struct ConnectionQuotas {
+    broker_slots: Arc<SlotLimit>,
+    listener_slots: Vec<Arc<SlotLimit>>,
+    state: Arc<Mutex<QuotaState>>,
 }
 
 #[derive(Debug)]
-struct Counts {
-    limits: Limits,
+struct QuotaState {
+    limits: ConnectionLimits,
     by_ip: BTreeMap<IpAddr, usize>,
-    rates: Rates,
+    rates: ConnectionRates,
 }
 
 /// The maximum time for which a connection that exceeded its address's rate is held before it is
@@ -36,103 +36,108 @@ const DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// The slot of one connection. Dropping it frees the slot.
 #[derive(Debug)]
-pub(crate) struct Place {
-    counts: Arc<Mutex<Counts>>,
+pub(crate) struct ConnectionSlot {
+    state: Arc<Mutex<QuotaState>>,
     peer: IpAddr,
-    _free: Permit,
+    _permit: SlotPermit,
 }
 
 /// The reason for rejecting a connection.
 #[derive(Debug)]
-pub(crate) enum Refused {
+pub(crate) enum QuotaRejection {
     /// The client address has reached its connection limit.
     TooMany,
     /// The client address exceeded its connection creation rate. The connection keeps its slot and
     /// is closed after this delay, which slows down the client's next attempt.
-    TooFast(Duration, Place),
+    TooFast(Duration, ConnectionSlot),
 }
 
-impl Admission {
-    pub(crate) fn new(limits: Limits) -> Self {
-        let doors = limits.doors.iter().map(|(most, _)| Limit::new(*most)).collect();
-        let all = Limit::new(limits.most);
-        let counts = Counts { limits, by_ip: BTreeMap::new(), rates: Rates::new() };
-        Self { all, doors, counts: Arc::new(Mutex::new(counts)) }
+impl ConnectionQuotas {
+    pub(crate) fn new(limits: ConnectionLimits) -> Self {
+        let listener_slots = limits.listeners.iter().map(|(max, _)| SlotLimit::new(*max)).collect();
+        let all = SlotLimit::new(limits.max_connections);
+        let state = QuotaState { limits, by_ip: BTreeMap::new(), rates: ConnectionRates::new() };
+        Self { broker_slots: all, listener_slots, state: Arc::new(Mutex::new(state)) }
     }
 
     /// Applies new limits. Existing connections stay open.
-    pub(crate) fn set(&self, limits: Limits) {
-        self.all.set(limits.most);
-        for (door, (most, _)) in self.doors.iter().zip(&limits.doors) {
-            door.set(*most);
+    pub(crate) fn set_limits(&self, limits: ConnectionLimits) {
+        self.broker_slots.set(limits.max_connections);
+        for (listener, (max, _)) in self.listener_slots.iter().zip(&limits.listeners) {
+            listener.set(*max);
         }
-        lock(&self.counts).limits = limits;
+        lock(&self.state).limits = limits;
     }
 
     /// Waits until a listener is below its connection limit. Cancel safe.
-    pub(crate) async fn at_door(&self, door: usize) -> Permit {
-        self.doors[door].take().await
+    pub(crate) async fn acquire_listener_permit(&self, listener: usize) -> SlotPermit {
+        self.listener_slots[listener].acquire().await
     }
 
     /// Records a new connection on a listener and returns the throttle time.
-    pub(crate) fn came(&self, door: usize) -> Duration {
-        let mut counts = lock(&self.counts);
-        let Counts { limits, rates, .. } = &mut *counts;
-        let of_all = limits.rate.map(|limit| rates.count("", limit, limits.window));
-        let of_door = limits.doors[door].1.map(|limit| {
-            let name = format!("listener {door}");
-            rates.count(&name, limit, limits.window)
+    pub(crate) fn record_connection(&self, listener: usize) -> Duration {
+        let mut state = lock(&self.state);
+        let QuotaState { limits, rates, .. } = &mut *state;
+        let broker_throttle = limits.rate.map(|limit| rates.record("", limit, limits.window));
+        let listener_throttle = limits.listeners[listener].1.map(|limit| {
+            let name = format!("listener {listener}");
+            rates.record(&name, limit, limits.window)
         });
         // Cap the throttle time at the total length of the quota windows, after which all samples
         // have expired.
-        let whole = Duration::from_millis(limits.window.each_ms * u64::from(limits.window.count));
-        of_all.max(of_door).unwrap_or_default().min(whole)
+        let throttle_max =
+            Duration::from_millis(limits.window.each_ms * u64::from(limits.window.count));
+        broker_throttle.max(listener_throttle).unwrap_or_default().min(throttle_max)
     }
 
     /// Waits until the broker is below `max.connections`. As in Apache Kafka, a client over the
     /// limit is not rejected but waits until another disconnects. Cancel safe.
-    pub(crate) async fn free(&self) -> Permit {
-        if self.all.is_full() {
+    pub(crate) async fn acquire_broker_permit(&self) -> SlotPermit {
+        if self.broker_slots.is_full() {
             tracing::warn!(
                 "connection limit reached (max.connections or the open file limit); new \
                  connections wait until others close"
             );
         }
-        self.all.take().await
+        self.broker_slots.acquire().await
     }
 
     /// Assigns a slot to a connection, or rejects it because of the limits for its address.
-    pub(crate) fn take(&self, free: Permit, peer: IpAddr) -> Result<Place, Refused> {
-        let mut counts = lock(&self.counts);
-        let Counts { limits, by_ip, rates } = &mut *counts;
-        let of_peer = by_ip.get(&peer).copied().unwrap_or(0);
-        if of_peer >= limits.of(peer) {
-            return Err(Refused::TooMany);
+    pub(crate) fn admit(
+        &self,
+        permit: SlotPermit,
+        peer: IpAddr,
+    ) -> Result<ConnectionSlot, QuotaRejection> {
+        let mut state = lock(&self.state);
+        let QuotaState { limits, by_ip, rates } = &mut *state;
+        let peer_count = by_ip.get(&peer).copied().unwrap_or(0);
+        if peer_count >= limits.max_for_ip(peer) {
+            return Err(QuotaRejection::TooMany);
         }
-        by_ip.insert(peer, of_peer + 1);
-        let limit = limits.rates_of.of(peer);
-        let wait = limit.map(|limit| rates.count_of(peer, limit, limits.window));
-        drop(counts);
-        let place = Place { counts: Arc::clone(&self.counts), peer, _free: free };
+        by_ip.insert(peer, peer_count + 1);
+        let limit = limits.ip_rates.rate_for_ip(peer);
+        let wait = limit.map(|limit| rates.record_address(peer, limit, limits.window));
+        drop(state);
+        let slot = ConnectionSlot { state: Arc::clone(&self.state), peer, _permit: permit };
         match wait.filter(|wait| !wait.is_zero()) {
-            Some(wait) => Err(Refused::TooFast(wait.min(DELAY_MAX), place)),
-            None => Ok(place),
+            Some(wait) => Err(QuotaRejection::TooFast(wait.min(DELAY_MAX), slot)),
+            None => Ok(slot),
         }
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        let mut counts = lock(&self.counts);
-        if let Some(count) = counts.by_ip.get_mut(&self.peer) {
+        let mut state = lock(&self.state);
+        if let Some(count) = state.by_ip.get_mut(&self.peer) {
             *count -= 1;
             if *count == 0 {
-                counts.by_ip.remove(&self.peer);
+                state.by_ip.remove(&self.peer);
             }
         }
     }
 }
 
-fn lock(counts: &Mutex<Counts>) -> MutexGuard<'_, Counts> {
-    counts.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(state: &Mutex<QuotaState>) -> MutexGuard<'_, QuotaState> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
 }

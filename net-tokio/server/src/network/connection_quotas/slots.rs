@@ -6,60 +6,60 @@ use tokio::sync::watch;
 
 /// A resizable set of connection slots.
 #[derive(Debug)]
-pub(crate) struct Limit(watch::Sender<Taken>);
+pub(crate) struct SlotLimit(watch::Sender<SlotUsage>);
 
 #[derive(Clone, Copy, Debug)]
-struct Taken {
-    taken: usize,
+struct SlotUsage {
+    used: usize,
     max: usize,
 }
 
-impl Taken {
-    const fn has_room(&self) -> bool {
-        self.taken < self.max
+impl SlotUsage {
+    const fn has_capacity(&self) -> bool {
+        self.used < self.max
     }
 }
 
 /// One slot. Dropping it frees the slot.
 #[derive(Debug)]
-pub(crate) struct Permit(Arc<Limit>);
+pub(crate) struct SlotPermit(Arc<SlotLimit>);
 
-impl Limit {
+impl SlotLimit {
     pub(super) fn new(max: usize) -> Arc<Self> {
-        Arc::new(Self(watch::Sender::new(Taken { taken: 0, max })))
+        Arc::new(Self(watch::Sender::new(SlotUsage { used: 0, max })))
     }
 
     /// Changes the limit. Existing permits stay valid.
     pub(super) fn set(&self, max: usize) {
-        self.0.send_modify(|places| places.max = max);
+        self.0.send_modify(|slots| slots.max = max);
     }
 
     pub(super) fn is_full(&self) -> bool {
-        !self.0.borrow().has_room()
+        !self.0.borrow().has_capacity()
     }
 
     /// Waits for a free slot. Cancel safe.
-    pub(super) async fn take(self: &Arc<Self>) -> Permit {
-        let mut places = self.0.subscribe();
+    pub(super) async fn acquire(self: &Arc<Self>) -> SlotPermit {
+        let mut slots = self.0.subscribe();
         loop {
             // This cannot fail, because `self` owns the sender.
-            let _ = places.wait_for(Taken::has_room).await;
-            let mut is_taken = false;
-            self.0.send_if_modified(|places| {
-                is_taken = places.has_room();
-                places.taken += usize::from(is_taken);
-                is_taken
+            let _ = slots.wait_for(SlotUsage::has_capacity).await;
+            let mut acquired = false;
+            self.0.send_if_modified(|slots| {
+                acquired = slots.has_capacity();
+                slots.used += usize::from(acquired);
+                acquired
             });
-            if is_taken {
-                return Permit(Arc::clone(self));
+            if acquired {
+                return SlotPermit(Arc::clone(self));
             }
         }
     }
 }
 
-impl Drop for Permit {
+impl Drop for SlotPermit {
     fn drop(&mut self) {
-        self.0.0.send_modify(|places| places.taken -= 1);
+        self.0.0.send_modify(|slots| slots.used -= 1);
     }
 }
 
@@ -71,21 +71,21 @@ mod tests {
 
     use super::*;
 
-    const SOON: Duration = Duration::from_millis(20);
+    const SHORT_TIMEOUT: Duration = Duration::from_millis(20);
 
     #[tokio::test]
     async fn lower_limit_blocks_new_permits_and_higher_limit_wakes_waiters() {
-        let limit = Limit::new(2);
-        let (first, second) = (limit.take().await, limit.take().await);
+        let limit = SlotLimit::new(2);
+        let (first, second) = (limit.acquire().await, limit.acquire().await);
         limit.set(1);
         drop(first);
-        assert!(timeout(SOON, limit.take()).await.is_err(), "the only slot is in use");
+        assert!(timeout(SHORT_TIMEOUT, limit.acquire()).await.is_err(), "the only slot is in use");
         let waiting = tokio::spawn({
             let limit = Arc::clone(&limit);
-            async move { drop(limit.take().await) }
+            async move { drop(limit.acquire().await) }
         });
         limit.set(2);
-        timeout(SOON * 50, waiting)
+        timeout(SHORT_TIMEOUT * 50, waiting)
             .await
             .expect("a slot is free now")
             .expect("the task does not panic");

@@ -4,19 +4,19 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 use verdict_core::config::BrokerConfig;
-use verdict_core::quota::{Entity, Limit, Name, QuotaRecord, Quotas};
+use verdict_core::quota::{ClientQuotas, QuotaEntity, QuotaEntityName, QuotaLimit, QuotaRecord};
 
 use super::*;
-use crate::config::connection_limits::AddressRates;
+use crate::config::connection_limits::IpConnectionRates;
 
-const SOON: Duration = Duration::from_millis(20);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(20);
 
-fn limits(set: &[(&str, &str)], max: usize) -> Limits {
+fn limits(set: &[(&str, &str)], max: usize) -> ConnectionLimits {
     let mut broker = BrokerConfig::default();
     for (name, value) in set {
         broker.set(name, value).expect("valid property");
     }
-    Limits::read(&broker, vec![(usize::MAX, i32::MAX)], AddressRates::default(), max)
+    ConnectionLimits::read(&broker, vec![(usize::MAX, i32::MAX)], IpConnectionRates::default(), max)
 }
 
 fn peer(last: u8) -> IpAddr {
@@ -26,62 +26,94 @@ fn peer(last: u8) -> IpAddr {
 #[tokio::test]
 async fn connection_limits_apply_until_a_slot_is_freed() {
     let set = [("max.connections", "3"), ("max.connections.per.ip", "2")];
-    let places = Admission::new(limits(&set, usize::MAX));
-    let first = places.take(places.free().await, peer(1)).expect("first connection");
-    let _second = places.take(places.free().await, peer(1)).expect("second connection");
-    let refused = places.take(places.free().await, peer(1)).err();
-    assert!(matches!(refused, Some(Refused::TooMany)));
-    let _third =
-        places.take(places.free().await, peer(2)).expect("connection from another address");
-    assert!(timeout(SOON, places.free()).await.is_err(), "the fourth connection waits");
+    let connection_quotas = ConnectionQuotas::new(limits(&set, usize::MAX));
+    let first = connection_quotas
+        .admit(connection_quotas.acquire_broker_permit().await, peer(1))
+        .expect("first connection");
+    let _second = connection_quotas
+        .admit(connection_quotas.acquire_broker_permit().await, peer(1))
+        .expect("second connection");
+    let rejection =
+        connection_quotas.admit(connection_quotas.acquire_broker_permit().await, peer(1)).err();
+    assert!(matches!(rejection, Some(QuotaRejection::TooMany)));
+    let _third = connection_quotas
+        .admit(connection_quotas.acquire_broker_permit().await, peer(2))
+        .expect("connection from another address");
+    assert!(
+        timeout(SHORT_TIMEOUT, connection_quotas.acquire_broker_permit()).await.is_err(),
+        "the fourth connection waits"
+    );
     drop(first);
-    let free = timeout(SOON, places.free()).await.expect("a slot was freed");
-    assert!(places.take(free, peer(1)).is_ok());
+    let permit = timeout(SHORT_TIMEOUT, connection_quotas.acquire_broker_permit())
+        .await
+        .expect("a slot was freed");
+    assert!(connection_quotas.admit(permit, peer(1)).is_ok());
 }
 
 #[tokio::test]
 async fn connection_limit_is_between_one_and_the_system_limit() {
-    let places = Admission::new(limits(&[], 1));
+    let connection_quotas = ConnectionQuotas::new(limits(&[], 1));
     assert!(
-        timeout(SOON, Admission::new(limits(&[("max.connections", "0")], 9)).free()).await.is_ok()
+        timeout(
+            SHORT_TIMEOUT,
+            ConnectionQuotas::new(limits(&[("max.connections", "0")], 9)).acquire_broker_permit()
+        )
+        .await
+        .is_ok()
     );
-    let _only = places.free().await;
-    assert!(timeout(SOON, places.free()).await.is_err());
+    let _only = connection_quotas.acquire_broker_permit().await;
+    assert!(timeout(SHORT_TIMEOUT, connection_quotas.acquire_broker_permit()).await.is_err());
 }
 
 #[tokio::test]
 async fn per_ip_overrides_apply_and_can_be_changed() {
     let set = [("max.connections.per.ip", "0"), ("max.connections.per.ip.overrides", "10.0.0.1:1")];
-    let places = Admission::new(limits(&set, usize::MAX));
-    let _one = places.take(places.free().await, peer(1)).expect("the override applies");
-    assert!(places.take(places.free().await, peer(1)).is_err());
-    assert!(places.take(places.free().await, peer(2)).is_err(), "the default limit applies");
-    places.set(limits(&[], usize::MAX));
-    assert!(places.take(places.free().await, peer(1)).is_ok());
+    let connection_quotas = ConnectionQuotas::new(limits(&set, usize::MAX));
+    let _one = connection_quotas
+        .admit(connection_quotas.acquire_broker_permit().await, peer(1))
+        .expect("the override applies");
+    assert!(
+        connection_quotas.admit(connection_quotas.acquire_broker_permit().await, peer(1)).is_err()
+    );
+    assert!(
+        connection_quotas.admit(connection_quotas.acquire_broker_permit().await, peer(2)).is_err(),
+        "the default limit applies"
+    );
+    connection_quotas.set_limits(limits(&[], usize::MAX));
+    assert!(
+        connection_quotas.admit(connection_quotas.acquire_broker_permit().await, peer(1)).is_ok()
+    );
 }
 
 #[tokio::test]
 async fn only_the_address_over_its_rate_is_rejected() {
-    let mut quotas = Quotas::new();
-    let address = Some(Name::Is(Arc::from("10.0.0.1")));
-    let entity = Entity { address, ..Entity::default() };
+    let mut quotas = ClientQuotas::new();
+    let address = Some(QuotaEntityName::Is(Arc::from("10.0.0.1")));
+    let entity = QuotaEntity { address, ..QuotaEntity::default() };
     let key = Arc::from("connection_creation_rate");
-    quotas.replay(QuotaRecord { entity, key, value: Some(Limit::new(2.0)) });
-    let limits = Limits { rates_of: AddressRates::read(&quotas), ..limits(&[], usize::MAX) };
-    let places = Admission::new(limits);
-    let mut refused = None;
+    quotas.replay(QuotaRecord { entity, key, value: Some(QuotaLimit::new(2.0)) });
+    let limits =
+        ConnectionLimits { ip_rates: IpConnectionRates::read(&quotas), ..limits(&[], usize::MAX) };
+    let connection_quotas = ConnectionQuotas::new(limits);
+    let mut rejection = None;
     for _ in 0..30 {
-        refused = refused.or(places.take(places.free().await, peer(1)).err());
-        assert!(places.take(places.free().await, peer(2)).is_ok());
+        rejection = rejection.or(connection_quotas
+            .admit(connection_quotas.acquire_broker_permit().await, peer(1))
+            .err());
+        assert!(
+            connection_quotas
+                .admit(connection_quotas.acquire_broker_permit().await, peer(2))
+                .is_ok()
+        );
     }
-    assert!(matches!(refused, Some(Refused::TooFast(wait, _)) if wait <= DELAY_MAX));
+    assert!(matches!(rejection, Some(QuotaRejection::TooFast(wait, _)) if wait <= DELAY_MAX));
 }
 
 #[tokio::test]
 async fn connections_over_the_creation_rate_are_throttled() {
     let set = [("max.connection.creation.rate", "2"), ("quota.window.num", "2")];
-    let places = Admission::new(limits(&set, usize::MAX));
-    let waits: Vec<Duration> = (0..4).map(|_| places.came(0)).collect();
+    let connection_quotas = ConnectionQuotas::new(limits(&set, usize::MAX));
+    let waits: Vec<Duration> = (0..4).map(|_| connection_quotas.record_connection(0)).collect();
     assert_eq!(waits[..2], [Duration::ZERO; 2]);
     assert!(waits[2] > Duration::ZERO && waits[3] > waits[2], "{waits:?}");
 }

@@ -12,68 +12,72 @@ use rustix::buffer::spare_capacity;
 use tokio::io::AsyncWriteExt;
 use verdict_core::wire::FrameParts;
 
-use crate::network::buffer_chain::Pieces;
-use crate::network::stream::Stream;
-use crate::storage::OpenRun;
-use crate::storage::file_regions::Opened;
+use crate::network::buffer_chain::BufferChain;
+use crate::network::stream::ConnectionStream;
+use crate::storage::OpenRegion;
+use crate::storage::file_regions::OpenRegions;
 
 /// The chunk size for reading a file that cannot be sent with `sendfile`.
-const READ_BYTES: u64 = 256 * 1024;
+const READ_CHUNK_BYTES: u64 = 256 * 1024;
 
 /// The unsent part of a response.
-pub(crate) struct Outgoing {
-    pieces: Pieces,
+pub(crate) struct ResponseSend {
+    buffers: BufferChain,
     /// The number of buffer bytes that have been sent.
-    gone: usize,
-    runs: VecDeque<Run>,
+    sent_bytes: usize,
+    regions: VecDeque<RegionSend>,
 }
 
 /// The unsent part of a file region.
-struct Run {
+struct RegionSend {
     /// The number of buffer bytes that precede the region.
     at: usize,
-    file: OpenRun,
+    file: OpenRegion,
     /// Whether the region is read into memory because `sendfile` is not available.
-    is_read: bool,
+    is_buffered: bool,
     /// The bytes that have been read but not sent yet.
-    read: Bytes,
+    buffer: Bytes,
 }
 
-impl Outgoing {
+impl ResponseSend {
     /// Creates a send from an encoded response and one open region for each entry of
     /// [`FrameParts::files_at`].
-    pub(crate) fn new(frame: FrameParts, opened: Opened) -> Self {
-        assert_eq!(frame.files_at.len(), opened.len(), "every file region of the response is open");
-        let run = |(at, file)| Run { at, file, is_read: false, read: Bytes::new() };
-        let runs = frame.files_at.into_iter().zip(opened).map(run).collect();
-        Self { pieces: Pieces::new(frame.parts), gone: 0, runs }
+    pub(crate) fn new(frame: FrameParts, open_regions: OpenRegions) -> Self {
+        assert_eq!(
+            frame.files_at.len(),
+            open_regions.len(),
+            "every file region of the response is open"
+        );
+        let region = |(at, file)| RegionSend { at, file, is_buffered: false, buffer: Bytes::new() };
+        let regions = frame.files_at.into_iter().zip(open_regions).map(region).collect();
+        Self { buffers: BufferChain::new(frame.parts), sent_bytes: 0, regions }
     }
 
     /// Returns the number of unsent bytes.
-    pub(crate) fn left(&self) -> usize {
-        self.pieces.remaining() + self.runs.iter().map(Run::left).sum::<usize>()
+    pub(crate) fn remaining(&self) -> usize {
+        self.buffers.remaining() + self.regions.iter().map(RegionSend::remaining).sum::<usize>()
     }
 
     /// Writes the rest of the response and flushes the stream, because TLS and madsim streams
     /// buffer data. Cancel safe: written bytes are removed from `self`.
-    pub(crate) async fn write_to(&mut self, stream: &mut Stream) -> io::Result<()> {
+    pub(crate) async fn write_to(&mut self, stream: &mut ConnectionStream) -> io::Result<()> {
         loop {
-            let written = match self.runs.front_mut() {
-                None if !self.pieces.has_remaining() => return stream.flush().await,
-                None => stream.write_buf(&mut self.pieces).await?,
-                Some(run) if run.at > self.gone => {
-                    let chunk = self.pieces.chunk();
-                    let chunk = &chunk[..chunk.len().min(run.at - self.gone)];
+            let written = match self.regions.front_mut() {
+                None if !self.buffers.has_remaining() => return stream.flush().await,
+                None => stream.write_buf(&mut self.buffers).await?,
+                Some(region) if region.at > self.sent_bytes => {
+                    let chunk = self.buffers.chunk();
+                    let chunk = &chunk[..chunk.len().min(region.at - self.sent_bytes)];
                     let written = stream.send_before_more(chunk).await?;
-                    self.pieces.advance(written);
-                    self.gone += written;
+                    self.buffers.advance(written);
+                    self.sent_bytes += written;
                     written
                 }
-                Some(run) if run.left() == 0 => {
-                    self.runs.pop_front();
+                Some(region) if region.remaining() == 0 => {
+                    self.regions.pop_front();
                     continue;
                 }
-                Some(run) => run.send(stream).await?,
+                Some(region) => region.send(stream).await?,
             };
             if written == 0 {
                 return Err(io::ErrorKind::WriteZero.into());
@@ -82,37 +86,37 @@ impl Outgoing {
     }
 }
 
-impl Run {
-    fn left(&self) -> usize {
-        usize::try_from(self.file.length).unwrap_or(usize::MAX).saturating_add(self.read.len())
+impl RegionSend {
+    fn remaining(&self) -> usize {
+        usize::try_from(self.file.length).unwrap_or(usize::MAX).saturating_add(self.buffer.len())
     }
 
     /// Sends the next bytes and returns their number.
-    async fn send(&mut self, stream: &mut Stream) -> io::Result<usize> {
-        if !self.is_read {
-            let OpenRun { file, position, length, .. } = &self.file;
+    async fn send(&mut self, stream: &mut ConnectionStream) -> io::Result<usize> {
+        if !self.is_buffered {
+            let OpenRegion { file, position, length, .. } = &self.file;
             let count = usize::try_from(*length).unwrap_or(usize::MAX);
             match stream.send_file(file, *position, count).await {
-                Ok(sent) => return self.passed(sent),
-                Err(error) if cannot_be_sent(&error) => self.is_read = true,
+                Ok(sent) => return self.advance(sent),
+                Err(error) if is_sendfile_unsupported(&error) => self.is_buffered = true,
                 Err(error) => return Err(error),
             }
         }
-        if self.read.is_empty() {
-            let OpenRun { file, position, length, .. } = &self.file;
-            let count = usize::try_from((*length).min(READ_BYTES)).unwrap_or(usize::MAX);
+        if self.buffer.is_empty() {
+            let OpenRegion { file, position, length, .. } = &self.file;
+            let count = usize::try_from((*length).min(READ_CHUNK_BYTES)).unwrap_or(usize::MAX);
             let mut read = Vec::with_capacity(count);
             rustix::io::pread(&**file, spare_capacity(&mut read), *position)?;
             read.truncate(count);
-            self.passed(read.len())?;
-            self.read = read.into();
+            self.advance(read.len())?;
+            self.buffer = read.into();
         }
-        stream.write_buf(&mut self.read).await
+        stream.write_buf(&mut self.buffer).await
     }
 
     /// Advances the region by `count` bytes. A count of 0 means that the file ended early, which is
     /// an error.
-    fn passed(&mut self, count: usize) -> io::Result<usize> {
+    fn advance(&mut self, count: usize) -> io::Result<usize> {
         if count == 0 {
             tracing::error!(
                 missing = self.file.length,
@@ -128,7 +132,7 @@ impl Run {
 
 /// Returns whether the error means that `sendfile` is not supported, as opposed to a failure of the
 /// file or the socket.
-fn cannot_be_sent(error: &io::Error) -> bool {
+fn is_sendfile_unsupported(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::Unsupported | io::ErrorKind::InvalidInput)
 }
 

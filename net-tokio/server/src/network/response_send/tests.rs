@@ -7,18 +7,18 @@ use bytes::Bytes;
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
-use verdict_core::io::{FileOp, FileRun, Lane};
+use verdict_core::io::{FileOp, FileRegion, IoQueue};
 use verdict_core::wire::FetchResponse;
 
 use verdict_core::wire::Response;
 
 use super::*;
-use crate::storage::Files;
+use crate::storage::FileSystem;
 use crate::storage::file_regions::open;
 use crate::storage::{DataDir, DiskFiles};
 
 /// Larger than a socket buffer.
-const RUN_BYTES: usize = 12 << 20;
+const REGION_BYTES: usize = 12 << 20;
 const LOG: &str = "t-0/00000000000000000000.log";
 /// The position of the region in the file.
 const POSITION: usize = 1_000;
@@ -26,7 +26,7 @@ const HEAD: &[u8] = b"what goes before";
 const TAIL: &[u8] = b"what is not written yet";
 
 fn records() -> Vec<u8> {
-    (0..RUN_BYTES).map(|at| (at / 7 % 251) as u8).collect()
+    (0..REGION_BYTES).map(|at| (at / 7 % 251) as u8).collect()
 }
 
 /// Returns a data directory with a segment that contains `contents` at [`POSITION`].
@@ -39,8 +39,8 @@ fn disk(held: &[u8]) -> (TempDir, DiskFiles) {
     (dir, files)
 }
 
-fn run() -> FileRun {
-    FileRun { path: LOG.into(), position: POSITION as u64, length: RUN_BYTES as u64 }
+fn run() -> FileRegion {
+    FileRegion { path: LOG.into(), position: POSITION as u64, length: REGION_BYTES as u64 }
 }
 
 /// Returns a response with one file region between two buffers.
@@ -50,7 +50,7 @@ fn answer() -> FrameParts {
 }
 
 /// Sends a response. Returns the bytes that the peer received and whether the send succeeded.
-async fn received(mut out: Outgoing) -> (Vec<u8>, bool) {
+async fn received(mut out: ResponseSend) -> (Vec<u8>, bool) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind a listener");
     let address = listener.local_addr().expect("local address");
     let peer = tokio::spawn(async move {
@@ -60,26 +60,26 @@ async fn received(mut out: Outgoing) -> (Vec<u8>, bool) {
         all
     });
     let stream = TcpStream::connect(address).await.expect("connected");
-    let mut stream = Stream::Plain(stream);
-    let left = out.left();
+    let mut stream = ConnectionStream::Plain(stream);
+    let left = out.remaining();
     let is_sent = out.write_to(&mut stream).await.is_ok();
     drop(stream);
     let got = peer.await.expect("the peer task does not panic");
-    assert_eq!(out.left(), left - got.len());
+    assert_eq!(out.remaining(), left - got.len());
     (got, is_sent)
 }
 
 /// Opens the region, calls `before_sending`, and then sends the response with `sendfile` or by
 /// reading the file.
-async fn received_after(
+async fn send_after(
     files: &DiskFiles,
-    is_read: bool,
+    is_buffered: bool,
     before_sending: impl FnOnce(),
 ) -> (Vec<u8>, bool) {
     let opened = vec![files.open(&run()).expect("there")];
     before_sending();
-    let mut out = Outgoing::new(answer(), opened);
-    out.runs[0].is_read = is_read;
+    let mut out = ResponseSend::new(answer(), opened);
+    out.regions[0].is_buffered = is_buffered;
     received(out).await
 }
 
@@ -89,37 +89,37 @@ fn whole() -> Vec<u8> {
 
 #[tokio::test]
 async fn response_is_complete_or_truncated_when_its_file_changes() {
-    let cut = |dir: &Path, length: usize| {
+    let truncate = |dir: &Path, length: usize| {
         let file =
             fs::OpenOptions::new().write(true).open(dir.join(LOG)).expect("open the segment");
         file.set_len(length as u64).expect("cut");
     };
-    let third = RUN_BYTES / 3;
+    let third = REGION_BYTES / 3;
     type Change<'a> = (&'a str, usize, &'a dyn Fn(&Path));
     let changes: [Change<'_>; 6] = [
-        ("nothing", RUN_BYTES, &|_| {}),
-        ("truncated inside the region", third, &|dir| cut(dir, POSITION + third)),
-        ("truncated before the region", 0, &|dir| cut(dir, 10)),
-        ("longer", RUN_BYTES, &|dir| cut(dir, POSITION + 2 * RUN_BYTES)),
-        ("removed", RUN_BYTES, &|dir| fs::remove_dir_all(dir.join("t-0")).expect("removed")),
-        ("replaced", RUN_BYTES, &|dir| {
+        ("nothing", REGION_BYTES, &|_| {}),
+        ("truncated inside the region", third, &|dir| truncate(dir, POSITION + third)),
+        ("truncated before the region", 0, &|dir| truncate(dir, 10)),
+        ("longer", REGION_BYTES, &|dir| truncate(dir, POSITION + 2 * REGION_BYTES)),
+        ("removed", REGION_BYTES, &|dir| fs::remove_dir_all(dir.join("t-0")).expect("removed")),
+        ("replaced", REGION_BYTES, &|dir| {
             fs::remove_file(dir.join(LOG)).expect("removed");
-            fs::write(dir.join(LOG), vec![9; 2 * RUN_BYTES]).expect("recreate the segment");
+            fs::write(dir.join(LOG), vec![9; 2 * REGION_BYTES]).expect("recreate the segment");
         }),
     ];
-    for (name, there, change) in changes {
-        for is_read in [false, true] {
+    for (name, available, change) in changes {
+        for is_buffered in [false, true] {
             let (dir, files) = disk(&records());
-            let (got, is_sent) = received_after(&files, is_read, || change(dir.path())).await;
-            assert_eq!(is_sent, there == RUN_BYTES, "{name}, read: {is_read}");
-            let length = if is_sent { whole().len() } else { HEAD.len() + there };
-            assert!(got == whole()[..length], "{name}, read: {is_read}: {} bytes", got.len());
+            let (got, is_sent) = send_after(&files, is_buffered, || change(dir.path())).await;
+            assert_eq!(is_sent, available == REGION_BYTES, "{name}, read: {is_buffered}");
+            let length = if is_sent { whole().len() } else { HEAD.len() + available };
+            assert!(got == whole()[..length], "{name}, read: {is_buffered}: {} bytes", got.len());
         }
     }
 }
 
 /// Returns a Fetch response for one partition whose records are all in the file.
-fn left_in_file(run: FileRun) -> Response {
+fn fetch_response(run: FileRegion) -> Response {
     let records = vec![vec![Vec::new()]];
     Response::Fetch(FetchResponse { records, files: vec![(0, run)], ..Default::default() })
 }
@@ -128,12 +128,12 @@ fn left_in_file(run: FileRun) -> Response {
 fn region_is_read_into_memory_when_too_many_are_open() {
     let (_dir, files) = disk(&records());
     let held: Vec<_> = std::iter::from_fn(|| files.open(&run())).collect();
-    let mut answer = left_in_file(run());
+    let mut answer = fetch_response(run());
     assert!(open(&files, &mut answer).is_ok_and(|opened| opened.is_empty()));
     let Response::Fetch(whole) = answer else { panic!("expected a Fetch response") };
     assert!(whole.files.is_empty() && whole.records[0][0].concat() == records());
     drop(held);
-    let mut answer = left_in_file(run());
+    let mut answer = fetch_response(run());
     assert!(open(&files, &mut answer).is_ok_and(|opened| opened.len() == 1));
     assert_eq!(answer.files().len(), 1);
 }
@@ -142,7 +142,7 @@ fn region_is_read_into_memory_when_too_many_are_open() {
 fn opening_a_region_of_a_missing_file_fails() {
     let (_dir, files) = disk(&records());
     for path in ["t-0/1.log", "../elsewhere"] {
-        let mut answer = left_in_file(FileRun { path: path.into(), ..run() });
+        let mut answer = fetch_response(FileRegion { path: path.into(), ..run() });
         assert!(open(&files, &mut answer).is_err(), "{path}");
     }
 }
@@ -168,7 +168,7 @@ fn recreated_log_does_not_reuse_a_handle_opened_for_sending() {
         position: 0,
         data: vec![Bytes::from_static(b"new")],
         sync: false,
-        lane: Lane::Data,
+        lane: IoQueue::Data,
     });
     assert_eq!(fs::read(dir.path().join(LOG)).expect("read the new segment"), b"new");
 }

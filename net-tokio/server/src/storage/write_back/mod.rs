@@ -19,19 +19,19 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use super::dirty_ranges::Backlog;
-use super::io_hints::Lights;
-use super::sync_all::FileSystem;
+use super::dirty_ranges::DirtyRanges;
+use super::io_hints::IoHints;
+use super::sync_all::BulkSyncer;
 
 /// The maximum time for which write-back yields at once.
-const PATIENCE_MAX: Duration = Duration::from_millis(5);
+const YIELD_MAX: Duration = Duration::from_millis(5);
 /// The polling interval while write-back yields.
-const LOOK_AGAIN: Duration = Duration::from_micros(200);
+const POLL_INTERVAL: Duration = Duration::from_micros(200);
 /// The time after which a sync stops going file by file and syncs the remaining files together.
-const GENTLE_TIME_MAX: Duration = Duration::from_secs(5);
+const INCREMENTAL_SYNC_TIME_MAX: Duration = Duration::from_secs(5);
 /// The number of chunks written back together while no response waits for the disk and no small
 /// request is expected.
-const PIECES_UNFELT: u64 = 4;
+const UNCONTENDED_CHUNKS: u64 = 4;
 /// The bytes that producers may add while a sync waits, before they are throttled.
 const SLACK_BYTES: u64 = 4 << 20;
 
@@ -40,49 +40,49 @@ pub(super) type WriteOut = Box<dyn Fn(&File, &Range<u64>) -> io::Result<()> + Se
 
 /// Writes back and syncs the files in a directory. Dropping it stops its thread.
 pub(super) struct WriteBack {
-    shared: Arc<Shared>,
+    shared: Arc<WriteBackShared>,
     thread: Option<JoinHandle<()>>,
 }
 
-struct Shared {
+struct WriteBackShared {
     root: PathBuf,
-    file_system: FileSystem,
-    lights: Arc<Lights>,
-    work: Mutex<Work>,
+    syncer: BulkSyncer,
+    io_hints: Arc<IoHints>,
+    work: Mutex<WriteBackState>,
     has_work: Condvar,
     /// Held while I/O is submitted to the disk. Lock this before `work`.
-    disk: Mutex<Disk>,
+    disk: Mutex<DiskState>,
 }
 
 #[derive(Default)]
-struct Work {
-    backlog: Backlog,
+struct WriteBackState {
+    dirty: DirtyRanges,
     /// The number of syncs in progress. They do their own write-back, so the thread pauses.
     syncs: usize,
     /// The number of dirty bytes above which producers are throttled. Set while a sync waits.
     ceiling_bytes: Option<u64>,
-    is_over: bool,
+    is_stopped: bool,
 }
 
-struct Disk {
+struct DiskState {
     write_out: WriteOut,
     /// The remaining time for which write-back may yield.
-    patience: Duration,
+    yield_budget: Duration,
     failed: Option<io::Error>,
 }
 
 impl WriteBack {
     pub(super) fn start(root: PathBuf, write_out: WriteOut) -> Self {
-        let shared = Arc::new(Shared {
-            file_system: FileSystem::of(&root),
+        let shared = Arc::new(WriteBackShared {
+            syncer: BulkSyncer::of(&root),
             root,
-            lights: Arc::default(),
+            io_hints: Arc::default(),
             work: Mutex::default(),
             has_work: Condvar::new(),
-            disk: Mutex::new(Disk { write_out, patience: PATIENCE_MAX, failed: None }),
+            disk: Mutex::new(DiskState { write_out, yield_budget: YIELD_MAX, failed: None }),
         });
-        let (thread, its) = (std::thread::Builder::new(), Arc::clone(&shared));
-        let thread = thread.name("write-back".to_owned()).spawn(move || its.run());
+        let (thread, thread_shared) = (std::thread::Builder::new(), Arc::clone(&shared));
+        let thread = thread.name("write-back".to_owned()).spawn(move || thread_shared.run());
         if let Err(error) = &thread {
             tracing::warn!(
                 %error,
@@ -92,28 +92,28 @@ impl WriteBack {
         Self { shared, thread: thread.ok() }
     }
 
-    pub(super) fn lights(&self) -> &Arc<Lights> {
-        &self.shared.lights
+    pub(super) fn io_hints(&self) -> &Arc<IoHints> {
+        &self.shared.io_hints
     }
 
     /// Records a write to the page cache.
-    pub(super) fn written(&self, path: &str, bytes: Range<u64>) {
+    pub(super) fn record_write(&self, path: &str, bytes: Range<u64>) {
         let mut work = lock(&self.shared.work);
-        let was_idle = work.backlog.due_bytes() == 0;
-        work.backlog.add(path, bytes, self.shared.lights.wish().piece_bytes);
-        self.shared.tell(&work);
-        let wakes = was_idle && work.backlog.due_bytes() > 0;
+        let was_idle = work.dirty.due_bytes() == 0;
+        work.dirty.add(path, bytes, self.shared.io_hints.policy().chunk_bytes);
+        self.shared.publish_lag(&work);
+        let should_wake = was_idle && work.dirty.due_bytes() > 0;
         drop(work);
-        if wakes {
+        if should_wake {
             self.shared.has_work.notify_one();
         }
     }
 
     /// Stops tracking a removed file, or a removed directory and its contents.
     pub(super) fn forget(&self, path: &str) {
-        let backlog = &mut lock(&self.shared.work).backlog;
-        backlog.forget(path);
-        backlog.forget_folder(path);
+        let dirty = &mut lock(&self.shared.work).dirty;
+        dirty.forget(path);
+        dirty.forget_dir(path);
     }
 
     /// Syncs these files and directories. A missing path is not an error.
@@ -128,30 +128,34 @@ impl WriteBack {
 
 impl Drop for WriteBack {
     fn drop(&mut self) {
-        lock(&self.shared.work).is_over = true;
+        lock(&self.shared.work).is_stopped = true;
         self.shared.has_work.notify_one();
         // Join the thread, because another process may lock the directory afterwards.
         drop(self.thread.take().map(JoinHandle::join));
     }
 }
 
-impl Shared {
+impl WriteBackShared {
     fn run(&self) {
-        let rests = |work: &mut Work| {
-            let has_work = work.backlog.due_bytes() > 0 && self.lights.wish().is_steady;
-            !work.is_over && (work.syncs > 0 || !has_work)
+        let should_wait = |work: &mut WriteBackState| {
+            let has_work = work.dirty.due_bytes() > 0 && self.io_hints.policy().is_continuous;
+            !work.is_stopped && (work.syncs > 0 || !has_work)
         };
-        while self.has_work.wait_while(lock(&self.work), rests).is_ok_and(|work| !work.is_over) {
-            self.write_piece(&mut lock(&self.disk));
+        while self
+            .has_work
+            .wait_while(lock(&self.work), should_wait)
+            .is_ok_and(|work| !work.is_stopped)
+        {
+            self.write_chunk(&mut lock(&self.disk));
         }
     }
 
-    fn sync(&self, disk: &mut Disk, mut paths: &[&str]) -> io::Result<()> {
+    fn sync(&self, disk: &mut DiskState, mut paths: &[&str]) -> io::Result<()> {
         // The sync of a single file does not wait for the write-back of all others.
         if paths.len() > 1 {
             self.catch_up(disk);
         }
-        let began = Instant::now();
+        let start = Instant::now();
         loop {
             if let Some(error) = &disk.failed {
                 return Err(io::Error::new(
@@ -159,14 +163,16 @@ impl Shared {
                     format!("background write-back failed: {error}"),
                 ));
             }
-            let wish = self.lights.wish();
-            let is_gentle = wish.is_gentle && !wish.is_pressed && began.elapsed() < GENTLE_TIME_MAX;
+            let policy = self.io_hints.policy();
+            let is_incremental = policy.expects_small
+                && !policy.is_sync_urgent
+                && start.elapsed() < INCREMENTAL_SYNC_TIME_MAX;
             let (now, later) =
-                paths.split_at(if is_gentle { paths.len().min(1) } else { paths.len() });
-            let places: Vec<PathBuf> = now.iter().map(|path| self.root.join(path)).collect();
-            self.in_turn(disk, |_| {
-                now.iter().for_each(|path| lock(&self.work).backlog.forget(path));
-                self.file_system.sync(&places)
+                paths.split_at(if is_incremental { paths.len().min(1) } else { paths.len() });
+            let full_paths: Vec<PathBuf> = now.iter().map(|path| self.root.join(path)).collect();
+            self.after_yielding(disk, |_| {
+                now.iter().for_each(|path| lock(&self.work).dirty.forget(path));
+                self.syncer.sync(&full_paths)
             })?;
             if later.is_empty() {
                 return Ok(());
@@ -178,12 +184,12 @@ impl Shared {
 
     /// Writes back until little is left for a sync to do. Producers are throttled to one new byte
     /// for every two written back. Gives up if they exceed that rate.
-    fn catch_up(&self, disk: &mut Disk) {
-        let at_first = lock(&self.work).backlog.due_bytes() + SLACK_BYTES;
+    fn catch_up(&self, disk: &mut DiskState) {
+        let initial_bytes = lock(&self.work).dirty.due_bytes() + SLACK_BYTES;
         let mut written = 0;
-        while written < 3 * at_first && !self.lights.wish().is_pressed {
-            self.set_ceiling(Some(at_first.saturating_sub(written / 2)));
-            let Some(bytes) = self.write_piece(disk) else { break };
+        while written < 3 * initial_bytes && !self.io_hints.policy().is_sync_urgent {
+            self.set_ceiling(Some(initial_bytes.saturating_sub(written / 2)));
+            let Some(bytes) = self.write_chunk(disk) else { break };
             written += bytes;
         }
         self.set_ceiling(None);
@@ -192,23 +198,24 @@ impl Shared {
     fn set_ceiling(&self, bytes: Option<u64>) {
         let mut work = lock(&self.work);
         work.ceiling_bytes = bytes;
-        self.tell(&work);
+        self.publish_lag(&work);
     }
 
-    fn tell(&self, work: &Work) {
-        let is_above = |ceiling| work.backlog.due_bytes() > ceiling;
-        self.lights.set_behind(work.ceiling_bytes.is_some_and(is_above));
+    fn publish_lag(&self, work: &WriteBackState) {
+        let is_above = |ceiling| work.dirty.due_bytes() > ceiling;
+        self.io_hints.set_behind(work.ceiling_bytes.is_some_and(is_above));
     }
 
     /// Writes back the next chunk, if any, and returns its size.
-    fn write_piece(&self, disk: &mut Disk) -> Option<u64> {
-        let wish = self.lights.wish();
-        let pieces = if wish.is_gentle || wish.is_steady { 1 } else { PIECES_UNFELT };
-        let (path, bytes) = lock(&self.work).backlog.next(pieces * wish.piece_bytes)?;
+    fn write_chunk(&self, disk: &mut DiskState) -> Option<u64> {
+        let policy = self.io_hints.policy();
+        let chunks =
+            if policy.expects_small || policy.is_continuous { 1 } else { UNCONTENDED_CHUNKS };
+        let (path, bytes) = lock(&self.work).dirty.next(chunks * policy.chunk_bytes)?;
         // The file may have been removed. If opening it fails for another reason, its sync reports
         // the error.
         if let Ok(file) = File::open(self.root.join(&*path))
-            && let Err(error) = self.in_turn(disk, |disk| (disk.write_out)(&file, &bytes))
+            && let Err(error) = self.after_yielding(disk, |disk| (disk.write_out)(&file, &bytes))
         {
             tracing::error!(
                 %path,
@@ -221,19 +228,19 @@ impl Shared {
     }
 
     /// Yields to small requests, and then runs `work`.
-    fn in_turn<T>(&self, disk: &mut Disk, work: impl FnOnce(&Disk) -> T) -> T {
-        let came = Instant::now();
-        let is_wanted = || {
-            let wish = self.lights.wish();
-            wish.small_waits && !wish.is_pressed
+    fn after_yielding<T>(&self, disk: &mut DiskState, work: impl FnOnce(&DiskState) -> T) -> T {
+        let arrived = Instant::now();
+        let should_yield = || {
+            let policy = self.io_hints.policy();
+            policy.small_pending && !policy.is_sync_urgent
         };
-        while is_wanted() && came.elapsed() + LOOK_AGAIN <= disk.patience {
-            std::thread::sleep(LOOK_AGAIN);
+        while should_yield() && arrived.elapsed() + POLL_INTERVAL <= disk.yield_budget {
+            std::thread::sleep(POLL_INTERVAL);
         }
-        let began = Instant::now();
+        let start = Instant::now();
         let done = work(disk);
-        let left = disk.patience.saturating_sub(began - came);
-        disk.patience = PATIENCE_MAX.min(left + began.elapsed() / 2);
+        let remaining = disk.yield_budget.saturating_sub(start - arrived);
+        disk.yield_budget = YIELD_MAX.min(remaining + start.elapsed() / 2);
         done
     }
 }

@@ -3,13 +3,13 @@
 use base64::Engine;
 use serde_json::Value;
 
-use super::jwt::{Object, Token};
-use crate::base64_engines::OF_TOKENS;
+use super::jwt::{JsonObject, Jwt};
+use crate::base64_engines::LENIENT_URL_SAFE;
 use crate::tls::PublicKey;
 
 /// A public key for verifying signatures.
 #[derive(Debug, PartialEq, Eq)]
-struct Key {
+struct JsonWebKey {
     id: Option<String>,
     /// The only algorithm that the key may be used with, if the JWK specifies one.
     algorithm: Option<String>,
@@ -18,9 +18,9 @@ struct Key {
 
 /// The keys of an issuer.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct KeySet(Vec<Key>);
+pub(crate) struct JsonWebKeySet(Vec<JsonWebKey>);
 
-impl KeySet {
+impl JsonWebKeySet {
     /// Parses a JWKS document. Keys of unsupported types are skipped.
     pub(crate) fn read(text: &str) -> Result<Self, String> {
         let set: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
@@ -28,8 +28,8 @@ impl KeySet {
             .get("keys")
             .and_then(Value::as_array)
             .ok_or("the JWKS document has no `keys` array")?;
-        let usable: Vec<Key> =
-            keys.iter().filter_map(Value::as_object).filter_map(Key::read).collect();
+        let usable: Vec<JsonWebKey> =
+            keys.iter().filter_map(Value::as_object).filter_map(JsonWebKey::read).collect();
         if usable.is_empty() {
             return Err("the JWKS document contains no supported signature key".to_owned());
         }
@@ -38,20 +38,20 @@ impl KeySet {
 
     /// Returns whether a key of this set signed the token, or `None` if the token's key id is not
     /// in the set.
-    pub(super) fn have_signed(&self, token: &Token<'_>) -> Option<bool> {
-        let named = token.header.get("kid").and_then(Value::as_str);
-        let is_meant = |key: &&Key| named.is_none() || key.id.as_deref() == named;
-        let mut meant = self.0.iter().filter(is_meant).peekable();
-        meant.peek()?;
+    pub(super) fn verify(&self, token: &Jwt<'_>) -> Option<bool> {
+        let key_id = token.header.get("kid").and_then(Value::as_str);
+        let is_candidate = |key: &&JsonWebKey| key_id.is_none() || key.id.as_deref() == key_id;
+        let mut candidates = self.0.iter().filter(is_candidate).peekable();
+        candidates.peek()?;
         let algorithm = token.header.get("alg").and_then(Value::as_str).unwrap_or_default();
-        Some(meant.any(|key| key.has_signed(algorithm, token)))
+        Some(candidates.any(|key| key.verify(algorithm, token)))
     }
 }
 
-impl Key {
-    fn read(object: &Object) -> Option<Self> {
+impl JsonWebKey {
+    fn read(object: &JsonObject) -> Option<Self> {
         let text = |name: &str| object.get(name).and_then(Value::as_str);
-        let bytes = |name: &str| OF_TOKENS.decode(text(name)?).ok();
+        let bytes = |name: &str| LENIENT_URL_SAFE.decode(text(name)?).ok();
         if text("use").is_some_and(|purpose| purpose != "sig") {
             return None;
         }
@@ -78,10 +78,10 @@ impl Key {
         Some(Self { id: owned("kid"), algorithm: owned("alg"), material })
     }
 
-    fn has_signed(&self, algorithm: &str, token: &Token<'_>) -> bool {
+    fn verify(&self, algorithm: &str, token: &Jwt<'_>) -> bool {
         if self.algorithm.as_ref().is_some_and(|only| only != algorithm) {
             return false;
         }
-        self.material.has_signed(algorithm, token.signed.as_bytes(), &token.signature)
+        self.material.verify(algorithm, token.signed.as_bytes(), &token.signature)
     }
 }

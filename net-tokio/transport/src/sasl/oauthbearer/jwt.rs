@@ -4,24 +4,24 @@
 use base64::Engine;
 use serde_json::{Map, Value};
 
-use super::Invalid;
-use crate::base64_engines::OF_TOKENS;
+use super::TokenError;
+use crate::base64_engines::LENIENT_URL_SAFE;
 
 /// A JSON object.
-pub(super) type Object = Map<String, Value>;
+pub(super) type JsonObject = Map<String, Value>;
 
 /// A parsed JWT.
 #[derive(Debug)]
-pub(crate) struct Token<'a> {
-    pub(super) header: Object,
-    pub(super) claims: Object,
+pub(crate) struct Jwt<'a> {
+    pub(super) header: JsonObject,
+    pub(super) claims: JsonObject,
     /// The part of the token that the signature covers.
     pub(crate) signed: &'a str,
     pub(super) signature: Vec<u8>,
 }
 
-impl<'a> Token<'a> {
-    pub(crate) fn read(text: &'a str) -> Result<Self, Invalid> {
+impl<'a> Jwt<'a> {
+    pub(crate) fn read(text: &'a str) -> Result<Self, TokenError> {
         let parts: Vec<&str> = text.split('.').collect();
         let [header, claims, signature] = parts[..] else {
             return Err("the token does not consist of three dot-separated parts".into());
@@ -35,7 +35,7 @@ impl<'a> Token<'a> {
     }
 
     /// Returns a time claim in milliseconds since the Unix epoch.
-    pub(crate) fn time_ms(&self, claim: &str) -> Result<Option<i64>, Invalid> {
+    pub(crate) fn time_ms(&self, claim: &str) -> Result<Option<i64>, TokenError> {
         match self.claims.get(claim) {
             None | Some(Value::Null) => Ok(None),
             Some(value) => match value.as_f64() {
@@ -44,7 +44,7 @@ impl<'a> Token<'a> {
                     reason = "the cast saturates for times that are out of range"
                 )]
                 Some(seconds) => Ok(Some((seconds * 1000.0) as i64)),
-                None => Err(Invalid::Token(format!("the {claim} claim is not a number"))),
+                None => Err(TokenError::Token(format!("the {claim} claim is not a number"))),
             },
         }
     }
@@ -55,11 +55,11 @@ impl<'a> Token<'a> {
     }
 }
 
-fn bytes(part: &str) -> Result<Vec<u8>, Invalid> {
-    OF_TOKENS.decode(part).map_err(|_| "a part of the token is not valid Base64".into())
+fn bytes(part: &str) -> Result<Vec<u8>, TokenError> {
+    LENIENT_URL_SAFE.decode(part).map_err(|_| "a part of the token is not valid Base64".into())
 }
 
-fn object(part: &str) -> Result<Object, Invalid> {
+fn object(part: &str) -> Result<JsonObject, TokenError> {
     serde_json::from_slice(&bytes(part)?)
         .map_err(|_| "the token's header or payload is not a JSON object".into())
 }

@@ -10,37 +10,37 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-use self::jwt_validator::Signed;
-use self::unsecured::Unsigned;
-use super::{Passed, Refused, Step};
+use self::jwt_validator::JwtValidator;
+use self::unsecured::UnsecuredValidator;
+use super::{Authenticated, AuthenticationError, SaslStep};
 
 /// The validator for bearer tokens.
 #[derive(Debug)]
-pub enum Validator {
+pub enum TokenValidator {
     /// Accepts only tokens that are signed by a trusted key.
-    Signed(Signed),
+    Signed(JwtValidator),
     /// Accepts unsigned tokens. For testing only.
-    Unsigned(Unsigned),
+    Unsigned(UnsecuredValidator),
 }
 
 /// The claims of a valid token.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Claims {
+pub(super) struct TokenClaims {
     pub(super) user: String,
     /// The expiry time in milliseconds since the Unix epoch.
-    pub(super) ends_at_ms: i64,
+    pub(super) expires_at_ms: i64,
 }
 
 /// The reason why a token is rejected.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Invalid {
+pub(super) enum TokenError {
     /// The token is invalid. The reason is logged but not sent to the client.
     Token(String),
     /// The token lacks one of these required scopes.
     Scope(String),
 }
 
-impl From<&str> for Invalid {
+impl From<&str> for TokenError {
     fn from(reason: &str) -> Self {
         Self::Token(reason.to_owned())
     }
@@ -48,14 +48,14 @@ impl From<&str> for Invalid {
 
 /// The state of one OAUTHBEARER exchange.
 #[derive(Debug, Default)]
-pub(crate) struct Bearer {
+pub(crate) struct BearerExchange {
     /// The error that was sent as a challenge. The client must acknowledge it before authentication
     /// fails.
-    told: Option<String>,
+    sent_error: Option<String>,
 }
 
 /// The message with which a client acknowledges an error challenge.
-const CONFIRMATION: &[u8] = b"\x01";
+const ERROR_ACK: &[u8] = b"\x01";
 
 static MESSAGE: LazyLock<Regex> = LazyLock::new(|| {
     let name = r"(?:[\x01-\x7f&&[^=,]]|=2C|=3D)+";
@@ -71,50 +71,54 @@ pub(crate) fn read(message: &[u8]) -> Option<(&str, &str)> {
     let found = MESSAGE.captures(std::str::from_utf8(message).ok()?)?;
     let mut pairs = found.get(2)?.as_str().rsplit('\x01').filter_map(|pair| pair.split_once('='));
     // If the key occurs several times, the last one wins.
-    let (_, shown) = pairs.find(|(name, _)| *name == "auth")?;
-    let (_, [scheme, token]) = TOKEN.captures(shown)?.extract();
-    let acts_as = found.get(1).map_or("", |name| name.as_str());
-    scheme.eq_ignore_ascii_case("bearer").then_some((acts_as, token))
+    let (_, auth) = pairs.find(|(name, _)| *name == "auth")?;
+    let (_, [scheme, token]) = TOKEN.captures(auth)?.extract();
+    let authorization_id = found.get(1).map_or("", |name| name.as_str());
+    scheme.eq_ignore_ascii_case("bearer").then_some((authorization_id, token))
 }
 
-impl Bearer {
+impl BearerExchange {
     pub(super) fn respond(
         &mut self,
         message: &[u8],
-        validator: &Validator,
+        validator: &TokenValidator,
         now_ms: i64,
-    ) -> Result<Step, Refused> {
-        if let Some(told) = self.told.take().filter(|_| message == CONFIRMATION) {
-            return Err(Refused::Told(told));
+    ) -> Result<SaslStep, AuthenticationError> {
+        if let Some(error_json) = self.sent_error.take().filter(|_| message == ERROR_ACK) {
+            return Err(AuthenticationError::Message(error_json));
         }
-        let (acts_as, token) = read(message).ok_or(Refused::Hidden)?;
+        let (authorization_id, token) = read(message).ok_or(AuthenticationError::Hidden)?;
         let claims = match validator {
-            Validator::Signed(signed) => signed.check(token, now_ms),
-            Validator::Unsigned(unsigned) => unsigned.check(token, now_ms),
+            TokenValidator::Signed(signed) => signed.check(token, now_ms),
+            TokenValidator::Unsigned(unsigned) => unsigned.check(token, now_ms),
         };
-        let Claims { user, ends_at_ms } = match claims {
+        let TokenClaims { user, expires_at_ms } = match claims {
             Ok(claims) => claims,
-            Err(invalid) => {
-                let told = match invalid {
-                    Invalid::Token(reason) => {
+            Err(error) => {
+                let error_json = match error {
+                    TokenError::Token(reason) => {
                         tracing::info!(reason, "rejected OAUTHBEARER token");
                         r#"{"status":"invalid_token"}"#.to_owned()
                     }
-                    Invalid::Scope(scope) => {
+                    TokenError::Scope(scope) => {
                         format!(r#"{{"status":"insufficient_scope", "scope":"{scope}"}}"#)
                     }
                 };
-                self.told = Some(told.clone());
-                return Ok(Step::Challenge(told.into_bytes()));
+                self.sent_error = Some(error_json.clone());
+                return Ok(SaslStep::Challenge(error_json.into_bytes()));
             }
         };
-        if !acts_as.is_empty() && acts_as != user {
-            return Err(Refused::Told(format!(
-                "Authentication failed: Client requested an authorization id ({acts_as}) that is \
+        if !authorization_id.is_empty() && authorization_id != user {
+            return Err(AuthenticationError::Message(format!(
+                "Authentication failed: Client requested an authorization id ({authorization_id}) that is \
                  different from the token's principal name ({user})"
             )));
         }
-        Ok(Step::Passed(Passed { answer: Vec::new(), user, ends_at_ms: Some(ends_at_ms) }))
+        Ok(SaslStep::Complete(Authenticated {
+            answer: Vec::new(),
+            user,
+            ends_at_ms: Some(expires_at_ms),
+        }))
     }
 }
 

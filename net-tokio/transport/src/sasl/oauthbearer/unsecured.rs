@@ -4,22 +4,22 @@
 
 use serde_json::Value;
 
-use super::jwt::Token;
-use super::{Claims, Invalid};
-use crate::sasl::jaas::Module;
+use super::jwt::Jwt;
+use super::{TokenClaims, TokenError};
+use crate::sasl::jaas::JaasModule;
 
 /// The validator for unsigned tokens.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Unsigned {
+pub struct UnsecuredValidator {
     user_claim: String,
     scope_claim: String,
     required_scope: Vec<String>,
     skew_ms: i64,
 }
 
-impl Unsigned {
+impl UnsecuredValidator {
     /// Creates the validator from the options of a JAAS module.
-    pub(crate) fn of(module: &Module) -> Result<Self, String> {
+    pub(crate) fn of(module: &JaasModule) -> Result<Self, String> {
         let option = |name: &str| {
             let value = module.options.get(&format!("unsecuredValidator{name}"));
             value.map(|value| value.trim()).filter(|value| !value.is_empty())
@@ -39,8 +39,8 @@ impl Unsigned {
         })
     }
 
-    pub(super) fn check(&self, token: &str, now_ms: i64) -> Result<Claims, Invalid> {
-        let token = Token::read(token)?;
+    pub(super) fn check(&self, token: &str, now_ms: i64) -> Result<TokenClaims, TokenError> {
+        let token = Jwt::read(token)?;
         if token.header.get("alg").and_then(Value::as_str) != Some("none") {
             return Err(
                 "the token's alg is not `none`, but the listener accepts only unsigned tokens"
@@ -52,15 +52,15 @@ impl Unsigned {
         }
         let user = token.text(&self.user_claim).filter(|user| !user.trim().is_empty());
         let user = user.ok_or("the subject claim is missing or empty")?.to_owned();
-        let ends_at_ms = token.time_ms("exp")?.ok_or("the token has no exp claim")?;
+        let expires_at_ms = token.time_ms("exp")?.ok_or("the token has no exp claim")?;
         let issued_at_ms = token.time_ms("iat")?;
-        if now_ms.saturating_sub(self.skew_ms) >= ends_at_ms {
+        if now_ms.saturating_sub(self.skew_ms) >= expires_at_ms {
             return Err("the token has expired".into());
         }
         if issued_at_ms.is_some_and(|issued| issued > now_ms.saturating_add(self.skew_ms)) {
             return Err("the token was issued in the future".into());
         }
-        if issued_at_ms.is_some_and(|issued| issued >= ends_at_ms) {
+        if issued_at_ms.is_some_and(|issued| issued >= expires_at_ms) {
             return Err("the token's iat claim is not before its exp claim".into());
         }
         let scope = match token.claims.get(&self.scope_claim) {
@@ -71,9 +71,9 @@ impl Unsigned {
             _ => Vec::new(),
         };
         if !self.required_scope.iter().all(|required| scope.contains(required)) {
-            return Err(Invalid::Scope(format!("[{}]", self.required_scope.join(", "))));
+            return Err(TokenError::Scope(format!("[{}]", self.required_scope.join(", "))));
         }
-        Ok(Claims { user, ends_at_ms })
+        Ok(TokenClaims { user, expires_at_ms })
     }
 }
 
@@ -86,17 +86,18 @@ mod tests {
     use base64::Engine;
 
     use super::*;
-    use crate::base64_engines::OF_TOKENS;
+    use crate::base64_engines::LENIENT_URL_SAFE;
 
     const NOW_MS: i64 = 1_000_000;
 
     fn outcome(options: &str, header: &str, claims: &str) -> String {
         let module = crate::sasl::jaas::read(&format!("a required {options};"));
-        let unsigned = Unsigned::of(&module.expect("readable")).expect("options");
-        let token = format!("{}.{}.", OF_TOKENS.encode(header), OF_TOKENS.encode(claims));
+        let unsigned = UnsecuredValidator::of(&module.expect("readable")).expect("options");
+        let token =
+            format!("{}.{}.", LENIENT_URL_SAFE.encode(header), LENIENT_URL_SAFE.encode(claims));
         match unsigned.check(&token, NOW_MS) {
             Ok(claims) => claims.user,
-            Err(Invalid::Token(reason) | Invalid::Scope(reason)) => reason,
+            Err(TokenError::Token(reason) | TokenError::Scope(reason)) => reason,
         }
     }
 

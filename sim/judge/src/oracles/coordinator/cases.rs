@@ -2,120 +2,127 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Facts;
-use super::request::Request;
-use super::state::{Asking, INVALID_TXN_STATE, Reply};
-use crate::history::{ClientId, Event, Part, TxnAsk};
+use super::HistoryIndex;
+use super::request::TrackedRequest;
+use super::state::{INVALID_TXN_STATE, RequestParams, TxnReply};
+use crate::history::{ClientId, Event, PartitionNumber, TxnRequestKind};
 
 /// The substitute for a response that proves nothing: NOT_COORDINATOR.
-const UNTOLD: Reply = Reply { code: 16, pid: -1, epoch: -1 };
+const UNKNOWN_OUTCOME: TxnReply = TxnReply { code: 16, pid: -1, epoch: -1 };
 
 /// An event that affects a transactional id.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Step {
-    Asked(usize),
-    Answered(usize),
+pub(super) enum IdEvent {
+    RequestSent(usize),
+    ResponseReceived(usize),
     Settled(usize),
     Crashed,
-    Jumped,
+    ClockJumped,
     Served,
     /// The harness changed the epoch of a producer id.
-    Moved(i64, i16),
+    EpochChanged(i64, i16),
 }
 
 /// The requests and events of one transactional id.
 #[derive(Debug, Default)]
-pub(super) struct Case {
-    pub(super) requests: Vec<Request>,
-    pub(super) steps: Vec<(u64, Step)>,
+pub(super) struct IdHistory {
+    pub(super) requests: Vec<TrackedRequest>,
+    pub(super) steps: Vec<(u64, IdEvent)>,
 }
 
 /// Returns the history of each transactional id.
-pub(super) fn cases(facts: &Facts<'_>) -> BTreeMap<u32, Case> {
-    let mut cases: BTreeMap<u32, Case> = BTreeMap::new();
-    let mut places: BTreeMap<u64, (u32, usize)> = BTreeMap::new();
+pub(super) fn split_by_id(index: &HistoryIndex<'_>) -> BTreeMap<u32, IdHistory> {
+    let mut histories: BTreeMap<u32, IdHistory> = BTreeMap::new();
+    let mut positions: BTreeMap<u64, (u32, usize)> = BTreeMap::new();
     // The producer ids and partitions for which an operator sent markers.
-    let mut marked: BTreeSet<(i64, Part)> = BTreeSet::new();
+    let mut marked: BTreeSet<(i64, PartitionNumber)> = BTreeSet::new();
     // The requests that each client sent on its current connection.
     let mut sent: BTreeMap<ClientId, (u64, Vec<(u32, usize)>)> = BTreeMap::new();
-    for entry in &facts.history.entries {
+    for entry in &index.history.entries {
         let at_us = entry.at_us;
         match &entry.event {
             &Event::TxnAsked { request, conn, id, pid, epoch, ref ask } => {
-                let (over, before) = sent.entry(entry.client).or_default();
-                if *over != conn && conn != 0 {
-                    *over = conn;
-                    for (id, place) in core::mem::take(before) {
-                        if let Some(case) = cases.get_mut(&id) {
-                            case.requests[place].given_up_us = at_us;
+                let (current_conn, before) = sent.entry(entry.client).or_default();
+                if *current_conn != conn && conn != 0 {
+                    *current_conn = conn;
+                    for (id, position) in core::mem::take(before) {
+                        if let Some(id_history) = histories.get_mut(&id) {
+                            id_history.requests[position].abandoned_us = at_us;
                         }
                     }
                 }
-                let case = cases.entry(id).or_default();
-                let place = case.requests.len();
-                places.insert(request, (id, place));
-                before.push((id, place));
-                let asking = Asking { ask: ask.clone(), pid, epoch };
+                let id_history = histories.entry(id).or_default();
+                let position = id_history.requests.len();
+                positions.insert(request, (id, position));
+                before.push((id, position));
+                let params = RequestParams { kind: ask.clone(), pid, epoch };
                 let (asked_us, given_up_us, answered) = (at_us, u64::MAX, None);
                 let client = entry.client;
-                case.requests.push(Request {
-                    asking,
+                id_history.requests.push(TrackedRequest {
+                    params,
                     client,
-                    asked_us,
-                    answered,
-                    rumour: None,
-                    given_up_us,
+                    sent_us: asked_us,
+                    response: answered,
+                    stale_reply: None,
+                    abandoned_us: given_up_us,
                     lost: false,
                 });
-                case.steps.push((at_us, Step::Asked(place)));
+                id_history.steps.push((at_us, IdEvent::RequestSent(position)));
             }
             &Event::TxnAnswered { request, code, pid, epoch, of_old } => {
-                let Some(&(id, place)) = places.get(&request) else { continue };
-                let Some(case) = cases.get_mut(&id) else { continue };
-                let request = &mut case.requests[place];
-                let reply = Reply { code, pid, epoch };
-                let rumour = of_old && !was_written(&request.asking, code);
-                let binds = !rumour && !may_be_spoilt(&request.asking, code, &marked);
-                request.rumour = (rumour && code == 0).then_some(reply);
-                request.answered = Some((at_us, if binds { reply } else { UNTOLD }));
-                case.steps.push((at_us, Step::Answered(place)));
+                let Some(&(id, position)) = positions.get(&request) else { continue };
+                let Some(id_history) = histories.get_mut(&id) else { continue };
+                let request = &mut id_history.requests[position];
+                let reply = TxnReply { code, pid, epoch };
+                let is_stale = of_old && !was_written(&request.params, code);
+                let is_definite =
+                    !is_stale && !may_be_invalidated_by_marker(&request.params, code, &marked);
+                request.stale_reply = (is_stale && code == 0).then_some(reply);
+                request.response = Some((at_us, if is_definite { reply } else { UNKNOWN_OUTCOME }));
+                id_history.steps.push((at_us, IdEvent::ResponseReceived(position)));
             }
             &Event::TxnSettled { request, arrived } => {
-                let Some(&(id, place)) = places.get(&request) else { continue };
-                let Some(case) = cases.get_mut(&id) else { continue };
-                case.requests[place].lost = !arrived;
-                case.steps.push((at_us, Step::Settled(place)));
+                let Some(&(id, position)) = positions.get(&request) else { continue };
+                let Some(id_history) = histories.get_mut(&id) else { continue };
+                id_history.requests[position].lost = !arrived;
+                id_history.steps.push((at_us, IdEvent::Settled(position)));
             }
             &Event::MarkerAsked { part, pid } => {
                 marked.insert((pid, part));
             }
-            Event::Crashed => happened(&mut cases, at_us, Step::Crashed),
-            Event::Served => happened(&mut cases, at_us, Step::Served),
-            Event::ClockJumped => happened(&mut cases, at_us, Step::Jumped),
+            Event::Crashed => push_to_all(&mut histories, at_us, IdEvent::Crashed),
+            Event::Served => push_to_all(&mut histories, at_us, IdEvent::Served),
+            Event::ClockJumped => push_to_all(&mut histories, at_us, IdEvent::ClockJumped),
             &Event::EpochMoved { id, pid, epoch } => {
-                let case = cases.entry(id).or_default();
-                case.steps.push((at_us, Step::Moved(pid, epoch)));
+                let id_history = histories.entry(id).or_default();
+                id_history.steps.push((at_us, IdEvent::EpochChanged(pid, epoch)));
             }
             _ => {}
         }
     }
-    cases
+    histories
 }
 
 /// Adds a broker-wide event to the history of every id.
-fn happened(cases: &mut BTreeMap<u32, Case>, at_us: u64, step: Step) {
-    cases.values_mut().for_each(|case| case.steps.push((at_us, step)));
+fn push_to_all(histories: &mut BTreeMap<u32, IdHistory>, at_us: u64, step: IdEvent) {
+    histories.values_mut().for_each(|id_history| id_history.steps.push((at_us, step)));
 }
 
 /// Returns whether the response implies a successful log write. Such a response is valid even from
 /// a replaced coordinator.
-const fn was_written(asking: &Asking, code: i16) -> bool {
-    code == 0 && matches!(asking.ask, TxnAsk::Init { .. })
+const fn was_written(params: &RequestParams, code: i16) -> bool {
+    code == 0 && matches!(params.kind, TxnRequestKind::Init { .. })
 }
 
 /// Returns whether a batch may have been rejected because a marker arrived while it awaited
 /// verification.
-fn may_be_spoilt(asking: &Asking, code: i16, marked: &BTreeSet<(i64, Part)>) -> bool {
-    let TxnAsk::Produce { part: Some(part), adds: false } = asking.ask else { return false };
-    code == INVALID_TXN_STATE && marked.contains(&(asking.pid, part))
+fn may_be_invalidated_by_marker(
+    params: &RequestParams,
+    code: i16,
+    marked: &BTreeSet<(i64, PartitionNumber)>,
+) -> bool {
+    let TxnRequestKind::Produce { part: Some(part), adds: false } = params.kind else {
+        return false;
+    };
+    code == INVALID_TXN_STATE && marked.contains(&(params.pid, part))
 }

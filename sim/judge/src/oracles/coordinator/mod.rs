@@ -31,31 +31,33 @@ mod state;
 mod tests;
 mod walk;
 
-use self::cases::cases;
-use self::state::Levels;
-use self::walk::Walk;
-use super::{Facts, Findings};
+use self::cases::split_by_id;
+use self::state::TxnVersionLevels;
+use self::walk::LinearizabilityChecker;
+use super::{HistoryIndex, Violations};
 use crate::history::Event;
 
-pub(super) fn judge(facts: &Facts<'_>, findings: &mut Findings) {
-    if facts.damaged {
+pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
+    if index.damaged {
         return;
     }
-    let levels = levels(facts);
-    let members = facts.history.entries.iter().any(|entry| entry.event == Event::Members);
-    for (id, case) in cases(facts) {
-        if let Some(what) = Walk::new(&case, levels, members).unexplained() {
-            findings.add(13, || format!("transactional id {id}: {what}"));
+    let levels = levels(index);
+    let is_clustered = index.history.entries.iter().any(|entry| entry.event == Event::Members);
+    for (id, id_history) in split_by_id(index) {
+        if let Some(what) =
+            LinearizabilityChecker::new(&id_history, levels, is_clustered).first_violation()
+        {
+            violations.add(13, || format!("transactional id {id}: {what}"));
         }
     }
 }
 
 /// Returns the levels that transaction.version may have had: all levels if the history records
 /// none.
-fn levels(facts: &Facts<'_>) -> Levels {
-    let said = facts.history.entries.iter().filter_map(|entry| match entry.event {
+fn levels(index: &HistoryIndex<'_>) -> TxnVersionLevels {
+    let recorded = index.history.entries.iter().filter_map(|entry| match entry.event {
         Event::Level { level } => Some(level),
         _ => None,
     });
-    Levels::of(said)
+    TxnVersionLevels::of(recorded)
 }

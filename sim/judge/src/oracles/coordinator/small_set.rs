@@ -16,18 +16,18 @@ impl<T: Ord> SmallSet<T> {
     }
 
     pub(super) fn insert(&mut self, item: T) {
-        if let Err(place) = self.0.binary_search(&item) {
-            self.0.insert(place, item);
+        if let Err(position) = self.0.binary_search(&item) {
+            self.0.insert(position, item);
         }
     }
 
     /// Removes an item and returns whether it was present.
     pub(super) fn remove(&mut self, item: &T) -> bool {
-        let place = self.0.binary_search(item);
-        if let Ok(place) = place {
-            self.0.remove(place);
+        let position = self.0.binary_search(item);
+        if let Ok(position) = position {
+            self.0.remove(position);
         }
-        place.is_ok()
+        position.is_ok()
     }
 
     pub(super) fn clear(&mut self) {

@@ -2,25 +2,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::cases::{Case, Step};
-use super::request::{Means, Request};
-use super::state::{Levels, Phase, Reply, State};
-use crate::history::TxnAsk;
+use super::cases::{IdEvent, IdHistory};
+use super::request::{RequestEffect, TrackedRequest};
+use super::state::{CoordinatorState, TxnPhase, TxnReply, TxnVersionLevels};
+use crate::history::TxnRequestKind;
 
 /// The maximum number of possible states to track.
-const MOST_STATES: usize = 300;
+const MAX_STATES: usize = 300;
 
 /// The possible states of an id, each with the earliest possible start time of its transaction.
 /// `None` while the states are unknown.
-type States = Option<BTreeMap<State, u64>>;
+type PossibleStates = Option<BTreeMap<CoordinatorState, u64>>;
 
 /// The linearizability checker for one transactional id.
-pub(super) struct Walk<'c> {
-    levels: Levels,
+pub(super) struct LinearizabilityChecker<'c> {
+    levels: TxnVersionLevels,
     /// Whether the coordinator runs in a cluster.
-    members: bool,
-    case: &'c Case,
-    states: States,
+    is_clustered: bool,
+    history: &'c IdHistory,
+    states: PossibleStates,
     /// Requests that may still be applied.
     live: BTreeSet<usize>,
     /// Failed requests whose writes may reappear when the node restarts.
@@ -28,7 +28,7 @@ pub(super) struct Walk<'c> {
     jumped_us: Option<u64>,
     /// The last clock jump before the node started serving. Transaction ages are derived from the
     /// wall clock only at startup.
-    misjudged_us: Option<u64>,
+    effective_jump_us: Option<u64>,
     /// The most recently sent request.
     newest: usize,
     /// When the states last became unknown.
@@ -36,22 +36,26 @@ pub(super) struct Walk<'c> {
     timeout_us: u64,
 }
 
-impl<'c> Walk<'c> {
-    pub(super) fn new(case: &'c Case, levels: Levels, members: bool) -> Self {
-        let timeout = |request: &Request| match request.asking.ask {
-            TxnAsk::Init { timeout_ms } => u64::try_from(timeout_ms).ok(),
+impl<'c> LinearizabilityChecker<'c> {
+    pub(super) fn new(
+        history: &'c IdHistory,
+        levels: TxnVersionLevels,
+        is_clustered: bool,
+    ) -> Self {
+        let timeout = |request: &TrackedRequest| match request.params.kind {
+            TxnRequestKind::Init { timeout_ms } => u64::try_from(timeout_ms).ok(),
             _ => None,
         };
-        let timeout_ms = case.requests.iter().filter_map(timeout).min().unwrap_or(0);
+        let timeout_ms = history.requests.iter().filter_map(timeout).min().unwrap_or(0);
         Self {
             levels,
-            members,
-            case,
-            states: Some(BTreeMap::from([(State::unknown(), 0)])),
+            is_clustered,
+            history,
+            states: Some(BTreeMap::from([(CoordinatorState::unknown(), 0)])),
             live: BTreeSet::new(),
             dormant: BTreeSet::new(),
             jumped_us: None,
-            misjudged_us: None,
+            effective_jump_us: None,
             newest: 0,
             unknown_since_us: 0,
             // The broker's clock has millisecond resolution.
@@ -60,33 +64,33 @@ impl<'c> Walk<'c> {
     }
 
     /// Returns a description of the first response that no possible state explains.
-    pub(super) fn unexplained(mut self) -> Option<String> {
-        for &(at_us, step) in &self.case.steps {
+    pub(super) fn first_violation(mut self) -> Option<String> {
+        for &(at_us, step) in &self.history.steps {
             match step {
-                Step::Asked(place) => {
-                    self.newest = place;
-                    let request = &self.case.requests[place];
-                    if request.means() != Means::Nothing
+                IdEvent::RequestSent(position) => {
+                    self.newest = position;
+                    let request = &self.history.requests[position];
+                    if request.effect() != RequestEffect::NoEffect
                         && (!request.is_data()
-                            || request.adds_by_itself()
-                            || request.means() == Means::Decided)
+                            || request.adds_implicitly()
+                            || request.effect() == RequestEffect::Decided)
                     {
-                        self.live.insert(place);
+                        self.live.insert(position);
                     }
                 }
-                Step::Jumped => {
+                IdEvent::ClockJumped => {
                     self.jumped_us = Some(at_us);
-                    if self.members {
+                    if self.is_clustered {
                         // Another broker may take over as coordinator and read its own clock.
-                        self.misjudged_us = self.jumped_us;
+                        self.effective_jump_us = self.jumped_us;
                     }
                 }
-                Step::Served => self.misjudged_us = self.jumped_us,
-                Step::Moved(pid, epoch) => self.moved(at_us, (pid, epoch)),
-                Step::Crashed => self.crashed(at_us),
-                Step::Settled(place) => self.settled(at_us, place),
-                Step::Answered(place) => {
-                    if let Some(what) = self.answered(at_us, place) {
+                IdEvent::Served => self.effective_jump_us = self.jumped_us,
+                IdEvent::EpochChanged(pid, epoch) => self.on_epoch_change(at_us, (pid, epoch)),
+                IdEvent::Crashed => self.on_crash(at_us),
+                IdEvent::Settled(position) => self.on_settled(at_us, position),
+                IdEvent::ResponseReceived(position) => {
+                    if let Some(what) = self.on_response(at_us, position) {
                         return Some(what);
                     }
                 }
@@ -95,19 +99,19 @@ impl<'c> Walk<'c> {
         None
     }
 
-    fn answered(&mut self, at_us: u64, place: usize) -> Option<String> {
-        let request = &self.case.requests[place];
-        let (_, reply) = request.answered?;
-        self.close(at_us);
+    fn on_response(&mut self, at_us: u64, position: usize) -> Option<String> {
+        let request = &self.history.requests[position];
+        let (_, reply) = request.response?;
+        self.expand_states(at_us);
         let succeeded = reply.code == 0;
         if let Some(known) = core::mem::take(&mut self.states) {
-            let before: Vec<State> = known.keys().take(3).cloned().collect();
-            let fits = |(mut state, since): (State, u64)| match request.means() {
-                Means::Decided => state.done.remove(&place).then_some((state, since)),
-                Means::Open if succeeded && request.adds_by_itself() => {
-                    state.after_taking(&request.asking).map(|state| (state, since))
+            let before: Vec<CoordinatorState> = known.keys().take(3).cloned().collect();
+            let fits = |(mut state, since): (CoordinatorState, u64)| match request.effect() {
+                RequestEffect::Decided => state.applied.remove(&position).then_some((state, since)),
+                RequestEffect::Unknown if succeeded && request.adds_implicitly() => {
+                    state.after_accepting(&request.params).map(|state| (state, since))
                 }
-                Means::Open | Means::Nothing => Some((state, since)),
+                RequestEffect::Unknown | RequestEffect::NoEffect => Some((state, since)),
             };
             let after = earliest(known.into_iter().filter_map(fits));
             if after.is_empty() {
@@ -120,46 +124,49 @@ impl<'c> Walk<'c> {
                     reply.code,
                     reply.pid,
                     reply.epoch,
-                    request.asking.ask,
-                    request.asking.pid,
-                    request.asking.epoch,
-                    request.asked_us
+                    request.params.kind,
+                    request.params.pid,
+                    request.params.epoch,
+                    request.sent_us
                 ));
             }
             self.states = Some(after);
-        } else if succeeded && matches!(request.asking.ask, TxnAsk::Init { .. }) {
-            self.begin_again(place, reply);
+        } else if succeeded && matches!(request.params.kind, TxnRequestKind::Init { .. }) {
+            self.resume_tracking(position, reply);
         }
-        if succeeded || request.means() != Means::Open {
-            self.live.remove(&place);
+        if succeeded || request.effect() != RequestEffect::Unknown {
+            self.live.remove(&position);
         } else if !request.is_data() {
-            self.forget(&BTreeSet::from([place]));
-            self.dormant.insert(place);
+            self.forget(&BTreeSet::from([position]));
+            self.dormant.insert(position);
         }
         if succeeded && !request.is_data() {
-            self.settle(request.asked_us);
+            self.retire_abandoned(request.sent_us);
         }
         None
     }
 
     /// Resumes tracking from a successful InitProducerId while the states are unknown.
-    fn begin_again(&mut self, place: usize, reply: Reply) {
-        if place != self.newest || self.case.requests[place].asked_us < self.unknown_since_us {
+    fn resume_tracking(&mut self, position: usize, reply: TxnReply) {
+        if position != self.newest
+            || self.history.requests[position].sent_us < self.unknown_since_us
+        {
             return;
         }
-        let mut others = self.live.iter().filter(|&&other| other != place);
-        if others.any(|&other| self.case.requests[other].means() == Means::Decided) {
+        let mut others = self.live.iter().filter(|&&other| other != position);
+        if others.any(|&other| self.history.requests[other].effect() == RequestEffect::Decided) {
             return;
         }
-        let asking = &self.case.requests[place].asking;
-        let state = State::initialized((reply.pid, reply.epoch), (asking.pid, asking.epoch));
+        let params = &self.history.requests[position].params;
+        let state =
+            CoordinatorState::initialized((reply.pid, reply.epoch), (params.pid, params.epoch));
         self.states = Some(BTreeMap::from([(state, 0)]));
     }
 
     /// Extends the states with every transition that may have happened by `at_us`.
-    fn close(&mut self, at_us: u64) {
+    fn expand_states(&mut self, at_us: u64) {
         if let Some(known) = core::mem::take(&mut self.states) {
-            self.states = self.closed(at_us, known);
+            self.states = self.reachable_states(at_us, known);
             if self.states.is_none() {
                 self.unknown_since_us = at_us;
             }
@@ -167,11 +174,11 @@ impl<'c> Walk<'c> {
     }
 
     /// Applies an epoch change that the harness made while no transaction was open.
-    fn moved(&mut self, at_us: u64, (pid, epoch): (i64, i16)) {
-        self.close(at_us);
+    fn on_epoch_change(&mut self, at_us: u64, (pid, epoch): (i64, i16)) {
+        self.expand_states(at_us);
         let Some(known) = core::mem::take(&mut self.states) else { return };
         let moved = known.into_iter().filter_map(|(state, since)| {
-            let state = state.aged(pid, epoch)?;
+            let state = state.with_epoch(pid, epoch)?;
             Some((state, since))
         });
         let moved = earliest(moved);
@@ -185,21 +192,21 @@ impl<'c> Walk<'c> {
     }
 
     /// Handles a crash: writes that were reported as failed may reappear after the restart.
-    fn crashed(&mut self, at_us: u64) {
+    fn on_crash(&mut self, at_us: u64) {
         let dormant = core::mem::take(&mut self.dormant);
         if dormant.is_empty() {
             return;
         }
-        self.close(at_us);
+        self.expand_states(at_us);
         let Some(known) = &mut self.states else { return };
-        for place in dormant {
-            let request = &self.case.requests[place];
-            let turned_up = known.iter().flat_map(|(state, &since)| {
-                let outcomes = state.outcomes(&request.asking, false, self.levels).into_iter();
-                let since = since.min(request.asked_us);
+        for position in dormant {
+            let request = &self.history.requests[position];
+            let reappeared = known.iter().flat_map(|(state, &since)| {
+                let outcomes = state.outcomes(&request.params, false, self.levels).into_iter();
+                let since = since.min(request.sent_us);
                 outcomes.map(move |(after, _)| (after.unwrap_or_else(|| state.clone()), since))
             });
-            for (state, since) in turned_up.collect::<Vec<_>>() {
+            for (state, since) in reappeared.collect::<Vec<_>>() {
                 let earliest = known.entry(state).or_insert(since);
                 *earliest = since.min(*earliest);
             }
@@ -207,23 +214,24 @@ impl<'c> Walk<'c> {
     }
 
     /// Handles a request that can no longer take effect.
-    fn settled(&mut self, at_us: u64, place: usize) {
-        let request = &self.case.requests[place];
-        if request.means() == Means::Open && self.live.contains(&place) {
-            self.close(at_us);
-            self.forget(&BTreeSet::from([place]));
+    fn on_settled(&mut self, at_us: u64, position: usize) {
+        let request = &self.history.requests[position];
+        if request.effect() == RequestEffect::Unknown && self.live.contains(&position) {
+            self.expand_states(at_us);
+            self.forget(&BTreeSet::from([position]));
         }
     }
 
     /// Removes these requests from the live set.
     fn forget(&mut self, over: &BTreeSet<usize>) {
-        self.live.retain(|place| !over.contains(place));
-        let inits = over.iter().filter(|&&place| self.case.requests[place].is_bare_init()).count();
+        self.live.retain(|position| !over.contains(position));
+        let inits =
+            over.iter().filter(|&&position| self.history.requests[position].is_bare_init()).count();
         if let Some(known) = &mut self.states
             && inits > 0
         {
-            let less = |(mut state, since): (State, u64)| {
-                state.inits_done = state.inits_done.saturating_sub(inits);
+            let less = |(mut state, since): (CoordinatorState, u64)| {
+                state.inits_applied = state.inits_applied.saturating_sub(inits);
                 (state, since)
             };
             *known = earliest(core::mem::take(known).into_iter().map(less));
@@ -232,30 +240,35 @@ impl<'c> Walk<'c> {
 
     /// Handles the success of a request sent at the given time. Requests that were abandoned by
     /// then and cannot arrive late were either applied earlier or never will be.
-    fn settle(&mut self, asked_us: u64) {
-        let requests = &self.case.requests;
+    fn retire_abandoned(&mut self, sent_us: u64) {
+        let requests = &self.history.requests;
         let known = self.states.iter().flat_map(BTreeMap::keys);
         let oldest = known.map(|state| (state.pid, state.epoch)).min();
         let newest_pid = self.states.iter().flat_map(BTreeMap::keys).map(|state| state.pid).max();
-        let is_over = |request: &Request| {
+        let is_over = |request: &TrackedRequest| {
             // The request's epoch has been fenced.
             let fenced = oldest.is_some_and(|(pid, epoch)| {
-                request.asking.pid == pid && newest_pid == Some(pid) && request.asking.epoch < epoch
+                request.params.pid == pid && newest_pid == Some(pid) && request.params.epoch < epoch
             });
-            match request.answered {
-                Some((at_us, _)) => request.means() == Means::Open && at_us <= asked_us,
+            match request.response {
+                Some((at_us, _)) => request.effect() == RequestEffect::Unknown && at_us <= sent_us,
                 None if fenced && request.is_data() => true,
-                None => !request.is_protected() && request.given_up_us <= asked_us,
+                None => !request.is_protected() && request.abandoned_us <= sent_us,
             }
         };
-        let over = self.live.iter().copied().filter(|&place| is_over(&requests[place])).collect();
+        let over =
+            self.live.iter().copied().filter(|&position| is_over(&requests[position])).collect();
         self.forget(&over);
     }
 
     /// Returns all states that are reachable by `now_us`, or `None` if there are too many.
-    fn closed(&self, now_us: u64, known: BTreeMap<State, u64>) -> States {
+    fn reachable_states(
+        &self,
+        now_us: u64,
+        known: BTreeMap<CoordinatorState, u64>,
+    ) -> PossibleStates {
         let mut all = known.clone();
-        let mut todo: Vec<(State, u64)> = known.into_iter().collect();
+        let mut todo: Vec<(CoordinatorState, u64)> = known.into_iter().collect();
         while let Some((state, since)) = todo.pop() {
             for (next, since) in self.successors(now_us, &state, since) {
                 let better = all.get(&next).is_none_or(|&known| since < known);
@@ -264,35 +277,40 @@ impl<'c> Walk<'c> {
                     todo.push((next, since));
                 }
             }
-            if all.len() > MOST_STATES {
+            if all.len() > MAX_STATES {
                 return None;
             }
         }
         Some(all)
     }
 
-    fn successors(&self, now_us: u64, state: &State, since: u64) -> Vec<(State, u64)> {
-        let mut next: Vec<(State, u64)> = Vec::new();
+    fn successors(
+        &self,
+        now_us: u64,
+        state: &CoordinatorState,
+        since: u64,
+    ) -> Vec<(CoordinatorState, u64)> {
+        let mut next: Vec<(CoordinatorState, u64)> = Vec::new();
         next.extend(state.completed().map(|state| (state, since)));
-        let overdue = state.phase == Phase::Ongoing && self.is_due(now_us, since);
+        let overdue = state.phase == TxnPhase::Ongoing && self.is_due(now_us, since);
         if overdue {
             next.extend(state.fenced(self.levels).into_iter().map(|state| (state, since)));
         }
-        for &place in &self.live {
-            let request = &self.case.requests[place];
-            let began = |after: &State| {
-                let opens = after.phase == Phase::Ongoing && state.phase != Phase::Ongoing;
-                if opens { request.asked_us } else { since }
+        for &position in &self.live {
+            let request = &self.history.requests[position];
+            let began = |after: &CoordinatorState| {
+                let opens = after.phase == TxnPhase::Ongoing && state.phase != TxnPhase::Ongoing;
+                if opens { request.sent_us } else { since }
             };
-            if request.adds_by_itself() {
-                next.extend(state.opened_for(&request.asking).map(|after| {
+            if request.adds_implicitly() {
+                next.extend(state.opened_for(&request.params).map(|after| {
                     let since = began(&after);
                     (after, since)
                 }));
             }
-            let after = match request.means() {
-                Means::Decided => self.decided(state, place, overdue),
-                Means::Open if !request.is_data() => self.maybe_done(state, place),
+            let after = match request.effect() {
+                RequestEffect::Decided => self.decided(state, position, overdue),
+                RequestEffect::Unknown if !request.is_data() => self.maybe_applied(state, position),
                 _ => Vec::new(),
             };
             next.extend(after.into_iter().map(|after| {
@@ -304,58 +322,69 @@ impl<'c> Walk<'c> {
     }
 
     fn is_due(&self, now_us: u64, since: u64) -> bool {
-        now_us >= since + self.timeout_us || self.misjudged_us.is_some_and(|jumped| jumped >= since)
+        now_us >= since + self.timeout_us
+            || self.effective_jump_us.is_some_and(|jumped| jumped >= since)
     }
 
     /// Returns the states after a request whose response is known.
-    fn decided(&self, state: &State, place: usize, overdue: bool) -> Vec<State> {
-        let request = &self.case.requests[place];
-        let Some((_, told)) = request.answered.filter(|_| !state.done.contains(&place)) else {
+    fn decided(
+        &self,
+        state: &CoordinatorState,
+        position: usize,
+        overdue: bool,
+    ) -> Vec<CoordinatorState> {
+        let request = &self.history.requests[position];
+        let Some((_, observed)) = request.response.filter(|_| !state.applied.contains(&position))
+        else {
             return Vec::new();
         };
-        let others =
-            || self.live.iter().any(|&other| other != place && self.may_be_pending(state, other));
-        let pending = matches!(state.phase, Phase::Prepared(_)) || overdue || others();
-        let mut outcomes = state.outcomes(&request.asking, pending, self.levels);
-        if self.members && pending && request.is_data() {
-            outcomes.push(State::unconfirmed());
+        let others = || {
+            self.live.iter().any(|&other| other != position && self.may_be_pending(state, other))
+        };
+        let pending = matches!(state.phase, TxnPhase::Prepared(_)) || overdue || others();
+        let mut outcomes = state.outcomes(&request.params, pending, self.levels);
+        if self.is_clustered && pending && request.is_data() {
+            outcomes.push(CoordinatorState::unconfirmed());
         }
-        let fits = outcomes.into_iter().filter_map(|(after, reply)| state.told(after, reply, told));
+        let fits = outcomes
+            .into_iter()
+            .filter_map(|(after, reply)| state.match_response(after, reply, observed));
         fits.map(|mut after| {
-            after.done.insert(place);
+            after.applied.insert(position);
             after
         })
         .collect()
     }
 
     /// Returns whether a request's transition may be in progress in a state.
-    fn may_be_pending(&self, state: &State, place: usize) -> bool {
-        let request = &self.case.requests[place];
-        let counts = !request.is_data() || request.adds_by_itself();
-        let init = matches!(request.asking.ask, TxnAsk::Init { .. });
-        counts && !state.done.contains(&place) && (init || state.is_current(&request.asking))
+    fn may_be_pending(&self, state: &CoordinatorState, position: usize) -> bool {
+        let request = &self.history.requests[position];
+        let counts = !request.is_data() || request.adds_implicitly();
+        let init = matches!(request.params.kind, TxnRequestKind::Init { .. });
+        counts && !state.applied.contains(&position) && (init || state.is_current(&request.params))
     }
 
     /// Returns the states after a request whose outcome is unknown.
-    fn maybe_done(&self, state: &State, place: usize) -> Vec<State> {
-        let request = &self.case.requests[place];
+    fn maybe_applied(&self, state: &CoordinatorState, position: usize) -> Vec<CoordinatorState> {
+        let request = &self.history.requests[position];
         let bare = request.is_bare_init();
         let open = |&&other: &&usize| {
-            let other = &self.case.requests[other];
-            other.is_bare_init() && other.means() == Means::Open
+            let other = &self.history.requests[other];
+            other.is_bare_init() && other.effect() == RequestEffect::Unknown
         };
-        if bare && state.inits_done >= self.live.iter().filter(open).count() {
+        if bare && state.inits_applied >= self.live.iter().filter(open).count() {
             return Vec::new();
         }
-        let outcomes = state.outcomes(&request.asking, false, self.levels).into_iter();
-        let is_told = |(after, reply): (Option<State>, Reply)| match request.rumour {
-            Some(told) => state.told(after, reply, told),
-            None => after,
-        };
-        let changed = outcomes.filter_map(is_told).filter(|after| after != state);
+        let outcomes = state.outcomes(&request.params, false, self.levels).into_iter();
+        let matches_response =
+            |(after, reply): (Option<CoordinatorState>, TxnReply)| match request.stale_reply {
+                Some(observed) => state.match_response(after, reply, observed),
+                None => after,
+            };
+        let changed = outcomes.filter_map(matches_response).filter(|after| after != state);
         changed
             .map(|mut after| {
-                after.inits_done += usize::from(bare);
+                after.inits_applied += usize::from(bare);
                 after
             })
             .collect()
@@ -363,7 +392,9 @@ impl<'c> Walk<'c> {
 }
 
 /// Merges equal states, keeping the earliest start time of each.
-fn earliest(states: impl Iterator<Item = (State, u64)>) -> BTreeMap<State, u64> {
+fn earliest(
+    states: impl Iterator<Item = (CoordinatorState, u64)>,
+) -> BTreeMap<CoordinatorState, u64> {
     let mut all = BTreeMap::new();
     for (state, since) in states {
         let known = all.entry(state).or_insert(since);

@@ -3,28 +3,28 @@
 
 use super::*;
 
-fn compacted(tombstones_expire: bool) -> Story {
-    Story::new().then(Event::Compacts { tombstones_expire })
+fn compacted(tombstones_expire: bool) -> HistoryBuilder {
+    HistoryBuilder::new().then(Event::Compacts { tombstones_expire })
 }
 
 /// Adds non-transactional records that were acknowledged at offsets 0, 1, 2 and so on.
-fn written(mut story: Story, apps: &[u64]) -> Story {
+fn written(mut history: HistoryBuilder, apps: &[u64]) -> HistoryBuilder {
     for (offset, &app) in (0..).zip(apps) {
-        story = story.sent(app, 0, None, (7, 0)).acked(app, offset);
+        history = history.sent(app, 0, None, (7, 0)).acked(app, offset);
     }
-    story
+    history
 }
 
 /// Returns a batch from offset 0 to `last` in which only these records remain.
-fn left(last: i64, records: &[(i64, u64)]) -> Batch {
+fn compacted_batch(last: i64, records: &[(i64, u64)]) -> ObservedBatch {
     let apps: Vec<u64> = records.iter().map(|&(_, app)| app).collect();
     let deltas = records.iter().map(|&(at, _)| at).collect();
-    Batch { last, deltas, ..plain(0, 7, 0, &apps) }
+    ObservedBatch { last, deltas, ..plain(0, 7, 0, &apps) }
 }
 
-fn early(committed: bool, batches: Vec<Batch>) -> Fetch {
+fn earlier_fetch(committed: bool, batches: Vec<ObservedBatch>) -> ObservedFetch {
     let end = batches.last().map_or(0, |batch| batch.last + 1);
-    Fetch {
+    ObservedFetch {
         part: 0,
         committed,
         from: 0,
@@ -42,36 +42,47 @@ fn early(committed: bool, batches: Vec<Batch>) -> Fetch {
 #[test]
 fn only_superseded_records_may_be_removed() {
     let apps = [1, 2, 8];
-    written(compacted(false), &apps).read(0, &[left(2, &[(1, 2), (2, 8)])], &[]).silent();
-    written(compacted(false), &apps).read(0, &[left(2, &[(0, 1), (1, 2)])], &[]).speaks(1);
-    written(compacted(false), &apps).read(0, &[left(2, &[(2, 8)])], &[]).speaks(1);
-    written(Story::new(), &apps).read(0, &[left(2, &[(1, 2), (2, 8)])], &[]).speaks(1);
+    written(compacted(false), &apps)
+        .final_read(0, &[compacted_batch(2, &[(1, 2), (2, 8)])], &[])
+        .assert_passes();
+    written(compacted(false), &apps)
+        .final_read(0, &[compacted_batch(2, &[(0, 1), (1, 2)])], &[])
+        .assert_violates(1);
+    written(compacted(false), &apps)
+        .final_read(0, &[compacted_batch(2, &[(2, 8)])], &[])
+        .assert_violates(1);
+    written(HistoryBuilder::new(), &apps)
+        .final_read(0, &[compacted_batch(2, &[(1, 2), (2, 8)])], &[])
+        .assert_violates(1);
 }
 
 #[test]
 fn aborted_record_may_be_removed_and_supersedes_nothing() {
     let aborted =
         || written(compacted(false), &[1]).sent(8, 0, Some(1), (9, 0)).acked(8, 1).aborted(1);
-    aborted().read(0, &[plain(0, 7, 0, &[1])], &[]).silent();
-    aborted().read(0, &[], &[]).speaks(1);
+    aborted().final_read(0, &[plain(0, 7, 0, &[1])], &[]).assert_passes();
+    aborted().final_read(0, &[], &[]).assert_violates(1);
 }
 
 #[test]
 fn tombstone_is_retained_until_it_expires() {
     let apps = [26, 5, 2];
-    let gone = left(2, &[(2, 2)]);
-    written(compacted(true), &apps).read(0, std::slice::from_ref(&gone), &[]).silent();
-    written(compacted(false), &apps).read(0, &[gone], &[]).speaks(1);
+    let gone = compacted_batch(2, &[(2, 2)]);
+    written(compacted(true), &apps).final_read(0, std::slice::from_ref(&gone), &[]).assert_passes();
+    written(compacted(false), &apps).final_read(0, &[gone], &[]).assert_violates(1);
 }
 
 #[test]
 fn remaining_records_keep_their_offsets_and_producer() {
     let seen = || {
-        written(compacted(false), &[1, 2, 8]).fetched(early(true, vec![plain(0, 7, 0, &[1, 2, 8])]))
+        written(compacted(false), &[1, 2, 8])
+            .fetched(earlier_fetch(true, vec![plain(0, 7, 0, &[1, 2, 8])]))
     };
-    seen().read(0, &[left(2, &[(1, 2), (2, 8)])], &[]).silent();
-    seen().read(0, &[left(2, &[(0, 2), (2, 8)])], &[]).speaks(1);
-    seen().read(0, &[Batch { pid: 9, ..left(2, &[(1, 2), (2, 8)]) }], &[]).speaks(1);
+    seen().final_read(0, &[compacted_batch(2, &[(1, 2), (2, 8)])], &[]).assert_passes();
+    seen().final_read(0, &[compacted_batch(2, &[(0, 2), (2, 8)])], &[]).assert_violates(1);
+    seen()
+        .final_read(0, &[ObservedBatch { pid: 9, ..compacted_batch(2, &[(1, 2), (2, 8)]) }], &[])
+        .assert_violates(1);
 }
 
 #[test]
@@ -80,34 +91,35 @@ fn fetched_unacknowledged_record_must_be_retained() {
         compacted(false)
             .sent(1, 0, None, (7, 0))
             .sent(2, 0, None, (7, 0))
-            .fetched(early(true, vec![plain(0, 7, 0, &[1, 2])]))
+            .fetched(earlier_fetch(true, vec![plain(0, 7, 0, &[1, 2])]))
     };
-    seen().read(0, &[left(1, &[(0, 1), (1, 2)])], &[]).silent();
-    seen().read(0, &[left(1, &[(1, 2)])], &[]).speaks(1);
+    seen().final_read(0, &[compacted_batch(1, &[(0, 1), (1, 2)])], &[]).assert_passes();
+    seen().final_read(0, &[compacted_batch(1, &[(1, 2)])], &[]).assert_violates(1);
 }
 
 #[test]
 fn marker_must_outlive_its_transaction_records() {
-    let seen = |log: &[Batch]| {
+    let seen = |log: &[ObservedBatch]| {
         compacted(true)
             .then(Event::Begun { txn: 1, id: 1 })
             .sent(1, 0, Some(1), (7, 0))
             .acked(1, 0)
             .committed(1)
-            .fetched(early(false, vec![data(0, 7, 0, 0, &[1]), marker(1, 7, 1, true)]))
-            .read(0, log, &[])
+            .fetched(earlier_fetch(false, vec![data(0, 7, 0, 0, &[1]), marker(1, 7, 1, true)]))
+            .final_read(0, log, &[])
     };
-    seen(&[data(0, 7, 0, 0, &[1]), marker(1, 7, 1, true)]).silent();
-    seen(&[data(0, 7, 0, 0, &[1]), plain(1, -1, -1, &[])]).speaks(1);
+    seen(&[data(0, 7, 0, 0, &[1]), marker(1, 7, 1, true)]).assert_passes();
+    seen(&[data(0, 7, 0, 0, &[1]), plain(1, -1, -1, &[])]).assert_violates(1);
 }
 
 #[test]
 fn o12_reports_retained_record_missing_after_recovery() {
     let recovered = |batches| Event::Recovered { part: 0, log_start: 0, batches };
-    let told = || {
-        written(compacted(false), &[1, 2, 8]).fetched(early(true, vec![plain(0, 7, 0, &[1, 2, 8])]))
+    let fetched = || {
+        written(compacted(false), &[1, 2, 8])
+            .fetched(earlier_fetch(true, vec![plain(0, 7, 0, &[1, 2, 8])]))
     };
-    told().then(recovered(vec![left(2, &[(1, 2), (2, 8)])])).silent();
-    told().then(recovered(vec![left(2, &[(0, 1), (1, 2)])])).speaks(12);
-    told().then(recovered(Vec::new())).speaks(12);
+    fetched().then(recovered(vec![compacted_batch(2, &[(1, 2), (2, 8)])])).assert_passes();
+    fetched().then(recovered(vec![compacted_batch(2, &[(0, 1), (1, 2)])])).assert_violates(12);
+    fetched().then(recovered(Vec::new())).assert_violates(12);
 }

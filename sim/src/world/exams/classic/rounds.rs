@@ -2,105 +2,122 @@
 
 use verdict_core::wire::Request;
 
-use super::{Seat, beats, commit, describe, joined, rally};
-use crate::world::exams::desk::{holds, request, same};
-use crate::world::exams::{Desk, Graded, operator};
+use super::{ClassicMember, await_join, commit, describe, expect_heartbeats, rebalance};
+use crate::world::exams::desk::{check_eq, check_that, request};
+use crate::world::exams::{BrokerHarness, CheckResult, operator};
 
-fn is(desk: &mut Desk<'_>, group: &str, right: (&str, usize)) -> Graded {
-    let told = describe(desk, group)?;
-    same("group state and member count", (told.group_state.as_str(), told.members.len()), right)
+fn expect_state(
+    harness: &mut BrokerHarness<'_>,
+    group: &str,
+    expected: (&str, usize),
+) -> CheckResult {
+    let actual = describe(harness, group)?;
+    check_eq(
+        "group state and member count",
+        (actual.group_state.as_str(), actual.members.len()),
+        expected,
+    )
 }
 
 /// Sends JoinGroup without waiting for the response, then advances the time by `ms`.
-fn join(desk: &mut Desk<'_>, seat: &mut Seat, ms: u64) -> Graded {
-    seat.introduce(desk)?;
-    seat.joins = Some(desk.send(9, Request::JoinGroup(seat.join())));
-    desk.rest(ms)
+fn join(harness: &mut BrokerHarness<'_>, client: &mut ClassicMember, ms: u64) -> CheckResult {
+    client.obtain_member_id(harness)?;
+    client.pending_join = Some(harness.send(9, Request::JoinGroup(client.join())));
+    harness.sleep(ms)
 }
 
-pub(crate) fn life(desk: &mut Desk<'_>) -> Graded {
-    let group = desk.name("rounds");
-    let seat = |says| Seat { rebalance_ms: 900, ..Seat::new(&group, &["p"], says) };
-    for (wrong, right) in [
-        (Seat { group: String::new(), ..seat("") }, 24),
-        (Seat { group: "g".repeat(40_000), ..seat("") }, 24),
-        (Seat { instance: Some("i".repeat(32_731)), ..seat("") }, 42),
-        (Seat { kind: "", ..seat("") }, 23),
-        (Seat { protocols: Vec::new(), ..seat("") }, 23),
+pub(crate) fn rebalances(harness: &mut BrokerHarness<'_>) -> CheckResult {
+    let group = harness.name("rounds");
+    let client = |metadata| ClassicMember {
+        rebalance_ms: 900,
+        ..ClassicMember::new(&group, &["p"], metadata)
+    };
+    for (invalid, expected) in [
+        (ClassicMember { group: String::new(), ..client("") }, 24),
+        (ClassicMember { group: "g".repeat(40_000), ..client("") }, 24),
+        (ClassicMember { instance: Some("i".repeat(32_731)), ..client("") }, 42),
+        (ClassicMember { protocol_type: "", ..client("") }, 23),
+        (ClassicMember { protocols: Vec::new(), ..client("") }, 23),
     ] {
-        desk.code(9, Request::JoinGroup(wrong.join()), right)?;
+        harness.expect_code(9, Request::JoinGroup(invalid.join()), expected)?;
     }
-    same(
+    check_eq(
         "error code of DescribeGroups after only invalid joins",
-        describe(desk, &group)?.error_code,
+        describe(harness, &group)?.error_code,
         69,
     )?;
     // The first rebalance waits for 200 ms, and again if another member joined in the meantime.
-    let mut seats = vec![seat("one"), seat("two")];
-    join(desk, &mut seats[0], 50)?;
-    join(desk, &mut seats[1], 220)?;
-    is(desk, &group, ("PreparingRebalance", 2))?;
-    desk.rest(180)?;
-    is(desk, &group, ("CompletingRebalance", 2))?;
-    desk.code(8, commit(&group, &seats[0].member, 1), 27)?;
-    let again = request!(desk, 9, JoinGroup(seats[0].join()));
-    same(
+    let mut clients = vec![client("one"), client("two")];
+    join(harness, &mut clients[0], 50)?;
+    join(harness, &mut clients[1], 220)?;
+    expect_state(harness, &group, ("PreparingRebalance", 2))?;
+    harness.sleep(180)?;
+    expect_state(harness, &group, ("CompletingRebalance", 2))?;
+    harness.expect_code(8, commit(&group, &clients[0].member, 1), 27)?;
+    let again = request!(harness, 9, JoinGroup(clients[0].join()));
+    check_eq(
         "generation and member count of a retried JoinGroup",
         (again.generation_id, again.members.len()),
         (1, 2),
     )?;
-    same("index of the group leader", rally(desk, &mut seats, 1, "p")?, 0)?;
-    same(
+    check_eq("index of the group leader", rebalance(harness, &mut clients, 1, "p")?, 0)?;
+    check_eq(
         "generation after a follower rejoins",
-        request!(desk, 9, JoinGroup(seats[1].join())).generation_id,
+        request!(harness, 9, JoinGroup(clients[1].join())).generation_id,
         1,
     )?;
-    desk.code(9, Request::JoinGroup(Seat::new(&group, &["q"], "").join()), 23)?;
-    beats(desk, &seats, 0)?;
-    operator::sees_what_clients_do(desk)?;
+    harness.expect_code(
+        9,
+        Request::JoinGroup(ClassicMember::new(&group, &["q"], "").join()),
+        23,
+    )?;
+    expect_heartbeats(harness, &clients, 0)?;
+    operator::check_metrics(harness)?;
 
     // The rebalance waits for a pending member until it leaves or its session expires.
-    let mut absent = Seat { session_ms: 300, ..seat("three") };
-    absent.introduce(desk)?;
-    seats.iter_mut().try_for_each(|seat| join(desk, seat, 20))?;
-    is(desk, &group, ("PreparingRebalance", 2))?;
-    match desk.pick(2) {
-        0 => desk.code(5, Request::LeaveGroup(absent.leave()), 0)?,
-        _ => desk.rest(300)?,
+    let mut pending = ClassicMember { session_ms: 300, ..client("three") };
+    pending.obtain_member_id(harness)?;
+    clients.iter_mut().try_for_each(|client| join(harness, client, 20))?;
+    expect_state(harness, &group, ("PreparingRebalance", 2))?;
+    match harness.pick(2) {
+        0 => harness.expect_code(5, Request::LeaveGroup(pending.leave()), 0)?,
+        _ => harness.sleep(300)?,
     }
-    is(desk, &group, ("CompletingRebalance", 2))?;
-    rally(desk, &mut seats, 2, "p")?;
+    expect_state(harness, &group, ("CompletingRebalance", 2))?;
+    rebalance(harness, &mut clients, 2, "p")?;
 
     // The leader does not rejoin. It is removed, and a member that joined in time takes its slot.
-    let leader = seats.remove(0);
-    seats.extend([seat("four"), seat("five")]);
-    seats.iter_mut().rev().try_for_each(|seat| join(desk, seat, 20))?;
-    desk.code(9, Request::JoinGroup(seat("six").join()), 81)?;
-    desk.code(5, Request::SyncGroup(leader.sync(&[])), 27)?;
-    rally(desk, &mut seats, 3, "p")?;
-    desk.code(4, leader.beat(), 25)?;
-    alone(desk)
+    let leader = clients.remove(0);
+    clients.extend([client("four"), client("five")]);
+    clients.iter_mut().rev().try_for_each(|client| join(harness, client, 20))?;
+    harness.expect_code(9, Request::JoinGroup(client("six").join()), 81)?;
+    harness.expect_code(5, Request::SyncGroup(leader.sync(&[])), 27)?;
+    rebalance(harness, &mut clients, 3, "p")?;
+    harness.expect_code(4, leader.heartbeat(), 25)?;
+    check_single_static_member(harness)
 }
 
 /// Checks that a single static member waits for only one initial delay, and can rejoin repeatedly.
-fn alone(desk: &mut Desk<'_>) -> Graded {
-    let group = desk.name("alone");
-    let new = Seat { instance: Some("i".to_owned()), ..Seat::new(&group, &["p"], "") };
-    let mut seats = [new.clone()];
-    join(desk, &mut seats[0], 280)?;
-    is(desk, &group, ("CompletingRebalance", 1))?;
-    rally(desk, &mut seats, 1, "p")?;
-    let told = desk.may_fail_a_write(|desk| {
-        let sent = desk.send(5, Request::JoinGroup(new.join()));
-        joined(desk, sent)
+fn check_single_static_member(harness: &mut BrokerHarness<'_>) -> CheckResult {
+    let group = harness.name("alone");
+    let new =
+        ClassicMember { instance: Some("i".to_owned()), ..ClassicMember::new(&group, &["p"], "") };
+    let mut clients = [new.clone()];
+    join(harness, &mut clients[0], 280)?;
+    expect_state(harness, &group, ("CompletingRebalance", 1))?;
+    rebalance(harness, &mut clients, 1, "p")?;
+    let actual = harness.with_write_fault(|harness| {
+        let sent = harness.send(5, Request::JoinGroup(new.join()));
+        await_join(harness, sent)
     })?;
-    beats(desk, &seats, if told.error_code == 0 { 82 } else { 0 })?;
+    expect_heartbeats(harness, &clients, if actual.error_code == 0 { 82 } else { 0 })?;
     // Below version 9 the response names another leader, so that the member does not compute a new
     // assignment.
-    holds(
+    check_that(
         "JoinGroup v5 response to a rejoining static leader must not list members",
-        told.members.is_empty(),
+        actual.members.is_empty(),
     )?;
-    let other = Seat { protocols: Seat::new("", &["q", "p"], "").protocols, ..new };
-    rally(desk, &mut [other], 2, "q").map(drop)
+    let other =
+        ClassicMember { protocols: ClassicMember::new("", &["q", "p"], "").protocols, ..new };
+    rebalance(harness, &mut [other], 2, "q").map(drop)
 }

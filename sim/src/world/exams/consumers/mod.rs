@@ -9,20 +9,20 @@ use kacrab_protocol::generated as k;
 use kacrab_protocol::uuid::KafkaUuid;
 use verdict_core::wire::Request;
 
-use super::classic::{delete_group, listed};
-use super::desk::{holds, request, same};
+use super::classic::{delete_group, list_group};
+use super::desk::{check_eq, check_that, request};
 use super::say::{create, text};
-use super::{Desk, Graded, Wrong};
+use super::{BrokerHarness, CheckFailure, CheckResult};
 
 /// An assignment: partitions by the index of their topic in the check's topic list.
-type Share = BTreeMap<usize, BTreeSet<i32>>;
+type TopicAssignment = BTreeMap<usize, BTreeSet<i32>>;
 
 /// The name, id and partition count of a topic.
-pub(super) type Topic = (String, KafkaUuid, i32);
+pub(super) type TestTopic = (String, KafkaUuid, i32);
 
 /// The client-side state of a consumer group member.
 #[derive(Clone, Debug)]
-pub(super) struct Seat {
+pub(super) struct ConsumerMember {
     group: String,
     member: String,
     pub(super) instance: Option<String>,
@@ -33,15 +33,15 @@ pub(super) struct Seat {
     pattern: Option<String>,
     pub(super) assignor: Option<&'static str>,
     /// The partitions that the member owns.
-    pub(super) has: Share,
+    pub(super) owned: TopicAssignment,
     /// The last assignment received from the coordinator.
-    told: Share,
+    assigned: TopicAssignment,
 }
 
 const INTERVAL_MS: i32 = 500;
 const REBALANCE_MS: i32 = 2_000;
 
-impl Seat {
+impl ConsumerMember {
     pub(super) fn new(group: &str, member: &str, topics: &[usize]) -> Self {
         Self {
             group: group.to_owned(),
@@ -52,16 +52,19 @@ impl Seat {
             topics: topics.to_vec(),
             pattern: None,
             assignor: None,
-            has: Share::new(),
-            told: Share::new(),
+            owned: TopicAssignment::new(),
+            assigned: TopicAssignment::new(),
         }
     }
 
     /// Builds a heartbeat: with all fields when joining, and otherwise with only the owned
     /// partitions.
-    pub(super) fn beat(&self, topics: &[Topic]) -> k::ConsumerGroupHeartbeatRequestData {
+    pub(super) fn heartbeat_request(
+        &self,
+        topics: &[TestTopic],
+    ) -> k::ConsumerGroupHeartbeatRequestData {
         let joins = self.epoch == 0;
-        let owned = self.has.iter().map(|(at, partitions)| {
+        let owned = self.owned.iter().map(|(at, partitions)| {
             k::consumer_group_heartbeat_request::TopicPartitions {
                 topic_id: topics[*at].1,
                 partitions: partitions.iter().copied().collect(),
@@ -86,42 +89,51 @@ impl Seat {
     }
 
     /// Sends a heartbeat and returns whether the member's epoch or assignment changed.
-    pub(super) fn ask(&mut self, desk: &mut Desk<'_>, topics: &[Topic]) -> Graded<bool> {
-        let beat = self.beat(topics);
-        self.tell(desk, topics, beat)
+    pub(super) fn heartbeat(
+        &mut self,
+        harness: &mut BrokerHarness<'_>,
+        topics: &[TestTopic],
+    ) -> CheckResult<bool> {
+        let heartbeat = self.heartbeat_request(topics);
+        self.send_heartbeat(harness, topics, heartbeat)
     }
 
     /// Sends the given heartbeat and applies the response.
-    fn tell(
+    fn send_heartbeat(
         &mut self,
-        desk: &mut Desk<'_>,
-        topics: &[Topic],
-        beat: k::ConsumerGroupHeartbeatRequestData,
-    ) -> Graded<bool> {
-        let told = request!(desk, 1, ConsumerGroupHeartbeat(beat));
-        if told.error_code != 0 {
-            return Err(Wrong(format!("heartbeat of {self:?} was rejected: {told:?}")));
+        harness: &mut BrokerHarness<'_>,
+        topics: &[TestTopic],
+        heartbeat: k::ConsumerGroupHeartbeatRequestData,
+    ) -> CheckResult<bool> {
+        let actual = request!(harness, 1, ConsumerGroupHeartbeat(heartbeat));
+        if actual.error_code != 0 {
+            return Err(CheckFailure(format!("heartbeat of {self:?} was rejected: {actual:?}")));
         }
-        same("member id in the heartbeat response", told.member_id, Some(text(&self.member)))?;
-        same("heartbeat interval", told.heartbeat_interval_ms, INTERVAL_MS)?;
-        holds("member epoch must not decrease", told.member_epoch >= self.epoch)?;
-        let had = (self.epoch, self.has.clone());
-        self.epoch = told.member_epoch;
-        if let Some(assignment) = told.assignment {
-            self.told = Share::new();
+        check_eq(
+            "member id in the heartbeat response",
+            actual.member_id,
+            Some(text(&self.member)),
+        )?;
+        check_eq("heartbeat interval", actual.heartbeat_interval_ms, INTERVAL_MS)?;
+        check_that("member epoch must not decrease", actual.member_epoch >= self.epoch)?;
+        let had = (self.epoch, self.owned.clone());
+        self.epoch = actual.member_epoch;
+        if let Some(assignment) = actual.assignment {
+            self.assigned = TopicAssignment::new();
             for one in assignment.topic_partitions {
                 let at = topics.iter().position(|topic| topic.1 == one.topic_id);
-                let at =
-                    at.ok_or_else(|| Wrong("assignment contains an unknown topic".to_owned()))?;
-                self.told.insert(at, one.partitions.into_iter().collect());
+                let at = at.ok_or_else(|| {
+                    CheckFailure("assignment contains an unknown topic".to_owned())
+                })?;
+                self.assigned.insert(at, one.partitions.into_iter().collect());
             }
         }
-        self.has = self.told.clone();
-        Ok(had != (self.epoch, self.has.clone()))
+        self.owned = self.assigned.clone();
+        Ok(had != (self.epoch, self.owned.clone()))
     }
 
-    pub(super) fn leave(&self, desk: &mut Desk<'_>, epoch: i32) -> Graded {
-        let beat = k::ConsumerGroupHeartbeatRequestData {
+    pub(super) fn leave(&self, harness: &mut BrokerHarness<'_>, epoch: i32) -> CheckResult {
+        let heartbeat = k::ConsumerGroupHeartbeatRequestData {
             group_id: text(&self.group),
             member_id: text(&self.member),
             member_epoch: epoch,
@@ -129,40 +141,56 @@ impl Seat {
             rebalance_timeout_ms: -1,
             ..Default::default()
         };
-        let told = request!(desk, 1, ConsumerGroupHeartbeat(beat));
-        same(
+        let actual = request!(harness, 1, ConsumerGroupHeartbeat(heartbeat));
+        check_eq(
             "error code and member epoch of a leave heartbeat",
-            (told.error_code, told.member_epoch),
+            (actual.error_code, actual.member_epoch),
             (0, epoch),
         )
     }
 
-    fn refused(&self, desk: &mut Desk<'_>, topics: &[Topic], right: i16) -> Graded {
-        desk.code(1, Request::ConsumerGroupHeartbeat(self.beat(topics)), right)
+    fn expect_heartbeat_code(
+        &self,
+        harness: &mut BrokerHarness<'_>,
+        topics: &[TestTopic],
+        expected: i16,
+    ) -> CheckResult {
+        harness.expect_code(
+            1,
+            Request::ConsumerGroupHeartbeat(self.heartbeat_request(topics)),
+            expected,
+        )
     }
 }
 
 /// Sends heartbeats for all members until nothing changes, and returns the group epoch.
-pub(super) fn settle(desk: &mut Desk<'_>, seats: &mut [Seat], topics: &[Topic]) -> Graded<i32> {
+pub(super) fn stabilize(
+    harness: &mut BrokerHarness<'_>,
+    clients: &mut [ConsumerMember],
+    topics: &[TestTopic],
+) -> CheckResult<i32> {
     for _ in 0..12 {
-        let mut news = false;
-        for seat in seats.iter_mut() {
-            news |= seat.ask(desk, topics)?;
+        let mut changed = false;
+        for client in clients.iter_mut() {
+            changed |= client.heartbeat(harness, topics)?;
         }
-        if !news {
-            let epoch = seats[0].epoch;
-            holds(
+        if !changed {
+            let epoch = clients[0].epoch;
+            check_that(
                 "all members of a stable group must have the same epoch",
-                seats.iter().all(|seat| seat.epoch == epoch),
+                clients.iter().all(|client| client.epoch == epoch),
             )?;
             return Ok(epoch);
         }
     }
-    Err(Wrong(format!("group did not become stable: {seats:?}")))
+    Err(CheckFailure(format!("group did not become stable: {clients:?}")))
 }
 
-fn of_share(share: &Share, topics: &[Topic]) -> k::consumer_group_describe_response::Assignment {
-    let mut of_topics: Vec<_> = share
+fn describe_assignment(
+    assignment: &TopicAssignment,
+    topics: &[TestTopic],
+) -> k::consumer_group_describe_response::Assignment {
+    let mut of_topics: Vec<_> = assignment
         .iter()
         .filter(|(_, partitions)| !partitions.is_empty())
         .map(|(at, partitions)| k::consumer_group_describe_response::TopicPartitions {
@@ -180,45 +208,47 @@ fn of_share(share: &Share, topics: &[Topic]) -> k::consumer_group_describe_respo
 }
 
 /// Checks that ConsumerGroupDescribe matches the members' own state.
-fn is_described(
-    desk: &mut Desk<'_>,
-    seats: &[Seat],
-    topics: &[Topic],
+fn check_description(
+    harness: &mut BrokerHarness<'_>,
+    clients: &[ConsumerMember],
+    topics: &[TestTopic],
     (state, epoch, assignor): (&str, i32, &str),
-) -> Graded {
-    let group = text(&seats[0].group);
+) -> CheckResult {
+    let group = text(&clients[0].group);
     let request = k::ConsumerGroupDescribeRequestData {
         group_ids: vec![group.clone()],
         ..Default::default()
     };
-    let mut told = request!(desk, 1, ConsumerGroupDescribe(request));
-    for member in told.groups.iter_mut().flat_map(|group| &mut group.members) {
-        for share in [&mut member.assignment, &mut member.target_assignment] {
-            share.topic_partitions.sort_by(|a, b| a.topic_name.as_str().cmp(b.topic_name.as_str()));
+    let mut actual = request!(harness, 1, ConsumerGroupDescribe(request));
+    for member in actual.groups.iter_mut().flat_map(|group| &mut group.members) {
+        for assignment in [&mut member.assignment, &mut member.target_assignment] {
+            assignment
+                .topic_partitions
+                .sort_by(|a, b| a.topic_name.as_str().cmp(b.topic_name.as_str()));
         }
     }
-    let mut members: Vec<_> = seats
+    let mut members: Vec<_> = clients
         .iter()
-        .map(|seat| {
-            let mut names: Vec<_> = seat.topics.iter().map(|at| text(&topics[*at].0)).collect();
+        .map(|client| {
+            let mut names: Vec<_> = client.topics.iter().map(|at| text(&topics[*at].0)).collect();
             names.sort_by(|a, b| a.as_str().cmp(b.as_str()));
             k::consumer_group_describe_response::Member {
-                member_id: text(&seat.member),
-                instance_id: seat.instance.as_deref().map(text),
-                rack_id: seat.rack.map(text),
-                member_epoch: seat.epoch,
+                member_id: text(&client.member),
+                instance_id: client.instance.as_deref().map(text),
+                rack_id: client.rack.map(text),
+                member_epoch: client.epoch,
                 client_id: text("sim"),
                 subscribed_topic_names: names,
-                subscribed_topic_regex: Some(text(seat.pattern.as_deref().unwrap_or(""))),
-                assignment: of_share(&seat.has, topics),
-                target_assignment: of_share(&seat.has, topics),
+                subscribed_topic_regex: Some(text(client.pattern.as_deref().unwrap_or(""))),
+                assignment: describe_assignment(&client.owned, topics),
+                target_assignment: describe_assignment(&client.owned, topics),
                 member_type: 1,
                 ..Default::default()
             }
         })
         .collect();
     members.sort_by(|a, b| a.member_id.as_str().cmp(b.member_id.as_str()));
-    let right = k::consumer_group_describe_response::DescribedGroup {
+    let expected = k::consumer_group_describe_response::DescribedGroup {
         group_id: group,
         group_state: text(state),
         group_epoch: epoch,
@@ -228,54 +258,61 @@ fn is_described(
         authorized_operations: i32::MIN,
         ..Default::default()
     };
-    same("ConsumerGroupDescribe response", told.groups, vec![right])
+    check_eq("ConsumerGroupDescribe response", actual.groups, vec![expected])
 }
 
-fn count(seat: &Seat) -> usize {
-    seat.has.values().map(BTreeSet::len).sum()
+fn partition_count(client: &ConsumerMember) -> usize {
+    client.owned.values().map(BTreeSet::len).sum()
 }
 
 /// Checks that every partition of a subscribed topic is assigned to exactly one of its subscribers.
-fn is_whole(seats: &[Seat], topics: &[Topic]) -> Graded {
+fn check_complete(clients: &[ConsumerMember], topics: &[TestTopic]) -> CheckResult {
     let mut all: Vec<(usize, i32)> = Vec::new();
-    for seat in seats {
-        for (at, partitions) in &seat.has {
-            holds(
+    for client in clients {
+        for (at, partitions) in &client.owned {
+            check_that(
                 "a member must only own partitions of topics that it subscribes to",
-                seat.topics.contains(at),
+                client.topics.contains(at),
             )?;
             all.extend(partitions.iter().map(|partition| (*at, *partition)));
         }
     }
     all.sort_unstable();
-    let wanted: BTreeSet<usize> = seats.iter().flat_map(|seat| seat.topics.clone()).collect();
-    let right = wanted.into_iter().flat_map(|at| (0..topics[at].2).map(move |part| (at, part)));
-    same("partitions owned by all members", all, right.collect())
+    let subscribed: BTreeSet<usize> =
+        clients.iter().flat_map(|client| client.topics.clone()).collect();
+    let expected =
+        subscribed.into_iter().flat_map(|at| (0..topics[at].2).map(move |part| (at, part)));
+    check_eq("partitions owned by all members", all, expected.collect())
 }
 
 /// Checks the balance: with `uniform`, assignment sizes differ by at most one; with `range`, each
 /// member has its range of every topic.
-fn is_fair(seats: &[Seat], topics: &[Topic], assignor: &str) -> Graded {
-    is_whole(seats, topics)?;
+fn check_balanced(clients: &[ConsumerMember], topics: &[TestTopic], assignor: &str) -> CheckResult {
+    check_complete(clients, topics)?;
     if assignor == "uniform" {
-        let counts = seats.iter().map(count);
+        let counts = clients.iter().map(partition_count);
         let (most, least) = (counts.clone().max(), counts.min());
-        return holds(
-            &format!("assignment sizes must differ by at most one: {seats:?}"),
+        return check_that(
+            &format!("assignment sizes must differ by at most one: {clients:?}"),
             most <= least.map(|least| least + 1),
         );
     }
-    let mut order: Vec<&Seat> = seats.iter().collect();
+    let mut order: Vec<&ConsumerMember> = clients.iter().collect();
     order.sort_by(|a, b| a.member.cmp(&b.member));
     for (at, topic) in topics.iter().enumerate() {
-        let of_topic: Vec<&&Seat> = order.iter().filter(|seat| seat.topics.contains(&at)).collect();
+        let of_topic: Vec<&&ConsumerMember> =
+            order.iter().filter(|client| client.topics.contains(&at)).collect();
         let (count, mut next) = (of_topic.len() as i32, 0);
-        for (place, seat) in (0..).zip(of_topic) {
+        for (place, client) in (0..).zip(of_topic) {
             let more = i32::from(place < topic.2 % count);
-            let right = next..next + topic.2 / count + more;
-            next = right.end;
-            let has = seat.has.get(&at).cloned().unwrap_or_default();
-            same(&format!("range assignment of member {}", seat.member), has, right.collect())?;
+            let expected = next..next + topic.2 / count + more;
+            next = expected.end;
+            let has = client.owned.get(&at).cloned().unwrap_or_default();
+            check_eq(
+                &format!("range assignment of member {}", client.member),
+                has,
+                expected.collect(),
+            )?;
         }
     }
     Ok(())
@@ -283,24 +320,41 @@ fn is_fair(seats: &[Seat], topics: &[Topic], assignor: &str) -> Graded {
 
 /// Checks that all partitions are assigned and, if all subscriptions are equal, that the assignment
 /// is balanced.
-fn is_shared_out(seats: &[Seat], topics: &[Topic], assignor: &str, is_mixed: bool) -> Graded {
-    if is_mixed { is_whole(seats, topics) } else { is_fair(seats, topics, assignor) }
+fn check_assignment(
+    clients: &[ConsumerMember],
+    topics: &[TestTopic],
+    assignor: &str,
+    is_mixed: bool,
+) -> CheckResult {
+    if is_mixed {
+        check_complete(clients, topics)
+    } else {
+        check_balanced(clients, topics, assignor)
+    }
 }
 
 /// Returns the number of partitions that stayed with the same member.
-fn kept(before: &[Seat], after: &[Seat]) -> usize {
-    let pairs = |seat: &Seat| -> BTreeSet<(usize, i32)> {
-        seat.has.iter().flat_map(|(at, all)| all.iter().map(move |part| (*at, *part))).collect()
+fn retained_count(before: &[ConsumerMember], after: &[ConsumerMember]) -> usize {
+    let pairs = |client: &ConsumerMember| -> BTreeSet<(usize, i32)> {
+        client.owned.iter().flat_map(|(at, all)| all.iter().map(move |part| (*at, *part))).collect()
     };
-    let of = |seat: &Seat| after.iter().find(|other| other.member == seat.member).map(pairs);
-    before.iter().map(|seat| of(seat).map_or(0, |now| now.intersection(&pairs(seat)).count())).sum()
+    let of = |client: &ConsumerMember| {
+        after.iter().find(|other| other.member == client.member).map(pairs)
+    };
+    before
+        .iter()
+        .map(|client| of(client).map_or(0, |now| now.intersection(&pairs(client)).count()))
+        .sum()
 }
 
-pub(super) fn topics_of(desk: &mut Desk<'_>, sizes: &[i32]) -> Graded<Vec<Topic>> {
+pub(super) fn create_topics(
+    harness: &mut BrokerHarness<'_>,
+    sizes: &[i32],
+) -> CheckResult<Vec<TestTopic>> {
     let mut topics = Vec::new();
     for (at, partitions) in sizes.iter().enumerate() {
-        let name = desk.name(&format!("topic-{at}"));
-        let id = create(desk, &name, *partitions, &[])?;
+        let name = harness.name(&format!("topic-{at}"));
+        let id = create(harness, &name, *partitions, &[])?;
         topics.push((name, id, *partitions));
     }
     Ok(topics)
@@ -308,169 +362,203 @@ pub(super) fn topics_of(desk: &mut Desk<'_>, sizes: &[i32]) -> Graded<Vec<Topic>
 
 /// Checks the lifecycle of a group: members join, are rejected, change their subscription, time out
 /// and leave.
-pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
-    let group = desk.name("consumers");
-    let topics = topics_of(desk, &[5, 3])?;
+pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
+    let group = harness.name("consumers");
+    let topics = create_topics(harness, &[5, 3])?;
     let (assignor, mixed) =
-        [("uniform", false), ("range", false), ("uniform", true)][desk.pick(3) as usize];
-    let seat = |member: &str, wants: &[usize]| Seat {
+        [("uniform", false), ("range", false), ("uniform", true)][harness.pick(3) as usize];
+    let client = |member: &str, subscription: &[usize]| ConsumerMember {
         assignor: Some(assignor),
-        ..Seat::new(&group, member, wants)
+        ..ConsumerMember::new(&group, member, subscription)
     };
-    let mut seats = vec![seat("m1", &[0, 1])];
-    seats[0].rack = Some("here");
-    let first = settle(desk, &mut seats, &topics)?;
-    is_fair(&seats, &topics, assignor)?;
-    is_described(desk, &seats, &topics, ("Stable", first, assignor))?;
-    let before = seats.clone();
-    seats.push(seat("m2", if mixed { &[1] } else { &[0, 1] }));
-    let second = settle(desk, &mut seats, &topics)?;
-    same("group epoch after a second member joined", second, first + 1)?;
-    is_shared_out(&seats, &topics, assignor, mixed)?;
+    let mut clients = vec![client("m1", &[0, 1])];
+    clients[0].rack = Some("here");
+    let first = stabilize(harness, &mut clients, &topics)?;
+    check_balanced(&clients, &topics, assignor)?;
+    check_description(harness, &clients, &topics, ("Stable", first, assignor))?;
+    let before = clients.clone();
+    clients.push(client("m2", if mixed { &[1] } else { &[0, 1] }));
+    let second = stabilize(harness, &mut clients, &topics)?;
+    check_eq("group epoch after a second member joined", second, first + 1)?;
+    check_assignment(&clients, &topics, assignor, mixed)?;
     if assignor == "uniform" {
-        same(
+        check_eq(
             "number of partitions that the first member retained",
-            kept(&before, &seats),
-            count(&seats[0]),
+            retained_count(&before, &clients),
+            partition_count(&clients[0]),
         )?;
     }
-    desk.may_reopen()?;
-    is_described(desk, &seats, &topics, ("Stable", second, assignor))?;
-    let before = seats.clone();
-    seats.push(seat("m0", &[0, 1]));
-    let third = settle(desk, &mut seats, &topics)?;
+    harness.maybe_restart()?;
+    check_description(harness, &clients, &topics, ("Stable", second, assignor))?;
+    let before = clients.clone();
+    clients.push(client("m0", &[0, 1]));
+    let third = stabilize(harness, &mut clients, &topics)?;
     if assignor == "uniform" {
-        let others = seats[..2].iter().map(count).sum();
-        same(
+        let others = clients[..2].iter().map(partition_count).sum();
+        check_eq(
             "number of partitions that the existing members retained",
-            kept(&before, &seats),
+            retained_count(&before, &clients),
             others,
         )?;
     }
-    is_shared_out(&seats, &topics, assignor, mixed)?;
-    refusals(desk, &seats, &topics)?;
-    same("group epoch after rejected requests", settle(desk, &mut seats, &topics)?, third)?;
+    check_assignment(&clients, &topics, assignor, mixed)?;
+    check_rejections(harness, &clients, &topics)?;
+    check_eq(
+        "group epoch after rejected requests",
+        stabilize(harness, &mut clients, &topics)?,
+        third,
+    )?;
     // One member subscribes to fewer topics.
-    seats[0].topics = vec![0];
+    clients[0].topics = vec![0];
     let fewer = k::ConsumerGroupHeartbeatRequestData {
         subscribed_topic_names: Some(vec![text(&topics[0].0)]),
-        ..seats[0].beat(&topics)
+        ..clients[0].heartbeat_request(&topics)
     };
-    seats[0].tell(desk, &topics, fewer)?;
-    let fourth = settle(desk, &mut seats, &topics)?;
-    same("group epoch after a subscription change", fourth, third + 1)?;
-    is_whole(&seats, &topics)?;
-    is_described(desk, &seats, &topics, ("Stable", fourth, assignor))?;
-    ends(desk, seats, &topics, (fourth, assignor))
+    clients[0].send_heartbeat(harness, &topics, fewer)?;
+    let fourth = stabilize(harness, &mut clients, &topics)?;
+    check_eq("group epoch after a subscription change", fourth, third + 1)?;
+    check_complete(&clients, &topics)?;
+    check_description(harness, &clients, &topics, ("Stable", fourth, assignor))?;
+    check_expiry_and_leave(harness, clients, &topics, (fourth, assignor))
 }
 
 /// Checks that invalid requests are rejected without changing the group.
-fn refusals(desk: &mut Desk<'_>, seats: &[Seat], topics: &[Topic]) -> Graded {
-    let one = &seats[0];
-    Seat { epoch: one.epoch + 1, ..one.clone() }.refused(desk, topics, 110)?;
-    Seat { epoch: 1, has: Share::from([(0, BTreeSet::from([77]))]), ..one.clone() }
-        .refused(desk, topics, 110)?;
-    Seat { member: "nobody".to_owned(), ..one.clone() }.refused(desk, topics, 81)?;
-    Seat::new(&one.group, "m9", &[0]).refused(desk, topics, 81)?;
-    let unknown = Seat { assignor: Some("unknown"), ..Seat::new(&one.group, "m9", &[0]) };
-    unknown.refused(desk, topics, 112)?;
-    let elsewhere = Seat { group: "nowhere".to_owned(), ..one.clone() };
-    elsewhere.refused(desk, topics, 69)?;
+fn check_rejections(
+    harness: &mut BrokerHarness<'_>,
+    clients: &[ConsumerMember],
+    topics: &[TestTopic],
+) -> CheckResult {
+    let one = &clients[0];
+    ConsumerMember { epoch: one.epoch + 1, ..one.clone() }
+        .expect_heartbeat_code(harness, topics, 110)?;
+    ConsumerMember {
+        epoch: 1,
+        owned: TopicAssignment::from([(0, BTreeSet::from([77]))]),
+        ..one.clone()
+    }
+    .expect_heartbeat_code(harness, topics, 110)?;
+    ConsumerMember { member: "nobody".to_owned(), ..one.clone() }
+        .expect_heartbeat_code(harness, topics, 81)?;
+    ConsumerMember::new(&one.group, "m9", &[0]).expect_heartbeat_code(harness, topics, 81)?;
+    let unknown =
+        ConsumerMember { assignor: Some("unknown"), ..ConsumerMember::new(&one.group, "m9", &[0]) };
+    unknown.expect_heartbeat_code(harness, topics, 112)?;
+    let unknown_group = ConsumerMember { group: "nowhere".to_owned(), ..one.clone() };
+    unknown_group.expect_heartbeat_code(harness, topics, 69)?;
     let early = k::ConsumerGroupHeartbeatRequestData {
         rebalance_timeout_ms: -1,
-        ..Seat::new(&one.group, "m9", &[0]).beat(topics)
+        ..ConsumerMember::new(&one.group, "m9", &[0]).heartbeat_request(topics)
     };
-    desk.code(1, Request::ConsumerGroupHeartbeat(early), 42)?;
-    desk.code(2, delete_group(&one.group), 68)
+    harness.expect_code(1, Request::ConsumerGroupHeartbeat(early), 42)?;
+    harness.expect_code(2, delete_group(&one.group), 68)
 }
 
 /// The session of one member expires, and the others leave.
-fn ends(
-    desk: &mut Desk<'_>,
-    mut seats: Vec<Seat>,
-    topics: &[Topic],
+fn check_expiry_and_leave(
+    harness: &mut BrokerHarness<'_>,
+    mut clients: Vec<ConsumerMember>,
+    topics: &[TestTopic],
     (epoch, assignor): (i32, &str),
-) -> Graded {
+) -> CheckResult {
     let as_listed =
         |state: &str| Some(("consumer".to_owned(), state.to_owned(), "consumer".to_owned()));
-    let group = seats[0].group.clone();
-    same(
+    let group = clients[0].group.clone();
+    check_eq(
         "ListGroups with matching filters",
-        listed(desk, &group, "Stable", "consumer")?,
+        list_group(harness, &group, "Stable", "consumer")?,
         as_listed("Stable"),
     )?;
     for _ in 0..4 {
-        desk.rest(700)?;
-        for seat in &mut seats[1..] {
-            holds(
+        harness.sleep(700)?;
+        for client in &mut clients[1..] {
+            check_that(
                 "epoch and assignment must not change before a session expires",
-                !seat.ask(desk, topics)?,
+                !client.heartbeat(harness, topics)?,
             )?;
         }
     }
-    desk.rest(250)?;
-    seats[0].refused(desk, topics, 25)?;
-    seats.remove(0);
-    let next = settle(desk, &mut seats, topics)?;
-    same("group epoch after a session expired", next, epoch + 1)?;
-    is_whole(&seats, topics)?;
-    seats[0].leave(desk, -1)?;
-    let gone = seats.remove(0);
-    gone.refused(desk, topics, 25)?;
-    let next = settle(desk, &mut seats, topics)?;
-    is_whole(&seats, topics)?;
-    is_described(desk, &seats, topics, ("Stable", next, assignor))?;
-    seats[0].leave(desk, -1)?;
-    desk.may_reopen()?;
-    is_described(desk, &seats, topics, ("Empty", next + 1, "uniform"))?;
-    same("ListGroups after all members left", listed(desk, &group, "", "")?, as_listed("Empty"))?;
-    desk.code(2, delete_group(&group), 0)?;
-    desk.may_reopen()?;
-    same("ListGroups after DeleteGroups", listed(desk, &group, "", "")?, None)
+    harness.sleep(250)?;
+    clients[0].expect_heartbeat_code(harness, topics, 25)?;
+    clients.remove(0);
+    let next = stabilize(harness, &mut clients, topics)?;
+    check_eq("group epoch after a session expired", next, epoch + 1)?;
+    check_complete(&clients, topics)?;
+    clients[0].leave(harness, -1)?;
+    let gone = clients.remove(0);
+    gone.expect_heartbeat_code(harness, topics, 25)?;
+    let next = stabilize(harness, &mut clients, topics)?;
+    check_complete(&clients, topics)?;
+    check_description(harness, &clients, topics, ("Stable", next, assignor))?;
+    clients[0].leave(harness, -1)?;
+    harness.maybe_restart()?;
+    check_description(harness, &clients, topics, ("Empty", next + 1, "uniform"))?;
+    check_eq(
+        "ListGroups after all members left",
+        list_group(harness, &group, "", "")?,
+        as_listed("Empty"),
+    )?;
+    harness.expect_code(2, delete_group(&group), 0)?;
+    harness.maybe_restart()?;
+    check_eq("ListGroups after DeleteGroups", list_group(harness, &group, "", "")?, None)
 }
 
 /// Checks that a static member keeps its assignment while it is away, and that a regex subscription
 /// picks up new topics.
-pub(super) fn patterns(desk: &mut Desk<'_>) -> Graded {
-    let group = desk.name("patterns");
-    let mut topics = topics_of(desk, &[2, 3])?;
-    let pattern = desk.name("topic-.*");
-    let bad = Seat { pattern: Some("a)(b".to_owned()), ..Seat::new(&group, "m1", &[]) };
-    bad.refused(desk, &topics, 128)?;
-    let mut seats = vec![
-        Seat { pattern: Some(pattern), ..Seat::new(&group, "m1", &[]) },
-        Seat { instance: Some("i".to_owned()), ..Seat::new(&group, "m2", &[0, 1]) },
+pub(super) fn regex_and_static_members(harness: &mut BrokerHarness<'_>) -> CheckResult {
+    let group = harness.name("patterns");
+    let mut topics = create_topics(harness, &[2, 3])?;
+    let pattern = harness.name("topic-.*");
+    let bad = ConsumerMember {
+        pattern: Some("a)(b".to_owned()),
+        ..ConsumerMember::new(&group, "m1", &[])
+    };
+    bad.expect_heartbeat_code(harness, &topics, 128)?;
+    let mut clients = vec![
+        ConsumerMember { pattern: Some(pattern), ..ConsumerMember::new(&group, "m1", &[]) },
+        ConsumerMember {
+            instance: Some("i".to_owned()),
+            ..ConsumerMember::new(&group, "m2", &[0, 1])
+        },
     ];
-    let epoch = settle_patterns(desk, &mut seats, &topics, &[0, 1])?;
-    desk.may_reopen()?;
-    is_described(desk, &seats, &topics, ("Stable", epoch, "uniform"))?;
+    let epoch = stabilize_with_regex(harness, &mut clients, &topics, &[0, 1])?;
+    harness.maybe_restart()?;
+    check_description(harness, &clients, &topics, ("Stable", epoch, "uniform"))?;
     // The static member leaves temporarily and rejoins with a new member id.
-    let taken = Seat { member: "m3".to_owned(), epoch: 0, has: Share::new(), ..seats[1].clone() };
-    taken.refused(desk, &topics, 111)?;
-    seats[1].leave(desk, -2)?;
-    let had = seats[1].clone();
-    desk.may_reopen()?;
-    seats[1] = Seat { told: Share::new(), ..taken };
-    seats[1].ask(desk, &topics)?;
-    same(
+    let taken = ConsumerMember {
+        member: "m3".to_owned(),
+        epoch: 0,
+        owned: TopicAssignment::new(),
+        ..clients[1].clone()
+    };
+    taken.expect_heartbeat_code(harness, &topics, 111)?;
+    clients[1].leave(harness, -2)?;
+    let had = clients[1].clone();
+    harness.maybe_restart()?;
+    clients[1] = ConsumerMember { assigned: TopicAssignment::new(), ..taken };
+    clients[1].heartbeat(harness, &topics)?;
+    check_eq(
         "assignment and epoch after a static member rejoins",
-        (&seats[1].has, seats[1].epoch),
-        (&had.has, had.epoch),
+        (&clients[1].owned, clients[1].epoch),
+        (&had.owned, had.epoch),
     )?;
-    had.refused(desk, &topics, 82)?;
-    same("group epoch after a static member rejoins", settle(desk, &mut seats, &topics)?, epoch)?;
+    had.expect_heartbeat_code(harness, &topics, 82)?;
+    check_eq(
+        "group epoch after a static member rejoins",
+        stabilize(harness, &mut clients, &topics)?,
+        epoch,
+    )?;
     // A new topic is eventually matched by the regex subscription.
-    let name = desk.name("topic-later");
-    let id = create(desk, &name, 4, &[])?;
+    let name = harness.name("topic-later");
+    let id = create(harness, &name, 4, &[])?;
     topics.push((name, id, 4));
     for _ in 0..24 {
-        desk.rest(500)?;
-        for seat in &mut seats {
-            seat.ask(desk, &topics)?;
+        harness.sleep(500)?;
+        for client in &mut clients {
+            client.heartbeat(harness, &topics)?;
         }
     }
-    let epoch = settle_patterns(desk, &mut seats, &topics, &[0, 1, 2])?;
-    is_described(desk, &seats, &topics, ("Stable", epoch, "uniform"))?;
+    let epoch = stabilize_with_regex(harness, &mut clients, &topics, &[0, 1, 2])?;
+    check_description(harness, &clients, &topics, ("Stable", epoch, "uniform"))?;
     // Adding partitions to a topic triggers a new assignment.
     let grown = k::create_partitions_request::CreatePartitionsTopic {
         name: text(&topics[0].0),
@@ -482,38 +570,38 @@ pub(super) fn patterns(desk: &mut Desk<'_>) -> Graded {
         timeout_ms: 5_000,
         ..Default::default()
     };
-    same(
+    check_eq(
         "error code of CreatePartitions",
-        request!(desk, 3, CreatePartitions(request)).results[0].error_code,
+        request!(harness, 3, CreatePartitions(request)).results[0].error_code,
         0,
     )?;
     topics[0].2 = 4;
-    settle_patterns(desk, &mut seats, &topics, &[0, 1, 2])?;
+    stabilize_with_regex(harness, &mut clients, &topics, &[0, 1, 2])?;
     // The member switches from a regex to topic names.
-    (seats[0].pattern, seats[0].topics) = (None, vec![1]);
+    (clients[0].pattern, clients[0].topics) = (None, vec![1]);
     let named = k::ConsumerGroupHeartbeatRequestData {
         subscribed_topic_names: Some(vec![text(&topics[1].0)]),
         subscribed_topic_regex: Some(text("")),
-        ..seats[0].beat(&topics)
+        ..clients[0].heartbeat_request(&topics)
     };
-    seats[0].tell(desk, &topics, named)?;
-    let epoch = settle(desk, &mut seats, &topics)?;
-    is_whole(&seats, &topics)?;
-    is_described(desk, &seats, &topics, ("Stable", epoch, "uniform"))
+    clients[0].send_heartbeat(harness, &topics, named)?;
+    let epoch = stabilize(harness, &mut clients, &topics)?;
+    check_complete(&clients, &topics)?;
+    check_description(harness, &clients, &topics, ("Stable", epoch, "uniform"))
 }
 
-/// Like [`settle`], for a group whose first member has a regex that matches the topics in
+/// Like [`stabilize`], for a group whose first member has a regex that matches the topics in
 /// `matched`.
-fn settle_patterns(
-    desk: &mut Desk<'_>,
-    seats: &mut [Seat],
-    topics: &[Topic],
+fn stabilize_with_regex(
+    harness: &mut BrokerHarness<'_>,
+    clients: &mut [ConsumerMember],
+    topics: &[TestTopic],
     matched: &[usize],
-) -> Graded<i32> {
-    settle(desk, seats, topics)?;
-    let epoch = settle(desk, seats, topics)?;
-    let mut named = seats.to_vec();
+) -> CheckResult<i32> {
+    stabilize(harness, clients, topics)?;
+    let epoch = stabilize(harness, clients, topics)?;
+    let mut named = clients.to_vec();
     named[0].topics = matched.to_vec();
-    is_whole(&named, topics)?;
+    check_complete(&named, topics)?;
     Ok(epoch)
 }

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use bytes::BufMut;
 
-use super::Batch;
+use super::ParsedBatch;
 
 /// The sizes of a producer entry in a `.snapshot` and of an aborted transaction in a `.txnindex`.
 const PRODUCER_BYTES: usize = 46;
 pub(crate) const ABORTED_BYTES: usize = 34;
 
 #[derive(Clone, Copy, Debug)]
-struct Producer {
+struct ModelProducer {
     epoch: i16,
     /// The last sequence, last offset and offset delta of the producer's last batch in this epoch.
     last: (i32, i64, i32),
@@ -20,16 +20,21 @@ struct Producer {
     open_since: Option<i64>,
 }
 
-const NEW: Producer =
-    Producer { epoch: -1, last: (-1, -1, 0), at_ms: -1, coordinator_epoch: -1, open_since: None };
+const NEW: ModelProducer = ModelProducer {
+    epoch: -1,
+    last: (-1, -1, 0),
+    at_ms: -1,
+    coordinator_epoch: -1,
+    open_since: None,
+};
 
 /// The producer state derived from all batches of a log.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Producers(BTreeMap<i64, Producer>);
+pub(crate) struct ProducerModel(BTreeMap<i64, ModelProducer>);
 
 /// Returns whether a marker is an abort, and its coordinator epoch. Returns `None` for other
 /// batches.
-fn marker(batch: &Batch) -> Option<(bool, i32)> {
+fn marker(batch: &ParsedBatch) -> Option<(bool, i32)> {
     // From the end: a header count of 0, a six-byte value, its length, and the marker type in the
     // key.
     let &[kind, _, _, _, a, b, c, d, _] = batch.bytes.last_chunk()?;
@@ -37,9 +42,9 @@ fn marker(batch: &Batch) -> Option<(bool, i32)> {
     is_one.then(|| (kind == 0, i32::from_be_bytes([a, b, c, d])))
 }
 
-impl Producers {
+impl ProducerModel {
     /// Applies the next batch. Returns the `.txnindex` entry if it aborts a transaction.
-    pub(crate) fn add(&mut self, batch: &Batch) -> Option<Vec<u8>> {
+    pub(crate) fn add(&mut self, batch: &ParsedBatch) -> Option<Vec<u8>> {
         let header = Some(&batch.header).filter(|header| header.has_producer())?;
         let producer = self.0.entry(header.producer_id).or_insert(NEW);
         if core::mem::replace(&mut producer.epoch, header.producer_epoch) != header.producer_epoch {
@@ -81,7 +86,7 @@ impl Producers {
 }
 
 /// Returns the producer entries of a `.snapshot` file, or `None` if Apache Kafka could not read it.
-pub(crate) fn in_snapshot(bytes: &[u8]) -> Option<&[[u8; PRODUCER_BYTES]]> {
+pub(crate) fn parse_snapshot(bytes: &[u8]) -> Option<&[[u8; PRODUCER_BYTES]]> {
     let (crc, body) = bytes.strip_prefix(&[0, 1])?.split_first_chunk()?;
     let (count, entries) = body.split_first_chunk()?;
     let entries = entries.as_chunks().0.get(..u32::from_be_bytes(*count) as usize)?;

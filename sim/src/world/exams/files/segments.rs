@@ -4,21 +4,21 @@
 use bytes::Bytes;
 use verdict_core::batch::BatchHeader;
 
-use crate::disk::Folder;
-use crate::world::exams::desk::{holds, same};
-use crate::world::exams::{Graded, Wrong};
+use crate::disk::LogDirCopy;
+use crate::world::exams::desk::{check_eq, check_that};
+use crate::world::exams::{CheckFailure, CheckResult};
 
 /// A batch in a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Batch {
+pub(crate) struct ParsedBatch {
     pub(crate) header: BatchHeader,
     pub(crate) bytes: Bytes,
 }
 
-impl Batch {
+impl ParsedBatch {
     /// Parses bytes as a sequence of batches. Returns `None` unless all are complete and have valid
     /// CRCs.
-    pub(crate) fn all(mut bytes: Bytes) -> Option<Vec<Self>> {
+    pub(crate) fn parse_all(mut bytes: Bytes) -> Option<Vec<Self>> {
         let mut all = Vec::new();
         while !bytes.is_empty() {
             let header = BatchHeader::decode(&bytes).filter(|header| header.batch_length > 0)?;
@@ -47,37 +47,37 @@ impl Batch {
 
 /// A segment with its parsed batches.
 #[derive(Clone, Debug)]
-pub(crate) struct Segment {
+pub(crate) struct ParsedSegment {
     pub(crate) base: i64,
-    pub(crate) batches: Vec<Batch>,
+    pub(crate) batches: Vec<ParsedBatch>,
 }
 
 /// Returns the name of a file with the given offset and extension.
-pub(crate) fn name(offset: i64, kind: &str) -> String {
+pub(crate) fn file_name(offset: i64, kind: &str) -> String {
     format!("{offset:020}.{kind}")
 }
 
 /// Splits such a file name into its offset and extension.
-pub(crate) fn parts(name: &str) -> Option<(i64, &str)> {
+pub(crate) fn parse_file_name(name: &str) -> Option<(i64, &str)> {
     let (offset, kind) = name.split_once('.')?;
     Some((offset.parse().ok()?, kind))
 }
 
-impl Segment {
+impl ParsedSegment {
     /// Parses all segments of a directory, in order. They must consist of complete batches with
     /// increasing offsets.
-    pub(crate) fn all(folder: &Folder) -> Graded<Vec<Self>> {
+    pub(crate) fn parse_all(dir: &LogDirCopy) -> CheckResult<Vec<Self>> {
         let (mut all, mut end) = (Vec::new(), 0);
-        for (name, bytes) in &folder.0 {
-            let Some((base, "log")) = parts(name) else { continue };
-            let batches = Batch::all(bytes.clone());
+        for (name, bytes) in &dir.0 {
+            let Some((base, "log")) = parse_file_name(name) else { continue };
+            let batches = ParsedBatch::parse_all(bytes.clone());
             let batches = batches.ok_or_else(|| {
-                Wrong(format!("{name} does not consist of complete, valid batches"))
+                CheckFailure(format!("{name} does not consist of complete, valid batches"))
             })?;
             let spans = batches.iter().map(|batch| (batch.base(), batch.end()));
             for (from, to) in [(base, base)].into_iter().chain(spans) {
                 if from < core::mem::replace(&mut end, to) {
-                    return Err(Wrong(format!(
+                    return Err(CheckFailure(format!(
                         "offsets are not increasing at offset {from} in {name}"
                     )));
                 }
@@ -88,7 +88,7 @@ impl Segment {
     }
 
     pub(crate) fn size(&self) -> u64 {
-        self.batches.iter().map(Batch::size).sum()
+        self.batches.iter().map(ParsedBatch::size).sum()
     }
 
     pub(crate) fn bytes(&self) -> Bytes {
@@ -96,7 +96,7 @@ impl Segment {
     }
 
     /// Returns the largest timestamp and the last offset of the first batch that has it.
-    pub(crate) fn newest(&self) -> Option<(i64, i64)> {
+    pub(crate) fn max_timestamp(&self) -> Option<(i64, i64)> {
         let newest = self.batches.iter().rev().max_by_key(|batch| batch.header.max_timestamp)?;
         Some((newest.header.max_timestamp, newest.end() - 1)).filter(|(ms, _)| *ms >= 0)
     }
@@ -129,11 +129,16 @@ impl Segment {
 
     /// Checks the index files against the expected ones. A segment that was closed and then
     /// appended to may have an additional valid entry in its time index.
-    pub(crate) fn is_indexed(&self, folder: &Folder, interval: u32, is_last: bool) -> Graded {
+    pub(crate) fn check_indexes(
+        &self,
+        dir: &LogDirCopy,
+        interval: u32,
+        is_last: bool,
+    ) -> CheckResult {
         let [offsets, times] = self.indexes(interval, !is_last);
-        let file = name(self.base, "index");
-        same(&file, folder.bytes(&file), &offsets)?;
-        let is_true = |entry: &[u8]| {
+        let file = file_name(self.base, "index");
+        check_eq(&file, dir.bytes(&file), &offsets)?;
+        let is_valid = |entry: &[u8]| {
             self.batches.iter().any(|batch| {
                 let relative = (batch.end() - 1 - self.base) as i32;
                 entry
@@ -141,14 +146,14 @@ impl Segment {
                         .concat()
             })
         };
-        let file = name(self.base, "timeindex");
-        let there = folder.bytes(&file).chunks(12);
-        holds(
+        let file = file_name(self.base, "timeindex");
+        let actual = dir.bytes(&file).chunks(12);
+        check_that(
             "timestamps in the time index must be increasing",
-            there.clone().is_sorted_by(|a, b| a.get(..8) < b.get(..8)),
+            actual.clone().is_sorted_by(|a, b| a.get(..8) < b.get(..8)),
         )?;
-        let there =
-            there.filter(|entry| times.chunks(12).any(|due| due == *entry) || !is_true(entry));
-        same(&file, &there.collect::<Vec<_>>().concat(), &times)
+        let actual =
+            actual.filter(|entry| times.chunks(12).any(|due| due == *entry) || !is_valid(entry));
+        check_eq(&file, &actual.collect::<Vec<_>>().concat(), &times)
     }
 }

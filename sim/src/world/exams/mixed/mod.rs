@@ -6,15 +6,15 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kacrab_protocol::generated as k;
 use verdict_core::wire::Request;
 
-use super::classic::{self, listed};
-use super::consumers::{self, Topic, topics_of};
-use super::desk::{request, same};
+use super::classic::{self, list_group};
+use super::consumers::{self, TestTopic, create_topics};
+use super::desk::{check_eq, request};
 use super::say::text;
-use super::{Desk, Graded, Wrong};
+use super::{BrokerHarness, CheckFailure, CheckResult};
 
 const PARTITIONS: i32 = 4;
 
-fn put(out: &mut BytesMut, topic: &str, partitions: &[i32]) {
+fn put_topic_partitions(out: &mut BytesMut, topic: &str, partitions: &[i32]) {
     out.put_i32(1);
     out.put_i16(topic.len() as i16);
     out.put_slice(topic.as_bytes());
@@ -23,14 +23,14 @@ fn put(out: &mut BytesMut, topic: &str, partitions: &[i32]) {
 }
 
 /// Encodes a `ConsumerProtocolSubscription` of version 1 or later.
-fn subscription(version: i16, topic: &str, has: &[i32], generation: i32) -> Bytes {
+fn subscription(version: i16, topic: &str, owned: &[i32], generation: i32) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(version);
     out.put_i32(1);
     out.put_i16(topic.len() as i16);
     out.put_slice(topic.as_bytes());
     out.put_i32(-1);
-    put(&mut out, topic, has);
+    put_topic_partitions(&mut out, topic, owned);
     if version >= 2 {
         out.put_i32(generation);
     }
@@ -48,188 +48,213 @@ fn assignment(version: i16, topic: &str, partitions: &[i32]) -> Bytes {
     if partitions.is_empty() {
         out.put_i32(0);
     } else {
-        put(&mut out, topic, partitions);
+        put_topic_partitions(&mut out, topic, partitions);
     }
     out.put_i32(-1);
     out.freeze()
 }
 
 /// A consumer that uses the classic protocol.
-struct Old {
-    seat: classic::Seat,
+struct ClassicConsumer {
+    client: classic::ClassicMember,
     version: i16,
     topic: String,
 }
 
-impl Old {
+impl ClassicConsumer {
     /// Joins the group and reports the owned partitions.
-    fn join(&mut self, desk: &mut Desk<'_>, has: &[i32]) -> Graded<k::JoinGroupResponseData> {
-        let said = subscription(self.version, &self.topic, has, self.seat.generation);
-        self.seat.protocols[0].1 = said;
-        let told = request!(desk, 9, JoinGroup(self.seat.join()));
-        same(
+    fn join(
+        &mut self,
+        harness: &mut BrokerHarness<'_>,
+        owned: &[i32],
+    ) -> CheckResult<k::JoinGroupResponseData> {
+        let metadata = subscription(self.version, &self.topic, owned, self.client.generation);
+        self.client.protocols[0].1 = metadata;
+        let actual = request!(harness, 9, JoinGroup(self.client.join()));
+        check_eq(
             "error code and member id of the classic member's JoinGroup",
-            (told.error_code, told.member_id.as_str()),
-            (0, &*self.seat.member),
+            (actual.error_code, actual.member_id.as_str()),
+            (0, &*self.client.member),
         )?;
-        self.seat.generation = told.generation_id;
-        Ok(told)
+        self.client.generation = actual.generation_id;
+        Ok(actual)
     }
 
     /// Sends SyncGroup and expects the given partitions.
-    fn is_given(&self, desk: &mut Desk<'_>, right: &[i32]) -> Graded {
-        let told = request!(desk, 5, SyncGroup(self.seat.sync(&[])));
-        let right = (0, assignment(self.version, &self.topic, right));
-        same(
+    fn expect_assignment(&self, harness: &mut BrokerHarness<'_>, expected: &[i32]) -> CheckResult {
+        let actual = request!(harness, 5, SyncGroup(self.client.sync(&[])));
+        let expected = (0, assignment(self.version, &self.topic, expected));
+        check_eq(
             "error code and assignment of the classic member's SyncGroup",
-            (told.error_code, told.assignment),
-            right,
+            (actual.error_code, actual.assignment),
+            expected,
         )
     }
 
-    fn beats(&self, desk: &mut Desk<'_>, right: i16) -> Graded {
-        desk.code(4, self.seat.beat(), right)
+    fn expect_heartbeat(&self, harness: &mut BrokerHarness<'_>, expected: i16) -> CheckResult {
+        harness.expect_code(4, self.client.heartbeat(), expected)
     }
 }
 
 /// A member's type, epoch, rack and number of assigned partitions.
-type Described = (i8, i32, Option<String>, usize);
+type MemberSummary = (i8, i32, Option<String>, usize);
 
 /// Returns the members as reported by ConsumerGroupDescribe.
-fn members(desk: &mut Desk<'_>, group: &str) -> Graded<Vec<Described>> {
+fn describe_members(
+    harness: &mut BrokerHarness<'_>,
+    group: &str,
+) -> CheckResult<Vec<MemberSummary>> {
     let group_ids = vec![text(group)];
     let request = k::ConsumerGroupDescribeRequestData { group_ids, ..Default::default() };
-    let mut told = request!(desk, 1, ConsumerGroupDescribe(request));
-    let told = told
-        .groups
-        .pop()
-        .ok_or_else(|| Wrong("ConsumerGroupDescribe response contains no group".to_owned()))?;
-    same("error code of ConsumerGroupDescribe for a mixed group", told.error_code, 0)?;
-    let about = told.members.iter().map(|member| {
-        let share = &member.assignment.topic_partitions;
+    let mut actual = request!(harness, 1, ConsumerGroupDescribe(request));
+    let actual = actual.groups.pop().ok_or_else(|| {
+        CheckFailure("ConsumerGroupDescribe response contains no group".to_owned())
+    })?;
+    check_eq("error code of ConsumerGroupDescribe for a mixed group", actual.error_code, 0)?;
+    let summaries = actual.members.iter().map(|member| {
+        let assigned = &member.assignment.topic_partitions;
         let rack = member.rack_id.as_ref().map(|rack| rack.as_str().to_owned());
-        let count = share.iter().map(|topic| topic.partitions.len()).sum();
+        let count = assigned.iter().map(|topic| topic.partitions.len()).sum();
         (member.member_type, member.member_epoch, rack, count)
     });
-    let mut about: Vec<_> = about.collect();
-    about.sort();
-    Ok(about)
+    let mut summaries: Vec<_> = summaries.collect();
+    summaries.sort();
+    Ok(summaries)
 }
 
-pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
-    let group = desk.name("mixed");
-    let topics = topics_of(desk, &[PARTITIONS])?;
+pub(super) fn upgrade_and_downgrade(harness: &mut BrokerHarness<'_>) -> CheckResult {
+    let group = harness.name("mixed");
+    let topics = create_topics(harness, &[PARTITIONS])?;
     let topic = topics[0].0.clone();
-    let version = 1 + desk.pick(3) as i16;
-    let mut seat = classic::Seat::new(&group, &["range"], "");
-    seat.kind = "consumer";
-    let mut old = Old { seat, version, topic };
-    old.seat.protocols[0].1 = subscription(version, &old.topic, &[], -1);
-    old.seat.introduce(desk)?;
-    old.join(desk, &[])?;
+    let version = 1 + harness.pick(3) as i16;
+    let mut client = classic::ClassicMember::new(&group, &["range"], "");
+    client.protocol_type = "consumer";
+    let mut old = ClassicConsumer { client, version, topic };
+    old.client.protocols[0].1 = subscription(version, &old.topic, &[], -1);
+    old.client.obtain_member_id(harness)?;
+    old.join(harness, &[])?;
     let all: Vec<i32> = (0..PARTITIONS).collect();
-    let given = (old.seat.member.clone(), assignment(version, &old.topic, &all));
-    let told = request!(desk, 5, SyncGroup(old.seat.sync(&[given])));
-    same("error code of the first SyncGroup", told.error_code, 0)?;
+    let member_assignment = (old.client.member.clone(), assignment(version, &old.topic, &all));
+    let actual = request!(harness, 5, SyncGroup(old.client.sync(&[member_assignment])));
+    check_eq("error code of the first SyncGroup", actual.error_code, 0)?;
     let as_listed =
         |kind: &str| Some(("consumer".to_owned(), "Stable".to_owned(), kind.to_owned()));
-    same("ListGroups before the upgrade", listed(desk, &group, "", "")?, as_listed("classic"))?;
-    desk.may_reopen()?;
-    let mut new = consumers::Seat::new(&group, "new", &[0]);
-    new.ask(desk, &topics)?;
-    same(
+    check_eq(
+        "ListGroups before the upgrade",
+        list_group(harness, &group, "", "")?,
+        as_listed("classic"),
+    )?;
+    harness.maybe_restart()?;
+    let mut new = consumers::ConsumerMember::new(&group, "new", &[0]);
+    new.heartbeat(harness, &topics)?;
+    check_eq(
         "topics assigned to the new member before the classic member revokes any",
-        new.has.len(),
+        new.owned.len(),
         0,
     )?;
-    old.beats(desk, 27)?;
-    goes_on(desk, &mut old, &mut new, &topics, &all)?;
+    old.expect_heartbeat(harness, 27)?;
+    check_revocation(harness, &mut old, &mut new, &topics, &all)?;
     let rack = (version >= 3).then(|| "here".to_owned());
     let epoch = new.epoch;
-    same(
+    check_eq(
         "members of the mixed group",
-        members(desk, &group)?,
+        describe_members(harness, &group)?,
         vec![(0, epoch, rack, 2), (1, epoch, None, 2)],
     )?;
-    same(
+    check_eq(
         "ListGroups after the upgrade",
-        listed(desk, &group, "", "Consumer")?,
+        list_group(harness, &group, "", "Consumer")?,
         as_listed("consumer"),
     )?;
-    desk.may_reopen()?;
-    old.beats(desk, 0)?;
+    harness.maybe_restart()?;
+    old.expect_heartbeat(harness, 0)?;
     // The last member with the consumer protocol leaves, which downgrades the group.
-    new.leave(desk, -1)?;
-    desk.may_reopen()?;
-    old.beats(desk, 27).map_err(|Wrong(what)| Wrong(format!("after the downgrade: {what}")))?;
-    let before = old.seat.generation;
-    let told = old.join(desk, &[0, 1])?;
-    same("group leader after the downgrade", told.leader.as_str(), &*old.seat.member)?;
-    same("generation after the downgrade", told.generation_id, before + 1)?;
-    let given = (old.seat.member.clone(), assignment(version, &old.topic, &all));
-    let told = request!(desk, 5, SyncGroup(old.seat.sync(&[given])));
-    same("assignment after the downgrade", told.assignment, assignment(version, &old.topic, &all))?;
-    same("ListGroups after the downgrade", listed(desk, &group, "", "")?, as_listed("classic"))?;
-    desk.code(5, Request::LeaveGroup(old.seat.leave()), 0)?;
-    joins_later(desk, topics, version)
+    new.leave(harness, -1)?;
+    harness.maybe_restart()?;
+    old.expect_heartbeat(harness, 27)
+        .map_err(|CheckFailure(what)| CheckFailure(format!("after the downgrade: {what}")))?;
+    let before = old.client.generation;
+    let actual = old.join(harness, &[0, 1])?;
+    check_eq("group leader after the downgrade", actual.leader.as_str(), &*old.client.member)?;
+    check_eq("generation after the downgrade", actual.generation_id, before + 1)?;
+    let member_assignment = (old.client.member.clone(), assignment(version, &old.topic, &all));
+    let actual = request!(harness, 5, SyncGroup(old.client.sync(&[member_assignment])));
+    check_eq(
+        "assignment after the downgrade",
+        actual.assignment,
+        assignment(version, &old.topic, &all),
+    )?;
+    check_eq(
+        "ListGroups after the downgrade",
+        list_group(harness, &group, "", "")?,
+        as_listed("classic"),
+    )?;
+    harness.expect_code(5, Request::LeaveGroup(old.client.leave()), 0)?;
+    check_classic_member_joins_later(harness, topics, version)
 }
 
 /// A classic member joins a group whose only member owns all partitions. It must rejoin
 /// once its partitions have been revoked, and not earlier.
-fn joins_later(desk: &mut Desk<'_>, topics: Vec<Topic>, version: i16) -> Graded {
-    let group = desk.name("mixed-later");
-    let mut new = consumers::Seat::new(&group, "new", &[0]);
+fn check_classic_member_joins_later(
+    harness: &mut BrokerHarness<'_>,
+    topics: Vec<TestTopic>,
+    version: i16,
+) -> CheckResult {
+    let group = harness.name("mixed-later");
+    let mut new = consumers::ConsumerMember::new(&group, "new", &[0]);
     for _ in 0..2 {
-        new.ask(desk, &topics)?;
+        new.heartbeat(harness, &topics)?;
     }
-    let mut seat = classic::Seat::new(&group, &["range"], "");
-    seat.kind = "consumer";
-    let mut old = Old { seat, version, topic: topics[0].0.clone() };
-    old.seat.protocols[0].1 = subscription(version, &old.topic, &[], -1);
-    old.seat.introduce_anyhow(desk)?;
-    old.join(desk, &[])?;
-    old.is_given(desk, &[])?;
-    old.beats(desk, 0)?;
-    new.ask(desk, &topics)?;
-    old.beats(desk, 0)?;
-    new.ask(desk, &topics)?;
-    old.beats(desk, 27)?;
-    old.join(desk, &[])?;
-    let half: Vec<i32> = (0..PARTITIONS).filter(|part| !new.has[&0].contains(part)).collect();
-    same("number of partitions revoked for the classic member", half.len(), 2)?;
-    old.is_given(desk, &half)?;
-    old.beats(desk, 0)
+    let mut client = classic::ClassicMember::new(&group, &["range"], "");
+    client.protocol_type = "consumer";
+    let mut old = ClassicConsumer { client, version, topic: topics[0].0.clone() };
+    old.client.protocols[0].1 = subscription(version, &old.topic, &[], -1);
+    old.client.obtain_any_member_id(harness)?;
+    old.join(harness, &[])?;
+    old.expect_assignment(harness, &[])?;
+    old.expect_heartbeat(harness, 0)?;
+    new.heartbeat(harness, &topics)?;
+    old.expect_heartbeat(harness, 0)?;
+    new.heartbeat(harness, &topics)?;
+    old.expect_heartbeat(harness, 27)?;
+    old.join(harness, &[])?;
+    let half: Vec<i32> = (0..PARTITIONS).filter(|part| !new.owned[&0].contains(part)).collect();
+    check_eq("number of partitions revoked for the classic member", half.len(), 2)?;
+    old.expect_assignment(harness, &half)?;
+    old.expect_heartbeat(harness, 0)
 }
 
 /// The classic member revokes half of its partitions and acknowledges it. The new member then
 /// receives them.
-fn goes_on(
-    desk: &mut Desk<'_>,
-    old: &mut Old,
-    new: &mut consumers::Seat,
-    topics: &[Topic],
+fn check_revocation(
+    harness: &mut BrokerHarness<'_>,
+    old: &mut ClassicConsumer,
+    new: &mut consumers::ConsumerMember,
+    topics: &[TestTopic],
     all: &[i32],
-) -> Graded {
-    old.join(desk, all)?;
-    let told = request!(desk, 5, SyncGroup(old.seat.sync(&[])));
+) -> CheckResult {
+    old.join(harness, all)?;
+    let actual = request!(harness, 5, SyncGroup(old.client.sync(&[])));
     let half = [&all[..2], &all[2..]]
         .into_iter()
-        .find(|half| told.assignment == assignment(old.version, &old.topic, half));
+        .find(|half| actual.assignment == assignment(old.version, &old.topic, half));
     let half = half.ok_or_else(|| {
-        Wrong(format!("expected the classic member to keep half of the partitions, got {told:?}"))
+        CheckFailure(format!(
+            "expected the classic member to keep half of the partitions, got {actual:?}"
+        ))
     })?;
-    old.beats(desk, 27)?;
-    old.join(desk, half)?;
-    old.is_given(desk, half)?;
-    old.beats(desk, 0)?;
+    old.expect_heartbeat(harness, 27)?;
+    old.join(harness, half)?;
+    old.expect_assignment(harness, half)?;
+    old.expect_heartbeat(harness, 0)?;
     for _ in 0..3 {
-        new.ask(desk, topics)?;
+        new.heartbeat(harness, topics)?;
     }
     let rest = all.iter().filter(|partition| !half.contains(partition)).copied().collect();
-    same("partitions of the new member", new.has.get(&0), Some(&rest))?;
-    same(
+    check_eq("partitions of the new member", new.owned.get(&0), Some(&rest))?;
+    check_eq(
         "epoch of the new member, which must equal the classic member's generation",
         new.epoch,
-        old.seat.generation,
+        old.client.generation,
     )
 }

@@ -4,120 +4,138 @@
 use kacrab_protocol::generated as k;
 use verdict_core::wire::Request;
 
-use super::{Old, assignment, members, subscription};
-use crate::world::exams::classic::{self, listed};
-use crate::world::exams::consumers::{self, Topic, topics_of};
-use crate::world::exams::desk::{request, same};
-use crate::world::exams::offsets::deletion;
+use super::{ClassicConsumer, assignment, describe_members, subscription};
+use crate::world::exams::classic::{self, list_group};
+use crate::world::exams::consumers::{self, TestTopic, create_topics};
+use crate::world::exams::desk::{check_eq, request};
+use crate::world::exams::offsets::offset_delete_request;
 use crate::world::exams::say::text;
-use crate::world::exams::{Desk, Graded, operator};
+use crate::world::exams::{BrokerHarness, CheckResult, operator};
 
 /// Joins the group as a classic consumer with the given instance id.
-fn of_old(desk: &mut Desk<'_>, group: &str, topic: &str, instance: &str) -> Graded<Old> {
-    let version = 1 + desk.pick(3) as i16;
-    let mut seat = classic::Seat::new(group, &["range"], "");
-    (seat.kind, seat.instance) = ("consumer", Some(instance.to_owned()));
-    seat.protocols[0].1 = subscription(version, topic, &[], -1);
-    let told = request!(desk, 9, JoinGroup(seat.join()));
-    same("error code of a static classic member's JoinGroup", told.error_code, 0)?;
-    (seat.member, seat.generation) = (told.member_id.as_str().to_owned(), told.generation_id);
-    Ok(Old { seat, version, topic: topic.to_owned() })
+fn join_classic(
+    harness: &mut BrokerHarness<'_>,
+    group: &str,
+    topic: &str,
+    instance: &str,
+) -> CheckResult<ClassicConsumer> {
+    let version = 1 + harness.pick(3) as i16;
+    let mut client = classic::ClassicMember::new(group, &["range"], "");
+    (client.protocol_type, client.instance) = ("consumer", Some(instance.to_owned()));
+    client.protocols[0].1 = subscription(version, topic, &[], -1);
+    let actual = request!(harness, 9, JoinGroup(client.join()));
+    check_eq("error code of a static classic member's JoinGroup", actual.error_code, 0)?;
+    (client.member, client.generation) =
+        (actual.member_id.as_str().to_owned(), actual.generation_id);
+    Ok(ClassicConsumer { client, version, topic: topic.to_owned() })
 }
 
-fn is_stable(desk: &mut Desk<'_>, group: &str, kind: &str) -> Graded {
-    let right = ("consumer".to_owned(), "Stable".to_owned(), kind.to_owned());
-    same(
+fn expect_stable(harness: &mut BrokerHarness<'_>, group: &str, kind: &str) -> CheckResult {
+    let expected = ("consumer".to_owned(), "Stable".to_owned(), kind.to_owned());
+    check_eq(
         "protocol type, state and group type in ListGroups",
-        listed(desk, group, "", "")?,
-        Some(right),
+        list_group(harness, group, "", "")?,
+        Some(expected),
     )
 }
 
 /// Downgrades a group to the classic protocol member by member and upgrades it again. No member may
 /// lose a partition.
-pub(crate) fn life(desk: &mut Desk<'_>) -> Graded {
-    let (group, topics) = (desk.name("rolled"), topics_of(desk, &[2, 1])?);
+pub(crate) fn rolling_migration(harness: &mut BrokerHarness<'_>) -> CheckResult {
+    let (group, topics) = (harness.name("rolled"), create_topics(harness, &[2, 1])?);
     let new = |member: &str, instance: &str| {
-        let mut seat = consumers::Seat::new(&group, member, &[0]);
-        seat.instance = Some(instance.to_owned());
-        seat
+        let mut client = consumers::ConsumerMember::new(&group, member, &[0]);
+        client.instance = Some(instance.to_owned());
+        client
     };
-    let mut seats = [new("a", "i0"), new("b", "i1")];
-    let epoch = consumers::settle(desk, &mut seats, &topics)?;
-    let mut olds = Vec::new();
-    for (seat, (instance, kind)) in seats.iter().zip([("i0", "consumer"), ("i1", "classic")]) {
-        seat.leave(desk, -2)?;
-        let old = desk.may_fail_a_write(|desk| of_old(desk, &group, &topics[0].0, instance))?;
-        same(
+    let mut clients = [new("a", "i0"), new("b", "i1")];
+    let epoch = consumers::stabilize(harness, &mut clients, &topics)?;
+    let mut classic_members = Vec::new();
+    for (client, (instance, kind)) in clients.iter().zip([("i0", "consumer"), ("i1", "classic")]) {
+        client.leave(harness, -2)?;
+        let old = harness
+            .with_write_fault(|harness| join_classic(harness, &group, &topics[0].0, instance))?;
+        check_eq(
             "generation of a static member that rejoined with the classic protocol",
-            old.seat.generation,
+            old.client.generation,
             epoch,
         )?;
-        old.is_given(desk, &seat.has.values().flatten().copied().collect::<Vec<_>>())?;
-        is_stable(desk, &group, kind)?;
-        refusals(desk, &old, &topics)?;
-        olds.push(old);
+        old.expect_assignment(
+            harness,
+            &client.owned.values().flatten().copied().collect::<Vec<_>>(),
+        )?;
+        expect_stable(harness, &group, kind)?;
+        check_rejections(harness, &old, &topics)?;
+        classic_members.push(old);
     }
-    operator::sees_what_clients_do(desk)?;
-    desk.may_reopen()?;
+    operator::check_metrics(harness)?;
+    harness.maybe_restart()?;
     let mut back = new("c", "i0");
-    desk.may_fail_a_write(|desk| back.ask(desk, &topics))?;
-    same(
+    harness.with_write_fault(|harness| back.heartbeat(harness, &topics))?;
+    check_eq(
         "assignment and epoch of a static member that rejoined with the consumer protocol",
-        (&back.has, back.epoch),
-        (&seats[0].has, epoch),
+        (&back.owned, back.epoch),
+        (&clients[0].owned, epoch),
     )?;
-    is_stable(desk, &group, "consumer")?;
-    olds[0].beats(desk, 82)?;
-    olds[1].beats(desk, 0)?;
-    operator::sees_what_clients_do(desk)?;
-    let id = olds[1].seat.member.clone();
-    let last = if desk.pick(2) == 0 { (&*id, None, 0) } else { ("", Some("i1"), 0) };
-    for (member, instance, right) in
+    expect_stable(harness, &group, "consumer")?;
+    classic_members[0].expect_heartbeat(harness, 82)?;
+    classic_members[1].expect_heartbeat(harness, 0)?;
+    operator::check_metrics(harness)?;
+    let id = classic_members[1].client.member.clone();
+    let last = if harness.pick(2) == 0 { (&*id, None, 0) } else { ("", Some("i1"), 0) };
+    for (member, instance, expected) in
         [("x", None, 25), ("", Some("x"), 25), ("x", Some("i1"), 82), last]
     {
-        let seat = &mut olds[1].seat;
-        (seat.member, seat.instance) = (member.to_owned(), instance.map(str::to_owned));
-        let told = request!(desk, 5, LeaveGroup(seat.leave()));
-        same(
+        let client = &mut classic_members[1].client;
+        (client.member, client.instance) = (member.to_owned(), instance.map(str::to_owned));
+        let actual = request!(harness, 5, LeaveGroup(client.leave()));
+        check_eq(
             "member error code of a classic LeaveGroup",
-            told.members.first().map(|one| one.error_code),
-            Some(right),
+            actual.members.first().map(|one| one.error_code),
+            Some(expected),
         )?;
     }
-    same("member count after LeaveGroup", members(desk, &group)?.len(), 1)?;
-    stays_classic(desk, &topics)
+    check_eq("member count after LeaveGroup", describe_members(harness, &group)?.len(), 1)?;
+    check_upgrade_is_rejected(harness, &topics)
 }
 
 /// Checks rejections that are the same in classic groups and consumer groups.
-fn refusals(desk: &mut Desk<'_>, old: &Old, topics: &[Topic]) -> Graded {
-    let (sync, other) = (old.seat.sync(&[]), Some(text("other")));
-    for (wrong, right) in [
+fn check_rejections(
+    harness: &mut BrokerHarness<'_>,
+    old: &ClassicConsumer,
+    topics: &[TestTopic],
+) -> CheckResult {
+    let (sync, other) = (old.client.sync(&[]), Some(text("other")));
+    for (invalid, expected) in [
         (k::SyncGroupRequestData { generation_id: 77, ..sync.clone() }, 22),
         (k::SyncGroupRequestData { protocol_type: other.clone(), ..sync.clone() }, 23),
         (k::SyncGroupRequestData { protocol_name: other, ..sync.clone() }, 23),
         (k::SyncGroupRequestData { member_id: text("x"), ..sync }, 82),
     ] {
-        desk.code(5, Request::SyncGroup(wrong), right)?;
+        harness.expect_code(5, Request::SyncGroup(invalid), expected)?;
     }
-    let [mut alien, mut foreign] = [old.seat.join(), old.seat.join()];
-    (alien.protocol_type, foreign.protocols[0].name) = (text("other"), text("other"));
-    desk.code(9, Request::JoinGroup(alien), 23)?;
-    desk.code(9, Request::JoinGroup(foreign), 23)?;
-    desk.code(0, deletion(&old.seat.group, &topics[0].0, 0), 86)?;
-    desk.code(0, deletion(&old.seat.group, &topics[1].0, 0), 0)?;
-    old.beats(desk, 0)
+    let [mut wrong_type, mut wrong_protocol] = [old.client.join(), old.client.join()];
+    (wrong_type.protocol_type, wrong_protocol.protocols[0].name) = (text("other"), text("other"));
+    harness.expect_code(9, Request::JoinGroup(wrong_type), 23)?;
+    harness.expect_code(9, Request::JoinGroup(wrong_protocol), 23)?;
+    harness.expect_code(0, offset_delete_request(&old.client.group, &topics[0].0, 0), 86)?;
+    harness.expect_code(0, offset_delete_request(&old.client.group, &topics[1].0, 0), 0)?;
+    old.expect_heartbeat(harness, 0)
 }
 
 /// Checks that a group is not upgraded if an assignment has user data from a custom assignor, which
 /// would be lost.
-fn stays_classic(desk: &mut Desk<'_>, topics: &[Topic]) -> Graded {
-    let group = desk.name("own-assignor");
-    let old = of_old(desk, &group, &topics[0].0, "i")?;
-    let share = assignment(old.version, &old.topic, &[0, 1]);
-    let share = [&share[..share.len() - 4], &[0, 0, 0, 1, 7]].concat().into();
-    desk.code(5, Request::SyncGroup(old.seat.sync(&[(old.seat.member.clone(), share)])), 0)?;
-    let beat = consumers::Seat::new(&group, "new", &[0]).beat(topics);
-    desk.code(1, Request::ConsumerGroupHeartbeat(beat), 69)?;
-    is_stable(desk, &group, "classic")
+fn check_upgrade_is_rejected(harness: &mut BrokerHarness<'_>, topics: &[TestTopic]) -> CheckResult {
+    let group = harness.name("own-assignor");
+    let old = join_classic(harness, &group, &topics[0].0, "i")?;
+    let assigned = assignment(old.version, &old.topic, &[0, 1]);
+    let assigned = [&assigned[..assigned.len() - 4], &[0, 0, 0, 1, 7]].concat().into();
+    harness.expect_code(
+        5,
+        Request::SyncGroup(old.client.sync(&[(old.client.member.clone(), assigned)])),
+        0,
+    )?;
+    let heartbeat = consumers::ConsumerMember::new(&group, "new", &[0]).heartbeat_request(topics);
+    harness.expect_code(1, Request::ConsumerGroupHeartbeat(heartbeat), 69)?;
+    expect_stable(harness, &group, "classic")
 }

@@ -1,101 +1,123 @@
 //! Checks an idle store: its files contain the logs, and everything that it reports is consistent
 //! with the files.
 
-use verdict_core::store::Cleanable;
+use verdict_core::store::CleanableRange;
 use verdict_core::types::PartitionId;
 
-use super::bench::Bench;
-use super::book::Log;
-use super::thrift::Thrift;
+use super::bench::StoreHarness;
+use super::book::ModelLog;
+use super::thrift::IoAudit;
 use super::work::UNIT;
-use crate::world::exams::desk::{holds, same};
-use crate::world::exams::files::{self, ABORTED_BYTES, Batch, Segment};
-use crate::world::exams::{Graded, Wrong};
+use crate::world::exams::desk::{check_eq, check_that};
+use crate::world::exams::files::{self, ABORTED_BYTES, ParsedBatch, ParsedSegment};
+use crate::world::exams::{CheckFailure, CheckResult};
 
-impl Bench<'_> {
+impl StoreHarness<'_> {
     /// Runs the store until it is idle, then checks all logs.
-    pub(super) fn inspect(&mut self) -> Graded {
-        self.life.fails_in = None;
-        self.rest()?;
-        if !self.life.faults.is_empty() {
+    pub(super) fn check_idle(&mut self) -> CheckResult {
+        self.incarnation.ops_until_failure = None;
+        self.run_until_idle()?;
+        if !self.incarnation.fatal_errors.is_empty() {
             self.restart(true)?;
-            self.rest()?;
+            self.run_until_idle()?;
         }
-        let logs = self.book.persisted.clone();
+        let logs = self.model.persisted.clone();
         for (id, log) in &logs {
-            self.inspect_log(*id, log)
-                .map_err(|Wrong(what)| Wrong(format!("idle log {}: {what}", log.topic)))?;
+            self.check_idle_log(*id, log).map_err(|CheckFailure(what)| {
+                CheckFailure(format!("idle log {}: {what}", log.topic))
+            })?;
         }
-        if !self.has_lost {
-            same("number of log directories", self.disk.folders().count(), logs.len())?;
+        if !self.lost_data {
+            check_eq("number of log directories", self.disk.dir_names().count(), logs.len())?;
         }
-        self.life.thrift = Thrift::watched();
+        self.incarnation.io_audit = IoAudit::strict();
         Ok(())
     }
 
-    fn inspect_log(&mut self, id: PartitionId, log: &Log) -> Graded {
-        same("log start and end offset", self.store.log_range(id), Some((log.start, log.end())))?;
-        let mut folder = self.disk.folder(&log.folder());
-        if self.life.has_failed {
+    fn check_idle_log(&mut self, id: PartitionId, log: &ModelLog) -> CheckResult {
+        check_eq(
+            "log start and end offset",
+            self.store.log_range(id),
+            Some((log.start, log.end())),
+        )?;
+        let mut dir = self.disk.copy_dir(&log.dir_name());
+        if self.incarnation.has_failed {
             // Files left by a failed turn or deletion are only removed at the next start.
-            return (0..3).try_for_each(|_| self.read_any());
+            return (0..3).try_for_each(|_| self.check_random_read());
         }
         // Segments whose deletion was deferred are deleted by the next retention check.
         if let Some(start) = self.store.retained_from(id, 0, -1, -1, log.end()) {
-            same("log start offset with unlimited retention", start, log.start)?;
+            check_eq("log start offset with unlimited retention", start, log.start)?;
             self.move_start(id, start);
             self.end_turn()?;
-            self.rest()?;
-            let before = core::mem::replace(&mut folder, self.disk.folder(&log.folder()));
-            holds(
+            self.run_until_idle()?;
+            let before = core::mem::replace(&mut dir, self.disk.copy_dir(&log.dir_name()));
+            check_that(
                 "retention must only report a start offset if there are files to delete",
-                before != folder,
+                before != dir,
             )?;
         }
-        let all = files::in_order(&folder, self.config.index_interval_bytes)?;
-        let batches = || all.iter().flat_map(|segment| &segment.batches);
-        self.follow((id, log), log.start, batches().filter(|batch| batch.end() > log.start))?;
-        same(
+        let segments = files::check_log_dir(&dir, self.config.index_interval_bytes)?;
+        let batches = || segments.iter().flat_map(|segment| &segment.batches);
+        self.check_batches(
+            (id, log),
+            log.start,
+            batches().filter(|batch| batch.end() > log.start),
+        )?;
+        check_eq(
             "end offset of the segment files",
-            batches().next_back().map_or(log.start, Batch::end),
+            batches().next_back().map_or(log.start, ParsedBatch::end),
             log.end(),
         )?;
-        holds(
+        check_that(
             "segments below the log start offset must be deleted",
-            all.get(1).is_none_or(|second| second.base > log.start),
+            segments.get(1).is_none_or(|second| second.base > log.start),
         )?;
-        for segment in &all {
+        for segment in &segments {
             let fits = segment.size() <= self.segment_bytes.into() || segment.batches.len() == 1;
-            holds("a segment must not exceed the segment size", fits || self.has_lost)?;
+            check_that("a segment must not exceed the segment size", fits || self.lost_data)?;
             let markers = segment.batches.iter().filter(|batch| batch.header.is_control());
-            let aborted = folder.bytes(&files::name(segment.base, "txnindex")).len();
-            same("size of the transaction index", aborted, markers.count() * ABORTED_BYTES)?;
+            let aborted = dir.bytes(&files::file_name(segment.base, "txnindex")).len();
+            check_eq("size of the transaction index", aborted, markers.count() * ABORTED_BYTES)?;
         }
-        self.knows(id, log.start, &all)?;
+        self.check_sizes_and_timestamps(id, log.start, &segments)?;
         for _ in 0..4 {
-            self.read_exactly(id, log, &all)?;
-            self.retains(id, log, &all)?;
-            self.finds_dirt(id, log, &all)?;
+            self.check_exact_read(id, log, &segments)?;
+            self.check_retention(id, log, &segments)?;
+            self.check_cleanable(id, log, &segments)?;
         }
-        self.read_twice(id, log, &all)
+        self.check_zero_copy_reread(id, log, &segments)
     }
 
     /// Checks that the store's sizes and timestamps match the segments.
-    pub(crate) fn knows(&mut self, id: PartitionId, start: i64, all: &[Segment]) -> Graded {
-        same("log size in bytes", self.store.log_bytes(id), all.iter().map(Segment::size).sum())?;
-        let newest = all.iter().filter_map(Segment::newest).rev().max_by_key(|(ms, _)| *ms);
-        same("largest timestamp and its offset", self.store.max_timestamp(id), newest)?;
+    pub(crate) fn check_sizes_and_timestamps(
+        &mut self,
+        id: PartitionId,
+        start: i64,
+        segments: &[ParsedSegment],
+    ) -> CheckResult {
+        check_eq(
+            "log size in bytes",
+            self.store.log_bytes(id),
+            segments.iter().map(ParsedSegment::size).sum(),
+        )?;
+        let newest = segments
+            .iter()
+            .filter_map(ParsedSegment::max_timestamp)
+            .rev()
+            .max_by_key(|(ms, _)| *ms);
+        check_eq("largest timestamp and its offset", self.store.max_timestamp(id), newest)?;
         for ms in 0..newest.map_or(1, |(ms, _)| ms + 2) {
-            let right = all.iter().find_map(|segment| {
+            let expected = segments.iter().find_map(|segment| {
                 let batch = segment.batches.iter().find(|it| it.header.max_timestamp >= ms)?;
                 Some(segment.base.max(start)..=(batch.end() - 1).max(start))
             });
-            match (self.store.offset_for_timestamp(id, ms), right) {
-                (Some(told), Some(right)) if right.contains(&told) => {}
+            match (self.store.offset_for_timestamp(id, ms), expected) {
+                (Some(actual), Some(expected)) if expected.contains(&actual) => {}
                 (None, None) => {}
-                (told, right) => {
-                    return Err(Wrong(format!(
-                        "offset for timestamp {ms}: expected {right:?}, got {told:?}"
+                (actual, expected) => {
+                    return Err(CheckFailure(format!(
+                        "offset for timestamp {ms}: expected {expected:?}, got {actual:?}"
                     )));
                 }
             }
@@ -105,59 +127,71 @@ impl Bench<'_> {
 
     /// Checks that retention selects the oldest segments that exceed the time or size limit. The
     /// active segment is excluded, because including it would roll it.
-    fn retains(&mut self, id: PartitionId, log: &Log, all: &[Segment]) -> Graded {
-        let Some(bound) = self.one_of(&bases(all)) else { return Ok(()) };
+    fn check_retention(
+        &mut self,
+        id: PartitionId,
+        log: &ModelLog,
+        segments: &[ParsedSegment],
+    ) -> CheckResult {
+        let Some(bound) = self.pick_one(&bases(segments)) else { return Ok(()) };
         let now_ms = log.batches.len() as i64;
-        let mut left: u64 = all.iter().map(Segment::size).sum();
+        let mut left: u64 = segments.iter().map(ParsedSegment::size).sum();
         let (ms, bytes) = match self.pick(2) {
             0 => (i64::from(self.pick(now_ms as u32 + 1)), -1),
             _ => (-1, i64::from(self.pick(left as u32 / UNIT + 1) * UNIT)),
         };
-        let gone = all.windows(2).take_while(|pair| {
+        let expired = segments.windows(2).take_while(|pair| {
             left -= pair[0].size();
-            let is_old = ms >= 0 && pair[0].newest().is_some_and(|(at_ms, _)| now_ms - at_ms > ms);
+            let is_old =
+                ms >= 0 && pair[0].max_timestamp().is_some_and(|(at_ms, _)| now_ms - at_ms > ms);
             pair[1].base <= bound && (is_old || (0..=left as i64).contains(&bytes))
         });
-        let right = gone.last().map(|pair| pair[1].base);
-        let told = self.store.retained_from(id, now_ms, ms, bytes, bound);
-        same(
+        let expected = expired.last().map(|pair| pair[1].base);
+        let actual = self.store.retained_from(id, now_ms, ms, bytes, bound);
+        check_eq(
             "retention time, retention size and new log start offset",
-            (ms, bytes, told),
-            (ms, bytes, right),
+            (ms, bytes, actual),
+            (ms, bytes, expected),
         )
     }
 
     /// Checks that the cleanable segments are the closed ones that are below the last stable offset
     /// and old enough.
-    fn finds_dirt(&mut self, id: PartitionId, log: &Log, all: &[Segment]) -> Graded {
-        let Some(bound) = self.one_of(&bases(all)) else { return Ok(()) };
+    fn check_cleanable(
+        &mut self,
+        id: PartitionId,
+        log: &ModelLog,
+        segments: &[ParsedSegment],
+    ) -> CheckResult {
+        let Some(bound) = self.pick_one(&bases(segments)) else { return Ok(()) };
         let old_ms = i64::from(self.pick(2 * log.batches.len() as u32 + 1));
-        let may = |pair: &&[Segment]| {
-            pair[1].base <= bound && pair[0].newest().is_none_or(|(ms, _)| ms <= old_ms)
+        let is_eligible = |pair: &&[ParsedSegment]| {
+            pair[1].base <= bound && pair[0].max_timestamp().is_none_or(|(ms, _)| ms <= old_ms)
         };
-        let count = all.windows(2).take_while(may).count();
-        let Some(told) = self.store.cleanable(id, bound, old_ms) else {
-            return same("number of cleanable segments", 0, count);
+        let count = segments.windows(2).take_while(is_eligible).count();
+        let Some(actual) = self.store.cleanable(id, bound, old_ms) else {
+            return check_eq("number of cleanable segments", 0, count);
         };
-        holds("a cleanable range must contain at least one eligible segment", count > 0)?;
-        let (end, cleaned) = (all[count].base, self.cleaned.get(&id).copied().unwrap_or_default());
-        let [least, most] = [cleaned.surely, cleaned.maybe].map(|to| to.max(log.start).min(end));
-        let first_dirty = told.first_dirty.clamp(least, most);
-        let clean = all[1..=count].partition_point(|next| next.base <= first_dirty);
-        let (clean, dirty) = all[..count].split_at(clean);
-        let right = Cleanable {
-            start: all[0].base,
-            holes_end: told.holes_end.clamp(cleaned.surely, cleaned.maybe),
+        check_that("a cleanable range must contain at least one eligible segment", count > 0)?;
+        let (end, cleaned) =
+            (segments[count].base, self.cleaned.get(&id).copied().unwrap_or_default());
+        let [min, max] = [cleaned.at_least, cleaned.at_most].map(|to| to.max(log.start).min(end));
+        let first_dirty = actual.first_dirty.clamp(min, max);
+        let clean = segments[1..=count].partition_point(|next| next.base <= first_dirty);
+        let (clean, dirty) = segments[..count].split_at(clean);
+        let expected = CleanableRange {
+            start: segments[0].base,
+            holes_end: actual.holes_end.clamp(cleaned.at_least, cleaned.at_most),
             first_dirty,
             end,
-            clean_bytes: clean.iter().map(Segment::size).sum(),
-            dirty_bytes: dirty.iter().map(Segment::size).sum(),
+            clean_bytes: clean.iter().map(ParsedSegment::size).sum(),
+            dirty_bytes: dirty.iter().map(ParsedSegment::size).sum(),
             dirty_since_ms: dirty.first().map_or(-1, |first| first.batches[0].header.max_timestamp),
         };
-        same("cleanable range", told, right)
+        check_eq("cleanable range", actual, expected)
     }
 }
 
-fn bases(all: &[Segment]) -> Vec<i64> {
-    all.iter().map(|segment| segment.base).collect()
+fn bases(segments: &[ParsedSegment]) -> Vec<i64> {
+    segments.iter().map(|segment| segment.base).collect()
 }

@@ -8,29 +8,29 @@ use verdict_core::partition::AbortedTxn;
 use verdict_core::store::{LogSnapshot, TurnId};
 use verdict_core::types::{PartitionId, TopicPartition};
 
-use crate::world::exams::files::Batch;
+use crate::world::exams::files::ParsedBatch;
 
 /// The model of one log.
 #[derive(Clone, Debug)]
-pub(super) struct Log {
+pub(super) struct ModelLog {
     pub(super) topic: TopicPartition,
     pub(super) start: i64,
     /// All batches ever appended, including deleted and compacted ones.
-    pub(super) batches: Vec<Rc<Batch>>,
+    pub(super) batches: Vec<Rc<ParsedBatch>>,
 }
 
 /// The models of all logs.
-pub(super) type Logs = BTreeMap<PartitionId, Rc<Log>>;
+pub(super) type ModelLogs = BTreeMap<PartitionId, Rc<ModelLog>>;
 
 /// The compacted topic. Its logs have no transaction markers.
 pub(super) const COMPACTED: &str = "compacted";
 
-impl Log {
+impl ModelLog {
     pub(super) fn end(&self) -> i64 {
         self.batches.last().map_or(0, |batch| batch.end())
     }
 
-    pub(super) fn folder(&self) -> String {
+    pub(super) fn dir_name(&self) -> String {
         self.topic.to_string()
     }
 
@@ -39,31 +39,33 @@ impl Log {
     }
 
     /// Returns the batches, starting with the one that contains the offset.
-    pub(super) fn from(&self, offset: i64) -> impl Iterator<Item = &Batch> {
+    pub(super) fn batches_from(&self, offset: i64) -> impl Iterator<Item = &ParsedBatch> {
         self.batches.iter().map(Rc::as_ref).filter(move |batch| batch.end() > offset)
     }
 
     /// Returns whether a later batch below `end` has all keys of this one. Batches with the same
     /// record count have the same keys.
-    pub(super) fn supersedes(&self, batch: &Batch, end: i64) -> bool {
-        let mut later = self.from(batch.end()).take_while(|later| later.end() <= end);
+    pub(super) fn supersedes(&self, batch: &ParsedBatch, end: i64) -> bool {
+        let mut later = self.batches_from(batch.end()).take_while(|later| later.end() <= end);
         later.any(|later| later.header.record_count == batch.header.record_count)
     }
 
     /// Returns one aborted transaction for each marker from the offset on.
     pub(super) fn aborted(&self, offset: i64) -> impl Iterator<Item = AbortedTxn> {
-        self.from(offset).filter(|batch| batch.header.is_control()).map(|marker| AbortedTxn {
-            producer_id: marker.header.producer_id,
-            first_offset: marker.base() / 2,
-            last_offset: marker.base(),
-            last_stable_offset: marker.end(),
+        self.batches_from(offset).filter(|batch| batch.header.is_control()).map(|marker| {
+            AbortedTxn {
+                producer_id: marker.header.producer_id,
+                first_offset: marker.base() / 2,
+                last_offset: marker.base(),
+                last_stable_offset: marker.end(),
+            }
         })
     }
 
     /// Returns the snapshot that a node would provide at this offset. Its bytes are opaque to the
     /// store.
     pub(super) fn snapshot(&self, offset: i64) -> LogSnapshot {
-        let below = self.from(0).take_while(|batch| batch.end() <= offset);
+        let below = self.batches_from(0).take_while(|batch| batch.end() <= offset);
         let mut leader_epochs: Vec<_> =
             below.map(|batch| (batch.header.partition_leader_epoch, batch.base())).collect();
         leader_epochs.dedup_by_key(|(epoch, _)| *epoch);
@@ -73,22 +75,22 @@ impl Log {
 
 /// The state of the logs after each turn of an incarnation.
 #[derive(Debug, Default)]
-pub(super) struct Book {
+pub(super) struct LogModel {
     /// The logs with all appends applied.
-    pub(super) newest: Logs,
+    pub(super) newest: ModelLogs,
     /// The logs as of the last persisted turn.
-    pub(super) persisted: Logs,
+    pub(super) persisted: ModelLogs,
     /// The logs as recovered at the start of the incarnation.
-    first: Logs,
-    turns: BTreeMap<TurnId, Logs>,
+    initial: ModelLogs,
+    turns: BTreeMap<TurnId, ModelLogs>,
     /// Failed turns, which may be recovered after a crash unless they have been overwritten.
-    failed: BTreeMap<TurnId, Logs>,
+    failed: BTreeMap<TurnId, ModelLogs>,
 }
 
-impl Book {
+impl LogModel {
     /// Creates the model for an incarnation that recovered these logs.
-    pub(super) fn new(logs: Logs) -> Self {
-        Self { newest: logs.clone(), persisted: logs.clone(), first: logs, ..Self::default() }
+    pub(super) fn new(logs: ModelLogs) -> Self {
+        Self { newest: logs.clone(), persisted: logs.clone(), initial: logs, ..Self::default() }
     }
 
     pub(super) fn end_turn(&mut self, turn: TurnId) {
@@ -96,9 +98,9 @@ impl Book {
     }
 
     /// Returns the logs as of the given turn.
-    pub(super) fn after(&self, turn: TurnId) -> Logs {
+    pub(super) fn after(&self, turn: TurnId) -> ModelLogs {
         let last = self.turns.range(..=turn).next_back().map(|(_, logs)| logs);
-        self.failed.get(&turn).or(last).unwrap_or(&self.first).clone()
+        self.failed.get(&turn).or(last).unwrap_or(&self.initial).clone()
     }
 
     /// Returns the last turn of this incarnation, up to the given one, that changed something.

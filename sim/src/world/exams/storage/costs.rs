@@ -3,158 +3,176 @@
 
 use verdict_core::store::Durability;
 
-use super::bench::Bench;
-use super::thrift::{FRAME_HEADER, Thrift};
-use super::work::{AROUND_A_BATCH, UNIT};
-use crate::world::exams::Graded;
-use crate::world::exams::desk::{holds, same};
-use crate::world::exams::files::{self, Segment};
+use super::bench::StoreHarness;
+use super::thrift::{FRAME_HEADER, IoAudit};
+use super::work::{JOURNAL_ENTRY_OVERHEAD, UNIT};
+use crate::world::exams::CheckResult;
+use crate::world::exams::desk::{check_eq, check_that};
+use crate::world::exams::files::{self, ParsedSegment};
 
 /// The cache's accounting overhead per batch, in bytes.
-const AROUND_A_CACHED_BATCH: u64 = 512;
+const CACHE_ENTRY_OVERHEAD: u64 = 512;
 
-impl Bench<'_> {
+impl StoreHarness<'_> {
     /// Checks that one batch is written where and when the configuration requires.
-    pub(super) fn one_batch(&mut self) -> Graded {
+    pub(super) fn check_single_batch(&mut self) -> CheckResult {
         let Some((id, log)) = self.any_log() else { return Ok(()) };
-        let (folder, config) = (log.folder(), self.config);
-        let before = self.disk.folder(&folder);
-        let Some(active) = Segment::all(&before)?.pop() else { return Ok(()) };
+        let (dir, config) = (log.dir_name(), self.config);
+        let before = self.disk.copy_dir(&dir);
+        let Some(active) = ParsedSegment::parse_all(&before)?.pop() else { return Ok(()) };
         let Some(first) = active.batches.first() else { return Ok(()) };
         let (at_ms, size) = (log.batches.len() as i64, UNIT * (1 + self.pick(3)));
         let age_ms = at_ms - first.header.max_timestamp;
         let limit_ms = age_ms + 2 - i64::from(self.pick(4));
         self.store.set_segment_limits(id, self.segment_bytes, limit_ms);
         self.tick();
-        same("next timeout of an idle store", self.store.next_timeout(), None)?;
+        check_eq("next timeout of an idle store", self.store.next_timeout(), None)?;
         let batch = self.batch(size, at_ms);
         self.append(id, batch)?;
         self.end_turn()?;
-        self.settle()?;
+        self.drain()?;
         self.tick();
-        self.settle()?;
+        self.drain()?;
         self.store.set_segment_limits(id, self.segment_bytes, i64::MAX);
 
-        let (size, thrift) = (u64::from(size), &self.life.thrift);
+        let (size, audit) = (u64::from(size), &self.incarnation.io_audit);
         let rolls = active.size() + size > self.segment_bytes.into()
             || (first.header.max_timestamp >= 0 && age_ms > limit_ms);
-        let is_placed = size >= config.place_bytes_min;
-        let is_journaled = thrift.journal_bytes >= FRAME_HEADER + AROUND_A_BATCH + size;
-        same("whether the batch was written to the journal", is_journaled, !is_placed)?;
-        let is_cached = size + AROUND_A_CACHED_BATCH <= config.cache_bytes;
-        let told = self.store.peek(id, log.end(), i64::MAX, 0);
-        same("whether the batch is cached", told.is_some(), is_cached)?;
-        let is_written = is_placed || rolls || !is_cached || size >= config.write_behind_bytes;
-        let file = files::name(if rolls { log.end() } else { active.base }, "log");
-        let right = is_written.then_some(file.as_str());
-        same("segment file that is written immediately", thrift.written_in(&folder).next(), right)?;
-        let is_named = is_placed && rolls && config.durability == Durability::Fsync;
-        same("number of directory syncs for the batch", thrift.folder_syncs, is_named.into())?;
-        same("number of checkpoints before the checkpoint interval", thrift.checkpoints, 0)?;
+        let is_direct = size >= config.place_bytes_min;
+        let is_journaled = audit.journal_bytes >= FRAME_HEADER + JOURNAL_ENTRY_OVERHEAD + size;
+        check_eq("whether the batch was written to the journal", is_journaled, !is_direct)?;
+        let is_cached = size + CACHE_ENTRY_OVERHEAD <= config.cache_bytes;
+        let actual = self.store.peek(id, log.end(), i64::MAX, 0);
+        check_eq("whether the batch is cached", actual.is_some(), is_cached)?;
+        let is_written = is_direct || rolls || !is_cached || size >= config.write_behind_bytes;
+        let file = files::file_name(if rolls { log.end() } else { active.base }, "log");
+        let expected = is_written.then_some(file.as_str());
+        check_eq(
+            "segment file that is written immediately",
+            audit.written_in(&dir).next(),
+            expected,
+        )?;
+        let syncs_dir = is_direct && rolls && config.durability == Durability::Fsync;
+        check_eq("number of directory syncs for the batch", audit.dir_syncs, syncs_dir.into())?;
+        check_eq("number of checkpoints before the checkpoint interval", audit.checkpoints, 0)?;
 
-        self.rest()?;
-        same(
+        self.run_until_idle()?;
+        check_eq(
             "number of checkpoints after the checkpoint interval",
-            self.life.thrift.checkpoints,
+            self.incarnation.io_audit.checkpoints,
             1,
         )?;
-        let after = self.disk.folder(&folder);
+        let after = self.disk.copy_dir(&dir);
         let snapshots = after.0.keys().filter(|name| name.ends_with(".snapshot"));
-        same("number of retained snapshots", snapshots.count(), 2)?;
-        let cached = self.book.persisted.iter().flat_map(|(id, log)| {
-            log.from(log.start).filter_map(|it| self.store.peek(*id, it.base(), it.end(), 0))
+        check_eq("number of retained snapshots", snapshots.count(), 2)?;
+        let cached = self.model.persisted.iter().flat_map(|(id, log)| {
+            log.batches_from(log.start)
+                .filter_map(|it| self.store.peek(*id, it.base(), it.end(), 0))
         });
-        let cached: u64 = cached.map(|bytes| bytes as u64 + AROUND_A_CACHED_BATCH).sum();
-        holds("the cache must not exceed its size limit", cached <= config.cache_bytes)?;
-        let mut written = self.life.thrift.written_in(&folder);
-        let again =
+        let cached: u64 = cached.map(|bytes| bytes as u64 + CACHE_ENTRY_OVERHEAD).sum();
+        check_that("the cache must not exceed its size limit", cached <= config.cache_bytes)?;
+        let mut written = self.incarnation.io_audit.written_in(&dir);
+        let rewritten =
             written.find(|name| before.0.get(*name).is_some_and(|it| it == after.bytes(name)));
-        same("file that was rewritten with unchanged contents", again, None)
+        check_eq("file that was rewritten with unchanged contents", rewritten, None)
     }
 
     /// Checks that an undisturbed compaction completes, and merges adjacent segments that fit in
     /// one.
-    pub(super) fn one_cleaning(&mut self) -> Graded {
+    pub(super) fn check_single_compaction(&mut self) -> CheckResult {
         let Some((id, end)) = self.begin_cleaning() else { return Ok(()) };
-        let folder = self.book.persisted[&id].folder();
-        let before = Segment::all(&self.disk.folder(&folder))?;
-        holds("compaction must be in progress after it was started", self.store.is_cleaning())?;
-        self.settle()?;
-        same(
+        let dir = self.model.persisted[&id].dir_name();
+        let before = ParsedSegment::parse_all(&self.disk.copy_dir(&dir))?;
+        check_that(
+            "compaction must be in progress after it was started",
+            self.store.is_cleaning(),
+        )?;
+        self.drain()?;
+        check_eq(
             "compaction result and in-progress flag",
-            (self.life.cleaned, self.store.is_cleaning()),
+            (self.incarnation.cleaned, self.store.is_cleaning()),
             (Some(true), false),
         )?;
-        self.cleaned.entry(id).or_default().surely = end;
-        let after = Segment::all(&self.disk.folder(&folder))?;
+        self.cleaned.entry(id).or_default().at_least = end;
+        let after = ParsedSegment::parse_all(&self.disk.copy_dir(&dir))?;
         for pair in after.windows(2).filter(|pair| pair[1].base < end) {
             let next =
                 before.iter().filter(|it| (pair[0].base + 1..=pair[1].base).contains(&it.base));
-            let joined = pair[0].size() + next.map(Segment::size).max().unwrap_or(0);
-            holds(
+            let joined = pair[0].size() + next.map(ParsedSegment::size).max().unwrap_or(0);
+            check_that(
                 "compaction must merge adjacent segments that fit in one",
                 joined > self.segment_bytes.into(),
             )?;
         }
-        self.inspect()
+        self.check_idle()
     }
 
     /// Checks that queued turns are combined into one write, and that a checkpoint starts when half
     /// of the journal is used.
-    pub(super) fn many_turns(&mut self) -> Graded {
+    pub(super) fn check_group_commit(&mut self) -> CheckResult {
         let Some((id, log)) = self.any_log() else { return Ok(()) };
         let config = self.config;
-        same("maximum turn size", self.store.max_turn_bytes(), config.journal_bytes)?;
+        check_eq("maximum turn size", self.store.max_turn_bytes(), config.journal_bytes)?;
         if config.place_bytes_min < u64::MAX || config.journal_bytes > 4_000 {
             return Ok(());
         }
         // The last checkpoint may have started before the last turn.
         self.move_start(id, log.start);
         self.end_turn()?;
-        self.rest()?;
-        self.life.thrift.checkpoints = 0;
+        self.run_until_idle()?;
+        self.incarnation.io_audit.checkpoints = 0;
         // Each turn is one eighth of a journal file.
         let turn = config.journal_bytes / 8;
         for round in 1..=3 {
             for _ in 0..4 {
-                let size = turn - FRAME_HEADER - AROUND_A_BATCH;
+                let size = turn - FRAME_HEADER - JOURNAL_ENTRY_OVERHEAD;
                 let batch = self.batch(size as u32, log.batches.len() as i64);
                 self.append(id, batch)?;
                 self.end_turn()?;
             }
-            let before = self.life.thrift.journal_bytes;
+            let before = self.incarnation.io_audit.journal_bytes;
             self.step()?;
-            let right = (config.journal_write_bytes / turn).clamp(1, 3) * turn;
-            same(
+            let expected = (config.journal_write_bytes / turn).clamp(1, 3) * turn;
+            check_eq(
                 "size of the journal write for three queued turns",
-                self.life.thrift.journal_bytes - before,
-                right,
+                self.incarnation.io_audit.journal_bytes - before,
+                expected,
             )?;
-            self.settle()?;
-            same("whether a checkpoint was started", self.life.thrift.checkpoints > 0, round == 3)?;
+            self.drain()?;
+            check_eq(
+                "whether a checkpoint was started",
+                self.incarnation.io_audit.checkpoints > 0,
+                round == 3,
+            )?;
         }
         Ok(())
     }
 
     /// Checks that a clean shutdown leaves exportable logs, and that the next start reads no
     /// segment and modifies no log.
-    pub(super) fn stop_and_start(&mut self) -> Graded {
+    pub(super) fn check_clean_restart(&mut self) -> CheckResult {
         self.stop()?;
-        let exported = self.disk.logs().map_err(crate::world::exams::Wrong)?;
-        same("number of exported logs", exported.len(), self.book.persisted.len())?;
-        for (told, (id, log)) in exported.iter().zip(&self.book.persisted) {
+        let exported = self.disk.logs().map_err(crate::world::exams::CheckFailure)?;
+        check_eq("number of exported logs", exported.len(), self.model.persisted.len())?;
+        for (actual, (id, log)) in exported.iter().zip(&self.model.persisted) {
             let epoch = log.batches.last().map_or(-1, |last| last.header.partition_leader_epoch);
-            same(
+            check_eq(
                 "id, start, end, leader epoch and damage flag of an exported log",
-                (told.id, told.log_start, told.log_end, told.leader_epoch, told.is_damaged),
+                (
+                    actual.id,
+                    actual.log_start,
+                    actual.log_end,
+                    actual.leader_epoch,
+                    actual.is_damaged,
+                ),
                 (*id, log.start, log.end(), epoch, false),
             )?;
-            files::is_exported(&self.disk.folder(&log.folder()), told)?;
+            files::check_export(&self.disk.copy_dir(&log.dir_name()), actual)?;
         }
-        self.die(false);
-        self.come_back()?;
-        let Thrift { reads, touched, checkpoints, .. } = &self.life.thrift;
-        same(
+        self.crash(false);
+        self.await_recovery()?;
+        let IoAudit { reads, touched, checkpoints, .. } = &self.incarnation.io_audit;
+        check_eq(
             "segment reads, modified log file and checkpoints of a start after a clean shutdown",
             (*reads, touched, *checkpoints),
             (0, &None, 1),

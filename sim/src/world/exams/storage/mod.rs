@@ -16,17 +16,17 @@ mod work;
 
 use verdict_core::store::{Durability, StoreConfig};
 
-pub(super) use self::bench::Bench;
+pub(super) use self::bench::StoreHarness;
 use self::book::COMPACTED;
 use self::thrift::FRAME_HEADER;
-use self::work::{AROUND_A_BATCH, UNIT};
-use super::Graded;
+use self::work::{JOURNAL_ENTRY_OVERHEAD, UNIT};
+use super::CheckResult;
 use crate::choices::{Choices, Label};
 use crate::disk::SimDisk;
 use crate::world::Env;
 
 /// Creates a store with a random configuration and two logs.
-fn draw(env: &mut Env) -> Graded<Bench<'_>> {
+fn draw(env: &mut Env) -> CheckResult<StoreHarness<'_>> {
     let mut of = |all: &[u64]| all[env.choices.below(Label::Exam, all.len() as u32) as usize];
     let config = StoreConfig {
         durability: if of(&[0, 0, 1]) == 1 { Durability::Os } else { Durability::Fsync },
@@ -42,18 +42,18 @@ fn draw(env: &mut Env) -> Graded<Bench<'_>> {
         ..StoreConfig::default()
     };
     let segment_bytes = UNIT * of(&[6, 4, 10]) as u32;
-    let mut bench = Bench::new(env, config, SimDisk::default());
-    bench.segment_bytes = segment_bytes;
-    bench.come_back()?;
-    bench.create(COMPACTED);
-    bench.create("plain");
-    bench.end_turn()?;
-    Ok(bench)
+    let mut harness = StoreHarness::new(env, config, SimDisk::default());
+    harness.segment_bytes = segment_bytes;
+    harness.await_recovery()?;
+    harness.create(COMPACTED);
+    harness.create("plain");
+    harness.end_turn()?;
+    Ok(harness)
 }
 
-impl Bench<'_> {
+impl StoreHarness<'_> {
     /// Runs turns, reads and compaction concurrently, and returns while they are still in flight.
-    fn work(&mut self) -> Graded {
+    fn run_workload(&mut self) -> CheckResult {
         for _ in 0..=self.pick(8) {
             self.turn()?;
             if self.pick(6) == 5 {
@@ -62,95 +62,96 @@ impl Bench<'_> {
             for _ in 0..self.pick(if self.store.is_cleaning() { 30 } else { 8 }) {
                 self.step()?;
             }
-            self.read_any()?;
+            self.check_random_read()?;
         }
         Ok(())
     }
 }
 
 /// Runs without faults and checks the I/O cost of operations. Ends by corrupting records.
-pub(super) fn good_days(env: &mut Env) -> Graded {
-    let mut bench = draw(env)?;
+pub(super) fn without_faults(env: &mut Env) -> CheckResult {
+    let mut harness = draw(env)?;
     for _ in 0..3 {
-        bench.work()?;
-        bench.inspect()?;
-        match bench.pick(6) {
-            0 => bench.one_cleaning()?,
-            1 => bench.stop_and_start()?,
-            2 => bench.many_turns()?,
-            _ => bench.one_batch()?,
+        harness.run_workload()?;
+        harness.check_idle()?;
+        match harness.pick(6) {
+            0 => harness.check_single_compaction()?,
+            1 => harness.check_clean_restart()?,
+            2 => harness.check_group_commit()?,
+            _ => harness.check_single_batch()?,
         }
     }
-    bench.rest()?;
-    bench.damage_records()
+    harness.run_until_idle()?;
+    harness.damage_records()
 }
 
 /// Injects I/O errors, crashes, and damage to files that the store can rebuild.
-pub(super) fn bad_days(env: &mut Env) -> Graded {
-    let mut bench = draw(env)?;
+pub(super) fn with_faults(env: &mut Env) -> CheckResult {
+    let mut harness = draw(env)?;
     for _ in 0..4 {
-        bench.life.fails_in = Some(bench.pick(60));
-        bench.work()?;
-        if bench.pick(3) == 2 {
-            bench.inspect()?;
+        harness.incarnation.ops_until_failure = Some(harness.pick(60));
+        harness.run_workload()?;
+        if harness.pick(3) == 2 {
+            harness.check_idle()?;
         }
-        let loses_power = bench.pick(3) > 0;
-        bench.restart(loses_power)?;
+        let loses_power = harness.pick(3) > 0;
+        harness.restart(loses_power)?;
     }
     // Every incarnation of a broker writes at least one turn.
-    bench.turn()?;
-    bench.inspect()?;
-    bench.stop_and_start()
+    harness.turn()?;
+    harness.check_idle()?;
+    harness.check_clean_restart()
 }
 
 /// Repeatedly loses the checkpoint.
-pub(super) fn without_checkpoints(env: &mut Env) -> Graded {
-    let mut bench = draw(env)?;
+pub(super) fn without_checkpoints(env: &mut Env) -> CheckResult {
+    let mut harness = draw(env)?;
     for _ in 0..3 {
-        bench.work()?;
-        if bench.pick(2) == 1 {
-            bench.rest()?;
-            bench.work()?;
+        harness.run_workload()?;
+        if harness.pick(2) == 1 {
+            harness.run_until_idle()?;
+            harness.run_workload()?;
         }
-        if bench.pick(4) == 3 {
-            bench.restart_from_folders()?;
-        } else if !bench.restart_without_checkpoint()? {
+        if harness.pick(4) == 3 {
+            harness.restart_from_log_dirs()?;
+        } else if !harness.restart_without_checkpoint()? {
             return Ok(());
         }
         // Obsolete files are deleted only by a start that has a checkpoint.
-        bench.die(false);
-        bench.come_back()?;
-        bench.disk.write_back();
+        harness.crash(false);
+        harness.await_recovery()?;
+        harness.disk.write_back();
     }
-    bench.inspect()
+    harness.check_idle()
 }
 
 /// Loses frames from both journal files in a power loss. Frames are whole sectors here, so a frame
 /// of the next incarnation often ends exactly where a stale frame begins. Recovery must ignore the
 /// stale frame.
-pub(super) fn lost_frames(env: &mut Env) -> Graded {
+pub(super) fn lost_frames(env: &mut Env) -> CheckResult {
     const SECTOR: u64 = 512;
     let (durability, journal_bytes) = (Durability::Os, 3 * SECTOR);
     let config = StoreConfig { durability, journal_bytes, ..StoreConfig::default() };
-    let mut bench = Bench::new(env, config, SimDisk::default());
-    bench.come_back()?;
-    let id = bench.create("plain");
-    bench.end_turn()?;
-    bench.rest()?;
-    for (loses_power, turns) in [(true, 3), (false, 1 + bench.pick(3))] {
-        bench.life.is_slow = true;
+    let mut harness = StoreHarness::new(env, config, SimDisk::default());
+    harness.await_recovery()?;
+    let id = harness.create("plain");
+    harness.end_turn()?;
+    harness.run_until_idle()?;
+    for (loses_power, turns) in [(true, 3), (false, 1 + harness.pick(3))] {
+        harness.incarnation.skips_checkpoints = true;
         for nth in 0..turns {
             // Mostly long frames before the power loss and short ones after it, so that the turn
             // ids catch up.
-            let sectors = 1 + u64::from(nth < 2 && (bench.pick(4) > 0) == loses_power);
-            let batch = bench.batch((sectors * SECTOR - FRAME_HEADER - AROUND_A_BATCH) as u32, 0);
-            bench.append(id, batch)?;
-            bench.end_turn()?;
-            bench.settle()?;
+            let sectors = 1 + u64::from(nth < 2 && (harness.pick(4) > 0) == loses_power);
+            let batch =
+                harness.batch((sectors * SECTOR - FRAME_HEADER - JOURNAL_ENTRY_OVERHEAD) as u32, 0);
+            harness.append(id, batch)?;
+            harness.end_turn()?;
+            harness.drain()?;
         }
-        bench.promised.take_if(|_| loses_power);
-        bench.die(loses_power);
-        bench.come_back()?;
+        harness.acked_turn.take_if(|_| loses_power);
+        harness.crash(loses_power);
+        harness.await_recovery()?;
     }
-    bench.read_any()
+    harness.check_random_read()
 }

@@ -4,15 +4,15 @@
 use kacrab_protocol::generated as k;
 use verdict_core::wire::Request;
 
-use super::{Owner, TIMEOUT_MS, init};
-use crate::world::exams::desk::{holds, request, same};
-use crate::world::exams::{Desk, Graded};
+use super::{TIMEOUT_MS, TxnProducer, init};
+use crate::world::exams::desk::{check_eq, check_that, request};
+use crate::world::exams::{BrokerHarness, CheckResult};
 
 /// The highest epoch that is given to a producer.
 const LAST_EPOCH: i16 = i16::MAX - 1;
 
-impl Owner {
-    fn resuming(&self) -> k::InitProducerIdRequestData {
+impl TxnProducer {
+    fn reinit_request(&self) -> k::InitProducerIdRequestData {
         let (producer_id, producer_epoch) = (self.pid, self.epoch);
         let request = init(Some(&self.id), TIMEOUT_MS);
         k::InitProducerIdRequestData { producer_id, producer_epoch, ..request }
@@ -20,7 +20,7 @@ impl Owner {
 
     /// Bumps the epoch with InitProducerId, or by aborting with EndTxn v5. Returns the new producer
     /// id and epoch.
-    fn next(&self, desk: &mut Desk<'_>, aborts: bool) -> Graded<(i64, i16)> {
+    fn bump_epoch(&self, harness: &mut BrokerHarness<'_>, aborts: bool) -> CheckResult<(i64, i16)> {
         let (code, next) = if aborts {
             let request = k::EndTxnRequestData {
                 transactional_id: super::text(&self.id),
@@ -28,13 +28,13 @@ impl Owner {
                 producer_epoch: self.epoch,
                 ..Default::default()
             };
-            let told = request!(desk, 5, EndTxn(request));
-            (told.error_code, (told.producer_id, told.producer_epoch))
+            let actual = request!(harness, 5, EndTxn(request));
+            (actual.error_code, (actual.producer_id, actual.producer_epoch))
         } else {
-            let told = request!(desk, 4, InitProducerId(self.resuming()));
-            (told.error_code, (told.producer_id, told.producer_epoch))
+            let actual = request!(harness, 4, InitProducerId(self.reinit_request()));
+            (actual.error_code, (actual.producer_id, actual.producer_epoch))
         };
-        same(
+        check_eq(
             "epoch, abort flag and error code of an epoch bump",
             (self.epoch, aborts, code),
             (self.epoch, aborts, 0),
@@ -45,17 +45,17 @@ impl Owner {
 
 /// Checks that epochs increase by one until a new producer id is allocated, and that a retry gets
 /// the same response.
-pub(crate) fn life(desk: &mut Desk<'_>) -> Graded {
-    let id = desk.name("epochs");
-    let mut owner = Owner::new(desk, &id, TIMEOUT_MS)?;
-    for (pid, epoch, right) in
-        [(-1, 0, 42), (owner.pid, -1, 42), (owner.pid + 1, 0, 90), (owner.pid, 1, 90)]
+pub(crate) fn epoch_exhaustion(harness: &mut BrokerHarness<'_>) -> CheckResult {
+    let id = harness.name("epochs");
+    let mut producer = TxnProducer::new(harness, &id, TIMEOUT_MS)?;
+    for (pid, epoch, expected) in
+        [(-1, 0, 42), (producer.pid, -1, 42), (producer.pid + 1, 0, 90), (producer.pid, 1, 90)]
     {
-        let other = Owner { pid, epoch, ..owner.clone() };
-        desk.code(4, Request::InitProducerId(other.resuming()), right)?;
+        let other = TxnProducer { pid, epoch, ..producer.clone() };
+        harness.expect_code(4, Request::InitProducerId(other.reinit_request()), expected)?;
     }
     let features = request!(
-        desk,
+        harness,
         3,
         ApiVersions(verdict_core::wire::ApiVersionsRequest {
             node_id: -1,
@@ -65,31 +65,39 @@ pub(crate) fn life(desk: &mut Desk<'_>) -> Graded {
         })
     );
     let mut features = features.finalized_features.iter();
-    let is_new =
+    let is_v2 =
         features.any(|it| it.name.as_str() == "transaction.version" && it.max_version_level == 2);
-    desk.age_epochs()?;
-    owner.epoch = owner.described(desk)?.producer_epoch;
-    while owner.epoch > 0 {
-        let aborts = is_new && desk.pick(2) == 1;
-        let next = owner.next(desk, aborts)?;
-        if owner.epoch < LAST_EPOCH {
-            same("producer id and epoch after a bump", next, (owner.pid, owner.epoch + 1))?;
+    harness.age_epochs()?;
+    producer.epoch = producer.describe(harness)?.producer_epoch;
+    while producer.epoch > 0 {
+        let aborts = is_v2 && harness.pick(2) == 1;
+        let next = producer.bump_epoch(harness, aborts)?;
+        if producer.epoch < LAST_EPOCH {
+            check_eq(
+                "producer id and epoch after a bump",
+                next,
+                (producer.pid, producer.epoch + 1),
+            )?;
         } else {
-            holds(
+            check_that(
                 "an exhausted epoch must be followed by a new producer id with epoch 0",
-                next.0 != owner.pid && next.1 == 0,
+                next.0 != producer.pid && next.1 == 0,
             )?;
             // Only transaction version 2 persists the previous producer id.
-            if is_new {
-                desk.reopen(10)?;
+            if is_v2 {
+                harness.restart(10)?;
             }
         }
         // Apache Kafka also cannot handle a retry of the InitProducerId that returned the last
         // epoch.
         if aborts || next.1 < LAST_EPOCH {
-            same("response to a retried epoch bump", owner.next(desk, aborts)?, next)?;
+            check_eq(
+                "response to a retried epoch bump",
+                producer.bump_epoch(harness, aborts)?,
+                next,
+            )?;
         }
-        (owner.pid, owner.epoch) = next;
+        (producer.pid, producer.epoch) = next;
     }
     Ok(())
 }

@@ -5,23 +5,23 @@ pub(super) mod epochs;
 use kacrab_protocol::generated as k;
 use verdict_core::wire::Request;
 
-use super::desk::{holds, request, same};
-use super::logs::{list, read};
+use super::desk::{check_eq, check_that, request};
+use super::logs::{list_offset, read};
 use super::say::{create, produce, text};
-use super::{Desk, Graded, HOUR_MS, Wrong};
-use crate::clients::records::Writer;
+use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
+use crate::clients::records::BatchProducer;
 use crate::history::BatchKind;
 
 /// The outcome of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum TxnEnd {
     Commit,
     Abort,
 }
 
 /// A transactional id with its producer id and epoch.
 #[derive(Clone, Debug)]
-pub(super) struct Owner {
+pub(super) struct TxnProducer {
     id: String,
     pub(super) pid: i64,
     pub(super) epoch: i16,
@@ -37,34 +37,38 @@ fn init(id: Option<&str>, timeout_ms: i32) -> k::InitProducerIdRequestData {
     }
 }
 
-impl Owner {
-    pub(super) fn new(desk: &mut Desk<'_>, id: &str, timeout_ms: i32) -> Graded<Self> {
-        let told = request!(desk, 4, InitProducerId(init(Some(id), timeout_ms)));
-        same("error code of InitProducerId", told.error_code, 0)?;
-        Ok(Self { id: id.to_owned(), pid: told.producer_id, epoch: told.producer_epoch })
+impl TxnProducer {
+    pub(super) fn new(
+        harness: &mut BrokerHarness<'_>,
+        id: &str,
+        timeout_ms: i32,
+    ) -> CheckResult<Self> {
+        let actual = request!(harness, 4, InitProducerId(init(Some(id), timeout_ms)));
+        check_eq("error code of InitProducerId", actual.error_code, 0)?;
+        Ok(Self { id: id.to_owned(), pid: actual.producer_id, epoch: actual.producer_epoch })
     }
 
-    fn ending(&self, end: End) -> Request {
+    fn end_request(&self, end: TxnEnd) -> Request {
         Request::EndTxn(k::EndTxnRequestData {
             transactional_id: text(&self.id),
             producer_id: self.pid,
             producer_epoch: self.epoch,
-            committed: end == End::Commit,
+            committed: end == TxnEnd::Commit,
             ..Default::default()
         })
     }
 
     /// Ends the transaction with EndTxn v3, which does not bump the epoch.
-    pub(super) fn end(&self, desk: &mut Desk<'_>, end: End) -> Graded {
-        desk.code(3, self.ending(end), 0)
+    pub(super) fn end(&self, harness: &mut BrokerHarness<'_>, end: TxnEnd) -> CheckResult {
+        harness.expect_code(3, self.end_request(end), 0)
     }
 
-    fn writer(&self, sequence: i32) -> Writer {
-        Writer { pid: self.pid, epoch: self.epoch, sequence, transactional: true }
+    fn writer(&self, sequence: i32) -> BatchProducer {
+        BatchProducer { pid: self.pid, epoch: self.epoch, sequence, transactional: true }
     }
 
     /// Builds an AddPartitionsToTxn request, which older clients must send.
-    fn add(&self, topic: &str, partitions: &[i32]) -> Request {
+    fn add_partitions_request(&self, topic: &str, partitions: &[i32]) -> Request {
         let topic = k::add_partitions_to_txn_request::AddPartitionsToTxnTopic {
             name: text(topic),
             partitions: partitions.to_vec(),
@@ -79,33 +83,33 @@ impl Owner {
         })
     }
 
-    fn described(
+    fn describe(
         &self,
-        desk: &mut Desk<'_>,
-    ) -> Graded<k::describe_transactions_response::TransactionState> {
+        harness: &mut BrokerHarness<'_>,
+    ) -> CheckResult<k::describe_transactions_response::TransactionState> {
         let transactional_ids = vec![text(&self.id)];
         let request =
             k::DescribeTransactionsRequestData { transactional_ids, ..Default::default() };
-        let mut told = request!(desk, 0, DescribeTransactions(request));
-        told.transaction_states.pop().ok_or_else(|| {
-            Wrong("DescribeTransactions response contains no transaction".to_owned())
+        let mut actual = request!(harness, 0, DescribeTransactions(request));
+        actual.transaction_states.pop().ok_or_else(|| {
+            CheckFailure("DescribeTransactions response contains no transaction".to_owned())
         })
     }
 
     /// Checks that DescribeTransactions reports the given state, start time and partitions.
-    fn is(
+    fn expect_state(
         &self,
-        desk: &mut Desk<'_>,
+        harness: &mut BrokerHarness<'_>,
         state: &str,
         (started_ms, topics): (i64, &[(&str, &[i32])]),
-    ) -> Graded {
+    ) -> CheckResult {
         let topics =
             topics.iter().map(|(name, partitions)| k::describe_transactions_response::TopicData {
                 topic: text(name),
                 partitions: partitions.to_vec(),
                 ..Default::default()
             });
-        let right = k::describe_transactions_response::TransactionState {
+        let expected = k::describe_transactions_response::TransactionState {
             transactional_id: text(&self.id),
             transaction_state: text(state),
             transaction_timeout_ms: TIMEOUT_MS,
@@ -115,34 +119,38 @@ impl Owner {
             topics: topics.collect(),
             ..Default::default()
         };
-        same("DescribeTransactions response", self.described(desk)?, right)
+        check_eq("DescribeTransactions response", self.describe(harness)?, expected)
     }
 
     /// Waits until the transaction is complete and checks its final state.
-    fn completes(&self, desk: &mut Desk<'_>, right: &str) -> Graded {
+    fn await_completion(&self, harness: &mut BrokerHarness<'_>, expected: &str) -> CheckResult {
         for _ in 0..200 {
-            let told = self.described(desk)?;
-            match told.transaction_state.as_str() {
-                "PrepareCommit" | "PrepareAbort" | "Ongoing" => desk.rest(20)?,
-                state => return same("final transaction state", state, right),
+            let actual = self.describe(harness)?;
+            match actual.transaction_state.as_str() {
+                "PrepareCommit" | "PrepareAbort" | "Ongoing" => harness.sleep(20)?,
+                state => return check_eq("final transaction state", state, expected),
             }
         }
-        Err(Wrong("timed out waiting for the transaction to complete".to_owned()))
+        Err(CheckFailure("timed out waiting for the transaction to complete".to_owned()))
     }
 
     /// Returns the producer id and state if ListTransactions with these filters includes the
     /// transaction.
-    fn is_listed(
+    fn list(
         &self,
-        desk: &mut Desk<'_>,
+        harness: &mut BrokerHarness<'_>,
         filters: k::ListTransactionsRequestData,
-    ) -> Graded<Option<(i64, String)>> {
+    ) -> CheckResult<Option<(i64, String)>> {
         let mut unknown = filters.state_filters.clone();
         unknown.retain(|state| state.as_str() == UNKNOWN_STATE);
-        let told = request!(desk, 2, ListTransactions(filters));
-        same("error code of ListTransactions", told.error_code, 0)?;
-        same("unknown state filters of ListTransactions", &told.unknown_state_filters, &unknown)?;
-        let found = told.transaction_states.iter();
+        let actual = request!(harness, 2, ListTransactions(filters));
+        check_eq("error code of ListTransactions", actual.error_code, 0)?;
+        check_eq(
+            "unknown state filters of ListTransactions",
+            &actual.unknown_state_filters,
+            &unknown,
+        )?;
+        let found = actual.transaction_states.iter();
         let mut found = found.filter(|one| one.transactional_id.as_str() == self.id);
         Ok(found.next().map(|one| (one.producer_id, one.transaction_state.as_str().to_owned())))
     }
@@ -152,268 +160,306 @@ const TIMEOUT_MS: i32 = 6_000;
 /// A name that is not a valid transaction state.
 const UNKNOWN_STATE: &str = "Undecided";
 
-fn every() -> k::ListTransactionsRequestData {
+fn no_filters() -> k::ListTransactionsRequestData {
     k::ListTransactionsRequestData { duration_filter: -1, ..Default::default() }
 }
 
 /// Returns the state of a producer in a partition, from DescribeProducers.
-fn producer(
-    desk: &mut Desk<'_>,
+fn describe_producer(
+    harness: &mut BrokerHarness<'_>,
     (topic, partition): (&str, i32),
     pid: i64,
-) -> Graded<Option<k::describe_producers_response::ProducerState>> {
-    let wanted = k::describe_producers_request::TopicRequest {
+) -> CheckResult<Option<k::describe_producers_response::ProducerState>> {
+    let request_topic = k::describe_producers_request::TopicRequest {
         name: text(topic),
         partition_indexes: vec![partition],
         ..Default::default()
     };
-    let request = k::DescribeProducersRequestData { topics: vec![wanted], ..Default::default() };
-    let mut told = request!(desk, 0, DescribeProducers(request));
-    let mut told = told
+    let request =
+        k::DescribeProducersRequestData { topics: vec![request_topic], ..Default::default() };
+    let mut actual = request!(harness, 0, DescribeProducers(request));
+    let mut actual = actual
         .topics
         .pop()
-        .ok_or_else(|| Wrong("DescribeProducers response contains no topic".to_owned()))?;
-    let told = told
-        .partitions
-        .pop()
-        .ok_or_else(|| Wrong("DescribeProducers response contains no partition".to_owned()))?;
-    same("error code of DescribeProducers", told.error_code, 0)?;
-    Ok(told.active_producers.into_iter().find(|one| one.producer_id == pid))
+        .ok_or_else(|| CheckFailure("DescribeProducers response contains no topic".to_owned()))?;
+    let actual = actual.partitions.pop().ok_or_else(|| {
+        CheckFailure("DescribeProducers response contains no partition".to_owned())
+    })?;
+    check_eq("error code of DescribeProducers", actual.error_code, 0)?;
+    Ok(actual.active_producers.into_iter().find(|one| one.producer_id == pid))
 }
 
 /// Runs two transactions that write to two partitions and end, followed by one that times out.
-pub(super) fn life(desk: &mut Desk<'_>) -> Graded {
-    let (id, topic) = (desk.name("txn"), desk.name("log"));
-    create(desk, &topic, 2, &[("cleanup.policy", "delete"), ("retention.ms", "-1")])?;
-    desk.code(4, Request::InitProducerId(init(Some(&id), 0)), 50)?;
-    desk.code(4, Request::InitProducerId(init(Some(&id), 900_001)), 50)?;
-    desk.code(4, Request::InitProducerId(init(Some(""), TIMEOUT_MS)), 42)?;
-    let mut owner = Owner::new(desk, &id, TIMEOUT_MS)?;
-    same("epoch of a new transactional id", owner.epoch, 0)?;
-    owner.is(desk, "Empty", (-1, &[]))?;
-    let mut logs = [0, 1].map(|partition| Log { at: (&topic, partition), sequence: 0, end: 0 });
+pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
+    let (id, topic) = (harness.name("txn"), harness.name("log"));
+    create(harness, &topic, 2, &[("cleanup.policy", "delete"), ("retention.ms", "-1")])?;
+    harness.expect_code(4, Request::InitProducerId(init(Some(&id), 0)), 50)?;
+    harness.expect_code(4, Request::InitProducerId(init(Some(&id), 900_001)), 50)?;
+    harness.expect_code(4, Request::InitProducerId(init(Some(""), TIMEOUT_MS)), 42)?;
+    let mut txn_producer = TxnProducer::new(harness, &id, TIMEOUT_MS)?;
+    check_eq("epoch of a new transactional id", txn_producer.epoch, 0)?;
+    txn_producer.expect_state(harness, "Empty", (-1, &[]))?;
+    let mut logs =
+        [0, 1].map(|partition| TxnPartition { at: (&topic, partition), sequence: 0, end: 0 });
     for round in 0..2 {
-        let end = if desk.pick(2) == 0 { End::Commit } else { End::Abort };
-        let began_ms = desk.wall_ms();
-        desk.code(3, owner.add(&topic, &[1, 0]), 0)?;
-        let started_ms = owner.described(desk)?.transaction_start_time_ms;
-        holds(
+        let end = if harness.pick(2) == 0 { TxnEnd::Commit } else { TxnEnd::Abort };
+        let began_ms = harness.wall_ms();
+        harness.expect_code(3, txn_producer.add_partitions_request(&topic, &[1, 0]), 0)?;
+        let started_ms = txn_producer.describe(harness)?.transaction_start_time_ms;
+        check_that(
             "transaction start time must be the time of AddPartitionsToTxn",
-            (began_ms..=desk.wall_ms()).contains(&started_ms),
+            (began_ms..=harness.wall_ms()).contains(&started_ms),
         )?;
-        owner.is(desk, "Ongoing", (started_ms, &[(&topic, &[0, 1])]))?;
-        logs.iter_mut().try_for_each(|log| log.is_written(desk, &owner, round))?;
-        is_found(desk, &owner)?;
-        super::operator::sees_what_clients_do(desk)?;
-        desk.may_move()?;
-        owner.is(desk, "Ongoing", (started_ms, &[(&topic, &[0, 1])]))?;
-        owner.end(desk, end)?;
+        txn_producer.expect_state(harness, "Ongoing", (started_ms, &[(&topic, &[0, 1])]))?;
+        logs.iter_mut().try_for_each(|log| log.write_and_check(harness, &txn_producer, round))?;
+        check_list_filters(harness, &txn_producer)?;
+        super::operator::check_metrics(harness)?;
+        harness.maybe_restart_or_migrate()?;
+        txn_producer.expect_state(harness, "Ongoing", (started_ms, &[(&topic, &[0, 1])]))?;
+        txn_producer.end(harness, end)?;
         let (state, kind) = match end {
-            End::Commit => ("CompleteCommit", BatchKind::CommitMarker),
-            End::Abort => ("CompleteAbort", BatchKind::AbortMarker),
+            TxnEnd::Commit => ("CompleteCommit", BatchKind::CommitMarker),
+            TxnEnd::Abort => ("CompleteAbort", BatchKind::AbortMarker),
         };
-        owner.completes(desk, state)?;
-        owner.is(desk, state, (started_ms, &[]))?;
-        logs.iter_mut().try_for_each(|log| log.is_marked(desk, &owner, kind))?;
-        desk.code(3, owner.ending(end), 0)?;
-        let other = if end == End::Commit { End::Abort } else { End::Commit };
-        desk.code(3, owner.ending(other), 48)?;
+        txn_producer.await_completion(harness, state)?;
+        txn_producer.expect_state(harness, state, (started_ms, &[]))?;
+        logs.iter_mut().try_for_each(|log| log.check_marker(harness, &txn_producer, kind))?;
+        harness.expect_code(3, txn_producer.end_request(end), 0)?;
+        let other = if end == TxnEnd::Commit { TxnEnd::Abort } else { TxnEnd::Commit };
+        harness.expect_code(3, txn_producer.end_request(other), 48)?;
     }
     let sequence = logs[0].sequence;
-    overdue(desk, &mut owner, (&topic, sequence))
+    check_timeout(harness, &mut txn_producer, (&topic, sequence))
 }
 
 /// A partition that a transaction writes to.
-struct Log<'a> {
+struct TxnPartition<'a> {
     at: (&'a str, i32),
     /// The producer's next sequence number.
     sequence: i32,
     end: i64,
 }
 
-impl Log<'_> {
+impl TxnPartition<'_> {
     /// Produces the first batch of a transaction and checks that it is hidden from `read_committed`
     /// consumers.
-    fn is_written(&mut self, desk: &mut Desk<'_>, owner: &Owner, round: usize) -> Graded {
+    fn write_and_check(
+        &mut self,
+        harness: &mut BrokerHarness<'_>,
+        txn_producer: &TxnProducer,
+        round: usize,
+    ) -> CheckResult {
         let apps = &[100, 101, 103][..=(round + self.at.1 as usize).min(2)];
-        let now_ms = desk.wall_ms();
-        let batch =
-            produce(Some(&owner.id), self.at, owner.writer(self.sequence), now_ms, (apps, 0));
-        desk.code(11, batch.clone(), 0)?;
+        let now_ms = harness.wall_ms();
+        let batch = produce(
+            Some(&txn_producer.id),
+            self.at,
+            txn_producer.writer(self.sequence),
+            now_ms,
+            (apps, 0),
+        );
+        harness.expect_code(11, batch.clone(), 0)?;
         // A retry is recognized as a duplicate.
-        desk.code(11, batch, 0)?;
-        let told = producer(desk, self.at, owner.pid)?;
-        let told = told.ok_or_else(|| {
-            Wrong("DescribeProducers response does not contain the producer".to_owned())
+        harness.expect_code(11, batch, 0)?;
+        let actual = describe_producer(harness, self.at, txn_producer.pid)?;
+        let actual = actual.ok_or_else(|| {
+            CheckFailure("DescribeProducers response does not contain the producer".to_owned())
         })?;
         self.sequence += apps.len() as i32;
-        let right = k::describe_producers_response::ProducerState {
-            producer_id: owner.pid,
-            producer_epoch: owner.epoch.into(),
+        let expected = k::describe_producers_response::ProducerState {
+            producer_id: txn_producer.pid,
+            producer_epoch: txn_producer.epoch.into(),
             last_sequence: self.sequence - 1,
             last_timestamp: now_ms,
-            coordinator_epoch: told.coordinator_epoch,
+            coordinator_epoch: actual.coordinator_epoch,
             current_txn_start_offset: self.end,
             ..Default::default()
         };
-        same("producer state in DescribeProducers", &told, &right)?;
-        same("whether the coordinator epoch is unset", told.coordinator_epoch < 0, round == 0)?;
-        same(
+        check_eq("producer state in DescribeProducers", &actual, &expected)?;
+        check_eq(
+            "whether the coordinator epoch is unset",
+            actual.coordinator_epoch < 0,
+            round == 0,
+        )?;
+        check_eq(
             "last stable offset during the transaction",
-            list(desk, self.at, -1, true)?.offset,
+            list_offset(harness, self.at, -1, true)?.offset,
             self.end,
         )?;
         self.end += apps.len() as i64;
-        same(
+        check_eq(
             "high watermark during the transaction",
-            list(desk, self.at, -1, false)?.offset,
+            list_offset(harness, self.at, -1, false)?.offset,
             self.end,
         )
     }
 
     /// Checks the marker that ends the transaction.
-    fn is_marked(&mut self, desk: &mut Desk<'_>, owner: &Owner, kind: BatchKind) -> Graded {
-        let marker = read(desk, self.at, self.end, 1_000, true)?;
-        let marker = marker
-            .batches
-            .first()
-            .ok_or_else(|| Wrong("Fetch response contains no transaction marker".to_owned()))?;
-        let told = (marker.base, marker.kind, marker.pid);
-        same("offset, type and producer id of the marker", told, (self.end, kind, owner.pid))?;
+    fn check_marker(
+        &mut self,
+        harness: &mut BrokerHarness<'_>,
+        txn_producer: &TxnProducer,
+        kind: BatchKind,
+    ) -> CheckResult {
+        let marker = read(harness, self.at, self.end, 1_000, true)?;
+        let marker = marker.batches.first().ok_or_else(|| {
+            CheckFailure("Fetch response contains no transaction marker".to_owned())
+        })?;
+        let actual = (marker.base, marker.kind, marker.pid);
+        check_eq(
+            "offset, type and producer id of the marker",
+            actual,
+            (self.end, kind, txn_producer.pid),
+        )?;
         self.end += 1;
-        same(
+        check_eq(
             "last stable offset after the marker",
-            list(desk, self.at, -1, true)?.offset,
+            list_offset(harness, self.at, -1, true)?.offset,
             self.end,
         )?;
-        let told = producer(desk, self.at, owner.pid)?;
-        let told = told.map(|told| (told.current_txn_start_offset, told.coordinator_epoch));
-        same(
+        let actual = describe_producer(harness, self.at, txn_producer.pid)?;
+        let actual =
+            actual.map(|actual| (actual.current_txn_start_offset, actual.coordinator_epoch));
+        check_eq(
             "transaction start offset and coordinator epoch after the marker",
-            told,
+            actual,
             Some((-1, marker.coordinator_epoch)),
         )
     }
 }
 
 /// Checks that each ListTransactions filter includes or excludes an open transaction.
-fn is_found(desk: &mut Desk<'_>, owner: &Owner) -> Graded {
-    let found = Some((owner.pid, "Ongoing".to_owned()));
+fn check_list_filters(harness: &mut BrokerHarness<'_>, txn_producer: &TxnProducer) -> CheckResult {
+    let found = Some((txn_producer.pid, "Ongoing".to_owned()));
     let states = |names: &[&str]| k::ListTransactionsRequestData {
         state_filters: names.iter().map(|name| text(name)).collect(),
-        ..every()
+        ..no_filters()
     };
-    let pids = |pid| k::ListTransactionsRequestData { producer_id_filters: vec![pid], ..every() };
-    let lasts = |ms| k::ListTransactionsRequestData { duration_filter: ms, ..every() };
+    let pids =
+        |pid| k::ListTransactionsRequestData { producer_id_filters: vec![pid], ..no_filters() };
+    let lasts = |ms| k::ListTransactionsRequestData { duration_filter: ms, ..no_filters() };
     let named = |pattern: &str| k::ListTransactionsRequestData {
         transactional_id_pattern: Some(text(pattern)),
-        ..every()
+        ..no_filters()
     };
     let rows = [
-        (every(), true),
+        (no_filters(), true),
         (states(&["Empty", "Ongoing"]), true),
         (states(&["Ongoing"]), true),
         (states(&["CompleteCommit"]), false),
         (states(&[UNKNOWN_STATE]), false),
-        (pids(owner.pid), true),
-        (pids(owner.pid + 1), false),
+        (pids(txn_producer.pid), true),
+        (pids(txn_producer.pid + 1), false),
         (lasts(0), true),
         (lasts(3_600_000), false),
-        (named(&format!("{}|y", owner.id)), true),
+        (named(&format!("{}|y", txn_producer.id)), true),
         (named("x"), false),
     ];
-    desk.rest(3)?;
-    for (filters, right) in rows {
+    harness.sleep(3)?;
+    for (filters, expected) in rows {
         let what = format!("ListTransactions with {filters:?}");
-        same(&what, owner.is_listed(desk, filters)?, found.clone().filter(|_| right))?;
+        check_eq(&what, txn_producer.list(harness, filters)?, found.clone().filter(|_| expected))?;
     }
     Ok(())
 }
 
 /// Checks that a transaction is aborted when it times out, and that its producer is fenced.
-fn overdue(desk: &mut Desk<'_>, owner: &mut Owner, (topic, sequence): (&str, i32)) -> Graded {
-    desk.code(3, owner.add(topic, &[0]), 0)?;
-    let batch =
-        produce(Some(&owner.id), (topic, 0), owner.writer(sequence), desk.wall_ms(), (&[200], 0));
-    desk.code(11, batch.clone(), 0)?;
-    desk.rest(TIMEOUT_MS as u64 - 500)?;
-    same(
+fn check_timeout(
+    harness: &mut BrokerHarness<'_>,
+    txn_producer: &mut TxnProducer,
+    (topic, sequence): (&str, i32),
+) -> CheckResult {
+    harness.expect_code(3, txn_producer.add_partitions_request(topic, &[0]), 0)?;
+    let batch = produce(
+        Some(&txn_producer.id),
+        (topic, 0),
+        txn_producer.writer(sequence),
+        harness.wall_ms(),
+        (&[200], 0),
+    );
+    harness.expect_code(11, batch.clone(), 0)?;
+    harness.sleep(TIMEOUT_MS as u64 - 500)?;
+    check_eq(
         "transaction state before the timeout",
-        owner.described(desk)?.transaction_state.as_str(),
+        txn_producer.describe(harness)?.transaction_state.as_str(),
         "Ongoing",
     )?;
-    desk.rest(1_000)?;
-    owner.completes(desk, "CompleteAbort")?;
-    desk.code(3, owner.add(topic, &[0]), 90)?;
-    desk.code(3, owner.ending(End::Commit), 90)?;
-    let next = Owner::new(desk, &owner.id, TIMEOUT_MS)?;
-    holds(
+    harness.sleep(1_000)?;
+    txn_producer.await_completion(harness, "CompleteAbort")?;
+    harness.expect_code(3, txn_producer.add_partitions_request(topic, &[0]), 90)?;
+    harness.expect_code(3, txn_producer.end_request(TxnEnd::Commit), 90)?;
+    let next = TxnProducer::new(harness, &txn_producer.id, TIMEOUT_MS)?;
+    check_that(
         "after a timeout the next producer must get the same producer id and an epoch at \
              least 2 higher",
-        next.pid == owner.pid && next.epoch > owner.epoch + 1,
+        next.pid == txn_producer.pid && next.epoch > txn_producer.epoch + 1,
     )?;
-    desk.code(11, batch, 47)?;
-    *owner = next;
-    owner.is(desk, "Empty", (-1, &[]))
+    harness.expect_code(11, batch, 47)?;
+    *txn_producer = next;
+    txn_producer.expect_state(harness, "Empty", (-1, &[]))
 }
 
 /// Checks that idle producer ids and transactional ids expire, and not too early.
-pub(super) fn idle(desk: &mut Desk<'_>) -> Graded {
-    let (id, topic) = (desk.name("idle"), desk.name("log"));
-    create(desk, &topic, 1, &[("cleanup.policy", "delete"), ("retention.ms", "-1")])?;
-    let owner = Owner::new(desk, &id, TIMEOUT_MS)?;
-    let told = request!(desk, 4, InitProducerId(init(None, 0)));
-    same(
+pub(super) fn expiration(harness: &mut BrokerHarness<'_>) -> CheckResult {
+    let (id, topic) = (harness.name("idle"), harness.name("log"));
+    create(harness, &topic, 1, &[("cleanup.policy", "delete"), ("retention.ms", "-1")])?;
+    let txn_producer = TxnProducer::new(harness, &id, TIMEOUT_MS)?;
+    let actual = request!(harness, 4, InitProducerId(init(None, 0)));
+    check_eq(
         "error code and epoch of InitProducerId without a transactional id",
-        (told.error_code, told.producer_epoch),
+        (actual.error_code, actual.producer_epoch),
         (0, 0),
     )?;
-    holds("producer ids must be unique", told.producer_id != owner.pid)?;
-    let pid = told.producer_id;
-    let writer = |sequence| Writer { pid, epoch: 0, sequence, transactional: false };
-    let send = |desk: &mut Desk<'_>, sequence: i32, right: i16| {
-        let at_ms = desk.wall_ms();
+    check_that("producer ids must be unique", actual.producer_id != txn_producer.pid)?;
+    let pid = actual.producer_id;
+    let writer = |sequence| BatchProducer { pid, epoch: 0, sequence, transactional: false };
+    let send = |harness: &mut BrokerHarness<'_>, sequence: i32, expected: i16| {
+        let at_ms = harness.wall_ms();
         let batch = produce(None, (&topic, 0), writer(sequence), at_ms, (&[300, 301], 0));
-        desk.code(11, batch, right)
+        harness.expect_code(11, batch, expected)
     };
     for sequence in [0, 2, 4, 6, 8, 10] {
-        send(desk, sequence, 0)?;
+        send(harness, sequence, 0)?;
     }
-    send(desk, 2, 0)?;
-    send(desk, 14, 45)?;
-    same(
+    send(harness, 2, 0)?;
+    send(harness, 14, 45)?;
+    check_eq(
         "log end offset after a duplicate and an out-of-order batch",
-        list(desk, (&topic, 0), -1, false)?.offset,
+        list_offset(harness, (&topic, 0), -1, false)?.offset,
         12,
     )?;
-    desk.reopen(11 * HOUR_MS)?;
-    desk.rest(1_500)?;
-    send(desk, 14, 45)?;
-    let told = producer(desk, (&topic, 0), pid)?;
-    same(
+    harness.restart(11 * HOUR_MS)?;
+    harness.sleep(1_500)?;
+    send(harness, 14, 45)?;
+    let actual = describe_producer(harness, (&topic, 0), pid)?;
+    check_eq(
         "last sequence of an idle producer before it expires",
-        told.map(|told| told.last_sequence),
+        actual.map(|actual| actual.last_sequence),
         Some(11),
     )?;
-    desk.reopen(2 * HOUR_MS)?;
-    desk.rest(1_500)?;
-    same("producer state after it expired", producer(desk, (&topic, 0), pid)?, None)?;
-    owner.is(desk, "Empty", (-1, &[]))?;
-    desk.reopen(10 * HOUR_MS)?;
-    desk.rest(1_500)?;
-    owner.is(desk, "Empty", (-1, &[]))?;
-    desk.reopen(2 * HOUR_MS)?;
-    desk.rest(1_500)?;
-    same(
+    harness.restart(2 * HOUR_MS)?;
+    harness.sleep(1_500)?;
+    check_eq(
+        "producer state after it expired",
+        describe_producer(harness, (&topic, 0), pid)?,
+        None,
+    )?;
+    txn_producer.expect_state(harness, "Empty", (-1, &[]))?;
+    harness.restart(10 * HOUR_MS)?;
+    harness.sleep(1_500)?;
+    txn_producer.expect_state(harness, "Empty", (-1, &[]))?;
+    harness.restart(2 * HOUR_MS)?;
+    harness.sleep(1_500)?;
+    check_eq(
         "error code of DescribeTransactions for an expired transactional id",
-        owner.described(desk)?.error_code,
+        txn_producer.describe(harness)?.error_code,
         105,
     )?;
-    desk.code(3, owner.add(&topic, &[0]), 49)?;
-    desk.may_reopen()?;
-    let next = Owner::new(desk, &id, TIMEOUT_MS)?;
-    holds(
+    harness.expect_code(3, txn_producer.add_partitions_request(&topic, &[0]), 49)?;
+    harness.maybe_restart()?;
+    let next = TxnProducer::new(harness, &id, TIMEOUT_MS)?;
+    check_that(
         "an expired transactional id must get a new producer id with epoch 0",
-        next.pid != owner.pid && next.epoch == 0,
+        next.pid != txn_producer.pid && next.epoch == 0,
     )
 }

@@ -1,18 +1,30 @@
 #!/usr/bin/env bash
-# Puts known bugs back, one at a time, and explores until the simulator finds each.
+# Applies each mutant patch in turn and checks that the simulator finds the bug.
 #
 #   sim/mutants/run.sh [--check] [--seeds N] [--repeat K] [--shrink S] [--jobs J] [--work DIR]
 #                      [--binary FILE] [ID…]
 #
-# --check only asks git whether every patch still applies; .ci/run does that. Otherwise each patch
-# is applied to a copy of the checked out files under DIR, built incrementally with the profile
-# `sim`, and explored from K start seeds (0, 1,000,000, 2,000,000, …), N seeds each. With --shrink
-# what each start found is shrunk, for S seconds at most. Prints a row of the table in README.md
-# for each. A line "# Worlds: OPTIONS" in a patch says of which worlds (--os). Ends with 1 when a
-# mutant survives one of its starts, or a patch does not apply or build. --binary builds nothing:
-# FILE is a simulator that has all mutants behind the environment variable MUTANT. A line
-# "# Test: NAME" says that no world has what it takes, and that this test of the core has to fail;
-# "# Scenario: NAME" that drawn worlds seldom have, and that this scenario has to.
+# Each patch is applied to a copy of the working tree, which is built incrementally with the `sim`
+# profile and explored. The script prints one row per mutant, in the format of the table in
+# README.md. Without IDs it runs all mutants.
+#
+#   --check        Only check that the patches apply. .ci/run uses this option.
+#   --seeds N      Explore up to N seeds from each start seed (default 2000).
+#   --repeat K     Use K start seeds: 0, 1,000,000, 2,000,000 and so on (default 1).
+#   --shrink S     Shrink each failing run for at most S seconds (default: do not shrink).
+#   --jobs J       Run J seeds in parallel (default 2).
+#   --work DIR     Keep the copy, the build and the logs in DIR (default target/mutants).
+#   --binary FILE  Do not build the simulator. Use FILE, a simulator that contains all mutants and
+#                  selects one with the environment variable MUTANT.
+#
+# These header lines in a patch change how the mutant is tested:
+#
+#   # Worlds: OPTIONS  Pass OPTIONS, such as --os, to `verdict-sim explore`.
+#   # Scenario: NAME   Random worlds rarely trigger the bug, so scenarios/NAME.toml must fail.
+#   # Test: NAME       No world can trigger the bug, so this unit test of the core must fail.
+#
+# The exit status is 1 if a mutant survives from any start seed, or if a patch does not apply or
+# does not build.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -37,7 +49,7 @@ patches=()
 if ((${#ids[@]})); then
   for id in "${ids[@]}"; do
     found=("$here/$id"-*.patch)
-    [ -e "${found[0]}" ] || { echo "no mutant $id" >&2; exit 2; }
+    [ -e "${found[0]}" ] || { echo "unknown mutant $id" >&2; exit 2; }
     patches+=("${found[0]}")
   done
 else
@@ -47,19 +59,20 @@ fi
 failed=0
 if [ -n "$check" ]; then
   for patch in "${patches[@]}"; do
-    git -C "$root" apply --check "$patch" || { echo "does not apply: ${patch##*/}"; failed=1; }
+    git -C "$root" apply --check "$patch" || { echo "patch does not apply: ${patch##*/}"; failed=1; }
   done
-  echo "${#patches[@]} mutants looked at"
+  echo "checked ${#patches[@]} mutant patches"
   exit $failed
 fi
 
 tree=$work/tree
 mkdir -p "$tree"
 work=$(cd "$work" && pwd) tree=$work/tree
-# Outside of any repository, git applies patches to plain files.
+# Hide the enclosing repository from git, so that `git apply` patches the files of the copy.
 export GIT_CEILING_DIRECTORIES=$work CARGO_INCREMENTAL=1 CARGO_TARGET_DIR=$work/target
 
-# Gives the copy the files of the root that differ, so that cargo builds only what changed.
+# Updates the copy from the working tree. Unchanged files are not touched, so cargo does not
+# rebuild them.
 refresh() {
   git -C "$root" ls-files -co --exclude-standard | while IFS= read -r file; do
     [ -f "$root/$file" ] || continue
@@ -72,25 +85,26 @@ refresh() {
   done
 }
 
-# Builds the simulator with a patch, or says why not.
+# Builds the simulator with a patch applied. Prints the reason if that fails.
 build() {
   refresh
   (cd "$tree" && git apply "$1") || { echo 'DOES NOT APPLY'; return 1; }
   (cd "$tree" && cargo build -q -p verdict-sim --profile sim) || { echo 'DOES NOT BUILD'; return 1; }
 }
 
-# The value at a per cent of the sorted numbers on stdin.
+# Prints the given percentile of the numbers on stdin.
 at() { sort -n | awk -v p="$1" '{ v[NR] = $1 } END { i = int((NR * p + 99) / 100); print v[i < 1 ? 1 : i] }'; }
 
-# Explores from one start; adds to the counts, oracles and steps.
+# Explores from one start seed and appends the result to $counts, $oracles and $steps. Returns 1 if
+# the mutant survives.
 explore() {
   local from=$1 code=0 first number
   rm -rf "$work/found"
-  # shellcheck disable=SC2086 # options, none or many
+  # shellcheck disable=SC2086 # $worlds holds zero or more options
   "$sim" explore $worlds --from "$from" --seeds "$seeds" --jobs "$jobs" \
     --failures 1 --check-every 0 --save "$work/found" >"$log" 2>&1 || code=$?
   ((code)) || return 1
-  first=$(grep -m1 '^seed ' "$log") || { echo "no seed failed, and yet: $log" >&2; exit 2; }
+  first=$(grep -m1 '^seed ' "$log") || { echo "the simulator failed without reporting a seed; see $log" >&2; exit 2; }
   number=$(sed -E 's/^seed ([0-9]+):.*/\1/' <<<"$first")
   counts+="$((number - from + 1))"$'\n'
   oracles+="$(grep -oE '^seed [0-9]+: (O[0-9]+|[a-z ]+)' <<<"$first" | sed -E 's/^seed [0-9]+: //')"$'\n'

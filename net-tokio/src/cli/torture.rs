@@ -33,7 +33,7 @@ pub(super) struct Options {
     bootstrap: Option<String>,
     /// Start a local cluster of N brokers that share a bucket, instead of a standalone broker
     #[arg(long, alias = "members", value_name = "N", conflicts_with = "bootstrap")]
-    #[arg(value_parser = value_parser!(u16).range(MEMBERS))]
+    #[arg(value_parser = value_parser!(u16).range(BROKER_COUNT_RANGE))]
     brokers: Option<u16>,
     /// Bucket for --brokers. Data is written under a new trial-* prefix and is not deleted
     /// [default: a temporary directory]

@@ -12,7 +12,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     fs::create_dir_all(&dir)?;
     for seed in 0..count {
         let name = dir.join(format!("seed-{seed}"));
-        fs::write(name, verdict_core::memory::fuzz::any_connection(seed))?;
+        fs::write(name, verdict_core::in_memory::fuzz::any_connection(seed))?;
     }
     Ok(())
 }

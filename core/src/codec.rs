@@ -7,6 +7,10 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, BytesMut};
 
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::codec::*;
+
 /// An error decoding a persisted record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum RecordDecodeError {

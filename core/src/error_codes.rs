@@ -6,7 +6,7 @@
 use crate::batch::{BatchError, BatchErrorReason};
 use crate::error::ErrorCode;
 use crate::group::GroupError;
-use crate::meta::MetadataError;
+use crate::metadata::MetadataError;
 use crate::partition::AppendError;
 use crate::txn::TxnError;
 

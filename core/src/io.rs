@@ -14,6 +14,9 @@ use bytes::Bytes;
 use crate::access::Principal;
 use crate::clean::{CleanerJob, CleanerJobResult};
 use crate::cluster::{ClusterInput, ClusterOutput};
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::io::*;
 pub use crate::file::{FilePath, FileRegion, RemoteFile};
 use crate::wire::{Request, Response};
 

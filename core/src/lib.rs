@@ -39,16 +39,17 @@ mod broker;
 pub mod clean;
 pub mod cluster;
 pub mod codec;
+mod compat;
 pub mod config;
 pub mod error;
 mod error_codes;
 mod file;
 pub mod group;
 mod ids;
+pub mod in_memory;
 pub mod io;
 pub mod marks;
-pub mod memory;
-pub mod meta;
+pub mod metadata;
 pub mod node;
 pub mod partition;
 mod pattern;
@@ -60,3 +61,6 @@ pub mod time;
 pub mod txn;
 pub mod types;
 pub mod wire;
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::root::*;

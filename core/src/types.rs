@@ -6,6 +6,10 @@ use core::fmt;
 
 use kacrab_protocol::{KafkaString, KafkaUuid};
 
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::types::*;
+
 /// A producer id (pid), or [`NO_PRODUCER_ID`].
 pub type ProducerId = i64;
 /// A producer epoch, or [`NO_PRODUCER_EPOCH`].

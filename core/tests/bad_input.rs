@@ -16,9 +16,9 @@ use kacrab_protocol::generated::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
 use support::{FETCH, PRODUCE, TestDriver, TestProducer, fetch, produce};
+use verdict_core::in_memory::RequestOutcome;
 use verdict_core::io::{ConnId, Input};
-use verdict_core::memory::RequestOutcome;
-use verdict_core::wire::hostile::{KnownResources, RequestFuzzer};
+use verdict_core::wire::malformed::{KnownResources, RequestFuzzer};
 use verdict_core::wire::{
     APIS, ApiRange, DecodeLimits, Request, Response, decode_request, encode_response,
 };

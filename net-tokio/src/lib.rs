@@ -3,3 +3,7 @@
 
 #[cfg(not(madsim))]
 pub mod cli;
+mod compat;
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::root::*;

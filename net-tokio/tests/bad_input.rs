@@ -26,7 +26,7 @@ use kacrab_protocol::generated::{
     ListTransactionsRequestData,
 };
 use support::{FETCH, PRODUCE, TestProducer, assert_produced, fetch, produce};
-use verdict_core::wire::hostile::{KnownResources, RequestFuzzer};
+use verdict_core::wire::malformed::{KnownResources, RequestFuzzer};
 use verdict_core::wire::{APIS, ApiRange, DecodeLimits, Request, Response, client, decode_request};
 
 const REQUESTS: u64 = 20;

@@ -6,10 +6,13 @@
 //! verifies the whole path from the choices to the oracles: the broker acknowledges a record,
 //! crashes and loses it.
 
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::canary::*;
 use crate::explore::{RunResult, plan_of};
 use crate::history::{Event, History, ObservedFetch, OpOutcome};
 use crate::oracles::check_history;
-use crate::record::RecordedRun;
+use crate::scenario::recorded_run::RecordedRun;
 use crate::trace::Trace;
 
 /// The number of seeds within which the lying disk must be detected. Detection needs a crash, which

@@ -9,9 +9,9 @@
 //! * [`scenario`]: scripted runs that inject faults at named points.
 //! * [`explore`]: runs many seeds in parallel; [`nightly`]: does so for hours.
 //! * [`exhaust`]: tries every schedule of a small world.
-//! * [`record`] and [`shrink`]: save a failing run to a file and minimize it.
-//! * [`out`]: writes to standard output and handles a closed pipe.
-//! * [`tale`]: builds the timeline of a run; [`page`]: writes it as HTML using `verdict-page`.
+//! * [`crate::scenario::recorded_run`] and [`shrink`]: save a failing run to a file and minimize it.
+//! * [`stdout`]: writes to standard output and handles a closed pipe.
+//! * [`timeline`]: builds the timeline of a run; [`page`]: writes it as HTML using `verdict-page`.
 //! * [`canary`]: runs with a deliberate defect that the oracles must detect.
 //!
 //! # Extending the simulator
@@ -23,20 +23,26 @@
 pub mod canary;
 pub mod choices;
 pub mod clients;
+mod compat;
 pub mod disk;
+pub mod env;
 pub mod exhaust;
 pub mod explore;
 pub mod marks;
 pub mod nightly;
-pub mod out;
 pub mod page;
-pub mod record;
 pub mod report;
+mod requests;
 pub mod save;
 pub mod scenario;
 pub mod shrink;
-pub mod tale;
+pub mod stdout;
+pub mod timeline;
 pub mod trace;
 pub mod world;
 
 pub use verdict_judge::{history, oracles};
+
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::root::*;

@@ -10,13 +10,15 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::canary;
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::nightly::*;
 use crate::explore::{Exploration, ExplorationSummary, RunFailure, explore, explore_until};
-use crate::out;
-use crate::record::RecordedRun;
 use crate::report::{SEEDS_TO_HIT, averages, marks_due, progress, speed};
 use crate::save::{commit, save_seed, save_shrunk, shrunk_name};
-use crate::say;
+use crate::scenario::recorded_run::RecordedRun;
+pub use crate::stdout::worst;
+use crate::{canary, say, stdout};
 
 /// The configuration of a nightly run.
 #[derive(Clone, Debug)]
@@ -48,14 +50,6 @@ pub struct NightlyResult {
     pub exit_code: u8,
 }
 
-/// Returns the most severe exit code. The order is broken invariant, safety, nondeterminism,
-/// liveness.
-#[must_use]
-pub fn worst(codes: impl Iterator<Item = u8>) -> u8 {
-    let rank = |code: u8| [127, 129, 130, 128].iter().position(|&known| known == code);
-    codes.filter(|&code| code != 0).min_by_key(|&code| rank(code).unwrap_or(9)).unwrap_or(0)
-}
-
 impl NightlyConfig {
     /// Runs until the time limit is reached or `stop` is set, and prints progress.
     #[must_use]
@@ -83,7 +77,7 @@ impl NightlyConfig {
         let failing = |seed: u64, failure: &RunFailure| {
             // Save before printing, because printing exits the process if stdout is closed.
             let saved = save_seed(&self.save, seed.into(), &commit);
-            out::found(failure.exit_code());
+            stdout::found(failure.exit_code());
             say!("seed {seed}: {failure}");
             match saved {
                 Ok(path) => say!("  saved: {}", path.display()),

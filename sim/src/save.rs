@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::explore::RunFailure;
-use crate::record::RecordedRun;
 use crate::scenario::Scenario;
+use crate::scenario::recorded_run::RecordedRun;
 use crate::shrink::{ShrinkResult, shrink, shrink_to_marks};
 use crate::trace::Trace;
 use crate::world::Seed;

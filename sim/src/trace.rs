@@ -4,7 +4,10 @@
 
 use verdict_page::Timeline;
 
-use crate::tale::TimelineBuilder;
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::trace::*;
+use crate::timeline::TimelineBuilder;
 
 /// The trace of one run.
 #[derive(Clone, Debug)]

@@ -4,9 +4,9 @@
 use allocation_counter::measure;
 use verdict_sim::choices::ChoiceSource;
 use verdict_sim::clients::Client;
+use verdict_sim::env::scripted_faults::ScriptedFaults;
 use verdict_sim::explore::run_world;
 use verdict_sim::trace::Trace;
-use verdict_sim::world::pins::ScriptedFaults;
 use verdict_sim::world::{Plan, World, WorldOverrides};
 
 const SEEDS: u64 = 40;

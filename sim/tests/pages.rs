@@ -3,11 +3,10 @@
 use std::path::Path;
 
 use verdict_page::{DeliveryStatus, StepKind, Timeline, TimelineStep};
-use verdict_sim::canary;
 use verdict_sim::explore::RunResult;
-use verdict_sim::page;
 use verdict_sim::scenario::Scenario;
 use verdict_sim::trace::Trace;
+use verdict_sim::{canary, page};
 
 fn replayed(name: &str) -> Timeline {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios");
@@ -21,7 +20,7 @@ fn find_step(timeline: &Timeline, is: impl Fn(&TimelineStep) -> bool) -> usize {
 
 #[test]
 fn lost_response_appears_between_decision_and_retry() {
-    let timeline = replayed("end-txn-answer-lost-and-repeated.toml");
+    let timeline = replayed("end-txn-retry-after-lost-response.toml");
     let has_text = |text: &'static str| move |step: &TimelineStep| step.text == text;
     let decided = find_step(&timeline, has_text("transaction 1 is decided: commit"));
     let is_lost =
@@ -43,7 +42,7 @@ fn lost_response_appears_between_decision_and_retry() {
 
 #[test]
 fn last_stable_offset_waits_for_open_transaction() {
-    let timeline = replayed("end-txn-answer-lost-and-repeated.toml");
+    let timeline = replayed("end-txn-retry-after-lost-response.toml");
     let marker = find_step(&timeline, |step| step.kind == StepKind::Marker);
     let (at_us, lane) = (
         timeline.steps[marker].at_us,

@@ -2,8 +2,8 @@
 
 use verdict_sim::canary;
 use verdict_sim::explore::run_seed;
-use verdict_sim::record::RecordedRun;
 use verdict_sim::scenario::Scenario;
+use verdict_sim::scenario::recorded_run::RecordedRun;
 use verdict_sim::trace::Trace;
 
 #[test]

@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| verdict_core::meta::fuzz::read_any_record(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| verdict_core::metadata::fuzz::read_any_record(data));

@@ -12,6 +12,9 @@ mod host;
 mod principal;
 mod records;
 mod scram;
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::access::*;
 #[cfg(test)]
 mod tests;
 

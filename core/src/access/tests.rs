@@ -39,9 +39,10 @@ fn dora() -> RequestPrincipal {
 
 #[test]
 fn deny_overrides_allow_except_for_super_users() {
-    use self::Permission::{Allow, Deny};
     use Operation::Read;
     use PatternType::{Literal, Prefixed};
+
+    use self::Permission::{Allow, Deny};
     let access =
         image_with(&[acl(Allow, Read, Literal, "orders"), acl(Deny, Read, Prefixed, "ord")]);
     let plain = Authorizer::default();

@@ -18,10 +18,10 @@ use kacrab_protocol::generated::{
     DescribeAclsRequestData, DescribeAclsResponseData,
 };
 
-use super::after_change::MetadataWaiter;
-use super::changes;
-use super::clients::ApiBroker;
 use super::context::RequestContext;
+use super::metadata_wait::MetadataWaiter;
+use super::metadata_write;
+use super::state::ApiBroker;
 use crate::access::{
     AccessRecord, Acl, AclFilter, CLUSTER_NAME, Operation, PatternFilter, PatternType, Permission,
     Principal, ResourceType, is_host_pattern,
@@ -175,7 +175,7 @@ pub(super) fn create(
         let results = results.collect();
         Response::CreateAcls(CreateAclsResponseData { results, ..Default::default() })
     };
-    changes::append_all(broker, context, records, make_response);
+    metadata_write::append_all(broker, context, records, make_response);
 }
 
 /// Returns the error code and message for one entry, given the outcome of the metadata write.
@@ -285,7 +285,7 @@ pub(super) fn delete(
         let filter_results = filter_results.collect();
         Response::DeleteAcls(DeleteAclsResponseData { filter_results, ..Default::default() })
     };
-    changes::append_all(broker, context, records, make_response);
+    metadata_write::append_all(broker, context, records, make_response);
 }
 
 fn removed_acl(acl: &Acl, outcome: ErrorCode) -> DeleteAclsMatchingAcl {

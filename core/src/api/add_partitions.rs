@@ -11,10 +11,10 @@ use kacrab_protocol::generated::add_partitions_to_txn_response::{
     AddPartitionsToTxnTopicResult,
 };
 
-use super::clients::ApiBroker;
 use super::context::RequestContext;
 use super::delayed::{DelayedAddPartitions, DelayedRequest};
-use super::repeated::keep_last;
+use super::duplicates::keep_last;
+use super::state::ApiBroker;
 use super::transactions::map_fenced_error;
 use crate::broker::BrokerTimer;
 use crate::error::ErrorCode;

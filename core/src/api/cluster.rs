@@ -12,11 +12,10 @@ use kacrab_protocol::generated::find_coordinator_response::{
 };
 use kacrab_protocol::generated::{DescribeClusterRequestData, FindCoordinatorRequestData};
 
-use super::after_change::MetadataWaiter;
-use super::authorized_operations;
-use super::clients::ApiBroker;
 use super::context::RequestContext;
-use super::controller;
+use super::metadata_wait::MetadataWaiter;
+use super::state::ApiBroker;
+use super::{authorized_operations, controller};
 use crate::cluster::BrokerEndpoint;
 use crate::error::ErrorCode;
 use crate::types::{CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, TopicName, TopicPartition};

@@ -19,17 +19,17 @@ use kacrab_protocol::generated::{
 };
 
 use super::authorized_operations;
-use super::clients::ApiBroker;
 use super::context::RequestContext;
 use super::delayed::DelayedRequest;
 use super::groups::kafka_string;
 use super::offsets::optional_str;
+use super::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::group::{
     ConsumerHeartbeat, ConsumerHeartbeatReply, DescribedConsumer, DescribedConsumerGroup,
     GroupError,
 };
-use crate::meta::GROUP_VERSION;
+use crate::metadata::GROUP_VERSION;
 use crate::types::{TopicId, TopicName};
 use crate::wire::Response;
 

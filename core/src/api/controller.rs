@@ -4,7 +4,7 @@
 //! the reported controller, however, so all brokers report the same one. As a result changes rarely
 //! race, and consecutive changes are validated by the same broker.
 
-use super::clients::ApiBroker;
+use super::state::ApiBroker;
 use crate::cluster::NodeId;
 use crate::error::ErrorCode;
 

@@ -15,7 +15,7 @@ use super::list_offsets::delayed::DelayedListOffsets;
 use super::produce::delayed::DelayedProduce;
 use crate::error::ErrorCode;
 use crate::group::{GroupError, GroupId, OffsetCommit, TxnOffsets};
-use crate::meta::{MetadataError, TopicPlan};
+use crate::metadata::{MetadataError, TopicPlan};
 use crate::time::Timestamp;
 use crate::types::{Offset, ProducerId, TopicId, TopicName, TopicPartition};
 use crate::wire::Response;

@@ -8,10 +8,10 @@ use kacrab_protocol::generated::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsResponseData, DeleteRecordsTopicResult,
 };
 
-use super::clients::ApiBroker;
 use super::context::RequestContext;
 use super::delayed::{DelayedDeleteRecords, DelayedRequest, DeleteRecordsPartitionStatus};
-use super::repeated::keep_last;
+use super::duplicates::keep_last;
+use super::state::ApiBroker;
 use crate::broker::OnPersisted;
 use crate::error::ErrorCode;
 use crate::types::{Offset, PartitionId, TopicName, TopicPartition};

@@ -1,15 +1,15 @@
 //! Routes each client request to the handler for its API.
 
-use super::after_change::MetadataWaiter;
-use super::clients::ApiBroker;
 use super::context::RequestContext;
 use super::delayed::DelayedRequest;
-use super::refuse::reject;
+use super::error_response::reject;
+use super::metadata_wait::MetadataWaiter;
+use super::state::ApiBroker;
 use super::{
-    acls, add_partitions, api_versions, cluster, configs, consumer_groups, delete_records, fetch,
-    group_admin, groups, hopeless, leader_epochs, leaders, list_offsets, log_dirs, offsets,
-    produce, quorum, quotas, rights, sasl, scram, topics, transactions, txn_admin, txn_offsets,
-    write_txn_markers,
+    acls, add_partitions, api_versions, authorization, cluster, configs, consumer_groups,
+    delete_records, fetch, group_admin, groups, leader_epochs, list_offsets, log_dirs, offsets,
+    precheck, produce, quorum, quotas, reassignments, sasl, scram, topics, transactions, txn_admin,
+    txn_offsets, write_txn_markers,
 };
 use crate::error::ErrorCode;
 use crate::io::ConnId;
@@ -46,9 +46,9 @@ const fn is_stateless(request: &Request) -> bool {
 
 /// Authorizes a new or resumed request, applies quotas and runs its handler.
 pub(super) fn resume(broker: &mut ApiBroker, mut context: RequestContext, request: Request) {
-    let Some(request) = rights::authorize(broker, &mut context, request) else { return };
+    let Some(request) = authorization::authorize(broker, &mut context, request) else { return };
     let Some(request) = quotas::admit(broker, &mut context, request) else { return };
-    if let Some(code) = hopeless::check(context.version, &request) {
+    if let Some(code) = precheck::check(context.version, &request) {
         return reject(broker, &context, &request, code);
     }
     match request {
@@ -128,12 +128,12 @@ fn resume_admin(broker: &mut ApiBroker, context: RequestContext, request: Reques
             topics::describe_partitions(broker, &context, &request);
         }
         Request::OffsetForLeaderEpoch(request) => leader_epochs::handle(broker, &context, &request),
-        Request::ElectLeaders(request) => leaders::elect(broker, context, request),
+        Request::ElectLeaders(request) => reassignments::elect(broker, context, request),
         Request::AlterPartitionReassignments(request) => {
-            leaders::reassign(broker, context, request);
+            reassignments::reassign(broker, context, request);
         }
         Request::ListPartitionReassignments(request) => {
-            leaders::list_reassignments(broker, &context, &request);
+            reassignments::list_reassignments(broker, &context, &request);
         }
         Request::DescribeLogDirs(request) => {
             log_dirs::describe(broker, &context, &request);

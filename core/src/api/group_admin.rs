@@ -21,11 +21,11 @@ use kacrab_protocol::generated::{
 };
 
 use super::authorized_operations;
-use super::clients::ApiBroker;
 use super::context::RequestContext;
 use super::delayed::DelayedRequest;
 use super::groups::{code_of, kafka_string};
 use super::offsets::{check_partition, is_omitted, resolve};
+use super::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::group::{DescribedGroup, GroupError, GroupId, PartitionResults};
 use crate::types::{TopicId, TopicName, TopicPartition};

@@ -17,10 +17,10 @@ use kacrab_protocol::generated::{
     LeaveGroupRequestData, LeaveGroupResponseData, SyncGroupRequestData, SyncGroupResponseData,
 };
 
-use super::clients::ApiBroker;
 use super::context::RequestContext;
 use super::delayed::DelayedRequest;
 use super::offsets::optional_str;
+use super::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::group::{
     GroupError, Heartbeat, JoinGroup, JoinProtocol, JoinReply, LeaveReply, LeavingMember,

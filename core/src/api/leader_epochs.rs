@@ -9,9 +9,9 @@ use kacrab_protocol::generated::{
     OffsetForLeaderEpochRequestData, OffsetForLeaderEpochResponseData,
 };
 
-use super::clients::ApiBroker;
 use super::context::RequestContext;
 use super::fetch::evaluate::check_epoch;
+use super::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::types::{Offset, TopicPartition};
 use crate::wire::Response;

@@ -17,9 +17,9 @@ use kacrab_protocol::generated::{
     DescribeLogDirsResponseData,
 };
 
-use super::clients::ApiBroker;
 use super::context::RequestContext;
-use super::repeated::keep_last;
+use super::duplicates::keep_last;
+use super::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::types::{PartitionId, TopicPartition};
 use crate::wire::Response;

@@ -14,10 +14,10 @@ use kacrab_protocol::generated::offset_fetch_response::{
 };
 use kacrab_protocol::generated::{OffsetCommitRequestData, OffsetFetchRequestData};
 
-use super::clients::ApiBroker;
 use super::context::RequestContext;
 use super::delayed::{CommitTopic, DelayedRequest};
-use super::refuse::reject;
+use super::error_response::reject;
+use super::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::group::{
     CommitPartition, FetchedOffset, FetchedPartition, GroupError, OffsetCommit, PartitionResults,

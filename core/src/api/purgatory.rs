@@ -9,9 +9,9 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::after_change::MetadataWaiter;
 use super::context::RequestContext;
 use super::delayed::DelayedRequest;
+use super::metadata_wait::MetadataWaiter;
 use crate::io::{ConnId, RequestId};
 use crate::store::ReadId;
 use crate::txn::VerifyId;

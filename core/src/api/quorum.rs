@@ -16,15 +16,14 @@ use kacrab_protocol::generated::{
     DescribeQuorumRequestData, UpdateFeaturesRequestData, UpdateFeaturesResponseData,
 };
 
-use super::after_change::MetadataWaiter;
-use super::changes;
-use super::clients::ApiBroker;
 use super::context::RequestContext;
-use super::controller;
 use super::delayed::DelayedChange;
+use super::metadata_wait::MetadataWaiter;
+use super::state::ApiBroker;
+use super::{controller, metadata_write};
 use crate::cluster::BrokerEndpoint;
 use crate::error::ErrorCode;
-use crate::meta::{SUPPORTED_FEATURES, TRANSACTION_VERSION};
+use crate::metadata::{SUPPORTED_FEATURES, TRANSACTION_VERSION};
 use crate::types::{METADATA_TOPIC, PartitionId};
 use crate::wire::{Request, Response};
 
@@ -158,7 +157,7 @@ pub(crate) fn update_features(
         failed: make_response(controller::write_failure_code(broker)),
     };
     let records = if request.validate_only { Vec::new() } else { records };
-    changes::append(broker, context, records, change);
+    metadata_write::append(broker, context, records, change);
 }
 
 /// Returns the record for one feature update, or `None` if the level is unchanged.

@@ -1,7 +1,7 @@
 //! The single exit point for responses.
 
-use super::clients::ApiBroker;
-use super::rights::filter_response;
+use super::authorization::filter_response;
+use super::state::ApiBroker;
 use crate::io::{Output, RequestId};
 use crate::wire::Response;
 

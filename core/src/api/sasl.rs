@@ -4,8 +4,8 @@
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::{SaslAuthenticateResponseData, SaslHandshakeResponseData};
 
-use super::clients::ApiBroker;
 use super::context::RequestContext;
+use super::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::wire::Response;
 

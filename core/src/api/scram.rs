@@ -20,11 +20,11 @@ use kacrab_protocol::generated::{
     DescribeUserScramCredentialsRequestData, DescribeUserScramCredentialsResponseData,
 };
 
-use super::after_change::MetadataWaiter;
-use super::changes;
-use super::clients::ApiBroker;
 use super::context::RequestContext;
-use super::repeated::duplicates;
+use super::duplicates::duplicates;
+use super::metadata_wait::MetadataWaiter;
+use super::metadata_write;
+use super::state::ApiBroker;
 use crate::access::{AccessImage, AccessRecord, ScramCredential, ScramMechanism};
 use crate::error::ErrorCode;
 use crate::wire::{Request, Response};
@@ -125,7 +125,7 @@ pub(super) fn alter(
         let data = AlterUserScramCredentialsResponseData { results, ..Default::default() };
         Response::AlterUserScramCredentials(data)
     };
-    changes::append_all(broker, context, records, make_response);
+    metadata_write::append_all(broker, context, records, make_response);
 }
 
 fn mechanism_of(name: &str, code: i8) -> Result<ScramMechanism, (ErrorCode, &'static str)> {

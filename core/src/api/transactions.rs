@@ -5,9 +5,9 @@ use kacrab_protocol::generated::{
     InitProducerIdRequestData, InitProducerIdResponseData,
 };
 
-use super::clients::ApiBroker;
 use super::context::RequestContext;
 use super::delayed::DelayedRequest;
+use super::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::txn::{InitProducerId, InitProducerIdResult, TxnReply, TxnReplyTo};
 use crate::types::{

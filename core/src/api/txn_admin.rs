@@ -1,8 +1,7 @@
 //! Transaction administration: DescribeProducers, DescribeTransactions and ListTransactions
 //! (`docs/protocol.md` §8.5 to §8.7).
 
-use alloc::collections::BTreeMap;
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -20,8 +19,8 @@ use kacrab_protocol::generated::{
     DescribeProducersRequestData, DescribeTransactionsRequestData, ListTransactionsRequestData,
 };
 
-use super::clients::ApiBroker;
 use super::context::RequestContext;
+use super::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::txn::{ListFilters, TxnDescription, TxnError};
 use crate::types::TopicPartition;
@@ -56,7 +55,7 @@ fn producers_of(broker: &ApiBroker, topic: &str, partition_index: i32) -> Partit
         error_message: Some(KafkaString::from(alloc::format!("{code}"))),
         ..Default::default()
     };
-    if crate::meta::check_topic_name(topic).is_err() {
+    if crate::metadata::check_topic_name(topic).is_err() {
         return error_response(ErrorCode::InvalidTopicException);
     }
     let Some(id) = broker.meta.partition_id(&TopicPartition::new(topic, partition_index)) else {

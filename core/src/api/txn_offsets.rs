@@ -11,10 +11,10 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::clients::ApiBroker;
 use super::context::RequestContext;
 use super::delayed::{CommitTopic, DelayedRequest, DelayedTxnOffsets};
 use super::offsets::{check_partition, is_omitted, optional_str, resolve};
+use super::state::ApiBroker;
 use crate::broker::{Message, VerifyRequest};
 use crate::error::ErrorCode;
 use crate::group::{CommitPartition, GroupError, OffsetCommit, TxnOffsets};

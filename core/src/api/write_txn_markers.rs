@@ -10,9 +10,9 @@ use kacrab_protocol::generated::write_txn_markers_response::{
     WriteTxnMarkersResponseData,
 };
 
-use super::clients::ApiBroker;
 use super::context::RequestContext;
 use super::delayed::{DelayedMarkers, DelayedRequest};
+use super::state::ApiBroker;
 use crate::broker::{MarkerReply, Message};
 use crate::error::ErrorCode;
 use crate::types::{TopicPartition, TxnDecision, TxnMarker};

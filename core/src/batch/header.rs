@@ -2,9 +2,8 @@
 
 use bytes::{BufMut, BytesMut};
 
-use crate::types::{NO_PRODUCER_ID, Offset, ProducerEpoch, ProducerId};
-
 use super::Compression;
+use crate::types::{NO_PRODUCER_ID, Offset, ProducerEpoch, ProducerId};
 
 /// The source of a batch's timestamps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -10,35 +10,37 @@
 //! over a segment. [`BatchBuilder`] and [`control_batch`] build the batches that the broker writes
 //! itself (`docs/protocol.md` §6.6, §9.1).
 
+mod buffers;
 mod build;
 mod compress;
-mod fault;
+mod continuity;
+mod decompress;
+mod error;
 pub mod fuzz;
 mod header;
-mod order;
-mod pack;
-mod parts;
 mod records;
 mod rewrite;
-mod screen;
-mod spread;
+mod split;
+mod validate;
 mod view;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::types::Offset;
-
+pub use self::buffers::{BatchHeaderIter, headers, join};
 pub use self::build::{BatchBuilder, control_batch, parse_marker};
-pub use self::compress::Compression;
-pub use self::fault::{BatchError, BatchErrorReason, BatchErrorScope};
+pub(crate) use self::continuity::ContinuityCheck;
+pub use self::decompress::Compression;
+pub use self::error::{BatchError, BatchErrorReason, BatchErrorScope};
 pub use self::header::{BatchAttributes, BatchHeader, TimestampType};
-pub(crate) use self::order::ContinuityCheck;
-pub use self::parts::{BatchHeaderIter, headers, join};
 pub use self::records::{Record, RecordHeader, RecordIter, RecordSource, records};
 pub(crate) use self::rewrite::recompressed;
 pub use self::rewrite::{emptied, rewrite};
-pub use self::screen::{BatchIter, ValidatedRecords, ValidationLimits, batches, validate};
-pub(crate) use self::spread::split_tombstones;
+pub(crate) use self::split::split_tombstones;
+pub use self::validate::{BatchIter, ValidatedRecords, ValidationLimits, batches, validate};
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::batch::*;
+use crate::types::Offset;
 
 /// Exactly one complete batch whose length and CRC were verified.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

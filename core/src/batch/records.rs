@@ -5,11 +5,11 @@ use core::ops::Range;
 
 use bytes::Bytes;
 
-use super::compress::{self, DecompressError};
+use super::decompress::DecompressError;
 use super::view::{RecordCursor, can_hold};
 use super::{
     BatchError, BatchErrorReason, BatchHeader, CheckedBatch, Compression, RecordSummary,
-    StoredBatch, TimestampType, ValidationLimits,
+    StoredBatch, TimestampType, ValidationLimits, decompress,
 };
 
 /// A record's header.
@@ -138,7 +138,7 @@ fn decompress_payload(
     match header.compression() {
         None => Err(BatchErrorReason::UnknownCodec(header.attributes.codec())),
         Some(Compression::None) => Ok(payload.clone()),
-        Some(codec) => match compress::decompress(codec, payload, limit) {
+        Some(codec) => match decompress::decompress(codec, payload, limit) {
             Ok(bytes) => Ok(bytes.into()),
             Err(DecompressError::Corrupt) => Err(BatchErrorReason::Undecodable),
             Err(DecompressError::TooLarge) => Err(BatchErrorReason::DecompressedTooLarge),

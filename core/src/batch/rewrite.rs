@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use super::build::put_record;
 use super::{
     BatchAttributes, BatchHeader, CheckedBatch, Compression, Record, ValidationLimits, compress,
-    crc_of, encode_header, pack,
+    crc_of, decompress, encode_header,
 };
 
 /// The attribute bits that are retained when a batch is rebuilt. Clients may not set a delete
@@ -41,7 +41,7 @@ pub fn rewrite(
     }
     header.record_count = i32::try_from(records.len()).ok()?;
     header.max_timestamp = records.iter().map(|record| record.timestamp).max()?;
-    let compressed = pack::compress(header.compression()?, &body)?;
+    let compressed = compress::compress(header.compression()?, &body)?;
     finish_batch(header, compressed.into())
 }
 
@@ -64,8 +64,8 @@ pub fn emptied(original: &BatchHeader) -> Option<CheckedBatch> {
 pub(crate) fn recompressed(batch: &CheckedBatch, codec: Compression) -> Option<CheckedBatch> {
     let mut header = *batch.header();
     let limit = ValidationLimits::STORED_BATCH_BYTES;
-    let plain = compress::decompress(header.compression()?, &batch.payload(), limit).ok()?;
-    let compressed = pack::compress(codec, &plain)?;
+    let plain = decompress::decompress(header.compression()?, &batch.payload(), limit).ok()?;
+    let compressed = compress::compress(codec, &plain)?;
     header.attributes =
         BatchAttributes(header.attributes.0 & RETAINED_ATTRIBUTES).with_codec(codec);
     Some(CheckedBatch { facts: batch.facts, ..finish_batch(header, compressed.into())? })

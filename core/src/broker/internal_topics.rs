@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::settings::{TOMBSTONE_BATCH_BYTES, log_config};
+use super::component_configs::{TOMBSTONE_BATCH_BYTES, log_config};
 use super::{AppendRejection, Broker, EventSink};
 use crate::batch::BatchHeader;
 use crate::partition::{AppendError, LogConfig};

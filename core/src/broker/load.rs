@@ -121,7 +121,7 @@ impl<L: EventSink> Broker<L> {
                 let log = self.partitions.get(&PartitionId::METADATA);
                 self.metadata_end = log.map_or(0, Partition::high_watermark);
                 self.notify_groups_of_all_topics();
-                let level = self.meta.feature_level(crate::meta::TRANSACTION_VERSION);
+                let level = self.meta.feature_level(crate::metadata::TRANSACTION_VERSION);
                 self.txn.set_transaction_version(level);
                 // Logs pick up their configs when they are opened.
                 self.apply_dynamic_configs();

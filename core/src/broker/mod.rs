@@ -11,22 +11,22 @@
 //! * The state machines never call each other. They queue effects, and [`Broker::process_effects`] delivers
 //!   them.
 
-mod after_turn;
+mod append_error;
 mod boot;
 mod cleaning;
 mod cluster;
-mod configs;
-mod departed;
+mod component_configs;
+mod deleted_logs;
+mod dynamic_config;
+mod effects;
+mod event;
 mod internal_topics;
 mod load;
 mod message;
-mod notice;
+mod on_persisted;
 mod partitions;
 mod phase;
-mod refused;
 mod retention;
-mod settings;
-mod settle;
 mod tick;
 mod timers;
 mod topics;
@@ -37,21 +37,21 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-pub(crate) use self::after_turn::OnPersisted;
+pub(crate) use self::append_error::AppendRejection;
 use self::cluster::state::BrokerClusterState;
-use self::departed::DeletedLogProducers;
+use self::deleted_logs::DeletedLogProducers;
+pub(crate) use self::event::BrokerEvent;
 pub(crate) use self::message::{MarkerReply, Message, VerifyRequest};
-pub(crate) use self::notice::BrokerEvent;
+pub(crate) use self::on_persisted::OnPersisted;
 pub(crate) use self::partitions::OpenPartitions;
 use self::phase::{BootState, BrokerPhase, LogLoad};
-pub(crate) use self::refused::AppendRejection;
 pub(crate) use self::timers::BrokerTimer;
 use self::timers::BrokerTimerQueue;
 use crate::config::BrokerConfig;
 use crate::group::GroupCoordinator;
 use crate::ids::IdGenerator;
 use crate::io::Output;
-use crate::meta::MetadataImage;
+use crate::metadata::MetadataImage;
 use crate::store::{ReadId, Store, TurnId};
 use crate::time::{Now, Timestamp};
 use crate::txn::{TxnCoordinator, VerifyId};
@@ -108,7 +108,7 @@ impl<L: EventSink> Broker<L> {
     /// Creates a broker. No files are read until it is started.
     pub(crate) fn new(config: BrokerConfig, clients: L) -> Self {
         let mut meta =
-            MetadataImage::new(settings::meta(&config), IdGenerator::new(config.entropy));
+            MetadataImage::new(component_configs::meta(&config), IdGenerator::new(config.entropy));
         if !config.verdict_dynamic_settings {
             meta.ignore_dynamic_configs();
         }
@@ -119,9 +119,9 @@ impl<L: EventSink> Broker<L> {
             boot: BootState::default(),
             meta,
             partitions: OpenPartitions::default(),
-            txn: TxnCoordinator::new(settings::txn(&config)),
-            group: GroupCoordinator::new(settings::group(&config)),
-            store: Store::new(settings::store(&config)),
+            txn: TxnCoordinator::new(component_configs::txn(&config)),
+            group: GroupCoordinator::new(component_configs::group(&config)),
+            store: Store::new(component_configs::store(&config)),
             messages: VecDeque::new(),
             outputs: VecDeque::new(),
             open_turn: Vec::new(),

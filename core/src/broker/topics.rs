@@ -9,7 +9,7 @@ use super::internal_topics::log_rejected_append;
 use super::{AppendRejection, Broker, BrokerEvent, EventSink, OnPersisted};
 use crate::batch::BatchBuilder;
 use crate::mark;
-use crate::meta::{MetadataChange, MetadataError, TRANSACTION_VERSION, TopicPlan};
+use crate::metadata::{MetadataChange, MetadataError, TRANSACTION_VERSION, TopicPlan};
 use crate::partition::{AppendOrigin, Partition};
 use crate::types::{
     CONSUMER_OFFSETS_TOPIC, METADATA_TOPIC, Offset, PartitionId, TRANSACTION_STATE_TOPIC, TopicId,

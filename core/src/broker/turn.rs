@@ -3,7 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::after_turn::{OnPersisted, PersistFailure};
+use super::on_persisted::{OnPersisted, PersistFailure};
 use super::{AppendRejection, Broker, BrokerEvent, EventSink, Message};
 use crate::batch::CheckedBatch;
 use crate::error::ErrorCode;

@@ -20,7 +20,10 @@
 //!   below the end of the range is at or before the last offset of some batch.
 
 mod job;
-mod keys;
+mod offset_map;
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::clean::*;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -31,7 +34,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 pub use self::job::{CleanedChunk, CleanerJob, CleanerJobResult};
-use self::keys::OffsetMap;
+use self::offset_map::OffsetMap;
 use self::transactions::CleanedTransactionMetadata;
 use crate::batch::{self, BatchHeader, CheckedBatch, ContinuityCheck, Record};
 use crate::mark;

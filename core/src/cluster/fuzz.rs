@@ -4,12 +4,12 @@ use bytes::Bytes;
 
 use super::chain::changes;
 use super::chain::object::{self, BucketObjectKind, ObjectHeader};
-use super::logs::described;
+use super::logs::checkpoint_format;
 use super::metadata::state::ClusterMetadata;
-use super::metadata::{entry, volume};
+use super::metadata::{bundle, entry};
 use super::{Incarnation, LogStateSnapshot};
 use crate::batch::join;
-use crate::meta::assignment;
+use crate::metadata::assignment;
 
 /// Decodes `data` as a bucket object and as the content of each object kind. Checks that metadata
 /// entries survive a round trip and can be applied.
@@ -18,10 +18,10 @@ pub fn read_any_object(data: &[u8]) {
     let stamp = ObjectHeader { kind: BucketObjectKind::Bundle, writer: Incarnation(0), nonce: 0 };
     let _unreadable = (
         object::unpack(&bytes),
-        volume::decode(&join(&object::pack(stamp, alloc::vec![bytes.clone()]))),
+        bundle::decode(&join(&object::pack(stamp, alloc::vec![bytes.clone()]))),
         changes::decode(&bytes),
-        described::decode(BucketObjectKind::Checkpoint, &bytes),
-        described::decode(BucketObjectKind::CheckpointV1, &bytes),
+        checkpoint_format::decode(BucketObjectKind::Checkpoint, &bytes),
+        checkpoint_format::decode(BucketObjectKind::CheckpointV1, &bytes),
         LogStateSnapshot::decode(data),
         assignment::decode(data),
     );

@@ -12,32 +12,36 @@
 //! | [`logs`] | checkpoints, remote segments, takeovers |
 //! | [`metadata`] | live brokers and partition leaders |
 //! | [`membership`] | the state machine that combines these |
-//! | [`moving`] | migration of a data directory into and out of a bucket |
+//! | [`migration`] | migration of a data directory into and out of a bucket |
 
 mod bucket;
 mod chain;
-mod errands;
 pub mod fuzz;
-pub(crate) mod greeting;
 mod keys;
 mod logs;
 mod membership;
+mod membership_event;
 mod metadata;
-pub mod moving;
+pub mod migration;
 mod observer;
-mod told;
+pub(crate) mod peer_ping;
+mod retry_queue;
 
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 pub use self::bucket::{BucketOp, BucketOutcome, BucketResult, BucketTicket, UnknownOutcome};
-pub(crate) use self::logs::known::LogStateSnapshot;
+pub(crate) use self::logs::log_state::LogStateSnapshot;
 pub(crate) use self::membership::{BrokerView, Membership, MembershipConfig, MembershipOutput};
+pub(crate) use self::membership_event::{
+    MembershipEvent, ProposalId, RemotePrefix, UploadedSegments,
+};
 pub use self::observer::MetadataObserver;
-pub(crate) use self::told::{MembershipEvent, ProposalId, RemotePrefix, UploadedSegments};
-
 use crate::batch::StoredBatch;
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::cluster::*;
 use crate::time::Timestamp;
 use crate::types::{Offset, PartitionId, ProducerId, TopicId, TopicName};
 use crate::wire::Response;

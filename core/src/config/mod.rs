@@ -5,24 +5,27 @@
 //! properties that Verdict does not use are accepted with a warning, and so are well-known
 //! properties of other software ([`is_foreign`]).
 
+mod authorizer;
+mod describe_only;
 mod dynamic;
 mod file;
-mod foreign;
-mod guard;
 mod ignored;
 mod internal;
-mod likely;
 mod log_levels;
 #[cfg(test)]
 mod manual_tests;
-mod others;
-mod pending;
 mod per_address;
 mod properties;
-mod server;
+mod server_keys;
+mod suggest;
 mod table;
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::config::*;
 #[cfg(test)]
 mod tests;
+mod unimplemented;
+mod unrecognized_by_kafka;
 mod value;
 
 use alloc::string::String;
@@ -30,25 +33,25 @@ use alloc::vec::Vec;
 
 use thiserror::Error;
 
+pub use self::authorizer::{AuthorizerClass, Principals};
+pub use self::describe_only::{
+    ConfigDefType, DESCRIBE_ONLY_CONFIGS, DescribeOnlyConfig, DescribeOnlyValues,
+};
 pub use self::dynamic::{DYNAMIC, dynamic_without_effect, is_dynamic};
 pub(crate) use self::dynamic::{
     check_names, check_value, find_describe_only, strip_listener_prefix,
 };
 pub use self::file::{PropertyEntry, decode, entries, load, split};
-pub use self::foreign::is_foreign;
-pub use self::guard::{AuthorizerClass, Principals};
 pub use self::ignored::{IGNORED, is_ignored};
 pub(crate) use self::internal::is_internal;
-pub use self::likely::suggest_property;
 pub use self::log_levels::{LOGGERS, LogLevel, LogLevels, ROOT_LOGGER};
-pub use self::others::{
-    ConfigDefType, DESCRIBE_ONLY_CONFIGS, DescribeOnlyConfig, DescribeOnlyValues,
-};
-pub use self::pending::{UNIMPLEMENTED, has_no_effect};
 pub use self::per_address::ConnectionLimitOverrides;
 pub use self::properties::PropertyDef;
-pub use self::server::{SERVER_KEYS, is_server_key};
+pub use self::server_keys::{SERVER_KEYS, is_server_key};
+pub use self::suggest::suggest_property;
 pub use self::table::{BrokerConfig, PROPERTIES};
+pub use self::unimplemented::{UNIMPLEMENTED, has_no_effect};
+pub use self::unrecognized_by_kafka::is_foreign;
 use self::value::ValueError;
 pub use self::value::{
     Assignors, CleanupPolicy, CompressionType, Durability, HostPort, MessageTimestampType,

@@ -8,7 +8,7 @@
 
 use alloc::string::String;
 
-use super::guard::{AuthorizerClass, Principals};
+use super::authorizer::{AuthorizerClass, Principals};
 use super::per_address::ConnectionLimitOverrides;
 use super::properties::properties;
 use super::value::{

@@ -4,16 +4,15 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::codec::STRING_BYTES_MAX;
-use crate::io::RequestId;
-use crate::time::Now;
-use crate::types::{Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition};
-
 use super::records::{GroupKey, OffsetValue};
 use super::{
     AppendPurpose, GroupCoordinator, GroupError, GroupId, GroupRecord, GroupRecordValue,
     GroupReply, GroupState, InFlightAppend, ShardState,
 };
+use crate::codec::STRING_BYTES_MAX;
+use crate::io::RequestId;
+use crate::time::Now;
+use crate::types::{Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition};
 
 /// The offsets of an OffsetCommit or TxnOffsetCommit request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -4,16 +4,15 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use crate::io::RequestId;
-use crate::time::Now;
-use crate::types::TopicPartition;
-
 use super::offsets::Group;
 use super::records::GroupKey;
 use super::{
     AppendPurpose, GroupCoordinator, GroupError, GroupId, GroupRecord, GroupReply, GroupState,
     InFlightAppend, PartitionResults, ShardState,
 };
+use crate::io::RequestId;
+use crate::time::Now;
+use crate::types::TopicPartition;
 
 impl GroupCoordinator {
     /// Deletes a group and its offsets. The group is Dead while the deletion is in flight. Responds

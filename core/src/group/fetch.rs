@@ -9,11 +9,10 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::types::{Offset, TopicId, TopicName, TopicPartition};
-
 use super::offsets::Group;
 use super::records::{GroupKey, OffsetValue};
 use super::{GroupCoordinator, GroupError, ShardState};
+use crate::types::{Offset, TopicId, TopicName, TopicPartition};
 
 /// The OffsetFetch result for one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

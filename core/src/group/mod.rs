@@ -28,16 +28,19 @@ mod expiry;
 mod fetch;
 pub mod fuzz;
 mod ids;
+mod inspect;
 mod metadata_record;
 #[cfg(test)]
 mod model_tests;
 mod offsets;
 pub mod records;
 pub mod summary;
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::group::*;
 #[cfg(test)]
 mod tests;
 mod timers;
-mod watch;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -47,7 +50,19 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use self::classic::{ClassicGroup, GroupTimers, PendingAssignment, StaticMemberReplacement};
+pub use self::classic::{
+    DescribedGroup, DescribedMember, Heartbeat, JoinGroup, JoinProtocol, JoinReply, JoinedMember,
+    LeaveReply, LeavingMember, ListedGroup, MemberId, SyncGroup, SyncReply,
+};
+pub use self::commit::{CommitPartition, OffsetCommit, TxnOffsets};
+pub use self::consumer::{
+    ConsumerConfig, ConsumerHeartbeat, ConsumerHeartbeatReply, ConsumerKey, ConsumerState,
+    DescribedConsumer, DescribedConsumerGroup, GroupConfigOverrides, PartitionsByTopicId,
+};
 use self::consumer::{ConsumerRecord, GroupTopicsImage};
+pub use self::error::GroupError;
+pub use self::fetch::{FetchedOffset, FetchedPartition};
+pub use self::inspect::{GroupView, MemberView};
 use self::metadata_record::GroupMetadata;
 use self::offsets::{Group, GroupShard};
 use self::records::{GroupKey, OffsetValue};
@@ -60,19 +75,6 @@ use crate::time::Now;
 use crate::types::{
     Offset, ProducerId, TopicId, TopicName, TopicPartition, TxnDecision, partition_for,
 };
-
-pub use self::classic::{
-    DescribedGroup, DescribedMember, Heartbeat, JoinGroup, JoinProtocol, JoinReply, JoinedMember,
-    LeaveReply, LeavingMember, ListedGroup, MemberId, SyncGroup, SyncReply,
-};
-pub use self::commit::{CommitPartition, OffsetCommit, TxnOffsets};
-pub use self::consumer::{
-    ConsumerConfig, ConsumerHeartbeat, ConsumerHeartbeatReply, ConsumerKey, ConsumerState,
-    DescribedConsumer, DescribedConsumerGroup, GroupConfigOverrides, PartitionsByTopicId,
-};
-pub use self::error::GroupError;
-pub use self::fetch::{FetchedOffset, FetchedPartition};
-pub use self::watch::{GroupView, MemberView};
 
 /// A group id. OffsetCommit and OffsetFetch accept "", TxnOffsetCommit does not.
 pub type GroupId = Arc<str>;

@@ -10,14 +10,13 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 
-use crate::time::Timestamp;
-use crate::types::{Offset, ProducerId, TopicPartition, TxnDecision};
-
 use super::GroupId;
 use super::classic::{ClassicGroup, MemberId};
 use super::consumer::{ConsumerGroup, ConsumerKey, ConsumerRecord, RollbackState, apply};
 use super::records::{GroupKey, OffsetValue};
 use super::timers::MemberTimeoutKind;
+use crate::time::Timestamp;
+use crate::types::{Offset, ProducerId, TopicPartition, TxnDecision};
 
 /// An offset, and the log offset of its record in `__consumer_offsets`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -9,11 +9,10 @@ use alloc::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::codec::{RecordDecodeError, RecordReader, put_compact_string, put_string, put_uvarint};
-use crate::types::{Offset, TopicId, TopicPartition};
-
 use super::GroupId;
 use super::consumer::ConsumerKey;
+use crate::codec::{RecordDecodeError, RecordReader, put_compact_string, put_string, put_uvarint};
+use crate::types::{Offset, TopicId, TopicPartition};
 
 /// Legacy key type of an offset commit, with the same fields as type 1.
 const OFFSET_COMMIT_LEGACY: i16 = 0;

@@ -4,30 +4,32 @@
 //! of the [broker](crate::broker), which holds the state machines, and the [API layer](crate::api),
 //! which holds the pending requests.
 
-mod figures;
+mod clustered;
 #[cfg(test)]
 mod group_tests;
-mod shared;
+mod metrics;
 #[cfg(test)]
 mod testing;
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::node::*;
 #[cfg(test)]
 mod tests;
 
-pub use self::figures::{
+use self::clustered::ClusterRuntime;
+pub use self::metrics::{
     BlockedPartition, BrokerMetrics, CommittedOffset, GroupMetrics, MetricsScan, PartitionMetrics,
     TopicMetrics,
 };
-use self::shared::ClusterRuntime;
 use crate::access::AccessImage;
 use crate::api::{self, ApiBroker, ApiState, RequestContext};
 use crate::cluster::{BrokerRegistration, BucketLag};
 use crate::config::{BrokerConfig, LogLevels};
 use crate::io::{ConnId, Input, Output, Ticket};
-use crate::meta::UnsupportedDelegationTokens;
+use crate::metadata::UnsupportedDelegationTokens;
 use crate::partition::Partition;
 use crate::quota::ClientQuotas;
-use crate::store::StorePressure;
-use crate::store::TurnId;
+use crate::store::{StorePressure, TurnId};
 use crate::time::{Now, Timestamp};
 use crate::txn::TxnCoordinator;
 use crate::types::Offset;

@@ -1,10 +1,9 @@
 //! Validation of transaction markers on the partition leader (`docs/protocol.md` §6.4; KIP-98,
 //! KIP-1228).
 
-use crate::types::{ProducerEpoch, TxnMarker};
-
 use super::error::AppendError;
 use super::producers::ProducerStateEntry;
+use crate::types::{ProducerEpoch, TxnMarker};
 
 /// The first transaction version in which a marker's epoch must be above that of its transaction.
 const STRICT_TRANSACTION_VERSION: i8 = 2;

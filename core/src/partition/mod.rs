@@ -12,12 +12,12 @@
 
 mod aborted_index;
 mod append;
-mod beginnings;
 mod cleaning;
 mod config;
 mod describe;
 mod error;
 pub mod fuzz;
+mod initial_sequences;
 mod last_stable_offset;
 mod leader_epochs;
 mod log_validator;
@@ -33,21 +33,23 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use self::aborted_index::AbortedIndex;
-use self::last_stable_offset::UnstableTransactions;
-use self::leader_epochs::LeaderEpochCache;
-use self::rollback::AppendUndo;
-use self::verification::InFlightVerifications;
-use crate::types::{IsolationLevel, Offset, PartitionId, ProducerId, TopicPartition};
-
 pub use self::aborted_index::AbortedTxn;
 pub use self::append::{AppendOrigin, AppendOutcome, NewBatch};
-pub use self::beginnings::InitialSequences;
 pub use self::config::{LogConfig, TimestampType};
 pub use self::describe::ProducerDescription;
 pub use self::error::{AppendError, RecordError};
+pub use self::initial_sequences::InitialSequences;
+use self::last_stable_offset::UnstableTransactions;
+use self::leader_epochs::LeaderEpochCache;
 pub use self::producers::{BatchMeta, ProducerStateEntry, RETAINED_BATCHES_MAX, RetainedBatches};
 pub use self::recovered::{BatchSummary, RecoveredLog};
+use self::rollback::AppendUndo;
+use self::verification::InFlightVerifications;
 pub use self::verification::{VerificationGuard, VerificationRequirement};
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::partition::*;
+use crate::types::{IsolationLevel, Offset, PartitionId, ProducerId, TopicPartition};
 
 /// A partition that this node leads.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -3,12 +3,11 @@
 //! See Kafka's `ProducerStateEntry` and `ProducerAppendInfo`, and `docs/protocol.md` §2.1 row 23
 //! and §2.2. Sequences have 31 bits and wrap to 0, possibly in the middle of a batch.
 
+use super::initial_sequences::InitialSequences;
+use super::verification::VerificationState;
 use crate::batch::BatchHeader;
 use crate::mark;
 use crate::types::{NO_SEQUENCE, Offset, ProducerEpoch};
-
-use super::beginnings::InitialSequences;
-use super::verification::VerificationState;
 
 /// The number of batches retained per producer (`ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
 pub const RETAINED_BATCHES_MAX: usize = 5;

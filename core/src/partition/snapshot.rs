@@ -16,9 +16,8 @@ use alloc::vec::Vec;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::types::{NO_SEQUENCE, ProducerId};
-
 use super::producers::{BatchMeta, ProducerStateEntry, RETAINED_BATCHES_MAX, RetainedBatches};
+use crate::types::{NO_SEQUENCE, ProducerId};
 
 // These values are persisted in every partition directory and must never change.
 const VERSION: i16 = 1;

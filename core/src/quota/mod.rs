@@ -13,6 +13,9 @@ use alloc::sync::Arc;
 pub use self::entity::{QuotaEntity, QuotaEntityName};
 pub use self::meter::{QuotaEntityKey, QuotaMeters, QuotaWindow};
 pub use self::record::{QUOTA, QuotaRecord};
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::quota::*;
 
 /// The type of a quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

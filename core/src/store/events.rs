@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::reading::batches::ReadBatches;
-use super::start::recovered::RecoveredLog;
+use super::reading::request::ReadBatches;
+use super::recovery::recovered::RecoveredLog;
 use crate::io::FileError;
 use crate::partition::AbortedTxn;
 use crate::types::{Offset, PartitionId};

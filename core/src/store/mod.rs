@@ -36,22 +36,25 @@
 //!   and a restart replays the journal.
 //! * Corruption below the checkpoint is detected and never served (as in KAFKA-10614).
 
+mod backpressure;
 mod checkpoint;
 mod cleaning;
 mod config;
-mod copies;
 mod events;
 pub mod export;
 mod files;
 pub mod fuzz;
 pub mod import;
 mod journal;
-mod load;
 mod log;
 mod reading;
-mod start;
+mod recovery;
+mod segment_cache;
 #[cfg(test)]
 mod testing;
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::store::*;
 #[cfg(test)]
 mod tests;
 mod turns;
@@ -60,20 +63,20 @@ mod writing;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
 
+pub use self::backpressure::StorePressure;
 use self::checkpoint::CheckpointState;
 pub use self::cleaning::CleanableRange;
 use self::cleaning::CleaningState;
 pub use self::config::{Durability, StoreConfig};
 pub use self::events::{LogSnapshot, ReadId, ReadOutcome, StorageError, StoreEvent, TurnId};
 use self::journal::Journal;
-pub use self::load::StorePressure;
-use self::log::logs::LogRegistry;
+use self::log::registry::LogRegistry;
 use self::reading::PendingReads;
-pub use self::reading::batches::{ReadBatches, ReadRequest, SegmentRange};
-use self::start::StorePhase;
-pub use self::start::recovered;
-pub use self::start::recovered::{BatchSummary, RecoveredLog, summary_of};
-use self::start::strangers::UnknownDirs;
+pub use self::reading::request::{ReadBatches, ReadRequest, SegmentRange};
+use self::recovery::StorePhase;
+pub use self::recovery::recovered;
+pub use self::recovery::recovered::{BatchSummary, RecoveredLog, summary_of};
+use self::recovery::unknown_dirs::UnknownDirs;
 use self::writing::WritebackState;
 use self::writing::removals::RemovalQueue;
 use crate::io::{FileError, FileOp, FileResult, Ticket};

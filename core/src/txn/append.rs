@@ -13,11 +13,11 @@
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::metadata::TransactionMetadata;
-use super::shard::PendingTransition;
-use super::under_way::{
+use super::in_flight::{
     Continuation, EndInitiator, InFlightTxnAppend, RetryTimer, TxnAppendPurpose,
 };
+use super::metadata::TransactionMetadata;
+use super::shard::PendingTransition;
 use super::{
     AppendId, InitProducerIdResult, LogAppendError, TransactionalId, TxnCoordinator, TxnEffect,
     TxnError, TxnReply, TxnReplyTo, TxnState, records,

@@ -10,9 +10,8 @@
 use alloc::vec;
 use alloc::vec::Vec;
 
+use super::in_flight::{RetryTimer, TxnAppendPurpose};
 use super::shard::PendingTransition;
-use super::under_way::RetryTimer;
-use super::under_way::TxnAppendPurpose;
 use super::{TransactionalId, TxnCoordinator, records};
 use crate::mark;
 use crate::time::Now;

@@ -6,8 +6,8 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use super::in_flight::TxnAppendPurpose;
 use super::shard::PendingTransition;
-use super::under_way::TxnAppendPurpose;
 use super::{AppendId, TransactionalId, TxnCoordinator, TxnState, records};
 use crate::batch::split_tombstones;
 use crate::mark;

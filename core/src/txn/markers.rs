@@ -8,9 +8,9 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use super::in_flight::{Continuation, MarkerTask, RetryTimer};
 use super::metadata::TransactionMetadata;
 use super::shard::PendingTransition;
-use super::under_way::{Continuation, MarkerTask, RetryTimer};
 use super::{AppendId, MarkerToken, TransactionalId, TxnCoordinator, TxnEffect};
 use crate::error::ErrorCode;
 use crate::mark;

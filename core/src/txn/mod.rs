@@ -15,30 +15,33 @@
 //! * The legal transitions between the eight states are defined in one table:
 //!   [`state::LEGAL_PREDECESSORS`].
 
-mod add;
+mod add_partitions;
 mod append;
 mod deleted_topics;
 mod describe;
-mod end;
+mod end_txn;
 mod error;
 mod expiry;
-mod from_memory;
 pub mod fuzz;
-mod init;
+mod in_flight;
+mod init_producer_id;
 mod leadership;
 mod list;
 mod markers;
 mod metadata;
-mod open;
+mod open_transactions;
 mod producer_ids;
 mod records;
 mod shard;
+mod stale_read_check;
 pub mod state;
 pub mod summary;
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::txn::*;
 #[cfg(test)]
 mod tests;
 mod timeout;
-mod under_way;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -48,15 +51,14 @@ use bytes::Bytes;
 
 pub use self::describe::TxnDescription;
 pub use self::error::{LogAppendError, TxnError};
-pub use self::init::{InitProducerId, InitProducerIdResult};
+use self::in_flight::{InFlightTxnAppend, MarkerTask, RetryTimer};
+pub use self::init_producer_id::{InitProducerId, InitProducerIdResult};
 pub use self::list::{ListFilters, ListedTxn, TxnListing};
-pub use self::open::OpenTransaction;
-pub use self::records::{TxnRecordError, decode_key};
-pub use self::state::TxnState;
-
+pub use self::open_transactions::OpenTransaction;
 use self::producer_ids::ProducerIdManager;
+pub use self::records::{TxnRecordError, decode_key};
 use self::shard::{TxnEntry, TxnShard};
-use self::under_way::{InFlightTxnAppend, MarkerTask, RetryTimer};
+pub use self::state::TxnState;
 use crate::io::RequestId;
 use crate::time::{Now, Timestamp};
 use crate::types::{ProducerEpoch, ProducerId, TopicPartition, TxnMarker, partition_for};

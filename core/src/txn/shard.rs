@@ -7,9 +7,8 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::AppendId;
-use super::MarkerToken;
 use super::metadata::TransactionMetadata;
+use super::{AppendId, MarkerToken};
 use crate::time::{Now, Timestamp};
 use crate::types::{TopicName, TopicPartition};
 

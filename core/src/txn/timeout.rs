@@ -3,7 +3,7 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::under_way::EndInitiator;
+use super::in_flight::EndInitiator;
 use super::{TransactionalId, TxnCoordinator};
 use crate::time::Now;
 

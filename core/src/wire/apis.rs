@@ -1,6 +1,6 @@
 //! The supported APIs and their version ranges (`docs/protocol.md` §1.1).
 
-use super::shape;
+use super::schema;
 
 /// A supported API and its version range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,7 +101,7 @@ pub fn api_range(key: i16) -> Option<&'static ApiRange> {
 
 /// Returns whether this version uses compact types and tagged fields (KIP-482).
 pub(super) fn is_flexible(key: i16, version: i16) -> bool {
-    shape::flexible_from(key).is_some_and(|first| version >= first)
+    schema::flexible_from(key).is_some_and(|first| version >= first)
 }
 
 /// Returns whether the response header has tagged fields. An ApiVersions response header never

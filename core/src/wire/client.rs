@@ -5,13 +5,12 @@ use kacrab_protocol::generated as kafka;
 use kacrab_protocol::generated::ApiKey;
 
 use super::apis::{API_VERSIONS, PRODUCE, api_range, has_tagged_response_header, is_flexible};
-use super::delete_groups;
 use super::encode::LAST_GENERATED;
 use super::frame::{skip_tagged, write_frame};
 use super::messages::generated_messages;
 use super::{
     DecodeLimits, DeleteGroupsResponse, FetchResponse, Request, Response, TxnOffsetCommitResponse,
-    WireError, shape,
+    WireError, delete_groups, schema,
 };
 
 /// Encodes a request as a size-prefixed frame. A `None` client id is written as null.
@@ -140,7 +139,7 @@ pub fn decode_response(
 }
 
 fn read_body(api_key: i16, version: i16, mut body: Bytes) -> Result<Response, WireError> {
-    shape::check_response(api_key, version, &body, DecodeLimits::MAX_ELEMENTS)
+    schema::check_response(api_key, version, &body, DecodeLimits::MAX_ELEMENTS)
         .map_err(|fault| WireError::BadShape { api_key, version, fault })?;
     let Some(key) = ApiKey::from_i16(api_key) else {
         return Err(WireError::UnknownApi { api_key });

@@ -4,12 +4,11 @@ use bytes::Bytes;
 use kacrab_protocol::generated as kafka;
 use kacrab_protocol::generated::ApiKey;
 
-use super::delete_groups;
 use super::frame::{HeaderKind, read_header};
 use super::messages::generated_messages;
 use super::{
     ApiVersionsRequest, DecodeLimits, ProduceRequest, Request, RequestHeader,
-    TxnOffsetCommitRequest, WireError, shape,
+    TxnOffsetCommitRequest, WireError, delete_groups, schema,
 };
 
 /// A decoded request and its header.
@@ -49,7 +48,7 @@ fn decode_body(
     limits: &DecodeLimits,
 ) -> Result<Request, WireError> {
     let frame_bytes = body.len();
-    shape::check_request(api_key, version, &body, limits.max_elements)
+    schema::check_request(api_key, version, &body, limits.max_elements)
         .map_err(|fault| WireError::BadShape { api_key, version, fault })?;
     let bad_body = |source| WireError::BadBody { api_key, version, source };
     let Some(key) = ApiKey::from_i16(api_key) else {

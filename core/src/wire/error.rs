@@ -3,7 +3,7 @@
 use kacrab_protocol::ProtocolError;
 use thiserror::Error;
 
-use super::shape::SchemaError;
+use super::schema::SchemaError;
 
 /// An invalid frame, or a message that cannot be encoded. If decoding returns one, the driver logs
 /// it and closes the connection.

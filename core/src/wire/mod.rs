@@ -12,7 +12,6 @@
 mod api_versions;
 mod apis;
 pub mod client;
-mod code;
 mod decode;
 mod delete_groups;
 mod encode;
@@ -21,19 +20,19 @@ mod error_response;
 mod fetch;
 mod frame;
 pub mod fuzz;
-pub mod hostile;
 mod limits;
+pub mod malformed;
 mod messages;
 mod produce;
 mod request;
 mod response;
-mod shape;
+mod response_code;
+mod schema;
 #[cfg(test)]
 pub(crate) mod tests;
 mod txn_offset_commit;
 
 pub use self::apis::{API_VERSIONS, APIS, ApiRange, INIT_PRODUCER_ID_UNSTABLE_MAX, api_range};
-pub use self::code::{code_name, code_of};
 pub use self::decode::{DecodedRequest, decode_request};
 pub use self::encode::{FrameParts, encode_response, encode_response_parts};
 pub use self::error::WireError;
@@ -48,4 +47,8 @@ pub use self::response::{
     DeleteGroupsResponse, DeletedGroup, FetchResponse, Response, TxnOffsetCommitResponse,
     TxnOffsetCommitTopicResult,
 };
-pub use self::shape::SchemaError;
+pub use self::response_code::{code_name, code_of};
+pub use self::schema::SchemaError;
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::wire::*;

@@ -2,8 +2,7 @@
 
 use alloc::vec::Vec;
 
-use kacrab_protocol::KafkaString;
-use kacrab_protocol::generated as kafka;
+use kacrab_protocol::{KafkaString, generated as kafka};
 
 use crate::batch::ValidatedRecords;
 use crate::types::{Offset, ProducerEpoch, ProducerId, TopicId, TopicName};

@@ -3,8 +3,7 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use kacrab_protocol::KafkaString;
-use kacrab_protocol::generated as kafka;
+use kacrab_protocol::{KafkaString, generated as kafka};
 
 use crate::error::ErrorCode;
 use crate::file::FileRegion;

@@ -14,7 +14,7 @@ use kacrab_protocol::generated::{
 };
 use verdict_core::batch::{BatchBuilder, ValidationLimits, validate};
 use verdict_core::config::BrokerConfig;
-use verdict_core::memory::{InMemoryDriver, InMemoryFiles};
+use verdict_core::in_memory::{InMemoryDriver, InMemoryFiles};
 use verdict_core::time::{Now, Timestamp};
 use verdict_core::types::{TopicId, TopicName};
 use verdict_core::wire::{ProduceRequest, ProduceTopic, Request, Response};

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use regex::Regex;
 use verdict_core::config::BrokerConfig;
-use verdict_core::memory::{InMemoryDriver, InMemoryFiles};
+use verdict_core::in_memory::{InMemoryDriver, InMemoryFiles};
 use verdict_core::time::{Now, Timestamp};
 use verdict_core::wire::{DecodeLimits, Request, Response, decode_request};
 

@@ -26,6 +26,7 @@ mod open_transaction;
 mod paced;
 mod scaling;
 
+mod compat;
 mod produce;
 mod produce_template;
 mod reader;

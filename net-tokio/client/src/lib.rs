@@ -7,6 +7,7 @@
 
 pub mod batch;
 mod cluster_client;
+mod compat;
 pub mod consumer;
 mod discovery;
 mod fetch;

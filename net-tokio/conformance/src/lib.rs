@@ -14,12 +14,16 @@
 //! `docs/manual/recordings.md` describes the file format.
 
 pub mod args;
+mod compat;
 pub mod format;
 pub mod names;
 pub mod peer;
 pub mod run;
 pub mod settings;
-pub mod verbs;
+pub mod steps;
 
 pub use self::format::Recording;
 pub use self::run::run;
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::root::*;

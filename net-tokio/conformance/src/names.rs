@@ -10,6 +10,9 @@ use kacrab_protocol::KafkaString;
 use verdict_core::types::TopicId;
 
 use crate::args::StepError;
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::names::*;
 
 /// The smallest literal producer id that a recording may use. Brokers never allocate ids this high.
 const MIN_LITERAL_PRODUCER_ID: i64 = 900_000_000;

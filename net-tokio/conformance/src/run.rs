@@ -19,10 +19,14 @@ use kacrab_protocol::KafkaString;
 use thiserror::Error;
 use verdict_core::wire::{Request, Response};
 
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::run::*;
 use crate::format::{ActionStep, Recording, RecordingLine, RequestStep};
 use crate::names::SymbolTable;
 use crate::peer::{Peer, PeerOutcome, RestartKind, SnapshotDamage};
-use crate::verbs::{self, VersionedRequest};
+use crate::steps;
+use crate::steps::VersionedRequest;
 
 /// Step flag that disables retries.
 const ONCE: &str = "once";
@@ -143,7 +147,7 @@ impl Runner<'_> {
 
     fn run_request(&mut self, ask: &RequestStep) -> Result<Option<String>, String> {
         let flag = |flag: &str| ask.words.iter().any(|word| word == flag);
-        if ask.verb == verbs::ANSWER {
+        if ask.verb == steps::ANSWER {
             let version = ask.words.iter().find_map(|word| word.strip_prefix('v')?.parse().ok());
             return self.receive(&ask.conn, version.unwrap_or(i16::MAX)).map(Some);
         }
@@ -156,7 +160,7 @@ impl Runner<'_> {
         if ask.verb == "markers" {
             self.learn_coordinator_epoch(&words);
         }
-        let call = verbs::build(&ask.verb, words, &mut self.names)?;
+        let call = steps::build(&ask.verb, words, &mut self.names)?;
         self.find_coordinators(&call)?;
         if flag(LATER) {
             self.peer.send(&ask.conn, call.version, &call.request).map_err(text)?;
@@ -188,7 +192,7 @@ impl Runner<'_> {
 
     fn receive(&mut self, conn: &str, version: i16) -> Result<String, String> {
         match self.peer.receive(conn).map_err(text)? {
-            PeerOutcome::Response(response) => verbs::show(version, &response, &mut self.names),
+            PeerOutcome::Response(response) => steps::show(version, &response, &mut self.names),
             PeerOutcome::Silent => Ok("silent".to_owned()),
             PeerOutcome::Closed => Ok("closed".to_owned()),
         }
@@ -235,9 +239,9 @@ impl Runner<'_> {
     }
 
     fn find_coordinators(&mut self, call: &VersionedRequest) -> Result<(), String> {
-        for (key_type, key) in verbs::coordinator_of(&call.request) {
+        for (key_type, key) in steps::coordinator_of(&call.request) {
             if self.known_coordinators.insert((key_type, key.to_string())) {
-                let request = verbs::find_request(key_type, vec![key]);
+                let request = steps::find_request(key_type, vec![key]);
                 self.send_with_retries(INTERNAL_CONN, &VersionedRequest { version: 4, request })?;
             }
         }
@@ -246,7 +250,7 @@ impl Runner<'_> {
 
     /// Waits until a transaction is neither committing nor aborting.
     fn await_end(&mut self, id: &KafkaString) -> Result<(), String> {
-        let call = VersionedRequest { version: 0, request: verbs::describe_request(id.clone()) };
+        let call = VersionedRequest { version: 0, request: steps::describe_request(id.clone()) };
         for _ in 0..self.retry_timeout_ms / RETRY_BACKOFF_MS {
             let answer = self.send_with_retries(INTERNAL_CONN, &call)?;
             if !answer.contains(" Prepare") {
@@ -260,7 +264,7 @@ impl Runner<'_> {
     /// Waits until the broker reports the new feature level. The controller responds before the
     /// broker has applied it.
     fn await_level(&mut self, level: i16) -> Result<(), String> {
-        let call = verbs::build("finalized", [], &mut self.names)?;
+        let call = steps::build("finalized", [], &mut self.names)?;
         let end = if level == 0 { "=absent".to_owned() } else { format!("={level}") };
         for _ in 0..self.retry_timeout_ms / RETRY_BACKOFF_MS {
             if self.send_once(INTERNAL_CONN, &call)?.ends_with(&end) {
@@ -274,25 +278,25 @@ impl Runner<'_> {
     /// Reads the coordinator epoch from the partitions of a marker, using DescribeProducers.
     fn learn_coordinator_epoch(&mut self, words: &[&str]) {
         let partitions = words.iter().filter(|word| crate::args::place(word).is_some()).copied();
-        if let Ok(call) = verbs::build("producers", partitions, &mut self.names) {
+        if let Ok(call) = steps::build("producers", partitions, &mut self.names) {
             // If this fails, the WriteTxnMarkers response shows the cause.
             let _ = self.send_with_retries(INTERNAL_CONN, &call);
         }
     }
 
     fn create_topic(&mut self, words: &[String]) -> Result<(), String> {
-        let (name, call) = verbs::create_topic(words, &self.names)?;
+        let (name, call) = steps::create_topic(words, &self.names)?;
         let Response::CreateTopics(created) = self.send_internal(&call)? else {
             return Err("expected a CreateTopics response".to_owned());
         };
         let code = created.topics.first().map_or(-1, |topic| topic.error_code);
         if code != 0 {
-            return Err(format!("failed to create topic {name}: {}", verbs::code(code)));
+            return Err(format!("failed to create topic {name}: {}", steps::code(code)));
         }
         let outside = self.names.outside(&name);
         for _ in 0..self.retry_timeout_ms / RETRY_BACKOFF_MS {
             let Response::Metadata(found) =
-                self.send_internal(&verbs::metadata(outside.clone()))?
+                self.send_internal(&steps::metadata(outside.clone()))?
             else {
                 break;
             };
@@ -315,7 +319,7 @@ impl Runner<'_> {
     fn await_leader(&mut self, name: &str) -> Result<(), String> {
         let place = format!("{name}-0");
         let words = [place.as_str(), "latest", "uncommitted"];
-        let call = verbs::build("list", words, &mut self.names)?;
+        let call = steps::build("list", words, &mut self.names)?;
         for _ in 0..self.retry_timeout_ms / RETRY_BACKOFF_MS {
             if self.send_with_retries(INTERNAL_CONN, &call)?.starts_with("NONE") {
                 return Ok(());

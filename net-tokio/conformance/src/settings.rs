@@ -4,7 +4,8 @@ use verdict_core::wire::Response;
 
 use crate::format::Recording;
 use crate::peer::{Peer, PeerError, PeerOutcome};
-use crate::verbs::{self, VersionedRequest};
+use crate::steps;
+use crate::steps::VersionedRequest;
 
 /// Returns the required configs that have a different value on the broker, as `name=value`.
 ///
@@ -15,13 +16,13 @@ pub fn missing(recording: &Recording, peer: &mut dyn Peer) -> Result<Vec<String>
     if required.is_empty() {
         return Ok(Vec::new());
     }
-    let metadata_call = verbs::metadata(crate::names::wire("recordings-ask-who-is-there"));
+    let metadata_call = steps::metadata(crate::names::wire("recordings-ask-who-is-there"));
     let Response::Metadata(cluster) = send_request(peer, &metadata_call)? else {
         return Err(PeerError::NoAnswer);
     };
     let broker = cluster.brokers.first().ok_or(PeerError::NoAnswer)?.node_id;
     let keys = required.iter().map(|(name, _)| *name);
-    let call = verbs::describe_broker(&broker.to_string(), keys);
+    let call = steps::describe_broker(&broker.to_string(), keys);
     let Response::DescribeConfigs(found) = send_request(peer, &call)? else {
         return Err(PeerError::NoAnswer);
     };

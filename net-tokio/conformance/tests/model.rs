@@ -12,19 +12,19 @@
 //! * Recordings of features that the model lacks (two-phase commit, transactional id expiration)
 //!   are listed and skipped.
 
-mod telling;
+mod history_builder;
 
 use std::path::PathBuf;
 
-use telling::{HistoryBuilder, ResponseSource};
+use history_builder::{HistoryBuilder, ResponseSource};
 use verdict_recordings::Recording;
 use verdict_sim::oracles::check_history;
 
 /// Recordings that the model does not cover, with the reason.
 const NOT_MODELLED: [(&str, &str); 3] = [
     ("two-phase-commit-does-not-time-out", "KIP-939: checked by oracle O15"),
-    ("two-phase-commit-keeps-what-was-prepared", "KIP-939: checked by oracle O15"),
-    ("report-p23-an-expired-id", "ids do not expire in a simulated world"),
+    ("two-phase-commit-keeps-prepared-transaction", "KIP-939: checked by oracle O15"),
+    ("report-p23-expired-transactional-id", "ids do not expire in a simulated world"),
 ];
 
 fn recordings() -> Vec<Recording> {
@@ -75,7 +75,8 @@ fn model_of_o13_allows_all_recorded_responses() {
     let mut found = Vec::new();
     for recording in modelled() {
         // From the first intentional deviation on, the model does not apply to Kafka's responses.
-        let first_deviation = telling::first_deviation_line(&recording).unwrap_or(usize::MAX);
+        let first_deviation =
+            history_builder::first_deviation_line(&recording).unwrap_or(usize::MAX);
         for source in [ResponseSource::Kafka, ResponseSource::Verdict] {
             let violation = first_violation(&recording, source);
             let is_ours = |line: usize| source == ResponseSource::Kafka && line >= first_deviation;

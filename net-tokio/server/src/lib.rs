@@ -25,6 +25,7 @@
 
 #[cfg_attr(madsim, path = "cluster/madsim_stub.rs")]
 pub mod cluster;
+mod compat;
 pub mod config;
 mod dispatch;
 pub(crate) mod error;

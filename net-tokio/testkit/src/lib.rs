@@ -2,6 +2,7 @@
 //! [`control`] API that the language kits use, and [`rehearse`], which runs a program once per fault
 //! point and applies the [`exactly_once_check`].
 
+mod compat;
 pub mod control;
 pub mod exactly_once_check;
 pub mod fault_injection;

@@ -145,13 +145,13 @@ fn jwks_is_refreshed_and_cached_while_the_issuer_is_unavailable() {
         }
     };
     assert!(!authenticates(&broker, &first.token()), "the issuer is unavailable at startup");
-    publish(Some(first.published()));
+    publish(Some(first.jwks()));
     is_let_in_soon(&first.token());
     assert!(!authenticates(&broker, &second.token()));
     publish(None);
     sleep(Duration::from_millis(600));
     assert!(authenticates(&broker, &first.token()), "the cached keys stay valid");
-    publish(Some(second.published()));
+    publish(Some(second.jwks()));
     is_let_in_soon(&second.token());
     assert!(!authenticates(&broker, &first.token()), "a revoked key is rejected");
 }

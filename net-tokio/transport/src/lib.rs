@@ -7,6 +7,7 @@
 
 pub mod base64_engines;
 pub mod clock;
+mod compat;
 pub mod config_error;
 pub mod entropy;
 pub mod framing;

@@ -25,12 +25,16 @@
 //! assert!(render(&timeline).contains("a response is lost"));
 //! ```
 
-mod names;
+mod compat;
+mod locate;
 mod render;
-mod story;
+mod timeline;
 
 pub use self::render::render;
-pub use self::story::{
+pub use self::timeline::{
     DeliveryStatus, Lane, LaneId, LaneKind, MessageDelivery, PartitionOffsets, StepId, StepKind,
     Timeline, TimelineStep, TimelineViolation,
 };
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::root::*;

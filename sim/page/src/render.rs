@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::story::{DeliveryStatus, Lane, LaneKind, StepId, StepKind, Timeline};
+use crate::timeline::{DeliveryStatus, Lane, LaneKind, StepId, StepKind, Timeline};
 
 const PAGE: &str = include_str!("page/page.html");
 const STYLE: &str = include_str!("page/page.css");

@@ -5,15 +5,18 @@
 //! (setting choices to 0, removing spans) works the same for all of them. Each combination of label
 //! and owner has its own stream of choices.
 
+mod choice_log;
 mod label;
 mod profile;
-mod recording;
 mod source;
 
+pub use self::choice_log::{ChoiceLog, ChoiceLogError};
 pub use self::label::Label;
 pub use self::profile::{Fault, FaultProfile};
-pub use self::recording::{ChoiceLog, ChoiceLogError};
 pub use self::source::{Choice, ChoiceSource, ChoiceStream, OwnerChoices};
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::choices::*;
 
 /// A source of decisions.
 pub trait Choices {

@@ -13,12 +13,13 @@ use verdict_core::types::TopicId;
 use verdict_core::wire::{ProduceRequest, ProduceTopic, Request, Response};
 
 use super::records::{BatchProducer, batch, padded, validated};
-use super::requests::{self as ask, text};
 use super::session::ClientSession;
 use super::{SIDE_TOPIC, TOPIC};
 use crate::choices::{Choices, Label};
+use crate::env::Env;
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
-use crate::world::Env;
+use crate::requests as ask;
+use crate::requests::{SIDE_PARTS, text};
 
 /// The purpose of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,8 +55,6 @@ pub struct AdminClient {
     done: bool,
 }
 
-/// The number of partitions of the side topic.
-pub(crate) const SIDE_PARTS: i32 = 3;
 /// A producer ID that no simulated broker allocates.
 const PID: i64 = 1 << 40;
 /// The length of a long group name. The offsets of a few such groups exceed a small batch.
@@ -168,7 +167,7 @@ impl AdminClient {
     ) {
         let Some((_, call)) = self.session.take(conn, corr) else { return };
         if call.kind == AdminCall::RestoreLevel {
-            self.done = super::code_of(&response) == super::codes::NONE;
+            self.done = super::code_of(&response) == super::error_codes::NONE;
             self.upgrade_type = if self.upgrade_type == UPGRADE { DOWNGRADE } else { UPGRADE };
             if !self.done {
                 self.restore_level(env);
@@ -176,7 +175,7 @@ impl AdminClient {
             return;
         }
         if let AdminCall::InvalidRecord(app) = call.kind {
-            if super::code_of(&response) == super::codes::NONE {
+            if super::code_of(&response) == super::error_codes::NONE {
                 // The record is reported as failed anyway, so the oracles will flag it in the log.
                 env.trace_line(self.client, || {
                     "the broker accepted a record that it should have rejected".to_owned()

@@ -8,18 +8,17 @@
 use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
 
-use super::TOPIC;
 use super::admin::list_offsets;
-use super::code_of;
-use super::codes::{NONE, NOT_CONTROLLER, OFFSET_OUT_OF_RANGE, TOPIC_ALREADY_EXISTS};
+use super::error_codes::{NONE, NOT_CONTROLLER, OFFSET_OUT_OF_RANGE, TOPIC_ALREADY_EXISTS};
 use super::fetching::{fetch, read_fetch};
 use super::leader_epochs::{epoch_end_events, epoch_ends};
-use super::requests::{
+use super::session::ClientSession;
+use super::{TOPIC, code_of};
+use crate::env::Env;
+use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
+use crate::requests::{
     create_topic, fetched_offset, find_coordinator, listed_offset, offset_commit, offset_fetch,
 };
-use super::session::ClientSession;
-use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
-use crate::world::Env;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AuditStage {

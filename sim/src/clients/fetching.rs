@@ -4,8 +4,8 @@ use bytes::{Bytes, BytesMut};
 use kacrab_protocol::generated as k;
 use verdict_core::wire::{Request, Response};
 
-use super::requests::topic_name;
 use crate::history::{ObservedFetch, PartitionNumber, parse_batches};
+use crate::requests::topic_name;
 
 /// A fetch session ID and epoch (KIP-227). (0, -1) means no session, and (0, 0) requests a new one.
 pub(super) type FetchSessionMetadata = (i32, i32);

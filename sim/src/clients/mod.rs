@@ -1,54 +1,51 @@
 //! The simulated clients. Each is a state machine that sends typed requests over its own
 //! connections, retries like a real client, and records its observations in the history.
 
+mod acl_admin;
 mod admin;
 mod auditor;
-pub(crate) mod codes;
-mod examiner;
+mod conformance_client;
+pub(crate) mod error_codes;
+mod fetch_session_consumer;
 mod fetching;
-mod follower;
-mod guard;
-mod guest;
 mod leader_epochs;
 mod member;
 mod offsets;
 mod ops;
-mod outside;
 mod producer;
 mod reader;
 pub(crate) mod records;
-mod requests;
+mod restricted_client;
 mod role;
 mod session;
 mod two_phase;
 
 use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
+pub(crate) use verdict_core::wire::code_of;
 
+pub use self::acl_admin::AclAdmin;
 pub use self::admin::AdminClient;
-pub(crate) use self::admin::{SIDE_PARTS, delete_records, list, list_offsets};
+pub(crate) use self::admin::{delete_records, list, list_offsets};
 pub use self::auditor::Auditor;
-pub use self::examiner::ConformanceClient;
+pub use self::conformance_client::ConformanceClient;
+pub use self::fetch_session_consumer::FetchSessionConsumer;
 pub(crate) use self::fetching::{fetch, read_fetch};
-pub use self::follower::FetchSessionConsumer;
-pub use self::guard::AclAdmin;
-pub use self::guest::RestrictedClient;
 pub use self::member::{Member, MemberPlan, MemberScript, MemberTimeouts};
 pub use self::offsets::OffsetClient;
 pub use self::ops::{ClientOp, OpError, parse_op};
 pub(crate) use self::ops::{TxnWorkload, draw_sends, draw_transactions, insert_sleep};
-pub use self::outside::ExternalDatabases;
 pub use self::producer::{Producer, ProducerKind};
 pub use self::reader::SimpleConsumer;
-pub(crate) use self::requests::{find_coordinator, listed_offset, metadata, text};
+pub use self::restricted_client::RestrictedClient;
 pub use self::two_phase::TwoPhaseClient;
-use crate::world::Env;
-pub(crate) use verdict_core::wire::code_of;
-
-/// The main topic, which the oracles check.
-pub const TOPIC: &str = "t";
-/// A topic that is repeatedly created and deleted. The oracles ignore it.
-pub const SIDE_TOPIC: &str = "u";
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::clients::*;
+use crate::env::Env;
+pub use crate::env::external_database::ExternalDatabases;
+pub use crate::requests::{SIDE_TOPIC, TOPIC};
+pub(crate) use crate::requests::{find_coordinator, listed_offset, metadata, text};
 
 /// A simulated client.
 #[derive(Clone, Debug)]

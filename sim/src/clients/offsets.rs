@@ -4,12 +4,12 @@ use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
 
 use super::code_of;
-use super::codes::{NONE, is_outcome_unknown};
-use super::requests::{fetched_offset, find_coordinator, offset_commit, offset_fetch};
+use super::error_codes::{NONE, is_outcome_unknown};
 use super::session::{ClientCall, ClientSession};
 use crate::choices::{Choices, Label};
+use crate::env::Env;
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
-use crate::world::Env;
+use crate::requests::{fetched_offset, find_coordinator, offset_commit, offset_fetch};
 
 #[derive(Clone, Copy, Debug)]
 enum OffsetCall {

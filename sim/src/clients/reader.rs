@@ -4,16 +4,15 @@
 use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
 
-use super::TOPIC;
 use super::admin::{list_end, list_offsets};
-use super::code_of;
-use super::codes::{NONE, OFFSET_OUT_OF_RANGE};
+use super::error_codes::{NONE, OFFSET_OUT_OF_RANGE};
 use super::fetching::{fetch, read_fetch};
-use super::requests::listed_offset;
 use super::session::ClientSession;
+use super::{TOPIC, code_of};
 use crate::choices::{Choices, Label};
+use crate::env::Env;
 use crate::history::{ClientId, Event, PartitionNumber};
-use crate::world::Env;
+use crate::requests::listed_offset;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ReaderCall {

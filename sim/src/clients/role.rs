@@ -1,17 +1,7 @@
 //! Names and descriptions of clients for the HTML timeline.
 
 use super::{Client, ProducerKind};
-
-/// The name and description of a client.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ClientRole {
-    /// A short name, not necessarily unique.
-    pub(crate) name: String,
-    /// A one-line description.
-    pub(crate) description: &'static str,
-    /// The transactional ID and its number in the history.
-    pub(crate) id: Option<(String, u32)>,
-}
+use crate::timeline::ClientRole;
 
 impl Client {
     /// Returns the client's name and description.

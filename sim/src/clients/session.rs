@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, VecDeque};
 use verdict_core::io::ConnId;
 use verdict_core::wire::Request;
 
+use crate::env::Env;
 use crate::history::ClientId;
-use crate::world::Env;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CallState {

@@ -2,7 +2,7 @@
 //! database commit atomically.
 //!
 //! The client produces records, waits for all responses, records the decision in the database
-//! ([`super::outside`]), and ends the transaction accordingly. It may crash between any two steps.
+//! ([`crate::env::external_database`]), and ends the transaction accordingly. It may crash between any two steps.
 //! The next instance takes over the database, keeps the open transaction (`keepPreparedTxn`), and
 //! commits it if the database has a commit decision or aborts it otherwise. Two clients may share a
 //! transactional ID and a database; each fences the other when it restarts.
@@ -16,14 +16,15 @@ use verdict_core::io::ConnId;
 use verdict_core::wire::{Request, Response};
 
 use super::code_of;
-use super::codes::{ErrorReaction, ProducerApi, is_outcome_unknown, react};
-use super::outside::ProducerIdAndEpoch;
+use super::error_codes::{ErrorReaction, ProducerApi, is_outcome_unknown, react};
 use super::records::{BatchProducer, batch, validated};
-use super::requests::{self as ask, base_offset, text};
 use super::session::{ClientCall, ClientSession};
 use crate::choices::{Choices, Label};
+use crate::env::Env;
+use crate::env::external_database::ProducerIdAndEpoch;
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber, TxnNumber};
-use crate::world::Env;
+use crate::requests as ask;
+use crate::requests::{base_offset, text};
 
 /// The purpose of a request.
 #[derive(Clone, Debug)]

@@ -3,10 +3,10 @@
 
 use verdict_core::io::FilePath;
 
-use super::{SimDisk, bystander, doctor};
+use super::{SimDisk, edit_records, unknown_dir};
 use crate::choices::{ChoiceSource, Choices, Label};
-use crate::clients::TOPIC;
 use crate::history::PartitionNumber;
+use crate::requests::TOPIC;
 
 /// The checkpoint file and its copy.
 const CHECKPOINTS: [&str; 2] = ["verdict-checkpoint", "verdict-checkpoint.copy"];
@@ -89,7 +89,7 @@ impl SimDisk {
             .durable
             .files
             .keys()
-            .filter(|path| path.as_str().ends_with(".log") && !bystander::contains(path))
+            .filter(|path| path.as_str().ends_with(".log") && !unknown_dir::contains(path))
             .cloned()
             .collect();
         let path = paths.get(choices.below(Label::Damage, paths.len() as u32) as usize)?.clone();
@@ -158,7 +158,7 @@ impl SimDisk {
     pub(super) fn edit(
         &mut self,
         dir_prefix: &str,
-        mut edit: impl FnMut(doctor::RecordMut<'_>) -> bool,
+        mut edit: impl FnMut(edit_records::RecordMut<'_>) -> bool,
     ) {
         self.write_back();
         for (path, inode) in &self.durable.files {
@@ -166,7 +166,7 @@ impl SimDisk {
                 && path.as_str().ends_with(".log")
                 && let Some(contents) = self.inodes.get_mut(&inode.0)
             {
-                contents.change(|bytes| doctor::edit_records(bytes, &mut edit));
+                contents.change(|bytes| edit_records::edit_records(bytes, &mut edit));
             }
         }
     }

@@ -9,15 +9,15 @@
 //! * Operations in one I/O queue complete in order, each with a random latency.
 //! * A sync in the sync queue covers the data written before it was submitted, and nothing later.
 
-mod aging;
-mod bystander;
 mod damage;
-mod doctor;
+mod dir_entries;
+mod edit_records;
+mod epoch_exhaustion;
 mod file;
-mod folder;
-mod moving;
-mod names;
+mod log_dir;
+mod migration;
 mod sync;
+mod unknown_dir;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -25,13 +25,13 @@ use std::ops::Bound;
 use bytes::Bytes;
 use verdict_core::io::{FileError, FileOp, FileOutcome, FilePath, FileResult, IoQueue, Ticket};
 
-pub(crate) use self::aging::{AgedEpochs, age_epochs_of};
-pub(crate) use self::bystander::TOPIC as BYSTANDER;
+use self::dir_entries::{DirEntries, DirEntryChange, Inode};
+pub(crate) use self::epoch_exhaustion::{AgedEpochs, age_epochs_of};
 use self::file::FileContents;
-pub(crate) use self::folder::LogDirCopy;
-pub(crate) use self::moving::MigrationMethod;
-use self::names::{DirEntries, DirEntryChange, Inode};
+pub(crate) use self::log_dir::LogDirCopy;
+pub(crate) use self::migration::MigrationMethod;
 use self::sync::{SyncSnapshot, is_sync};
+pub(crate) use self::unknown_dir::TOPIC as BYSTANDER;
 use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};
 use crate::trace::{hash_bytes, mix};
 

@@ -4,8 +4,8 @@
 use verdict_core::io::{FileError, FileOp, FilePath};
 
 use super::SimDisk;
+use super::dir_entries::{DirEntryChange, Inode};
 use super::file::UnsyncedData;
-use super::names::{DirEntryChange, Inode};
 use crate::choices::{ChoiceSource, Choices, Label};
 
 /// Returns whether an operation is a pure sync.

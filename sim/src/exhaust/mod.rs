@@ -17,10 +17,13 @@ pub use self::schedule::Schedule;
 use self::schedule::{DeviationKind, ScheduleDeviation};
 use crate::choices::{ChoiceSource, Fault, FaultProfile};
 use crate::clients::{Client, ClientOp, Producer, ProducerKind};
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::exhaust::*;
+use crate::env::scripted_faults::ScriptedFaults;
 use crate::explore::{RunFailure, RunResult, drive_world, panic_message};
 use crate::oracles::check_history;
 use crate::trace::Trace;
-use crate::world::pins::ScriptedFaults;
 use crate::world::{CrashPoint, Plan, World, base_properties};
 
 /// An upper bound on the number of outputs per input after which the broker can crash.

@@ -8,9 +8,14 @@ use std::time::Duration;
 
 use verdict_core::marks::Mark;
 
-pub use self::run::{RunFailure, RunResult, history_of, record_seed, run_seed, run_world};
-pub use self::run::{config_hash, has_several_brokers, plan_of, run_recorded};
+pub use self::run::{
+    RunFailure, RunResult, config_hash, has_several_brokers, history_of, plan_of, record_seed,
+    run_recorded, run_seed, run_world,
+};
 pub(crate) use self::run::{drive_world, panic_message};
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::explore::*;
 use crate::trace::{Trace, mix};
 use crate::world::{Seed, WorldOverrides};
 

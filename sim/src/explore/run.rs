@@ -7,11 +7,11 @@ use std::time::Duration;
 use verdict_page::Timeline;
 
 use crate::choices::{ChoiceLog, ChoiceSource};
+use crate::env::scripted_faults::ScriptedFaults;
 use crate::history::History;
 use crate::marks;
 use crate::oracles::{Violation, check_history};
 use crate::trace::{Trace, hash_bytes};
-use crate::world::pins::ScriptedFaults;
 use crate::world::{Plan, PlanRemovals, RunOutcome, Seed, World, WorldOverrides};
 
 /// The reason why a run failed.

@@ -9,9 +9,11 @@ use super::{ScenarioError, members};
 use crate::clients::{
     Client, ClientOp, OpError, Producer, ProducerKind, SimpleConsumer, TwoPhaseClient, parse_op,
 };
+use crate::env::scripted_faults::{
+    DiskDamage, FaultAction, FaultTrigger, MovedTopic, ScriptedFault,
+};
 use crate::history::{ClientId, PartitionNumber};
-use crate::record::RecordedTable;
-use crate::world::pins::{DiskDamage, FaultAction, FaultTrigger, MovedTopic, ScriptedFault};
+use crate::scenario::recorded_run::RecordedTable;
 
 /// The serialized form of a scenario.
 #[derive(Clone, Debug, Deserialize)]

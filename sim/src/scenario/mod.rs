@@ -7,6 +7,7 @@
 
 mod format;
 mod members;
+pub mod recorded_run;
 
 use core::fmt;
 use std::path::Path;
@@ -17,10 +18,13 @@ pub use self::format::RecordedFailure;
 use self::format::ScenarioFile;
 use crate::choices::ChoiceSource;
 use crate::clients::OpError;
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::scenario::*;
+use crate::env::scripted_faults::{ScriptedFault, ScriptedFaults};
 use crate::explore::{RunFailure, RunResult, run_seed, run_world};
-use crate::record::RecordedRun;
+use crate::scenario::recorded_run::RecordedRun;
 use crate::trace::Trace;
-use crate::world::pins::{ScriptedFault, ScriptedFaults};
 use crate::world::{BrokerPlan, Plan, Seed, World, WorldOverrides, WorldSize, base_properties};
 
 /// An error in loading a scenario.

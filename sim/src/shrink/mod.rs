@@ -7,8 +7,11 @@
 //! arrive earlier, so an unsuccessful one is retried with the remaining faults at other positions.
 //! The passes repeat until none makes progress or the time limit is reached.
 
-mod lanes;
+mod choices;
 mod plan;
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::shrink::*;
 #[cfg(test)]
 mod tests;
 
@@ -19,7 +22,7 @@ use rand::{RngExt, SeedableRng};
 use verdict_core::marks::Mark;
 
 use crate::explore::{RunFailure, RunResult};
-use crate::record::RecordedRun;
+use crate::scenario::recorded_run::RecordedRun;
 use crate::trace::Trace;
 
 /// The result of shrinking.

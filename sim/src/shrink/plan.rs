@@ -6,7 +6,7 @@ use super::Shrinker;
 use crate::clients::ClientOp;
 use crate::explore::plan_of;
 use crate::history::ClientId;
-use crate::record::RecordedRun;
+use crate::scenario::recorded_run::RecordedRun;
 use crate::world::PlanRemovals;
 
 /// The number of times a removal is retried with the faults at other positions.

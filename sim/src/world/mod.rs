@@ -8,45 +8,35 @@
 //! * *Audit*: once every transaction has ended, the auditor reads all partitions.
 //! * *Follow*: consumers that use a fetch session must reach the same end offsets.
 //!
-//! Some worlds then run conformance checks ([`exams`]). Finally the oracles check the history.
+//! Some worlds then run conformance checks ([`conformance`]). Finally the oracles check the history.
 
 mod broker;
-mod cluster;
-mod cuts;
-mod env;
-mod exams;
-mod named_files;
-pub(crate) mod names;
-pub mod pins;
+mod conformance;
+mod file_regions;
 mod plan;
-mod plan_durability;
-mod plan_group;
-mod plan_later;
-mod plan_two_phase;
-mod queue;
-mod shadow;
-mod size;
-mod steps;
-mod turns;
-mod txn_requests;
-
-pub use self::cuts::PlanRemovals;
-pub use self::env::Env;
-pub use self::plan::{BrokerPlan, Plan, SWEEP_MS, base_properties, broker_config};
-pub use self::size::{Seed, WorldOverrides, WorldSize};
-pub(crate) use self::steps::CrashPoint;
+mod power_loss;
+mod shadow_recovery;
+mod stepper;
 
 use verdict_core::io::ConnId;
 use verdict_core::marks::Mark;
 use verdict_core::wire::Response;
 
 use self::broker::{Broker, BrokerMode};
-use self::pins::{FaultAction, ScriptedFaults};
-use self::plan_later::restart_overrides;
-use self::queue::ScheduledEvent;
+pub use self::plan::removals::PlanRemovals;
+use self::plan::restart_config::restart_overrides;
+pub use self::plan::size::{Seed, WorldOverrides, WorldSize};
+pub use self::plan::{BrokerPlan, Plan, SWEEP_MS, base_properties, broker_config};
+pub(crate) use self::stepper::CrashPoint;
 use crate::choices::{ChoiceSource, FaultProfile};
 use crate::clients::{Auditor, Client};
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::world::*;
 use crate::disk::SimDisk;
+pub use crate::env::Env;
+use crate::env::event_queue::ScheduledEvent;
+use crate::env::scripted_faults::{FaultAction, ScriptedFaults};
 use crate::history::{ClientId, Event, History};
 use crate::marks;
 use crate::trace::{Trace, TraceEventKind};
@@ -112,7 +102,7 @@ pub struct World {
     phase_began_us: u64,
     events_processed: u64,
     /// The channels that the exhaustive search is delaying.
-    delayed_channels: Vec<steps::EventChannel>,
+    delayed_channels: Vec<stepper::EventChannel>,
     proving: usize,
     work_us: u64,
     intensity: u32,
@@ -214,7 +204,8 @@ impl World {
     fn start(&mut self) {
         marks::install();
         self.env.trace.update_timeline(|timeline| {
-            timeline.begin(&self.clients, self.brokers.len(), self.env.parts)
+            let roles: Vec<_> = self.clients.iter().map(Client::role).collect();
+            timeline.begin(&roles, self.brokers.len(), self.env.parts);
         });
         for broker in &mut self.brokers {
             broker.start(&mut self.env);

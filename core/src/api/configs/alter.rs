@@ -9,24 +9,22 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use kacrab_protocol::KafkaString;
-use kacrab_protocol::generated::alter_configs_request as full;
-use kacrab_protocol::generated::incremental_alter_configs_request as step;
 use kacrab_protocol::generated::{
     AlterConfigsRequestData, AlterConfigsResponseData, IncrementalAlterConfigsRequestData,
-    IncrementalAlterConfigsResponseData, alter_configs_response,
-    incremental_alter_configs_response,
+    IncrementalAlterConfigsResponseData, alter_configs_request as full, alter_configs_response,
+    incremental_alter_configs_request as step, incremental_alter_configs_response,
 };
 
 use super::{
     BROKER, BROKER_LOGGER, CLIENT_METRICS, ConfigResourceError, GROUP, TOPIC, check_broker,
     client_metrics, loggers, map_resources, unsupported,
 };
-use crate::api::after_change::MetadataWaiter;
-use crate::api::changes;
-use crate::api::clients::ApiBroker;
 use crate::api::context::RequestContext;
+use crate::api::metadata_wait::MetadataWaiter;
+use crate::api::metadata_write;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
-use crate::meta::{AlterConfigOp, AlterConfigOpType, check_topic_name};
+use crate::metadata::{AlterConfigOp, AlterConfigOpType, check_topic_name};
 use crate::wire::{Request, Response};
 
 /// The records for one resource's change, or the error that rejects it.
@@ -120,7 +118,7 @@ fn append(
 ) {
     let records = planned.iter().flatten().flatten().cloned();
     let records: Vec<Bytes> = if validate_only { Vec::new() } else { records.collect() };
-    changes::append_all(broker, context, records, make_response);
+    metadata_write::append_all(broker, context, records, make_response);
 }
 
 /// Applies the requested logger levels. They are kept in memory and no record is written.

@@ -11,7 +11,7 @@ use kacrab_protocol::generated::describe_configs_response::{
 };
 
 use super::ConfigResourceError;
-use crate::api::clients::ApiBroker;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::pattern::compile_full_match;
 

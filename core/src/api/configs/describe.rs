@@ -16,12 +16,12 @@ use super::{
     BROKER, BROKER_LOGGER, CLIENT_METRICS, ConfigResourceError, GROUP, RESOURCE_TYPES, TOPIC,
     check_broker, client_metrics, loggers, unsupported,
 };
-use crate::api::clients::ApiBroker;
 use crate::api::context::RequestContext;
-use crate::api::refuse::reject;
+use crate::api::error_response::reject;
+use crate::api::state::ApiBroker;
 use crate::config::ConfigDefType;
 use crate::error::ErrorCode;
-use crate::meta::{DescribedConfig, check_topic_name};
+use crate::metadata::{DescribedConfig, check_topic_name};
 use crate::wire::{Request, Response};
 
 /// The optional fields that a request includes in addition to the values.

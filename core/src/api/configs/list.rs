@@ -10,8 +10,8 @@ use kacrab_protocol::generated::list_config_resources_response::{
 };
 
 use super::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, RESOURCE_TYPES, TOPIC};
-use crate::api::clients::ApiBroker;
 use crate::api::context::RequestContext;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::wire::Response;
 

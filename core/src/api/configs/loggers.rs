@@ -11,7 +11,7 @@ use kacrab_protocol::generated::incremental_alter_configs_request::{
 };
 
 use super::ConfigResourceError;
-use crate::api::clients::ApiBroker;
+use crate::api::state::ApiBroker;
 use crate::config::{LOGGERS, LogLevel, LogLevels, ROOT_LOGGER};
 use crate::error::ErrorCode;
 

@@ -16,10 +16,10 @@ use kacrab_protocol::KafkaString;
 pub(crate) use self::alter::{alter, incremental_alter};
 pub(crate) use self::describe::describe;
 pub(crate) use self::list::list;
-use super::repeated::duplicates;
-use crate::api::clients::ApiBroker;
+use super::duplicates::duplicates;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
-use crate::meta::MetadataError;
+use crate::metadata::MetadataError;
 
 /// Kafka's `ConfigResource.Type` for topics.
 const TOPIC: i8 = 2;

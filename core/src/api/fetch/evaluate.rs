@@ -8,12 +8,12 @@ use kacrab_protocol::generated::fetch_response::{
 };
 
 use super::delayed::{DelayedFetch, FetchPartitionStatus, FetchTopicStatus};
-use super::{answer, non_negative};
+use super::{non_negative, response};
 use crate::access::{AclResource, Operation};
-use crate::api::clients::ApiBroker;
 use crate::api::context::RequestContext;
 use crate::api::delayed::DelayedRequest;
 use crate::api::purgatory::ReadTarget;
+use crate::api::state::ApiBroker;
 use crate::broker::{BrokerTimer, OpenPartitions};
 use crate::error::ErrorCode;
 use crate::io::RequestId;
@@ -108,12 +108,12 @@ fn reject_unauthorized(broker: &ApiBroker, context: &RequestContext, fetch: &mut
 /// the last evaluation.
 fn finish(broker: &mut ApiBroker, context: RequestContext, mut fetch: DelayedFetch) {
     reject_unauthorized(broker, &context, &mut fetch);
-    if !answer::resolve_file_regions(broker, &mut fetch.topics) {
+    if !response::resolve_file_regions(broker, &mut fetch.topics) {
         mark!(FetchReadAgain);
         return evaluate(broker, context, fetch);
     }
     release(broker, context.id, &fetch);
-    answer::respond(broker, &context, fetch);
+    response::respond(broker, &context, fetch);
 }
 
 /// Returns the bytes that a partition contributes to `min_bytes`. If more data is available than

@@ -8,9 +8,9 @@
 //! request is evaluated again only if that check shows that it may complete. The cost of an append
 //! therefore does not grow with the number of partitions that a consumer fetches.
 
-mod answer;
 pub(super) mod delayed;
 pub(super) mod evaluate;
+mod response;
 pub(super) mod sessions;
 
 use alloc::collections::BTreeMap;
@@ -26,9 +26,9 @@ pub(super) use self::evaluate::{on_partition_changed, on_read_done, on_timeout, 
 use self::sessions::{
     CachedPartition, FINAL_EPOCH, FetchPartitionKey, INITIAL_EPOCH, TOPIC_ID_VERSION,
 };
-use super::clients::ApiBroker;
 use super::context::RequestContext;
-use super::refuse::reject;
+use super::error_response::reject;
+use super::state::ApiBroker;
 use crate::access::{AclResource, Operation};
 use crate::error::ErrorCode;
 use crate::store::ReadBatches;
@@ -45,7 +45,7 @@ const FUTURE_REPLICA: i32 = -3;
 pub(crate) fn handle(broker: &mut ApiBroker, context: RequestContext, request: FetchRequestData) {
     let session = match resolve_session(broker, context.version, &request) {
         Ok(session) => session,
-        Err(code) => return answer::respond_error(broker, context.id, code),
+        Err(code) => return response::respond_error(broker, context.id, code),
     };
     let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0);
     let max_bytes = request.max_bytes.min(broker.config.fetch_max_bytes);

@@ -14,7 +14,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use crate::error::ErrorCode;
 use crate::ids::IdGenerator;
 use crate::mark;
-use crate::meta::NAME_BYTES_MAX;
+use crate::metadata::NAME_BYTES_MAX;
 use crate::types::{Offset, TopicId, TopicName};
 
 /// The first Fetch version that identifies topics by id.

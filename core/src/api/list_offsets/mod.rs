@@ -14,11 +14,11 @@ use kacrab_protocol::generated::list_offsets_response::{
 use self::delayed::{
     DelayedListOffsets, ListOffsetsPartitionStatus, ScanTarget, TimestampAndOffset, TimestampScan,
 };
-use super::clients::ApiBroker;
 use super::context::RequestContext;
 use super::delayed::DelayedRequest;
+use super::duplicates::keep_last;
 use super::purgatory::ReadTarget;
-use super::repeated::keep_last;
+use super::state::ApiBroker;
 use crate::batch::{self, CheckedBatch};
 use crate::error::ErrorCode;
 use crate::io::RequestId;

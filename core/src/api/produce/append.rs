@@ -2,8 +2,8 @@
 
 use super::delayed::{DelayedProduce, ProducePartitionStatus};
 use super::result::ProducePartitionResult;
-use crate::api::clients::ApiBroker;
 use crate::api::context::RequestContext;
+use crate::api::state::ApiBroker;
 use crate::batch::{BatchError, BatchErrorScope};
 use crate::broker::{BrokerTimer, OnPersisted};
 use crate::error::ErrorCode;

@@ -29,7 +29,7 @@ pub(crate) struct DelayedProduce {
     /// The deadline of the `VerifyAgain` timer, while one is set.
     pub(super) retry_at: Option<Timestamp>,
     /// Whether it is queued behind an earlier request on the same connection
-    /// ([`line`](mod@super::line)).
+    /// ([`line`](mod@super::ordering)).
     pub(super) is_queued: bool,
 }
 

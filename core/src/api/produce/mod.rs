@@ -4,10 +4,10 @@
 //! Checks run in Kafka's order (`docs/protocol.md` §2.1): the request as a whole, topics and record
 //! sets, the transaction (KIP-890), acks, and finally each partition's own rules.
 
-mod answer;
 mod append;
 pub(super) mod delayed;
-mod line;
+mod ordering;
+mod response;
 mod result;
 mod verify;
 
@@ -15,9 +15,9 @@ use alloc::vec::Vec;
 
 use self::delayed::{DelayedProduce, ProducePartitionStatus};
 use self::result::ProducePartitionResult;
-use super::clients::ApiBroker;
 use super::context::RequestContext;
 use super::delayed::DelayedRequest;
+use super::state::ApiBroker;
 use crate::access::{AclResource, Operation};
 use crate::batch::{BatchErrorScope, ValidatedRecords};
 use crate::broker::BrokerTimer;
@@ -37,10 +37,10 @@ pub(crate) fn handle(broker: &mut ApiBroker, context: RequestContext, request: P
     let mut produce = prepare(broker, &context, request);
     produce.deadline = broker.now.at.after_ms(timeout_ms);
     if corrupt {
-        return answer::fail(broker, &context, produce, ErrorCode::CorruptMessage);
+        return response::fail(broker, &context, produce, ErrorCode::CorruptMessage);
     }
     if transactional && produce.transactional_id.is_none() {
-        return answer::fail(
+        return response::fail(
             broker,
             &context,
             produce,
@@ -48,9 +48,9 @@ pub(crate) fn handle(broker: &mut ApiBroker, context: RequestContext, request: P
         );
     }
     if has_multiple_producers(&produce) {
-        return answer::fail(broker, &context, produce, ErrorCode::InvalidProducerIdMapping);
+        return response::fail(broker, &context, produce, ErrorCode::InvalidProducerIdMapping);
     }
-    if line::must_wait(broker, &context, &produce) {
+    if ordering::must_wait(broker, &context, &produce) {
         produce.is_queued = true;
         return respond_or_wait(broker, context, produce);
     }
@@ -193,7 +193,7 @@ pub(super) fn on_verified(
 
 /// Resumes the requests that were queued behind a request that has now been appended or rejected.
 fn resume_queued(broker: &mut ApiBroker, conn: ConnId) {
-    while let Some(id) = line::next_ready(broker, conn)
+    while let Some(id) = ordering::next_ready(broker, conn)
         && let Some((context, DelayedRequest::Produce(mut produce))) =
             broker.clients.purgatory.take(id)
     {
@@ -242,7 +242,7 @@ pub(super) fn respond_or_wait(
         return broker.clients.purgatory.insert(context, DelayedRequest::Produce(produce));
     }
     release(broker, context.id, &produce);
-    answer::respond(broker, &context, produce);
+    response::respond(broker, &context, produce);
 }
 
 /// Cancels the timers of a finished request.

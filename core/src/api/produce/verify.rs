@@ -9,8 +9,8 @@ use alloc::vec::Vec;
 
 use super::delayed::DelayedProduce;
 use super::result::ProducePartitionResult;
-use crate::api::clients::ApiBroker;
 use crate::api::context::RequestContext;
+use crate::api::state::ApiBroker;
 use crate::broker::{AppendRejection, BrokerTimer, Message, VerifyRequest};
 use crate::config::BrokerConfig;
 use crate::error::ErrorCode;

@@ -1,7 +1,7 @@
 //! DescribeClientQuotas and AlterClientQuotas, validated as in Kafka's `ClientQuotasImage` and
 //! `ClientQuotaControlManager`. The submodules enforce the quotas.
 
-mod charge;
+mod byte_rate;
 mod filter;
 mod mutations;
 
@@ -22,10 +22,10 @@ use kacrab_protocol::generated::{
 
 use self::filter::QuotaEntityFilter;
 pub(super) use self::mutations::admit;
-use super::after_change::MetadataWaiter;
-use super::changes;
-use super::clients::ApiBroker;
 use super::context::RequestContext;
+use super::metadata_wait::MetadataWaiter;
+use super::metadata_write;
+use super::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::quota::{QuotaEntity, QuotaEntityName, QuotaKey, QuotaLimit, QuotaRecord};
 use crate::wire::{Request, Response};
@@ -119,7 +119,7 @@ pub(super) fn alter(
         let data = AlterClientQuotasResponseData { entries, ..Default::default() };
         Response::AlterClientQuotas(data)
     };
-    changes::append_all(broker, context, records, make_response);
+    metadata_write::append_all(broker, context, records, make_response);
 }
 
 fn entity(entry: &EntryData) -> Result<QuotaEntity, QuotaRequestError> {

@@ -6,12 +6,12 @@ use alloc::vec::Vec;
 
 use kacrab_protocol::generated as kafka;
 
-use crate::api::clients::ApiBroker;
+use crate::api::authorization::set_throttle_time;
 use crate::api::context::RequestContext;
-use crate::api::rights::set_throttle_time;
-use crate::api::watched::PendingAuthorization;
+use crate::api::pending_authorization::PendingAuthorization;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
-use crate::meta::PARTITIONS_PER_REQUEST_MAX;
+use crate::metadata::PARTITIONS_PER_REQUEST_MAX;
 use crate::quota::{QuotaKey, QuotaWindow};
 use crate::types::TopicId;
 use crate::wire::{self, Request};

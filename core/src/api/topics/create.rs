@@ -11,14 +11,14 @@ use kacrab_protocol::generated::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult, CreateTopicsResponseData,
 };
 
-use crate::api::after_change::MetadataWaiter;
-use crate::api::clients::ApiBroker;
 use crate::api::context::RequestContext;
 use crate::api::controller;
 use crate::api::delayed::DelayedRequest;
+use crate::api::metadata_wait::MetadataWaiter;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::mark;
-use crate::meta::{MetadataError, TopicPlan, TopicSpec};
+use crate::metadata::{MetadataError, TopicPlan, TopicSpec};
 use crate::types::{TopicId, TopicName};
 use crate::wire::{Request, Response};
 

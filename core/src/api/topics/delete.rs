@@ -9,12 +9,12 @@ use kacrab_protocol::generated::delete_topics_response::{
     DeletableTopicResult, DeleteTopicsResponseData,
 };
 
-use crate::api::after_change::MetadataWaiter;
-use crate::api::clients::ApiBroker;
 use crate::api::context::RequestContext;
 use crate::api::controller;
 use crate::api::delayed::{DelayedRequest, DeletedTopic};
-use crate::api::repeated::duplicates;
+use crate::api::duplicates::duplicates;
+use crate::api::metadata_wait::MetadataWaiter;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::types::TopicId;
 use crate::wire::Response;

@@ -13,10 +13,10 @@ use kacrab_protocol::generated::describe_topic_partitions_response::{
 
 use crate::access::{AclResource, Operation};
 use crate::api::authorized_operations;
-use crate::api::clients::ApiBroker;
 use crate::api::context::RequestContext;
+use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
-use crate::meta::TopicImage;
+use crate::metadata::TopicImage;
 use crate::types::PartitionId;
 use crate::wire::Response;
 
@@ -87,7 +87,7 @@ pub(crate) fn describe_partitions(
 }
 
 fn unknown_topic(name: &str) -> DescribeTopicPartitionsResponseTopic {
-    let code = match crate::meta::check_topic_name(name) {
+    let code = match crate::metadata::check_topic_name(name) {
         Ok(()) => ErrorCode::UnknownTopicOrPartition,
         Err(_) => ErrorCode::InvalidTopicException,
     };

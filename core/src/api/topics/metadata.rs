@@ -11,14 +11,13 @@ use kacrab_protocol::generated::metadata_response::{
 };
 
 use crate::access::{AclResource, Operation};
-use crate::api::after_change::MetadataWaiter;
-use crate::api::authorized_operations;
-use crate::api::clients::ApiBroker;
 use crate::api::context::RequestContext;
-use crate::api::controller;
+use crate::api::metadata_wait::MetadataWaiter;
+use crate::api::state::ApiBroker;
+use crate::api::{authorized_operations, controller};
 use crate::error::ErrorCode;
 use crate::io::ConnId;
-use crate::meta::{MetadataError, TopicImage, TopicSpec};
+use crate::metadata::{MetadataError, TopicImage, TopicSpec};
 use crate::types::{
     CONSUMER_OFFSETS_TOPIC, PartitionId, TRANSACTION_STATE_TOPIC, TopicId, TopicName,
 };
@@ -161,7 +160,7 @@ fn by_name(broker: &ApiBroker, name: &KafkaString) -> MetadataResponseTopic {
     if let Some(topic) = broker.meta.topic(name.as_str()) {
         return described_topic(broker, topic);
     }
-    let code = match crate::meta::check_topic_name(name.as_str()) {
+    let code = match crate::metadata::check_topic_name(name.as_str()) {
         Ok(()) => ErrorCode::UnknownTopicOrPartition,
         Err(_) => ErrorCode::InvalidTopicException,
     };

@@ -11,16 +11,15 @@ use kacrab_protocol::generated::create_partitions_request::CreatePartitionsTopic
 use kacrab_protocol::generated::create_partitions_response::CreatePartitionsTopicResult;
 use kacrab_protocol::generated::{CreatePartitionsRequestData, CreatePartitionsResponseData};
 
-use crate::api::after_change::MetadataWaiter;
-use crate::api::changes;
-use crate::api::clients::ApiBroker;
 use crate::api::context::RequestContext;
-use crate::api::controller;
 use crate::api::delayed::DelayedChange;
-use crate::api::refuse::reject;
-use crate::api::repeated::duplicates;
+use crate::api::duplicates::duplicates;
+use crate::api::error_response::reject;
+use crate::api::metadata_wait::MetadataWaiter;
+use crate::api::state::ApiBroker;
+use crate::api::{controller, metadata_write};
 use crate::error::ErrorCode;
-use crate::meta::{MetadataError, NewPartitions, PARTITIONS_PER_REQUEST_MAX};
+use crate::metadata::{MetadataError, NewPartitions, PARTITIONS_PER_REQUEST_MAX};
 use crate::wire::{Request, Response};
 
 pub(crate) fn create_partitions(
@@ -65,7 +64,7 @@ pub(crate) fn create_partitions(
     let plans = planned.iter().filter_map(|(_, plan)| plan.as_ref().ok());
     let validate_only = request.validate_only;
     let records = if validate_only { Vec::new() } else { plans.flatten().cloned().collect() };
-    changes::append(broker, context, records, change);
+    metadata_write::append(broker, context, records, change);
 }
 
 /// Returns the number of partitions that the request would create.

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::broker::after_turn::PersistFailure;
+use crate::broker::on_persisted::PersistFailure;
 use crate::broker::{Broker, EventSink, OnPersisted};
 use crate::cluster::ProposalId;
 use crate::types::Offset;

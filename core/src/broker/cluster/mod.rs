@@ -10,11 +10,11 @@
 //! * Messages for state machines on other brokers are sent as Kafka's inter-broker requests
 //!   ([`peers`]).
 
-mod ahead;
+mod become_leader;
 mod confirm;
-mod import;
 mod metadata;
 mod peers;
+mod pipelining;
 mod placement;
 mod requests;
 pub(super) mod state;
@@ -23,7 +23,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use super::after_turn::{OnPersisted, PersistFailure};
+use super::on_persisted::{OnPersisted, PersistFailure};
 use super::{Broker, BrokerEvent, EventSink};
 use crate::cluster::{ClusterInput, ClusterOutput, LogChange, MembershipEvent, SharedChange};
 use crate::config::BrokerConfig;

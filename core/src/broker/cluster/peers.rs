@@ -9,8 +9,9 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
-use kacrab_protocol::generated::AddPartitionsToTxnRequestData;
-use kacrab_protocol::generated::{AddPartitionsToTxnResponseData, WriteTxnMarkersResponseData};
+use kacrab_protocol::generated::{
+    AddPartitionsToTxnRequestData, AddPartitionsToTxnResponseData, WriteTxnMarkersResponseData,
+};
 
 use super::requests::{MARKERS_V1, MARKERS_V2, markers_request, transaction};
 use super::state::{PeerMarker, PeerRequest};

@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 use kacrab_protocol::KafkaString;
 
 use super::metadata::MetadataProposal;
-use crate::broker::after_turn::OnPersisted;
 use crate::broker::message::Message;
+use crate::broker::on_persisted::OnPersisted;
 use crate::cluster::{
     BrokerEndpoint, ConfirmId, LeaderAssignment, NodeId, PartitionLeader, PeerRequestId,
     RemotePrefix, SharedChange, UploadedSegments,

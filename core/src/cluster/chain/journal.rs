@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 
 use crate::cluster::bucket::{BucketOp, BucketResult};
 use crate::cluster::chain::changes;
-use crate::cluster::chain::creation::{ConditionalPut, PutStep};
+use crate::cluster::chain::conditional_put::{ConditionalPut, PutStep};
 use crate::cluster::chain::object::BucketObjectKind;
 use crate::cluster::{ConfirmId, Incarnation, SharedChange, keys};
 use crate::time::Timestamp;

@@ -2,7 +2,7 @@
 //! writes, monitors and seals them.
 
 pub(super) mod changes;
-pub(super) mod creation;
+pub(super) mod conditional_put;
+pub(super) mod failure_detector;
 pub(super) mod journal;
 pub(super) mod object;
-pub(super) mod watch;

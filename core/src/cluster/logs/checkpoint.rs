@@ -12,10 +12,10 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::described::CheckpointEncoder;
+use super::checkpoint_format::CheckpointEncoder;
 use super::image::{BucketLogImage, BucketLogImages, FlushedPrefix, Leadership, LogStateRef};
-use super::piece::RemoteSegmentBuilder;
-use super::rules::SizePolicy;
+use super::remote_segment::RemoteSegmentBuilder;
+use super::size_policy::SizePolicy;
 use crate::cluster::chain::object::{self, BucketObjectKind, ObjectHeader};
 use crate::cluster::{BucketOp, Incarnation, UploadedSegments, keys};
 use crate::partition::Partition;

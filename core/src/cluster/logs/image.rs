@@ -7,8 +7,8 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::known::LogStateSnapshot;
-use super::piece::RemoteSegment;
+use super::log_state::LogStateSnapshot;
+use super::remote_segment::RemoteSegment;
 use crate::batch::StoredBatch;
 use crate::cluster::LogChange;
 use crate::types::{Offset, PartitionId};

@@ -1,13 +1,13 @@
 //! Logs in the bucket: flushing batches from a journal to remote segments, and locating and reading
 //! those segments.
 
+pub(super) mod block_cache;
 pub(super) mod checkpoint;
-pub(super) mod described;
+pub(super) mod checkpoint_format;
 pub(super) mod image;
-pub(super) mod known;
-pub(super) mod piece;
-pub(super) mod reads;
+pub(super) mod journal_reader;
+pub(super) mod log_state;
+pub(super) mod remote_segment;
 pub(super) mod rewrite;
-pub(super) mod rules;
-pub(super) mod source;
+pub(super) mod size_policy;
 pub(super) mod takeover;

@@ -11,8 +11,8 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::image::{BucketLogImage, Leadership};
-use super::piece::{RemoteSegment, RemoteSegmentBuilder};
-use super::rules::SizePolicy;
+use super::remote_segment::{RemoteSegment, RemoteSegmentBuilder};
+use super::size_policy::SizePolicy;
 use crate::clean::{CleanPlan, Cleaner, CleanerJob, CleanerJobResult, UnreadableBatch};
 use crate::cluster::{BucketOp, BucketOutcome, UploadedSegments};
 use crate::mark;

@@ -9,8 +9,8 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use super::image::{BucketLogImage, Leadership, LogStateRef};
-use super::known::LogStateSnapshot;
-use super::source::{JournalReadTarget, JournalReader};
+use super::journal_reader::{JournalReadTarget, JournalReader};
+use super::log_state::LogStateSnapshot;
 use crate::cluster::chain::object::{self, ObjectError};
 use crate::cluster::metadata::state::JournalSpan;
 use crate::cluster::{BucketOp, BucketOutcome, Incarnation};

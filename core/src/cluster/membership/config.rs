@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::cluster::BrokerRegistration;
-use crate::cluster::logs::rules::SizePolicy;
+use crate::cluster::logs::size_policy::SizePolicy;
 use crate::config::BrokerConfig;
 
 /// The configuration of the membership state machine.

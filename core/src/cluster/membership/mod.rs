@@ -12,19 +12,19 @@
 //! * Responses based only on in-memory state are sent while the lease guarantees that this
 //!   incarnation has not been sealed ([`Membership::may_respond`]).
 
-mod ahead;
-mod begin;
+mod become_leader;
+mod checkpointing;
+mod compaction;
 mod config;
-mod greeting;
+mod gc;
 mod handover;
-mod leading;
+mod join;
 mod lease;
-mod news;
+mod metadata_prefetch;
+mod metadata_updates;
+mod op_kind;
 mod ops;
-mod purpose;
-mod rewriting;
-mod sweeping;
-mod upkeep;
+mod reachability;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
@@ -32,28 +32,28 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use self::ahead::MetadataPrefetch;
-use self::begin::MembershipPhase;
+use self::checkpointing::{BucketCheckpointer, OpenPartitionMap};
+use self::compaction::RewriteScheduler;
 pub(crate) use self::config::MembershipConfig;
-use self::greeting::Reachability;
+use self::gc::GarbageCollector;
 use self::handover::Handover;
-use self::purpose::{BucketOpKind, RetriedOpKind};
-use self::rewriting::RewriteScheduler;
-use self::sweeping::GarbageCollector;
-use self::upkeep::{BucketCheckpointer, OpenPartitionMap};
+use self::join::MembershipPhase;
+use self::metadata_prefetch::MetadataPrefetch;
+use self::op_kind::{BucketOpKind, RetriedOpKind};
+use self::reachability::Reachability;
 use crate::clean::CleanerJob;
 use crate::cluster::bucket::{BucketOp, BucketTicket};
 use crate::cluster::chain::changes;
+use crate::cluster::chain::failure_detector::FailureDetector;
 use crate::cluster::chain::journal::{BucketJournal, PendingTurn};
-use crate::cluster::chain::watch::FailureDetector;
-use crate::cluster::errands::RetryQueue;
+use crate::cluster::logs::block_cache::RemoteBlockCache;
 use crate::cluster::logs::image::{BucketLogImages, Leadership};
-use crate::cluster::logs::reads::RemoteBlockCache;
 use crate::cluster::logs::takeover::Takeover;
+use crate::cluster::metadata::bundle::MetadataBundle;
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::metadata::state::ClusterMetadata;
-use crate::cluster::metadata::volume::MetadataBundle;
 use crate::cluster::metadata::writer::MetadataChain;
+use crate::cluster::retry_queue::RetryQueue;
 use crate::cluster::{
     Backoff, BrokerRegistration, ClusterInput, ClusterOutput, ConfirmId, Incarnation,
     MembershipEvent, NodeId, SharedChange,

@@ -1,7 +1,7 @@
 //! Issues the bucket operations that are due and dispatches their results.
 
-use super::ahead::PrefetchStage;
-use super::purpose::{BucketOpKind, RetriedOpKind};
+use super::metadata_prefetch::PrefetchStage;
+use super::op_kind::{BucketOpKind, RetriedOpKind};
 use super::{BrokerView, Membership, MembershipOutput, MembershipPhase};
 use crate::cluster::chain::journal::BucketJournal;
 use crate::cluster::logs::takeover::Takeover;

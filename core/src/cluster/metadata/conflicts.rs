@@ -7,7 +7,7 @@ use alloc::string::String;
 use bytes::Bytes;
 
 use super::state::ClusterMetadata;
-use crate::meta::records::MetadataRecord;
+use crate::metadata::records::MetadataRecord;
 
 /// Kafka's `ConfigResource.Type` for topics.
 const TOPIC: i8 = 2;

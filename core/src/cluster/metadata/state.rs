@@ -18,8 +18,9 @@ use bytes::Bytes;
 
 use crate::cluster::metadata::entry::{FORMAT, MetadataEntry};
 use crate::cluster::{BrokerRegistration, Incarnation, NodeId, PartitionLeader};
-use crate::meta::assignment::{self, PARTITION_CHANGE};
-use crate::meta::records::MetadataRecord;
+use crate::metadata::assignment;
+use crate::metadata::assignment::PARTITION_CHANGE;
+use crate::metadata::records::MetadataRecord;
 use crate::types::{Offset, PartitionId, ProducerId, TopicId, TopicName};
 
 /// A cap on a broker's load. It is above any real load, and low enough that the sum over all

@@ -9,8 +9,8 @@ use super::conflicts::touched;
 use super::entry::MetadataEntry;
 use super::state::{ClusterMetadata, JournalSpan, MetadataDelta};
 use crate::cluster::{BrokerRegistration, Incarnation, NodeId};
-use crate::meta::records::MetadataRecord;
-use crate::meta::topic_records;
+use crate::metadata::records::MetadataRecord;
+use crate::metadata::topic_records;
 use crate::types::{TopicId, TopicName};
 
 fn topic(id: u128, partitions: i32) -> MetadataEntry {

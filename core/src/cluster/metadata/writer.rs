@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
-use crate::cluster::chain::creation::{ConditionalPut, PutStep};
+use crate::cluster::chain::conditional_put::{ConditionalPut, PutStep};
 use crate::cluster::chain::object::BucketObjectKind;
 use crate::cluster::metadata::entry::{self, MetadataEntry};
 use crate::cluster::{Backoff, Incarnation, keys};

@@ -13,19 +13,19 @@
 //!   its owner: the session deadline in the member, the join and sync deadlines in the group.
 
 mod describe;
-mod expiry;
 mod heartbeat;
 mod join;
 mod leave;
 mod load;
 mod member;
 mod rebalance;
-mod reply;
 mod requests;
+mod responses;
 mod state;
 mod sync;
 #[cfg(test)]
 mod tests;
+mod timeouts;
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -36,11 +36,10 @@ pub use self::describe::{DescribedGroup, DescribedMember, ListedGroup};
 pub(super) use self::join::StaticMemberReplacement;
 pub(in crate::group) use self::member::ClassicGroupMember as ClassicMember;
 pub use self::member::JoinProtocol;
-pub use self::reply::{JoinReply, JoinedMember, LeaveReply, SyncReply};
 pub use self::requests::{Heartbeat, JoinGroup, LeavingMember, SyncGroup};
+pub use self::responses::{JoinReply, JoinedMember, LeaveReply, SyncReply};
 pub(super) use self::state::ClassicGroup;
 pub(super) use self::sync::PendingAssignment;
-
 pub use super::ids::MemberId;
 use super::metadata_record::GroupMetadata;
 use super::records::GroupKey;

@@ -10,10 +10,10 @@ use super::member::{
     ConsumerGroupMember, ConsumerMemberMetadata, CurrentAssignment,
     LEAVE_GROUP_STATIC_MEMBER_EPOCH, without_epochs,
 };
-use super::plan::{ConsumerGroupUpdate, GroupUpdateResult, MemberTimeoutKind};
 use super::record::{ConsumerKey, ConsumerRecord};
 use super::regex::RegexChange;
 use super::request::{ConsumerHeartbeat, ConsumerHeartbeatReply};
+use super::update::{ConsumerGroupUpdate, GroupUpdateResult, MemberTimeoutKind};
 use crate::group::{GroupCoordinator, GroupError, GroupReply, MemberId};
 use crate::io::RequestId;
 use crate::time::Now;

@@ -5,9 +5,9 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 
 use super::member::{AssignmentEpochs, LEAVE_GROUP_STATIC_MEMBER_EPOCH};
-use super::plan::{ConsumerGroupUpdate, GroupUpdateResult, LeavingMemberIds};
 use super::record::{ConsumerKey, ConsumerRecord};
 use super::request::{ConsumerHeartbeat, ConsumerHeartbeatReply};
+use super::update::{ConsumerGroupUpdate, GroupUpdateResult, LeavingMemberIds};
 use crate::group::{GroupError, GroupReply, MemberId};
 
 impl ConsumerGroupUpdate<'_> {

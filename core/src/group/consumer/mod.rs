@@ -15,39 +15,39 @@
 //!   of a client's pattern is bounded.
 
 mod assign;
-mod classic;
+mod classic_members;
 mod commit;
-mod convert;
-mod counts;
-mod decide;
+mod config;
+mod consumer_protocol;
 mod describe;
-mod embedded;
 mod heartbeat;
 mod leave;
 mod member;
+mod migration;
 mod persist;
-mod plan;
 mod reconcile;
 mod record;
 mod regex;
 mod request;
-mod settings;
+mod rollback;
+mod run_update;
 mod state;
-mod target;
+mod subscription_counts;
+mod target_assignment;
 #[cfg(test)]
 mod tests;
 mod timers;
 mod topics;
-mod unpersisted;
+mod update;
 
+pub use self::config::{ConsumerConfig, GroupConfigOverrides};
+pub(super) use self::consumer_protocol::assigned_partitions;
 pub use self::describe::{DescribedConsumer, DescribedConsumerGroup};
-pub(super) use self::embedded::assigned_partitions;
 pub use self::member::PartitionsByTopicId;
 pub use self::record::ConsumerKey;
 pub(super) use self::record::ConsumerRecord;
 pub use self::request::{ConsumerHeartbeat, ConsumerHeartbeatReply};
-pub use self::settings::{ConsumerConfig, GroupConfigOverrides};
+pub(super) use self::rollback::{RollbackState, apply};
 pub(super) use self::state::ConsumerGroup;
 pub use self::state::ConsumerState;
 pub(super) use self::topics::GroupTopicsImage;
-pub(super) use self::unpersisted::{RollbackState, apply};

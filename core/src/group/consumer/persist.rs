@@ -5,10 +5,10 @@ use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::plan::{FinishedGroupUpdate, MemberTimeoutKind, TimerChange};
 use super::record::ConsumerKey;
+use super::rollback::{RollbackState, apply};
 use super::state::ConsumerGroup;
-use super::unpersisted::{RollbackState, apply};
+use super::update::{FinishedGroupUpdate, MemberTimeoutKind, TimerChange};
 use crate::group::classic::ClassicGroup;
 use crate::group::offsets::Group;
 use crate::group::records::GroupKey;

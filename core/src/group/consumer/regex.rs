@@ -6,8 +6,8 @@
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 
-use super::plan::ConsumerGroupUpdate;
 use super::record::{ConsumerKey, ConsumerRecord, ResolvedRegex};
+use super::update::ConsumerGroupUpdate;
 use crate::group::{GroupCoordinator, GroupError, GroupId};
 use crate::pattern::compile_full_match;
 use crate::time::Now;

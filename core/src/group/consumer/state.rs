@@ -7,11 +7,11 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::counts::SubscriptionCounts;
 use super::member::{
     ConsumerGroupMember, CurrentAssignment, LEAVE_GROUP_MEMBER_EPOCH, PartitionsByTopicId,
 };
 use super::record::{ConsumerKey, ConsumerRecord, ResolvedRegex};
+use super::subscription_counts::SubscriptionCounts;
 use super::topics::GroupTopicsImage;
 use crate::config::Assignors;
 use crate::group::MemberId;

@@ -1,7 +1,7 @@
 //! Timeouts of consumer group members.
 
 use super::member::MemberState;
-use super::plan::{ConsumerGroupUpdate, LeavingMemberIds, MemberTimeoutKind, TimerChange};
+use super::update::{ConsumerGroupUpdate, LeavingMemberIds, MemberTimeoutKind, TimerChange};
 use crate::group::classic::GroupTimerKey;
 use crate::group::{GroupCoordinator, GroupId, MemberId, active_group_mut};
 use crate::time::Now;

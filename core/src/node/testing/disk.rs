@@ -9,8 +9,8 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use crate::in_memory;
 use crate::io::{FileError, FileOp, FileRegion, FileResult, IoQueue, Ticket};
-use crate::memory;
 
 /// The class of file operations that fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub(crate) enum FailingOps {
 /// An in-memory disk that can fail or hold operations.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TestDisk {
-    stored: memory::InMemoryFiles,
+    stored: in_memory::InMemoryFiles,
     /// The injected fault: the operations, the error, and the number of failures left (`None`:
     /// until it is cleared).
     fault: Option<(FailingOps, FileError, Option<u32>)>,

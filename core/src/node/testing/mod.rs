@@ -49,7 +49,7 @@ impl TestNode {
 
     /// Like [`TestNode::start`], with changes to the default test config.
     pub(crate) fn with(change: impl FnOnce(&mut BrokerConfig)) -> Self {
-        let mut config = crate::memory::small();
+        let mut config = crate::in_memory::small();
         change(&mut config);
         let now = Now { at: Timestamp(1), wall_ms: 1_000_000 };
         Self::start_on(config, TestDisk::default(), now)

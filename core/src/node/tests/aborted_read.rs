@@ -2,8 +2,8 @@
 
 use alloc::vec::Vec;
 
-use super::looks::{COMMITTED, UNCOMMITTED, fetch_request, fetched};
-use super::verbs::{ABORT, CLASSIC, COMMIT, TV2, TestProducer, batch, produce, produced};
+use super::queries::{COMMITTED, UNCOMMITTED, fetch_request, fetched};
+use super::requests::{ABORT, CLASSIC, COMMIT, TV2, TestProducer, batch, produce, produced};
 use crate::node::testing::TestNode;
 use crate::wire::Request;
 

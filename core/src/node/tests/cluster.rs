@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use kacrab_protocol::generated::AddPartitionsToTxnRequestData;
 
-use super::verbs::{
+use super::requests::{
     COMMIT, LONG_MS, TestProducer, add, add_offsets, added, batch, batched, delete_records, end,
     init, offsets_added, produce, txn_offset, txn_offsets,
 };
@@ -276,7 +276,7 @@ fn batches_stay_in_order_regardless_of_verification_order() {
         pair.run_until_idle();
         pair.brokers.iter_mut().for_each(|broker| broker.pass_ms(20));
     }
-    let offsets = sent.map(|id| super::verbs::produced(pair.brokers[1].take(id).unwrap()));
+    let offsets = sent.map(|id| super::requests::produced(pair.brokers[1].take(id).unwrap()));
     assert_eq!(offsets, [Ok(0), Ok(1), Ok(2)]);
     assert_eq!(pair.sent, [(1, 5, "partitions")], "one verification covers all three batches");
 }

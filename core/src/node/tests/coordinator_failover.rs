@@ -2,8 +2,8 @@
 
 use alloc::vec::Vec;
 
-use super::looks::COMMITTED;
-use super::verbs::{ABORT, CLASSIC, COMMIT, LEGACY, TV2, TestProducer, TxnFlavour, end};
+use super::queries::COMMITTED;
+use super::requests::{ABORT, CLASSIC, COMMIT, LEGACY, TV2, TestProducer, TxnFlavour, end};
 use crate::io::FileError;
 use crate::node::testing::{FailingOps, TestNode};
 use crate::types::TxnDecision;
@@ -145,7 +145,7 @@ fn recovered_commit_completes_while_logs_open_incrementally() {
         node.topic("many", 30);
         let p = node.init("a").unwrap();
         for i in 0..30 {
-            let to = super::verbs::name("many-", i);
+            let to = super::requests::name("many-", i);
             node.write_as(flavour, "a", &to, p, 0, 1).unwrap();
         }
         node.files.hold_after(1);
@@ -154,7 +154,7 @@ fn recovered_commit_completes_while_logs_open_incrementally() {
         node.pass_ms(2_000);
         assert_eq!(node.state("a"), "CompleteCommit");
         for i in 0..30 {
-            let to = super::verbs::name("many-", i);
+            let to = super::requests::name("many-", i);
             assert_eq!(node.ends(&to), (2, 2), "{to}");
             assert_eq!(node.visible(&to), [0]);
         }
@@ -276,7 +276,7 @@ fn failed_fsync_is_fatal_until_restart() {
         assert!(node.write("t-0", TestProducer(9_999, 0), 0, 1).is_err());
     }
     assert_eq!(
-        node.fetch(super::looks::UNCOMMITTED, "t-0", 0).records,
+        node.fetch(super::queries::UNCOMMITTED, "t-0", 0).records,
         [0, 1],
         "reads still succeed"
     );

@@ -3,8 +3,8 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use super::looks::UNCOMMITTED;
-use super::verbs::{COMMIT, LONG_MS, TV2, TestProducer, batch, init, inited, produce, produced};
+use super::queries::UNCOMMITTED;
+use super::requests::{COMMIT, LONG_MS, TV2, TestProducer, batch, init, inited, produce, produced};
 use crate::io::FileError;
 use crate::node::testing::{FailingOps, TestNode};
 
@@ -122,7 +122,7 @@ fn producer_ids_are_never_reused() {
     let mut node = TestNode::open();
     for run in 0..3 {
         for i in 0..2_500 {
-            let id = (i % 10 == 0).then(|| super::verbs::name("x", run * 2_500 + i));
+            let id = (i % 10 == 0).then(|| super::requests::name("x", run * 2_500 + i));
             let request = init(id.as_deref(), LONG_MS, TestProducer::NONE);
             let producer = inited(node.call(5, request)).unwrap();
             assert!(producer.0 >= 0 && seen.insert(producer.0), "{producer:?}");

@@ -2,8 +2,8 @@
 
 use alloc::vec::Vec;
 
-use super::looks::COMMITTED;
-use super::verbs::{ABORT, CLASSIC, COMMIT, LEGACY, TV2, TestProducer};
+use super::queries::COMMITTED;
+use super::requests::{ABORT, CLASSIC, COMMIT, LEGACY, TV2, TestProducer};
 use crate::node::testing::TestNode;
 
 /// Writes six batches of three records. Each base offset equals the batch's base sequence.

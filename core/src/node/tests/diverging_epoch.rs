@@ -4,7 +4,7 @@
 use kacrab_protocol::generated::FetchRequestData;
 use kacrab_protocol::generated::fetch_response::PartitionData;
 
-use super::looks::{UNCOMMITTED, fetch_request};
+use super::queries::{UNCOMMITTED, fetch_request};
 use crate::error::ErrorCode;
 use crate::node::testing::TestNode;
 use crate::wire::{Request, Response};

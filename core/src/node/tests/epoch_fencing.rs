@@ -2,12 +2,11 @@
 
 use std::sync::LazyLock;
 
-use super::looks::COMMITTED;
-use super::verbs::{
+use super::queries::COMMITTED;
+use super::requests::{
     ABORT, CLASSIC, COMMIT, LEGACY, LONG_MS, TV2, TestProducer, TxnFlavour, end, ended, init,
     inited,
 };
-
 use crate::io::FileError;
 use crate::node::testing::{FailingOps, TestNode};
 

@@ -1,7 +1,7 @@
 //! Tests when a Fetch has satisfied `min_bytes` and completes.
 
-use super::looks::{COMMITTED, fetch_request, fetched};
-use super::verbs::{produce, produced};
+use super::queries::{COMMITTED, fetch_request, fetched};
+use super::requests::{produce, produced};
 use crate::batch::{BatchBuilder, ValidatedRecords};
 use crate::node::testing::TestNode;
 use crate::wire::Request;

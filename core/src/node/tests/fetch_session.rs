@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use kacrab_protocol::generated::FetchRequestData;
 use kacrab_protocol::generated::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 
-use super::verbs::{split, text};
+use super::requests::{split, text};
 use crate::error::ErrorCode;
 use crate::node::testing::TestNode;
 use crate::wire::{FetchResponse, Request, Response};

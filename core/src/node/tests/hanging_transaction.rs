@@ -1,7 +1,7 @@
 //! Tests that late writes do not cause hanging transactions (KAFKA-12671, KAFKA-14402).
 
-use super::looks::COMMITTED;
-use super::verbs::{
+use super::queries::COMMITTED;
+use super::requests::{
     ABORT, CLASSIC, COMMIT, LEGACY, TV2, TxnFlavour, batch, end, ended, produce, produced,
 };
 use crate::node::testing::TestNode;

@@ -4,8 +4,8 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use super::looks::{COMMITTED, UNCOMMITTED};
-use super::verbs::{ABORT, COMMIT, TV2, TestProducer, produce, produced};
+use super::queries::{COMMITTED, UNCOMMITTED};
+use super::requests::{ABORT, COMMIT, TV2, TestProducer, produce, produced};
 use crate::batch::{self, BatchBuilder, BatchHeader, ValidatedRecords};
 use crate::config::BrokerConfig;
 use crate::node::testing::TestNode;
@@ -24,7 +24,7 @@ const COMPACT: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("delete.rete
 
 impl TestNode {
     fn partition(&self, to: &str) -> PartitionId {
-        let (topic, partition) = super::verbs::split(to);
+        let (topic, partition) = super::requests::split(to);
         self.inner.broker.meta.partition_id(&TopicPartition::new(topic, partition)).unwrap()
     }
 

@@ -4,10 +4,10 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use super::verbs::{LONG_MS, TestProducer, find_coordinator, init, inited};
+use super::requests::{LONG_MS, TestProducer, find_coordinator, init, inited};
 use crate::cluster::{BucketOp, ClusterInput, ClusterOutput};
+use crate::in_memory::InMemoryBucket;
 use crate::io::Input;
-use crate::memory::InMemoryBucket;
 use crate::node::testing::TestNode;
 use crate::time::{Now, Timestamp};
 

@@ -1,7 +1,7 @@
 //! Tests which WriteTxnMarkers requests a partition accepts, from coordinators and from operators.
 
-use super::looks::COMMITTED;
-use super::verbs::{ABORT, CLASSIC, COMMIT, TV2, TestProducer};
+use super::queries::COMMITTED;
+use super::requests::{ABORT, CLASSIC, COMMIT, TV2, TestProducer};
 use crate::node::testing::TestNode;
 
 #[test]
@@ -171,7 +171,7 @@ fn marker_is_encoded_as_a_kafka_control_record() {
         let p = node.init("a").unwrap();
         node.write_as(TV2, "a", "t-0", p, 0, 1).unwrap();
         node.end(5, "a", p, decision).unwrap();
-        let bytes = node.fetch(super::looks::UNCOMMITTED, "t-0", 1).bytes;
+        let bytes = node.fetch(super::queries::UNCOMMITTED, "t-0", 1).bytes;
         let batches: alloc::vec::Vec<_> =
             crate::batch::batches(bytes).collect::<Result<_, _>>().unwrap();
         let header = batches[0].header();

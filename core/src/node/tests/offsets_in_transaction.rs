@@ -1,6 +1,6 @@
 //! Tests offsets that are committed in a transaction.
 
-use super::verbs::{
+use super::requests::{
     ABORT, CLASSIC, COMMIT, LEGACY, TV2, TestProducer, end, ended, find_coordinator, txn_offset,
     txn_offsets,
 };

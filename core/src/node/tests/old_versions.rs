@@ -3,7 +3,7 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use super::verbs::find_coordinator;
+use super::requests::find_coordinator;
 use crate::error::ErrorCode;
 use crate::node::testing::TestNode;
 use crate::wire::tests::{decoded_errors, every_version, populated_request};

@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 
 use kacrab_protocol::generated::{AddPartitionsToTxnRequestData, ListTransactionsRequestData};
 
-use super::looks::UNCOMMITTED;
-use super::verbs::{
+use super::queries::UNCOMMITTED;
+use super::requests::{
     ABORT, CLASSIC, COMMIT, LEGACY, TV2, TestProducer, TxnFlavour, added, batch, batched, produce,
     produced, text,
 };
@@ -264,8 +264,8 @@ fn produce_and_offset_commit_by_topic_id() {
             .into(),
         })
     };
-    assert_eq!(super::verbs::txn_offsets(node.call(6, commit(TopicId(99)))), 100);
-    assert_eq!(super::verbs::txn_offsets(node.call(6, commit(id))), 0);
+    assert_eq!(super::requests::txn_offsets(node.call(6, commit(TopicId(99)))), 100);
+    assert_eq!(super::requests::txn_offsets(node.call(6, commit(id))), 0);
     assert_eq!(node.end(5, "a", p, COMMIT), Ok(p.next_epoch()));
     assert_eq!(node.visible("t-0"), [0]);
     assert_eq!(node.group_offset("g", "t-0", true), Ok(8));

@@ -1,7 +1,7 @@
 //! Tests retention by time and by size.
 
-use super::looks::{UNCOMMITTED, fetch_request, fetched};
-use super::verbs::{delete_records, produce, produced};
+use super::queries::{UNCOMMITTED, fetch_request, fetched};
+use super::requests::{delete_records, produce, produced};
 use crate::batch::{BatchBuilder, ValidatedRecords};
 use crate::node::testing::TestNode;
 use crate::wire::Request;

@@ -1,7 +1,7 @@
 //! Tests how expiry, topic deletion and DeleteRecords affect producer and transaction state.
 
-use super::looks::{COMMITTED, UNCOMMITTED};
-use super::verbs::{
+use super::queries::{COMMITTED, UNCOMMITTED};
+use super::requests::{
     ABORT, CLASSIC, COMMIT, LONG_MS, TV2, TestProducer, batch, init, name, produce, produced,
 };
 use crate::io::FileError;
@@ -280,7 +280,7 @@ fn pending_produce_completes_when_its_topic_is_deleted() {
     node.files.hold_after(0);
     let write = produce(12, Some("x"), "a-0", batch(p, 0, 1, true));
     let id = node.send(12, write);
-    let delete = node.send(5, super::verbs::delete_topics("a"));
+    let delete = node.send(5, super::requests::delete_topics("a"));
     node.release();
     assert!(matches!(node.await_response(delete), crate::wire::Response::DeleteTopics(_)));
     let written = produced(node.await_response(id));
@@ -312,10 +312,10 @@ fn delete_records_keeps_the_producer_state() {
 
 /// Deletes a topic that has an open transaction, recreates it and ends the transaction. It does not
 /// wait for responses, because the disk may be held.
-fn delete_create_end(node: &mut TestNode, flavour: super::verbs::TxnFlavour, p: TestProducer) {
-    node.send(5, super::verbs::delete_topics("a"));
-    node.send(7, super::verbs::create_topics("a", 1, &[]));
-    node.send(flavour.end, super::verbs::end("x", p, COMMIT));
+fn delete_create_end(node: &mut TestNode, flavour: super::requests::TxnFlavour, p: TestProducer) {
+    node.send(5, super::requests::delete_topics("a"));
+    node.send(7, super::requests::create_topics("a", 1, &[]));
+    node.send(flavour.end, super::requests::end("x", p, COMMIT));
 }
 
 #[test]
@@ -374,7 +374,7 @@ fn transaction_completes_when_a_topic_is_deleted_before_its_marker() {
                 // The decision is persisted but the markers are not. The deletion follows
                 // immediately.
                 node.files.hold_after(1);
-                node.send(flavour.end, super::verbs::end("x", p, COMMIT));
+                node.send(flavour.end, super::requests::end("x", p, COMMIT));
                 node.files.fail(FailingOps::Journal, FileError::NoSpace, Some(1));
                 node.release();
                 assert_eq!(node.state("x"), "PrepareCommit");
@@ -406,8 +406,8 @@ fn topic_deletion_during_a_pending_transition_does_not_block_the_transaction() {
         node.write_as(flavour, "x", "a-0", p, 0, 1).unwrap();
         node.write_as(flavour, "x", "b-0", p, 0, 1).unwrap();
         let ids = node.send_at_once(alloc::vec![
-            (5, super::verbs::delete_topics("a")),
-            (3, super::verbs::add("x", p, &["a-1"])),
+            (5, super::requests::delete_topics("a")),
+            (3, super::requests::add("x", p, &["a-1"])),
         ]);
         for id in ids {
             node.await_response(id);
@@ -428,12 +428,12 @@ fn topic_deletion_during_a_pending_transition_does_not_block_the_transaction() {
 fn delayed_fetch_completes_when_its_topic_is_deleted() {
     let mut node = TestNode::open();
     node.topic("a", 1);
-    let mut request = super::looks::fetch_request(COMMITTED, &[("a-0", 0)]);
+    let mut request = super::queries::fetch_request(COMMITTED, &[("a-0", 0)]);
     request.max_wait_ms = 100_000;
     let id = node.send_over(3, 12, crate::wire::Request::Fetch(request));
     assert_eq!(node.delete_topic("a"), 0);
     let fetch_result =
-        super::looks::fetched(node.take(id).expect("the fetch completes immediately"));
+        super::queries::fetched(node.take(id).expect("the fetch completes immediately"));
     assert_eq!(fetch_result[0].code, 3);
 }
 

@@ -1,6 +1,6 @@
 //! Tests which first sequence number a partition accepts from an unknown producer.
 
-use super::verbs::{CLASSIC, LEGACY, TV2, produce, produced};
+use super::requests::{CLASSIC, LEGACY, TV2, produce, produced};
 use crate::batch::{BatchBuilder, ValidatedRecords};
 use crate::node::testing::TestNode;
 

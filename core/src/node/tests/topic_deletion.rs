@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use kacrab_protocol::generated::DeleteTopicsRequestData;
 use kacrab_protocol::generated::delete_topics_request::DeleteTopicState;
 
-use super::verbs::text;
+use super::requests::text;
 use crate::error::ErrorCode;
 use crate::node::testing::TestNode;
 use crate::types::TopicId;

@@ -7,8 +7,8 @@ use kacrab_protocol::generated::{
     DescribeTransactionsRequestData, InitProducerIdRequestData, ListTransactionsRequestData,
 };
 
-use super::looks::COMMITTED;
-use super::verbs::{ABORT, COMMIT, LONG_MS, TV2, TestProducer, inited, ok, text};
+use super::queries::COMMITTED;
+use super::requests::{ABORT, COMMIT, LONG_MS, TV2, TestProducer, inited, ok, text};
 use crate::node::testing::TestNode;
 use crate::wire::{ApiVersionsRequest, Request, Response};
 

@@ -1,9 +1,9 @@
 //! Tests the partition against the specification, public bug reports and a reference model.
 
+mod bug_reports;
 mod leader_epochs;
 mod model;
 mod recovery;
-mod reports;
 mod rollback;
 
 use std::vec::Vec;

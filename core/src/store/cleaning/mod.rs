@@ -12,7 +12,7 @@
 //! later crash. Until the rename, reads use the `.cleaned` names. A read that was in flight while
 //! files were replaced is restarted, so its data and transaction index are always consistent.
 
-mod pieces;
+mod chunks;
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -27,8 +27,7 @@ use crate::io::{FileError, FileOp, FileOutcome, FilePath, FileResult, Ticket};
 use crate::mark;
 use crate::partition::AbortedTxn;
 use crate::store::events::StoreEvent;
-use crate::store::files::LogFileKind;
-use crate::store::files::SEGMENT_KINDS;
+use crate::store::files::{LogFileKind, SEGMENT_KINDS};
 use crate::store::log::Log;
 use crate::store::log::segment::Segment;
 use crate::time::Timestamp;

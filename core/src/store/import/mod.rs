@@ -8,12 +8,12 @@
 //!   scanned in full, their indexes are rebuilt, and the log is truncated at the first torn batch,
 //!   as Apache Kafka does (`LogLoader.recoverLog`).
 
-mod copied;
-mod parts;
+mod copied_log;
 mod producers;
 mod segment;
 #[cfg(test)]
 mod tests;
+mod types;
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -21,10 +21,10 @@ use core::fmt;
 
 use bytes::Bytes;
 
-pub use self::copied::{CopiedLog, FileChange};
-pub use self::parts::{ImportError, ImportedLog, ImportedSegment, KafkaLog, LogFolder};
+pub use self::copied_log::{CopiedLog, FileChange};
 use self::producers::ProducerStateBuilder;
 use self::segment::{IndexTrust, KafkaSegment, name, read_closed, scan_segment};
+pub use self::types::{ImportError, ImportedLog, ImportedSegment, KafkaLog, LogFolder};
 use crate::store::config::Durability;
 use crate::store::files::checkpoint::{self, LogImage, SegmentImage, SnapshotImage};
 use crate::store::files::index::FileImage;

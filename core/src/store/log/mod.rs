@@ -7,8 +7,8 @@
 pub(crate) mod block;
 pub(crate) mod boundaries;
 pub(crate) mod cache;
-pub(crate) mod elsewhere;
-pub(crate) mod logs;
+pub(crate) mod registry;
+pub(crate) mod remote;
 pub(crate) mod segment;
 pub(crate) mod sync_set;
 
@@ -25,7 +25,7 @@ use crate::store::files;
 use crate::store::files::checkpoint::{LogImage, SegmentImage, SnapshotImage};
 use crate::store::log::block::LogBatch;
 use crate::store::log::boundaries::BatchBoundary;
-use crate::store::log::elsewhere::RemoteSegments;
+use crate::store::log::remote::RemoteSegments;
 use crate::store::log::segment::{RollPolicy, Segment};
 use crate::types::{Offset, PartitionId, TopicPartition};
 

@@ -4,24 +4,23 @@
 //! are verified against their CRC, so corruption results in an error and is never served.
 //!
 //! A caller that only forwards the bytes can get a file region instead, for batches that are in the
-//! file and have been verified ([`crate::store::reading::in_file`]).
+//! file and have been verified ([`crate::store::reading::zero_copy`]).
 
-pub(crate) mod batches;
-mod elsewhere;
-mod in_file;
+mod remote;
+pub(crate) mod request;
+mod zero_copy;
 
 use alloc::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use self::batches::{ReadBatches, ReadRequest};
+use self::request::{ReadBatches, ReadRequest};
 use super::{FileOpPurpose, Store};
 use crate::batch::{BatchHeader, ContinuityCheck};
 use crate::io::{FileOp, FileOutcome, FilePath, FileResult};
 use crate::mark;
 use crate::store::events::{ReadId, ReadOutcome, StorageError, StoreEvent};
-use crate::store::files::LogFileKind;
-use crate::store::files::index;
+use crate::store::files::{LogFileKind, index};
 use crate::store::log::block::{BatchDecodeError, LogBatch};
 use crate::store::log::boundaries::{BatchBoundary, BoundaryVerifier};
 use crate::store::log::{CachedBatch, Log};

@@ -1,14 +1,14 @@
 //! Tests of the whole store on an in-memory disk.
 
+mod backpressure;
 mod checkpoints;
 mod cleaning;
-mod damage;
-mod load;
-mod placing;
-mod power;
+mod corruption;
+mod direct_write;
+mod power_loss;
 mod properties;
 mod removals;
-mod starts;
-mod unread;
+mod startup;
 mod world;
 mod write_and_read;
+mod zero_copy;

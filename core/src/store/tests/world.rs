@@ -7,15 +7,14 @@ use alloc::vec::Vec;
 
 use bytes::{Buf, Bytes};
 
-use super::power::PowerLossModel;
+use super::power_loss::PowerLossModel;
 use crate::clean::CleanPlan;
 use crate::io::{FileError, FileOp, FileResult, IoQueue, Ticket};
-use crate::store::files;
 use crate::store::log::block::LogBatch;
 use crate::store::testing::FakeDisk;
 use crate::store::{
     Durability, LogSnapshot, ReadBatches, ReadId, ReadOutcome, ReadRequest, RecoveredLog,
-    StorageError, Store, StoreConfig, StoreEvent,
+    StorageError, Store, StoreConfig, StoreEvent, files,
 };
 use crate::time::{Now, Timestamp};
 use crate::types::{Offset, PartitionId, TopicId, TopicPartition};

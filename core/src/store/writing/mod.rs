@@ -6,8 +6,8 @@
 //! A log buffers `write_behind_bytes` before it is written. The journal has already made the
 //! batches durable, and one write of many small batches costs as much as one small write.
 
+pub(crate) mod direct_write;
 pub(crate) mod removals;
-pub(crate) mod segment_first;
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -15,8 +15,8 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use self::direct_write::DeferredJournalWrite;
 use self::removals::FileRemoval;
-use self::segment_first::DeferredJournalWrite;
 use super::{FileOpPurpose, Store};
 use crate::io::{FileOp, FilePath, FileResult, IoQueue};
 use crate::mark;

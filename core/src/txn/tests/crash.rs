@@ -1,7 +1,8 @@
 //! Tests crashes between any two effects of a transaction.
 
-use super::*;
 use TxnDecision::{Abort, Commit};
+
+use super::*;
 
 /// Completes one pending append or marker. Returns `false` if there is none.
 fn step(harness: &mut TxnHarness) -> bool {

@@ -1,7 +1,8 @@
 //! Tests recreating a topic while transactions include partitions of the deleted one.
 
-use super::*;
 use TxnDecision::Abort;
+
+use super::*;
 
 impl TxnHarness {
     fn recreate(&mut self) {

@@ -1,10 +1,11 @@
 //! Tests EndTxn in every state: commit and abort, first attempt and retry, v0-4 and v5.
 
-use super::*;
-use crate::txn::end::{EndTxnAction, validate_end_bumped, validate_end_classic};
 use TxnDecision::{Abort, Commit};
 use TxnError::{ConcurrentTransactions, InvalidProducerIdMapping, InvalidTxnState, ProducerFenced};
 use TxnState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
+
+use super::*;
+use crate::txn::end_txn::{EndTxnAction, validate_end_bumped, validate_end_classic};
 
 fn in_state(state: TxnState) -> TransactionMetadata {
     TransactionMetadata {

@@ -1,7 +1,8 @@
 //! Tests failed appends, rejected markers and leadership changes.
 
-use super::*;
 use TxnDecision::{Abort, Commit};
+
+use super::*;
 
 const FAILURES: [(LogAppendError, TxnError); 4] = [
     (LogAppendError::NotAvailable, TxnError::NotAvailable),

@@ -5,11 +5,11 @@ mod crash;
 mod deleted_topics;
 mod end_table;
 mod failures;
-mod init;
+mod init_producer_id;
+mod lifecycle;
 mod properties;
 mod transitions;
 mod two_phase;
-mod walks;
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::ToString;

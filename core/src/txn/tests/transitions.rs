@@ -2,12 +2,13 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::*;
 use TxnDecision::{Abort, Commit};
 use TxnState::{
     CompleteAbort, CompleteCommit, Dead, Empty, Ongoing, PrepareAbort, PrepareCommit,
     PrepareEpochFence,
 };
+
+use super::*;
 
 /// No next producer id: the owner keeps its id and gets the next epoch.
 const NONE: (i64, i16) = (-1, -1);

@@ -1,11 +1,12 @@
 //! Tests two-phase commit (KIP-939), in which an external coordinator decides the transaction.
 
-use super::*;
 use TxnDecision::{Abort, Commit};
 use TxnError::{
     ConcurrentTransactions, InvalidProducerIdMapping, InvalidTxnState, ProducerFenced,
     VersionNotEnabled,
 };
+
+use super::*;
 
 fn two_phase_harness() -> TxnHarness {
     TxnHarness::new(TxnConfig { two_phase_commit: true, ..test_config() })

@@ -4,9 +4,8 @@
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
-use kacrab_protocol::KafkaString;
-use kacrab_protocol::generated as kafka;
 use kacrab_protocol::generated::ErrorCode;
+use kacrab_protocol::{KafkaString, generated as kafka};
 
 use crate::wire::{Request, Response};
 

@@ -1,8 +1,7 @@
 //! Error responses for the group APIs.
 
-use kacrab_protocol::KafkaString;
-use kacrab_protocol::generated as kafka;
 use kacrab_protocol::generated::ErrorCode;
+use kacrab_protocol::{KafkaString, generated as kafka};
 
 use crate::wire::{DeleteGroupsResponse, DeletedGroup, Request, Response};
 

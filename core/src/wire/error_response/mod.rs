@@ -4,8 +4,8 @@
 //! field if the response has one, and otherwise on every requested topic, partition or key.
 
 mod admin;
-mod clients;
 mod groups;
+mod quotas_and_scram;
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -69,7 +69,7 @@ pub fn error_response(request: &Request, version: i16, error: ErrorCode) -> Opti
         }
         other => {
             return per_item(other, version, code)
-                .or_else(|| clients::error_response(other, error))
+                .or_else(|| quotas_and_scram::error_response(other, error))
                 .or_else(|| admin::error_response(other, version, error));
         }
     })

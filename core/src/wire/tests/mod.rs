@@ -1,10 +1,10 @@
 //! Tests that encode and decode every API in every version.
 
-mod errors;
+mod error_responses;
 mod golden;
-mod refusals;
+mod invalid_requests;
+mod kafka_protocol_crate;
 mod round_trip;
-mod second_opinion;
 
 use std::format;
 use std::vec::Vec;
@@ -12,8 +12,8 @@ use std::vec::Vec;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::apis::{has_tagged_response_header, is_flexible};
-use super::shape::canonical;
-use super::shape::generate::SplitMix64;
+use super::schema::canonical;
+use super::schema::generate::SplitMix64;
 use super::{
     APIS, ApiRange, DecodeLimits, Request, Response, client, decode_request, encode_response,
 };

@@ -17,8 +17,8 @@ use crate::io::FileRegion;
 use crate::types::{TopicId, TopicName};
 use crate::wire::apis::{FETCH, INIT_PRODUCER_ID, TXN_OFFSET_COMMIT};
 use crate::wire::fetch::ZeroCopyParts;
-use crate::wire::shape::canonical;
-use crate::wire::shape::generate::SplitMix64;
+use crate::wire::schema::canonical;
+use crate::wire::schema::generate::SplitMix64;
 use crate::wire::{
     DecodeLimits, FetchResponse, Request, Response, TxnOffsetCommitResponse,
     TxnOffsetCommitTopicResult, client, decode_request, encode_response, encode_response_parts,

@@ -16,6 +16,9 @@ mod parse;
 mod write;
 
 pub use self::parse::ParseError;
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::format::*;
 use crate::peer::SnapshotDamage;
 
 /// A parsed recording file.

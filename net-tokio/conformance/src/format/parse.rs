@@ -4,7 +4,7 @@ use thiserror::Error;
 
 use super::{ActionStep, Recording, RecordingLine, RequestStep};
 use crate::peer::SnapshotDamage;
-use crate::verbs;
+use crate::steps;
 
 /// An invalid line in a recording.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -55,7 +55,7 @@ fn line(text: &str) -> Result<RecordingLine, String> {
     }
     let mut rest = rest.into_iter();
     let step = rest.next().ok_or_else(|| format!("missing step after connection {first}"))?;
-    if !verbs::is_verb(&step) {
+    if !steps::is_verb(&step) {
         return Err(format!("unknown step {step}"));
     }
     let (kafka, ours) = match response.unwrap_or_default().split_once(" | ") {

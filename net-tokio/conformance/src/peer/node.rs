@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use verdict_core::config::ConfigError;
+use verdict_core::in_memory::{InMemoryDriver, InMemoryFiles, RequestOutcome};
 use verdict_core::io::{ConnId, Input, RequestId};
-use verdict_core::memory::{InMemoryDriver, InMemoryFiles, RequestOutcome};
 use verdict_core::time::{Now, Timestamp};
 use verdict_core::wire::{
     DecodeLimits, Request, SIZE_BYTES, client, decode_request, encode_response,
@@ -42,7 +42,7 @@ impl NodePeer {
     pub fn start<'a>(
         settings: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<Self, ConfigError> {
-        let mut config = verdict_core::memory::small();
+        let mut config = verdict_core::in_memory::small();
         for (name, value) in settings {
             config.set(name, value)?;
         }

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use verdict_core::cluster::BucketOp;
-use verdict_core::cluster::moving::{BucketDownload, DownloadableLog};
+use verdict_core::cluster::migration::{BucketDownload, DownloadableLog};
 use verdict_core::store::import::ImportedLog;
 
 use super::{MigrationError, RetryingBucket};

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::runtime::Runtime;
-use verdict_core::cluster::moving::BucketDownloadError;
+use verdict_core::cluster::migration::BucketDownloadError;
 use verdict_core::cluster::{BucketOp, BucketOutcome};
 use verdict_server::cluster::BucketClient;
 

@@ -11,7 +11,7 @@ use std::{fs, io};
 
 use bytes::Bytes;
 use verdict_core::cluster::BucketOp;
-use verdict_core::cluster::moving::{BucketUpload, founded_by, founding_key};
+use verdict_core::cluster::migration::{BucketUpload, founded_by, founding_key};
 use verdict_core::partition::snapshot;
 use verdict_core::store::export::ExportedLog;
 use verdict_core::store::import::folder_name;

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use verdict_core::batch::{self, CheckedBatch};
-use verdict_core::meta::import::KafkaMetadata;
+use verdict_core::metadata::import::KafkaMetadata;
 use verdict_core::types::Offset;
 
 use super::batches::FileBatches;

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use verdict_core::batch::BatchBuilder;
-use verdict_core::meta::import::KafkaMetadata;
-use verdict_core::meta::records::{MetadataRecord, PartitionRecord};
+use verdict_core::metadata::import::KafkaMetadata;
+use verdict_core::metadata::records::{MetadataRecord, PartitionRecord};
 use verdict_core::store::import::log_name;
 use verdict_core::types::{Offset, TopicId};
 use verdict_server::storage::UNFINISHED_IMPORT;

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use kacrab_protocol::generated::ErrorCode;
 use verdict_client::ClientError;
 use verdict_client::consumer::{ClusterMetadata, ClusterReader};
-use verdict_core::meta::SUPPORTED_FEATURES;
-use verdict_core::meta::import::KafkaMetadata;
-use verdict_core::meta::records::{MetadataRecord, PartitionRecord};
+use verdict_core::metadata::SUPPORTED_FEATURES;
+use verdict_core::metadata::import::KafkaMetadata;
+use verdict_core::metadata::records::{MetadataRecord, PartitionRecord};
 use verdict_core::types::{Offset, TopicId, TopicPartition};
 
 use super::PartitionCopies;

@@ -121,7 +121,9 @@ const UNRESPONSIVE: (StatusCode, &str) =
 async fn metrics(State(state): State<AppState>) -> Response {
     match state.snapshot.get().await.flatten() {
         Some(snapshot) => {
-            let text = snapshot.metrics_text(&state.shared, &state.rates);
+            let text = snapshot.metrics_text(|snapshot| {
+                metrics::render(snapshot, &state.shared.metrics, &state.rates.rates_between())
+            });
             ([(CONTENT_TYPE, exposition::CONTENT_TYPE)], text).into_response()
         }
         None => UNRESPONSIVE.into_response(),

@@ -9,8 +9,6 @@ use tokio::time::timeout;
 use verdict_core::node::{BrokerMetrics, CommittedOffset, GroupMetrics};
 use verdict_core::types::{Offset, TopicPartition};
 
-use super::metrics;
-use super::one_minute_rates::RateSampler;
 use crate::network::connection::ConnectionContext;
 
 /// A node that does not respond within this time is reported as not alive.
@@ -87,8 +85,7 @@ impl BrokerSnapshot {
     }
 
     /// Returns the metrics text. It is rendered at most once per snapshot.
-    pub(super) fn metrics_text(&self, shared: &ConnectionContext, sampler: &RateSampler) -> Bytes {
-        let text = || metrics::render(self, &shared.metrics, &sampler.rates_between()).into();
-        self.metrics_text.get_or_init(text).clone()
+    pub(super) fn metrics_text(&self, render: impl FnOnce(&Self) -> String) -> Bytes {
+        self.metrics_text.get_or_init(|| render(self).into()).clone()
     }
 }

@@ -6,6 +6,8 @@
 //! of others. The number of suppressed lines is logged before the next line. The debug and trace
 //! levels are not limited.
 
+mod targets;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::IsTerminal;
@@ -50,7 +52,7 @@ static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
 
 /// Initializes logging for this process.
 pub fn start(filter: Targets, format: LogFormat) {
-    let (filter, handle) = reload::Layer::new(filter);
+    let (filter, handle) = reload::Layer::new(targets::expand(&filter));
     // A second call panics in `init` below, so the result does not matter.
     let _ = FILTER.set(handle);
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_target(false);
@@ -89,7 +91,7 @@ pub(crate) fn set(levels: &LogLevels) {
     let targets = Targets::new()
         .with_default(of(ROOT_LOGGER))
         .with_targets(parts.map(|logger| (logger, of(logger))));
-    match filter.reload(targets) {
+    match filter.reload(targets::expand(&targets)) {
         Ok(()) => tracing::info!("updated the log levels"),
         Err(error) => {
             tracing::error!(%error, "failed to update the log levels; keeping the previous levels");

@@ -10,7 +10,7 @@ use verdict_transport::sasl::SaslConfig;
 use verdict_transport::tls::ListenerTls;
 
 use crate::lifecycle::{LifecycleState, reached};
-use crate::network::reconfiguration::ListenerStates;
+use crate::network::listener_state::ListenerStates;
 
 /// The interval at which certificate files are checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

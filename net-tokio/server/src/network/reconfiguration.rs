@@ -17,28 +17,11 @@ use crate::config::connection_limits::ConnectionLimits;
 use crate::config::dynamic::DynamicConfig;
 use crate::config::listener_security::AuthRequirement;
 use crate::lifecycle::{LifecycleState, reached};
-use crate::network::connection::ListenerState;
 use crate::network::connection_quotas::ConnectionQuotas;
+use crate::network::listener_state::{ListenerState, ListenerStates};
 
 /// The interval between attempts to apply an invalid listener configuration.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-
-/// The listener states that apply to new connections.
-#[derive(Clone)]
-pub(crate) struct ListenerStates {
-    /// One entry per listener.
-    pub(crate) listeners: Vec<Arc<ListenerState>>,
-    /// Whether each listener's dynamic configuration has been applied. No client may authenticate
-    /// before then, or a user that was removed could connect again after a restart.
-    pub(crate) are_configured: Vec<bool>,
-}
-
-impl ListenerStates {
-    /// Creates the states from the static configuration.
-    pub(crate) fn new(listeners: Vec<Arc<ListenerState>>) -> Self {
-        Self { are_configured: vec![false; listeners.len()], listeners }
-    }
-}
 
 /// Starts a thread that applies configuration changes from the node until shutdown.
 pub(crate) fn start(

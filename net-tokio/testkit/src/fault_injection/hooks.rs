@@ -64,7 +64,7 @@ impl Hooks for FaultInjector {
             let (actions, releases) = self.fire(|trigger| *trigger == Trigger::Mark(mark));
             for action in actions {
                 match action {
-                    FaultAction::Hold => self.hold_at(mark.name(), releases),
+                    FaultAction::Hold => self.hold_at(self.requested_name(mark), releases),
                     action => {
                         crashed |= matches!(action, FaultAction::Crash(_));
                         self.apply_to_broker(&action);
@@ -136,6 +136,14 @@ impl ResponseHook for ResponseInterceptor {
 }
 
 impl FaultInjector {
+    /// Returns the mark's former name if a fault uses it, so that a test sees the name that it sent.
+    fn requested_name(&self, mark: Mark) -> &'static str {
+        let is_used = |name: &&str| {
+            self.faults().iter().any(|status| status.asked.at.mark.as_deref() == Some(*name))
+        };
+        mark.former_name().filter(is_used).unwrap_or(mark.name())
+    }
+
     /// Holds the broker at the given point, unless it has been resumed since the fault fired, for
     /// example because it is about to stop.
     pub(super) fn hold_at(&self, at: &'static str, releases: u64) {
@@ -183,6 +191,15 @@ mod tests {
             }
             injector.hold_at(DECIDED.name(), releases);
             assert_eq!(injector.held_at(), held);
+        }
+    }
+
+    #[test]
+    fn hold_is_reported_under_the_mark_name_that_the_fault_used() {
+        for name in ["store.direct_write", "store.placed"] {
+            let injector = FaultInjector::default();
+            injector.fault(&Fault::at_mark(name, "hold")).expect("valid fault");
+            assert_eq!(injector.requested_name(Mark::BatchesPlaced), name);
         }
     }
 }

@@ -22,14 +22,17 @@ mod batches;
 mod filter;
 mod json;
 mod keys;
-mod losses;
+mod power_loss;
+
+use serde::{Deserialize, Serialize};
 
 pub use self::batches::{BatchKind, ObservedBatch, parse_batches};
 pub use self::filter::{DeliveredRecord, deliver};
 pub use self::json::HistoryParseError;
 pub use self::keys::{is_tombstone, key_of};
-
-use serde::{Deserialize, Serialize};
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::history::*;
 
 /// The outcome of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::cleaning::match_after_compaction;
-use super::facts::FinalLog;
+use super::compaction::match_after_compaction;
+use super::history_index::FinalLog;
 use super::{HistoryIndex, Violations};
 use crate::history::{DeliveredRecord as Seen, Event, ObservedFetch, OpOutcome, deliver};
 

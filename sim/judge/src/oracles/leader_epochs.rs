@@ -5,7 +5,7 @@
 //! is too low, the consumer concludes that records it has read were truncated. If it is too high,
 //! the consumer misses a divergence.
 
-use super::facts::FinalLog;
+use super::history_index::FinalLog;
 use super::{HistoryIndex, Violations};
 use crate::history::{Event, PartitionNumber};
 

@@ -32,36 +32,39 @@
 //! | O19 | authorization | a read or write is served if and only if the ACLs allow it |
 //! | O20 | conformance | a client with exclusive use of its topics, groups and transactional ids gets exactly the expected responses |
 
-mod alone;
-mod cleaning;
+mod authorization;
+mod compaction;
+mod conformance;
 mod coordinator;
 mod decision;
+mod duplicates;
 mod durability;
 mod epochs;
-mod facts;
 mod fence;
+mod file_regions;
+mod group_members;
 mod group_offsets;
+mod history_index;
+mod internal_records;
 mod leader_epochs;
 mod liveness;
 mod lso;
-mod members;
-mod named_files;
 mod order;
-mod own_records;
 mod ownership;
-mod refusals;
-mod rights;
-mod shadow;
+mod shadow_recovery;
+mod spurious_errors;
+#[deprecated]
+#[doc(hidden)]
+pub use crate::compat::oracles::*;
 #[cfg(test)]
 mod tests;
-mod trespass;
-mod twice;
 mod two_phase;
+mod unknown_files;
 mod visibility;
 
 use core::fmt;
 
-pub use self::facts::HistoryIndex;
+pub use self::history_index::HistoryIndex;
 use crate::history::History;
 
 /// The names of the oracles, starting with O1.
@@ -139,7 +142,7 @@ pub fn check_history(history: &History) -> Vec<Violation> {
     let index = HistoryIndex::of(without_losses.as_ref().unwrap_or(history));
     let mut violations = Violations::default();
     durability::check(&index, &mut violations);
-    twice::check(&index, &mut violations);
+    duplicates::check(&index, &mut violations);
     order::check(&index, &mut violations);
     visibility::check(&index, &mut violations);
     lso::check(&index, &mut violations);
@@ -148,16 +151,16 @@ pub fn check_history(history: &History) -> Vec<Violation> {
     leader_epochs::check(&index, &mut violations);
     fence::check(&index, &mut violations);
     group_offsets::check(&index, &mut violations);
-    members::check(&index, &mut violations);
+    group_members::check(&index, &mut violations);
     ownership::check(&index, &mut violations);
-    shadow::check(&index, &mut violations);
-    refusals::check(&index, &mut violations);
+    shadow_recovery::check(&index, &mut violations);
+    spurious_errors::check(&index, &mut violations);
     two_phase::check(&index, &mut violations);
-    named_files::check(&index, &mut violations);
-    trespass::check(&index, &mut violations);
-    own_records::check(&index, &mut violations);
-    rights::check(&index, &mut violations);
-    alone::check(&index, &mut violations);
+    file_regions::check(&index, &mut violations);
+    unknown_files::check(&index, &mut violations);
+    internal_records::check(&index, &mut violations);
+    authorization::check(&index, &mut violations);
+    conformance::check(&index, &mut violations);
     coordinator::check(&index, &mut violations);
     liveness::check(&index, &mut violations);
     violations.0

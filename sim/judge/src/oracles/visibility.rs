@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::facts::FinalLog;
+use super::history_index::FinalLog;
 use super::{HistoryIndex, Violations};
 use crate::history::{BatchKind, ObservedBatch, ObservedFetch, OpOutcome, TxnNumber, deliver};
 

@@ -6,12 +6,12 @@ use serde::Deserialize;
 
 /// A position in a file. Lines and columns start at 1, and columns count characters.
 #[derive(Clone, Copy, Debug, Deserialize)]
-pub struct Place {
+pub struct SourcePosition {
     line: usize,
     column: usize,
 }
 
-impl Place {
+impl SourcePosition {
     /// Returns the byte offset of this position in `text`.
     pub fn offset(self, text: &str) -> Option<usize> {
         let line = text.split_inclusive('\n').take(self.line.checked_sub(1)?);
@@ -24,14 +24,14 @@ impl Place {
 
 /// A source range.
 #[derive(Clone, Copy, Debug, Deserialize)]
-pub struct Span {
+pub struct SourceSpan {
     /// The position of its first character.
-    pub start: Place,
+    pub start: SourcePosition,
 }
 
 /// The kind of change that a mutant makes.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
-pub enum Genre {
+pub enum MutantGenre {
     /// A function returns a fixed value.
     FnValue,
     /// A binary operator is replaced.
@@ -54,9 +54,9 @@ pub struct Mutant {
     /// A description of the change, including its position.
     pub name: String,
     /// The kind of change.
-    pub genre: Genre,
+    pub genre: MutantGenre,
     /// The changed source range.
-    pub span: Span,
+    pub span: SourceSpan,
     /// The replacement text.
     pub replacement: String,
 }

@@ -8,10 +8,10 @@
 //! against the survivors. `table` prints the results in the format of
 //! `sim/mutants/cargo-mutants.md`.
 
-mod ask;
+mod instrument;
 mod list;
-mod place;
 mod render;
+mod runner;
 mod sample;
 mod table;
 mod tree;
@@ -21,7 +21,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use self::list::Mutant;
-use self::tree::Tree;
+use self::tree::SwitchedTree;
 
 const USAGE: &str = "\
 verdict-mutant-switch build LIST [--tests no]       (in the root of the workspace)
@@ -62,7 +62,7 @@ fn build(list: &Path, has_tests: bool) -> Result<(), String> {
     let mutants = list::read(list)?;
     let root = std::env::current_dir().map_err(|error| error.to_string())?;
     let work = root.join(work());
-    let mut tree = Tree::new(&root, work.join("tree"), &mutants);
+    let mut tree = SwitchedTree::new(&root, work.join("tree"), &mutants);
     let simulator = ["build", "--profile", "sim", "-p", "verdict-sim"];
     let tests = ["test", "--profile", "sim", "-p", "verdict-core", "--lib", "--no-run"];
     tree.build(&simulator)?;
@@ -120,7 +120,7 @@ fn ask(list: &Path, results: &Path, options: &[&str]) -> Result<(), String> {
     });
     println!("{} mutants to run, {} already have results", to_ask.len(), known.len());
     let limit = Duration::from_secs(12 + seeds / 25);
-    ask::Questions { from, replays, limit, ..questions(seeds, jobs)? }.ask(&to_ask, results)
+    runner::MutantRunner { from, replays, limit, ..questions(seeds, jobs)? }.ask(&to_ask, results)
 }
 
 fn number(list: &Path, text: &str) -> Result<(), String> {
@@ -132,9 +132,9 @@ fn number(list: &Path, text: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn questions(seeds: u64, jobs: usize) -> Result<ask::Questions, String> {
+fn questions(seeds: u64, jobs: usize) -> Result<runner::MutantRunner, String> {
     let work = std::env::current_dir().map_err(|error| error.to_string())?.join(work());
-    Ok(ask::Questions {
+    Ok(runner::MutantRunner {
         simulator: work.join("simulator"),
         tests: work.join("tests"),
         tree: work.join("tree"),

@@ -3,16 +3,16 @@
 use std::ops::Range;
 
 /// A fragment of an edit's replacement.
-pub enum Piece {
+pub enum EditFragment {
     /// New text.
     Text(String),
     /// A range of the original text, with the edits inside it applied.
     Original(Range<usize>),
     /// The code of one mutant.
-    Branch(u32, Vec<Piece>),
+    Branch(u32, Vec<EditFragment>),
 }
 
-impl Piece {
+impl EditFragment {
     /// Returns a fragment of new text.
     pub fn text(text: impl Into<String>) -> Self {
         Self::Text(text.into())
@@ -20,17 +20,17 @@ impl Piece {
 }
 
 /// A change to the text. An edit with an empty range is an insertion.
-pub struct Edit {
+pub struct SourceEdit {
     /// The replaced range.
     pub range: Range<usize>,
     /// The replacement.
-    pub pieces: Vec<Piece>,
+    pub pieces: Vec<EditFragment>,
     /// The mutants in this edit. They are excluded if it does not compile.
     pub mutants: Vec<u32>,
 }
 
 /// A range of the new text that was generated for some mutants.
-pub struct Region {
+pub struct MutantRegion {
     /// The range in the new text.
     pub range: Range<usize>,
     /// The mutants that it was generated for.
@@ -40,17 +40,18 @@ pub struct Region {
 }
 
 /// The new text of a file, with the region of each mutant.
-pub struct Rendered {
+pub struct RenderedFile {
     /// The text.
     pub text: String,
     /// The regions of mutants.
-    pub regions: Vec<Region>,
+    pub regions: Vec<MutantRegion>,
 }
 
-impl Rendered {
+impl RenderedFile {
     /// Returns the mutants that are responsible for an error at this offset.
     pub fn blame(&self, offset: usize) -> &[u32] {
-        let holds = |region: &&Region| region.range.start <= offset && offset < region.range.end;
+        let holds =
+            |region: &&MutantRegion| region.range.start <= offset && offset < region.range.end;
         let smallest = self
             .regions
             .iter()
@@ -70,7 +71,7 @@ impl Rendered {
 }
 
 /// Applies edits. Any two edits must be either nested or disjoint.
-pub fn render(original: &str, mut edits: Vec<Edit>) -> Rendered {
+pub fn render(original: &str, mut edits: Vec<SourceEdit>) -> RenderedFile {
     edits.retain(|edit| !edit.range.is_empty() || !edit.pieces.is_empty());
     // Sort outer edits first, and an insertion before an edit that starts at the same offset.
     edits.sort_by_key(|edit| {
@@ -78,19 +79,19 @@ pub fn render(original: &str, mut edits: Vec<Edit>) -> Rendered {
         (edit.range.start, !is_insertion, std::cmp::Reverse(edit.range.end))
     });
     let mut renderer =
-        Renderer { original, edits: &edits, text: String::new(), regions: Vec::new() };
+        EditRenderer { original, edits: &edits, text: String::new(), regions: Vec::new() };
     renderer.original(0..original.len(), 0);
-    Rendered { text: renderer.text, regions: renderer.regions }
+    RenderedFile { text: renderer.text, regions: renderer.regions }
 }
 
-struct Renderer<'a> {
+struct EditRenderer<'a> {
     original: &'a str,
-    edits: &'a [Edit],
+    edits: &'a [SourceEdit],
     text: String,
-    regions: Vec<Region>,
+    regions: Vec<MutantRegion>,
 }
 
-impl Renderer<'_> {
+impl EditRenderer<'_> {
     /// Writes a range of the original text, applying the edits from index `first` on that lie
     /// within it.
     fn original(&mut self, range: Range<usize>, first: usize) {
@@ -107,22 +108,30 @@ impl Renderer<'_> {
             let start = self.text.len();
             self.pieces(&edit.pieces, index + 1);
             let range = start..self.text.len();
-            self.regions.push(Region { range, mutants: edit.mutants.clone(), is_branch: false });
+            self.regions.push(MutantRegion {
+                range,
+                mutants: edit.mutants.clone(),
+                is_branch: false,
+            });
             at = edit.range.end;
         }
         self.text.push_str(&self.original[at..range.end]);
     }
 
-    fn pieces(&mut self, pieces: &[Piece], first: usize) {
+    fn pieces(&mut self, pieces: &[EditFragment], first: usize) {
         for piece in pieces {
             match piece {
-                Piece::Text(text) => self.text.push_str(text),
-                Piece::Original(range) => self.original(range.clone(), first),
-                Piece::Branch(mutant, pieces) => {
+                EditFragment::Text(text) => self.text.push_str(text),
+                EditFragment::Original(range) => self.original(range.clone(), first),
+                EditFragment::Branch(mutant, pieces) => {
                     let start = self.text.len();
                     self.pieces(pieces, first);
                     let range = start..self.text.len();
-                    self.regions.push(Region { range, mutants: vec![*mutant], is_branch: true });
+                    self.regions.push(MutantRegion {
+                        range,
+                        mutants: vec![*mutant],
+                        is_branch: true,
+                    });
                 }
             }
         }

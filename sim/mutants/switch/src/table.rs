@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// The results for one module.
 #[derive(Default)]
-struct Row {
+struct ModuleResults {
     all: usize,
     by_seeds: usize,
     /// The number of seeds needed for each mutant that an oracle or a panic detected.
@@ -25,7 +25,7 @@ struct Row {
 pub fn print(results: &Path) -> Result<(), String> {
     let text = std::fs::read_to_string(results)
         .map_err(|error| format!("{}: {error}", results.display()))?;
-    let (mut rows, mut all) = (BTreeMap::<&str, Row>::new(), Row::default());
+    let (mut rows, mut all) = (BTreeMap::<&str, ModuleResults>::new(), ModuleResults::default());
     let mut survivors = Vec::new();
     for line in text.lines() {
         let fields: Vec<&str> = line.split('\t').collect();
@@ -54,7 +54,7 @@ pub fn print(results: &Path) -> Result<(), String> {
     Ok(())
 }
 
-impl Row {
+impl ModuleResults {
     fn add(&mut self, by: &str, how: &str, effect: &str) {
         self.all += 1;
         match by {

@@ -7,9 +7,9 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::list::{Genre, Mutant};
-use crate::place;
-use crate::render::{Rendered, render};
+use crate::instrument;
+use crate::list::{Mutant, MutantGenre};
+use crate::render::{RenderedFile, render};
 
 /// The maximum number of build rounds. Several are needed because errors of one kind hide those of
 /// another.
@@ -27,7 +27,7 @@ const QUICK: [&str; 5] = [
 ];
 
 /// A switched tree that is being built.
-pub struct Tree<'a> {
+pub struct SwitchedTree<'a> {
     /// The workspace.
     root: &'a Path,
     /// The copy of the workspace.
@@ -37,10 +37,10 @@ pub struct Tree<'a> {
     pub left_out: BTreeSet<u32>,
     /// Functions that must stay `const`.
     keep_const: Vec<String>,
-    rendered: BTreeMap<String, Rendered>,
+    rendered: BTreeMap<String, RenderedFile>,
 }
 
-impl<'a> Tree<'a> {
+impl<'a> SwitchedTree<'a> {
     /// Creates a tree without writing any files.
     pub fn new(root: &'a Path, tree: PathBuf, mutants: &'a [Mutant]) -> Self {
         let (left_out, keep_const) = Default::default();
@@ -144,7 +144,7 @@ impl<'a> Tree<'a> {
 
     /// Returns whether a mutant makes a function return a fixed value.
     fn is_value(&self, id: u32) -> bool {
-        self.mutants.get(id as usize).is_some_and(|mutant| mutant.genre == Genre::FnValue)
+        self.mutants.get(id as usize).is_some_and(|mutant| mutant.genre == MutantGenre::FnValue)
     }
 
     /// Writes only the files that changed, so that cargo rebuilds as little as possible.
@@ -183,7 +183,7 @@ impl<'a> Tree<'a> {
         text: &str,
         mutants: &[(u32, &Mutant)],
     ) -> Result<String, String> {
-        let placed = place::place(text, mutants, &self.keep_const)
+        let placed = instrument::place(text, mutants, &self.keep_const)
             .map_err(|error| format!("{file}: {error}"))?;
         self.left_out.extend(placed.unplaced);
         let rendered = render(text, placed.edits);

@@ -3,13 +3,13 @@
 
 use verdict_core::wire::{Request, Response};
 
-use super::belong::{self, FENCED_INSTANCE_ID, GROUP_MAX_SIZE_REACHED, UNKNOWN_MEMBER_ID};
-use super::requests::{self as ask, assign_round_robin, decode_assignment};
-use super::{JoinStage, Member};
+use super::classic_requests::{assign_round_robin, decode_assignment};
+use super::membership::{FENCED_INSTANCE_ID, GROUP_MAX_SIZE_REACHED, UNKNOWN_MEMBER_ID};
+use super::{JoinStage, Member, classic_requests as ask, membership};
 use crate::choices::{Choices, Label};
 use crate::clients::session::ClientCall;
+use crate::env::Env;
 use crate::history::Event;
-use crate::world::Env;
 
 /// The purpose of a request to the group coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +73,7 @@ impl Member {
     }
 
     fn send_classic(&mut self, env: &mut Env, ask: ClassicCall, version: i16, request: Request) {
-        self.coordinator.call(env, belong::GroupCall::Classic(ask), version, request);
+        self.coordinator.call(env, membership::GroupCall::Classic(ask), version, request);
     }
 
     pub(super) fn on_classic_timeout(&mut self, ask: ClassicCall) {
@@ -88,7 +88,7 @@ impl Member {
         &mut self,
         env: &mut Env,
         ask: ClassicCall,
-        (index, call): (usize, ClientCall<belong::GroupCall>),
+        (index, call): (usize, ClientCall<membership::GroupCall>),
         code: i16,
         response: &Response,
     ) {

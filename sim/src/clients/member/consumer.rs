@@ -8,15 +8,15 @@
 
 use verdict_core::wire::{Request, Response};
 
-use super::belong::{self, FENCED_INSTANCE_ID, GROUP_MAX_SIZE_REACHED, UNKNOWN_MEMBER_ID};
-use super::heartbeat::{
-    self, ASSIGNORS, HeartbeatFields, LEAVE_GROUP_MEMBER_EPOCH, LEAVE_GROUP_STATIC_MEMBER_EPOCH,
+use super::consumer_requests::{
+    ASSIGNORS, HeartbeatFields, LEAVE_GROUP_MEMBER_EPOCH, LEAVE_GROUP_STATIC_MEMBER_EPOCH,
     PartitionsByTopic, Subscription,
 };
-use super::{JoinStage, Member};
+use super::membership::{FENCED_INSTANCE_ID, GROUP_MAX_SIZE_REACHED, UNKNOWN_MEMBER_ID};
+use super::{JoinStage, Member, consumer_requests, membership};
 use crate::choices::{Choices, Label};
+use crate::env::Env;
 use crate::history::PartitionNumber;
-use crate::world::Env;
 
 /// The purpose of a request to the group coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,7 +130,7 @@ impl Member {
         match env.choices.of(self.client).below(Label::Operation, 40) {
             30 => {
                 self.next_heartbeat_us = env.now_us + self.consumer_state.interval_us;
-                let request = heartbeat::describe(&self.membership.group);
+                let request = consumer_requests::describe(&self.membership.group);
                 return self.send_consumer(env, ConsumerCall::Describe, request);
             }
             31 | 32 => {
@@ -173,7 +173,7 @@ impl Member {
             owned: Some(&self.consumer_state.owned),
         };
         let version = self.plan.heartbeat_version;
-        let request = heartbeat::heartbeat(&self.membership, 0, version, fields);
+        let request = consumer_requests::heartbeat(&self.membership, 0, version, fields);
         self.send_consumer(env, ConsumerCall::Join, request);
     }
 
@@ -196,7 +196,7 @@ impl Member {
             owned: owned.then_some(&self.consumer_state.owned),
         };
         let (epoch, version) = (self.membership.generation, self.plan.heartbeat_version);
-        let request = heartbeat::heartbeat(&self.membership, epoch, version, fields);
+        let request = consumer_requests::heartbeat(&self.membership, epoch, version, fields);
         self.send_consumer(env, ConsumerCall::Heartbeat, request);
     }
 
@@ -206,15 +206,24 @@ impl Member {
         let epoch =
             if returns { LEAVE_GROUP_STATIC_MEMBER_EPOCH } else { LEAVE_GROUP_MEMBER_EPOCH };
         let version = self.plan.heartbeat_version;
-        let request =
-            heartbeat::heartbeat(&self.membership, epoch, version, HeartbeatFields::default());
+        let request = consumer_requests::heartbeat(
+            &self.membership,
+            epoch,
+            version,
+            HeartbeatFields::default(),
+        );
         self.send_consumer(env, ConsumerCall::Leave, request);
     }
 
     /// Sends a request without retries. After a failure the next heartbeat sends all fields.
     fn send_consumer(&mut self, env: &mut Env, kind: ConsumerCall, request: Request) {
         let version = self.plan.heartbeat_version;
-        self.coordinator.call_within(env, belong::GroupCall::Consumer(kind), (version, request), 0);
+        self.coordinator.call_within(
+            env,
+            membership::GroupCall::Consumer(kind),
+            (version, request),
+            0,
+        );
     }
 
     pub(super) fn on_consumer_timeout(&mut self, kind: ConsumerCall) {
@@ -288,7 +297,7 @@ impl Member {
         self.consumer_state.interval_us =
             u64::try_from(data.heartbeat_interval_ms).unwrap_or(0) * 1_000;
         self.next_heartbeat_us = env.now_us + self.consumer_state.interval_us;
-        if let Some(target) = heartbeat::assignment(data) {
+        if let Some(target) = consumer_requests::assignment(data) {
             self.consumer_state.target = target;
         }
         let mine = self.parts_in(&self.consumer_state.target);

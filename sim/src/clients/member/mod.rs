@@ -3,7 +3,7 @@
 //! transaction.
 //!
 //! Like the Java client it has two connections: one to the group coordinator ([`poll_membership`]), using
-//! the [`classic`] or the [`consumer`] protocol, and one for everything else ([`work`]). Offsets
+//! the [`classic`] or the [`consumer`] protocol, and one for everything else ([`transform`]). Offsets
 //! are committed with the generation (or member epoch) in which the records were fetched, so a
 //! member that missed a rebalance is rejected (KIP-447).
 //!
@@ -11,13 +11,13 @@
 //! timeout, join without syncing, or revoke partitions late. A static member restarts with the same
 //! instance ID.
 
-mod belong;
 mod classic;
+mod classic_requests;
 mod consumer;
-mod heartbeat;
-mod requests;
+mod consumer_requests;
+mod membership;
 mod script;
-mod work;
+mod transform;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,19 +25,18 @@ use verdict_core::io::ConnId;
 use verdict_core::types::TopicId;
 use verdict_core::wire::Response;
 
-use self::belong::GroupCall;
+use self::classic_requests::MemberIdentity;
+pub use self::classic_requests::MemberTimeouts;
 use self::consumer::ConsumerProtocolState;
-use self::requests::MemberIdentity;
-pub use self::requests::MemberTimeouts;
+use self::membership::GroupCall;
 pub use self::script::MemberScript;
-use self::work::{TransformCall, TransformTxn};
-use super::ProducerKind;
-use super::code_of;
-use super::codes::is_outcome_unknown;
+use self::transform::{TransformCall, TransformTxn};
+use super::error_codes::is_outcome_unknown;
 use super::session::ClientSession;
+use super::{ProducerKind, code_of};
 use crate::choices::{Choices, Label};
+use crate::env::Env;
 use crate::history::{ClientId, GroupProtocol, PartitionNumber};
-use crate::world::Env;
 
 /// The configuration of a simulated group member.
 #[derive(Clone, Debug)]

@@ -3,7 +3,7 @@
 
 use super::{JoinStage, Member};
 use crate::clients::ops::OpError;
-use crate::world::Env;
+use crate::env::Env;
 
 /// The way in which a member stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

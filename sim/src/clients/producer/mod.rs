@@ -1,12 +1,12 @@
 //! Simulated producers: idempotent, classic transactional (transaction version 0), and
 //! transactional with a new epoch for every transaction (version 2).
 //!
-//! The state machine follows the Java producer of Kafka 4.4.0. [`super::codes`] defines which
+//! The state machine follows the Java producer of Kafka 4.4.0. [`super::error_codes`] defines which
 //! errors are retriable, abortable and fatal. After a fatal error the producer restarts, as an
 //! application would. The number of restarts is limited, because two producers with the same
 //! transactional ID would otherwise fence each other forever.
 
-mod answers;
+mod responses;
 mod steps;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -15,12 +15,12 @@ use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
 
 use super::code_of;
-use super::codes::{ErrorReaction, ProducerApi, is_outcome_unknown, react};
+use super::error_codes::{ErrorReaction, ProducerApi, is_outcome_unknown, react};
 use super::ops::ClientOp;
 use super::session::{ClientCall, ClientSession};
 use crate::choices::{Choices, Label};
+use crate::env::Env;
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber, TxnNumber};
-use crate::world::Env;
 
 /// The kind of producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -361,7 +361,7 @@ impl Producer {
         let Some((index, mut call)) = self.session.take(conn, corr) else { return };
         let code = code_of(&response);
         self.last_code = code;
-        if let (&ProducerCall::Contradict { txn }, super::codes::NONE) = (&call.kind, code) {
+        if let (&ProducerCall::Contradict { txn }, super::error_codes::NONE) = (&call.kind, code) {
             let (commit, outcome) = (true, OpOutcome::Ok);
             env.note(self.client, Event::Ended { txn, commit, outcome });
         }
@@ -373,10 +373,10 @@ impl Producer {
         }
         call.maybe_applied |= is_outcome_unknown(env, code);
         let mut reaction = react(call.kind.api(), code);
-        if code == super::codes::OUT_OF_ORDER_SEQUENCE_NUMBER && index > 0 {
+        if code == super::error_codes::OUT_OF_ORDER_SEQUENCE_NUMBER && index > 0 {
             reaction = ErrorReaction::Retry;
         }
-        if code == super::codes::DUPLICATE_SEQUENCE_NUMBER {
+        if code == super::error_codes::DUPLICATE_SEQUENCE_NUMBER {
             reaction = ErrorReaction::Done;
         }
         if reaction != ErrorReaction::Retry {

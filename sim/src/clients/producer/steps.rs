@@ -1,13 +1,13 @@
 //! Executes a producer's operations.
 
-use super::answers::NO_COORDINATOR_EPOCH;
+use super::responses::NO_COORDINATOR_EPOCH;
 use super::{LivenessCheck, MAX_RESTARTS, OpenTransaction, Producer, ProducerCall, ProducerKind};
 use crate::clients::SIDE_TOPIC;
 use crate::clients::ops::ClientOp;
 use crate::clients::records::{BatchProducer, batch, validated};
-use crate::clients::requests as ask;
+use crate::env::Env;
 use crate::history::{Event, PartitionNumber};
-use crate::world::Env;
+use crate::requests as ask;
 
 /// Longer than the producer ID expiration in worlds where producers expire during a run.
 const LONG_SLEEP_US: u64 = 16_000_000;

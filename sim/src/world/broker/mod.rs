@@ -1,8 +1,8 @@
 //! A simulated broker: a node with its disk, its clock and its side of each connection.
 
-mod deaths;
-mod of_several;
-mod tampering;
+mod cluster_io;
+mod crashes;
+mod disk_damage;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -17,18 +17,19 @@ use verdict_core::txn::OpenTransaction;
 use verdict_core::wire::Request;
 use verdict_page::StepKind;
 
-use self::deaths::CrashWindow;
-use super::env::{EPOCH_MS, Env};
-use super::names::{api_name, response_hash_inputs};
-use super::pins::{DiskDamage, FaultAction};
+use self::crashes::CrashWindow;
 use super::plan::set_property;
-use super::queue::ScheduledEvent;
-use super::turns::TurnTracker;
-use super::{named_files, shadow};
+use super::power_loss::TurnTracker;
+use super::{file_regions, shadow_recovery};
 use crate::choices::{Choices, Fault, Label};
 use crate::disk::{DiskFault, SimDisk, op_name, op_path};
+use crate::env::event_queue::ScheduledEvent;
+use crate::env::scripted_faults::{DiskDamage, FaultAction};
+use crate::env::{EPOCH_MS, Env};
 use crate::history::Event;
 use crate::marks;
+use crate::requests::is_safe_when_late;
+use crate::timeline::display::{api_name, response_hash_inputs};
 use crate::trace::{TraceEventKind, hash_bytes, mix};
 
 /// A queued request (correlation id, version, body). A connection passes one request at a time to
@@ -61,32 +62,6 @@ fn tear(op: &mut FileOp, frames: u64) {
         end += 36 + u32::from_be_bytes([a, b, c, d]) as usize;
     }
     *data = vec![all[..end.min(all.len())].to_vec().into()];
-}
-
-/// Returns whether the protocol makes a request safe to deliver after its sender has moved on.
-///
-/// Older versions of EndTxn and TxnOffsetCommit would end or join the next transaction of the same
-/// epoch (fixed by KIP-890). AddPartitionsToTxn and AddOffsetsToTxn would begin a transaction,
-/// OffsetCommit would restore an older offset, and ConsumerGroupHeartbeat would join, leave or
-/// release partitions again.
-pub(super) fn is_safe_when_late(request: &Request, version: i16) -> bool {
-    match request {
-        Request::EndTxn(_) | Request::TxnOffsetCommit(_) => version >= 5,
-        // Version 4 and later is sent by brokers, which add with the transaction's epoch or only
-        // verify.
-        Request::AddPartitionsToTxn(_) => version >= 4,
-        Request::AddOffsetsToTxn(_) | Request::OffsetCommit(_) => false,
-        // The leader can validate the epoch strictly only if the marker carries transaction version
-        // 2 or later.
-        Request::WriteTxnMarkers(request) => {
-            version >= 2 && request.markers.iter().all(|marker| marker.transaction_version >= 2)
-        }
-        // A late UpdateFeatures would change a feature level that has since been changed back.
-        Request::ConsumerGroupHeartbeat(_) | Request::UpdateFeatures(_) => false,
-        // A late request would undo a later ACL change.
-        Request::CreateAcls(_) | Request::DeleteAcls(_) => false,
-        _ => true,
-    }
 }
 
 /// The deployment mode of a broker.
@@ -424,7 +399,7 @@ impl Broker {
         self.requests.insert(id, (conn, corr, api));
         self.conns.entry(conn).or_default().in_flight = Some(id);
         self.trace_line(env, || {
-            let details = super::names::request_text(&request);
+            let details = crate::timeline::display::request_text(&request);
             format!("< {api} v{version} from connection {}{details}", conn.0)
         });
         env.trace.event(
@@ -569,12 +544,12 @@ impl Broker {
         let wall_ms = self.now(env).wall_ms;
         let events = match (env.bucket(), &env.cluster) {
             (Some(bucket), _) => {
-                shadow::take_over(&self.config, bucket.clone(), wall_ms, env.parts)
+                shadow_recovery::take_over(&self.config, bucket.clone(), wall_ms, env.parts)
             }
             (_, Some(cluster)) => {
-                shadow::lead(&self.config, cluster.committed(), wall_ms, env.parts)
+                shadow_recovery::lead(&self.config, cluster.committed(), wall_ms, env.parts)
             }
-            _ => shadow::recover(&self.config, &self.disk, wall_ms, env.parts),
+            _ => shadow_recovery::recover(&self.config, &self.disk, wall_ms, env.parts),
         };
         for event in events {
             env.history.push(env.now_us, 0, event);
@@ -645,12 +620,12 @@ impl Broker {
                 let (code, number) = response_hash_inputs(&response);
                 let numbers = [id.0, code.cast_unsigned().into(), number.cast_unsigned(), 1];
                 env.trace.event(env.now_us, TraceEventKind::Output, numbers);
-                if let Err(what) = named_files::read_regions(&mut response, &self.disk) {
+                if let Err(what) = file_regions::read_regions(&mut response, &self.disk) {
                     env.history.push(env.now_us, 0, Event::Misnamed { what });
                 }
                 if let Some((conn, corr, api)) = self.finish(id) {
                     self.trace_line(env, || {
-                        let details = super::names::response_text(&response);
+                        let details = crate::timeline::display::response_text(&response);
                         format!("> {api} code {code} to connection {}{details}", conn.0)
                     });
                     env.respond(conn, corr, api, response);

@@ -3,8 +3,8 @@
 mod offsets;
 mod properties;
 mod scenarios;
-mod statics;
-mod table;
+mod state_table;
+mod static_members;
 
 use alloc::collections::BTreeMap;
 use alloc::string::ToString;

@@ -9,7 +9,7 @@ mod range;
 #[cfg(test)]
 mod tests;
 mod uniform;
-mod uniform_mixed;
+mod uniform_heterogeneous;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -57,6 +57,6 @@ pub(super) fn assign(assignor: &str, group: &GroupSpec) -> BTreeMap<MemberId, Pa
     match assignor {
         RANGE => range::assign(group),
         _ if group.is_homogeneous() => uniform::assign(group),
-        _ => uniform_mixed::assign(group),
+        _ => uniform_heterogeneous::assign(group),
     }
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::config::MigrationPolicy;
-use crate::group::consumer::embedded::ConsumerProtocolAssignment;
+use crate::group::consumer::consumer_protocol::ConsumerProtocolAssignment;
 use crate::group::ids::CONSUMER;
 use crate::group::{
     GroupConfigOverrides, GroupState, Heartbeat, JoinGroup, JoinReply, LeavingMember, SyncGroup,

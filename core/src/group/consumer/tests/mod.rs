@@ -7,7 +7,7 @@ mod offsets;
 mod properties;
 mod records;
 mod scenarios;
-mod table;
+mod state_table;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;

@@ -5,8 +5,8 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::crowd::TestCluster;
-use crate::node::tests::verbs::{
+use super::test_cluster::TestCluster;
+use crate::node::tests::requests::{
     ABORT, COMMIT, LONG_MS, TestProducer, batch, end, ended, init, produce, produced,
 };
 

@@ -3,8 +3,8 @@
 use alloc::format;
 use alloc::vec::Vec;
 
-use super::crowd::TestCluster;
-use crate::node::tests::verbs::{ABORT, COMMIT, delete_records, delete_topics, end, ended};
+use super::test_cluster::TestCluster;
+use crate::node::tests::requests::{ABORT, COMMIT, delete_records, delete_topics, end, ended};
 
 /// Enough time for a log to be checked and rewritten, and for its old objects to be deleted.
 const MAINTENANCE_MS: u64 = 60_000;

@@ -1,8 +1,8 @@
 //! Tests of clustered brokers that share only a bucket and inter-broker requests.
 
+mod admin;
 mod commits;
-mod crowd;
-mod lives;
 mod logs;
-mod operators;
+mod membership;
 mod scale;
+mod test_cluster;

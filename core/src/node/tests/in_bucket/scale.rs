@@ -3,7 +3,7 @@
 use alloc::format;
 use alloc::vec::Vec;
 
-use super::crowd::TestCluster;
+use super::test_cluster::TestCluster;
 
 /// The bucket requests of all brokers together, and the bytes that they read.
 #[derive(Debug)]
@@ -72,7 +72,7 @@ fn rebalancing_to_a_new_broker_causes_few_metadata_conflicts() {
 }
 
 #[test]
-#[ignore = "prints the table of docs/manual/cluster-sizes.md"]
+#[ignore = "prints the table of docs/manual/cluster-sizing.md"]
 fn print_bucket_request_costs() {
     for (brokers, partitions) in [(10, 1_000), (10, 10_000), (100, 10_000)] {
         let mut cluster = idle_cluster(brokers, partitions);

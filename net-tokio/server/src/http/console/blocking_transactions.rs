@@ -10,7 +10,7 @@ use verdict_core::txn::{OpenTransaction, TxnState};
 use super::PageContext;
 use super::format::{count, display_name, duration, number, timestamp};
 use super::query::detail_url;
-use super::shell_commands::quote;
+use super::shell_quote::quote;
 
 /// The age from which an open transaction is reported as blocking. Younger ones are normal.
 const BLOCKING_THRESHOLD_MS: i64 = 10_000;

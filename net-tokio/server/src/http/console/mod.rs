@@ -12,7 +12,7 @@ mod groups;
 mod layout;
 mod overview;
 mod query;
-mod shell_commands;
+mod shell_quote;
 mod topics;
 mod transactions;
 

@@ -41,9 +41,8 @@ use crate::dispatch::scheduler::{SizeClass, SizeClassifier};
 use crate::lifecycle::{LifecycleState, reached};
 use crate::metrics::client_software::ClientSoftwareGuard;
 use crate::metrics::requests::RequestTimestamps;
-use crate::network::advertised_listener::AdvertisedListener;
+use crate::network::listener_state::{ListenerState, ListenerStates};
 use crate::network::memory_pool::{MemoryPool, MemoryReservation};
-use crate::network::reconfiguration::ListenerStates;
 use crate::network::response_send::ResponseSend;
 use crate::network::slow_peer::{ProgressWindow, WINDOW};
 use crate::network::stream::ConnectionStream;
@@ -71,14 +70,6 @@ const STEPS_PER_YIELD: u32 = 16;
 const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for sending the TLS `close_notify`.
 const CLOSE_NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The configuration of a listener, as its connections use it.
-pub(crate) struct ListenerState {
-    pub(crate) name: String,
-    pub(crate) security: Arc<ListenerSecurity>,
-    /// The address to advertise instead of the node's own. `None` for the first listener.
-    pub(crate) advertised: Option<AdvertisedListener>,
-}
 
 /// Serves a connection until it closes, and then notifies the node.
 pub(crate) async fn serve(

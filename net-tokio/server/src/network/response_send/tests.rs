@@ -8,14 +8,11 @@ use tempfile::TempDir;
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 use verdict_core::io::{FileOp, FileRegion, IoQueue};
-use verdict_core::wire::FetchResponse;
-
-use verdict_core::wire::Response;
+use verdict_core::wire::{FetchResponse, Response};
 
 use super::*;
-use crate::storage::FileSystem;
 use crate::storage::file_regions::open;
-use crate::storage::{DataDir, DiskFiles};
+use crate::storage::{DataDir, DiskFiles, FileSystem};
 
 /// Larger than a socket buffer.
 const REGION_BYTES: usize = 12 << 20;

@@ -23,17 +23,17 @@
 //! * If there are too many possible states, the id is not checked until its next successful
 //!   InitProducerId.
 
-mod cases;
+mod checker;
+mod id_history;
 mod request;
 mod small_set;
 mod state;
 #[cfg(test)]
 mod tests;
-mod walk;
 
-use self::cases::split_by_id;
+use self::checker::LinearizabilityChecker;
+use self::id_history::split_by_id;
 use self::state::TxnVersionLevels;
-use self::walk::LinearizabilityChecker;
 use super::{HistoryIndex, Violations};
 use crate::history::Event;
 

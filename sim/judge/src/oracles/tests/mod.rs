@@ -6,7 +6,7 @@ use crate::history::{
     is_tombstone, key_of,
 };
 
-mod cleaning;
+mod compaction;
 mod leader_epochs;
 mod two_phase;
 

@@ -1,0 +1,118 @@
+//! Request authorization, checked before a request is handled and again when its response is sent.
+//!
+//! [`authorize`] rejects a whole request, or removes the unauthorized entries and keeps an error
+//! response for them. [`review()`] merges that into the final response and removes the resources
+//! that the client may not see. Most handlers are unaware of authorization. The main exceptions are
+//! Fetch, whose partitions are held in sessions, and Metadata, which may create topics.
+//!
+//! The operation that each API requires, and the error reported at each level of its response,
+//! follow `KafkaApis` and `ControllerApis`. Without an authorizer every request is allowed.
+
+mod filter_response;
+mod operations;
+mod request;
+mod resources;
+
+pub(super) use self::filter_response::{filter_response, set_throttle_time};
+use self::resources::PartiallyAuthorized;
+use super::context::RequestContext;
+use super::error_response::reject;
+use super::pending_authorization::PendingAuthorization;
+use super::state::ApiBroker;
+use crate::access::{AclIndex, AclResource, Authorizer, Operation, RequestPrincipal, ResourceType};
+use crate::io::{ConnId, Output};
+use crate::mark;
+use crate::wire::Request;
+
+/// The permissions of one client.
+#[derive(Debug)]
+pub(super) struct Permissions<'a> {
+    authorizer: &'a Authorizer,
+    acls: &'a AclIndex,
+    requester: &'a RequestPrincipal,
+}
+
+impl Permissions<'_> {
+    /// Returns whether the client may perform `operation` on the resource.
+    pub(super) fn may(&self, operation: Operation, on: AclResource<'_>) -> bool {
+        self.authorizer.may(self.acls, self.requester, operation, on)
+    }
+
+    /// Returns whether the client may perform `operation` on at least one resource of the given
+    /// type.
+    fn may_any(&self, operation: Operation, kind: ResourceType) -> bool {
+        self.authorizer.may_any(self.acls, self.requester, operation, kind)
+    }
+
+    /// Returns whether the client may create the topic.
+    pub(super) fn may_create_topic(&self, name: &str) -> bool {
+        self.may(Operation::Create, AclResource::CLUSTER)
+            || self.may(Operation::Create, AclResource::topic(name))
+    }
+}
+
+impl ApiBroker {
+    /// Returns whether the connection may send inter-broker requests (CLUSTER_ACTION).
+    pub(crate) fn has_cluster_action(&self, conn: ConnId) -> bool {
+        self.permissions(conn)
+            .is_none_or(|it| it.may(Operation::ClusterAction, AclResource::CLUSTER))
+    }
+
+    /// Returns the permissions of a connection's client, or `None` if every operation is allowed.
+    pub(super) fn permissions(&self, conn: ConnId) -> Option<Permissions<'_>> {
+        let authorizer = self.clients.authorizer.as_ref()?;
+        let requester = self.clients.requester(conn);
+        let acls = &self.meta.access().acls;
+        (!authorizer.is_super_user(requester)).then_some(Permissions {
+            authorizer,
+            acls,
+            requester,
+        })
+    }
+}
+
+/// Authorizes a request and returns the part that may proceed. Returns `None` if the whole request
+/// was rejected.
+pub(super) fn authorize(
+    broker: &mut ApiBroker,
+    context: &mut RequestContext,
+    request: Request,
+) -> Option<Request> {
+    if core::mem::replace(&mut context.authorized, true) {
+        return Some(request);
+    }
+    let Some(permissions) = broker.permissions(context.conn) else { return Some(request) };
+    let (id, version) = (context.id, context.version);
+    if let Some(code) = request::authorization_error(&permissions, &request, version) {
+        mark!(RequestWithoutRight);
+        reject(broker, context, &request, code);
+        return None;
+    }
+    let requested = filter_response::requested_details(&request, version);
+    let PartiallyAuthorized { rest, rejected, is_silent } =
+        resources::split(&permissions, &broker.meta, request, version);
+    if rejected.is_some() || is_silent {
+        mark!(RequestPartWithoutRight);
+    }
+    let Some(rest) = rest else {
+        match rejected {
+            Some(response) => broker.respond(id, response),
+            None => {
+                let reason = "Produce with acks=0 failed topic authorization";
+                broker.output(Output::Disconnect { id, reason });
+            }
+        }
+        return None;
+    };
+    if rejected.is_some() || is_silent || requested.is_some() {
+        let mut pending = PendingAuthorization::new(context.conn, version);
+        (pending.rejected, pending.rejected_silently) = (rejected, is_silent);
+        pending.requested = requested.unwrap_or_default();
+        // The request was authorized before and has been waiting since.
+        if let Some(earlier) = broker.clients.pending_authorizations.remove(&id) {
+            pending.merge_earlier(earlier);
+        }
+        broker.clients.pending_authorizations.insert(id, pending);
+    }
+    Some(rest)
+}

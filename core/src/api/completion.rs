@@ -1,0 +1,213 @@
+//! Delivers broker events to the delayed requests that wait for them.
+//!
+//! This module looks a request up by its id and passes its state to the handler.
+
+use alloc::vec::Vec;
+
+use super::context::RequestContext;
+use super::delayed::DelayedRequest;
+use super::metadata_wait::{MetadataWaiter, WaiterAction};
+use super::purgatory::ReadTarget;
+use super::state::{ApiBroker, ApiState};
+use super::{
+    add_partitions, consumer_groups, delete_records, dispatch, fetch, group_admin, groups,
+    list_offsets, metadata_write, offsets, produce, topics, transactions, txn_offsets,
+    write_txn_markers,
+};
+use crate::broker::{BrokerEvent, EventSink};
+use crate::error::ErrorCode;
+use crate::group::GroupReply;
+use crate::io::RequestId;
+use crate::store::{ReadBatches, StorageError};
+use crate::txn::TxnReply;
+
+impl EventSink for ApiState {
+    fn notify(broker: &mut ApiBroker, notice: BrokerEvent) {
+        match notice {
+            BrokerEvent::PartCompleted { request, part, result } => {
+                on_part_completed(broker, request, part, result);
+            }
+            BrokerEvent::TxnReply { request, reply } => on_txn_reply(broker, request, reply),
+            BrokerEvent::GroupReply { request, reply } => on_group_reply(broker, request, reply),
+            BrokerEvent::Verified { verify, whole, results } => {
+                let purgatory = &mut broker.clients.purgatory;
+                let request = purgatory.verifications.remove(&verify);
+                match request.and_then(|id| purgatory.take(id)) {
+                    Some((context, DelayedRequest::Produce(produce))) => {
+                        produce::on_verified(broker, context, produce, whole, &results);
+                    }
+                    Some((context, DelayedRequest::TxnOffsetCommit(commit))) => {
+                        txn_offsets::on_verified(broker, context, commit, whole, &results);
+                    }
+                    _ => {}
+                }
+            }
+            BrokerEvent::TransactionChanged { transactional_id } => {
+                for request in broker.clients.purgatory.take_concurrent(&transactional_id) {
+                    retry_verification(broker, request);
+                }
+            }
+            BrokerEvent::PartitionChanged { partition } => {
+                fetch::on_partition_changed(broker, partition)
+            }
+            BrokerEvent::ReadDone { read, result } => {
+                if let Some(reader) = broker.clients.purgatory.reads.remove(&read) {
+                    on_read_done(broker, reader, result);
+                }
+            }
+            BrokerEvent::MetadataChanged => {
+                broker.clients.topic_stats.remove_deleted(&broker.meta);
+                on_metadata_changed(broker);
+            }
+            BrokerEvent::Deadline { request } => match broker.clients.purgatory.take(request) {
+                Some((context, DelayedRequest::Produce(produce))) => {
+                    produce::on_timeout(broker, context, produce);
+                }
+                Some((context, DelayedRequest::Fetch(fetch))) => {
+                    fetch::on_timeout(broker, context, fetch);
+                }
+                _ => {}
+            },
+            BrokerEvent::VerifyAgain { request } => retry_verification(broker, request),
+        }
+    }
+}
+
+fn on_part_completed(
+    broker: &mut ApiBroker,
+    request: RequestId,
+    part: usize,
+    result: Result<(), ErrorCode>,
+) {
+    let partitions = &broker.partitions;
+    let is_last = |delayed: &mut DelayedRequest| match delayed {
+        DelayedRequest::Produce(produce) => produce.persisted(partitions, part, result),
+        DelayedRequest::DeleteRecords(delete) => delete.persisted(part, result),
+        DelayedRequest::WriteTxnMarkers(markers) => markers.written(part, result),
+        _ => true,
+    };
+    let Some((context, delayed)) = broker.clients.purgatory.take_if(request, is_last) else {
+        return;
+    };
+    match delayed {
+        DelayedRequest::Produce(produce) => produce::respond_or_wait(broker, context, produce),
+        DelayedRequest::DeleteRecords(delete) => delete_records::respond(broker, &context, delete),
+        DelayedRequest::WriteTxnMarkers(markers) => {
+            write_txn_markers::respond(broker, &context, markers)
+        }
+        DelayedRequest::Change(change) => {
+            metadata_write::respond(broker, &context, *change, result)
+        }
+        _ => {}
+    }
+}
+
+fn on_txn_reply(broker: &mut ApiBroker, request: RequestId, reply: TxnReply) {
+    let Some((context, delayed)) = broker.clients.purgatory.take(request) else { return };
+    match delayed {
+        DelayedRequest::InitProducerId => {
+            transactions::complete_init_producer_id(broker, &context, reply)
+        }
+        DelayedRequest::AddOffsetsToTxn => {
+            transactions::complete_add_offsets(broker, &context, reply)
+        }
+        DelayedRequest::EndTxn => transactions::complete_end_txn(broker, &context, reply),
+        DelayedRequest::AddPartitionsToTxn(add) => {
+            add_partitions::on_txn_reply(broker, context, add, reply)
+        }
+        _ => {}
+    }
+}
+
+fn on_group_reply(broker: &mut ApiBroker, request: RequestId, reply: GroupReply) {
+    let Some((context, delayed)) = broker.clients.purgatory.take(request) else { return };
+    let response = match (delayed, reply) {
+        (DelayedRequest::OffsetCommit(topics), GroupReply::Commit(results)) => {
+            offsets::commit_response(topics, results)
+        }
+        (DelayedRequest::TxnOffsetCommit(commit), GroupReply::Commit(results)) => {
+            txn_offsets::commit_response(&context, *commit, &results)
+        }
+        (DelayedRequest::JoinGroup, GroupReply::Join(reply)) => {
+            groups::join_response(context.version, *reply)
+        }
+        (DelayedRequest::SyncGroup, GroupReply::Sync(result)) => groups::sync_response(result),
+        (DelayedRequest::LeaveGroup, GroupReply::Leave(reply)) => {
+            groups::leave_response(context.version, &reply)
+        }
+        (DelayedRequest::ConsumerGroupHeartbeat, GroupReply::ConsumerHeartbeat(result)) => {
+            consumer_groups::heartbeat_response(*result)
+        }
+        (DelayedRequest::DeleteGroups(groups), GroupReply::Deleted(group, result)) => {
+            return group_admin::on_group_deleted(broker, context, groups, &group, result);
+        }
+        (DelayedRequest::OffsetDelete(topics), GroupReply::OffsetsDeleted(result)) => {
+            group_admin::offset_delete_response(topics, result)
+        }
+        _ => return,
+    };
+    broker.respond(request, response);
+}
+
+fn retry_verification(broker: &mut ApiBroker, request: RequestId) {
+    match broker.clients.purgatory.take(request) {
+        Some((context, DelayedRequest::Produce(produce))) => {
+            produce::retry_verification(broker, context, produce);
+        }
+        Some((context, DelayedRequest::AddPartitionsToTxn(add))) => {
+            add_partitions::retry(broker, context, add);
+        }
+        _ => {}
+    }
+}
+
+fn on_read_done(
+    broker: &mut ApiBroker,
+    reader: ReadTarget,
+    result: Result<ReadBatches, StorageError>,
+) {
+    let (ReadTarget::Fetch { request, .. } | ReadTarget::ListOffsets { request, .. }) = reader;
+    match (broker.clients.purgatory.take(request), reader) {
+        (
+            Some((context, DelayedRequest::Fetch(fetch))),
+            ReadTarget::Fetch { topic, partition, .. },
+        ) => {
+            fetch::on_read_done(broker, context, fetch, (topic, partition), result);
+        }
+        (
+            Some((context, DelayedRequest::ListOffsets(list))),
+            ReadTarget::ListOffsets { part, .. },
+        ) => {
+            list_offsets::on_read_done(broker, context, list, part, result);
+        }
+        _ => {}
+    }
+}
+
+/// Resumes or completes the requests whose metadata change has finished.
+fn on_metadata_changed(broker: &mut ApiBroker) {
+    let waiting = core::mem::take(&mut broker.clients.purgatory.metadata_waiters);
+    let is_waiting = |waiter: &MetadataWaiter| waiter.is_waiting(broker);
+    let (still_waiting, ready): (Vec<_>, Vec<_>) = waiting.into_iter().partition(is_waiting);
+    broker.clients.purgatory.metadata_waiters = still_waiting;
+    for waiter in ready {
+        let resumed = !waiter.is_undispatched();
+        let MetadataWaiter { context, then, .. } = waiter;
+        match then {
+            WaiterAction::Resume(request) => {
+                // Authorize again, because the ACLs may have changed during the wait.
+                let context = RequestContext { resumed, authorized: false, ..context };
+                dispatch::resume(broker, context, *request);
+            }
+            WaiterAction::Respond => match broker.clients.purgatory.take(context.id) {
+                Some((context, DelayedRequest::CreateTopics(topics))) => {
+                    topics::complete_create(broker, &context, &topics);
+                }
+                Some((context, DelayedRequest::DeleteTopics(topics))) => {
+                    topics::complete_delete(broker, &context, &topics);
+                }
+                _ => {}
+            },
+        }
+    }
+}

@@ -1,0 +1,221 @@
+//! Builds the Fetch response and updates the fetch session.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use kacrab_protocol::KafkaString;
+use kacrab_protocol::generated::fetch_response::{
+    FetchResponseData, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint,
+};
+
+use super::delayed::{DelayedFetch, FetchPartitionStatus, FetchSessionMode, FetchTopicStatus};
+use super::sessions::{
+    CachedPartition, FetchPartitionKey, FetchSessionLimits, PartitionResponseSummary,
+    TOPIC_ID_VERSION,
+};
+use crate::api::context::RequestContext;
+use crate::api::state::ApiBroker;
+use crate::api::topic_stats::TopicTraffic;
+use crate::cluster::{NodeId, PartitionLeader};
+use crate::error::ErrorCode;
+use crate::io::RequestId;
+use crate::wire::{FetchResponse, Response};
+
+/// The first Fetch version whose response can carry a diverging epoch.
+const DIVERGING_EPOCH_VERSION: i16 = 12;
+
+/// Responds with a top-level error.
+pub(super) fn respond_error(broker: &mut ApiBroker, id: RequestId, code: ErrorCode) {
+    let data = FetchResponseData { error_code: code.code(), ..Default::default() };
+    broker.respond(id, Response::Fetch(FetchResponse { data, ..FetchResponse::default() }));
+}
+
+/// Responds to a throttled client with the throttle time and no records.
+fn respond_throttled(
+    broker: &mut ApiBroker,
+    id: RequestId,
+    fetch: &DelayedFetch,
+    throttle_time_ms: i32,
+) {
+    let session_id = match fetch.session {
+        FetchSessionMode::Sessionless | FetchSessionMode::Create => 0,
+        FetchSessionMode::Incremental { id: session, epoch } => {
+            if !broker.clients.fetch_sessions.is_at_epoch(session, epoch) {
+                return respond_error(broker, id, ErrorCode::InvalidFetchSessionEpoch);
+            }
+            session
+        }
+    };
+    let data = FetchResponseData { session_id, throttle_time_ms, ..Default::default() };
+    broker.respond(id, Response::Fetch(FetchResponse { data, ..FetchResponse::default() }));
+}
+
+/// Responds with the records that were read.
+pub(super) fn respond(broker: &mut ApiBroker, context: &RequestContext, mut fetch: DelayedFetch) {
+    let (id, version) = (context.id, context.version);
+    let bytes = fetch.topics.iter().flat_map(|topic| &topic.partitions).map(|p| p.batches.bytes());
+    let (throttle_time_ms, is_withheld) = broker.charge_fetch(context, bytes.sum());
+    if is_withheld {
+        return respond_throttled(broker, id, &fetch, throttle_time_ms);
+    }
+    let session_id = match fetch.session {
+        FetchSessionMode::Sessionless => 0,
+        FetchSessionMode::Create => create_session(broker, version, &fetch),
+        FetchSessionMode::Incremental { id: session, epoch } => {
+            if !broker.clients.fetch_sessions.is_at_epoch(session, epoch) {
+                return respond_error(broker, id, ErrorCode::InvalidFetchSessionEpoch);
+            }
+            retain_changed(broker, session, &mut fetch);
+            session
+        }
+    };
+    let diverges = |part: &FetchPartitionStatus| part.data.diverging_epoch.epoch >= 0;
+    if version < DIVERGING_EPOCH_VERSION
+        && fetch.topics.iter().flat_map(|one| &one.partitions).any(diverges)
+    {
+        // The session was created with a newer version, and this version cannot carry the diverging
+        // epoch.
+        let error_code = ErrorCode::UnsupportedVersion.code();
+        let data = FetchResponseData { error_code, session_id, ..Default::default() };
+        return broker.respond(id, Response::Fetch(FetchResponse { data, ..Default::default() }));
+    }
+    let mut responses = Vec::with_capacity(fetch.topics.len());
+    let mut records = Vec::with_capacity(fetch.topics.len());
+    let mut leaders = BTreeSet::new();
+    let mut files = Vec::new();
+    let mut number = 0_usize;
+    for topic in fetch.topics {
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        let mut parts = Vec::with_capacity(topic.partitions.len());
+        let (mut known, mut read) = (None, TopicTraffic::default());
+        for mut part in topic.partitions {
+            leaders.extend(set_current_leader(broker, version, &mut part));
+            if let Ok(id) = part.id {
+                known = Some(id.topic_id);
+                read.fetches += 1;
+                read.bytes_out += part.batches.bytes() as u64;
+                read.failed_fetches += u64::from(part.data.error_code != 0);
+            }
+            partitions.push(part.data);
+            parts.push(part.batches.parts);
+            files.extend(part.file_region.map(|run| (number, run)));
+            number += 1;
+        }
+        if let Some(topic) = known {
+            broker.clients.topic_stats.record_fetch(topic, &read);
+        }
+        responses.push(FetchableTopicResponse {
+            topic: topic.name.to_kafka(),
+            topic_id: topic.topic_id.to_kafka(),
+            partitions,
+            ..Default::default()
+        });
+        records.push(parts);
+    }
+    let node_endpoints = endpoints(broker, leaders);
+    let data = FetchResponseData {
+        session_id,
+        responses,
+        node_endpoints,
+        throttle_time_ms,
+        ..Default::default()
+    };
+    broker.respond(id, Response::Fetch(FetchResponse { data, records, files }));
+}
+
+/// Returns the endpoints of the leaders of the partitions that this node does not lead.
+fn endpoints(broker: &ApiBroker, leaders: BTreeSet<NodeId>) -> Vec<NodeEndpoint> {
+    leaders
+        .into_iter()
+        .filter_map(|id| broker.member_of(id))
+        .map(|member| NodeEndpoint {
+            node_id: member.id,
+            host: KafkaString::from(member.host),
+            port: member.port,
+            ..Default::default()
+        })
+        .collect()
+}
+
+/// Resolves the file regions of the records that are to be sent directly from segment files.
+/// Returns `false` if a file was deleted or replaced after its partition was evaluated, while the
+/// response waited for other partitions.
+pub(super) fn resolve_file_regions(broker: &ApiBroker, topics: &mut [FetchTopicStatus]) -> bool {
+    topics.iter_mut().flat_map(|topic| &mut topic.partitions).all(|part| {
+        let Some(place) = part.batches.unread else { return true };
+        part.file_region = part.id.ok().and_then(|id| broker.store.file_run(id, place));
+        part.file_region.is_some()
+    })
+}
+
+/// Sets `current_leader` if the request went to the wrong leader or had a stale epoch. Returns the
+/// leader's id.
+fn set_current_leader(
+    broker: &ApiBroker,
+    version: i16,
+    part: &mut FetchPartitionStatus,
+) -> Option<NodeId> {
+    let code = part.data.error_code;
+    let is_wrong_leader = code == ErrorCode::NotLeaderOrFollower.code()
+        || code == ErrorCode::FencedLeaderEpoch.code();
+    if version < 16 || !is_wrong_leader {
+        return None;
+    }
+    let PartitionLeader { node: leader_id, epoch: leader_epoch } =
+        broker.leader_of(part.id.ok()?)?;
+    part.data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
+    Some(leader_id)
+}
+
+fn summarize(part: &FetchPartitionStatus) -> PartitionResponseSummary {
+    PartitionResponseSummary {
+        has_records: part.batches.bytes() > 0,
+        failed: part.data.error_code != 0,
+        diverges: part.data.diverging_epoch.epoch >= 0,
+        is_known: part.data.error_code != ErrorCode::UnknownTopicId.code(),
+        high_watermark: part.data.high_watermark,
+        log_start: part.data.log_start_offset,
+    }
+}
+
+fn key(topic: &FetchTopicStatus, part: &FetchPartitionStatus) -> FetchPartitionKey {
+    (topic.request_name.clone(), topic.topic_id, part.index)
+}
+
+/// Creates a session from this response and returns its id, or 0 if the session cache has no
+/// capacity for it.
+fn create_session(broker: &mut ApiBroker, version: i16, fetch: &DelayedFetch) -> i32 {
+    let slots = usize::try_from(broker.config.max_incremental_fetch_session_cache_slots);
+    let limits = FetchSessionLimits {
+        slots: slots.unwrap_or(0),
+        eviction_ms: broker.config.verdict_fetch_session_eviction_ms,
+    };
+    let now_ms = broker.now.at.as_ms();
+    let parts = fetch.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(move |part| {
+            let cached = CachedPartition::new(
+                part.offset,
+                part.leader_epoch,
+                part.last_fetched_epoch,
+                part.max_bytes,
+            );
+            (key(topic, part), cached, summarize(part))
+        })
+    });
+    let by_id = version >= TOPIC_ID_VERSION;
+    broker.clients.fetch_sessions.create(now_ms, limits, by_id, parts)
+}
+
+/// Removes the partitions that have not changed since the session's previous response.
+fn retain_changed(broker: &mut ApiBroker, session: i32, fetch: &mut DelayedFetch) {
+    let sessions = &mut broker.clients.fetch_sessions;
+    for topic in &mut fetch.topics {
+        let parts = core::mem::take(&mut topic.partitions);
+        for part in parts {
+            if sessions.record_response(session, &key(topic, &part), &summarize(&part)) {
+                topic.partitions.push(part);
+            }
+        }
+    }
+    fetch.topics.retain(|topic| !topic.partitions.is_empty());
+}

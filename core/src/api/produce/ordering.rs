@@ -1,0 +1,56 @@
+//! Keeps a producer's appends to a partition in the order in which the requests arrived on the
+//! connection.
+//!
+//! A coordinator on another broker may complete verifications in any order. A later batch that is
+//! verified first would be rejected as out of sequence, and the earlier one then accepted. franz-go
+//! treats this as data loss, because Apache Kafka processes one request per connection at a time. A
+//! Produce request is therefore queued until earlier requests for the same partition are appended.
+//! By then it usually needs no verification.
+
+use alloc::collections::BTreeSet;
+
+use super::delayed::DelayedProduce;
+use crate::api::context::RequestContext;
+use crate::api::delayed::DelayedRequest;
+use crate::api::state::ApiBroker;
+use crate::io::{ConnId, RequestId};
+use crate::types::PartitionId;
+
+/// Returns whether an earlier request must be appended first.
+pub(super) fn must_wait(
+    broker: &ApiBroker,
+    context: &RequestContext,
+    produce: &DelayedProduce,
+) -> bool {
+    if !broker.is_clustered() || produce.transactional_id.is_none() {
+        return false;
+    }
+    let awaited: BTreeSet<PartitionId> = produces(broker, context.conn)
+        .take_while(|(earlier, _)| earlier.id < context.id)
+        .filter(|(_, earlier)| earlier.transactional_id == produce.transactional_id)
+        .flat_map(|(_, earlier)| unappended(earlier))
+        .collect();
+    unappended(produce).any(|partition| awaited.contains(&partition))
+}
+
+/// Returns the first queued request that no longer has to wait.
+pub(super) fn next_ready(broker: &ApiBroker, conn: ConnId) -> Option<RequestId> {
+    produces(broker, conn)
+        .find(|(context, produce)| produce.is_queued && !must_wait(broker, context, produce))
+        .map(|(context, _)| context.id)
+}
+
+fn produces(
+    broker: &ApiBroker,
+    conn: ConnId,
+) -> impl Iterator<Item = (&RequestContext, &DelayedProduce)> {
+    broker.clients.purgatory.requests_of(conn).filter_map(|(context, delayed)| match delayed {
+        DelayedRequest::Produce(produce) => Some((context, produce)),
+        _ => None,
+    })
+}
+
+fn unappended(produce: &DelayedProduce) -> impl Iterator<Item = PartitionId> {
+    let parts = produce.parts.iter();
+    parts.filter(|part| part.result.is_none() && part.appended.is_none()).filter_map(|part| part.id)
+}

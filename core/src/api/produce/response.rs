@@ -1,0 +1,135 @@
+//! Builds the Produce response (`docs/protocol.md` §2.3 and §2.4).
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use kacrab_protocol::KafkaString;
+use kacrab_protocol::generated::produce_response::{
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
+    ProduceResponseData, TopicProduceResponse,
+};
+
+use super::delayed::{DelayedProduce, ProducePartitionStatus};
+use super::result::ProducePartitionResult;
+use crate::api::context::RequestContext;
+use crate::api::state::ApiBroker;
+use crate::cluster::PartitionLeader;
+use crate::error::ErrorCode;
+use crate::io::Output;
+use crate::mark;
+use crate::wire::Response;
+
+/// Responds with the same error for every partition, replacing any earlier results.
+pub(super) fn fail(
+    broker: &mut ApiBroker,
+    context: &RequestContext,
+    mut produce: DelayedProduce,
+    code: ErrorCode,
+) {
+    for part in &mut produce.parts {
+        part.result = Some(ProducePartitionResult::message(code, alloc::format!("{code}")));
+    }
+    respond(broker, context, produce);
+}
+
+/// Sends the response once every partition has a result.
+pub(super) fn respond(broker: &mut ApiBroker, context: &RequestContext, produce: DelayedProduce) {
+    let id = context.id;
+    let throttle_time_ms = broker.charge_produce(context, produce.bytes);
+    if produce.acks == 0 {
+        let pending = broker.clients.pending_authorizations.remove(&id);
+        let rejected = pending.is_some_and(|pending| pending.rejected_silently);
+        let failed = rejected
+            || produce.parts.iter().any(|part| {
+                part.result.as_ref().is_some_and(|result| result.code != ErrorCode::None)
+            });
+        return broker.output(if failed {
+            mark!(UnacknowledgedProduceFailed);
+            Output::Disconnect { id, reason: "a Produce with acks=0 failed" }
+        } else {
+            Output::Silent { id }
+        });
+    }
+    let version = context.version;
+    let node_endpoints = if version >= 10 { endpoints(broker, &produce.parts) } else { Vec::new() };
+    let mut parts = produce.parts.into_iter();
+    let responses = produce
+        .topics
+        .into_iter()
+        .map(|(name, topic_id, partitions)| TopicProduceResponse {
+            name: name.to_kafka(),
+            topic_id: topic_id.to_kafka(),
+            partition_responses: parts
+                .by_ref()
+                .take(partitions)
+                .map(|part| partition_response(broker, part, version))
+                .collect(),
+            ..Default::default()
+        })
+        .collect();
+    let data =
+        ProduceResponseData { responses, node_endpoints, throttle_time_ms, ..Default::default() };
+    broker.respond(id, Response::Produce(data));
+}
+
+fn is_not_leader(part: &ProducePartitionStatus) -> bool {
+    part.result.as_ref().is_some_and(|result| result.code == ErrorCode::NotLeaderOrFollower)
+}
+
+fn leader_of(broker: &ApiBroker, part: &ProducePartitionStatus) -> Option<PartitionLeader> {
+    broker.leader_of(part.id?)
+}
+
+/// Returns the endpoints of the leaders of the partitions that this node does not lead.
+fn endpoints(broker: &ApiBroker, parts: &[ProducePartitionStatus]) -> Vec<NodeEndpoint> {
+    let parts = parts.iter().filter(|part| is_not_leader(part));
+    let leaders = parts.filter_map(|part| leader_of(broker, part)).map(|leader| leader.node);
+    let leaders: BTreeSet<_> = leaders.collect();
+    leaders
+        .into_iter()
+        .filter_map(|id| broker.member_of(id))
+        .map(|member| NodeEndpoint {
+            node_id: member.id,
+            host: KafkaString::from(member.host),
+            port: member.port,
+            ..Default::default()
+        })
+        .collect()
+}
+
+fn partition_response(
+    broker: &ApiBroker,
+    part: ProducePartitionStatus,
+    version: i16,
+) -> PartitionProduceResponse {
+    let leader = if is_not_leader(&part) { leader_of(broker, &part) } else { None };
+    let result =
+        part.result.unwrap_or_else(|| ProducePartitionResult::code(ErrorCode::UnknownServerError));
+    let mut response = PartitionProduceResponse {
+        index: part.index,
+        error_code: result.code.code(),
+        base_offset: result.base_offset,
+        log_append_time_ms: result.log_append_time_ms,
+        log_start_offset: result.log_start,
+        ..Default::default()
+    };
+    if version >= 8 {
+        response.error_message = result.message.map(KafkaString::from);
+        response.record_errors = result
+            .record_errors
+            .into_iter()
+            .map(|(batch_index, text)| BatchIndexAndErrorMessage {
+                batch_index,
+                batch_index_error_message: Some(KafkaString::from(text)),
+                ..Default::default()
+            })
+            .collect();
+    }
+    if let Some(PartitionLeader { node: leader_id, epoch: leader_epoch }) = leader
+        && version >= 10
+    {
+        response.current_leader =
+            LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
+    }
+    response
+}

@@ -1,0 +1,122 @@
+//! The state of the API layer: connections, delayed requests, fetch sessions and quotas.
+
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+
+use super::fetch::sessions::FetchSessionCache;
+use super::pending_authorization::PendingAuthorization;
+use super::purgatory::Purgatory;
+use super::topic_stats::BrokerTopicStats;
+use crate::access::{Authorizer, Principal, RequestPrincipal};
+use crate::broker;
+use crate::config::{AuthorizerClass, BrokerConfig, LogLevels};
+use crate::io::{ConnId, RequestId};
+use crate::quota::QuotaMeters;
+use crate::time::Timestamp;
+
+/// The broker together with the state of the API layer.
+pub(crate) type ApiBroker = broker::Broker<ApiState>;
+
+/// The address and principal of a connection, as reported by the driver.
+#[derive(Clone, Debug)]
+struct ConnectionInfo {
+    /// The client address in Kafka's format: `/127.0.0.1`.
+    host: Arc<str>,
+    requester: RequestPrincipal,
+}
+
+impl Default for ConnectionInfo {
+    fn default() -> Self {
+        let host: Arc<str> = Arc::from("");
+        Self {
+            requester: RequestPrincipal { principal: Principal::anonymous(), host: host.clone() },
+            host,
+        }
+    }
+}
+
+/// The state of the API layer: delayed requests, fetch sessions and connections.
+#[derive(Clone, Debug)]
+pub(crate) struct ApiState {
+    pub(super) purgatory: Purgatory,
+    pub(super) fetch_sessions: FetchSessionCache,
+    pub(super) quota_meters: QuotaMeters,
+    pub(crate) topic_stats: BrokerTopicStats,
+    /// The log levels for the driver to apply.
+    pub(crate) log_levels: LogLevels,
+    /// Connections that are throttled by a quota, with the time at which each is unmuted.
+    pub(super) muted: BTreeMap<ConnId, Timestamp>,
+    /// The authorizer. Without one, every operation is allowed.
+    pub(super) authorizer: Option<Authorizer>,
+    /// Authorization state of in-flight requests, kept until the response is sent.
+    pub(super) pending_authorizations: BTreeMap<RequestId, PendingAuthorization>,
+    /// The open connections that the driver has reported.
+    connections: BTreeMap<ConnId, ConnectionInfo>,
+    /// The defaults for connections that the driver has not reported.
+    default_connection: ConnectionInfo,
+}
+
+impl ApiState {
+    /// Creates an empty state. Fetch session ids are derived from the configured entropy.
+    pub(crate) fn new(config: &BrokerConfig) -> Self {
+        Self {
+            purgatory: Purgatory::default(),
+            fetch_sessions: FetchSessionCache::new(config.entropy),
+            quota_meters: QuotaMeters::new(),
+            topic_stats: BrokerTopicStats::new(),
+            log_levels: config.log_levels.clone(),
+            muted: BTreeMap::new(),
+            authorizer: authorizer(config),
+            pending_authorizations: BTreeMap::new(),
+            connections: BTreeMap::new(),
+            default_connection: ConnectionInfo::default(),
+        }
+    }
+
+    /// Records a newly accepted connection.
+    pub(crate) fn connected(&mut self, conn: ConnId, host: Arc<str>) {
+        let connection = self.connections.entry(conn).or_default();
+        connection.requester.host = Arc::from(host.trim_start_matches('/'));
+        connection.host = host;
+    }
+
+    /// Records the principal of a connection that has authenticated.
+    pub(crate) fn authenticated(&mut self, conn: ConnId, principal: Principal) {
+        self.connections.entry(conn).or_default().requester.principal = principal;
+    }
+
+    pub(super) fn disconnected(&mut self, conn: ConnId) {
+        self.connections.remove(&conn);
+        self.muted.remove(&conn);
+        self.pending_authorizations.retain(|_, pending| pending.conn != conn);
+    }
+
+    /// Returns a connection's client address in Kafka's format, or "" if the driver has not
+    /// reported it.
+    pub(super) fn host(&self, conn: ConnId) -> Arc<str> {
+        self.connections
+            .get(&conn)
+            .map_or_else(|| Arc::from(""), |connection| connection.host.clone())
+    }
+
+    /// Returns the time at which a connection is unmuted, if it is throttled by a quota.
+    pub(crate) fn muted_until(&self, conn: ConnId) -> Option<Timestamp> {
+        self.muted.get(&conn).copied()
+    }
+
+    /// Returns the principal and address of a connection.
+    pub(super) fn requester(&self, conn: ConnId) -> &RequestPrincipal {
+        self.connections
+            .get(&conn)
+            .map_or(&self.default_connection.requester, |connection| &connection.requester)
+    }
+}
+
+/// Builds the configured authorizer, or returns `None` if `authorizer.class.name` is not set.
+fn authorizer(config: &BrokerConfig) -> Option<Authorizer> {
+    let AuthorizerClass::Standard = config.authorizer_class_name?;
+    Some(Authorizer {
+        super_users: config.super_users.names().clone(),
+        allow_everyone_if_no_acl_found: config.allow_everyone_if_no_acl_found,
+    })
+}

@@ -1,0 +1,111 @@
+//! Dynamic configuration. Changes are written one at a time and then applied to the state machines.
+
+use alloc::collections::BTreeMap;
+use alloc::string::{String, ToString};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::internal_topics::metadata_log_config;
+use super::{AppendRejection, Broker, BrokerEvent, EventSink, OnPersisted, component_configs};
+use crate::config::{check_names, check_value, is_dynamic};
+use crate::io::RequestId;
+use crate::partition::LogConfig;
+use crate::types::{METADATA_TOPIC, PartitionId, TopicName};
+
+impl<L: EventSink> Broker<L> {
+    /// Returns the effective log configuration of a topic.
+    pub(crate) fn log_config(&self, topic: &TopicName) -> LogConfig {
+        if topic.as_str() == METADATA_TOPIC {
+            return metadata_log_config();
+        }
+        self.meta
+            .topic(topic.as_str())
+            .map(|topic| component_configs::log_config(&self.meta.settings(topic), &self.config))
+            .unwrap_or_default()
+    }
+
+    /// Returns whether a change to configs or partition counts is being written. The next change
+    /// must wait for it, because changes are planned against persisted state.
+    pub(crate) const fn is_changing(&self) -> bool {
+        self.change_in_flight
+    }
+
+    /// Appends a change. The request has a single part, which completes when the change is
+    /// persisted or fails.
+    pub(crate) fn append_change(
+        &mut self,
+        request: RequestId,
+        records: Vec<Bytes>,
+    ) -> Result<(), AppendRejection> {
+        self.append_metadata(records)?;
+        self.change_in_flight = true;
+        let partition = PartitionId::METADATA;
+        self.when_changed(OnPersisted::Part { request, part: 0, partition });
+        self.when_changed(OnPersisted::Change);
+        Ok(())
+    }
+
+    pub(super) fn change_completed(&mut self) {
+        self.change_in_flight = false;
+        L::notify(self, BrokerEvent::MetadataChanged);
+    }
+
+    /// Validates a dynamic configuration update for this broker or for the cluster-wide default.
+    /// `set` holds the changed configs and `values` the resulting ones. Each changed config must be
+    /// dynamic, and the resulting configuration must be valid.
+    ///
+    /// # Errors
+    /// Returns a human-readable reason if the update is invalid.
+    pub(crate) fn check_dynamic(
+        &self,
+        is_cluster_default: bool,
+        set: &BTreeMap<Arc<str>, Arc<str>>,
+        values: &BTreeMap<Arc<str>, Arc<str>>,
+    ) -> Result<(), String> {
+        check_names(set, is_cluster_default)?;
+        set.iter().try_for_each(|(name, value)| check_value(name, value))?;
+        let mut config = self.static_config.clone();
+        for (name, value) in values {
+            match config.set(name, value) {
+                // An older release may have accepted a value that this one rejects.
+                Err(error) if set.contains_key(name) => return Err(error.to_string()),
+                _ => {}
+            }
+        }
+        // If the configuration is already invalid, do not reject the change: it may be part of the
+        // fix.
+        let was_valid = self.config.validate().is_ok();
+        config.validate().or_else(|error| if was_valid { Err(error.to_string()) } else { Ok(()) })
+    }
+
+    /// Applies the changed configs of a group. They take effect at its next heartbeat.
+    pub(super) fn group_config_changed(&mut self, group: &Arc<str>) {
+        let own = self.meta.group_overrides(&self.config, group);
+        self.group.settings_changed(group, own);
+    }
+
+    /// Applies changed dynamic broker configs to the broker and to its topics.
+    pub(super) fn broker_configs_changed(&mut self) {
+        self.apply_dynamic_configs();
+        let names: Vec<TopicName> = self.meta.topics().map(|topic| topic.name.clone()).collect();
+        for name in names {
+            self.topic_config_changed(&name);
+        }
+    }
+
+    /// Recomputes the effective configuration from the dynamic broker configs in the metadata
+    /// image.
+    pub(super) fn apply_dynamic_configs(&mut self) {
+        let mut config = self.static_config.clone();
+        for (name, value) in self.meta.dynamic_configs() {
+            // Ignore configs that only a later release can set dynamically.
+            if is_dynamic(name) {
+                let _ = config.set(name, value);
+            }
+        }
+        self.group.set_assignment_interval(config.group_consumer_assignment_interval_ms);
+        self.config = config;
+    }
+}

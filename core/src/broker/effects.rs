@@ -1,0 +1,290 @@
+//! Delivers coordinator effects, store events and messages between state machines.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::internal_topics::log_rejected_append;
+use super::message::{MarkerReply, Message};
+use super::on_persisted::OnPersisted;
+use super::{AppendRejection, Broker, BrokerEvent, EventSink};
+use crate::batch::{BatchBuilder, CheckedBatch};
+use crate::cluster::ClusterOutput;
+use crate::error::ErrorCode;
+use crate::group::GroupEffect;
+use crate::io::Output;
+use crate::partition::{AppendError, AppendOrigin, AppendOutcome, VerificationGuard};
+use crate::store::StoreEvent;
+use crate::txn::{LogAppendError, TxnEffect, TxnReply, TxnReplyTo};
+use crate::types::{
+    CONSUMER_OFFSETS_TOPIC, NO_SEQUENCE, PartitionId, TRANSACTION_STATE_TOPIC, TopicPartition,
+    TxnMarker,
+};
+use crate::{mark, txn};
+
+impl<L: EventSink> Broker<L> {
+    /// Processes effects and events until none remain, then closes the turn.
+    pub(crate) fn process_effects(&mut self) {
+        loop {
+            while self.process_one_effect() {}
+            if !self.close_turn() {
+                return;
+            }
+        }
+    }
+
+    fn process_one_effect(&mut self) -> bool {
+        if let Some(event) = self.store.poll_event() {
+            self.store_event(event);
+        } else if let Some(effect) = self.txn.poll_effect() {
+            self.txn_effect(effect);
+        } else if let Some(effect) = self.group.poll_effect() {
+            self.group_effect(effect);
+        } else {
+            return false;
+        }
+        true
+    }
+
+    fn store_event(&mut self, event: StoreEvent) {
+        match event {
+            StoreEvent::TurnsPersisted { through } => self.turns_persisted(through),
+            StoreEvent::TurnsFailed { from, error } => self.turns_failed(from, error),
+            StoreEvent::LogRecovered(log) => self.log_recovered(*log),
+            StoreEvent::LogsUnjudged => {
+                self.boot.needs_classification = true;
+                self.classify_logs();
+            }
+            StoreEvent::Recovered => self.recovered(),
+            StoreEvent::ReadDone { id, result } => {
+                if let Some(load) = self.loads.remove(&id) {
+                    self.load_read(load, result);
+                } else {
+                    L::notify(self, BrokerEvent::ReadDone { read: id, result });
+                }
+            }
+            StoreEvent::CheckpointDue => self.checkpoint(),
+            StoreEvent::SnapshotWanted { id } => self.snapshot_for_checkpoint(id),
+            StoreEvent::LogCleaned { id, end, aborted } => self.log_cleaned(id, end, aborted),
+            StoreEvent::CleaningEnded { done, .. } => self.cleaning_ended(done),
+            StoreEvent::Stopped => self.stopped(),
+            StoreEvent::Fault(reason) => self.report_fatal_error(reason),
+        }
+    }
+
+    fn txn_effect(&mut self, effect: TxnEffect) {
+        match effect {
+            TxnEffect::Append { id, partition, records } => {
+                self.append_txn_log(id, partition, records);
+            }
+            TxnEffect::Reply { to: TxnReplyTo::Client(request), reply } => {
+                L::notify(self, BrokerEvent::TxnReply { request, reply });
+            }
+            TxnEffect::Reply { to: TxnReplyTo::Verify(verify), reply } => {
+                let (whole, results) = verify_results(reply);
+                self.send(Message::Verified { verify, whole, results });
+            }
+            TxnEffect::Marker { to, marker, token } => {
+                let reply = MarkerReply::Coordinator(token);
+                let message = Message::WriteMarker { to, marker, reply };
+                match &mut self.held_markers {
+                    Some(held) => held.push(message),
+                    None => self.send(message),
+                }
+            }
+            TxnEffect::AllocateProducerIds if self.cluster.is_some() => {
+                self.output(Output::Cluster(ClusterOutput::WantProducerIds));
+            }
+            TxnEffect::AllocateProducerIds => self.allocate_producer_ids(),
+        }
+    }
+
+    /// Starts holding back markers, or sends the held markers and stops holding.
+    pub(crate) fn hold_markers(&mut self, hold: bool) {
+        if hold {
+            self.held_markers.get_or_insert_default();
+        } else {
+            self.messages.extend(self.held_markers.take().into_iter().flatten());
+        }
+    }
+
+    fn append_txn_log(
+        &mut self,
+        append: txn::AppendId,
+        partition: i32,
+        records: Vec<(Bytes, Option<Bytes>)>,
+    ) {
+        // A sweep writes records for many ids at once. In a single turn too large for the journal
+        // they would all fail, and so would every retry.
+        self.split_large_turn();
+        let key = records.first().map(|(key, _)| key.clone()).unwrap_or_default();
+        let batch = coordinator_batch(self.now.wall_ms, records);
+        match self.append_internal(TRANSACTION_STATE_TOPIC, partition, &batch, None) {
+            Ok((partition, _)) => {
+                self.when_persisted(OnPersisted::TxnLog { append, key, partition });
+            }
+            Err(rejection) => {
+                let error = match rejection {
+                    AppendRejection::NotLeader => LogAppendError::NotLeader,
+                    AppendRejection::Partition(error) => log_append_error(&error),
+                };
+                self.txn.appended(self.now, append, Err(error));
+            }
+        }
+    }
+
+    fn group_effect(&mut self, effect: GroupEffect) {
+        match effect {
+            GroupEffect::Append { id, partition, records, txn } => {
+                let mut batch = BatchBuilder::new(self.now.wall_ms);
+                if let Some(txn) = txn {
+                    let (producer_id, epoch) = (txn.producer_id, txn.producer_epoch);
+                    batch = batch.producer(producer_id, epoch, NO_SEQUENCE).transactional();
+                }
+                for (key, value) in &records {
+                    batch.push(Some(key), value.as_deref(), &[]);
+                }
+                self.split_large_turn();
+                let guard = txn.and_then(|txn| txn.guard).map(VerificationGuard);
+                let batch = batch.build();
+                match self.append_internal(CONSUMER_OFFSETS_TOPIC, partition, &batch, guard) {
+                    Ok((partition, appended)) => {
+                        let base_offset = appended.base_offset();
+                        let done = OnPersisted::GroupLog { append: id, base_offset, partition };
+                        self.when_persisted(done);
+                    }
+                    Err(rejection) => {
+                        self.group.appended(self.now, id, Err((&rejection).into()));
+                    }
+                }
+            }
+            GroupEffect::Reply { to: request, reply } => {
+                L::notify(self, BrokerEvent::GroupReply { request, reply });
+            }
+        }
+    }
+
+    fn append_internal(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        batch: &CheckedBatch,
+        guard: Option<VerificationGuard>,
+    ) -> Result<(PartitionId, AppendOutcome), AppendRejection> {
+        let to = TopicPartition::new(topic, partition);
+        let id = self.meta.partition_id(&to).ok_or(AppendRejection::NotLeader)?;
+        match self.append(id, batch, AppendOrigin::Coordinator, guard) {
+            Ok(appended) => Ok((id, appended)),
+            Err(rejection) => {
+                log_rejected_append(topic, &rejection);
+                Err(rejection)
+            }
+        }
+    }
+
+    /// Delivers a message, which is one turn. A message for another broker is sent as an
+    /// inter-broker request.
+    pub(super) fn deliver(&mut self, message: Message) {
+        let Some(message) = self.deliver_to_peer(message) else { return };
+        match message {
+            Message::Verify(asked) => {
+                let to = TxnReplyTo::Verify(asked.verify);
+                let (name, partitions) = (&asked.transactional_id, asked.partitions);
+                let (id, epoch) = (asked.producer_id, asked.producer_epoch);
+                if asked.add {
+                    self.txn.add_partitions(self.now, to, name, id, epoch, partitions, 2);
+                } else {
+                    self.txn.verify_partitions(to, name, id, epoch, partitions);
+                }
+            }
+            Message::Verified { verify, whole, results } => {
+                L::notify(self, BrokerEvent::Verified { verify, whole, results });
+            }
+            Message::WriteMarker { to, marker, reply } => self.write_marker(&to, &marker, reply),
+            Message::MarkerWritten { reply: MarkerReply::Coordinator(token), result } => {
+                self.txn.marker_done(self.now, token, result);
+            }
+            Message::MarkerWritten { reply: MarkerReply::Discard, .. } => {}
+            Message::MarkerWritten { reply: MarkerReply::Request { request, part }, result } => {
+                L::notify(self, BrokerEvent::PartCompleted { request, part, result });
+            }
+        }
+    }
+
+    /// Writes a marker as the partition leader. If the log is not open yet, the write fails and is
+    /// retried. Only a partition that is absent from the metadata is permanently gone, which counts
+    /// as success for the coordinator.
+    fn write_marker(&mut self, to: &TopicPartition, marker: &TxnMarker, reply: MarkerReply) {
+        let Some(id) = self.meta.partition_id(to) else {
+            mark!(MarkerToDeletedTopic);
+            let result = match reply {
+                // The coordinator is on this broker, so the metadata has seen every topic that was
+                // ever in the transaction.
+                MarkerReply::Coordinator(_) => Ok(()),
+                // A remote coordinator may know of a topic that has not reached this broker yet.
+                _ => Err(ErrorCode::UnknownTopicOrPartition),
+            };
+            return self.send(Message::MarkerWritten { reply, result });
+        };
+        match self.append_marker(id, marker) {
+            Ok(_) => {
+                let marker = *marker;
+                self.when_persisted(OnPersisted::Marker { partition: id, marker, reply });
+            }
+            Err(rejection) => {
+                if rejection == AppendRejection::NotLeader {
+                    mark!(MarkerToUnopenedLog);
+                }
+                let result = Err((&rejection).into());
+                self.send(Message::MarkerWritten { reply, result });
+            }
+        }
+    }
+
+    /// Returns the partition index if `id` belongs to the offsets topic.
+    pub(super) fn offsets_partition(&self, id: PartitionId) -> Option<i32> {
+        let topic = self.meta.topic(CONSUMER_OFFSETS_TOPIC)?;
+        (topic.id == id.topic_id).then_some(id.partition)
+    }
+
+    /// Notifies requests that found the previous transaction of this transactional id still
+    /// completing.
+    pub(super) fn notify_transaction_changed(&mut self, key: &Bytes) {
+        if let Ok(transactional_id) = txn::decode_key(key) {
+            L::notify(self, BrokerEvent::TransactionChanged { transactional_id });
+        }
+    }
+}
+
+/// Builds a batch of coordinator records: no producer, not transactional, CreateTime.
+fn coordinator_batch(now_ms: i64, records: Vec<(Bytes, Option<Bytes>)>) -> CheckedBatch {
+    let mut batch = BatchBuilder::new(now_ms);
+    for (key, value) in &records {
+        batch.push(Some(key), value.as_deref(), &[]);
+    }
+    batch.build()
+}
+
+fn verify_results(reply: TxnReply) -> (ErrorCode, Vec<(TopicPartition, ErrorCode)>) {
+    let code = |result: Result<(), txn::TxnError>| {
+        result.err().map_or(ErrorCode::None, |error| (&error).into())
+    };
+    match reply {
+        TxnReply::Verify(results) => {
+            (ErrorCode::None, results.into_iter().map(|(to, result)| (to, code(result))).collect())
+        }
+        // An implicit add succeeds or fails for all of its partitions.
+        TxnReply::AddPartitions(result) => (code(result), Vec::new()),
+        _ => (ErrorCode::UnknownServerError, Vec::new()),
+    }
+}
+
+/// Maps a rejected transaction log append to the coordinator's error type.
+fn log_append_error(error: &AppendError) -> LogAppendError {
+    match error {
+        AppendError::MessageTooLarge { .. } | AppendError::RecordListTooLarge { .. } => {
+            LogAppendError::TooLarge
+        }
+        _ => LogAppendError::Storage,
+    }
+}

@@ -1,0 +1,342 @@
+//! Failure detection: monitors the journal of another incarnation and seals it if nothing is
+//! written for a lease.
+//!
+//! Clocks only decide when to attempt a seal. The outcome is decided by which side creates the next
+//! journal object. If the monitored broker wins, it is alive. If the detector wins, nothing that
+//! the broker writes afterwards is committed.
+//!
+//! Objects covered by a checkpoint are deleted, so a detector that was paused may write its seal at
+//! such a number. It therefore checks for a newer checkpoint before it treats a seal as valid.
+
+use alloc::vec::Vec;
+
+use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
+use crate::cluster::chain::conditional_put::{ConditionalPut, PutStep};
+use crate::cluster::chain::object::{BucketObjectKind, is_seal};
+use crate::cluster::keys::{self, JournalListing};
+use crate::cluster::{Backoff, Incarnation};
+use crate::mark;
+use crate::time::Timestamp;
+
+/// The next step of a failure detector.
+#[derive(Clone, Debug)]
+enum DetectorStep {
+    /// Check whether the next object exists, which costs a twelfth of a LIST. The value counts the
+    /// consecutive objects that were just found.
+    Probing(u8),
+    /// List the incarnation's objects.
+    Listing,
+    /// Check whether the last object is already a seal. Its writer may have crashed before
+    /// recording it in the metadata, and an incarnation should have only one.
+    CheckingLastObject,
+    /// Try to create the next object as a seal.
+    Sealing(ConditionalPut),
+    /// Check whether a newer checkpoint covers the seal's number, which makes the seal invalid.
+    ValidatingSeal,
+    /// The seal is invalid, so delete it.
+    DeletingSeal,
+    /// The seal is valid and the incarnation has ended.
+    Sealed,
+}
+
+/// The failure detector for one incarnation.
+#[derive(Clone, Debug)]
+pub(crate) struct FailureDetector {
+    incarnation: Incarnation,
+    /// The time for which the journal may go without a write; 0 if the process is known to be dead.
+    timeout_ms: u64,
+    /// The polling interval. The last write may be up to this much older than observed.
+    pub(crate) poll_interval_ms: u64,
+    /// The time at which the next object was last found missing, and (next field) a time after
+    /// which the broker is known to have written.
+    missed_at: Timestamp,
+    alive_at: Timestamp,
+    /// The first missing object number at the last check, and (next field) the time since which it
+    /// has been missing.
+    end: u64,
+    since: Option<Timestamp>,
+    /// No seal is attempted before this time. A bucket that failed for this broker may also have
+    /// failed for the monitored one, which needs time to retry.
+    grace_until: Timestamp,
+    step: DetectorStep,
+    is_waiting: bool,
+    next_at: Timestamp,
+    backoff: Backoff,
+}
+
+impl FailureDetector {
+    /// Creates a detector for an incarnation. The timeout is a tenth longer than the lease to allow
+    /// for clock drift.
+    pub(crate) fn new(incarnation: Incarnation, lease_ms: u64) -> Self {
+        Self {
+            incarnation,
+            timeout_ms: lease_ms + lease_ms / 10,
+            poll_interval_ms: (lease_ms / 3).max(1),
+            missed_at: Timestamp::default(),
+            alive_at: Timestamp::default(),
+            end: 0,
+            since: None,
+            grace_until: Timestamp::default(),
+            step: DetectorStep::Listing,
+            is_waiting: false,
+            next_at: Timestamp::default(),
+            backoff: Backoff::default(),
+        }
+    }
+
+    /// Creates a detector that immediately seals an incarnation whose process is known to be dead.
+    pub(crate) fn for_dead_process(incarnation: Incarnation) -> Self {
+        Self { timeout_ms: 0, ..Self::new(incarnation, 0) }
+    }
+
+    pub(crate) const fn alive_at(&self) -> Timestamp {
+        self.alive_at
+    }
+
+    pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
+        (!self.is_waiting && !matches!(self.step, DetectorStep::Sealed)).then_some(self.next_at)
+    }
+
+    /// Returns the next operation, if one is due.
+    pub(crate) fn poll_op(&mut self, now: Timestamp) -> Option<BucketOp> {
+        if self.is_waiting || self.next_at > now {
+            return None;
+        }
+        let op = match &self.step {
+            DetectorStep::Listing | DetectorStep::ValidatingSeal => {
+                BucketOp::List { folder: keys::incarnation(self.incarnation) }
+            }
+            DetectorStep::Probing(_) => {
+                BucketOp::look_for(keys::journal(self.incarnation, self.end))
+            }
+            DetectorStep::CheckingLastObject => {
+                BucketOp::Get { key: keys::journal(self.incarnation, self.end - 1) }
+            }
+            DetectorStep::Sealing(seal) => seal.op(),
+            DetectorStep::DeletingSeal => {
+                BucketOp::Delete { key: keys::journal(self.incarnation, self.end) }
+            }
+            DetectorStep::Sealed => return None,
+        };
+        self.is_waiting = true;
+        Some(op)
+    }
+
+    /// Restarts the timeout because the journal has grown.
+    fn on_journal_grew(&mut self, now: Timestamp, end: u64) {
+        let is_busy = self.timeout_ms == 0 || end != self.end + 1;
+        self.step = if is_busy { DetectorStep::Listing } else { DetectorStep::Probing(0) };
+        (self.end, self.since, self.alive_at) = (end, Some(now), self.missed_at);
+        self.next_at = now.after_ms(self.poll_interval_ms);
+    }
+
+    /// Schedules the next check after finding no new object. The last check before the timeout is a
+    /// LIST.
+    fn wait(&mut self, now: Timestamp) {
+        let deadline = self.since.unwrap_or(now).after_ms(self.timeout_ms).max(self.grace_until);
+        (self.missed_at, self.next_at) = (now, now.after_ms(self.poll_interval_ms).min(deadline));
+        self.step =
+            if self.next_at < deadline { DetectorStep::Probing(0) } else { DetectorStep::Listing };
+    }
+
+    /// Handles the result of the last operation. Returns the number of the seal once the
+    /// incarnation is sealed. `writer` and `nonce` are used if a seal is to be written next.
+    pub(crate) fn on_result(
+        &mut self,
+        now: Timestamp,
+        (writer, nonce): (Incarnation, u128),
+        result: BucketResult,
+    ) -> Option<u64> {
+        self.is_waiting = false;
+        if let DetectorStep::Sealing(seal) = &mut self.step {
+            match seal.on_result(now, result) {
+                PutStep::Op(_) => self.next_at = now,
+                PutStep::RetryAt(at) => self.next_at = at,
+                PutStep::Won => self.step = DetectorStep::ValidatingSeal,
+                PutStep::Lost(bytes) => {
+                    if is_seal(&bytes) {
+                        self.step = DetectorStep::ValidatingSeal;
+                    } else {
+                        mark!(SilentMemberLives);
+                        self.on_journal_grew(now, self.end + 1);
+                    }
+                }
+            }
+            return None;
+        }
+        let Ok(outcome) = result else {
+            self.next_at = self.backoff.next(now);
+            self.grace_until = self.next_at.after_ms(2 * self.next_at.ms_since(now));
+            return None;
+        };
+        self.backoff = Backoff::default();
+        match (&self.step, outcome) {
+            (DetectorStep::Probing(_), BucketOutcome::Absent) => self.wait(now),
+            // An idle broker may write just after one check and again just before the next.
+            (&DetectorStep::Probing(found @ (0 | 1)), _) => {
+                self.on_journal_grew(now, self.end + 1);
+                (self.step, self.next_at) = (DetectorStep::Probing(found + 1), now);
+            }
+            (DetectorStep::Probing(_), _) => self.step = DetectorStep::Listing,
+            (DetectorStep::Listing, BucketOutcome::Keys(listed)) => {
+                self.on_listed(
+                    now,
+                    JournalListing::parse(self.incarnation, &listed).end,
+                    (writer, nonce),
+                );
+                self.missed_at = now;
+            }
+            (DetectorStep::CheckingLastObject, BucketOutcome::Bytes(bytes)) if is_seal(&bytes) => {
+                self.end -= 1;
+                self.step = DetectorStep::ValidatingSeal;
+            }
+            (DetectorStep::CheckingLastObject, _) => self.seal((writer, nonce)),
+            (DetectorStep::ValidatingSeal, BucketOutcome::Keys(listed)) => {
+                let found = JournalListing::parse(self.incarnation, &listed);
+                if !found.is_checkpointed(self.end) {
+                    self.step = DetectorStep::Sealed;
+                    return Some(self.end);
+                }
+                mark!(SealOnDeletedGround);
+                self.step = DetectorStep::DeletingSeal;
+            }
+            _ => (self.since, self.step) = (None, DetectorStep::Listing),
+        }
+        None
+    }
+
+    fn on_listed(&mut self, now: Timestamp, end: u64, (writer, nonce): (Incarnation, u128)) {
+        if self.timeout_ms > 0 {
+            let Some(since) = self.since.filter(|_| end == self.end) else {
+                return self.on_journal_grew(now, end);
+            };
+            if since.after_ms(self.timeout_ms).max(self.grace_until) > now {
+                return self.wait(now);
+            }
+        }
+        self.end = end;
+        if end > 0 {
+            self.step = DetectorStep::CheckingLastObject;
+        } else {
+            self.seal((writer, nonce));
+        }
+    }
+
+    fn seal(&mut self, (writer, nonce): (Incarnation, u128)) {
+        let key = keys::journal(self.incarnation, self.end);
+        self.step = DetectorStep::Sealing(ConditionalPut::new(
+            key,
+            (BucketObjectKind::Seal, writer, nonce),
+            Vec::new(),
+        ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::string::String;
+
+    use super::*;
+    use crate::in_memory::InMemoryBucket;
+
+    const INCARNATION: Incarnation = Incarnation(5);
+    const LEASE_MS: u64 = 3_000;
+
+    fn write(bucket: &mut InMemoryBucket, key: String) {
+        bucket.objects.insert(key, "a member's".into());
+    }
+
+    /// Runs the detector from `from` to `to` ms. Returns the time and the object number of the
+    /// seal, if any.
+    fn watch(
+        watch: &mut FailureDetector,
+        (from, to): (u64, u64),
+        bucket: &mut InMemoryBucket,
+        mut on_tick: impl FnMut(u64, &mut InMemoryBucket),
+    ) -> Option<(u64, u64)> {
+        for ms in from..to {
+            on_tick(ms, bucket);
+            let now = Timestamp(ms * 1_000);
+            while let Some(op) = watch.poll_op(now) {
+                let result = Ok(bucket.perform(op));
+                if let Some(end) = watch.on_result(now, (Incarnation(1), ms.into()), result) {
+                    return Some((ms, end));
+                }
+            }
+        }
+        None
+    }
+
+    #[test]
+    fn journal_is_sealed_only_after_a_lease_without_writes() {
+        let (mut bucket, mut detector) =
+            (InMemoryBucket::default(), FailureDetector::new(INCARNATION, LEASE_MS));
+        let sealed = watch(&mut detector, (0, 20_000), &mut bucket, |ms, bucket| {
+            if ms % 1_000 == 0 && ms < 9_000 {
+                for number in 0..10 {
+                    write(bucket, keys::journal(INCARNATION, ms / 100 + number));
+                }
+            }
+        });
+        let (ms, end) = sealed.expect("the journal is sealed");
+        assert_eq!(end, 90);
+        assert!((8_000 + LEASE_MS..8_000 + LEASE_MS + 1_500).contains(&ms), "{ms}");
+        assert!(
+            bucket.objects.contains_key(&keys::journal(INCARNATION, 90)),
+            "the seal must not be deleted"
+        );
+    }
+
+    #[test]
+    fn seal_below_a_newer_checkpoint_is_invalid() {
+        let (mut bucket, mut detector) =
+            (InMemoryBucket::default(), FailureDetector::new(INCARNATION, LEASE_MS));
+        write(&mut bucket, keys::journal(INCARNATION, 0));
+        assert_eq!(watch(&mut detector, (0, 3_299), &mut bucket, |_, _| {}), None);
+        // During the detector's last LIST, every object that it knows of is checkpointed and
+        // deleted.
+        let now = Timestamp(3_300_000);
+        let list = detector.poll_op(now).unwrap();
+        let result = Ok(bucket.perform(list));
+        assert_eq!(detector.on_result(now, (Incarnation(1), 1), result), None);
+        bucket.objects.clear();
+        write(&mut bucket, keys::checkpoint(INCARNATION, 9));
+        write(&mut bucket, keys::journal(INCARNATION, 9));
+        assert_eq!(watch(&mut detector, (3_300, 5_000), &mut bucket, |_, _| {}), None);
+        assert_eq!(bucket.objects.len(), 2, "the invalid seal must be deleted");
+    }
+
+    #[test]
+    fn existing_seal_is_reused_after_its_writer_crashes() {
+        let (mut bucket, mut first) =
+            (InMemoryBucket::default(), FailureDetector::new(INCARNATION, LEASE_MS));
+        write(&mut bucket, keys::journal(INCARNATION, 0));
+        let sealed = watch(&mut first, (0, 9_000), &mut bucket, |_, _| {});
+        assert_eq!(sealed.map(|(_, end)| end), Some(1));
+        let mut second = FailureDetector::new(INCARNATION, LEASE_MS);
+        let again = watch(&mut second, (9_000, 20_000), &mut bucket, |_, _| {});
+        assert_eq!((again.map(|(_, end)| end), bucket.objects.len()), (Some(1), 2));
+    }
+
+    #[test]
+    fn bucket_outage_does_not_count_towards_the_lease() {
+        let (mut bucket, mut detector) =
+            (InMemoryBucket::default(), FailureDetector::new(INCARNATION, LEASE_MS));
+        assert_eq!(watch(&mut detector, (0, 1), &mut bucket, |_, _| {}), None);
+        for now in (1..10_000).map(|ms| Timestamp(ms * 1_000)) {
+            if detector.poll_op(now).is_some() {
+                detector.on_result(now, (Incarnation(1), 1), Err(crate::cluster::UnknownOutcome));
+            }
+        }
+        assert_eq!(watch(&mut detector, (10_000, 11_200), &mut bucket, |_, _| {}), None);
+        assert!(watch(&mut detector, (11_200, 12_000), &mut bucket, |_, _| {}).is_some());
+    }
+
+    #[test]
+    fn dead_process_is_sealed_immediately() {
+        let (mut bucket, mut detector) =
+            (InMemoryBucket::default(), FailureDetector::for_dead_process(INCARNATION));
+        write(&mut bucket, keys::journal(INCARNATION, 0));
+        assert_eq!(watch(&mut detector, (0, 1), &mut bucket, |_, _| {}), Some((0, 1)));
+    }
+}

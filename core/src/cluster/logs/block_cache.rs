@@ -1,0 +1,197 @@
+//! Reads of remote segments, for consumers and for loading coordinators.
+//!
+//! A segment is read in blocks, which are cached because readers request ranges that are too small
+//! to justify a GET, and often repeat them. The blocks after each read are prefetched.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use bytes::Bytes;
+
+use crate::batch::join;
+use crate::cluster::{BucketOp, BucketOutcome};
+
+/// The maximum number of cached or in-flight blocks. Blocks that a read is waiting for may exceed
+/// it.
+const BLOCKS_MAX: usize = 64;
+/// The number of blocks prefetched for one reader.
+const PREFETCH_BLOCKS: u64 = 8;
+/// The maximum number of prefetched blocks across all readers. More would evict each other before
+/// being read.
+const PREFETCH_BLOCKS_MAX: usize = BLOCKS_MAX / 2;
+
+/// An object key and a block index.
+pub(crate) type BlockId = (Arc<str>, u64);
+
+#[derive(Clone, Debug)]
+struct CachedBlock {
+    bytes: Option<Bytes>,
+    /// The reads that are waiting for the block.
+    waiting: Vec<u64>,
+    /// The sequence number of the last read that used or prefetched the block, for LRU eviction.
+    used: u64,
+    /// Whether the block was prefetched and no read has requested it yet.
+    is_prefetched: bool,
+}
+
+/// A read that is waiting for blocks.
+#[derive(Clone, Debug)]
+struct PendingBlockRead {
+    range: Range<u64>,
+    parts: BTreeMap<u64, Bytes>,
+    blocks: u64,
+}
+
+/// The block cache and the pending reads.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RemoteBlockCache {
+    block_bytes: u64,
+    blocks: BTreeMap<BlockId, CachedBlock>,
+    reads: BTreeMap<u64, PendingBlockRead>,
+    count: u64,
+    ops: VecDeque<(BlockId, BucketOp)>,
+    completed: VecDeque<(u64, Option<Bytes>)>,
+}
+
+impl RemoteBlockCache {
+    /// Creates a cache with a capacity of about `bytes`.
+    pub(crate) fn new(bytes: u64) -> Self {
+        Self { block_bytes: (bytes / BLOCKS_MAX as u64).clamp(1, 8 << 20), ..Self::default() }
+    }
+
+    /// Starts a read of `range` from an object of `bytes` bytes. `ticket` is the caller's id for
+    /// the read.
+    pub(crate) fn begin(&mut self, ticket: u64, (key, bytes): (&str, u64), range: Range<u64>) {
+        let range = range.start..range.end.min(bytes);
+        if range.is_empty() {
+            return self.completed.push_back((ticket, Some(Bytes::new())));
+        }
+        self.count += 1;
+        let key: Arc<str> = key.into();
+        let (first, end) = (range.start / self.block_bytes, range.end.div_ceil(self.block_bytes));
+        self.reads.insert(
+            ticket,
+            PendingBlockRead { range, parts: BTreeMap::new(), blocks: end - first },
+        );
+        for index in first..end {
+            let block = self.get_or_fetch((key.clone(), index), bytes);
+            block.is_prefetched = false;
+            match block.bytes.clone() {
+                Some(bytes) => self.deliver(ticket, index, &bytes),
+                None => block.waiting.push(ticket),
+            }
+        }
+        let prefetched = self.blocks.values().filter(|block| block.is_prefetched).count();
+        let until = bytes.div_ceil(self.block_bytes).min(end + PREFETCH_BLOCKS);
+        for index in (end..until).take(PREFETCH_BLOCKS_MAX.saturating_sub(prefetched)) {
+            self.get_or_fetch((key.clone(), index), bytes);
+        }
+        self.evict();
+    }
+
+    fn get_or_fetch(&mut self, id: BlockId, object_bytes: u64) -> &mut CachedBlock {
+        let block = self.blocks.entry(id).or_insert_with_key(|id| {
+            let position = id.1 * self.block_bytes;
+            let length = self.block_bytes.min(object_bytes - position);
+            let length = u32::try_from(length).expect("a block is at most 8 MiB");
+            let op = BucketOp::Read { key: (*id.0).into(), position, length };
+            self.ops.push_back((id.clone(), op));
+            CachedBlock { bytes: None, waiting: Vec::new(), used: 0, is_prefetched: true }
+        });
+        block.used = self.count;
+        block
+    }
+
+    /// Delivers the relevant part of a block to a read.
+    fn deliver(&mut self, ticket: u64, index: u64, bytes: &Bytes) {
+        let Some(read) = self.reads.get_mut(&ticket) else { return };
+        let [from, to] = [read.range.start, read.range.end].map(|position| {
+            let inside = position.saturating_sub(index * self.block_bytes);
+            usize::try_from(inside).unwrap_or(usize::MAX).min(bytes.len())
+        });
+        read.parts.insert(index, bytes.slice(from..to));
+        if read.parts.len() as u64 == read.blocks {
+            let parts: Vec<Bytes> = core::mem::take(&mut read.parts).into_values().collect();
+            self.reads.remove(&ticket);
+            self.completed.push_back((ticket, Some(join(&parts))));
+        }
+    }
+
+    fn evict(&mut self) {
+        while self.blocks.len() > BLOCKS_MAX {
+            let cached = self.blocks.iter().filter(|(_, block)| block.bytes.is_some());
+            let Some((id, _)) = cached.min_by_key(|(_, block)| block.used) else { return };
+            self.blocks.remove(&id.clone());
+        }
+    }
+
+    /// Returns the next operation.
+    pub(crate) fn poll_op(&mut self) -> Option<(BlockId, BucketOp)> {
+        self.ops.pop_front()
+    }
+
+    /// Handles the outcome of a block read.
+    pub(crate) fn on_result(&mut self, id: &BlockId, outcome: BucketOutcome) {
+        let Some(block) = self.blocks.get_mut(id) else { return };
+        let waiting = core::mem::take(&mut block.waiting);
+        if let BucketOutcome::Bytes(bytes) = outcome {
+            block.bytes = Some(bytes.clone());
+            waiting.into_iter().for_each(|ticket| self.deliver(ticket, id.1, &bytes));
+            return self.evict();
+        }
+        self.blocks.remove(id);
+        let failed = waiting.into_iter().filter(|ticket| self.reads.remove(ticket).is_some());
+        self.completed.extend(failed.map(|ticket| (ticket, None)));
+    }
+
+    /// Returns a completed read with its bytes, or with `None` if the object no longer exists.
+    pub(crate) fn poll_completed(&mut self) -> Option<(u64, Option<Bytes>)> {
+        self.completed.pop_front()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::in_memory::InMemoryBucket;
+
+    const BYTES: u64 = 2_005;
+
+    /// Reads ranges of one object. Returns the number of GETs and the number of reads that had to
+    /// wait.
+    fn read_all(ranges: impl IntoIterator<Item = Range<u64>>) -> (usize, usize) {
+        let object: Bytes = (0..BYTES).map(|at| u8::try_from(at % 251).unwrap()).collect();
+        let (mut bucket, mut reads) = (InMemoryBucket::default(), RemoteBlockCache::new(640));
+        bucket.objects.insert("a".into(), object.clone());
+        let (mut requests, mut waits) = (0, 0);
+        for range in ranges {
+            reads.begin(7, ("a", BYTES), range.clone());
+            waits += usize::from(reads.completed.is_empty());
+            while let Some((id, op)) = reads.poll_op() {
+                requests += 1;
+                reads.on_result(&id, bucket.perform(op));
+            }
+            let [from, to] =
+                [range.start, range.end].map(|at| usize::try_from(at.min(BYTES)).unwrap());
+            assert_eq!(reads.poll_completed(), Some((7, Some(object.slice(from..to)))));
+            assert!(reads.blocks.len() <= BLOCKS_MAX);
+        }
+        (requests, waits)
+    }
+
+    #[test]
+    fn sequential_reader_waits_once_and_fetches_each_block_once() {
+        assert_eq!(read_all((0..BYTES).step_by(7).map(|at| at..at + 12)), (201, 1));
+    }
+
+    proptest! {
+        #[test]
+        fn arbitrary_ranges_return_the_correct_bytes(ranges in prop::collection::vec((0..2_100_u64, 0..900_u64), 0..20)) {
+            read_all(ranges.into_iter().map(|(from, length)| from..from + length));
+        }
+    }
+}

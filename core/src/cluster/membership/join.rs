@@ -1,0 +1,269 @@
+//! Joining and leaving the cluster. To join, a broker probes the bucket, reads the metadata, seals
+//! its previous incarnation and writes a `Join` entry.
+
+use alloc::vec::Vec;
+
+use super::op_kind::{BucketOpKind, RetriedOpKind};
+use super::{Membership, MembershipOutput};
+use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
+use crate::cluster::chain::conditional_put::{ConditionalPut, PutStep};
+use crate::cluster::chain::failure_detector::FailureDetector;
+use crate::cluster::chain::journal::{BucketJournal, PendingTurn};
+use crate::cluster::chain::object::BucketObjectKind;
+use crate::cluster::metadata::entry::{FORMAT, MetadataEntry};
+use crate::cluster::{Incarnation, MembershipEvent, keys};
+use crate::mark;
+use crate::time::Timestamp;
+
+/// The membership phase of a broker.
+#[derive(Clone, Debug)]
+pub(super) enum MembershipPhase {
+    /// Probing whether the bucket enforces conditional PUTs. `nonce` identifies the probe object,
+    /// and `is_created` is set once the first PUT has succeeded.
+    Probing { nonce: Option<u128>, is_created: bool },
+    /// The bucket cannot be used.
+    BucketUnusable,
+    /// Reading the metadata.
+    ReadingMetadata,
+    /// The bucket has no metadata, so the first object is being written.
+    Bootstrapping,
+    /// Sealing the previous incarnation.
+    SealingPredecessor(Incarnation, FailureDetector),
+    /// Writing the `Join` entry.
+    Joining,
+    /// The broker has joined the cluster.
+    Joined,
+    /// Draining the journal and then sealing it.
+    Leaving(Option<ConditionalPut>),
+}
+
+impl Default for MembershipPhase {
+    fn default() -> Self {
+        Self::Probing { nonce: None, is_created: false }
+    }
+}
+
+impl MembershipPhase {
+    pub(super) const fn is_leaving(&self) -> bool {
+        matches!(self, Self::Leaving(_))
+    }
+}
+
+impl Membership {
+    /// Performs the next step of the current phase, if it is due.
+    pub(super) fn advance(&mut self, now: Timestamp) {
+        match &mut self.phase {
+            MembershipPhase::Probing { nonce: None, .. } if self.retry_at <= now => {
+                self.start_probe()
+            }
+            MembershipPhase::ReadingMetadata
+                if self.metadata.is_current() && self.state.next() == 0 =>
+            {
+                let records = self.config.bootstrap_records.clone();
+                self.metadata.submit(MetadataEntry::Bootstrap { format: FORMAT });
+                self.metadata.submit(MetadataEntry::Records { proposal: u64::MAX, records });
+                self.phase = MembershipPhase::Bootstrapping;
+            }
+            MembershipPhase::Bootstrapping if self.state.next() > 0 => {
+                // The cluster now exists, whichever broker wrote the first object.
+                self.metadata.retain(|_| false);
+                self.phase = MembershipPhase::ReadingMetadata;
+            }
+            MembershipPhase::ReadingMetadata if self.metadata.is_current() => {
+                self.join_or_seal_predecessor()
+            }
+            MembershipPhase::SealingPredecessor(incarnation, _)
+                if !self.state.is_live(*incarnation) =>
+            {
+                self.join_or_seal_predecessor()
+            }
+            MembershipPhase::SealingPredecessor(_, detector) => {
+                if let Some(op) = detector.poll_op(now) {
+                    self.emit(BucketOpKind::Predecessor, op);
+                }
+            }
+            MembershipPhase::Joining if self.metadata.is_idle() => self.on_join_written(now),
+            MembershipPhase::Leaving(_) => self.continue_leaving(now),
+            _ => {}
+        }
+    }
+
+    /// Starts the probe: two conditional PUTs of the same key, of which the second must be
+    /// rejected.
+    fn start_probe(&mut self) {
+        let nonce = self.nonce();
+        self.phase = MembershipPhase::Probing { nonce: Some(nonce), is_created: false };
+        self.emit(BucketOpKind::Probe, Self::probe(nonce));
+    }
+
+    fn probe(nonce: u128) -> BucketOp {
+        BucketOp::Create { key: keys::probe(nonce), data: Vec::new() }
+    }
+
+    pub(super) fn on_probe_result(&mut self, now: Timestamp, result: &BucketResult) {
+        let MembershipPhase::Probing { nonce: Some(nonce), is_created } = &mut self.phase else {
+            return;
+        };
+        let key = keys::probe(*nonce);
+        match (*is_created, result) {
+            (false, Ok(BucketOutcome::Done)) => {
+                *is_created = true;
+                let again = Self::probe(*nonce);
+                self.emit(BucketOpKind::Probe, again);
+            }
+            (true, Ok(BucketOutcome::Exists)) => {
+                self.phase = MembershipPhase::ReadingMetadata;
+                self.emit(BucketOpKind::IgnoreResult, BucketOp::Delete { key });
+            }
+            (true, Ok(BucketOutcome::Done)) => {
+                self.phase = MembershipPhase::BucketUnusable;
+                self.emit(BucketOpKind::IgnoreResult, BucketOp::Delete { key });
+                let reason = "the bucket cannot be used: a conditional PUT overwrote an existing \
+                              object, so two brokers could both lead a partition";
+                self.outputs.push_back(MembershipOutput::Error(reason.into()));
+            }
+            _ => {
+                self.phase = MembershipPhase::default();
+                self.retry_at = self.backoff.next(now);
+            }
+        }
+    }
+
+    /// Joins, or first seals the previous incarnation. The seal is immediate if that process is
+    /// known to be dead.
+    fn join_or_seal_predecessor(&mut self) {
+        let own = &self.config.member;
+        let Some(previous) = self.state.members().get(&own.id) else {
+            self.metadata.submit(MetadataEntry::Join { member: own.clone() });
+            self.phase = MembershipPhase::Joining;
+            return;
+        };
+        // Two processes cannot listen on the same address.
+        let is_dead = !self.is_replaced && previous.registration == *own;
+        let incarnation = previous.incarnation;
+        let detector = if is_dead {
+            FailureDetector::for_dead_process(incarnation)
+        } else {
+            tracing::warn!(
+                node_id = own.id,
+                address = %alloc::format!("{}:{}", previous.registration.host, previous.registration.port),
+                "node.id is in use by another broker; waiting for its lease to expire"
+            );
+            FailureDetector::new(incarnation, self.config.lease_ms)
+        };
+        self.phase = MembershipPhase::SealingPredecessor(incarnation, detector);
+    }
+
+    /// Records the seal of the previous incarnation and joins.
+    pub(super) fn on_predecessor_sealed(&mut self, end: u64) {
+        let MembershipPhase::SealingPredecessor(incarnation, _) = self.phase else { return };
+        self.metadata.submit(MetadataEntry::End { incarnation, end });
+        self.metadata.submit(MetadataEntry::Join { member: self.config.member.clone() });
+        self.phase = MembershipPhase::Joining;
+    }
+
+    /// Starts a new incarnation once the `Join` entry is written, unless another process joined
+    /// first.
+    fn on_join_written(&mut self, now: Timestamp) {
+        let joined = self.state.members().get(&self.config.member.id);
+        let Some(incarnation) = joined
+            .map(|joined| joined.incarnation)
+            .filter(|incarnation| Some(*incarnation) == self.joined_as)
+        else {
+            self.is_replaced = joined.is_some();
+            return self.join_or_seal_predecessor();
+        };
+        mark!(MemberJoined);
+        self.phase = MembershipPhase::Joined;
+        self.journal = Some(BucketJournal::new(now, incarnation, self.config.linger_ms));
+        self.notify_all_leaders(now);
+        self.members_changed(now);
+    }
+
+    /// Ends the incarnation after its journal was sealed. Its uncommitted turns will never be
+    /// committed.
+    pub(super) fn end_incarnation(&mut self) {
+        let Some(mut journal) = self.journal.take() else { return };
+        mark!(MemberSealed);
+        let incarnation = journal.incarnation();
+        if !self.phase.is_leaving() {
+            tracing::warn!(
+                "this broker's lease expired and it was sealed; other brokers take over its \
+                 partitions"
+            );
+        }
+        self.outputs.retain(|output| {
+            !matches!(
+                output,
+                MembershipOutput::Event(
+                    MembershipEvent::BecomeLeader(..) | MembershipEvent::TurnSequenced(_)
+                )
+            )
+        });
+        self.outputs.push_front(MembershipOutput::Event(MembershipEvent::Sealed));
+        let lost = journal.take_uncommitted().into_iter().map(|turn| {
+            let PendingTurn { id, mut fenced, changed } = turn;
+            fenced.extend(changed);
+            PendingTurn { id, fenced, changed: Vec::new() }
+        });
+        let lost: Vec<_> = lost.collect();
+        self.confirmed(lost);
+        if let Some(end) = journal.sealed_at().filter(|_| self.state.is_live(incarnation)) {
+            // The broker that wrote the seal may crash before recording it in the metadata.
+            self.metadata.submit(MetadataEntry::End { incarnation, end });
+        }
+        self.logs.clear();
+        self.checkpointer = Default::default();
+        self.retries.cancel(RetriedOpKind::ends_with_incarnation);
+        self.takeovers.clear();
+        self.detectors.clear();
+        self.rewriter = Default::default();
+        self.handover = Default::default();
+        if self.phase.is_leaving() {
+            // Do not retry the broker's own seal: the incarnation has ended either way.
+            self.phase = MembershipPhase::Leaving(None);
+        } else {
+            self.is_replaced = self.state.members().contains_key(&self.config.member.id)
+                && !self.state.is_live(incarnation);
+            self.phase = MembershipPhase::ReadingMetadata;
+        }
+    }
+
+    /// Advances a graceful leave: waits until all turns are committed, then seals the journal. The
+    /// seal is recorded in the metadata afterwards.
+    fn continue_leaving(&mut self, now: Timestamp) {
+        let nonce = self.nonce();
+        let Some(journal) = &mut self.journal else { return };
+        let incarnation = journal.incarnation();
+        let MembershipPhase::Leaving(seal) = &mut self.phase else { return };
+        if seal.is_none() && journal.is_idle() && journal.sealed_at().is_none() {
+            let end = journal.close();
+            let own = self.config.member.id;
+            let led = self.state.partitions().iter().filter(|(_, it)| it.leader == Some(own));
+            let lost = led.map(|(id, _)| *id).collect();
+            self.outputs.push_back(MembershipOutput::Event(MembershipEvent::LeadershipLost(lost)));
+            let header = (BucketObjectKind::Seal, incarnation, nonce);
+            let put = ConditionalPut::new(keys::journal(incarnation, end), header, Vec::new());
+            let op = put.op();
+            *seal = Some(put);
+            self.retry_at = Timestamp(u64::MAX);
+            return self.emit(BucketOpKind::Seal, op);
+        }
+        if let Some(put) = seal.as_ref().filter(|_| self.retry_at <= now) {
+            let op = put.op();
+            self.retry_at = Timestamp(u64::MAX);
+            self.emit(BucketOpKind::Seal, op);
+        }
+    }
+
+    /// Handles the result of sealing this broker's own journal.
+    pub(super) fn on_own_seal_result(&mut self, now: Timestamp, result: BucketResult) {
+        let MembershipPhase::Leaving(Some(seal)) = &mut self.phase else { return };
+        match seal.on_result(now, result) {
+            PutStep::Op(op) => self.emit(BucketOpKind::Seal, op),
+            PutStep::RetryAt(at) => self.retry_at = at,
+            // Ending the incarnation also writes its `End` entry to the metadata.
+            PutStep::Won | PutStep::Lost(_) => self.end_incarnation(),
+        }
+    }
+}

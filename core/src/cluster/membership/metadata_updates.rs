@@ -1,0 +1,241 @@
+//! Applies metadata objects and notifies the broker of the resulting changes.
+
+use alloc::string::ToString;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::metadata_prefetch::PrefetchStage;
+use super::{MONITORED_MAX, Membership, MembershipOutput, RetriedOpKind};
+use crate::cluster::chain::failure_detector::FailureDetector;
+use crate::cluster::chain::object::{self, BucketObjectKind};
+use crate::cluster::metadata::conflicts;
+use crate::cluster::metadata::entry::{self, MetadataEntry};
+use crate::cluster::metadata::state::MetadataDelta;
+use crate::cluster::metadata::writer::MetadataObject;
+use crate::cluster::{
+    BrokerEndpoint, ClusterInput, Incarnation, MembershipEvent, NodeId, PartitionLeader, ProposalId,
+};
+use crate::mark;
+use crate::time::Timestamp;
+use crate::types::PartitionId;
+
+/// The approximate number of objects that can be appended to the metadata chain in one lease.
+const METADATA_OBJECTS_PER_LEASE: u64 = 60;
+
+impl Membership {
+    /// Applies the next object of the metadata chain.
+    pub(super) fn apply_metadata_object(&mut self, now: Timestamp, object: MetadataObject) {
+        match object {
+            MetadataObject::Own(writer, entries) => {
+                self.apply_entries(now, writer, &entry::encode(&entries), true);
+            }
+            MetadataObject::Fetched(bytes) => match object::unpack(&bytes) {
+                Ok((header, content)) if header.kind == BucketObjectKind::Metadata => {
+                    self.apply_entries(now, header.writer, &content, false);
+                }
+                Ok(_) => self.fail_on_bad_metadata("unexpected object kind"),
+                Err(error) => self.fail_on_bad_metadata(&error.to_string()),
+            },
+        }
+    }
+
+    pub(super) fn apply_entries(
+        &mut self,
+        now: Timestamp,
+        writer: Incarnation,
+        content: &Bytes,
+        is_own: bool,
+    ) {
+        let entries = match entry::decode(content) {
+            _ if matches!(self.phase, super::MembershipPhase::BucketUnusable) => return,
+            Ok(entries) => entries,
+            Err(error) => return self.fail_on_bad_metadata(&error.to_string()),
+        };
+        // A bundle is written by the broker that wrote its last object, or by one that finds it
+        // missing at startup.
+        if let Some(op) = self.bundle.add(self.state.next(), writer, content)
+            && (is_own || self.prefetch.stage == PrefetchStage::Objects)
+        {
+            self.retries.push(RetriedOpKind::Bundle, op);
+        }
+        if is_own && entries.iter().any(|entry| matches!(entry, MetadataEntry::Join { .. })) {
+            self.joined_as = Some(Incarnation(self.state.next()));
+        }
+        let outdated = if is_own { Vec::new() } else { self.withdraw_conflicting(&entries) };
+        let members: Vec<_> = self.incarnations().collect();
+        let is_urgent = is_own && entries.iter().any(MetadataEntry::is_urgent);
+        let deltas = match self.state.apply(writer, entries) {
+            Ok(deltas) => deltas,
+            Err(other) => return self.fail_on_bad_metadata(&other.to_string()),
+        };
+        if is_urgent {
+            self.propagate_metadata(now);
+        }
+        if self.journal.is_some() && !self.state.is_live(self.writer()) {
+            self.end_incarnation();
+        }
+        self.apply_deltas(now, deltas, is_own);
+        for takeover in self.takeovers.values_mut() {
+            takeover.retain(|leadership| self.state.is_current(leadership));
+        }
+        // Queue the rejections after the changes, so that rejected requests see the updated
+        // metadata.
+        let rejected = outdated
+            .into_iter()
+            .map(|id| MembershipOutput::Event(MembershipEvent::ProposalRejected(id)));
+        self.outputs.extend(rejected);
+        if !self.incarnations().eq(members) {
+            self.members_changed(now);
+        }
+    }
+
+    fn fail_on_bad_metadata(&mut self, why: &str) {
+        self.phase = super::MembershipPhase::BucketUnusable;
+        let number = self.state.next();
+        let reason =
+            alloc::format!("failed to apply metadata object {number} from the bucket: {why}");
+        self.outputs.push_back(MembershipOutput::Error(reason));
+    }
+
+    /// Returns the live incarnations and whether each is isolated.
+    fn incarnations(&self) -> impl Iterator<Item = (Incarnation, bool)> {
+        self.state.members().values().map(|joined| (joined.incarnation, joined.is_isolated))
+    }
+
+    /// Withdraws and returns this broker's proposals that conflict with entries that another broker
+    /// wrote first.
+    fn withdraw_conflicting(&mut self, theirs: &[MetadataEntry]) -> Vec<ProposalId> {
+        let mut outdated = Vec::new();
+        let mut touched = alloc::collections::BTreeSet::new();
+        for entry in theirs {
+            if let MetadataEntry::Records { records, .. } = entry {
+                touched.extend(conflicts::touched(&self.state, records));
+            }
+        }
+        if touched.is_empty() {
+            return outdated;
+        }
+        let state = &self.state;
+        self.metadata.retain(|entry| {
+            let MetadataEntry::Records { proposal, records } = entry else { return true };
+            let keeps = conflicts::touched(state, records).is_disjoint(&touched);
+            if !keeps {
+                mark!(ProposalOutdated);
+                outdated.push(ProposalId(*proposal));
+            }
+            keeps
+        });
+        outdated
+    }
+
+    /// Submits a metadata change from the broker. It is rejected if it conflicts with a change that
+    /// the broker has not yet received.
+    pub(crate) fn propose(&mut self, id: ProposalId, records: Vec<Bytes>) {
+        let touched = conflicts::touched(&self.state, &records);
+        let is_outdated = self.outputs.iter().any(|output| match output {
+            MembershipOutput::Event(MembershipEvent::Metadata { records, .. }) => {
+                !conflicts::touched(&self.state, records).is_disjoint(&touched)
+            }
+            _ => false,
+        });
+        if is_outdated {
+            mark!(ProposalOutdated);
+            self.outputs.push_back(MembershipOutput::Event(MembershipEvent::ProposalRejected(id)));
+        } else {
+            self.metadata.submit(MetadataEntry::Records { proposal: id.0, records });
+        }
+    }
+
+    fn apply_deltas(&mut self, now: Timestamp, deltas: Vec<MetadataDelta>, is_own: bool) {
+        let (mut leaders, mut changes) = (Vec::new(), Vec::new());
+        for delta in deltas {
+            match delta {
+                MetadataDelta::Records { offset, records, proposal } => {
+                    let proposal = is_own.then_some(ProposalId(proposal));
+                    changes.push(MembershipOutput::Event(MembershipEvent::Metadata {
+                        offset,
+                        records,
+                        proposal,
+                    }));
+                }
+                MetadataDelta::LeaderChanged(id, leader) => leaders.push((id, leader)),
+                MetadataDelta::Assigned(id, nodes) => {
+                    self.check_preferred_leader(now, id);
+                    self.notify_broker(MembershipEvent::Assigned(id, nodes));
+                }
+                MetadataDelta::ProducerIds { first, count } if is_own => {
+                    self.notify_broker(MembershipEvent::Input(ClusterInput::ProducerIds {
+                        first,
+                        count,
+                    }));
+                }
+                MetadataDelta::ProducerIds { .. } => {}
+            }
+        }
+        // Send the leaders first, so that a request waiting for a topic also sees its leaders. No
+        // leaders are sent before the first join, because that event allows the broker to serve.
+        if !self.brokers.is_empty() {
+            self.notify_leaders(leaders.clone());
+        }
+        self.outputs.extend(changes);
+        if self.journal.is_some() {
+            self.start_takeovers(now, leaders);
+        }
+    }
+
+    /// Sends the leaders of all partitions to the broker.
+    pub(super) fn notify_all_leaders(&mut self, now: Timestamp) {
+        let led = self.state.partitions().iter().filter_map(|(id, placement)| {
+            placement.leader.map(|node| (*id, PartitionLeader { node, epoch: placement.epoch }))
+        });
+        let leaders: Vec<_> = led.collect();
+        self.notify_leaders(leaders.clone());
+        self.start_takeovers(now, leaders);
+    }
+
+    fn notify_leaders(&mut self, leaders: Vec<(PartitionId, PartitionLeader)>) {
+        if !self.state.members().is_empty() {
+            self.brokers =
+                self.state.members().values().map(|it| it.registration.clone()).collect();
+        }
+        let members = self.brokers.iter().map(BrokerEndpoint::from).collect();
+        self.notify_broker(MembershipEvent::Leaders { members, leaders });
+    }
+
+    /// Handles a membership change. Each broker monitors its successors in a ring ordered by node
+    /// id.
+    pub(super) fn members_changed(&mut self, now: Timestamp) {
+        self.update_peers(now);
+        if self.journal.is_none() {
+            return;
+        }
+        let (own, lease_ms, members) =
+            (self.config.member.id, self.config.lease_ms, self.state.members());
+        let ring = members.range(own..).skip(1).chain(members.range(..own));
+        let mut known = core::mem::take(&mut self.detectors);
+        for (at, (_, joined)) in ring.take(MONITORED_MAX).enumerate() {
+            let mut detector = known
+                .remove(&joined.incarnation)
+                .unwrap_or_else(|| FailureDetector::new(joined.incarnation, lease_ms));
+            // Later successors are polled less often. They matter only if their first monitor fails
+            // too.
+            detector.poll_interval_ms = lease_ms / if at == 0 { 12 } else { 3 };
+            self.detectors.insert(joined.incarnation, detector);
+        }
+        let isolated: Vec<NodeId> =
+            members.iter().filter(|(_, it)| it.is_isolated).map(|(node, _)| *node).collect();
+        tracing::info!(brokers = ?members.keys(), isolated = ?isolated, "cluster membership changed");
+        if isolated.contains(&own) {
+            mark!(MemberSteppedAside);
+            self.handover.balance_by(now);
+        }
+        // Wait a lease, because a broker that has just joined may not stay. Brokers stagger their
+        // handovers, because a partition is unavailable while its `Move` entry loses races for the
+        // chain.
+        let rank = members.range(..own).count() as u64;
+        self.handover
+            .balance_by(now.after_ms(lease_ms + rank * lease_ms / METADATA_OBJECTS_PER_LEASE));
+        self.notify_broker(MembershipEvent::Isolated(isolated));
+    }
+}

@@ -1,0 +1,44 @@
+//! Tags that identify the purpose of each in-flight bucket operation.
+
+use alloc::string::String;
+
+use crate::cluster::Incarnation;
+use crate::cluster::logs::block_cache::BlockId;
+use crate::cluster::logs::image::Leadership;
+use crate::cluster::logs::{rewrite, takeover};
+
+/// The purpose of a bucket operation.
+#[derive(Clone, Debug)]
+pub(super) enum BucketOpKind {
+    IgnoreResult,
+    Probe,
+    Predecessor,
+    Seal,
+    Metadata,
+    Journal(Incarnation, u64),
+    FailureDetector(Incarnation),
+    /// One attempt of the retried operation with this id.
+    RetriedOpKind(u64),
+}
+
+/// The purpose of an operation that is retried until its outcome is known.
+#[derive(Clone, Debug)]
+pub(super) enum RetriedOpKind {
+    /// A read of a metadata object or bundle at startup.
+    Prefetch(u64),
+    Bundle,
+    Read(BlockId),
+    Gc(String),
+    Takeover(u64, takeover::TakeoverOpKind),
+    Checkpoint,
+    Rewrite(rewrite::RewriteOpKind),
+    DeleteGarbage,
+    ListOrphans(Leadership),
+}
+
+impl RetriedOpKind {
+    /// Returns whether the operation is cancelled when the incarnation that started it ends.
+    pub(super) const fn ends_with_incarnation(&self) -> bool {
+        !matches!(self, Self::Prefetch(_) | Self::Bundle | Self::Read(_) | Self::Gc(_))
+    }
+}

@@ -1,0 +1,172 @@
+//! Reads the whole content of a bucket, as a broker would that takes over every partition. Nothing
+//! is written.
+
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use crate::batch::StoredBatch;
+use crate::cluster::chain::object;
+use crate::cluster::logs::image::BucketLogImage;
+use crate::cluster::logs::takeover::Takeover;
+use crate::cluster::metadata::state::{ClusterMetadata, MetadataDelta};
+use crate::cluster::metadata::{bundle, entry};
+use crate::cluster::{BucketOp, BucketOutcome, NodeId, keys};
+use crate::metadata::import::KafkaMetadata;
+use crate::metadata::records::MetadataRecord;
+use crate::time::Timestamp;
+use crate::types::{Offset, PartitionId, TopicPartition};
+
+/// The reason why the logs of a bucket cannot be downloaded.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BucketDownloadError {
+    /// No cluster has been created in the bucket.
+    #[error("no cluster metadata found")]
+    NoCluster,
+    /// Brokers are still in the cluster. Writes that they acknowledge later would be missing from
+    /// the download.
+    #[error(
+        "brokers {0:?} have not left the cluster: stop them with SIGTERM; if a broker was killed, \
+         start it and stop it again"
+    )]
+    Served(Vec<NodeId>),
+    /// An object is corrupt, missing, or from a later release.
+    #[error("failed to read {key}: {reason}")]
+    Unreadable {
+        /// The object key.
+        key: String,
+        /// The cause.
+        reason: String,
+    },
+}
+
+fn unreadable<E: ToString>(key: &str) -> impl Fn(E) -> BucketDownloadError {
+    move |reason| BucketDownloadError::Unreadable { key: key.into(), reason: reason.to_string() }
+}
+
+/// A log in a bucket.
+#[derive(Clone, Debug)]
+pub struct DownloadableLog {
+    /// The partition id.
+    pub id: PartitionId,
+    /// The topic name and partition index.
+    pub topic: TopicPartition,
+    /// The log start offset.
+    pub log_start: Offset,
+    /// The operation that reads each remote segment, with the segment's end offset.
+    pub pieces: Vec<(BucketOp, Offset)>,
+    /// The batches after the segments.
+    pub tail: Vec<StoredBatch>,
+    /// The producer snapshot at the end of the log; empty if there are no producers.
+    pub producers: Bytes,
+}
+
+/// The metadata and logs of a bucket.
+#[derive(Clone, Debug)]
+pub struct BucketDownload {
+    /// The topics, configs and ACLs.
+    pub metadata: KafkaMetadata,
+    /// Every partition.
+    pub logs: Vec<DownloadableLog>,
+    /// The highest leader epoch of any partition.
+    pub leader_epoch: i32,
+    /// The key of the next metadata object. As long as it does not exist, no broker has joined
+    /// since the read.
+    pub next_key: String,
+}
+
+impl BucketDownload {
+    /// Reads a bucket, calling `perform` for one operation at a time.
+    ///
+    /// # Errors
+    /// Returns the errors of `perform`, and [`BucketDownloadError`].
+    pub fn read<E: From<BucketDownloadError>>(
+        perform: &mut impl FnMut(BucketOp) -> Result<BucketOutcome, E>,
+    ) -> Result<Self, E> {
+        let (state, metadata) = read_metadata(perform)?;
+        if state.next() == 0 {
+            return Err(BucketDownloadError::NoCluster.into());
+        }
+        if !state.members().is_empty() {
+            return Err(
+                BucketDownloadError::Served(state.members().keys().copied().collect()).into()
+            );
+        }
+        let all = state.partitions().iter();
+        let mut takeover = Takeover::new(
+            all.map(|(id, it)| ((*id, it.epoch), it.previous_spans.clone())).collect(),
+        );
+        // The clock never advances, so nothing is retried. No newer checkpoint can appear.
+        let now = Timestamp::default();
+        while let Some((kind, op)) = takeover.poll_op(now) {
+            let key = String::from(op.key());
+            takeover.on_result(now, kind, perform(op)?).map_err(unreadable(&key))?;
+            if takeover.next_timeout() > Some(now) {
+                return Err(unreadable(&key)("the object does not exist").into());
+            }
+        }
+        let logs = takeover.take_complete().into_iter().map(|((id, _), image)| {
+            let name = state.topic(id.topic_id).expect("every partition belongs to a topic");
+            let BucketLogImage { log_start, prefix, tail, .. } = image;
+            let pieces = prefix.segments.iter().filter(|segment| segment.end > log_start);
+            DownloadableLog {
+                id,
+                topic: TopicPartition::new(name.clone(), id.partition),
+                log_start,
+                pieces: pieces.map(|segment| (segment.read(id), segment.end)).collect(),
+                producers: prefix
+                    .log_state
+                    .after(id, (log_start, prefix.end), &tail, (0, i64::MAX))
+                    .producers,
+                tail,
+            }
+        });
+        let leader_epoch = state.partitions().values().map(|it| it.epoch).max().unwrap_or(0);
+        Ok(Self {
+            metadata,
+            logs: logs.collect(),
+            leader_epoch,
+            next_key: keys::metadata(state.next()),
+        })
+    }
+}
+
+fn read_metadata<E: From<BucketDownloadError>>(
+    perform: &mut impl FnMut(BucketOp) -> Result<BucketOutcome, E>,
+) -> Result<(ClusterMetadata, KafkaMetadata), E> {
+    let (mut state, mut metadata) = (ClusterMetadata::default(), KafkaMetadata::default());
+    let mut get = |key| perform(BucketOp::Get { key }).map(BucketOutcome::into_bytes);
+    loop {
+        let (next, key) = (state.next(), keys::metadata(state.next()));
+        let is_first = next.is_multiple_of(bundle::OBJECTS);
+        let found = if is_first { get(keys::bundle(next / bundle::OBJECTS))? } else { None };
+        let mut objects = found.and_then(|bytes| bundle::decode(&bytes).ok()).unwrap_or_default();
+        if objects.is_empty() {
+            let Some(bytes) = get(key.clone())? else { return Ok((state, metadata)) };
+            let (header, content) = object::unpack(&bytes).map_err(unreadable(&key))?;
+            objects.push((header.writer, content));
+        }
+        for (writer, content) in objects {
+            let entries = entry::decode(&content).map_err(unreadable(&key))?;
+            let deltas = state.apply(writer, entries).map_err(unreadable(&key))?;
+            for record in deltas.into_iter().flat_map(records_of) {
+                metadata.apply(&record).map_err(unreadable(&key))?;
+            }
+        }
+    }
+}
+
+/// Converts a metadata change into the records that a standalone broker needs.
+fn records_of(deltas: MetadataDelta) -> Vec<Bytes> {
+    match deltas {
+        MetadataDelta::Records { records, .. } => records,
+        MetadataDelta::ProducerIds { first, count } => {
+            let next = first.saturating_add(count);
+            alloc::vec![
+                MetadataRecord::ProducerIds { broker_id: 0, broker_epoch: 0, next }.encode()
+            ]
+        }
+        MetadataDelta::LeaderChanged(..) | MetadataDelta::Assigned(..) => Vec::new(),
+    }
+}

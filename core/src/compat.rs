@@ -1,0 +1,336 @@
+//! Former names of released public items. They stay available so that programs written against an
+//! earlier release still compile; new code must not use them.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use crate::access::{Acl, AclFilter};
+use crate::cluster::{BucketOp, BucketOutcome};
+use crate::config::BrokerConfig;
+use crate::group::{GroupConfigOverrides, GroupError, JoinReply, MemberId};
+use crate::in_memory::InMemoryBucket;
+use crate::metadata::MetadataImage;
+use crate::node::{BrokerMetrics, MetricsScan, NodeView};
+use crate::partition::{InitialSequences, Partition};
+use crate::store::Store;
+use crate::types::PartitionId;
+use crate::wire::ApiRange;
+use crate::wire::malformed::RequestFuzzer;
+
+/// Released names in `verdict_core`.
+pub(crate) mod root {
+
+    #[deprecated]
+    #[doc(hidden)]
+    pub mod memory {
+        pub use crate::in_memory::{
+            InMemoryBucket as Bucket, InMemoryDriver as Machine, InMemoryFiles as Files,
+            RequestOutcome as Outcome, StepMeter as Meter, small,
+        };
+
+        #[deprecated]
+        #[doc(hidden)]
+        pub mod fuzz {
+            pub use crate::in_memory::fuzz::{any_connection, machine, serve_any_connection};
+        }
+    }
+
+    #[deprecated]
+    #[doc(hidden)]
+    pub mod meta {
+        pub use crate::metadata::{
+            AlterConfigOp as AlterOp, AlterConfigOpType as AlterOpKind,
+            BrokerConfigPlan as BrokerPlan, CLUSTER_ID_CONFIG, ConfigSource,
+            ConfigSynonym as Synonym, DescribedConfig as Described,
+            EffectiveTopicConfig as TopicSettings, FinalizedFeatures as Features, GROUP_CONFIGS,
+            GROUP_VERSION, GroupConfigKey, IdGenerator as IdSource,
+            ListenerConfigEntry as Unlisted, MetadataChange as MetaChange,
+            MetadataError as MetaError, MetadataImage as Meta, MetadataImageConfig as MetaConfig,
+            NewPartitions, PARTITIONS_PER_REQUEST_MAX, PRODUCER_ID_BLOCK,
+            SUPPORTED_FEATURES as SUPPORTED, SupportedFeature, TOPIC_CONFIGS, TRANSACTION_VERSION,
+            TopicConfigDef as TopicConfig, TopicConfigType as ConfigKind, TopicImage as Topic,
+            TopicPlan, TopicSpec, UNIMPLEMENTED_TOPIC_CONFIGS as TOPIC_PENDING,
+            UnsupportedDelegationTokens as Unenforced, check_topic_name, topic_config,
+        };
+
+        #[deprecated]
+        #[doc(hidden)]
+        pub mod fuzz {
+            pub use crate::metadata::fuzz::read_any_record;
+        }
+
+        #[deprecated]
+        #[doc(hidden)]
+        pub mod import {
+            pub use crate::metadata::import::{KafkaMetadata, KafkaPartition, KafkaTopic};
+        }
+
+        #[deprecated]
+        #[doc(hidden)]
+        pub mod records {
+            pub use crate::metadata::records::{
+                MetadataRecord as MetaRecord, PartitionRecord,
+                RegisterBrokerRecord as RegisterBroker,
+            };
+        }
+    }
+}
+
+/// Released names in `verdict_core::access`.
+pub(crate) mod access {
+    pub use crate::access::{
+        AccessImage as Access, AclIndex as Acls, AclResource as Resource, RequestPrincipal as Who,
+    };
+}
+
+/// Released names in `verdict_core::batch`.
+pub(crate) mod batch {
+    pub use crate::batch::{
+        BatchAttributes as Attributes, BatchError as BatchFault, BatchErrorReason as FaultReason,
+        BatchErrorScope as FaultScope, BatchHeaderIter as Headers, BatchIter as Batches,
+        RecordIter as Records, RecordSource as HoldsRecords, ValidatedRecords as Screened,
+        ValidationLimits as ScreenLimits, validate as screen,
+    };
+}
+
+/// Released names in `verdict_core::clean`.
+pub(crate) mod clean {
+    pub use crate::clean::{
+        CleanedChunk as Piece, CleanerJob as Job, CleanerJobResult as JobDone,
+        UnreadableBatch as Unreadable,
+    };
+}
+
+/// Released names in `verdict_core::cluster`.
+pub(crate) mod cluster {
+    pub use crate::cluster::{
+        BrokerEndpoint as Member, BrokerRegistration as Contact, BucketLag as Lag,
+        ClusterPlacement as Placement, Incarnation as Life, LeaderAssignment as Lead,
+        LogChange as Change, MetadataObserver as Observer, PartitionLeader as Leader,
+        UnknownOutcome as BucketSilent,
+    };
+
+    #[deprecated]
+    #[doc(hidden)]
+    pub mod moving {
+        pub use crate::cluster::migration::{
+            BucketDownload as Departure, BucketDownloadError as DepartureError,
+            BucketUpload as Arrival, DownloadableLog as DepartingLog, UploadingLog as ArrivingLog,
+            founded_by, founding_key,
+        };
+    }
+}
+
+/// Released names in `verdict_core::codec`.
+pub(crate) mod codec {
+    pub use crate::codec::RecordDecodeError as RecordFault;
+}
+
+/// Released names in `verdict_core::config`.
+pub(crate) mod config {
+    pub use crate::config::{
+        ConfigDefType as OtherKind, ConnectionLimitOverrides as PerAddress,
+        DESCRIBE_ONLY_CONFIGS as OTHERS, DescribeOnlyConfig as Other,
+        DescribeOnlyValues as GivenOthers, HostPort as Address, PropertyDef as Property,
+        PropertyEntry as Entry, SERVER_KEYS as OF_THE_SERVER, UNIMPLEMENTED as PENDING,
+        is_server_key as is_of_the_server, suggest_property as likeliest,
+    };
+}
+
+/// Released names in `verdict_core::group`.
+pub(crate) mod group {
+    pub use crate::group::{
+        ConsumerHeartbeatReply as ConsumerBeat, FetchedPartition as Fetched,
+        GroupConfigOverrides as OwnSettings, GroupView as SeenGroup, JoinProtocol as Protocol,
+        MemberView as SeenMember, PartitionsByTopicId as Partitions, SyncReply as Synced,
+    };
+}
+
+/// Released names in `verdict_core::io`.
+pub(crate) mod io {
+    pub use crate::io::{FileRegion as FileRun, IoQueue as Lane, RemoteFile as Elsewhere};
+}
+
+/// Released names in `verdict_core::node`.
+pub(crate) mod node {
+    pub use crate::node::{
+        BlockedPartition as HeldPartition, BrokerMetrics as Figures, GroupMetrics as GroupFigures,
+        MetricsScan as Survey, NodeView as View, PartitionMetrics as PartitionFigures,
+        TopicMetrics as TopicFigures,
+    };
+}
+
+/// Released names in `verdict_core::partition`.
+pub(crate) mod partition {
+    pub use crate::partition::{
+        AppendOrigin as Origin, AppendOutcome as Appended, InitialSequences as Beginnings,
+        ProducerStateEntry as ProducerEntry, RETAINED_BATCHES_MAX as REMEMBERED_BATCHES_MAX,
+        RetainedBatches as Window, VerificationGuard as Guard,
+        VerificationRequirement as Verification,
+    };
+}
+
+/// Released names in `verdict_core::quota`.
+pub(crate) mod quota {
+    pub use crate::quota::{
+        ClientQuotas as Quotas, QuotaEntity as Entity, QuotaEntityKey as Payer,
+        QuotaEntityName as Name, QuotaLimit as Limit, QuotaMeters as Meters, QuotaWindow as Window,
+    };
+}
+
+/// Released names in `verdict_core::store`.
+pub(crate) mod store {
+    pub use crate::store::{
+        CleanableRange as Cleanable, ReadBatches as Batches, ReadRequest as Wanted,
+        SegmentRange as Place, StorePressure as Load,
+    };
+}
+
+/// Released names in `verdict_core::txn`.
+pub(crate) mod txn {
+    pub use crate::txn::InitProducerIdResult as Initialized;
+}
+
+/// Released names in `verdict_core::types`.
+pub(crate) mod types {
+    pub use crate::types::{
+        IsolationLevel as Isolation, TxnDecision as Decision, TxnMarker as Marker,
+    };
+}
+
+/// Released names in `verdict_core::wire`.
+pub(crate) mod wire {
+    pub use crate::wire::{
+        DecodeLimits as Limits, DecodedRequest as Decoded, SchemaError as ShapeFault,
+    };
+
+    #[deprecated]
+    #[doc(hidden)]
+    pub mod hostile {
+        pub use crate::wire::malformed::{KnownResources as Known, RequestFuzzer as Hostile};
+    }
+}
+
+impl AclFilter {
+    #[deprecated = "renamed to `matches`"]
+    #[doc(hidden)]
+    pub fn finds(&self, acl: &Acl) -> bool {
+        self.matches(acl)
+    }
+}
+
+impl BrokerConfig {
+    #[deprecated = "renamed to `actual_describe_only_values`"]
+    #[doc(hidden)]
+    pub fn true_others(&self) -> [(&'static str, String); 5] {
+        self.actual_describe_only_values()
+    }
+}
+
+impl JoinReply {
+    #[deprecated = "renamed to `rejected`"]
+    #[doc(hidden)]
+    pub fn refused(member: MemberId, error: GroupError) -> Self {
+        Self::rejected(member, error)
+    }
+}
+
+impl InMemoryBucket {
+    #[deprecated = "renamed to `peek`"]
+    #[doc(hidden)]
+    pub fn look(&self, op: &BucketOp) -> BucketOutcome {
+        self.peek(op)
+    }
+
+    #[deprecated = "renamed to `with_prefix`"]
+    #[doc(hidden)]
+    pub fn in_folder(&self, prefix: &str) -> impl Iterator<Item = (&String, &Bytes)> {
+        self.with_prefix(prefix)
+    }
+}
+
+impl MetadataImage {
+    #[deprecated = "renamed to `ignore_dynamic_configs`"]
+    #[doc(hidden)]
+    pub const fn pass_over_dynamic(&mut self) {
+        self.ignore_dynamic_configs()
+    }
+
+    #[deprecated = "renamed to `plan_bootstrap`"]
+    #[doc(hidden)]
+    pub fn plan_founding(&mut self) -> Vec<Bytes> {
+        self.plan_bootstrap()
+    }
+
+    #[deprecated = "renamed to `group_overrides`"]
+    #[doc(hidden)]
+    pub fn own_settings(&self, broker: &BrokerConfig, group: &str) -> GroupConfigOverrides {
+        self.group_overrides(broker, group)
+    }
+}
+
+impl NodeView<'_> {
+    #[deprecated = "renamed to `metrics`"]
+    #[doc(hidden)]
+    pub fn figures(&self) -> BrokerMetrics {
+        self.metrics()
+    }
+
+    #[deprecated = "renamed to `scan_step`"]
+    #[doc(hidden)]
+    pub fn look(&self, scan: &mut MetricsScan) -> bool {
+        self.scan_step(scan)
+    }
+}
+
+impl MetricsScan {
+    #[deprecated = "renamed to `into_metrics`"]
+    #[doc(hidden)]
+    pub fn into_figures(self) -> BrokerMetrics {
+        self.into_metrics()
+    }
+}
+
+impl Partition {
+    #[deprecated = "renamed to `into_initial_sequences`"]
+    #[doc(hidden)]
+    pub fn beginnings_of_successor(self) -> InitialSequences {
+        self.into_initial_sequences()
+    }
+
+    #[deprecated = "renamed to `set_initial_sequences`"]
+    #[doc(hidden)]
+    pub fn succeed(&mut self, initial_sequences: InitialSequences) {
+        self.set_initial_sequences(initial_sequences)
+    }
+}
+
+impl Store {
+    #[deprecated = "renamed to `resolve_log_ownership`"]
+    #[doc(hidden)]
+    pub fn judge_logs(&mut self, is_ours: impl Fn(PartitionId) -> bool) {
+        self.resolve_log_ownership(is_ours)
+    }
+
+    #[deprecated = "renamed to `resolve_unknown_dirs`"]
+    #[doc(hidden)]
+    pub fn judge_strangers(&mut self, is_ours: impl Fn(PartitionId) -> bool) {
+        self.resolve_unknown_dirs(is_ours)
+    }
+}
+
+impl RequestFuzzer {
+    #[deprecated = "renamed to `well_formed`"]
+    #[doc(hidden)]
+    pub fn sound(&mut self, api: &ApiRange) -> Vec<u8> {
+        self.well_formed(api)
+    }
+
+    #[deprecated = "renamed to `malformed`"]
+    #[doc(hidden)]
+    pub fn broken(&mut self, api: &ApiRange) -> Vec<u8> {
+        self.malformed(api)
+    }
+}

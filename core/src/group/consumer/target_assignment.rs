@@ -1,0 +1,98 @@
+//! Computes a group's target assignment and reconciles members towards it.
+
+use alloc::sync::Arc;
+
+use super::assign;
+use super::member::{ConsumerGroupMember, CurrentAssignment, MemberState, PartitionsByTopicId};
+use super::reconcile::{OwnedPartitions, ReconcileStep};
+use super::record::{ConsumerKey, ConsumerRecord};
+use super::update::{ConsumerGroupUpdate, MemberTimeoutKind};
+use crate::group::{GroupError, MemberId};
+
+impl ConsumerGroupUpdate<'_> {
+    /// Computes the target assignment if the group epoch is ahead of it, at most once per
+    /// `group.consumer.assignment.interval.ms`.
+    pub(super) fn assign(&mut self) {
+        if self.group.target_epoch >= self.group.epoch || !self.may_assign_now() {
+            return;
+        }
+        let mut group = assign::GroupSpec::default();
+        for (id, member) in &self.group.members {
+            let topics = self.group.topic_ids_of(member, self.topics);
+            for topic in &topics {
+                group.partitions.entry(*topic).or_insert_with(|| self.topics.partitions(*topic));
+            }
+            let instance = member.metadata.instance.clone();
+            let target = self.group.target(id);
+            group.members.insert(id.clone(), assign::MemberSpec { instance, topics, target });
+        }
+        for (id, target) in
+            assign::assign(self.group.assignor(self.consumer_config.assignors), &group)
+        {
+            let is_same = self.group.targets.get(&id).is_some_and(|former| **former == target);
+            if !is_same {
+                self.put(ConsumerKey::Target(id), ConsumerRecord::Target(Arc::new(target)));
+            }
+        }
+        let (epoch, at_ms) = (self.group.epoch, self.now.wall_ms);
+        self.put(ConsumerKey::TargetEpoch, ConsumerRecord::TargetEpoch { epoch, at_ms });
+    }
+
+    /// Returns whether the assignment interval has elapsed since the last target assignment.
+    pub(super) fn may_assign_now(&self) -> bool {
+        let last_ms = self.group.target_at_ms;
+        let interval_ms = i64::from(self.consumer_config.assignment_interval_ms);
+        let age_ms = self.now.wall_ms.saturating_sub(last_ms);
+        // Do not wait if the clock went backwards.
+        let may = last_ms == 0 || !(0..interval_ms).contains(&age_ms);
+        if !may {
+            crate::mark!(ConsumerAssignmentPutOff);
+        }
+        may
+    }
+
+    /// Moves a member one step towards its target assignment.
+    pub(super) fn reconcile(
+        &mut self,
+        id: &MemberId,
+        subscription_changed: bool,
+        owned: OwnedPartitions<'_>,
+    ) -> Result<(), GroupError> {
+        let Some(member) = self.group.members.get(id).cloned() else { return Ok(()) };
+        let target_epoch = self.group.target_epoch;
+        if !subscription_changed && member.current.is_reconciled_to(target_epoch) {
+            return Ok(());
+        }
+        let next = self.next_assignment(id, &member, subscription_changed, owned)?;
+        if next == member.current {
+            return Ok(());
+        }
+        if !member.is_classic() {
+            let must_revoke = next.state == MemberState::Unrevoked;
+            let ms = Some(member.metadata.rebalance_timeout_ms).filter(|_| must_revoke);
+            self.set_timer(MemberTimeoutKind::Rebalance, id, ms);
+        }
+        self.put(ConsumerKey::Current(id.clone()), ConsumerRecord::Current(Arc::new(next)));
+        Ok(())
+    }
+
+    fn next_assignment(
+        &self,
+        id: &MemberId,
+        member: &ConsumerGroupMember,
+        subscription_changed: bool,
+        owned: OwnedPartitions<'_>,
+    ) -> Result<CurrentAssignment, GroupError> {
+        let empty = PartitionsByTopicId::new();
+        let group = &self.group;
+        let step = ReconcileStep {
+            target_epoch: group.target_epoch,
+            target: group.targets.get(id).map_or(&empty, |target| &**target),
+            subscribed: &group.topic_ids_of(member, self.topics),
+            subscription_changed,
+            owned,
+            is_held: &|topic, at| group.owner(topic, at).is_some_and(|owner| owner != id),
+        };
+        step.next(&member.current)
+    }
+}

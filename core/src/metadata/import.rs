@@ -1,0 +1,291 @@
+//! Reads the metadata of an Apache Kafka cluster from its snapshot and log, and rewrites it for a
+//! single node.
+//!
+//! Records for ACLs, quotas, SCRAM credentials and delegation tokens are copied unchanged, so that
+//! they also survive an export back to Kafka.
+
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::assignment::PARTITION_CHANGE;
+use super::delegation_tokens::UnsupportedDelegationTokens;
+use super::records::{MetadataRecord, PartitionRecord, RegisterBrokerRecord};
+use super::{CLUSTER_ID_CONFIG, RESOURCE_TYPE_BROKER, RESOURCE_TYPE_TOPIC, SUPPORTED_FEATURES};
+use crate::codec::{RecordDecodeError, RecordReader};
+use crate::types::{ProducerId, TopicId, TopicName};
+
+const BEGIN_TRANSACTION: u32 = 23;
+const END_TRANSACTION: u32 = 24;
+const ABORT_TRANSACTION: u32 = 25;
+/// The types of records about the Kafka cluster's own nodes, such as registrations and fencing.
+/// They are dropped, because those nodes no longer exist. Records of other types are kept.
+const NODE_RECORD_TYPES: &[u32] = &[0, 1, 5, 7, 8, 17, 20, 21, 23, 24, 25, 27, 28, 29];
+
+/// The part of a partition's state that determines which replica to import.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KafkaPartition {
+    /// The ids of the replicas.
+    pub replicas: Vec<i32>,
+    /// The last leader, or -1 if there is none.
+    pub leader: i32,
+}
+
+/// A topic of the Kafka cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KafkaTopic {
+    /// The topic name.
+    pub name: TopicName,
+    /// The partitions by index.
+    pub partitions: BTreeMap<i32, KafkaPartition>,
+    /// The topic's config overrides.
+    pub configs: BTreeMap<Arc<str>, Arc<str>>,
+}
+
+/// The metadata of an Apache Kafka cluster.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct KafkaMetadata {
+    topics: BTreeMap<TopicId, KafkaTopic>,
+    by_name: BTreeMap<TopicName, TopicId>,
+    /// Broker and group configs, by resource type, resource name and config name.
+    configs: BTreeMap<(i8, Arc<str>, Arc<str>), Arc<str>>,
+    features: BTreeMap<Arc<str>, i16>,
+    next_producer_id: ProducerId,
+    broker_epoch: i64,
+    node_id: i32,
+    passthrough: Vec<Bytes>,
+    unenforced: UnsupportedDelegationTokens,
+    /// The records of an open metadata transaction, which are applied atomically when it ends.
+    pending: Option<Vec<Bytes>>,
+}
+
+impl KafkaMetadata {
+    /// Applies the next record.
+    ///
+    /// # Errors
+    /// Fails if the record cannot be decoded.
+    pub fn apply(&mut self, record: &Bytes) -> Result<(), RecordDecodeError> {
+        match (MetadataRecord::decode(record)?, &mut self.pending) {
+            (MetadataRecord::Other(BEGIN_TRANSACTION), _) => self.pending = Some(Vec::new()),
+            (MetadataRecord::Other(ABORT_TRANSACTION), _) => self.pending = None,
+            (MetadataRecord::Other(END_TRANSACTION), _) => {
+                for record in self.pending.take().unwrap_or_default() {
+                    self.apply(&record)?;
+                }
+            }
+            (_, Some(pending)) => pending.push(record.clone()),
+            (decoded, None) => return self.apply_decoded(decoded, record),
+        }
+        Ok(())
+    }
+
+    fn apply_decoded(
+        &mut self,
+        decoded: MetadataRecord,
+        record: &Bytes,
+    ) -> Result<(), RecordDecodeError> {
+        match decoded {
+            MetadataRecord::RegisterBroker(broker) => {
+                self.broker_epoch = self.broker_epoch.max(broker.broker_epoch);
+                self.node_id = broker.broker_id;
+            }
+            MetadataRecord::Topic { name, id } => {
+                let (partitions, configs) = (BTreeMap::new(), BTreeMap::new());
+                self.by_name.insert(name.clone(), id);
+                self.topics.insert(id, KafkaTopic { name, partitions, configs });
+            }
+            MetadataRecord::Partition(PartitionRecord {
+                topic_id,
+                partition,
+                replicas,
+                leader,
+                ..
+            }) => {
+                if let Some(topic) = self.topics.get_mut(&topic_id) {
+                    topic.partitions.insert(partition, KafkaPartition { replicas, leader });
+                }
+            }
+            MetadataRecord::Config { resource_type, resource, name, value } => {
+                self.configure(resource_type, resource, name, value);
+            }
+            MetadataRecord::RemoveTopic { id } => drop(self.topics.remove(&id)),
+            MetadataRecord::FeatureLevel { name, level } => drop(self.features.insert(name, level)),
+            MetadataRecord::ProducerIds { next, .. } => {
+                self.next_producer_id = self.next_producer_id.max(next);
+            }
+            MetadataRecord::Other(PARTITION_CHANGE) => self.change_partition(record)?,
+            MetadataRecord::Other(kind) if NODE_RECORD_TYPES.contains(&kind) => {}
+            MetadataRecord::Access(_) | MetadataRecord::Quota(_) => {
+                self.passthrough.push(record.clone())
+            }
+            MetadataRecord::Other(_) => {
+                self.unenforced.replay(record)?;
+                self.passthrough.push(record.clone());
+            }
+        }
+        Ok(())
+    }
+
+    fn configure(
+        &mut self,
+        resource_type: i8,
+        resource: Arc<str>,
+        name: Arc<str>,
+        value: Option<Arc<str>>,
+    ) {
+        if resource_type == RESOURCE_TYPE_TOPIC {
+            let id = self.by_name.get(&*resource);
+            let Some(topic) = id.and_then(|id| self.topics.get_mut(id)) else { return };
+            match value {
+                Some(value) => topic.configs.insert(name, value),
+                None => topic.configs.remove(&name),
+            };
+            return;
+        }
+        let key = (resource_type, resource, name);
+        match value {
+            Some(value) => self.configs.insert(key, value),
+            None => self.configs.remove(&key),
+        };
+    }
+
+    /// Applies a `PartitionChangeRecord`, which contains only the fields that change.
+    fn change_partition(&mut self, record: &[u8]) -> Result<(), RecordDecodeError> {
+        let mut reader = RecordReader::new(record);
+        for _frame in 0..3 {
+            reader.uvarint()?;
+        }
+        let partition = reader.i32()?;
+        let topic_id = TopicId(reader.uuid()?);
+        let topic = self.topics.get_mut(&topic_id);
+        let Some(known) = topic.and_then(|topic| topic.partitions.get_mut(&partition)) else {
+            return Ok(());
+        };
+        reader.tagged_fields(|tag, mut field| {
+            match tag {
+                1 => {
+                    // -2 means that the leader is unchanged.
+                    let leader = field.i32()?;
+                    known.leader = if leader == -2 { known.leader } else { leader };
+                }
+                2 => known.replicas = field.compact_array(RecordReader::i32)?,
+                _ => {}
+            }
+            Ok(())
+        })
+    }
+
+    /// Returns the topics by id.
+    #[must_use]
+    pub const fn topics(&self) -> &BTreeMap<TopicId, KafkaTopic> {
+        &self.topics
+    }
+
+    /// Returns the id of the broker that registered last.
+    #[must_use]
+    pub const fn node_id(&self) -> i32 {
+        self.node_id
+    }
+
+    /// Returns the cluster id if the log was written by Verdict, and "" otherwise.
+    #[must_use]
+    pub fn cluster_id(&self) -> &str {
+        let key = (RESOURCE_TYPE_BROKER, Arc::from(""), Arc::from(CLUSTER_ID_CONFIG));
+        self.configs.get(&key).map_or("", |id| &**id)
+    }
+
+    /// Returns the delegation tokens, which Apache Kafka accepts but this release does not support.
+    #[must_use]
+    pub const fn unenforced(&self) -> &UnsupportedDelegationTokens {
+        &self.unenforced
+    }
+
+    /// Returns the name and level of a finalized feature that this release does not support, if
+    /// there is one.
+    #[must_use]
+    pub fn too_new(&self) -> Option<(&str, i16)> {
+        let known = |name: &str| SUPPORTED_FEATURES.iter().find(|feature| feature.name == name);
+        let too_new = |(name, level): &(&Arc<str>, &i16)| {
+            known(name).is_none_or(|feature| feature.max < **level) && **level > 0
+        };
+        self.features.iter().find(too_new).map(|(name, level)| (&**name, *level))
+    }
+
+    /// Returns the records of an equivalent metadata log for a single node. `leader_epoch` is the
+    /// highest epoch in any imported log, and the node's epochs start above it.
+    #[must_use]
+    pub fn records(&self, node_id: i32, cluster_id: &str, leader_epoch: i32) -> Vec<Bytes> {
+        let level = self
+            .features
+            .get(SUPPORTED_FEATURES[0].name)
+            .copied()
+            .unwrap_or(SUPPORTED_FEATURES[0].max);
+        let mut records: Vec<MetadataRecord> = Vec::new();
+        // `metadata.version` comes first, as in every metadata log, because it determines how to
+        // read the rest.
+        let (first, others): (Vec<_>, Vec<_>) =
+            self.features.iter().partition(|(name, _)| ***name == *SUPPORTED_FEATURES[0].name);
+        records.extend(first.into_iter().chain(others).map(|(name, level)| {
+            MetadataRecord::FeatureLevel { name: name.clone(), level: *level }
+        }));
+        let config = |resource_type, resource: &Arc<str>, name: &Arc<str>, value: &Arc<str>| {
+            let (resource, name) = (resource.clone(), name.clone());
+            MetadataRecord::Config { resource_type, resource, name, value: Some(value.clone()) }
+        };
+        let all_brokers = Arc::from("");
+        let cluster_id = Arc::from(cluster_id);
+        records.push(config(
+            RESOURCE_TYPE_BROKER,
+            &all_brokers,
+            &Arc::from(CLUSTER_ID_CONFIG),
+            &cluster_id,
+        ));
+        for ((resource_type, resource, name), value) in &self.configs {
+            if &**name != CLUSTER_ID_CONFIG {
+                records.push(config(*resource_type, resource, name, value));
+            }
+        }
+        // Register a previous run, so that the next start uses a leader epoch above all imported
+        // ones.
+        records.push(MetadataRecord::RegisterBroker(RegisterBrokerRecord {
+            broker_id: node_id,
+            incarnation: 0,
+            broker_epoch: i64::from(leader_epoch).saturating_add(1).max(1),
+            endpoints: Vec::new(),
+            features: Vec::new(),
+            fenced: true,
+            log_dirs: Vec::new(),
+        }));
+        for (id, topic) in &self.topics {
+            records.push(MetadataRecord::Topic { name: topic.name.clone(), id: *id });
+            let resource: Arc<str> = Arc::from(topic.name.as_str());
+            for (name, value) in &topic.configs {
+                records.push(config(RESOURCE_TYPE_TOPIC, &resource, name, value));
+            }
+            for partition in topic.partitions.keys() {
+                records.push(MetadataRecord::Partition(PartitionRecord {
+                    topic_id: *id,
+                    partition: *partition,
+                    replicas: alloc::vec![node_id],
+                    leader: node_id,
+                    leader_epoch: leader_epoch.max(0),
+                    directories: alloc::vec![0],
+                }));
+            }
+        }
+        if self.next_producer_id > 0 {
+            records.push(MetadataRecord::ProducerIds {
+                broker_id: node_id,
+                broker_epoch: self.broker_epoch,
+                next: self.next_producer_id,
+            });
+        }
+        records
+            .iter()
+            .map(|record| record.encode_at(level))
+            .chain(self.passthrough.iter().cloned())
+            .collect()
+    }
+}

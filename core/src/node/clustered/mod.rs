@@ -1,0 +1,200 @@
+//! Combines the broker with cluster membership, for a node that stores its logs in a bucket.
+//!
+//! The broker's cluster outputs go to its [`Membership`], and membership events are fed back to the
+//! broker like inputs. All other outputs of the broker pass through the [`output_barrier`].
+
+mod output_barrier;
+
+use self::output_barrier::OutputBarrier;
+use crate::api::ApiBroker;
+use crate::cluster::{
+    BrokerView, ClusterInput, ClusterOutput, Membership, MembershipConfig, MembershipEvent,
+    MembershipOutput, PeerRequestId, peer_ping,
+};
+use crate::io::{FileError, FileOp, FileOutcome, Input, Output, RequestId, Ticket};
+use crate::time::Now;
+
+/// Added to the ids of requests and jobs that membership issues, to distinguish them from the
+/// broker's, which never get this high.
+const MEMBERSHIP_ID_BASE: u64 = 1 << 63;
+
+/// The cluster-specific state of a node.
+#[derive(Clone, Debug)]
+pub(super) struct ClusterRuntime {
+    pub(super) membership: Membership,
+    barrier: OutputBarrier,
+    /// The metadata end offset, set while the broker processes a metadata change that it proposed.
+    own_change_end: Option<u64>,
+    /// Whether the node is waiting to hand over its partitions before it stops.
+    stopping: bool,
+}
+
+impl ClusterRuntime {
+    pub(super) fn new(broker: &mut ApiBroker) -> Self {
+        let config = MembershipConfig::new(&broker.config, broker.meta.plan_bootstrap());
+        let membership = Membership::new(config);
+        Self {
+            membership,
+            barrier: OutputBarrier::default(),
+            own_change_end: None,
+            stopping: false,
+        }
+    }
+
+    /// Handles an input that is addressed to membership. Returns the input if the broker should
+    /// handle it.
+    pub(super) fn intercept_input(
+        &mut self,
+        broker: &mut ApiBroker,
+        now: Now,
+        input: Input,
+    ) -> Option<Input> {
+        let membership = &mut self.membership;
+        membership.observe_clocks(now);
+        match input {
+            Input::Cluster(input) => match *input {
+                ClusterInput::Bucket { ticket, result } => {
+                    membership.on_bucket_result(now.at, ticket, result);
+                }
+                ClusterInput::Answer { id, result } if id.0 >= MEMBERSHIP_ID_BASE => {
+                    membership.on_ping_completed(now.at, id.0 - MEMBERSHIP_ID_BASE, result.is_ok());
+                }
+                other => return Some(Input::Cluster(other.into())),
+            },
+            Input::JobDone { ticket, done } if ticket.0 >= MEMBERSHIP_ID_BASE => {
+                membership.job_done(ticket.0 - MEMBERSHIP_ID_BASE, done);
+            }
+            Input::Request { id, conn, ref request, .. } => {
+                if let Some(end) =
+                    peer_ping::read(request).filter(|_| broker.has_cluster_action(conn))
+                {
+                    membership.on_ping(now.at, id.0, end);
+                    return None;
+                }
+                self.barrier.on_request(id, conn);
+                broker.set_backlogged(membership.is_backlogged());
+                return (!membership.is_cut_off(now.at)).then_some(input);
+            }
+            Input::ConnectionClosed { conn } => {
+                self.barrier.on_connection_closed(conn);
+                return Some(input);
+            }
+            // Hand over the partitions before stopping.
+            Input::Stop if !self.stopping => {
+                self.stopping = true;
+                membership.leave();
+            }
+            other => return Some(other),
+        }
+        None
+    }
+
+    pub(super) fn poll_output(&mut self, broker: &mut ApiBroker, now: Now) -> Option<Output> {
+        loop {
+            match self.barrier.poll() {
+                // The broker abandoned this request while it was held, and may have sent it again
+                // since.
+                Some(Output::Cluster(ClusterOutput::Request { id, .. }))
+                    if !broker.is_peer_request_in_flight(id) =>
+                {
+                    continue;
+                }
+                Some(output) => return Some(output),
+                None => {}
+            }
+            if let Some(output) = broker.poll_output(now) {
+                self.on_broker_output(broker, now, output);
+                continue;
+            }
+            self.own_change_end = None;
+            while let Some((id, records)) = broker.poll_proposal() {
+                self.membership.propose(id, records);
+            }
+            let node = BrokerView {
+                open: &broker.partitions,
+                has_more: broker.has_unsubmitted_turns(),
+                is_loading_logs: broker.has_pending_leader_loads(),
+            };
+            if let Some(membership_output) = self.membership.poll(now.at, node) {
+                if let Some(output) = self.on_membership_output(broker, now, membership_output) {
+                    return Some(output);
+                }
+                broker.end_input();
+                continue;
+            }
+            self.barrier.release(now.at, broker, &self.membership);
+            if self.membership.is_cut_off(now.at) {
+                self.barrier.disconnect_all();
+            }
+            if self.barrier.is_drained() {
+                if !(self.stopping && self.membership.has_left()) {
+                    return None;
+                }
+                self.stopping = false;
+                broker.stop();
+                broker.end_input();
+            }
+        }
+    }
+
+    fn on_broker_output(&mut self, broker: &ApiBroker, now: Now, output: Output) {
+        let output = match output {
+            Output::Cluster(output) => {
+                self.membership.on_broker_output(now.at, output).map(Output::Cluster)
+            }
+            Output::File { ticket, op: FileOp::Read { path, position, length } }
+                if self.membership.try_read_object(ticket.0, &path, (position, length)) =>
+            {
+                None
+            }
+            output => Some(output),
+        };
+        if let Some(output) = output {
+            self.barrier.push(now.at, output, self.own_change_end, (broker, &self.membership));
+        }
+    }
+
+    fn on_membership_output(
+        &mut self,
+        broker: &mut ApiBroker,
+        now: Now,
+        membership_output: MembershipOutput,
+    ) -> Option<Output> {
+        match membership_output {
+            MembershipOutput::Op(ticket, op) => {
+                return Some(Output::Cluster(ClusterOutput::Bucket { ticket, op }));
+            }
+            MembershipOutput::Error(reason) => return Some(Output::Fault { reason }),
+            MembershipOutput::Job(number, job) => {
+                return Some(Output::Job { ticket: Ticket(MEMBERSHIP_ID_BASE + number), job });
+            }
+            MembershipOutput::Ping(number, to) => {
+                let (id, version) =
+                    (PeerRequestId(MEMBERSHIP_ID_BASE + number), peer_ping::VERSION);
+                let request =
+                    peer_ping::request(broker.config.node_id, self.membership.metadata_end())
+                        .into();
+                return Some(Output::Cluster(ClusterOutput::Request { id, to, version, request }));
+            }
+            MembershipOutput::PingResponse(id) => {
+                let id = RequestId(id);
+                return Some(Output::Respond { id, response: peer_ping::response() });
+            }
+            MembershipOutput::Read(ticket, read) => {
+                let result = read.map(FileOutcome::Bytes).ok_or(FileError::NotFound);
+                broker.store.done(now, Ticket(ticket), result);
+            }
+            MembershipOutput::Event(event) => {
+                match event {
+                    MembershipEvent::Sealed => self.barrier.on_sealed(),
+                    MembershipEvent::Metadata { proposal: Some(_), .. } => {
+                        self.own_change_end = Some(self.membership.metadata_end());
+                    }
+                    _ => {}
+                }
+                broker.on_membership_event(event);
+            }
+        }
+        None
+    }
+}

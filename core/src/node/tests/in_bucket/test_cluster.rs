@@ -1,0 +1,293 @@
+//! An in-memory cluster for tests: the brokers, their bucket and the inter-broker requests.
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::batch::{BatchBuilder, ValidatedRecords};
+use crate::cluster::{
+    BucketOp, BucketOutcome, BucketTicket, ClusterInput, ClusterOutput, PeerError, PeerRequestId,
+    UnknownOutcome,
+};
+use crate::config::BrokerConfig;
+use crate::in_memory::InMemoryBucket;
+use crate::io::{Input, RequestId};
+use crate::node::testing::TestNode;
+use crate::node::tests::queries::{COMMITTED, fetch_request, fetched};
+use crate::node::tests::requests::{
+    LONG_MS, TestProducer, batch, create_topics, find_coordinator, init, inited, produce, produced,
+    split,
+};
+use crate::time::{Now, Timestamp};
+use crate::types::{TRANSACTION_STATE_TOPIC, TopicPartition};
+use crate::wire::{Request, Response};
+
+/// The clock advances in steps of this many milliseconds.
+const STEP_MS: u64 = 10;
+
+pub(super) struct TestCluster {
+    /// The brokers, keyed by `node.id` unless a test overrides that config.
+    pub(super) brokers: BTreeMap<i32, TestNode>,
+    pub(super) bucket: InMemoryBucket,
+    /// The bucket operations performed so far, as (operation, key).
+    pub(super) bucket_ops: Vec<(&'static str, String)>,
+    /// Number of bytes read from the bucket.
+    pub(super) read_bytes: usize,
+    /// The latency of a conditional PUT.
+    pub(super) put_latency_ms: u64,
+    /// A broker that cannot reach the bucket.
+    pub(super) cut_off: Option<i32>,
+    /// A broker whose inter-broker requests are dropped in both directions.
+    pub(super) isolated: Option<i32>,
+    pub(super) now: Now,
+    /// The config changes applied to brokers that start from now on.
+    pub(super) configure: fn(&mut BrokerConfig),
+    pending_puts: VecDeque<(Timestamp, i32, BucketTicket, BucketOp)>,
+    in_flight: Vec<(i32, PeerRequestId, i32, RequestId)>,
+    incarnations: u128,
+}
+
+impl TestCluster {
+    pub(super) fn start(nodes: &[i32]) -> Self {
+        Self::with(nodes, |_| {})
+    }
+
+    pub(super) fn with(nodes: &[i32], configure: fn(&mut BrokerConfig)) -> Self {
+        let mut cluster = Self {
+            brokers: BTreeMap::new(),
+            bucket: InMemoryBucket::default(),
+            bucket_ops: Vec::new(),
+            read_bytes: 0,
+            put_latency_ms: 0,
+            cut_off: None,
+            isolated: None,
+            now: Now { at: Timestamp(1), wall_ms: 1_000_000 },
+            configure,
+            pending_puts: VecDeque::new(),
+            in_flight: Vec::new(),
+            incarnations: 0,
+        };
+        nodes.iter().for_each(|node| cluster.join(*node));
+        cluster
+    }
+
+    /// Starts a broker without waiting for it to join.
+    pub(super) fn spawn(&mut self, node: i32) {
+        self.incarnations += 1;
+        self.brokers.insert(
+            node,
+            TestNode::in_bucket(node, self.incarnations << 64, self.now, self.configure),
+        );
+    }
+
+    pub(super) fn join(&mut self, node: i32) {
+        self.spawn(node);
+        // One step to read the metadata and one to seal the previous incarnation.
+        self.pass_ms(2 * STEP_MS);
+        assert!(
+            self.brokers[&node].ready,
+            "{:?} after {:?}",
+            self.brokers[&node].faults,
+            self.bucket_ops.last_chunk::<9>()
+        );
+    }
+
+    /// Stops a broker cleanly, as on SIGTERM.
+    pub(super) fn stop(&mut self, node: i32) {
+        self.broker(node).input(Input::Stop);
+        self.pass_ms(STEP_MS + 4 * self.put_latency_ms);
+        assert!(self.brokers.remove(&node).unwrap().stopped);
+    }
+
+    pub(super) fn broker(&mut self, node: i32) -> &mut TestNode {
+        self.brokers.get_mut(&node).unwrap()
+    }
+
+    /// Handles the brokers' cluster outputs until none is left.
+    fn run_until_idle(&mut self) {
+        loop {
+            let mut moved = false;
+            for node in self.brokers.keys().copied().collect::<Vec<_>>() {
+                for output in core::mem::take(&mut self.broker(node).cluster_outputs) {
+                    moved = true;
+                    self.serve(node, output);
+                }
+            }
+            while let Some((_, node, ticket, op)) =
+                self.pending_puts.pop_front_if(|(at, ..)| *at <= self.now.at)
+            {
+                moved = true;
+                self.perform(node, ticket, op);
+            }
+            for (from, id, to, request) in core::mem::take(&mut self.in_flight) {
+                let result = match self.brokers.get_mut(&to) {
+                    Some(test_node) if !test_node.was_disconnected(request) => {
+                        test_node.take(request).map(Ok)
+                    }
+                    _ => Some(Err(PeerError::Disconnected)),
+                };
+                moved |= result.is_some();
+                match result {
+                    Some(result) => self.send_input(from, ClusterInput::Answer { id, result }),
+                    None => self.in_flight.push((from, id, to, request)),
+                }
+            }
+            if !moved {
+                return;
+            }
+        }
+    }
+
+    pub(super) fn send_input(&mut self, node: i32, input: ClusterInput) {
+        if let Some(test_node) = self.brokers.get_mut(&node) {
+            test_node.input(Input::Cluster(Box::new(input)));
+        }
+    }
+
+    fn serve(&mut self, node: i32, output: ClusterOutput) {
+        match output {
+            ClusterOutput::Bucket { ticket, op: op @ BucketOp::Create { .. } } => {
+                self.pending_puts.push_back((
+                    self.now.at.after_ms(self.put_latency_ms),
+                    node,
+                    ticket,
+                    op,
+                ));
+            }
+            ClusterOutput::Bucket { ticket, op } => self.perform(node, ticket, op),
+            ClusterOutput::Request { to, .. }
+                if [Some(node), Some(to)].contains(&self.isolated) => {}
+            ClusterOutput::Request { id, to, version, request } => {
+                let sent = self.brokers.get_mut(&to).map(|it| it.send_over(99, version, *request));
+                self.in_flight.push((node, id, to, sent.unwrap_or(RequestId(0))));
+            }
+            other => panic!("unexpected output from a broker that uses a bucket: {other:?}"),
+        }
+    }
+
+    fn perform(&mut self, node: i32, ticket: BucketTicket, op: BucketOp) {
+        self.bucket_ops.push((op.name(), op.key().into()));
+        let result = if self.cut_off == Some(node) {
+            Err(UnknownOutcome)
+        } else {
+            Ok(self.bucket.perform(op))
+        };
+        if let Ok(BucketOutcome::Bytes(bytes)) = &result {
+            self.read_bytes += bytes.len();
+        }
+        self.send_input(node, ClusterInput::Bucket { ticket, result });
+    }
+
+    /// Returns the number of `op` operations on keys with the given prefix.
+    pub(super) fn count(&self, op: &str, prefix: &str) -> usize {
+        self.bucket_ops.iter().filter(|(name, key)| *name == op && key.starts_with(prefix)).count()
+    }
+
+    /// Returns the total size of the objects under a prefix.
+    pub(super) fn bytes(&self, prefix: &str) -> usize {
+        self.bucket.with_prefix(prefix).map(|(_, bytes)| bytes.len()).sum()
+    }
+
+    pub(super) fn pass_ms(&mut self, ms: u64) {
+        for _ in 0..ms.div_ceil(STEP_MS) {
+            self.brokers.values_mut().for_each(|test_node| test_node.pass_ms(STEP_MS));
+            self.now.at = self.now.at.after_ms(STEP_MS);
+            self.now.wall_ms += STEP_MS.cast_signed();
+            self.run_until_idle();
+        }
+    }
+
+    /// Sends a request to a broker and advances the clock until it responds.
+    pub(super) fn call(&mut self, node: i32, version: i16, request: Request) -> Response {
+        let id = self.broker(node).send(version, request);
+        self.await_response(node, id)
+    }
+
+    pub(super) fn await_response(&mut self, node: i32, id: RequestId) -> Response {
+        for _ in 0..3_000 {
+            self.run_until_idle();
+            if let Some(response) = self.broker(node).take(id) {
+                return response;
+            }
+            self.pass_ms(STEP_MS);
+        }
+        panic!("timed out waiting for the response");
+    }
+
+    /// Creates the topic `t` through the broker with the highest id.
+    pub(super) fn create(&mut self, partitions: i32, configs: &[(&str, &str)]) {
+        let node = *self.brokers.keys().next_back().unwrap();
+        let response = self.call(node, 7, create_topics("t", partitions, configs));
+        let Response::CreateTopics(data) = response else { panic!("{response:?}") };
+        assert_eq!(data.topics[0].error_code, 0, "{:?}", data.topics[0].error_message);
+    }
+
+    /// Returns the leader of a partition, according to the first broker that can reach the bucket.
+    pub(super) fn leader(&self, to: &str) -> i32 {
+        let (topic, partition) = split(to);
+        let (_, test_node) =
+            self.brokers.iter().find(|(node, _)| Some(**node) != self.cut_off).unwrap();
+        let broker = &test_node.inner.broker;
+        let id = broker.meta.partition_id(&TopicPartition::new(topic, partition));
+        broker
+            .leader_of(id.expect("the partition exists"))
+            .expect("the partition has a leader")
+            .node
+    }
+
+    /// Produces one record and returns its offset.
+    pub(super) fn write(
+        &mut self,
+        to: &str,
+        txn: Option<&str>,
+        producer: TestProducer,
+        sequence: i32,
+    ) -> Result<i64, i16> {
+        let request = produce(12, txn, to, batch(producer, sequence, 1, txn.is_some()));
+        produced(self.call(self.leader(to), 12, request))
+    }
+
+    /// Builds a Produce of one record with the current timestamp and a value of `bytes` bytes. If
+    /// `bytes` is 0, the record is a tombstone.
+    pub(super) fn record(&self, to: &str, key: i64, bytes: usize) -> Request {
+        let mut batch = BatchBuilder::new(self.now.wall_ms);
+        let value = alloc::vec![b'x'; bytes];
+        batch.push(Some(&key.to_be_bytes()), (bytes > 0).then_some(&value[..]), &[]);
+        produce(12, None, to, ValidatedRecords::Batch(batch.build()))
+    }
+
+    /// Produces a record built by [`TestCluster::record`] and returns its offset.
+    pub(super) fn produce_record(&mut self, to: &str, key: i64, bytes: usize) -> i64 {
+        produced(self.call(self.leader(to), 12, self.record(to, key, bytes))).unwrap()
+    }
+
+    /// Returns the offsets that a `read_committed` consumer sees, starting at `from`.
+    pub(super) fn read(&mut self, to: &str, mut from: i64) -> Vec<i64> {
+        let mut all = Vec::new();
+        loop {
+            let mut request = fetch_request(COMMITTED, &[(to, from)]);
+            request.max_bytes = 50_000;
+            let fetch_result =
+                fetched(self.call(self.leader(to), 12, Request::Fetch(request))).remove(0);
+            assert_eq!(fetch_result.code, 0, "from {from}");
+            let Some(last) = crate::batch::batches(fetch_result.bytes).last() else { return all };
+            all.extend(fetch_result.visible);
+            from = last.unwrap().header().last_offset() + 1;
+        }
+    }
+
+    /// Returns the coordinator of a transactional id.
+    pub(super) fn coordinator(&mut self, id: &str) -> i32 {
+        let node = *self.brokers.keys().find(|node| Some(**node) != self.cut_off).unwrap();
+        self.call(node, 4, find_coordinator(id, 1));
+        let partition = self.brokers[&node].inner.broker.txn.partition_of(id);
+        self.leader(&format!("{TRANSACTION_STATE_TOPIC}-{partition}"))
+    }
+
+    pub(super) fn init(&mut self, txn: &str) -> TestProducer {
+        let node = self.coordinator(txn);
+        inited(self.call(node, 4, init(Some(txn), LONG_MS, TestProducer::NONE))).unwrap()
+    }
+}

@@ -1,0 +1,76 @@
+//! Tests requests that arrive before the node is ready, and SASL requests on a listener without
+//! SASL.
+
+use kacrab_protocol::generated::{
+    DescribeClusterRequestData, MetadataRequestData, SaslAuthenticateRequestData,
+    SaslHandshakeRequestData,
+};
+
+use super::requests::{create_topics, find_coordinator, text};
+use crate::error::ErrorCode;
+use crate::io::{ConnId, Input};
+use crate::node::testing::TestNode;
+use crate::wire::{Request, Response};
+
+/// Returns a restarted node whose recovery is blocked on the disk.
+fn blocked_in_recovery() -> TestNode {
+    let mut node = TestNode::start();
+    node.topic("t", 1);
+    node.crash_and_hold(0)
+}
+
+#[test]
+fn cluster_metadata_requests_wait_until_startup_completes() {
+    let mut node = blocked_in_recovery();
+    assert!(!node.ready);
+    let all = || Request::Metadata(MetadataRequestData { topics: None, ..Default::default() });
+    let metadata = node.send_over(1, 12, all());
+    let cluster = DescribeClusterRequestData { endpoint_type: 1, ..Default::default() };
+    let cluster = node.send_over(2, 1, Request::DescribeCluster(cluster));
+    let created = node.send_over(3, 7, create_topics("u", 1, &[]));
+    let gone = node.send_over(4, 12, all());
+    node.input(Input::ConnectionClosed { conn: ConnId(4) });
+    let other = node.send_over(5, 4, find_coordinator("g", 0));
+    let Some(Response::FindCoordinator(found)) = node.take(other) else {
+        panic!("FindCoordinator must fail immediately, because clients retry it")
+    };
+    assert_eq!(found.coordinators[0].error_code, ErrorCode::CoordinatorNotAvailable.code());
+    for id in [metadata, cluster, created] {
+        assert_eq!(node.take(id), None);
+    }
+    node.release();
+    node.pass_ms(2_000);
+    assert!(node.ready, "{:?}", node.faults);
+    let Some(Response::Metadata(response)) = node.take(metadata) else {
+        panic!("expected a Metadata response")
+    };
+    assert_eq!((response.brokers.len(), response.controller_id), (1, 1));
+    assert_eq!(response.topics.len(), 1);
+    let Some(Response::DescribeCluster(response)) = node.take(cluster) else {
+        panic!("expected a DescribeCluster response")
+    };
+    assert_eq!(response.brokers.len(), 1);
+    let Some(Response::CreateTopics(response)) = node.take(created) else {
+        panic!("expected a CreateTopics response")
+    };
+    assert_eq!(response.topics[0].error_code, 0);
+    assert_eq!(node.take(gone), None);
+}
+
+#[test]
+fn sasl_requests_without_sasl_get_illegal_sasl_state() {
+    let illegal = ErrorCode::IllegalSaslState.code();
+    for mut node in [TestNode::start(), blocked_in_recovery()] {
+        let handshake = SaslHandshakeRequestData { mechanism: text("PLAIN"), ..Default::default() };
+        let id = node.send(1, Request::SaslHandshake(handshake));
+        let Some(Response::SaslHandshake(response)) = node.take(id) else {
+            panic!("expected a SaslHandshake response")
+        };
+        assert_eq!((response.error_code, response.mechanisms.len()), (illegal, 0));
+        let id = node.send(2, Request::SaslAuthenticate(SaslAuthenticateRequestData::default()));
+        let Some(Response::SaslAuthenticate(response)) = node.take(id) else {
+            panic!("expected a SaslAuthenticate response")
+        };
+        assert_eq!(response.error_code, illegal);
+    }
+}

@@ -1,0 +1,522 @@
+//! Recovery of one log. Whatever its origin, the log is first described by a checkpoint entry (an
+//! image) and then recovered by the same steps: its files are truncated to the image, its indexes
+//! and snapshot are validated or rebuilt, and the journal's tail is appended.
+//!
+//! Files that no checkpoint describes are validated in [`super::without_checkpoint`].
+
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::plan::{LogOrigin, LogRecoveryPlan};
+use super::recovered::{BatchSummary, RecoveredLog};
+use super::references::{self, LogSuffix};
+use super::resumable_step::{StepInterrupt, StepResults};
+use super::scan_dir::{GapPolicy, JournalBatches, ScannedLog};
+use super::segments::{finish_interrupted_cleaning, live_segments, load_segment, restore};
+use crate::batch::BatchHeader;
+use crate::io::{FileOp, FilePath};
+use crate::mark;
+use crate::store::config::StoreConfig;
+use crate::store::files::{self, LogFileKind};
+use crate::store::journal::frame::JournalEntry;
+use crate::store::log::block::{BatchDecodeError, LogBatch};
+use crate::store::log::segment::Segment;
+use crate::store::log::{Log, LogDirState};
+use crate::types::Offset;
+
+pub(super) const REFERENCED_BATCH_MISSING: &str =
+    "a batch that the journal references is missing from its segment";
+
+/// The result of recovering a log.
+#[derive(Clone, Debug)]
+pub(crate) struct LogRecoveryResult {
+    /// The log before the journal's tail is replayed, or `None` if it is unusable.
+    pub(crate) log: Option<Log>,
+    /// The state to report to the node, before the journal's tail is replayed.
+    pub(crate) recovered: RecoveredLog,
+    pub(crate) entries: Vec<JournalEntry>,
+    /// The corruption that keeps the log offline, if any.
+    pub(crate) corruption: Option<String>,
+    /// Whether the next checkpoint has to write its files.
+    pub(crate) changed: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum LogRecoveryStep {
+    Open,
+    Segment(usize),
+    /// Rewriting the journal's batches that precede the referenced batches to their segment.
+    RewriteSuffix,
+    Snapshot,
+    Scan {
+        segment: usize,
+        position: u64,
+        need: u64,
+    },
+    Truncate {
+        segment: usize,
+        position: u64,
+    },
+    End,
+}
+
+/// The recovery state of one log.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct LogRecovery {
+    pub(super) plan: LogRecoveryPlan,
+    pub(super) dir: String,
+    pub(super) step: LogRecoveryStep,
+    pub(super) log: Log,
+    /// The required size of each segment. Without a checkpoint, the file lengths.
+    pub(super) sizes: Vec<u64>,
+    /// Whether the snapshot and the transaction indexes can be trusted.
+    trusted: bool,
+    needs_scan: bool,
+    snapshot: Option<(Offset, Bytes)>,
+    pub(super) tail: Vec<BatchSummary>,
+    pub(super) corruption: Option<String>,
+    /// The offset range of the log's batches in the journal.
+    pub(super) journal: Option<(Offset, Offset)>,
+    /// The scan found a batch of a failed turn with more data after it, so the log must not be
+    /// truncated.
+    pub(super) is_ambiguous: bool,
+    /// The log's batches in the journal, whether stored or referenced.
+    appended: JournalBatches,
+    /// The whole log is in the journal, so its directory is wiped.
+    is_wiped: bool,
+    /// The batches in the segment files after the end of the image.
+    suffix: LogSuffix,
+    /// The image's log end offset, excluding those batches.
+    image_end: Offset,
+    /// The file names in the log's directory.
+    names: BTreeSet<String>,
+}
+
+impl LogRecovery {
+    pub(crate) fn new(mut plan: LogRecoveryPlan) -> Self {
+        let image = &mut plan.image;
+        let mut log = Log::new(plan.id, plan.topic.clone(), image.segment_bytes);
+        let image_end = image.log_end;
+        log.durable.end = image_end;
+        if plan.origin != LogOrigin::Files {
+            log.durable.base = image.segments.last().map(|segment| segment.base);
+        }
+        let mut suffix = LogSuffix::default();
+        let has_references = !plan.references.blocks.is_empty();
+        let is_new = plan.origin == LogOrigin::Journal;
+        if is_new && has_references {
+            mark!(RecoveryPlacedSinceCreated);
+        }
+        if plan.origin != LogOrigin::Files {
+            match LogSuffix::of(image, &plan.entries, core::mem::take(&mut plan.references.blocks))
+            {
+                Some(found) => suffix = found,
+                None => plan.references.is_corrupt = true,
+            }
+        }
+        if let Some(end) = suffix.end() {
+            mark!(RecoveryPlaced);
+            suffix.extend(&mut image.segments);
+            image.log_end = end;
+            log.durable.direct_write_end = end;
+        }
+        log.log_start = image.log_start;
+        log.log_end = image.log_end;
+        log.cleaned.end = image.clean_end;
+        log.cleaned.holes_end = image.cleaned_to;
+        log.durable.leader_epochs.clone_from(&image.leader_epochs);
+        Self {
+            dir: files::dir_name(&plan.topic),
+            step: LogRecoveryStep::Open,
+            log,
+            sizes: Vec::new(),
+            trusted: plan.origin != LogOrigin::Files && !image.offline,
+            needs_scan: false,
+            snapshot: None,
+            tail: Vec::new(),
+            corruption: plan.references.is_corrupt.then(|| String::from(REFERENCED_BATCH_MISSING)),
+            journal: journal_range(&plan.entries),
+            names: BTreeSet::new(),
+            is_ambiguous: false,
+            appended: JournalBatches::of(&plan.entries),
+            is_wiped: is_new && !has_references,
+            suffix,
+            image_end,
+            plan,
+        }
+    }
+
+    /// Runs one step. Returns the result if it was the last.
+    pub(crate) fn step(
+        &mut self,
+        steps: &mut StepResults,
+        config: &StoreConfig,
+    ) -> Result<Option<LogRecoveryResult>, StepInterrupt> {
+        match self.step {
+            LogRecoveryStep::Open if self.is_wiped => {
+                let dir = FilePath::from(self.dir.as_str());
+                steps.run(|steps| steps.perform(FileOp::RemoveFolder { folder: dir }))?;
+                self.step = LogRecoveryStep::End;
+            }
+            LogRecoveryStep::Open => self.open(steps)?,
+            LogRecoveryStep::Segment(at) => self.load_segment(steps, at)?,
+            LogRecoveryStep::RewriteSuffix => self.rewrite_suffix(steps)?,
+            LogRecoveryStep::Snapshot => self.load_snapshot(steps, config.index_interval_bytes)?,
+            LogRecoveryStep::Scan { segment, position, need } => {
+                self.scan(steps, config, segment, position, need)?;
+            }
+            LogRecoveryStep::Truncate { segment, position } => {
+                self.truncate(steps, segment, position)?
+            }
+            LogRecoveryStep::End => return Ok(Some(self.end())),
+        }
+        Ok(None)
+    }
+
+    /// Lists the directory, removes the files that the image does not include, and finds the
+    /// segments.
+    fn open(&mut self, steps: &mut StepResults) -> Result<(), StepInterrupt> {
+        let (origin, start) = (self.plan.origin, self.start_offset());
+        let is_from_files = origin == LogOrigin::Files;
+        let images = match origin {
+            LogOrigin::Files => Vec::new(),
+            _ => live_segments(&self.plan.image, &self.suffix, start),
+        };
+        let end = if is_from_files { Offset::MAX } else { self.image_end };
+        let (dir, journal) = (self.dir.as_str(), self.journal_begins());
+        let referred = self.referenced_end();
+        let (names, snapshots, found) = steps.run(|steps| {
+            let mut bases = Vec::new();
+            let mut snapshots = Vec::new();
+            if origin == LogOrigin::Journal {
+                references::remove_all_but_segments(steps, dir, &images)?;
+            }
+            let names = finish_interrupted_cleaning(steps, dir, &images)?;
+            for name in &names {
+                let Some((kind, offset)) = LogFileKind::parse(name) else { continue };
+                let is_known = match kind {
+                    LogFileKind::Snapshot => offset <= end,
+                    _ => is_from_files || images.iter().any(|image| image.base == offset),
+                };
+                if !is_known {
+                    steps.perform(FileOp::Remove { path: kind.path(dir, offset) })?;
+                } else if kind == LogFileKind::Snapshot {
+                    snapshots.push(offset);
+                } else if kind == LogFileKind::Log {
+                    bases.push(offset);
+                }
+            }
+            let found = is_from_files
+                .then(|| ScannedLog::read(steps, dir, bases, start, journal, referred))
+                .transpose()?;
+            Ok((names, snapshots, found))
+        })?;
+        if names.contains(files::NOT_IMPORTED) {
+            let reason = "the log's records are in a directory that was not imported";
+            self.corruption.get_or_insert_with(|| String::from(reason));
+        }
+        self.names = names;
+        self.log.durable.snapshots = snapshots;
+        self.log.durable.snapshots.sort_unstable();
+        self.log.dir.state = match origin {
+            LogOrigin::Journal => LogDirState::Bare,
+            // Without a checkpoint, none of the log's files is known to be durable.
+            LogOrigin::Checkpoint | LogOrigin::Files => {
+                LogDirState::Present { durable: !is_from_files }
+            }
+        };
+        if self.names.contains(files::LOG_START) {
+            self.log.durable.log_start = self.log.log_start;
+        }
+        if let Some(found) = found {
+            self.init_from_scan(found);
+            self.begin_scan();
+            return Ok(());
+        }
+        let suffix = &self.suffix;
+        self.sizes = images.iter().map(|image| suffix.size_of(image.base, image.size)).collect();
+        self.log.segments = Vec::new();
+        self.plan.image.segments = images;
+        self.step = LogRecoveryStep::Segment(0);
+        Ok(())
+    }
+
+    /// Returns the base offset of the log's first batch in the journal. From there on, the journal
+    /// has everything that a crash may have removed from the segments.
+    pub(super) fn journal_begins(&self) -> Option<Offset> {
+        self.journal.map(|(begin, _)| begin)
+    }
+
+    /// Returns the policy for offset gaps in this log.
+    fn gap_policy(&self) -> GapPolicy {
+        let known = self.plan.origin != LogOrigin::Files;
+        GapPolicy { known, cleaned_to: self.log.cleaned.holes_end, journal: self.journal }
+    }
+
+    /// Returns the log start offset after the journal's tail has been replayed.
+    pub(super) fn start_offset(&self) -> Offset {
+        let moves = self.plan.entries.iter().filter_map(|entry| match entry {
+            JournalEntry::LogStart { offset, .. } => Some(*offset),
+            _ => None,
+        });
+        moves.fold(self.plan.image.log_start, Offset::max)
+    }
+
+    fn load_segment(&mut self, steps: &mut StepResults, at: usize) -> Result<(), StepInterrupt> {
+        let Some(image) = self.plan.image.segments.get(at).copied() else {
+            self.step = LogRecoveryStep::RewriteSuffix;
+            return Ok(());
+        };
+        let dir = self.dir.as_str();
+        let (names, kept) = (&self.names, self.sizes[at]);
+        let loaded = steps.run(|steps| load_segment(steps, dir, names, &image, kept))?;
+        if loaded.length < image.size {
+            self.corruption.get_or_insert_with(|| {
+                format!(
+                    "segment {} is truncated: it has {} of {} durable bytes",
+                    image.base, loaded.length, image.size
+                )
+            });
+        }
+        self.needs_scan |= !loaded.indexed;
+        self.trusted &= loaded.txn_good;
+        self.log.segments.push(loaded.segment);
+        self.step = LogRecoveryStep::Segment(at + 1);
+        Ok(())
+    }
+
+    fn rewrite_suffix(&mut self, steps: &mut StepResults) -> Result<(), StepInterrupt> {
+        if self.corruption.is_none() {
+            let (dir, suffix) = (self.dir.as_str(), &self.suffix);
+            let segments = &self.plan.image.segments;
+            steps.run(|steps| suffix.write(steps, dir, segments))?;
+        }
+        self.step = LogRecoveryStep::Snapshot;
+        Ok(())
+    }
+
+    /// Indexes the batches after the end of the image. Not needed if the whole log is scanned.
+    fn index_suffix(&mut self, interval: u32) {
+        for (base, size, summary) in self.suffix.batches() {
+            // The segment may have been deleted, if it is entirely below the log start offset.
+            if let Some(at) = self.log.index_of(base) {
+                self.log.segments[at].add(&summary.header, size, interval);
+            }
+            self.tail.push(summary.clone());
+        }
+        let count = self.log.segments.len();
+        for (at, segment) in self.log.segments.iter_mut().enumerate() {
+            segment.written = segment.size;
+            // This includes a segment that has not grown, because the new batches may begin in the
+            // next one.
+            if at + 1 < count && !self.suffix.is_empty() {
+                segment.index_time();
+            }
+        }
+    }
+
+    fn load_snapshot(
+        &mut self,
+        steps: &mut StepResults,
+        interval: u32,
+    ) -> Result<(), StepInterrupt> {
+        let image = &self.plan.image;
+        let empty = image.segments.iter().all(|known| known.size == 0);
+        if let Some(image) = image.snapshot {
+            let path = LogFileKind::Snapshot.path(&self.dir, image.offset);
+            // Read one extra byte to detect a file that is too long.
+            let length = image.get_file.length.saturating_add(1);
+            let bytes = steps.run(|steps| steps.read(&path, 0, length))?;
+            let whole = bytes.len() == image.get_file.length as usize;
+            match image.get_file.matching(&bytes).filter(|_| whole) {
+                Some(_) if image.offset == self.image_end => {
+                    self.log.durable.snapshot = Some(image);
+                    self.snapshot = Some((image.offset, bytes));
+                }
+                _ => mark!(RecoverySnapshotIgnored),
+            }
+        }
+        self.trusted &= self.snapshot.is_some() || empty;
+        if self.corruption.is_some() {
+            self.step = LogRecoveryStep::End;
+        } else if self.trusted && !self.needs_scan {
+            self.index_suffix(interval);
+            self.step = LogRecoveryStep::End;
+        } else {
+            self.begin_scan();
+        }
+        Ok(())
+    }
+
+    fn begin_scan(&mut self) {
+        mark!(RecoveryFullScan);
+        if !self.trusted {
+            self.snapshot = None;
+            self.log.durable.snapshot = None;
+        }
+        for segment in &mut self.log.segments {
+            let txn = core::mem::take(&mut segment.txn);
+            *segment = Segment::new(segment.base);
+            if self.trusted {
+                segment.txn = txn;
+            }
+        }
+        self.step = LogRecoveryStep::Scan { segment: 0, position: 0, need: 0 };
+    }
+
+    /// Reads and verifies the next chunk of a segment, and rebuilds its indexes.
+    fn scan(
+        &mut self,
+        steps: &mut StepResults,
+        config: &StoreConfig,
+        at: usize,
+        position: u64,
+        need: u64,
+    ) -> Result<(), StepInterrupt> {
+        let (gaps, appended) = (self.gap_policy(), &self.appended);
+        let next_base = self.log.segments.get(at + 1).map(|next| next.base);
+        let Some(segment) = self.log.segments.get_mut(at) else {
+            self.step = LogRecoveryStep::End;
+            return Ok(());
+        };
+        let left = self.sizes[at].saturating_sub(position);
+        let path = LogFileKind::Log.path(&self.dir, segment.base);
+        let first = if gaps.known { segment.base } else { self.log.log_end };
+        let mut lowest = end_of(&self.tail).unwrap_or(first);
+        // An empty segment has no batch to reveal a gap, so check its base offset.
+        if position == 0 && left == 0 && !gaps.admit_empty(segment.base, lowest) {
+            self.bad_batch(at, 0);
+            return Ok(());
+        }
+        if left == 0 {
+            segment.written = segment.size;
+            // A log known only from its files has an empty image.
+            let durable = self.plan.image.segments.get(at).filter(|_| gaps.known);
+            segment.durable = durable.map_or(0, |image| image.size);
+            if at + 1 < self.sizes.len() {
+                segment.index_time();
+            }
+            self.step = LogRecoveryStep::Scan { segment: at + 1, position: 0, need: 0 };
+            return Ok(());
+        }
+        let length = need.max(u64::from(config.scan_chunk_bytes)).min(left);
+        let length = u32::try_from(length).unwrap_or(u32::MAX);
+        let mut bytes = steps.run(|steps| steps.read(&path, position, length))?;
+        let whole = bytes.len() as u64 >= u64::from(length);
+        let mut next = position;
+        let stop = loop {
+            match LogBatch::split_from(&mut bytes) {
+                Ok(block)
+                    if !gaps.known
+                        && gaps.admit(block.header.base_offset, lowest)
+                        && (appended.supersedes(&block, gaps.cleaned_to)
+                            || next_base.is_some_and(|next| block.end() > next)) =>
+                {
+                    // This batch is from a failed turn. If the journal's references or another
+                    // segment continue in its place, it is unclear which files belong to the log.
+                    self.is_ambiguous = next_base.is_some() || appended.has_references;
+                    break BatchDecodeError::Corrupt;
+                }
+                Ok(block) if gaps.admit(block.header.base_offset, lowest) => {
+                    lowest = block.end();
+                    segment.add(&block.header, block.size(), config.index_interval_bytes);
+                    self.tail.push(BatchSummary::from(&block));
+                    next += block.size();
+                }
+                Ok(_) => break BatchDecodeError::Corrupt,
+                Err(stop) => break stop,
+            }
+        };
+        let end = position.saturating_add(u64::from(length));
+        let need = match stop {
+            BatchDecodeError::Incomplete(size) => size.unwrap_or(BatchHeader::LENGTH) as u64,
+            BatchDecodeError::Corrupt => u64::MAX,
+        };
+        let more = next == end || need <= self.sizes[at] - next;
+        if whole && more && need != u64::MAX {
+            self.step = LogRecoveryStep::Scan { segment: at, position: next, need };
+        } else if next == self.sizes[at] {
+            self.step = LogRecoveryStep::Scan { segment: at, position: next, need: 0 };
+        } else {
+            self.bad_batch(at, next);
+        }
+        Ok(())
+    }
+
+    /// Handles an invalid batch by truncating the log or marking it corrupt.
+    fn bad_batch(&mut self, at: usize, position: u64) {
+        self.step = if self.plan.origin == LogOrigin::Files && self.may_truncate(at, position) {
+            LogRecoveryStep::Truncate { segment: at, position }
+        } else {
+            let base = self.log.segments[at].base;
+            self.corruption = Some(format!("segment {base} is corrupt at byte {position}"));
+            LogRecoveryStep::End
+        };
+    }
+
+    fn end(&mut self) -> LogRecoveryResult {
+        let is_from_files = self.plan.origin == LogOrigin::Files;
+        if is_from_files {
+            self.build_image_from_scan();
+        }
+        let image = &self.plan.image;
+        let end = end_of(&self.tail);
+        if self.corruption.is_none() && end.is_some_and(|end| end != image.log_end) {
+            self.corruption = Some(String::from(
+                "the last batch does not end at the checkpoint's log end offset",
+            ));
+        }
+        let mut log = self.log.clone();
+        if self.corruption.is_some() && !is_from_files {
+            restore(&mut log, image, &self.sizes);
+        }
+        log.offline = self.corruption.is_some();
+        let aborted = log.segments.iter().flat_map(Segment::aborted).collect();
+        let mut tail = core::mem::take(&mut self.tail);
+        tail.retain(|batch| !self.trusted || batch.header.base_offset >= self.image_end);
+        let recovered = RecoveredLog {
+            id: self.plan.id,
+            topic: self.plan.topic.clone(),
+            log_start: log.log_start,
+            log_end: log.log_end,
+            snapshot: self.snapshot.take(),
+            tail,
+            aborted,
+            leader_epochs: log.durable.leader_epochs.clone(),
+        };
+        let usable = !(is_from_files && self.corruption.is_some());
+        let is_new = self.plan.origin == LogOrigin::Journal;
+        LogRecoveryResult {
+            changed: is_new || !self.trusted || self.needs_scan || !self.suffix.is_empty(),
+            log: usable.then_some(log),
+            recovered,
+            entries: core::mem::take(&mut self.plan.entries),
+            corruption: self.corruption.take(),
+        }
+    }
+}
+
+/// Returns the offset range of a log's batches in the journal's tail.
+fn journal_range(entries: &[JournalEntry]) -> Option<(Offset, Offset)> {
+    let blocks = entries.iter().filter_map(|entry| match entry {
+        JournalEntry::Append { block, .. } => Some(block),
+        _ => None,
+    });
+    blocks.fold(None, |known, block| match known {
+        None => Some((block.header.base_offset, block.end())),
+        Some((begin, end)) if block.header.base_offset <= end => {
+            Some((begin, block.end().max(end)))
+        }
+        // Ignore batches after a gap.
+        Some(_) => known,
+    })
+}
+
+/// Returns the end offset of the scanned batches.
+pub(super) fn end_of(tail: &[BatchSummary]) -> Option<Offset> {
+    tail.last().map(|last| last.header.last_offset().saturating_add(1))
+}

@@ -1,0 +1,149 @@
+//! Loads a log's segments from its checkpoint entry and truncates their files to match it.
+
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::references::LogSuffix;
+use super::resumable_step::{StepInterrupt, StepResults};
+use crate::io::{FileOp, FilePath};
+use crate::mark;
+use crate::store::files::checkpoint::{LogImage, SegmentImage};
+use crate::store::files::index::IndexFile;
+use crate::store::files::{LogFileKind, SEGMENT_KINDS};
+use crate::store::log::Log;
+use crate::store::log::boundaries::SegmentBoundaries;
+use crate::store::log::segment::Segment;
+use crate::types::Offset;
+
+/// Returns the segments of an image that are not entirely below the log start offset, or that
+/// contain referenced batches. The files of the others may already be deleted. If no segment
+/// remains, returns an empty one at the log end offset.
+pub(super) fn live_segments(
+    image: &LogImage,
+    suffix: &LogSuffix,
+    start: Offset,
+) -> Vec<SegmentImage> {
+    let segments = &image.segments;
+    let first_referenced = suffix.first_referenced_segment();
+    let start = first_referenced.map_or(start, |segment| start.min(segment));
+    if start >= image.log_end && segments.iter().any(|segment| segment.size > 0) {
+        return alloc::vec![SegmentImage::empty(image.log_end)];
+    }
+    let below = segments.windows(2).take_while(|pair| pair[1].base <= start).count();
+    segments[below..].to_vec()
+}
+
+/// Resets a corrupt log's segments to their checkpointed sizes, so that the journal's tail is
+/// appended after them and preserved.
+pub(super) fn restore(log: &mut Log, image: &LogImage, sizes: &[u64]) {
+    log.segments = image
+        .segments
+        .iter()
+        .zip(sizes)
+        .map(|(image, size)| {
+            let mut segment = Segment::new(image.base);
+            segment.size = *size;
+            segment.written = *size;
+            segment.durable = image.size;
+            segment.max_timestamp = image.max_timestamp;
+            segment.max_timestamp_offset = image.max_timestamp_offset;
+            segment.first_timestamp = image.first_timestamp;
+            segment
+        })
+        .collect();
+    log.durable.snapshot = None;
+}
+
+/// Completes an interrupted cleaning run: renames each `.cleaned` file into place if the checkpoint
+/// includes it, and removes it otherwise. Returns the resulting file names.
+pub(super) fn finish_interrupted_cleaning(
+    steps: &mut StepResults,
+    dir: &str,
+    images: &[SegmentImage],
+) -> Result<BTreeSet<String>, StepInterrupt> {
+    let names = steps.list(dir)?;
+    // A crashed process may have renamed the files without syncing the directory. Sync it now,
+    // because later checkpoints do not record the cleaning run.
+    let replaced = images.iter().any(|image| image.cleaned);
+    let mut found = false;
+    for (kind, offset) in names.iter().filter_map(|name| LogFileKind::parse_cleaned(name)) {
+        let source = kind.cleaned_path(dir, offset);
+        let is_committed = images.iter().any(|image| image.cleaned && image.base == offset);
+        found = true;
+        steps.perform(if is_committed {
+            FileOp::Rename { source, target: kind.path(dir, offset) }
+        } else {
+            FileOp::Remove { path: source }
+        })?;
+    }
+    if replaced {
+        mark!(RecoveryCleaningEnded);
+        steps.perform(FileOp::SyncFolder { folder: FilePath::from(dir) })?;
+    }
+    let names = if found { steps.list(dir)? } else { names };
+    Ok(names.into_iter().collect())
+}
+
+/// The result of loading a segment.
+pub(super) struct LoadedSegment {
+    pub(super) segment: Segment,
+    /// Length of the file before truncation.
+    pub(super) length: u64,
+    /// Whether the offset and time indexes match the image.
+    pub(super) indexed: bool,
+    /// Whether the transaction index matches the image.
+    pub(super) txn_good: bool,
+}
+
+/// Reads one segment's indexes and truncates its files: the indexes to their checkpointed lengths,
+/// and the `.log` file to `kept` bytes.
+pub(super) fn load_segment(
+    steps: &mut StepResults,
+    dir: &str,
+    names: &BTreeSet<String>,
+    image: &SegmentImage,
+    kept: u64,
+) -> Result<LoadedSegment, StepInterrupt> {
+    let path = LogFileKind::Log.path(dir, image.base);
+    let length = steps.length(&path)?.unwrap_or(0);
+    if length > kept {
+        steps.perform(FileOp::Truncate { path, length: kept })?;
+    }
+    let mut indexes = Vec::new();
+    for (kind, file) in SEGMENT_KINDS[1..].iter().zip([image.index, image.time, image.txn]) {
+        let path = kind.path(dir, image.base);
+        let mut bytes = Bytes::new();
+        if names.contains(path.name()) {
+            // Read one extra byte to detect a file that is too long.
+            bytes = steps.read(&path, 0, file.length.saturating_add(1))?;
+        }
+        let good = file.matching(&bytes).map(|good| bytes.slice_ref(good));
+        if good.is_some() && bytes.len() > file.length as usize {
+            steps.perform(FileOp::Truncate { path, length: u64::from(file.length) })?;
+        }
+        indexes.push(good);
+    }
+    let mut indexes = indexes.into_iter();
+    let mut next = || indexes.next().flatten();
+    let (index, time, txn) = (next(), next(), next());
+    let (indexed, txn_good) = (index.is_some() && time.is_some(), txn.is_some());
+    let segment = Segment {
+        base: image.base,
+        size: image.size,
+        written: image.size,
+        durable: image.size,
+        max_timestamp: image.max_timestamp,
+        max_timestamp_offset: image.max_timestamp_offset,
+        first_timestamp: image.first_timestamp,
+        cleaned: false,
+        uses_cleaned_path: false,
+        index: IndexFile::read(&index.unwrap_or_default()),
+        time: IndexFile::read(&time.unwrap_or_default()),
+        txn: IndexFile::read(&txn.unwrap_or_default()),
+        boundaries: SegmentBoundaries::default(),
+    };
+    Ok(LoadedSegment { segment, length, indexed, txn_good })
+}

@@ -1,0 +1,392 @@
+//! The recovery steps that precede the individual logs: reading the checkpoint, the journal, and
+//! the directories that neither mentions.
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use bytes::{Bytes, BytesMut};
+
+use super::log::LogRecovery;
+use super::plan::{self, LogOrigin, LogRecoveryPlan};
+use super::references::ReferenceChecker;
+use super::resumable_step::{StepInterrupt, StepResults};
+use super::unknown_dirs;
+use crate::io::{FileOp, FilePath};
+use crate::mark;
+use crate::store::config::Durability;
+use crate::store::files;
+use crate::store::files::checkpoint::CheckpointImage;
+use crate::store::journal::frame::{FrameScanResult, FrameScanner, JournalEntry, JournalFrame};
+use crate::store::writing::removals::FileRemoval;
+use crate::types::{METADATA_TOPIC, PartitionId, TopicId, TopicPartition};
+
+/// Maximum size of a `partition.metadata` file.
+const METADATA_BYTES_MAX: u32 = 1024;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) enum RecoveryStep {
+    /// List the data directory.
+    #[default]
+    Root,
+    /// Read one of the checkpoint files.
+    Checkpoint(usize),
+    /// Remove the checkpoint file that is corrupt or older than the other.
+    OtherCheckpoint,
+    /// Read one of the journal files.
+    Journal(usize),
+    /// Select the turns to replay.
+    Frames,
+    /// Check that the batches referenced by those turns exist.
+    References,
+    /// Sync everything read so far.
+    Sync,
+    /// Find the directories that neither the checkpoint nor the journal mentions.
+    FindUnknownDirs,
+    /// Read the topic id of each of those directories.
+    ReadUnknownDir,
+    /// Build the list of logs to recover.
+    Plan,
+    /// Wait for the node to confirm which logs known only from their files belong to this broker.
+    /// Their directories are not modified until then.
+    AwaitOwnership,
+    /// Recover one log.
+    Log(Box<LogRecovery>),
+    /// Preallocate the journal files.
+    Allocate,
+}
+
+/// The state of recovery.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct RecoveryState {
+    pub(super) results: StepResults,
+    pub(super) step: RecoveryStep,
+    names: Vec<String>,
+    checkpoint: Option<CheckpointImage>,
+    checkpoint_bytes: BytesMut,
+    /// The contents of the first checkpoint file, kept until the second has been read.
+    first_checkpoint: Bytes,
+    /// Index of the checkpoint file in use.
+    checkpoint_file: usize,
+    scan: FrameScanner,
+    scanned: u64,
+    /// The frames of each journal file.
+    frames: [Vec<JournalFrame>; 2],
+    /// The turns after the checkpoint.
+    tail: Vec<JournalFrame>,
+    references: ReferenceChecker,
+    /// Highest generation of a journal file.
+    pub(super) generation: u64,
+    /// A turn number higher than any that was read.
+    pub(super) next_turn: u64,
+    /// The last turn to replay.
+    pub(super) last: u64,
+    unknown: VecDeque<TopicPartition>,
+    /// The log of each unknown directory, according to its `partition.metadata`.
+    unknown_ids: Vec<(TopicPartition, Option<PartitionId>)>,
+    /// The unknown directories that no journal entry or pending removal accounts for.
+    pub(super) unresolved: BTreeMap<String, Option<PartitionId>>,
+    /// The logs in unknown directories that are to be recovered.
+    found: Vec<(TopicPartition, TopicId)>,
+    logs: VecDeque<LogRecoveryPlan>,
+    /// Whether `LogsUnjudged` has been emitted. The next field is whether the node has responded.
+    pub(super) ownership_requested: bool,
+    ownership_resolved: bool,
+}
+
+impl RecoveryState {
+    pub(super) fn read_root(&mut self) -> Result<(), StepInterrupt> {
+        self.names = self.results.run(|steps| {
+            steps.perform(FileOp::CreateFolder { folder: FilePath::from("") })?;
+            steps.list("")
+        })?;
+        self.step = RecoveryStep::Checkpoint(0);
+        Ok(())
+    }
+
+    /// Reads one of the checkpoint files. The newer of the valid ones is used.
+    pub(super) fn read_checkpoint(&mut self, file: usize, chunk: u32) -> Result<(), StepInterrupt> {
+        let name = files::CHECKPOINTS[file];
+        if self.names.iter().any(|existing| existing == name) {
+            let path = FilePath::from(name);
+            let position = self.checkpoint_bytes.len() as u64;
+            let part = self.results.run(|steps| steps.read(&path, position, chunk))?;
+            self.checkpoint_bytes.extend_from_slice(&part);
+            if part.len() as u64 == u64::from(chunk) {
+                return Ok(());
+            }
+        }
+        let bytes = core::mem::take(&mut self.checkpoint_bytes).freeze();
+        let image = CheckpointImage::decode(&bytes);
+        let is_copy = file > 0;
+        if let Some(image) = image {
+            // Compare generations too: a recovery may have dropped turns after the same sequence.
+            let age = |image: &CheckpointImage| (image.sequence, image.generation);
+            let newer = |known: &CheckpointImage| age(&image) > age(known);
+            if self.checkpoint.as_ref().is_none_or(newer) {
+                if is_copy {
+                    mark!(RecoveryCheckpointCopy);
+                }
+                (self.checkpoint, self.checkpoint_file) = (Some(image), file);
+            }
+        }
+        if is_copy && self.checkpoint.is_none() {
+            mark!(RecoveryNoCheckpoint);
+        }
+        self.step = if !is_copy {
+            self.first_checkpoint = bytes;
+            RecoveryStep::Checkpoint(1)
+        } else if core::mem::take(&mut self.first_checkpoint) == bytes || self.checkpoint.is_none()
+        {
+            RecoveryStep::Journal(0)
+        } else {
+            RecoveryStep::OtherCheckpoint
+        };
+        Ok(())
+    }
+
+    /// Removes the checkpoint file that is not in use, before recovery changes any files.
+    /// Completing a cleaning run removes files that the older checkpoint references, and that
+    /// checkpoint would be used if the newer one were lost. The checkpoint that ends recovery
+    /// writes both files. Rewriting it here would fail on a full disk.
+    pub(super) fn remove_other_checkpoint(&mut self) -> Result<(), StepInterrupt> {
+        let path = FilePath::from(files::CHECKPOINTS[1 - self.checkpoint_file]);
+        self.results.run(|steps| {
+            steps.perform(FileOp::Remove { path })?;
+            steps.perform(FileOp::SyncFolder { folder: FilePath::from("") })
+        })?;
+        self.step = RecoveryStep::Journal(0);
+        Ok(())
+    }
+
+    pub(super) fn read_journal(&mut self, file: usize, chunk: u32) -> Result<(), StepInterrupt> {
+        let path = FilePath::from(files::JOURNAL[file]);
+        let position = self.scanned;
+        let part = self.results.run(|steps| steps.read(&path, position, chunk))?;
+        let bytes = part.len() as u64;
+        self.scanned += bytes;
+        self.scan.push(part);
+        let covered = self.checkpoint.as_ref().map_or(0, |image| image.sequence);
+        loop {
+            match self.scan.next() {
+                // Drop the entries of covered turns, which would keep the read buffers in memory.
+                FrameScanResult::JournalFrame(JournalFrame { stamp, .. })
+                    if stamp.sequence <= covered =>
+                {
+                    self.frames[file].push(JournalFrame { stamp, entries: Vec::new() });
+                }
+                FrameScanResult::JournalFrame(frame) => self.frames[file].push(frame),
+                FrameScanResult::More if bytes == u64::from(chunk) => return Ok(()),
+                FrameScanResult::More | FrameScanResult::End => break,
+            }
+        }
+        if self.scan.is_torn() {
+            mark!(JournalTornTail);
+        }
+        self.scan = FrameScanner::default();
+        self.scanned = 0;
+        self.step = if file == 0 { RecoveryStep::Journal(1) } else { RecoveryStep::Frames };
+        Ok(())
+    }
+
+    /// Returns the durability with which the turns after the checkpoint were written. The
+    /// configuration may have changed since, and data that a broker lost because it did not sync
+    /// must not be treated as corruption.
+    pub(super) fn durability(&self, now: Durability) -> Durability {
+        let then = self.checkpoint.as_ref().map(|image| image.durability);
+        if now == Durability::Fsync && then == Some(Durability::Os) {
+            mark!(RecoveryUnsyncedBefore);
+            return Durability::Os;
+        }
+        now
+    }
+
+    /// Selects the turns after the checkpoint from the journal files, in order, and records the
+    /// last one.
+    pub(super) fn take_tail(&mut self, durability: Durability) -> Result<(), StepInterrupt> {
+        let covered = self.checkpoint.as_ref().map_or(0, |image| image.sequence);
+        let begun = self.checkpoint.as_ref().map_or(0, |image| image.generation);
+        let stamps = || self.frames.iter().flatten().map(|frame| frame.stamp);
+        self.generation = stamps().map(|stamp| stamp.generation).fold(begun, u64::max);
+        let highest = stamps().map(|stamp| stamp.sequence).fold(covered, u64::max);
+        self.next_turn = highest.saturating_add(1);
+        let [mut older, mut newer] = core::mem::take(&mut self.frames);
+        // A torn turn that the previous recovery dropped can become valid again, if a later write
+        // put the same bytes over its missing part and the rest of that write was lost.
+        for frames in [&mut older, &mut newer] {
+            frames.retain(|frame| frame.stamp.generation >= begun);
+        }
+        let generation = |frames: &[JournalFrame]| frames.first().map_or(0, |f| f.stamp.generation);
+        if generation(&older) > generation(&newer) {
+            core::mem::swap(&mut older, &mut newer);
+        }
+        let mut last = covered;
+        if let Some(first) = newer.first().map(|frame| frame.stamp) {
+            // Drop the remains of a failed write after the last valid frame.
+            older.retain(|frame| frame.stamp.sequence <= first.previous);
+        }
+        let mut tail = Vec::new();
+        let fresh = self.checkpoint.is_none();
+        for frame in older.into_iter().chain(newer) {
+            let JournalFrame { stamp, .. } = frame;
+            if stamp.sequence <= last {
+                continue;
+            }
+            let follows = match tail.last() {
+                None => fresh || stamp.previous <= last,
+                Some(_) => stamp.previous == last,
+            };
+            if !follows && fresh {
+                // Journal space is reused only after a checkpoint covers it. The turns in between
+                // were overwritten, so the lost checkpoint covered all turns before this one.
+                mark!(RecoveryOlderTurnsCovered);
+                tail.clear();
+            } else if !follows && durability == Durability::Os {
+                mark!(RecoveryHoleEndsJournal);
+                break;
+            } else if !follows {
+                return Err(StepInterrupt::Corrupt(format!(
+                    "the journal is missing turns {} to {}",
+                    last.saturating_add(1),
+                    stamp.previous
+                )));
+            }
+            last = stamp.sequence;
+            tail.push(frame);
+        }
+        (self.tail, self.last) = (tail, last);
+        Ok(())
+    }
+
+    /// Checks the next batch that the tail references. After the last one, records the last
+    /// complete turn.
+    pub(super) fn check_references(&mut self, durability: Durability) -> Result<(), StepInterrupt> {
+        let checkpoint = self.checkpoint.as_ref();
+        if self.references.step(&mut self.results, &mut self.tail, checkpoint, durability)? {
+            let covered = checkpoint.map_or(0, |image| image.sequence);
+            self.last = self.tail.last().map_or(covered, |frame| frame.stamp.sequence);
+            self.step = RecoveryStep::Sync;
+        }
+        Ok(())
+    }
+
+    /// Syncs what recovery has read. After a process crash, turns and the renames of the checkpoint
+    /// files may be only in the page cache. Recovery is about to change and remove files based on
+    /// them, so they must survive a power loss.
+    pub(super) fn sync_what_was_read(&mut self) -> Result<(), StepInterrupt> {
+        let mut set = self.references.files();
+        set.files.extend(files::JOURNAL.map(FilePath::from));
+        set.dirs.push(FilePath::from(""));
+        self.results.run(|steps| steps.perform(set.into_op()))?;
+        self.step = RecoveryStep::FindUnknownDirs;
+        Ok(())
+    }
+
+    /// Finds the log directories that are neither in the checkpoint nor created in the journal.
+    pub(super) fn find_unknown(&mut self) {
+        let logs = self.checkpoint.iter().flat_map(|image| &image.logs);
+        let known = logs
+            .map(|log| files::dir_name(&TopicPartition::new(log.topic.clone(), log.id.partition)));
+        let mut known: BTreeSet<String> = known.collect();
+        if self.checkpoint.is_some() {
+            // Without a checkpoint the last turns of the journal may be missing, so a log created
+            // in the journal may have more data in its directory.
+            known.extend(created_dirs(&self.tail));
+        }
+        self.unknown = self
+            .names
+            .iter()
+            .filter(|name| !known.contains(*name))
+            .filter_map(|name| files::parse_dir_name(name))
+            .filter(|topic| !files::JOURNAL.contains(&topic.to_string().as_str()))
+            .collect();
+        self.step = RecoveryStep::ReadUnknownDir;
+    }
+
+    /// Reads the topic id of the next unknown directory. Its log is recovered if there is no
+    /// checkpoint, or if an earlier recovery flagged it as corrupt, since nothing else may
+    /// reference such a log.
+    pub(super) fn read_unknown(&mut self) -> Result<(), StepInterrupt> {
+        let Some(topic) = self.unknown.front().cloned() else {
+            self.step = RecoveryStep::Plan;
+            return Ok(());
+        };
+        let dir = topic.to_string();
+        let has_checkpoint = self.checkpoint.is_some();
+        let (should_recover, text) = self.results.run(|steps| {
+            let marked = files::path_in_dir(&dir, files::DAMAGED);
+            let should_recover = !has_checkpoint || steps.length(&marked)?.is_some();
+            let path = files::path_in_dir(&dir, files::PARTITION_METADATA);
+            Ok((should_recover, steps.read(&path, 0, METADATA_BYTES_MAX)?))
+        })?;
+        // There is only one metadata log, regardless of its `partition.metadata`.
+        let is_metadata = topic.topic.as_str() == METADATA_TOPIC && topic.partition == 0;
+        let topic_id = if is_metadata {
+            Some(PartitionId::METADATA.topic_id)
+        } else {
+            files::parse_partition_metadata(&text)
+        };
+        if let Some(topic_id) = topic_id.filter(|_| should_recover) {
+            self.found.push((topic.clone(), topic_id));
+        }
+        let partition = topic.partition;
+        self.unknown_ids
+            .push((topic, topic_id.map(|topic_id| PartitionId { topic_id, partition })));
+        self.unknown.pop_front();
+        Ok(())
+    }
+
+    /// Determines the logs to recover. Returns the directories to remove.
+    pub(super) fn plan(&mut self) -> Vec<FileRemoval> {
+        if !self.tail.is_empty() {
+            mark!(RecoveryReplayed);
+        }
+        let mut explained: BTreeSet<String> = created_dirs(&self.tail).collect();
+        let image = self.checkpoint.take().unwrap_or_default();
+        let (found, tail) = (core::mem::take(&mut self.found), core::mem::take(&mut self.tail));
+        let (logs, removals) = plan::plan(image, found, tail, &mut self.references);
+        explained.extend(removals.iter().filter_map(|it| Some(it.dir.clone()?.1)));
+        let named = core::mem::take(&mut self.unknown_ids);
+        self.unresolved = unknown_dirs::unresolved(named, |dir| explained.contains(dir));
+        self.logs = logs;
+        removals
+    }
+
+    pub(super) fn next_log(&mut self) {
+        if !self.ownership_resolved && self.logs.front().is_some_and(needs_ownership_check) {
+            self.step = RecoveryStep::AwaitOwnership;
+            return;
+        }
+        self.step = match self.logs.pop_front() {
+            Some(plan) => RecoveryStep::Log(Box::new(LogRecovery::new(plan))),
+            None => RecoveryStep::Allocate,
+        };
+    }
+
+    /// Continues recovery without the logs that do not belong to this broker.
+    pub(super) fn resolve_ownership(&mut self, is_ours: impl Fn(PartitionId) -> bool) {
+        self.ownership_resolved = true;
+        self.logs.retain(|plan| !needs_ownership_check(plan) || is_ours(plan.id));
+        if matches!(self.step, RecoveryStep::AwaitOwnership) {
+            self.next_log();
+        }
+    }
+}
+
+/// Returns whether only the metadata can confirm that the log belongs to this broker.
+fn needs_ownership_check(plan: &LogRecoveryPlan) -> bool {
+    plan.origin == LogOrigin::Files && plan.id != PartitionId::METADATA
+}
+
+/// Returns the directories of the logs created in these turns. Each is wiped of whatever an earlier
+/// log with the same name left.
+fn created_dirs(frames: &[JournalFrame]) -> impl Iterator<Item = String> {
+    frames.iter().flat_map(|frame| &frame.entries).filter_map(|entry| match entry {
+        JournalEntry::Create { id, topic, .. } => {
+            Some(files::dir_name(&TopicPartition::new(topic.clone(), id.partition)))
+        }
+        _ => None,
+    })
+}

@@ -1,0 +1,119 @@
+//! AddPartitionsToTxn, AddOffsetsToTxn and KIP-890 verification (`docs/protocol.md` §4.2.1, §4.2.2,
+//! §4.3).
+//!
+//! A kept transaction (KIP-939) can only be ended, so these requests fail for it with
+//! INVALID_TXN_STATE.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use super::in_flight::Continuation;
+use super::metadata::TV2;
+use super::{TransactionalId, TxnCoordinator, TxnError, TxnReply, TxnReplyTo, TxnState};
+use crate::mark;
+use crate::time::Now;
+use crate::types::{ProducerEpoch, ProducerId, TopicPartition};
+
+impl TxnCoordinator {
+    /// Adds partitions to a producer's transaction, opening it if necessary. `client_version` is 0
+    /// for AddPartitionsToTxn v0-3 and AddOffsetsToTxn, and 2 when a leader adds on behalf of a TV2
+    /// producer. The response is a [`TxnReply::AddPartitions`].
+    pub fn add_partitions(
+        &mut self,
+        now: Now,
+        to: TxnReplyTo,
+        transactional_id: &str,
+        producer_id: ProducerId,
+        producer_epoch: ProducerEpoch,
+        partitions: Vec<TopicPartition>,
+        client_version: i16,
+    ) {
+        let producer = (producer_id, producer_epoch);
+        match self.try_add(now, to, transactional_id, producer, partitions, client_version) {
+            Ok(true) => {}
+            Ok(false) => {
+                self.respond_from_memory(to, transactional_id, TxnReply::AddPartitions(Ok(())));
+            }
+            Err(error) => self.reject_add(to, error),
+        }
+    }
+
+    /// Returns `Ok(true)` if it started an append, whose completion sends the response.
+    fn try_add(
+        &mut self,
+        now: Now,
+        to: TxnReplyTo,
+        transactional_id: &str,
+        (producer_id, producer_epoch): (ProducerId, ProducerEpoch),
+        partitions: Vec<TopicPartition>,
+        client_version: i16,
+    ) -> Result<bool, TxnError> {
+        let (partition, entry) = self.lookup_entry(transactional_id)?;
+        if entry.pending.is_some() {
+            return Err(TxnError::ConcurrentTransactions);
+        }
+        let metadata = &entry.metadata;
+        metadata.check_owner(producer_id, producer_epoch)?;
+        if metadata.state.is_prepared() {
+            return Err(TxnError::ConcurrentTransactions);
+        }
+        if metadata.is_kept() {
+            return Err(TxnError::InvalidTxnState);
+        }
+        if metadata.state == TxnState::Ongoing
+            && partitions.iter().all(|partition| metadata.partitions.contains(partition))
+        {
+            return Ok(false);
+        }
+        if client_version >= TV2 && !self.allows_tv2(metadata) {
+            mark!(TxnVersionNotEnabled);
+            return Err(TxnError::VersionNotEnabled);
+        }
+        let target = metadata.prepare_add(partitions, client_version, now.wall_ms);
+        let id: TransactionalId = Arc::from(transactional_id);
+        self.append_transition(partition, &id, target, Continuation::RespondAdd(to));
+        Ok(true)
+    }
+
+    pub(super) fn reject_add(&mut self, to: TxnReplyTo, error: TxnError) {
+        self.reply(to, TxnReply::AddPartitions(Err(error)));
+    }
+
+    /// Checks whether each partition is part of the producer's transaction. This changes no state
+    /// and does not wait for a pending transition. Only a clustered coordinator confirms a positive
+    /// result first ([`from_memory`](super::read_from_cache)). The response is a [`TxnReply::Verify`].
+    pub fn verify_partitions(
+        &mut self,
+        to: TxnReplyTo,
+        transactional_id: &str,
+        producer_id: ProducerId,
+        producer_epoch: ProducerEpoch,
+        partitions: Vec<TopicPartition>,
+    ) {
+        let verified = match self.lookup_entry(transactional_id) {
+            Err(error) => Err(error),
+            Ok((_, entry)) => {
+                let metadata = &entry.metadata;
+                match metadata.check_owner(producer_id, producer_epoch) {
+                    Err(error) => Err(error),
+                    Ok(()) if metadata.state.is_prepared() => Err(TxnError::ConcurrentTransactions),
+                    Ok(()) if metadata.is_kept() => Err(TxnError::InvalidTxnState),
+                    Ok(()) => Ok(&metadata.partitions),
+                }
+            }
+        };
+        let results: Vec<_> = partitions
+            .into_iter()
+            .map(|partition| {
+                let result = verified.and_then(|known| {
+                    known.contains(&partition).then_some(()).ok_or(TxnError::TransactionAbortable)
+                });
+                (partition, result)
+            })
+            .collect();
+        if results.iter().any(|(_, result)| result.is_ok()) {
+            return self.respond_from_memory(to, transactional_id, TxnReply::Verify(results));
+        }
+        self.reply(to, TxnReply::Verify(results));
+    }
+}

@@ -1,0 +1,221 @@
+//! Validates a message body against its schema before anything is allocated.
+//!
+//! The generated decoders never trust a declared length, but they treat a null array as empty, and
+//! they reserve forty bytes for each declared tagged field. This pass allocates nothing. It rejects
+//! nulls that the schema does not allow, lengths that exceed the remaining bytes, and more elements
+//! than [`Limits::max_elements`](super::Limits). The decoded message is then at most a small
+//! multiple of the frame size, so a tiny request cannot exhaust memory (`docs/protocol.md` §1.4).
+
+#[cfg(test)]
+pub(super) mod canonical;
+pub(super) mod definition;
+pub(super) mod generate;
+mod requests;
+mod responses;
+
+use thiserror::Error;
+
+use self::definition::{MAX, MessageSchema, SchemaField, SchemaFieldType};
+use crate::codec::read_varint;
+
+fn find_schema(schemas: &'static [MessageSchema], key: i16) -> Option<&'static MessageSchema> {
+    schemas.iter().find(|schema| schema.key == key)
+}
+
+/// A mismatch between a message body and its schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum SchemaError {
+    /// The body is truncated inside a field.
+    #[error("the body is truncated in field {0}")]
+    Short(&'static str),
+    /// A length or count exceeds the remaining bytes.
+    #[error("the length of field {0} exceeds the remaining bytes")]
+    TooLong(&'static str),
+    /// A non-nullable field is null.
+    #[error("field {0} is not nullable in this version")]
+    Null(&'static str),
+    /// A varint is longer than five bytes or exceeds 31 bits.
+    #[error("field {0} has an invalid varint length")]
+    BadLength(&'static str),
+    /// The number of array elements and tagged fields exceeds the limit.
+    #[error("field {0} exceeds the maximum number of elements in one message")]
+    TooManyElements(&'static str),
+}
+
+/// Validates a request body.
+pub(super) fn check_request(
+    key: i16,
+    version: i16,
+    body: &[u8],
+    elements: usize,
+) -> Result<(), SchemaError> {
+    check(requests::SHAPES, key, version, body, elements)
+}
+
+/// Validates a response body.
+pub(super) fn check_response(
+    key: i16,
+    version: i16,
+    body: &[u8],
+    elements: usize,
+) -> Result<(), SchemaError> {
+    check(responses::SHAPES, key, version, body, elements)
+}
+
+/// Returns the first flexible version of an API.
+pub(super) fn flexible_from(key: i16) -> Option<i16> {
+    find_schema(requests::SHAPES, key).map(|schema| schema.flexible)
+}
+
+fn check(
+    schemas: &'static [MessageSchema],
+    key: i16,
+    version: i16,
+    body: &[u8],
+    elements: usize,
+) -> Result<(), SchemaError> {
+    let Some(schema) = find_schema(schemas, key) else { return Ok(()) };
+    let flexible = version >= schema.flexible;
+    let mut validator = SchemaValidator { rest: body, version, flexible, elements };
+    validator.fields(schema.fields)
+}
+
+struct SchemaValidator<'a> {
+    rest: &'a [u8],
+    version: i16,
+    flexible: bool,
+    /// The number of further elements allowed.
+    elements: usize,
+}
+
+impl SchemaValidator<'_> {
+    fn fields(&mut self, fields: &'static [SchemaField]) -> Result<(), SchemaError> {
+        for field in fields {
+            if field.tag.is_none() && field.is_in(self.version) {
+                self.value(field, &field.kind, self.version >= field.null_from)?;
+            }
+        }
+        if self.flexible { self.tagged(fields) } else { Ok(()) }
+    }
+
+    fn value(
+        &mut self,
+        field: &SchemaField,
+        kind: &'static SchemaFieldType,
+        null: bool,
+    ) -> Result<(), SchemaError> {
+        match kind {
+            SchemaFieldType::Fixed(size) => self.skip(field.name, *size),
+            SchemaFieldType::Str | SchemaFieldType::Blob => {
+                let wide = matches!(kind, SchemaFieldType::Blob);
+                match self.length(field.name, wide)? {
+                    Some(length) => self.skip(field.name, length),
+                    None if null => Ok(()),
+                    None => Err(SchemaError::Null(field.name)),
+                }
+            }
+            SchemaFieldType::Array(element) => match self.length(field.name, true)? {
+                Some(count) => self.array(field, element, count),
+                None if null => Ok(()),
+                None => Err(SchemaError::Null(field.name)),
+            },
+            // A nullable struct starts with a presence byte.
+            SchemaFieldType::Struct(fields) if field.null_from != MAX => {
+                let [presence] = self.take(field.name)?;
+                match presence.cast_signed() {
+                    ..0 if null => Ok(()),
+                    ..0 => Err(SchemaError::Null(field.name)),
+                    _ => self.fields(fields),
+                }
+            }
+            SchemaFieldType::Struct(fields) => self.fields(fields),
+        }
+    }
+
+    fn array(
+        &mut self,
+        field: &SchemaField,
+        element: &'static SchemaFieldType,
+        count: usize,
+    ) -> Result<(), SchemaError> {
+        // Every element takes at least one byte.
+        if count > self.rest.len() {
+            return Err(SchemaError::TooLong(field.name));
+        }
+        self.charge(field.name, count)?;
+        if let SchemaFieldType::Fixed(size) = element {
+            return self.skip(field.name, size.saturating_mul(count));
+        }
+        (0..count).try_for_each(|_| match element {
+            // Nullability applies to the array, not to its elements.
+            SchemaFieldType::Struct(fields) => self.fields(fields),
+            _ => self.value(field, element, false),
+        })
+    }
+
+    /// Checks the tagged fields at the end of a struct. Known tags are validated and unknown ones
+    /// are skipped (KIP-482).
+    fn tagged(&mut self, fields: &'static [SchemaField]) -> Result<(), SchemaError> {
+        const NAME: &str = "tagged fields";
+        let count = self.varint(NAME)? as usize;
+        // A tag and its size take at least two bytes.
+        if count > self.rest.len() / 2 {
+            return Err(SchemaError::TooLong(NAME));
+        }
+        self.charge(NAME, count)?;
+        for _ in 0..count {
+            let tag = self.varint(NAME)?;
+            let size = self.varint(NAME)? as usize;
+            let Some((data, rest)) = self.rest.split_at_checked(size) else {
+                return Err(SchemaError::TooLong(NAME));
+            };
+            let known = fields.iter().find(|f| f.tag == Some(tag) && f.is_in(self.version));
+            if let Some(field) = known {
+                self.rest = data;
+                self.value(field, &field.kind, self.version >= field.null_from)?;
+            }
+            self.rest = rest;
+        }
+        Ok(())
+    }
+
+    /// Reads a length or count. As in Kafka, any negative value means null and returns `None`.
+    fn length(&mut self, name: &'static str, wide: bool) -> Result<Option<usize>, SchemaError> {
+        if self.flexible {
+            return match self.varint(name)? {
+                0 => Ok(None),
+                raw if i32::try_from(raw - 1).is_ok() => Ok(Some((raw - 1) as usize)),
+                _ => Err(SchemaError::BadLength(name)),
+            };
+        }
+        let length = if wide {
+            i32::from_be_bytes(self.take(name)?)
+        } else {
+            i32::from(i16::from_be_bytes(self.take(name)?))
+        };
+        Ok(usize::try_from(length).ok())
+    }
+
+    fn varint(&mut self, name: &'static str) -> Result<u32, SchemaError> {
+        let fault = if self.rest.len() < 5 { SchemaError::Short } else { SchemaError::BadLength };
+        // Bits beyond the 32nd are discarded.
+        read_varint(&mut self.rest, 5).map(|value| value as u32).ok_or_else(|| fault(name))
+    }
+
+    fn take<const N: usize>(&mut self, name: &'static str) -> Result<[u8; N], SchemaError> {
+        let (head, rest) = self.rest.split_first_chunk().ok_or(SchemaError::Short(name))?;
+        self.rest = rest;
+        Ok(*head)
+    }
+
+    fn skip(&mut self, name: &'static str, size: usize) -> Result<(), SchemaError> {
+        self.rest = self.rest.get(size..).ok_or(SchemaError::TooLong(name))?;
+        Ok(())
+    }
+
+    fn charge(&mut self, name: &'static str, count: usize) -> Result<(), SchemaError> {
+        self.elements =
+            self.elements.checked_sub(count).ok_or(SchemaError::TooManyElements(name))?;
+        Ok(())
+    }
+}

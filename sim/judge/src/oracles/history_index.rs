@@ -1,0 +1,265 @@
+//! An index over a history, built once and shared by all oracles.
+
+use std::collections::BTreeMap;
+
+use super::compaction::LatestOffsets;
+use crate::history::{
+    BatchKind, Event, History, ObservedBatch, ObservedFetch, OpOutcome, PartitionNumber, TxnNumber,
+    deliver, is_tombstone, key_of,
+};
+
+/// The recorded state of one record.
+#[derive(Clone, Debug)]
+pub(super) struct RecordInfo {
+    pub(super) part: PartitionNumber,
+    pub(super) txn: Option<TxnNumber>,
+    pub(super) pid: i64,
+    pub(super) epoch: i16,
+    pub(super) sent_us: u64,
+    pub(super) outcome: OpOutcome,
+    pub(super) offset: Option<i64>,
+}
+
+/// The recorded state of one transaction.
+#[derive(Clone, Debug, Default)]
+pub(super) struct TxnInfo {
+    pub(super) id: Option<u32>,
+    /// When the commit was requested, if it was.
+    pub(super) commit_asked_us: Option<u64>,
+    /// The result of EndTxn: whether it was a commit, and the outcome.
+    pub(super) ended: Option<(bool, OpOutcome)>,
+    pub(super) apps: Vec<u64>,
+}
+
+/// The extent of a transaction in one partition's log.
+#[derive(Clone, Debug)]
+pub(super) struct TxnSpan {
+    pub(super) pid: i64,
+    pub(super) first: i64,
+    /// The marker's offset and whether it is a commit.
+    pub(super) marker: Option<(i64, bool)>,
+    /// Indexes into the log's batches.
+    pub(super) batches: Vec<usize>,
+}
+
+/// The final contents of one partition's log.
+#[derive(Clone, Debug, Default)]
+pub(super) struct FinalLog {
+    /// The time of the last fetch of the final read.
+    pub(super) read_us: u64,
+    pub(super) start: i64,
+    pub(super) end: i64,
+    pub(super) batches: Vec<ObservedBatch>,
+    /// Transactions, by first offset.
+    pub(super) spans: Vec<TxnSpan>,
+    /// The offset and application id of every record that is visible with read_committed.
+    pub(super) visible: Vec<(i64, u64)>,
+}
+
+impl FinalLog {
+    /// Returns the batch with the given base offset.
+    pub(super) fn batch_at(&self, base: i64) -> Option<&ObservedBatch> {
+        let found = self.batches.binary_search_by_key(&base, |known| known.base);
+        found.ok().and_then(|at| self.batches.get(at))
+    }
+}
+
+/// The history and its indexes.
+#[derive(Debug)]
+pub struct HistoryIndex<'h> {
+    pub(super) history: &'h History,
+    pub(super) apps: BTreeMap<u64, RecordInfo>,
+    pub(super) txns: BTreeMap<TxnNumber, TxnInfo>,
+    pub(super) logs: BTreeMap<PartitionNumber, FinalLog>,
+    /// For each partition, the time of each acknowledgement and the highest acknowledged end offset
+    /// up to then.
+    acknowledged: BTreeMap<PartitionNumber, Vec<(u64, i64)>>,
+    first_sequences: BTreeMap<(i64, i16, PartitionNumber), i32>,
+    /// Whether durable data was destroyed. The broker may omit that data but must not return wrong
+    /// data.
+    pub(super) damaged: bool,
+    records_corrupted: bool,
+    checkpoints_lost: bool,
+    /// Whether more than one broker served fetches.
+    pub(super) several_brokers: bool,
+    /// Whether the offsets in a Fetch response may be older than its records.
+    pub(super) bounds_first: bool,
+    /// Whether the topic is compacted.
+    pub(super) compacted: bool,
+    /// Whether tombstones may expire during the run.
+    pub(super) tombstones_expire: bool,
+    /// Tombstones that were sent, by partition and key.
+    pub(super) tombstones: BTreeMap<(PartitionNumber, u64), Vec<u64>>,
+    /// The latest offset of each key that is visible with read_committed at the end.
+    pub(super) latest_offsets: LatestOffsets,
+}
+
+impl<'h> HistoryIndex<'h> {
+    /// Indexes a history.
+    #[must_use]
+    pub fn of(history: &'h History) -> Self {
+        let mut index = Self {
+            history,
+            apps: BTreeMap::new(),
+            txns: BTreeMap::new(),
+            logs: BTreeMap::new(),
+            acknowledged: BTreeMap::new(),
+            first_sequences: BTreeMap::new(),
+            damaged: false,
+            records_corrupted: false,
+            checkpoints_lost: false,
+            several_brokers: false,
+            bounds_first: false,
+            compacted: false,
+            tombstones_expire: false,
+            tombstones: BTreeMap::new(),
+            latest_offsets: LatestOffsets::default(),
+        };
+        for entry in &history.entries {
+            index.add_event(entry.at_us, &entry.event);
+        }
+        if index.damaged {
+            // The final read may have stopped at the damage, so it proves nothing.
+            index.logs.clear();
+        }
+        for (&part, log) in &mut index.logs {
+            log.spans = spans(&log.batches);
+            for &(offset, app) in &log.visible {
+                index.latest_offsets.add(part, offset, app);
+            }
+        }
+        index
+    }
+
+    /// Returns the fetches, each with the time of its response.
+    pub(super) fn fetches(&self) -> impl Iterator<Item = (u64, &'h ObservedFetch)> {
+        self.history.entries.iter().filter_map(|entry| match &entry.event {
+            Event::Fetched(fetch) => Some((entry.at_us, &**fetch)),
+            _ => None,
+        })
+    }
+
+    /// Returns a lower bound for a partition's end offset, from the acknowledgements before
+    /// `before_us`.
+    pub(super) fn acknowledged_end_offset(&self, part: PartitionNumber, before_us: u64) -> i64 {
+        let ends = self.acknowledged.get(&part).map_or(&[][..], Vec::as_slice);
+        let at = ends.partition_point(|&(at_us, _)| at_us < before_us);
+        at.checked_sub(1).map_or(0, |at| ends[at].1)
+    }
+
+    /// Returns the sequence of the first batch that a producer sent to a partition in an epoch.
+    pub(super) fn first_sequence(&self, pid: i64, epoch: i16, part: PartitionNumber) -> i32 {
+        self.first_sequences.get(&(pid, epoch, part)).copied().unwrap_or(0)
+    }
+
+    /// Returns whether recovery may have truncated a log. Without a checkpoint or a snapshot that
+    /// proves otherwise, corruption in the last segment is indistinguishable from a torn write
+    /// (`docs/manual/known-limits.md`).
+    pub(super) const fn may_be_truncated(&self) -> bool {
+        self.records_corrupted && self.checkpoints_lost
+    }
+
+    /// Returns whether the final logs are available.
+    pub(super) fn has_logs(&self) -> bool {
+        !self.logs.is_empty()
+    }
+
+    fn add_event(&mut self, at_us: u64, event: &Event) {
+        match event {
+            &Event::Sent { app, part, txn, pid, epoch, sequence } => {
+                self.first_sequences.entry((pid, epoch, part)).or_insert(sequence);
+                let outcome = OpOutcome::Maybe;
+                let known =
+                    RecordInfo { part, txn, pid, epoch, sent_us: at_us, outcome, offset: None };
+                self.apps.insert(app, known);
+                if is_tombstone(app) {
+                    self.tombstones.entry((part, key_of(app))).or_default().push(app);
+                }
+                if let Some(txn) = txn {
+                    self.txns.entry(txn).or_default().apps.push(app);
+                }
+            }
+            &Event::SendEnded { app, outcome, offset } => {
+                if let Some(known) = self.apps.get_mut(&app) {
+                    (known.outcome, known.offset) = (outcome, offset);
+                    if let (OpOutcome::Ok, Some(offset)) = (outcome, offset) {
+                        let ends = self.acknowledged.entry(known.part).or_default();
+                        let before = ends.last().map_or(0, |&(_, end)| end);
+                        ends.push((at_us, before.max(offset + 1)));
+                    }
+                }
+            }
+            &Event::Begun { txn, id } => self.txns.entry(txn).or_default().id = Some(id),
+            &Event::EndAsked { txn, commit: true } => {
+                self.txns.entry(txn).or_default().commit_asked_us = Some(at_us);
+            }
+            &Event::Ended { txn, commit, outcome } => {
+                self.txns.entry(txn).or_default().ended = Some((commit, outcome));
+            }
+            &Event::Damaged { records } => {
+                self.damaged = true;
+                let lost =
+                    if records { &mut self.records_corrupted } else { &mut self.checkpoints_lost };
+                *lost = true;
+            }
+            Event::BoundsFirst => self.bounds_first = true,
+            &Event::Compacts { tombstones_expire } => {
+                (self.compacted, self.tombstones_expire) = (true, tombstones_expire);
+            }
+            Event::Fetched(fetch) => {
+                self.several_brokers |= fetch.broker > 0;
+                if fetch.is_final {
+                    self.add_final_fetch(at_us, fetch);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn add_final_fetch(&mut self, at_us: u64, fetch: &ObservedFetch) {
+        let log = self.logs.entry(fetch.part).or_default();
+        log.read_us = log.read_us.max(at_us);
+        if fetch.committed {
+            log.visible.extend(deliver(fetch).iter().map(|seen| (seen.offset, seen.app)));
+        } else {
+            log.start = fetch.log_start;
+            log.end = log.end.max(fetch.high_watermark);
+            if log.batches.last().is_some_and(|known| known.last + 1 < fetch.from) {
+                // Records were deleted during the read, and the consumer restarted at the new log
+                // start offset.
+                log.batches.clear();
+            }
+            let known = log.batches.last().map_or(i64::MIN, |batch| batch.last);
+            log.batches.extend(fetch.batches.iter().filter(|batch| batch.base > known).cloned());
+        }
+    }
+}
+
+/// Returns the transactions in a log. Each extends from a producer's first transactional batch to
+/// its next marker.
+fn spans(batches: &[ObservedBatch]) -> Vec<TxnSpan> {
+    let mut spans: Vec<TxnSpan> = Vec::new();
+    let mut open: BTreeMap<i64, usize> = BTreeMap::new();
+    for (batch_index, batch) in batches.iter().enumerate() {
+        match batch.kind {
+            BatchKind::Plain => {}
+            // Compaction emptied this batch. It may belong to an aborted transaction whose marker
+            // was removed.
+            BatchKind::Transactional if batch.apps.is_empty() => {}
+            BatchKind::Transactional => {
+                let at = *open.entry(batch.pid).or_insert_with(|| {
+                    let (pid, first) = (batch.pid, batch.base);
+                    spans.push(TxnSpan { pid, first, marker: None, batches: Vec::new() });
+                    spans.len() - 1
+                });
+                spans[at].batches.push(batch_index);
+            }
+            BatchKind::CommitMarker | BatchKind::AbortMarker => {
+                if let Some(at) = open.remove(&batch.pid) {
+                    spans[at].marker = Some((batch.base, batch.kind == BatchKind::CommitMarker));
+                }
+            }
+        }
+    }
+    spans
+}

@@ -1,0 +1,205 @@
+//! The subcommands and flags of `verdict-sim`.
+
+use std::path::PathBuf;
+
+use clap::{Parser, Subcommand};
+use verdict_core::marks::Mark;
+use verdict_sim::exhaust::Schedule;
+use verdict_sim::world::WorldSize;
+
+/// Deterministic simulator for Verdict's core.
+///
+/// Exit codes: 127 broken invariant, 128 liveness violation, 129 safety violation, 130
+/// nondeterminism.
+#[derive(Parser)]
+#[command(version, about)]
+pub(super) struct Cli {
+    #[command(subcommand)]
+    pub(super) command: Command,
+}
+
+#[derive(Subcommand)]
+pub(super) enum Command {
+    /// Runs many seeds and checks each run for violations.
+    Explore {
+        /// Number of seeds.
+        #[arg(long, default_value_t = 1_000)]
+        seeds: u64,
+        /// Number of threads.
+        #[arg(long, default_value_t = 2)]
+        jobs: usize,
+        /// First seed.
+        #[arg(long, default_value_t = 0)]
+        from: u64,
+        /// Generate only worlds of this size: small, medium or large.
+        #[arg(long, value_parser = parse_size)]
+        size: Option<WorldSize>,
+        /// Run only the seeds that generate a cluster, about one in eight.
+        #[arg(long, conflicts_with = "os")]
+        clusters: bool,
+        /// Run only single-broker worlds, all with durability=os.
+        #[arg(long, conflicts_with = "bucket")]
+        os: bool,
+        /// Generate only worlds with one to three brokers that store their logs in a bucket.
+        #[arg(long, conflicts_with = "clusters")]
+        bucket: bool,
+        /// Stop after this many failing seeds.
+        #[arg(long, default_value_t = 10)]
+        failures: usize,
+        /// Run every Nth seed twice to check determinism (0 disables).
+        #[arg(long, default_value_t = 50)]
+        check_every: u64,
+        /// Save each failing seed to this directory as `seed-N.toml`.
+        #[arg(long)]
+        save: Option<PathBuf>,
+        /// Print the seeds that hit this coverage mark.
+        #[arg(long, value_parser = parse_mark)]
+        reaches: Option<Mark>,
+    },
+    /// Runs a single seed.
+    Run {
+        /// Seed to run.
+        #[arg(long)]
+        seed: u64,
+        /// World size, if the seed was explored with `--size`.
+        #[arg(long, value_parser = parse_size)]
+        size: Option<WorldSize>,
+        /// Use durability=os, if the seed was explored with `--os`.
+        #[arg(long)]
+        os: bool,
+        /// Store logs in a bucket, if the seed was explored with `--bucket`.
+        #[arg(long)]
+        bucket: bool,
+        /// Print one line per event; `--trace=disk` also prints every file operation.
+        #[arg(long, value_enum, num_args = 0..=1, require_equals = true,
+              default_missing_value = "events")]
+        trace: Option<TraceLevel>,
+        /// Write a timeline of the run to this HTML file.
+        #[arg(long, value_name = "FILE")]
+        page: Option<PathBuf>,
+    },
+    /// Minimizes a recorded run while the same oracle still reports a violation.
+    Shrink {
+        /// Recorded run, as written by `explore --save`, or a saved seed.
+        file: PathBuf,
+        /// Stop after this many seconds.
+        #[arg(long, default_value_t = 60)]
+        time_limit_s: u64,
+        /// Output file. The default for `x.toml` is `x.shrunk.toml`.
+        #[arg(long)]
+        to: Option<PathBuf>,
+    },
+    /// Explores seeds for hours, checks the canary and determinism, and saves and shrinks failures.
+    Nightly {
+        /// Duration in hours.
+        #[arg(long, default_value_t = 8.0)]
+        hours: f64,
+        /// Number of threads.
+        #[arg(long, default_value_t = 2)]
+        jobs: usize,
+        /// First seed.
+        #[arg(long, default_value_t = 0)]
+        from: u64,
+        /// Directory in which to save failing seeds.
+        #[arg(long, default_value = "found")]
+        save: PathBuf,
+        /// Seconds between progress lines.
+        #[arg(long, default_value_t = 60)]
+        every_s: u64,
+        /// Time limit for shrinking each failure, in seconds.
+        #[arg(long, default_value_t = 120)]
+        shrink_s: u64,
+    },
+    /// Runs a world with a deliberate defect, and fails if the oracles do not detect it.
+    Canary {
+        /// Save the run to this file.
+        #[arg(long)]
+        save: Option<PathBuf>,
+    },
+    /// Tries every schedule of a small world: two producers, two partitions, one crash.
+    Exhaust {
+        /// Stop after this many seconds.
+        #[arg(long, default_value_t = 60)]
+        time_limit_s: u64,
+        /// Maximum number of delayed events per schedule. By default it grows until the time limit.
+        #[arg(long)]
+        late: Option<u32>,
+        /// Run only this schedule, in the form printed with a failure.
+        #[arg(long)]
+        schedule: Option<Schedule>,
+        /// Give both producers of that schedule the same transactional ID, so that one fences the
+        /// other.
+        #[arg(long, requires = "schedule")]
+        takeover: bool,
+        /// Print one line per event of that schedule.
+        #[arg(long, requires = "schedule")]
+        trace: bool,
+        /// Write a timeline of that schedule to this HTML file.
+        #[arg(long, value_name = "FILE", requires = "schedule")]
+        page: Option<PathBuf>,
+    },
+    /// Runs scenario files, saved seeds and recorded runs.
+    Replay {
+        /// Files to run.
+        #[arg(required = true)]
+        files: Vec<PathBuf>,
+        /// Print one line per event; `--trace=disk` also prints every file operation.
+        #[arg(long, value_enum, num_args = 0..=1, require_equals = true,
+              default_missing_value = "events")]
+        trace: Option<TraceLevel>,
+        /// Write a timeline of the run to this HTML file. Requires a single input file.
+        #[arg(long, value_name = "FILE")]
+        page: Option<PathBuf>,
+    },
+    /// Prints the history of a seed (the events that its clients observed) as JSON lines.
+    History {
+        /// Seed to run.
+        #[arg(long)]
+        seed: u64,
+        /// World size, if the seed was explored with `--size`.
+        #[arg(long, value_parser = parse_size)]
+        size: Option<WorldSize>,
+        /// Use durability=os, if the seed was explored with `--os`.
+        #[arg(long)]
+        os: bool,
+        /// Store logs in a bucket, if the seed was explored with `--bucket`.
+        #[arg(long)]
+        bucket: bool,
+    },
+    /// Checks a history for violations. It may come from this simulator or from any broker.
+    #[command(alias = "judge")]
+    Check {
+        /// History file, in JSON lines format.
+        file: PathBuf,
+    },
+    /// Prints a combined trace hash of many seeds, for comparison between processes.
+    Hash {
+        /// Number of seeds.
+        #[arg(long, default_value_t = 1_000)]
+        seeds: u64,
+        /// Number of threads.
+        #[arg(long, default_value_t = 2)]
+        jobs: usize,
+        /// First seed.
+        #[arg(long, default_value_t = 0)]
+        from: u64,
+    },
+}
+
+/// The level of detail of `--trace`.
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum TraceLevel {
+    /// Client events, requests, responses, broker restarts and faults.
+    Events,
+    /// All events and every file operation.
+    Disk,
+}
+
+fn parse_size(name: &str) -> Result<WorldSize, String> {
+    WorldSize::from_name(name)
+        .ok_or_else(|| format!("unknown world size \"{name}\": expected small, medium or large"))
+}
+
+fn parse_mark(name: &str) -> Result<Mark, String> {
+    Mark::from_name(name).ok_or_else(|| format!("unknown coverage mark \"{name}\""))
+}

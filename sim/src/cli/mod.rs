@@ -1,0 +1,134 @@
+//! Parses the command line and dispatches to a subcommand.
+
+mod args;
+mod exhaust;
+mod explore;
+mod history;
+mod run;
+mod shrink;
+
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use clap::Parser;
+use verdict_sim::exhaust::{TxnIdSharing, run_schedule};
+use verdict_sim::explore::Exploration;
+use verdict_sim::nightly::NightlyConfig;
+use verdict_sim::say;
+use verdict_sim::world::{Seed, WorldOverrides, WorldSize};
+
+use self::args::{Cli, Command, TraceLevel};
+use self::exhaust::{exhaust_and_report, schedule_command};
+use self::explore::explore_and_report;
+use self::history::{check_history_file, print_history};
+use self::run::{make_trace, replay, report_run, run_canary, run_one};
+use self::shrink::shrink_file;
+
+pub(crate) fn main() -> ExitCode {
+    // Panics are caught per seed and reported with it.
+    std::panic::set_hook(Box::new(|info| eprintln!("{info}")));
+    match Cli::parse().command {
+        Command::Explore {
+            seeds,
+            jobs,
+            from,
+            size,
+            clusters,
+            os,
+            bucket,
+            failures,
+            check_every,
+            save,
+            reaches,
+        } => {
+            let most_failures = failures.max(1);
+            let given = given(size, os, bucket);
+            let plan =
+                Exploration { from, given, clusters, seeds, jobs, check_every, most_failures };
+            explore_and_report(plan, save.as_deref(), reaches)
+        }
+        Command::Run { seed, size, os, bucket, trace, page } => {
+            run_one(Seed { number: seed, given: given(size, os, bucket) }, trace, page.as_deref())
+        }
+        Command::History { seed, size, os, bucket } => {
+            print_history(Seed { number: seed, given: given(size, os, bucket) })
+        }
+        Command::Check { file } => check_history_file(&file),
+        Command::Replay { files, page: Some(_), .. } if files.len() > 1 => {
+            eprintln!("--page requires a single input file");
+            ExitCode::from(2)
+        }
+        Command::Replay { files, trace, page } => replay(&files, trace, page.as_deref()),
+        Command::Shrink { file, time_limit_s, to } => {
+            shrink_file(&file, Duration::from_secs(time_limit_s), to)
+        }
+        Command::Nightly { hours, jobs, from, save, every_s, shrink_s } => {
+            // Panics are saved as failures, so the nightly run does not print each one.
+            std::panic::set_hook(Box::new(|_| {}));
+            let nightly = NightlyConfig {
+                time: Duration::from_secs_f64(hours.clamp(0.0, 1_000.0) * 3_600.0),
+                jobs,
+                from,
+                save,
+                every: Duration::from_secs(every_s),
+                shrink: Duration::from_secs(shrink_s),
+                sample: 100,
+            };
+            ExitCode::from(nightly.run(&stop_flag()).exit_code)
+        }
+        Command::Exhaust { schedule: Some(schedule), takeover, trace, page, .. } => {
+            let trace = make_trace(trace.then_some(TraceLevel::Events), page.as_deref());
+            let ids = if takeover { TxnIdSharing::Same } else { TxnIdSharing::Own };
+            let run = run_schedule(ids, &schedule, false, trace);
+            let command = schedule_command(ids, &schedule);
+            say!("{command}");
+            report_run(run, page.as_deref(), "A schedule of two producers", command)
+        }
+        Command::Exhaust { time_limit_s, late, .. } => {
+            // A panic is a failure and is reported with its schedule.
+            std::panic::set_hook(Box::new(|_| {}));
+            exhaust_and_report(Duration::from_secs(time_limit_s), late.unwrap_or(u32::MAX))
+        }
+        Command::Canary { save } => run_canary(save.as_deref()),
+        Command::Hash { seeds, jobs, from } => {
+            let plan = Exploration { from, seeds, jobs, ..Exploration::default() };
+            let summary = verdict_sim::explore::explore(plan, |_, _| {});
+            say!("{:016x} over {} seeds from {from}", summary.hash, summary.seeds);
+            ExitCode::SUCCESS
+        }
+    }
+}
+
+/// Builds the world overrides from the command line. Options that are not set are drawn from the
+/// seed.
+fn given(size: Option<WorldSize>, os: bool, bucket: bool) -> WorldOverrides {
+    WorldOverrides { size, os: os.then_some(true), bucket: bucket.then_some(true) }
+}
+
+/// Returns a flag that Ctrl-C sets. A second Ctrl-C exits immediately.
+fn stop_flag() -> Arc<AtomicBool> {
+    let stop = Arc::new(AtomicBool::new(false));
+    let set = Arc::clone(&stop);
+    let installed = ctrlc::set_handler(move || {
+        if set.swap(true, Ordering::Relaxed) {
+            std::process::exit(130);
+        }
+        eprintln!("stopping; results so far are kept (press Ctrl-C again to exit immediately)");
+    });
+    if let Err(error) = installed {
+        eprintln!("failed to install the Ctrl-C handler, so Ctrl-C will exit immediately: {error}");
+    }
+    stop
+}
+
+#[allow(
+    clippy::disallowed_methods,
+    reason = "elapsed time is only reported and does not affect a run"
+)]
+fn timed<T>(act: impl FnOnce() -> T) -> (T, Duration) {
+    let began = Instant::now();
+    let result = act();
+    (result, began.elapsed())
+}

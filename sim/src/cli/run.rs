@@ -1,0 +1,133 @@
+//! The subcommands that execute single runs: `run`, `replay` and `canary`.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use verdict_core::marks::Mark;
+use verdict_sim::explore::{RunFailure, RunResult, run_seed};
+use verdict_sim::save::commit;
+use verdict_sim::scenario::Scenario;
+use verdict_sim::trace::{Trace, TraceDetail};
+use verdict_sim::world::Seed;
+use verdict_sim::{page, say, stdout};
+
+use super::args::TraceLevel;
+
+pub(super) fn make_trace(wanted: Option<TraceLevel>, page: Option<&Path>) -> Trace {
+    let trace = match wanted {
+        None => Trace::quiet(),
+        Some(TraceLevel::Events) => Trace::printed(TraceDetail::Events),
+        Some(TraceLevel::Disk) => Trace::printed(TraceDetail::Disk),
+    };
+    if page.is_some() { trace.with_timeline() } else { trace }
+}
+
+/// Writes the HTML timeline of a run if `path` is set. Returns `false` if the write fails.
+fn write_page(path: Option<&Path>, title: &str, command: String, run: &mut RunResult) -> bool {
+    let Some(path) = path else { return true };
+    let facts = [("to reproduce:", command), ("commit", commit())];
+    match page::write(path, title, &facts, run) {
+        Ok(()) => {
+            say!("wrote the timeline to {}; open it in a browser", path.display());
+            true
+        }
+        Err(error) => {
+            eprintln!("failed to write {}: {error}", path.display());
+            false
+        }
+    }
+}
+
+pub(super) fn run_canary(save: Option<&Path>) -> ExitCode {
+    let (recorded, run) = match verdict_sim::canary::check() {
+        Ok(found) => found,
+        Err(reason) => {
+            say!("CANARY: {reason}");
+            return ExitCode::from(1);
+        }
+    };
+    let Some(failure) = &run.failure else { return ExitCode::from(1) };
+    say!("canary detected as expected: {failure}");
+    let text = save.map(|path| {
+        let text = recorded.to_file(None, &run, failure, &commit());
+        text.map_err(std::io::Error::other).and_then(|text| std::fs::write(path, text))
+    });
+    if let Some(Err(error)) = text {
+        say!("failed to save the run: {error}");
+        return ExitCode::from(1);
+    }
+    ExitCode::SUCCESS
+}
+
+pub(super) fn run_one(seed: Seed, trace: Option<TraceLevel>, page: Option<&Path>) -> ExitCode {
+    say!("{seed}");
+    let run = run_seed(seed, make_trace(trace, page));
+    say!(
+        "hash {:016x}, {} inputs, {} operations, {} broker starts, {:.3} simulated s",
+        run.hash,
+        run.inputs,
+        run.operations,
+        run.lives,
+        run.simulated.as_secs_f64()
+    );
+    let hit = Mark::ALL.iter().zip(&run.marks).filter(|&(_, &count)| count > 0);
+    for (mark, count) in hit {
+        say!("  {count:>8} {}", mark.name());
+    }
+    let command = format!("verdict-sim run {seed}");
+    report_run(run, page, &format!("Seed {}", seed.number), command)
+}
+
+/// Writes the HTML timeline if requested, prints the failure if there is one, and returns the exit
+/// code.
+pub(super) fn report_run(
+    mut run: RunResult,
+    page: Option<&Path>,
+    title: &str,
+    command: String,
+) -> ExitCode {
+    let written = write_page(page, title, command, &mut run);
+    match run.failure {
+        Some(failure) => {
+            stdout::found(failure.exit_code());
+            say!("{failure}");
+            ExitCode::from(failure.exit_code())
+        }
+        None if !written => ExitCode::FAILURE,
+        None => ExitCode::SUCCESS,
+    }
+}
+
+pub(super) fn replay(
+    files: &[PathBuf],
+    trace: Option<TraceLevel>,
+    page: Option<&Path>,
+) -> ExitCode {
+    let mut code = ExitCode::SUCCESS;
+    for path in files {
+        let scenario = match Scenario::load(path) {
+            Ok(scenario) => scenario,
+            Err(error) => {
+                say!("{}: {error}", path.display());
+                code = ExitCode::from(127);
+                continue;
+            }
+        };
+        say!("{}: {}", path.display(), scenario.title);
+        let mut run = scenario.run(make_trace(trace, page));
+        let command = format!("verdict-sim replay {}", path.display());
+        if !write_page(page, &scenario.title, command, &mut run) {
+            code = ExitCode::FAILURE;
+        }
+        for difference in scenario.differences(&commit(), &run) {
+            say!("  note: {difference}");
+        }
+        if let Some(complaint) = scenario.complaint(&run) {
+            let failed = run.failure.as_ref().map_or(129, RunFailure::exit_code);
+            stdout::found(failed);
+            say!("  FAILED {complaint}");
+            code = ExitCode::from(failed);
+        }
+    }
+    code
+}

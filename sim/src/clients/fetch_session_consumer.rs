@@ -1,0 +1,285 @@
+//! A consumer that fetches all partitions in an incremental fetch session (KIP-227), as all current
+//! clients do.
+//!
+//! A request lists only the partitions that changed since the previous request, and a response only
+//! those with new data. Two things expose a mismatch between the client's and the broker's session
+//! state. A lost response makes the client resend a request with an outdated session epoch. At the
+//! end of the run, every consumer must have read all records through its session.
+//!
+//! The consumer sends the leader epoch of its last record. If the broker reports a diverging epoch,
+//! the consumer rewinds to that offset, and an oracle checks whether the log really diverged.
+
+use verdict_core::io::ConnId;
+use verdict_core::wire::Response;
+
+use super::admin::list_offsets;
+use super::error_codes::{
+    FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH, NONE, OFFSET_OUT_OF_RANGE,
+};
+use super::fetching::{fetch_in_session, read_fetches};
+use super::session::ClientSession;
+use super::{TOPIC, code_of};
+use crate::choices::{Choices, Label};
+use crate::env::Env;
+use crate::history::{ClientId, Event, PartitionNumber};
+use crate::requests::listed_offset;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum SessionConsumerCall {
+    Fetch,
+    /// Looks up the log start offset after records were deleted past the consumer's position.
+    Earliest(PartitionNumber),
+}
+
+/// The consumer's state for one partition, including its view of the broker's session.
+#[derive(Clone, Copy, Debug, Default)]
+struct SessionPartition {
+    /// The next offset to be read.
+    next: i64,
+    /// The leader epoch of the last batch read.
+    epoch: Option<i32>,
+    /// The offset and epoch last sent in the session, or `None` if the partition is not in the
+    /// session.
+    sent: Option<(i64, i32)>,
+    /// Whether `next` is out of range.
+    out_of_range: bool,
+    /// Whether the partition is paused.
+    paused: bool,
+}
+
+/// A consumer that uses an incremental fetch session.
+#[derive(Clone, Debug)]
+pub struct FetchSessionConsumer {
+    client: ClientId,
+    committed: bool,
+    session: ClientSession<SessionConsumerCall>,
+    partitions: Vec<SessionPartition>,
+    id: i32,
+    epoch: i32,
+    next_us: u64,
+    pace_ms: u64,
+    /// The number of consecutive empty fetches.
+    empty_fetches: u32,
+    /// Set while the auditor reads. The consumer then sends no requests and records no events.
+    suspended: bool,
+    /// The end offset of each partition, as read by the auditor.
+    ends: Option<Vec<i64>>,
+}
+
+impl FetchSessionConsumer {
+    /// Creates a consumer of `parts` partitions.
+    #[must_use]
+    pub fn new(client: ClientId, committed: bool, parts: PartitionNumber, pace_ms: u64) -> Self {
+        Self {
+            client,
+            committed,
+            session: ClientSession::new(client, 1),
+            partitions: vec![SessionPartition::default(); usize::from(parts)],
+            id: 0,
+            epoch: 0,
+            next_us: 0,
+            pace_ms,
+            empty_fetches: 0,
+            suspended: false,
+            ends: None,
+        }
+    }
+
+    /// Suspends the consumer while the auditor reads.
+    pub fn hold(&mut self) {
+        self.suspended = true;
+    }
+
+    /// Resumes the consumer, which must now reach the given end offsets.
+    pub fn catch_up(&mut self, env: &mut Env, ends: &[i64]) {
+        self.suspended = false;
+        self.ends = Some(ends.to_vec());
+        self.pace_ms = 1;
+        self.next_us = env.now_us;
+        env.wake(self.client, env.now_us);
+    }
+
+    fn behind(&self) -> impl Iterator<Item = (usize, i64)> {
+        let ends = self.ends.iter().flatten().copied().enumerate();
+        ends.filter(|&(part, end)| self.partitions[part].next < end)
+    }
+
+    pub(super) const fn reads_committed(&self) -> bool {
+        self.committed
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.ends.is_some() && self.behind().next().is_none()
+    }
+
+    pub(super) fn waits_for(&self) -> String {
+        let behind: Vec<String> = self
+            .behind()
+            .map(|(part, end)| {
+                format!("partition {part} at offset {} of {end}", self.partitions[part].next)
+            })
+            .collect();
+        format!("session {} at epoch {}: {}", self.id, self.epoch, behind.join(", "))
+    }
+
+    /// Simulates a crash. The consumer restarts from the beginning of each log in a new session.
+    pub(super) fn lose_power(&mut self, env: &mut Env) {
+        self.session.abandon(env);
+        self.partitions.fill(SessionPartition::default());
+        (self.id, self.epoch) = (0, 0);
+        env.wake(self.client, env.now_us.max(self.next_us));
+    }
+
+    pub(super) fn wake(&mut self, env: &mut Env) {
+        // A fetch that timed out is simply sent again.
+        let _ = self.session.wake(env);
+        if self.suspended || self.is_done() || !self.session.is_idle() || env.now_us < self.next_us
+        {
+            return;
+        }
+        if let Some(part) = self.partitions.iter().position(|partition| partition.out_of_range) {
+            let part = part as PartitionNumber;
+            return self.session.call(
+                env,
+                SessionConsumerCall::Earliest(part),
+                7,
+                list_offsets(TOPIC, part, -2),
+            );
+        }
+        self.fetch(env);
+    }
+
+    /// Sends an incremental fetch, or a full fetch if a session has to be created.
+    fn fetch(&mut self, env: &mut Env) {
+        self.update_paused(env);
+        let is_full = self.epoch == 0;
+        let mut wanted = Vec::new();
+        let mut forgotten = Vec::new();
+        for (part, partition) in (0..).zip(&mut self.partitions) {
+            if is_full {
+                partition.sent = None;
+            }
+            if partition.paused {
+                forgotten.extend(partition.sent.take().map(|_| part));
+            } else {
+                let at = (partition.next, partition.epoch.unwrap_or(-1));
+                if partition.sent.replace(at) != Some(at) {
+                    wanted.push((part, at.0, at.1));
+                }
+            }
+        }
+        let max = 300 + env.choices.of(self.client).below(Label::Count, 6_000) as i32;
+        let at = (self.id, self.epoch);
+        let request = fetch_in_session(at, &wanted, &forgotten, self.committed, 200, max);
+        self.session.call(env, SessionConsumerCall::Fetch, 12, request);
+    }
+
+    /// Resumes all partitions, then occasionally pauses one for the next fetch, as an application
+    /// may.
+    fn update_paused(&mut self, env: &mut Env) {
+        for partition in &mut self.partitions {
+            partition.paused = false;
+        }
+        if self.ends.is_none() && self.partitions.len() > 1 {
+            let choices = &mut env.choices.of(self.client);
+            if choices.below(Label::Operation, 8) == 7 {
+                let part = choices.below(Label::Target, self.partitions.len() as u32);
+                self.partitions[part as usize].paused = true;
+            }
+        }
+    }
+
+    pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.session.on_disconnect(env, conn);
+    }
+
+    pub(super) fn on_response(
+        &mut self,
+        env: &mut Env,
+        conn: ConnId,
+        corr: u32,
+        response: Response,
+    ) {
+        let Some((index, call)) = self.session.take(conn, corr) else { return };
+        if let SessionConsumerCall::Earliest(part) = call.kind {
+            if code_of(&response) != NONE {
+                return self.session.retry(env, index, call);
+            }
+            let partition = &mut self.partitions[usize::from(part)];
+            partition.next = listed_offset(&response).unwrap_or(0).max(partition.next);
+            // The last record read was deleted, and the log may no longer know its epoch.
+            partition.epoch = None;
+            partition.out_of_range = false;
+            return self.wake(env);
+        }
+        let Response::Fetch(fetch_response) = &response else { return };
+        match fetch_response.data.error_code {
+            NONE => self.advance_session(fetch_response.data.session_id),
+            FETCH_SESSION_ID_NOT_FOUND => (self.id, self.epoch) = (0, 0),
+            INVALID_FETCH_SESSION_EPOCH => self.epoch = 0,
+            _ => return self.session.retry(env, index, call),
+        }
+        self.empty_fetches += 1;
+        self.handle_divergence(env, &response);
+        self.handle_records(env, &response, call.asked_us);
+        let pace = env.choices.of(self.client).between(Label::Think, 1, self.pace_ms.max(1));
+        self.next_us = env.now_us + env.retry_backoff(pace * 1_000, self.empty_fetches);
+        env.wake(self.client, self.next_us);
+    }
+
+    /// Advances the session after a successful response. An `id` of 0 means that the broker did not
+    /// create a session.
+    fn advance_session(&mut self, id: i32) {
+        self.epoch = if id == 0 { 0 } else { self.epoch + 1 };
+        self.id = id;
+    }
+
+    /// Rewinds each partition for which the response reports a diverging epoch, and records that
+    /// for the oracles.
+    fn handle_divergence(&mut self, env: &mut Env, response: &Response) {
+        let Response::Fetch(fetch_response) = response else { return };
+        for data in fetch_response.data.responses.iter().flat_map(|topic| &topic.partitions) {
+            let (epoch, end) = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
+            let part = data.partition_index as PartitionNumber;
+            let Some(partition) = self.partitions.get_mut(usize::from(part)).filter(|_| epoch >= 0)
+            else {
+                continue;
+            };
+            partition.next = partition.next.min(end);
+            if let Some(asked) = partition.epoch.take().filter(|_| !self.suspended) {
+                let log_start = data.log_start_offset;
+                let ended = Event::LeaderEpochEnded { part, asked, epoch, end, log_start };
+                env.note(self.client, ended);
+            }
+        }
+    }
+
+    fn handle_records(&mut self, env: &mut Env, response: &Response, asked_us: u64) {
+        let from = |part: PartitionNumber| {
+            self.partitions.get(usize::from(part)).map_or(0, |partition| partition.next)
+        };
+        for (part, code, fetched) in read_fetches(response, from, self.committed, asked_us) {
+            let Some(partition) = self.partitions.get_mut(usize::from(part)) else { continue };
+            match (code, fetched) {
+                (NONE, Some(fetched)) => {
+                    if let Some(last) = fetched.batches.last() {
+                        partition.next = last.last + 1;
+                        partition.epoch = Some(last.leader_epoch);
+                        self.empty_fetches = 0;
+                    }
+                    // The log may still grow by the marker of an empty transaction that timed out.
+                    let end = self.ends.as_ref().map(|ends| ends[usize::from(part)]);
+                    if !self.suspended && end.is_none_or(|end| fetched.high_watermark <= end) {
+                        env.note(self.client, Event::Fetched(Box::new(fetched)));
+                    }
+                }
+                (NONE, None) => {
+                    let reason =
+                        format!("Fetch response for partition {part} contains malformed batches");
+                    env.note(self.client, Event::Stuck { reason });
+                }
+                (code, _) => partition.out_of_range |= code == OFFSET_OUT_OF_RANGE,
+            }
+        }
+    }
+}

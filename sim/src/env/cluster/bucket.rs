@@ -1,0 +1,227 @@
+//! The simulated bucket and its faults. A successful conditional PUT can report that the object
+//! already exists, and an operation without a response can still take effect, possibly much later.
+
+use std::collections::BTreeMap;
+
+use verdict_core::cluster::{
+    BucketOp, BucketOutcome, BucketResult, BucketTicket, ClusterInput, PartitionLeader,
+    UnknownOutcome,
+};
+use verdict_core::in_memory;
+use verdict_core::types::PartitionId;
+use verdict_page::StepKind;
+
+use super::PlacedTopic;
+use super::bucket_invariants::BucketInvariants;
+use crate::choices::{Choices, Fault, Label};
+use crate::env::Env;
+use crate::env::event_queue::{BucketOpFate, ScheduledEvent};
+use crate::env::scripted_faults::FaultAction;
+use crate::history::Event;
+
+/// The maximum time that a broker waits for a lost response, in microseconds.
+const TIMEOUT_US: u64 = 1_000_000;
+/// The maximum delay after which such an operation can still take effect, in microseconds.
+const MAX_LATE_APPLY_US: u64 = 40_000_000;
+
+/// An in-memory bucket with invariant checks.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SimBucket {
+    pub(crate) memory: in_memory::InMemoryBucket,
+    invariants: BucketInvariants,
+    /// Per broker: the time until which it cannot reach the bucket.
+    cut_until_us: BTreeMap<usize, u64>,
+}
+
+impl SimBucket {
+    /// Performs an operation.
+    pub(crate) fn perform(&mut self, op: BucketOp) -> BucketOutcome {
+        if let BucketOp::Delete { key } = &op {
+            self.invariants.assert_deletable(&self.memory, key);
+        }
+        self.memory.perform(op)
+    }
+
+    /// Returns the topics and their current leaders, according to the metadata in the bucket.
+    fn topics(&self) -> Vec<PlacedTopic> {
+        let mut topics: Vec<PlacedTopic> = Vec::new();
+        for (name, id, leader) in self.invariants.observer.leaders() {
+            if topics.last().is_none_or(|last| last.id != id.topic_id) {
+                topics.push(PlacedTopic {
+                    name: name.clone(),
+                    id: id.topic_id,
+                    configs: Vec::new(),
+                    leaders: Vec::new(),
+                });
+            }
+            let leader = leader.unwrap_or(PartitionLeader { node: 1, epoch: -1 });
+            topics.last_mut().expect("a topic was pushed above").leaders.push(leader);
+        }
+        topics
+    }
+}
+
+impl Env {
+    /// Returns whether the brokers store their logs in a bucket.
+    pub(crate) fn has_bucket(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.bucket.is_some())
+    }
+
+    /// Sends a broker's operation to the bucket.
+    pub(crate) fn send_to_bucket(
+        &mut self,
+        (broker, incarnation): (usize, u32),
+        ticket: BucketTicket,
+        op: BucketOp,
+    ) {
+        let mut at = self.now_us + self.choices.between(Label::Latency, 200, 5_000);
+        let mut fate = self.bucket_fate(broker, &op);
+        match self.scripted_faults.bucket(op.name(), op.key(), broker) {
+            Some(FaultAction::Unheard(us)) => (fate, at) = (BucketOpFate::ResponseLost, at + us),
+            Some(FaultAction::Delay(us)) => at += us,
+            Some(FaultAction::Repeated) => fate = BucketOpFate::Repeated,
+            Some(FaultAction::Conflict) => fate = BucketOpFate::Conflict,
+            Some(FaultAction::Drop) => fate = BucketOpFate::RequestLost,
+            Some(FaultAction::Cut(us)) => {
+                self.cut_off(broker, us);
+                fate = BucketOpFate::RequestLost;
+            }
+            Some(action) => {
+                self.queue.push(self.now_us, ScheduledEvent::ScriptedFault { act: action })
+            }
+            None => {}
+        }
+        if fate == BucketOpFate::ResponseLost && self.choices.below(Label::BucketFate, 3) == 2 {
+            // An operation that timed out can still take effect much later.
+            at += self.choices.between(Label::BucketFate, 100_000, MAX_LATE_APPLY_US);
+        }
+        if self.choices.chance(Label::ConfirmDelayed, self.profile.rate(Fault::ConfirmDelayed)) {
+            at += self.choices.between(Label::ConfirmFate, 10_000, 900_000);
+        }
+        if matches!(fate, BucketOpFate::ResponseLost | BucketOpFate::RequestLost) {
+            let until = self.now_us + self.choices.between(Label::BucketFate, 10_000, TIMEOUT_US);
+            self.schedule_bucket_result((broker, incarnation), until, ticket, Err(UnknownOutcome));
+        }
+        if fate != BucketOpFate::RequestLost {
+            let op = Box::new(op);
+            self.queue.push(at, ScheduledEvent::Bucket { broker, incarnation, ticket, op, fate });
+        }
+    }
+
+    fn bucket_fate(&mut self, broker: usize, op: &BucketOp) -> BucketOpFate {
+        let (now_us, cut) = (self.now_us, self.profile.rate(Fault::BucketCut));
+        if self.choices.chance(Label::BucketCut, cut) {
+            let us = self.choices.between(Label::BucketFate, 100_000, 8_000_000);
+            self.cut_off(broker, us);
+        }
+        let cut_until = self.bucket_mut().and_then(|bucket| bucket.cut_until_us.get(&broker));
+        if cut_until.is_some_and(|until| *until > now_us) {
+            return BucketOpFate::RequestLost;
+        }
+        if !self.choices.chance(Label::BucketFails, self.profile.rate(Fault::BucketFails)) {
+            return BucketOpFate::Success;
+        }
+        let is_put = matches!(op, BucketOp::Create { .. });
+        match self.choices.below(Label::BucketFate, if is_put { 4 } else { 2 }) {
+            0 => BucketOpFate::ResponseLost,
+            1 => BucketOpFate::RequestLost,
+            2 => BucketOpFate::Repeated,
+            _ => BucketOpFate::Conflict,
+        }
+    }
+
+    /// Makes the bucket unreachable from a broker for `us` microseconds.
+    fn cut_off(&mut self, broker: usize, us: u64) {
+        let until = self.now_us + us;
+        if let Some(bucket) = self.bucket_mut() {
+            bucket.cut_until_us.insert(broker, until);
+        }
+        let now_us = self.now_us;
+        self.trace.update_timeline(|timeline| {
+            timeline.broker(now_us, broker, StepKind::Fault, "cannot reach the bucket");
+        });
+        if self.trace.wants_lines() {
+            self.trace.line(now_us, &format!("b{broker}"), "cannot reach the bucket");
+        }
+    }
+
+    fn bucket_mut(&mut self) -> Option<&mut SimBucket> {
+        self.cluster.as_mut()?.bucket.as_mut()
+    }
+
+    fn schedule_bucket_result(
+        &mut self,
+        (broker, incarnation): (usize, u32),
+        at: u64,
+        ticket: BucketTicket,
+        result: BucketResult,
+    ) {
+        let input = Box::new(ClusterInput::Bucket { ticket, result });
+        self.queue.push(at, ScheduledEvent::ClusterInput { broker, incarnation, input });
+    }
+
+    /// Applies an operation that has reached the bucket, even if the broker has crashed since.
+    pub(crate) fn apply_bucket_op(
+        &mut self,
+        (broker, incarnation): (usize, u32),
+        ticket: BucketTicket,
+        (op, fate): (BucketOp, BucketOpFate),
+    ) {
+        let Some(bucket) = self.bucket_mut() else { return };
+        let outcome = match fate {
+            BucketOpFate::Conflict => BucketOutcome::Exists,
+            BucketOpFate::Repeated => {
+                bucket.perform(op);
+                BucketOutcome::Exists
+            }
+            _ => bucket.perform(op),
+        };
+        if bucket.invariants.observe(&bucket.memory) {
+            self.on_new_metadata();
+        }
+        if fate != BucketOpFate::ResponseLost {
+            let at = self.now_us + self.choices.between(Label::Latency, 200, 5_000);
+            self.schedule_bucket_result((broker, incarnation), at, ticket, Ok(outcome));
+        }
+    }
+
+    /// Updates the leaders after new metadata was written to the bucket.
+    fn on_new_metadata(&mut self) {
+        let Some(cluster) = &mut self.cluster else { return };
+        let Some(bucket) = &cluster.bucket else { return };
+        let before = cluster.leaders();
+        cluster.topics = bucket.topics();
+        let before: BTreeMap<PartitionId, PartitionLeader> = before.into_iter().collect();
+        let moved = cluster
+            .leaders()
+            .into_iter()
+            .filter(|(id, leader)| before.get(id).is_some_and(|before| before != leader));
+        for (id, leader) in moved.collect::<Vec<_>>() {
+            if self.trace.wants_lines() {
+                let text = format!(
+                    "leader of {id:?} is now b{} at epoch {}",
+                    leader.node - 1,
+                    leader.epoch
+                );
+                self.trace.line(self.now_us, "world", &text);
+            }
+            self.note_leader_change(id);
+            if self.is_txn_coordinator_partition(id) {
+                // The new coordinator recomputes the ages of transactions with its own clock.
+                self.history.push(self.now_us, 0, Event::Served);
+            }
+        }
+    }
+
+    /// Makes the bucket reachable from all brokers.
+    pub(super) fn heal_bucket(&mut self) {
+        if let Some(bucket) = self.bucket_mut() {
+            bucket.cut_until_us.clear();
+        }
+    }
+
+    /// Returns the bucket, if the world has one.
+    pub(crate) fn bucket(&self) -> Option<&SimBucket> {
+        self.cluster.as_ref()?.bucket.as_ref()
+    }
+}

@@ -1,0 +1,174 @@
+//! Changes partition leaders, and notifies the old leader and the other brokers after independent
+//! delays.
+
+use kacrab_protocol::generated::AlterPartitionReassignmentsRequestData;
+use kacrab_protocol::generated::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use verdict_core::cluster::{PartitionLeader, PeerRequestId};
+use verdict_core::types::{PartitionId, TRANSACTION_STATE_TOPIC};
+use verdict_core::wire::Request;
+use verdict_page::StepKind;
+
+use crate::choices::{Choices, Fault, Label};
+use crate::env::Env;
+use crate::env::event_queue::ScheduledEvent;
+
+/// An incarnation that no broker has. Responses addressed to it are dropped.
+const NO_INCARNATION: u32 = u32::MAX;
+
+impl Env {
+    /// Changes the leader of a partition. The old leader and the other brokers are notified after
+    /// independent delays.
+    pub(crate) fn move_leader(&mut self, id: PartitionId, to: usize) {
+        if self.has_bucket() {
+            return self.reassign(id, to);
+        }
+        let Some(leader) = self.cluster_mut().leader_mut(id) else { return };
+        let old = leader.node as usize - 1;
+        *leader = PartitionLeader { node: to as i32 + 1, epoch: leader.epoch + 1 };
+        let epoch = leader.epoch;
+        let now_us = self.now_us;
+        if self.trace.wants_lines() {
+            let text = format!("leadership of {id:?} moves from b{old} to b{to} at epoch {epoch}");
+            self.trace.line(now_us, "world", &text);
+        }
+        let topic = self.cluster_mut().topic_of(id).to_owned();
+        self.trace.update_timeline(|timeline| {
+            let partition = format!("{topic}-{}", id.partition);
+            if old == to {
+                timeline.broker_minor(now_us, to, &format!("leads {partition}"));
+            } else {
+                let text = format!("replaces b{old} as leader of {partition}");
+                timeline.broker(now_us, to, StepKind::Note, &text);
+            }
+        });
+        self.maybe_age_epochs(id);
+        self.note_leader_change(id);
+        self.schedule_leader_update(to);
+        for other in (0..self.cluster_mut().size).filter(|other| *other != to) {
+            if self.choices.chance(Label::NewsLate, self.profile.rate(Fault::NewsLate)) {
+                let until = now_us + self.choices.between(Label::News, 100_000, 6_000_000);
+                self.cluster_mut().hidden_until_us.insert((other, id), until);
+                self.queue.push(until, ScheduledEvent::LeaderUpdate { broker: other });
+            } else {
+                self.schedule_leader_update(other);
+            }
+        }
+    }
+
+    /// Sends AlterPartitionReassignments to a broker that uses a bucket, as an operator would, and
+    /// ignores the response.
+    fn reassign(&mut self, id: PartitionId, to: usize) {
+        let node = to as i32 + 1;
+        let partition = ReassignablePartition {
+            partition_index: id.partition,
+            replicas: Some(vec![node]),
+            ..Default::default()
+        };
+        let name = self.cluster_mut().topic_of(id).to_owned().into();
+        let topics =
+            vec![ReassignableTopic { name, partitions: vec![partition], ..Default::default() }];
+        let data = AlterPartitionReassignmentsRequestData { topics, ..Default::default() };
+        let request = Box::new(Request::AlterPartitionReassignments(data));
+        self.send_to_peer((to, NO_INCARNATION), PeerRequestId(0), node, 1, request);
+    }
+
+    /// Returns whether the leader of a partition is a transaction coordinator.
+    pub(crate) fn is_txn_coordinator_partition(&self, id: PartitionId) -> bool {
+        let cluster = self.cluster.as_ref();
+        cluster.is_some_and(|cluster| cluster.topic_of(id) == TRANSACTION_STATE_TOPIC)
+    }
+
+    /// Schedules a leader update for a broker.
+    fn schedule_leader_update(&mut self, broker: usize) {
+        let at = self.now_us + self.choices.between(Label::News, 100, 10_000);
+        let planned = &mut self.cluster_mut().next_update_us[broker];
+        if planned.is_none_or(|planned| planned > at) {
+            *planned = Some(at);
+            self.queue.push(at, ScheduledEvent::LeaderUpdate { broker });
+        }
+    }
+
+    /// Ends all network partitions and delayed leader updates.
+    pub(crate) fn heal_cluster(&mut self) {
+        self.heal_bucket();
+        let Some(cluster) = self.cluster.as_mut().filter(|cluster| cluster.bucket.is_none()) else {
+            return;
+        };
+        cluster.hidden_until_us.clear();
+        cluster.cut_until_us.clear();
+        for broker in 0..cluster.size {
+            cluster.next_update_us[broker] = None;
+            self.queue.push(self.now_us, ScheduledEvent::LeaderUpdate { broker });
+        }
+    }
+
+    /// Moves the leadership of a random partition to a random broker.
+    pub(crate) fn move_random_leader(&mut self) {
+        let led = self.cluster_mut().leaders();
+        if led.is_empty() {
+            return;
+        }
+        let size = self.cluster_mut().size as u32;
+        // Half of the moves are restricted to the transaction coordinators' partitions.
+        let internal = self.choices.below(Label::Move, 2) == 0;
+        let (_, transactions) = self.cluster_mut().internal_partitions;
+        let candidates =
+            if internal { &led[..led.len().min(transactions as usize)] } else { &led[..] };
+        let (id, _) = candidates[self.choices.below(Label::Move, candidates.len() as u32) as usize];
+        let to = self.choices.below(Label::Move, size) as usize;
+        self.move_leader(id, to);
+    }
+
+    /// Changes the leader of the given partition. The other brokers are notified after `late_us`.
+    pub(crate) fn move_leader_by_name(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        to: usize,
+        late_us: u64,
+    ) {
+        let Some(cluster) = &mut self.cluster else { return };
+        let Some(id) = cluster.partition_named(topic, partition) else { return };
+        let until = self.now_us + late_us;
+        for other in (0..cluster.size).filter(|other| late_us > 0 && *other != to) {
+            cluster.hidden_until_us.insert((other, id), until);
+            self.queue.push(until, ScheduledEvent::LeaderUpdate { broker: other });
+        }
+        self.move_leader(id, to);
+    }
+
+    /// Handles a broker becoming ready: each partition that it led gets a new leader epoch, and
+    /// sometimes a new leader.
+    pub(crate) fn on_broker_ready(&mut self, broker: usize) {
+        if self.cluster.is_none() || self.has_bucket() {
+            return;
+        }
+        self.cluster_mut().sent_epochs[broker].clear();
+        self.cluster_mut().known_leaders[broker].clear();
+        self.cluster_mut().stale_tracker.reset_broker(broker);
+        self.cluster_mut().next_update_us[broker] = None;
+        let moves =
+            self.choices.chance(Label::LeaderMoves, self.profile.rate(Fault::LeaderMoves) * 20);
+        for (id, leader) in self.cluster_mut().leaders() {
+            if leader.node == broker as i32 + 1 {
+                let size = self.cluster_mut().size as u32;
+                let to =
+                    if moves { self.choices.below(Label::Move, size) as usize } else { broker };
+                self.move_leader(id, to);
+            }
+        }
+        self.schedule_leader_update(broker);
+    }
+
+    /// Handles a broker resigning as the leader of a partition.
+    pub(crate) fn resigned(&mut self, broker: usize, id: PartitionId, epoch: i32) {
+        let led = self.cluster_mut().leader_mut(id).copied();
+        if led == Some(PartitionLeader { node: broker as i32 + 1, epoch }) {
+            let size = self.cluster_mut().size as u32;
+            let to = self.choices.below(Label::Move, size) as usize;
+            self.move_leader(id, to);
+        }
+    }
+}

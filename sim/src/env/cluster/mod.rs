@@ -1,0 +1,421 @@
+//! The environment of clustered brokers: leader assignments, the store of committed data, and the
+//! inter-broker network.
+//!
+//! In some worlds the brokers store their logs in a [`bucket`] and elect leaders themselves. In the
+//! others the world assigns the leaders, and its store accepts changes only from the current
+//! leader. Leadership can change before the old leader knows it ([`leader_changes`]). Each broker is
+//! notified after its own delay, and clients discover leaders by querying brokers ([`leader_discovery`]).
+//! Responses from stale leaders are flagged ([`stale_responses`]) for the oracles; clients cannot see the
+//! flag.
+
+pub(crate) mod bucket;
+pub(crate) mod bucket_invariants;
+mod epoch_exhaustion;
+mod leader_changes;
+mod leader_discovery;
+mod peers;
+mod stale_responses;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use verdict_core::batch::StoredBatch;
+use verdict_core::cluster::{
+    BrokerEndpoint, ClusterInput, ClusterPlacement, ConfirmId, LeaderAssignment, LogChange,
+    PartitionLeader, PeerRequestId, PlacedTopic, SharedChange,
+};
+use verdict_core::io::ConnId;
+use verdict_core::types::{
+    CONSUMER_OFFSETS_TOPIC, PartitionId, TRANSACTION_STATE_TOPIC, TopicId, TopicName, partition_for,
+};
+use verdict_core::wire::Request;
+
+use self::bucket::SimBucket;
+use self::leader_discovery::{ClientRoutes, coordinator_key};
+use self::stale_responses::StaleResponseTracker;
+use super::Env;
+use super::event_queue::ScheduledEvent;
+use crate::choices::{Choices, Fault, Label};
+use crate::history::PartitionNumber;
+use crate::requests::{SIDE_PARTS, SIDE_TOPIC, TOPIC};
+
+/// The timeout of an inter-broker request, in microseconds.
+const PEER_TIMEOUT_US: u64 = 1_000_000;
+/// The size of a producer id block.
+const PRODUCER_ID_BLOCK_SIZE: i64 = 20;
+/// The first id of inter-broker connections.
+const FIRST_PEER_CONN: u64 = 1 << 40;
+/// The FindCoordinator key types.
+const GROUP: i8 = 0;
+const TRANSACTIONAL_ID: i8 = 1;
+
+/// The committed log of a partition.
+#[derive(Clone, Debug, Default)]
+struct SharedLog {
+    log_start: i64,
+    log_end: i64,
+    batches: Vec<StoredBatch>,
+}
+
+/// An inter-broker request in flight.
+#[derive(Clone, Debug)]
+struct PeerRequest {
+    from: usize,
+    incarnation: u32,
+    id: PeerRequestId,
+    to: usize,
+    /// Whether the sender has stopped waiting for the response.
+    given_up: bool,
+}
+
+/// The true state of the cluster, which brokers cannot access directly.
+#[derive(Clone, Debug)]
+pub(crate) struct SimCluster {
+    pub(crate) size: usize,
+    topics: Vec<PlacedTopic>,
+    logs: BTreeMap<PartitionId, SharedLog>,
+    /// Per broker: the leader epochs of the partitions sent to its current incarnation.
+    sent_epochs: Vec<BTreeMap<PartitionId, i32>>,
+    /// Per broker: the arrival times of the last messages to and from the store. Later messages
+    /// arrive after them.
+    store_arrivals_us: Vec<(u64, u64)>,
+    next_producer_id: i64,
+    next_conn: u64,
+    peers: BTreeMap<ConnId, PeerRequest>,
+    /// Per broker: the leaders in its last update.
+    known_leaders: Vec<BTreeMap<PartitionId, PartitionLeader>>,
+    /// The time until which a partition's new leader is hidden from a broker.
+    hidden_until_us: BTreeMap<(usize, PartitionId), u64>,
+    /// Per broker: the time of its next leader update.
+    next_update_us: Vec<Option<u64>>,
+    /// The time until which messages from one broker to another are dropped.
+    cut_until_us: BTreeMap<(usize, usize), u64>,
+    /// The older brokers that do not support WriteTxnMarkers v2.
+    legacy_brokers: Vec<usize>,
+    routes: ClientRoutes,
+    stale_tracker: StaleResponseTracker,
+    internal_partitions: (i32, i32),
+    /// The bucket that stores the logs. Without one, the world assigns the leaders and stores the
+    /// logs.
+    bucket: Option<SimBucket>,
+}
+
+const fn id_of(topic: &PlacedTopic, partition: i32) -> PartitionId {
+    PartitionId { topic_id: topic.id, partition }
+}
+
+/// Returns the configuration that a broker uses for a topic; only internal topics have overrides.
+fn configs_of(topic: &str) -> Vec<(String, String)> {
+    let internal = [("cleanup.policy", "compact"), ("segment.bytes", "104857600")];
+    let configs: &[_] = if matches!(topic, TRANSACTION_STATE_TOPIC | CONSUMER_OFFSETS_TOPIC) {
+        &internal
+    } else {
+        &[]
+    };
+    configs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+}
+
+impl SimCluster {
+    /// Creates a cluster of `size` brokers. Leaders are assigned round-robin, starting with broker
+    /// `first`.
+    pub(crate) fn new(
+        size: usize,
+        legacy_brokers: Vec<usize>,
+        parts: PartitionNumber,
+        internal_partitions: (i32, i32),
+        first: usize,
+    ) -> Self {
+        let (offsets, transactions) = internal_partitions;
+        let mut next = first;
+        let mut topic = |number: u128, name: &str, partitions: i32| PlacedTopic {
+            name: TopicName::from(name),
+            id: TopicId(0x7000 + number),
+            configs: configs_of(name),
+            leaders: (0..partitions)
+                .map(|_| {
+                    next += 1;
+                    PartitionLeader { node: ((next - 1) % size) as i32 + 1, epoch: 0 }
+                })
+                .collect(),
+        };
+        let topics = vec![
+            topic(1, TRANSACTION_STATE_TOPIC, transactions),
+            topic(2, TOPIC, i32::from(parts)),
+            topic(3, CONSUMER_OFFSETS_TOPIC, offsets),
+            topic(4, SIDE_TOPIC, SIDE_PARTS),
+        ];
+        Self {
+            size,
+            topics,
+            logs: BTreeMap::new(),
+            sent_epochs: vec![BTreeMap::new(); size],
+            store_arrivals_us: vec![(0, 0); size],
+            next_producer_id: 0,
+            next_conn: FIRST_PEER_CONN,
+            peers: BTreeMap::new(),
+            known_leaders: vec![BTreeMap::new(); size],
+            hidden_until_us: BTreeMap::new(),
+            next_update_us: vec![None; size],
+            cut_until_us: BTreeMap::new(),
+            legacy_brokers,
+            routes: ClientRoutes::default(),
+            stale_tracker: StaleResponseTracker::new(size),
+            internal_partitions,
+            bucket: None,
+        }
+    }
+
+    /// Sets whether the brokers store their logs in a bucket. Such a cluster starts without topics.
+    pub(crate) fn in_bucket(mut self, enabled: bool) -> Self {
+        if enabled {
+            self.topics.clear();
+            self.bucket = Some(SimBucket::default());
+        }
+        self
+    }
+
+    /// Sets whether clients discover leaders by querying the brokers.
+    pub(crate) fn with_leader_discovery(mut self, enabled: bool) -> Self {
+        self.routes = ClientRoutes::new(enabled);
+        self
+    }
+
+    fn leader(&self, id: PartitionId) -> Option<PartitionLeader> {
+        let topic = self.topics.iter().find(|topic| topic.id == id.topic_id)?;
+        topic.leaders.get(usize::try_from(id.partition).ok()?).copied()
+    }
+
+    fn leader_mut(&mut self, id: PartitionId) -> Option<&mut PartitionLeader> {
+        let topic = self.topics.iter_mut().find(|topic| topic.id == id.topic_id)?;
+        topic.leaders.get_mut(usize::try_from(id.partition).ok()?)
+    }
+
+    fn partition_named(&self, topic: &str, partition: i32) -> Option<PartitionId> {
+        let topic = self.topics.iter().find(|known| known.name.as_str() == topic)?;
+        (usize::try_from(partition).ok()? < topic.leaders.len()).then(|| id_of(topic, partition))
+    }
+
+    fn placement(&mut self, broker: usize, now_us: u64) -> ClusterPlacement {
+        let mut topics = self.topics.clone();
+        for topic in &mut topics {
+            for (partition, leader) in (0..).zip(&mut topic.leaders) {
+                let id = PartitionId { topic_id: topic.id, partition };
+                let hidden =
+                    self.hidden_until_us.get(&(broker, id)).is_some_and(|&until| until > now_us);
+                if hidden
+                    && leader.node != broker as i32 + 1
+                    && let Some(&old) = self.known_leaders[broker].get(&id)
+                {
+                    *leader = old;
+                }
+                self.known_leaders[broker].insert(id, *leader);
+            }
+        }
+        let members = (0..self.size)
+            .map(|at| BrokerEndpoint {
+                id: at as i32 + 1,
+                host: format!("b{at}"),
+                port: 9092 + at as i32,
+            })
+            .collect();
+        ClusterPlacement { members, topics }
+    }
+
+    /// Returns all partitions with their leaders.
+    fn leaders(&self) -> Vec<(PartitionId, PartitionLeader)> {
+        let of_topic = |topic: &PlacedTopic| {
+            let id = topic.id;
+            let leaders = (0..).zip(topic.leaders.clone());
+            leaders
+                .map(move |(partition, leader)| (PartitionId { topic_id: id, partition }, leader))
+        };
+        self.topics.iter().flat_map(of_topic).collect()
+    }
+
+    /// Returns the inputs that bring a broker up to date with the leader assignments.
+    pub(crate) fn updates_for(
+        &mut self,
+        broker: usize,
+        now_us: u64,
+        resend: bool,
+    ) -> Vec<ClusterInput> {
+        self.next_update_us[broker] = None;
+        let mut inputs = vec![ClusterInput::Placement(Arc::new(self.placement(broker, now_us)))];
+        for (partition, leader) in self.leaders() {
+            let sent = self.sent_epochs[broker].get(&partition);
+            let known = sent.is_some_and(|&at| at >= leader.epoch) && !resend;
+            if leader.node != broker as i32 + 1 || known {
+                continue;
+            }
+            self.sent_epochs[broker].insert(partition, leader.epoch);
+            let log = self.logs.entry(partition).or_default();
+            inputs.push(ClusterInput::Lead(LeaderAssignment {
+                partition,
+                epoch: leader.epoch,
+                log_start: log.log_start,
+                batches: log.batches.clone(),
+            }));
+        }
+        inputs
+    }
+
+    /// Applies the changes of a turn to the store. Returns the partitions for which the broker was
+    /// fenced.
+    fn commit(&mut self, broker: usize, changes: Vec<SharedChange>) -> Vec<PartitionId> {
+        let mut fenced = Vec::new();
+        for SharedChange { partition, epoch, what } in changes {
+            let Some(leader) = self.leader_mut(partition).copied() else { continue };
+            if leader != (PartitionLeader { node: broker as i32 + 1, epoch }) {
+                if !fenced.contains(&partition) {
+                    fenced.push(partition);
+                }
+                continue;
+            }
+            let log = self.logs.entry(partition).or_default();
+            match what {
+                LogChange::Append(batch) => {
+                    assert_eq!(
+                        batch.base_offset(),
+                        log.log_end,
+                        "b{broker} committed a batch to {partition:?} that does not start \
+                             at the log end offset"
+                    );
+                    log.log_end = batch.last_offset() + 1;
+                    log.batches.push(batch);
+                }
+                LogChange::LogStart(offset) => log.log_start = log.log_start.max(offset),
+            }
+        }
+        fenced
+    }
+
+    /// Returns the partition whose leader must handle a request, or `None` if any broker can.
+    fn target(&self, request: &Request) -> Option<PartitionId> {
+        if let Some((kind, key)) = coordinator_key(request) {
+            return self.coordinated_by(kind, key);
+        }
+        let (topic, partition) = match request {
+            Request::Produce(produce) => {
+                let topic = produce.topics.first()?;
+                (topic.name.as_str(), topic.partitions.first()?.0)
+            }
+            Request::Fetch(fetch) => {
+                let topic = fetch.topics.first()?;
+                (topic.topic.as_str(), topic.partitions.first()?.partition)
+            }
+            Request::ListOffsets(list) => {
+                let topic = list.topics.first()?;
+                (topic.name.as_str(), topic.partitions.first()?.partition_index)
+            }
+            Request::OffsetForLeaderEpoch(lookup) => {
+                let topic = lookup.topics.first()?;
+                (topic.topic.as_str(), topic.partitions.first()?.partition)
+            }
+            Request::DeleteRecords(delete) => {
+                let topic = delete.topics.first()?;
+                (topic.name.as_str(), topic.partitions.first()?.partition_index)
+            }
+            Request::WriteTxnMarkers(markers) => {
+                let topic = markers.markers.first()?.topics.first()?;
+                (topic.name.as_str(), *topic.partition_indexes.first()?)
+            }
+            _ => return None,
+        };
+        self.partition_named(topic, partition)
+    }
+
+    /// Returns the partition whose leader coordinates a group or a transactional id.
+    fn coordinated_by(&self, kind: i8, key: &str) -> Option<PartitionId> {
+        let (offsets, transactions) = self.internal_partitions;
+        let (topic, partitions) = match kind {
+            GROUP => (CONSUMER_OFFSETS_TOPIC, offsets),
+            _ => (TRANSACTION_STATE_TOPIC, transactions),
+        };
+        self.partition_named(topic, partition_for(key, partitions))
+    }
+
+    /// Returns the name of a partition's topic.
+    fn topic_of(&self, id: PartitionId) -> &str {
+        let topic = self.topics.iter().find(|topic| topic.id == id.topic_id);
+        topic.map_or("", |topic| topic.name.as_str())
+    }
+
+    /// Returns the inputs that make a single broker the leader of every partition of the clients'
+    /// topic, with the committed data.
+    pub(crate) fn committed(&self) -> Vec<ClusterInput> {
+        let itself = PartitionLeader { node: 1, epoch: 1 };
+        let of_clients = self.topics.iter().filter(|topic| topic.name.as_str() == TOPIC);
+        let mut topics: Vec<PlacedTopic> = of_clients.cloned().collect();
+        let mut leads = Vec::new();
+        for topic in &mut topics {
+            topic.leaders.fill(itself);
+            for (partition, leader) in (0..).zip(&topic.leaders) {
+                let partition = PartitionId { topic_id: topic.id, partition };
+                let log = self.logs.get(&partition).cloned().unwrap_or_default();
+                let (epoch, log_start, batches) = (leader.epoch, log.log_start, log.batches);
+                leads.push(ClusterInput::Lead(LeaderAssignment {
+                    partition,
+                    epoch,
+                    log_start,
+                    batches,
+                }));
+            }
+        }
+        let members = vec![BrokerEndpoint { id: 1, host: "shadow".to_owned(), port: 9092 }];
+        let placement = ClusterPlacement { members, topics };
+        let mut inputs = vec![ClusterInput::Placement(Arc::new(placement))];
+        inputs.extend(leads);
+        inputs
+    }
+}
+
+/// Operations on the shared store.
+impl Env {
+    fn cluster_mut(&mut self) -> &mut SimCluster {
+        self.cluster.as_mut().expect("cluster operations require a clustered world")
+    }
+
+    /// Sends a broker's commit request to the store.
+    pub(crate) fn confirm(
+        &mut self,
+        (broker, incarnation): (usize, u32),
+        id: ConfirmId,
+        changes: Vec<SharedChange>,
+    ) {
+        let mut latency_us = self.choices.between(Label::Latency, 50, 500);
+        if self.choices.chance(Label::ConfirmDelayed, self.profile.rate(Fault::ConfirmDelayed)) {
+            latency_us += self.choices.between(Label::ConfirmFate, 10_000, 2_000_000);
+        }
+        let now_us = self.now_us;
+        let last_arrival = &mut self.cluster_mut().store_arrivals_us[broker].0;
+        let at = (now_us + latency_us).max(*last_arrival + 1);
+        *last_arrival = at;
+        self.queue.push(at, ScheduledEvent::Confirm { broker, incarnation, id, changes });
+    }
+
+    /// Applies a commit request that has reached the store, even if the broker has crashed since.
+    pub(crate) fn commit(
+        &mut self,
+        (broker, incarnation): (usize, u32),
+        id: ConfirmId,
+        changes: Vec<SharedChange>,
+    ) {
+        let fenced = self.cluster_mut().commit(broker, changes);
+        let latency_us = self.choices.between(Label::Latency, 50, 500);
+        let now_us = self.now_us;
+        let last_arrival = &mut self.cluster_mut().store_arrivals_us[broker].1;
+        let at = (now_us + latency_us).max(*last_arrival + 1);
+        *last_arrival = at;
+        let input = Box::new(ClusterInput::Confirmed { id, fenced });
+        self.queue.push(at, ScheduledEvent::ClusterInput { broker, incarnation, input });
+    }
+
+    /// Allocates a block of producer ids to a broker.
+    pub(crate) fn allocate_producer_ids(&mut self, broker: usize, incarnation: u32) {
+        let at = self.now_us + self.choices.between(Label::Latency, 50, 1_000);
+        let first = self.cluster_mut().next_producer_id;
+        self.cluster_mut().next_producer_id += PRODUCER_ID_BLOCK_SIZE;
+        let input = Box::new(ClusterInput::ProducerIds { first, count: PRODUCER_ID_BLOCK_SIZE });
+        self.queue.push(at, ScheduledEvent::ClusterInput { broker, incarnation, input });
+    }
+}

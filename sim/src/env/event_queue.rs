@@ -1,0 +1,143 @@
+//! The queue of scheduled events, ordered by time and then by insertion order.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
+use verdict_core::clean::CleanerJobResult;
+use verdict_core::cluster::{BucketOp, BucketTicket, ClusterInput, ConfirmId, SharedChange};
+use verdict_core::io::{ConnId, IoQueue, Ticket};
+use verdict_core::wire::{Request, Response};
+
+use super::scripted_faults::FaultAction;
+use crate::history::ClientId;
+
+/// The simulated outcome of a bucket operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BucketOpFate {
+    /// The operation is applied and the broker receives the response.
+    Success,
+    /// The operation is applied but the response is lost.
+    ResponseLost,
+    /// The PUT is applied but reports an existing object, because it was retried in transit.
+    Repeated,
+    /// The PUT is not applied and reports an existing object, because of a concurrent request for
+    /// the same key.
+    Conflict,
+    /// The request is lost.
+    RequestLost,
+}
+
+/// An event that is scheduled for a simulated time.
+#[derive(Clone, Debug)]
+pub(crate) enum ScheduledEvent {
+    /// A client's timer fires.
+    Wake { client: ClientId },
+    /// A request reaches a broker.
+    RequestArrives { conn: ConnId, corr: u32, version: i16, request: Box<Request> },
+    /// A broker detects that a connection is closed.
+    ConnClosed { conn: ConnId },
+    /// A response reaches a client. `of_old` is set if it came from a stale leader.
+    ResponseArrives {
+        client: ClientId,
+        conn: ConnId,
+        corr: u32,
+        api: &'static str,
+        of_old: bool,
+        response: Box<Response>,
+    },
+    /// A client detects that a connection is closed.
+    ClientDisconnected { client: ClientId, conn: ConnId },
+    /// A node's timer fires.
+    Tick { broker: usize, incarnation: u32 },
+    /// A file operation completes.
+    FileDone { broker: usize, incarnation: u32, lane: IoQueue },
+    /// A node's background job completes.
+    JobDone { broker: usize, incarnation: u32, ticket: Ticket, done: Box<CleanerJobResult> },
+    /// A node restarts.
+    Restart { broker: usize, incarnation: u32 },
+    /// The supervisor kills a node that reported a fatal error.
+    Kill { broker: usize, incarnation: u32 },
+    /// A cluster input reaches a broker.
+    ClusterInput { broker: usize, incarnation: u32, input: Box<ClusterInput> },
+    /// A broker's commit request reaches the simulated shared store.
+    Confirm { broker: usize, incarnation: u32, id: ConfirmId, changes: Vec<SharedChange> },
+    /// A broker's operation reaches the bucket.
+    Bucket {
+        broker: usize,
+        incarnation: u32,
+        ticket: BucketTicket,
+        op: Box<BucketOp>,
+        fate: BucketOpFate,
+    },
+    /// A broker receives the current leader assignments.
+    LeaderUpdate { broker: usize },
+    /// An inter-broker request times out.
+    PeerTimeout { conn: ConnId },
+    /// A scripted fault is due.
+    ScriptedFault { act: FaultAction },
+}
+
+/// The time (64 bits), insertion order (32 bits) and slot (32 bits) of an event, packed into one
+/// integer so that the heap can compare and move it cheaply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct HeapKey(u128);
+
+impl HeapKey {
+    fn new(at_us: u64, ordinal: u32, slot: u32) -> Self {
+        Self(u128::from(at_us) << 64 | u128::from(ordinal) << 32 | u128::from(slot))
+    }
+
+    const fn at_us(self) -> u64 {
+        (self.0 >> 64) as u64
+    }
+
+    const fn slot(self) -> usize {
+        (self.0 & u32::MAX as u128) as usize
+    }
+}
+
+/// A priority queue of scheduled events.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct EventQueue {
+    heap: BinaryHeap<Reverse<HeapKey>>,
+    slots: Vec<Option<ScheduledEvent>>,
+    free: Vec<u32>,
+    next_ordinal: u32,
+}
+
+impl EventQueue {
+    pub(crate) fn push(&mut self, at_us: u64, event: ScheduledEvent) {
+        let ordinal = self.next_ordinal;
+        self.next_ordinal += 1;
+        let slot = self.free.pop().unwrap_or_else(|| {
+            self.slots.push(None);
+            (self.slots.len() - 1) as u32
+        });
+        self.slots[slot as usize] = Some(event);
+        self.heap.push(Reverse(HeapKey::new(at_us, ordinal, slot)));
+    }
+
+    /// Returns the slot, time and contents of all scheduled events, in order.
+    pub(crate) fn pending(&self) -> impl Iterator<Item = (usize, u64, &ScheduledEvent)> {
+        let mut planned: Vec<HeapKey> = self.heap.iter().map(|&Reverse(planned)| planned).collect();
+        planned.sort_unstable();
+        planned.into_iter().filter_map(|planned| {
+            let event = self.slots[planned.slot()].as_ref()?;
+            Some((planned.slot(), planned.at_us(), event))
+        })
+    }
+
+    /// Removes the event in a slot, regardless of its position in the queue.
+    pub(crate) fn remove(&mut self, slot: usize) -> ScheduledEvent {
+        self.heap.retain(|Reverse(planned)| planned.slot() != slot);
+        self.free.push(slot as u32);
+        self.slots[slot].take().expect("a slot is occupied until its event is removed")
+    }
+
+    pub(crate) fn pop(&mut self) -> Option<(u64, ScheduledEvent)> {
+        let Reverse(planned) = self.heap.pop()?;
+        self.free.push(planned.slot() as u32);
+        let event = self.slots[planned.slot()].take();
+        Some((planned.at_us(), event.expect("a slot is occupied until its event is removed")))
+    }
+}

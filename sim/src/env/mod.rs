@@ -1,0 +1,655 @@
+//! The part of the world that clients can access: time, choices, connections and the history.
+
+pub(crate) mod cluster;
+pub(crate) mod event_queue;
+pub(crate) mod external_database;
+pub mod scripted_faults;
+pub(crate) mod txn_requests;
+
+use std::collections::BTreeMap;
+
+use verdict_core::access::Principal;
+use verdict_core::io::ConnId;
+use verdict_core::wire::{ProduceRequest, Request, Response};
+use verdict_page::StepKind;
+
+use self::cluster::SimCluster;
+use self::event_queue::{EventQueue, ScheduledEvent};
+use self::external_database::ExternalDatabases;
+use self::scripted_faults::{FaultAction, ScriptedFaults};
+use self::txn_requests::TxnRequests;
+use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};
+use crate::history::{ClientId, Event, History, PartitionNumber, TxnNumber};
+use crate::requests::is_safe_when_late;
+use crate::timeline::display::api_name;
+use crate::trace::{Trace, TraceEventKind, mix};
+
+/// The network's state for one connection.
+#[derive(Clone, Debug)]
+struct NetworkLink {
+    client: ClientId,
+    /// The arrival time of the last message to the broker. Later messages arrive after it.
+    to_broker_us: u64,
+    /// The arrival time of the last message to the client. Later messages arrive after it.
+    to_client_us: u64,
+    client_open: bool,
+    /// The broker at the other end.
+    broker: usize,
+    /// Whether requests still in flight are discarded on arrival.
+    reset: bool,
+}
+
+/// The environment shared by nodes and clients: time, the network and the event queue.
+#[derive(Clone, Debug)]
+pub struct Env {
+    /// The simulated time in microseconds.
+    pub now_us: u64,
+    /// The source of random decisions.
+    pub choices: ChoiceSource,
+    /// The fault rates.
+    pub profile: FaultProfile,
+    /// The events that clients observed.
+    pub history: History,
+    /// The trace of the run.
+    pub trace: Trace,
+    pub(crate) queue: EventQueue,
+    pub(crate) scripted_faults: ScriptedFaults,
+    /// The cluster environment, or `None` for a standalone broker.
+    pub(crate) cluster: Option<SimCluster>,
+    /// The broker whose response is being delivered to a client.
+    pub(crate) responding_broker: usize,
+    /// Whether that response came from a stale leader, which did not know that it had been
+    /// replaced.
+    pub(crate) response_is_stale: bool,
+    pub(crate) paused: BTreeMap<ClientId, u64>,
+    pub(crate) topic_created: bool,
+    /// Whether producer state expires within the run. A batch that arrives after the expiry counts
+    /// as new (as in KAFKA-7190), so no Produce request may arrive after its sender abandoned it.
+    pub(crate) forgets_producers: bool,
+    forgets_ids: bool,
+    /// Whether clients send FindCoordinator for groups. `__consumer_offsets` does not exist until
+    /// they do.
+    finds_groups: bool,
+    pub(crate) txn_requests: TxnRequests,
+    /// Whether producer epochs are advanced to near exhaustion at the next clean shutdown.
+    pub(crate) epochs_to_age: bool,
+    /// Whether a client has deleted records. A producer snapshot may then hold state that cannot be
+    /// rebuilt from the log.
+    pub(crate) records_deleted: bool,
+    /// The probability, out of 10,000, that the checkpoint is also lost when a crash leaves a hole
+    /// in a log.
+    pub(crate) checkpoint_loss_rate_with_hole: u32,
+    /// The external databases for two-phase commit. Faults do not affect them.
+    pub outside: ExternalDatabases,
+    /// Whether power loss is injected with `durability=os`, where it loses more than a process
+    /// crash does.
+    pub(crate) loses_power: bool,
+    /// Whether power was just lost, so that the clients must crash too.
+    pub(crate) power_lost: bool,
+    /// Connections with a lower id predate the last power loss or the conformance checks, and
+    /// deliver nothing.
+    first_conn: u64,
+    /// Whether producer epochs have been advanced to near exhaustion.
+    pub(crate) has_aged_epochs: bool,
+    /// Whether the wall clock of a clustered broker has jumped.
+    pub(crate) clocks_differ: bool,
+    /// The first producer id that wrote to each private partition.
+    first_producers: BTreeMap<PartitionNumber, i64>,
+    /// The only client that authenticates.
+    restricted_client: Option<ClientId>,
+    links: BTreeMap<ConnId, NetworkLink>,
+    next_conn: u64,
+    next_txn: TxnNumber,
+    next_app: u64,
+    next_offset: i64,
+    operations: u64,
+    /// The multiplier for the idle time of background clients; 1 in a large world.
+    idle_factor: u64,
+    /// The number of partitions of the topic.
+    pub(crate) parts: PartitionNumber,
+}
+
+/// The wall-clock time at the start of every world, in ms.
+pub(crate) const EPOCH_MS: i64 = 1_700_000_000_000;
+
+impl Env {
+    pub(crate) fn new(
+        choices: ChoiceSource,
+        profile: FaultProfile,
+        trace: Trace,
+        scripted_faults: ScriptedFaults,
+    ) -> Self {
+        Self {
+            now_us: 0,
+            choices,
+            profile,
+            history: History::default(),
+            trace,
+            queue: EventQueue::default(),
+            scripted_faults,
+            cluster: None,
+            responding_broker: 0,
+            response_is_stale: false,
+            clocks_differ: false,
+            paused: BTreeMap::new(),
+            topic_created: false,
+            forgets_producers: false,
+            forgets_ids: false,
+            finds_groups: false,
+            txn_requests: TxnRequests::default(),
+            epochs_to_age: false,
+            records_deleted: false,
+            checkpoint_loss_rate_with_hole: 0,
+            outside: ExternalDatabases::default(),
+            loses_power: false,
+            power_lost: false,
+            first_conn: 0,
+            has_aged_epochs: false,
+            first_producers: BTreeMap::new(),
+            restricted_client: None,
+            links: BTreeMap::new(),
+            next_conn: 1,
+            next_txn: 1,
+            next_app: 1,
+            next_offset: 1,
+            operations: 0,
+            idle_factor: 1,
+            parts: 0,
+        }
+    }
+
+    pub(crate) fn with_producer_expiry(mut self, forgets: bool) -> Self {
+        self.forgets_producers = forgets;
+        self
+    }
+
+    pub(crate) fn with_aged_epochs(mut self, age: bool) -> Self {
+        self.epochs_to_age = age;
+        self
+    }
+
+    pub(crate) const fn with_checkpoint_loss_rate_with_hole(mut self, rate: u32) -> Self {
+        self.checkpoint_loss_rate_with_hole = rate;
+        self
+    }
+
+    pub(crate) const fn with_power_losses(mut self, loses: bool) -> Self {
+        self.loses_power = loses;
+        self
+    }
+
+    pub(crate) fn with_cluster(mut self, cluster: Option<SimCluster>) -> Self {
+        self.cluster = cluster;
+        self
+    }
+
+    pub(crate) const fn with_parts(mut self, parts: PartitionNumber) -> Self {
+        self.parts = parts;
+        self
+    }
+
+    pub(crate) const fn with_idle_factor(mut self, idle_factor: u64) -> Self {
+        self.idle_factor = idle_factor;
+        self
+    }
+
+    /// Scales the idle time of a background client by the world's multiplier.
+    #[must_use]
+    pub const fn rest(&self, us: u64) -> u64 {
+        us * self.idle_factor
+    }
+
+    /// Returns the retry backoff after `in_vain` failed attempts. It is constant in a large world,
+    /// and otherwise exponential, as in current clients (KIP-580).
+    #[must_use]
+    pub fn retry_backoff(&self, us: u64, failed_attempts: u32) -> u64 {
+        if self.idle_factor > 1 { us << failed_attempts.min(4) } else { us }
+    }
+
+    /// Sets whether transactional ids expire within the run.
+    pub fn with_forgotten_ids(mut self, forgets: bool) -> Self {
+        self.forgets_ids = forgets;
+        self
+    }
+
+    /// Sets whether clients send FindCoordinator for groups.
+    pub(crate) fn with_coordinator_lookup(mut self, finds: bool) -> Self {
+        self.finds_groups = finds;
+        self
+    }
+
+    /// Returns whether clients send FindCoordinator before their first request to a group
+    /// coordinator.
+    pub const fn finds_groups(&self) -> bool {
+        self.finds_groups
+    }
+
+    /// Returns whether transactional ids expire within the run.
+    pub const fn forgets_ids(&self) -> bool {
+        self.forgets_ids
+    }
+
+    /// Returns whether producer state expires within the run.
+    pub const fn forgets_producers(&self) -> bool {
+        self.forgets_producers
+    }
+
+    /// Schedules a wake-up for a client.
+    pub fn wake(&mut self, client: ClientId, at_us: u64) {
+        self.queue.push(at_us.max(self.now_us), ScheduledEvent::Wake { client });
+    }
+
+    /// Pauses a client until `until_us`. Its events are deferred until then.
+    pub fn pause(&mut self, client: ClientId, until_us: u64) {
+        self.paused.insert(client, until_us);
+    }
+
+    /// Opens a connection.
+    pub fn connect(&mut self, client: ClientId, broker: usize) -> ConnId {
+        let conn = ConnId(self.next_conn);
+        self.next_conn += 1;
+        let link = NetworkLink {
+            client,
+            to_broker_us: 0,
+            to_client_us: 0,
+            client_open: true,
+            broker,
+            reset: false,
+        };
+        self.links.insert(conn, link);
+        conn
+    }
+
+    /// Sets the client that authenticates on all its connections.
+    pub(crate) fn with_restricted_client(mut self, client: Option<ClientId>) -> Self {
+        self.restricted_client = client;
+        self
+    }
+
+    /// Returns the principal of a connection, if its client authenticates.
+    pub(crate) fn principal(&self, conn: ConnId) -> Option<Principal> {
+        let client = self.links.get(&conn)?.client;
+        (self.restricted_client == Some(client))
+            .then(|| Principal::user(crate::requests::RESTRICTED_USER))
+    }
+
+    /// Closes a connection from the client side. Requests already sent are still delivered.
+    pub fn close(&mut self, conn: ConnId) {
+        let Some(link) = self.links.get_mut(&conn) else { return };
+        link.client_open = false;
+        let at = link.to_broker_us.max(self.now_us) + 1;
+        self.queue.push(at, ScheduledEvent::ConnClosed { conn });
+    }
+
+    /// Resets a connection, which discards the requests still in flight on it.
+    pub fn reset(&mut self, conn: ConnId) {
+        if let Some(link) = self.links.get_mut(&conn) {
+            link.reset = true;
+        }
+    }
+
+    /// Returns the broker at the other end of a connection.
+    pub(crate) fn broker_of(&self, conn: ConnId) -> usize {
+        let of_client = self.links.get(&conn).map(|link| link.broker);
+        of_client.or_else(|| self.peer_broker(conn)).unwrap_or(0)
+    }
+
+    /// Returns whether the brokers are clustered.
+    #[must_use]
+    pub const fn is_cluster(&self) -> bool {
+        self.cluster.is_some()
+    }
+
+    /// Returns whether the response being delivered came from a stale leader.
+    #[must_use]
+    pub const fn is_response_stale(&self) -> bool {
+        self.response_is_stale
+    }
+
+    /// Simulates a global power loss: the clients crash and all messages in flight are lost.
+    pub(crate) const fn lose_power(&mut self) {
+        self.power_lost = true;
+        self.first_conn = self.next_conn;
+    }
+
+    /// Drops all messages in flight on the existing connections.
+    pub(crate) const fn drop_in_flight(&mut self) {
+        self.first_conn = self.next_conn;
+    }
+
+    /// Returns whether a connection predates the last power loss or the conformance checks.
+    pub(crate) const fn is_dead(&self, conn: ConnId) -> bool {
+        conn.0 < self.first_conn
+    }
+
+    pub(crate) fn was_reset(&self, conn: ConnId) -> bool {
+        if let Some(gave_up) = self.peer_gave_up(conn) {
+            return gave_up;
+        }
+        // An unknown connection is already closed. Its request was deferred by a pause.
+        self.links.get(&conn).is_none_or(|link| link.reset)
+    }
+
+    /// Decides whether a fault fires for a client or for one of its messages.
+    fn fires(&mut self, client: ClientId, label: Label, fault: Fault) -> bool {
+        self.choices.of(client).chance(label, self.profile.rate(fault))
+    }
+
+    /// Injects client faults: may pause the client, and returns whether it crashes.
+    pub fn client_faults(&mut self, client: ClientId) -> bool {
+        if self.fires(client, Label::ClientPaused, Fault::ClientPaused) {
+            let ms = self.choices.of(client).between(Label::ClientPause, 100, 8_000);
+            self.mark(client, StepKind::Fault, || format!("is paused for {ms} ms"));
+            self.pause(client, self.now_us + ms * 1_000);
+        }
+        self.fires(client, Label::ClientDies, Fault::ClientDies)
+    }
+
+    /// Sends a request, which the network may drop, delay or duplicate. A broken connection
+    /// delivers nothing. Returns whether a duplicate will arrive on another connection.
+    pub fn send(&mut self, conn: ConnId, corr: u32, version: i16, request: Request) -> bool {
+        let Some(link) = self.links.get(&conn) else { return false };
+        let client = link.client;
+        self.operations += 1;
+        if !link.client_open {
+            return false;
+        }
+        let api = api_name(&request);
+        self.trace_line(client, || format!("> {api} v{version}"));
+        let scripted = self.scripted_faults.request(api, client);
+        if scripted == Some(FaultAction::Drop)
+            || self.fires(client, Label::RequestLost, Fault::RequestLost)
+        {
+            self.trace_line(client, || format!("  {api} is lost"));
+            self.add_request_to_timeline((client, conn, corr), &request, None);
+            self.break_link(conn);
+            return false;
+        }
+        let mut latency_us = self.choices.of(client).between(Label::Latency, 50, 1_000);
+        match scripted {
+            Some(FaultAction::Delay(us)) => latency_us += us,
+            Some(action) => {
+                self.queue.push(self.now_us, ScheduledEvent::ScriptedFault { act: action })
+            }
+            None => {}
+        }
+        if self.fires(client, Label::RequestDelayed, Fault::RequestDelayed) {
+            latency_us += self.choices.of(client).between(Label::LongDelay, 500_000, 9_000_000);
+            self.trace_line(client, || format!("  {api} is delayed by {latency_us} us"));
+        }
+        self.note_request((client, conn, corr), version, &request, false);
+        let repeated = self.maybe_duplicate(client, version, &request, latency_us);
+        let now_us = self.now_us;
+        let Some(link) = self.links.get_mut(&conn) else { return repeated };
+        let at = (now_us + latency_us).max(link.to_broker_us + 1);
+        link.to_broker_us = at;
+        self.add_request_to_timeline((client, conn, corr), &request, Some(at));
+        let request = Box::new(request);
+        self.queue.push(at, ScheduledEvent::RequestArrives { conn, corr, version, request });
+        repeated
+    }
+
+    /// May deliver a duplicate of a request on another connection, possibly before the original.
+    /// This models a client that abandons a connection which still delivers. Only requests that the
+    /// protocol makes safe to repeat are duplicated.
+    fn maybe_duplicate(
+        &mut self,
+        client: ClientId,
+        version: i16,
+        request: &Request,
+        latency_us: u64,
+    ) -> bool {
+        let repeats = match request {
+            // Without a producer id, a duplicate would be appended again.
+            Request::Produce(_) if self.restricted_client == Some(client) => false,
+            Request::Produce(produce) => !self.forgets_producers && !self.is_private(produce),
+            Request::EndTxn(_) | Request::TxnOffsetCommit(_) => is_safe_when_late(request, version),
+            _ => false,
+        };
+        if !repeats || !self.fires(client, Label::RequestRepeated, Fault::RequestRepeated) {
+            return false;
+        }
+        let delay_us = latency_us + self.choices.of(client).between(Label::LongDelay, 1, 2_000_000);
+        let api = api_name(request);
+        self.trace_line(client, || {
+            format!("  {api} is duplicated, the copy arrives in {delay_us} us")
+        });
+        let broker = self.route_now(client, request);
+        let conn = self.connect(client, broker);
+        self.note_request((client, conn, 0), version, request, true);
+        self.add_request_to_timeline((client, conn, 0), request, Some(self.now_us + delay_us));
+        let request = Box::new(request.clone());
+        let again = ScheduledEvent::RequestArrives { conn, corr: 0, version, request };
+        self.queue.push(self.now_us + delay_us, again);
+        true
+    }
+
+    /// Sends a request on a new connection after a delay and ignores the response. This models a
+    /// message from another sender that is still in flight.
+    pub fn send_detached(
+        &mut self,
+        client: ClientId,
+        version: i16,
+        request: Request,
+        delay_us: u64,
+    ) {
+        let broker = self.route_now(client, &request);
+        let conn = self.connect(client, broker);
+        if let Some(link) = self.links.get_mut(&conn) {
+            link.to_broker_us = self.now_us + delay_us;
+        }
+        self.send(conn, 0, version, request);
+    }
+
+    /// Returns whether this producer id is the first to write to a private partition. A log that
+    /// has never held a record does not accept batches out of order (KAFKA-15591).
+    pub fn is_first_producer(&mut self, part: PartitionNumber, pid: i64) -> bool {
+        *self.first_producers.entry(part).or_insert(pid) == pid
+    }
+
+    /// Returns whether a Produce request targets a partition that only one client writes to. If
+    /// that client has restarted, a late request would be the first that the log sees from its
+    /// producer id, and would be accepted.
+    pub(crate) fn is_private(&self, request: &ProduceRequest) -> bool {
+        let parts = request.topics.iter().flat_map(|topic| &topic.partitions);
+        parts
+            .into_iter()
+            .any(|(part, _)| self.first_producers.contains_key(&(*part as PartitionNumber)))
+    }
+
+    /// Sends a node's response, which the network may drop or delay.
+    pub(crate) fn respond(
+        &mut self,
+        conn: ConnId,
+        corr: u32,
+        api: &'static str,
+        response: Response,
+    ) {
+        if self.respond_to_peer(conn, api, &response) {
+            return;
+        }
+        let of_old = self.is_stale_response(conn, corr);
+        let Some(link) = self.links.get(&conn) else { return };
+        let client = link.client;
+        if !link.client_open {
+            return;
+        }
+        let scripted = self.scripted_faults.response(api, client);
+        if scripted == Some(FaultAction::Drop)
+            || self.fires(client, Label::ResponseLost, Fault::ResponseLost)
+        {
+            self.trace_line(client, || format!("  {api} response is lost"));
+            self.add_response_to_timeline((client, conn, corr), (api, &response), None);
+            return self.break_link(conn);
+        }
+        let mut latency_us = self.choices.of(client).between(Label::Latency, 50, 1_000);
+        match scripted {
+            Some(FaultAction::Delay(us)) => latency_us += us,
+            Some(action) => {
+                self.queue.push(self.now_us, ScheduledEvent::ScriptedFault { act: action })
+            }
+            None => {}
+        }
+        if self.fires(client, Label::ResponseDelayed, Fault::ResponseDelayed) {
+            latency_us += self.choices.of(client).between(Label::LongDelay, 500_000, 9_000_000);
+        }
+        let now_us = self.now_us;
+        let Some(link) = self.links.get_mut(&conn) else { return };
+        let at = (now_us + latency_us).max(link.to_client_us + 1);
+        link.to_client_us = at;
+        self.add_response_to_timeline((client, conn, corr), (api, &response), Some(at));
+        let response = Box::new(response);
+        self.queue.push(
+            at,
+            ScheduledEvent::ResponseArrives { client, conn, corr, api, of_old, response },
+        );
+    }
+
+    /// Breaks a connection and notifies both ends.
+    pub(crate) fn break_link(&mut self, conn: ConnId) {
+        if self.break_peer(conn) {
+            return;
+        }
+        let Some(link) = self.links.get_mut(&conn) else { return };
+        if !link.client_open {
+            return;
+        }
+        link.client_open = false;
+        let client = link.client;
+        let closed = link.to_broker_us.max(self.now_us) + 1;
+        self.queue.push(closed, ScheduledEvent::ConnClosed { conn });
+        let noticed = self.now_us + self.choices.of(client).between(Label::Latency, 50, 1_000);
+        self.queue.push(noticed, ScheduledEvent::ClientDisconnected { client, conn });
+    }
+
+    pub(crate) fn remove_link(&mut self, conn: ConnId) {
+        self.links.remove(&conn);
+        self.discard_requests(conn);
+        self.remove_peer(conn);
+    }
+
+    /// Appends an event to the history and the trace.
+    pub fn note(&mut self, client: ClientId, mut event: Event) {
+        match &mut event {
+            Event::Fetched(fetch) => fetch.broker = self.responding_broker,
+            // An assignment from a stale coordinator is not binding.
+            Event::Assigned { .. } | Event::Held { .. } if self.response_is_stale => return,
+            _ => {}
+        }
+        let numbers = match &event {
+            &Event::Sent { app, epoch, sequence, .. } => {
+                [1, app, epoch.cast_unsigned().into(), sequence.cast_unsigned().into()]
+            }
+            &Event::SendEnded { app, outcome, offset } => {
+                [2, app, outcome as u64, offset.unwrap_or(-1).cast_unsigned()]
+            }
+            &Event::Initialized { pid, epoch, .. } => {
+                [3, pid.cast_unsigned(), epoch.cast_unsigned().into(), 0]
+            }
+            &Event::Ended { txn, commit, outcome } => {
+                [4, txn.into(), commit.into(), outcome as u64]
+            }
+            Event::Fetched(fetch) => [
+                5,
+                fetch.high_watermark.cast_unsigned(),
+                fetch.last_stable.cast_unsigned(),
+                fetch.batches.len() as u64,
+            ],
+            &Event::OffsetSeen { offset, .. } => [6, offset.cast_unsigned(), 0, 0],
+            &Event::Assigned { generation, owner, .. } => {
+                [8, generation.cast_unsigned().into(), owner.into(), 0]
+            }
+            &Event::Held { epoch, owner, .. } => [9, epoch.cast_unsigned().into(), owner.into(), 0],
+            _ => [7, 0, 0, 0],
+        };
+        self.trace.event(
+            self.now_us,
+            TraceEventKind::Client,
+            [client.into(), mix(numbers[0], numbers[1]), numbers[2], numbers[3]],
+        );
+        if self.trace.wants_lines() {
+            let text = crate::timeline::display::event_text(&event);
+            self.trace.line(self.now_us, &format!("c{client}"), &text);
+        }
+        self.trace.update_timeline(|timeline| timeline.event(self.now_us, client, &event));
+        self.history.push(self.now_us, client, event);
+    }
+
+    fn add_request_to_timeline(
+        &mut self,
+        (client, conn, corr): (ClientId, ConnId, u32),
+        request: &Request,
+        at_us: Option<u64>,
+    ) {
+        let broker = self.broker_of(conn);
+        let now_us = self.now_us;
+        self.trace.update_timeline(|timeline| {
+            timeline.client_request(now_us, client, (conn, corr), broker, request, at_us)
+        });
+    }
+
+    fn add_response_to_timeline(
+        &mut self,
+        (client, conn, corr): (ClientId, ConnId, u32),
+        response: (&str, &Response),
+        at_us: Option<u64>,
+    ) {
+        let route = (self.broker_of(conn), client);
+        self.trace.update_timeline(|timeline| {
+            timeline.client_response(self.now_us, route, (conn, corr), response, at_us)
+        });
+    }
+
+    /// Adds a client event to both the trace and the HTML timeline.
+    pub fn mark(&mut self, client: ClientId, kind: StepKind, text: impl Fn() -> String) {
+        self.trace_line(client, &text);
+        self.trace.update_timeline(|timeline| timeline.client(self.now_us, client, kind, &text()));
+    }
+
+    /// Traces the crash of a client.
+    pub fn note_client_crash(&mut self, client: ClientId) {
+        self.mark(client, StepKind::Crash, || "crashes".to_owned());
+    }
+
+    /// Adds a line for a client to the trace, if trace lines are enabled.
+    pub fn trace_line(&mut self, client: ClientId, text: impl FnOnce() -> String) {
+        if self.trace.wants_lines() {
+            self.trace.line(self.now_us, &format!("c{client}"), &text());
+        }
+    }
+
+    /// Allocates a transaction number.
+    pub fn next_txn(&mut self) -> TxnNumber {
+        self.next_txn += 1;
+        self.next_txn - 1
+    }
+
+    /// Allocates a record id.
+    pub fn next_app(&mut self) -> u64 {
+        self.next_app += 1;
+        self.next_app - 1
+    }
+
+    /// Returns a group offset that has not been committed before.
+    pub fn next_offset(&mut self) -> i64 {
+        self.next_offset += 1;
+        self.next_offset - 1
+    }
+
+    /// Returns the number of requests that clients have sent.
+    #[must_use]
+    pub const fn operations(&self) -> u64 {
+        self.operations
+    }
+
+    /// Returns the clients' wall-clock time in ms.
+    #[must_use]
+    pub const fn wall_ms(&self) -> i64 {
+        EPOCH_MS + (self.now_us / 1_000) as i64
+    }
+
+    /// Records that the topic was created, so that the other clients can start.
+    pub fn topic_created(&mut self) {
+        self.topic_created = true;
+    }
+}

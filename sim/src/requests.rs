@@ -1,0 +1,325 @@
+//! Builds the requests of simulated clients and extracts values from the responses.
+
+use kacrab_protocol::generated as k;
+use verdict_core::batch::ValidatedRecords;
+use verdict_core::types::TopicId;
+use verdict_core::wire::{
+    ProduceRequest, ProduceTopic, Request, Response, TxnOffsetCommitPartition,
+    TxnOffsetCommitRequest, TxnOffsetCommitTopic,
+};
+
+use crate::history::PartitionNumber;
+
+/// The main topic, which the oracles check.
+pub const TOPIC: &str = "t";
+/// A topic that is repeatedly created and deleted. The oracles ignore it.
+pub const SIDE_TOPIC: &str = "u";
+/// The number of partitions of the side topic.
+pub(crate) const SIDE_PARTS: i32 = 3;
+/// The user that the client with changing ACLs authenticates as.
+pub(crate) const RESTRICTED_USER: &str = "guest";
+
+type Text = kacrab_protocol::KafkaString;
+
+pub(crate) fn text(value: &str) -> Text {
+    Text::from(value.to_owned())
+}
+
+/// Returns the name of the main topic without allocating.
+pub(crate) const fn topic_name() -> Text {
+    Text::from_static(TOPIC)
+}
+
+/// Builds a CreateTopics request for the main topic and, if `has_side` is set, the side topic.
+pub(crate) fn create_topic(partitions: i32, has_side: bool) -> Request {
+    let topic = |(name, num_partitions)| k::create_topics_request::CreatableTopic {
+        name,
+        num_partitions,
+        replication_factor: 1,
+        ..Default::default()
+    };
+    let side = has_side.then(|| (text(SIDE_TOPIC), SIDE_PARTS));
+    Request::CreateTopics(k::CreateTopicsRequestData {
+        topics: [(topic_name(), partitions)].into_iter().chain(side).map(topic).collect(),
+        timeout_ms: 5_000,
+        ..Default::default()
+    })
+}
+
+/// Builds a Metadata request for one topic.
+pub(crate) fn metadata(topic: &str) -> Request {
+    let name = if topic == TOPIC { topic_name() } else { text(topic) };
+    let topic =
+        k::metadata_request::MetadataRequestTopic { name: Some(name), ..Default::default() };
+    Request::Metadata(k::MetadataRequestData { topics: Some(vec![topic]), ..Default::default() })
+}
+
+/// Builds a FindCoordinator request. `kind` is 0 for a group and 1 for a transactional ID.
+pub(crate) fn find_coordinator(key: &str, kind: i8) -> Request {
+    Request::FindCoordinator(k::FindCoordinatorRequestData {
+        key_type: kind,
+        coordinator_keys: vec![text(key)],
+        ..Default::default()
+    })
+}
+
+pub(crate) fn init_producer_id(
+    id: Option<&str>,
+    timeout_ms: i32,
+    (pid, epoch): (i64, i16),
+) -> Request {
+    Request::InitProducerId(k::InitProducerIdRequestData {
+        transactional_id: id.map(text),
+        transaction_timeout_ms: timeout_ms,
+        producer_id: pid,
+        producer_epoch: epoch,
+        ..Default::default()
+    })
+}
+
+pub(crate) fn produce(
+    id: Option<&str>,
+    part: PartitionNumber,
+    records: ValidatedRecords,
+    timeout_ms: i32,
+) -> Request {
+    produce_to(TOPIC, id, part, records, timeout_ms)
+}
+
+pub(crate) fn produce_to(
+    topic: &str,
+    id: Option<&str>,
+    part: PartitionNumber,
+    records: ValidatedRecords,
+    timeout_ms: i32,
+) -> Request {
+    Request::Produce(ProduceRequest {
+        transactional_id: id.map(text),
+        acks: -1,
+        timeout_ms,
+        topics: vec![ProduceTopic {
+            name: topic.into(),
+            topic_id: TopicId(0),
+            partitions: vec![(i32::from(part), records)],
+        }],
+    })
+}
+
+pub(crate) fn add_partition(id: &str, identity: (i64, i16), part: PartitionNumber) -> Request {
+    add_partitions(id, identity, &[part])
+}
+
+pub(crate) fn add_partitions(
+    id: &str,
+    (pid, epoch): (i64, i16),
+    parts: &[PartitionNumber],
+) -> Request {
+    let topic = k::add_partitions_to_txn_request::AddPartitionsToTxnTopic {
+        name: topic_name(),
+        partitions: parts.iter().map(|&part| i32::from(part)).collect(),
+        ..Default::default()
+    };
+    Request::AddPartitionsToTxn(k::AddPartitionsToTxnRequestData {
+        v3_and_below_transactional_id: text(id),
+        v3_and_below_producer_id: pid,
+        v3_and_below_producer_epoch: epoch,
+        v3_and_below_topics: vec![topic],
+        ..Default::default()
+    })
+}
+
+pub(crate) fn add_offsets(id: &str, (pid, epoch): (i64, i16), group: &str) -> Request {
+    Request::AddOffsetsToTxn(k::AddOffsetsToTxnRequestData {
+        transactional_id: text(id),
+        producer_id: pid,
+        producer_epoch: epoch,
+        group_id: text(group),
+        ..Default::default()
+    })
+}
+
+pub(crate) fn txn_offset_commit(
+    id: &str,
+    (pid, epoch): (i64, i16),
+    group: &str,
+    part: PartitionNumber,
+    offset: i64,
+) -> Request {
+    Request::TxnOffsetCommit(TxnOffsetCommitRequest {
+        transactional_id: text(id),
+        group_id: text(group),
+        producer_id: pid,
+        producer_epoch: epoch,
+        generation_id: -1,
+        member_id: text(""),
+        group_instance_id: None,
+        topics: vec![TxnOffsetCommitTopic {
+            name: TOPIC.into(),
+            topic_id: TopicId(0),
+            partitions: vec![TxnOffsetCommitPartition {
+                partition: i32::from(part),
+                committed_offset: offset,
+                committed_leader_epoch: -1,
+                committed_metadata: None,
+            }],
+        }],
+    })
+}
+
+pub(crate) fn end_txn(id: &str, (pid, epoch): (i64, i16), commit: bool) -> Request {
+    Request::EndTxn(k::EndTxnRequestData {
+        transactional_id: text(id),
+        producer_id: pid,
+        producer_epoch: epoch,
+        committed: commit,
+        ..Default::default()
+    })
+}
+
+/// Builds a WriteTxnMarkers request, as sent by `kafka-transactions abort` or a faulty coordinator.
+pub(crate) fn write_marker(
+    (pid, epoch): (i64, i16),
+    commit: bool,
+    coordinator_epoch: i32,
+    version: i8,
+    part: PartitionNumber,
+) -> Request {
+    let topic = k::write_txn_markers_request::WritableTxnMarkerTopic {
+        name: topic_name(),
+        partition_indexes: vec![i32::from(part)],
+        ..Default::default()
+    };
+    let marker = k::write_txn_markers_request::WritableTxnMarker {
+        producer_id: pid,
+        producer_epoch: epoch,
+        transaction_result: commit,
+        topics: vec![topic],
+        coordinator_epoch,
+        transaction_version: version,
+        ..Default::default()
+    };
+    Request::WriteTxnMarkers(k::WriteTxnMarkersRequestData {
+        markers: vec![marker],
+        ..Default::default()
+    })
+}
+
+pub(crate) fn offset_commit(group: &str, part: PartitionNumber, offset: i64) -> Request {
+    let partition = k::offset_commit_request::OffsetCommitRequestPartition {
+        partition_index: i32::from(part),
+        committed_offset: offset,
+        committed_leader_epoch: -1,
+        ..Default::default()
+    };
+    let topic = k::offset_commit_request::OffsetCommitRequestTopic {
+        name: topic_name(),
+        partitions: vec![partition],
+        ..Default::default()
+    };
+    Request::OffsetCommit(k::OffsetCommitRequestData {
+        group_id: text(group),
+        generation_id_or_member_epoch: -1,
+        topics: vec![topic],
+        ..Default::default()
+    })
+}
+
+pub(crate) fn offset_fetch(group: &str, part: PartitionNumber, require_stable: bool) -> Request {
+    offset_fetch_of(TOPIC, group, part, require_stable)
+}
+
+pub(crate) fn offset_fetch_of(
+    topic: &str,
+    group: &str,
+    part: PartitionNumber,
+    require_stable: bool,
+) -> Request {
+    let topic = k::offset_fetch_request::OffsetFetchRequestTopics {
+        name: text(topic),
+        partition_indexes: vec![i32::from(part)],
+        ..Default::default()
+    };
+    let group = k::offset_fetch_request::OffsetFetchRequestGroup {
+        group_id: text(group),
+        member_epoch: -1,
+        topics: Some(vec![topic]),
+        ..Default::default()
+    };
+    Request::OffsetFetch(k::OffsetFetchRequestData {
+        groups: vec![group],
+        require_stable,
+        ..Default::default()
+    })
+}
+
+pub(crate) fn describe_producers(part: PartitionNumber) -> Request {
+    let topic = k::describe_producers_request::TopicRequest {
+        name: topic_name(),
+        partition_indexes: vec![i32::from(part)],
+        ..Default::default()
+    };
+    Request::DescribeProducers(k::DescribeProducersRequestData {
+        topics: vec![topic],
+        ..Default::default()
+    })
+}
+
+pub(crate) fn describe_transaction(id: &str) -> Request {
+    Request::DescribeTransactions(k::DescribeTransactionsRequestData {
+        transactional_ids: vec![text(id)],
+        ..Default::default()
+    })
+}
+
+/// Returns the base offset from a single-partition Produce response.
+pub(crate) fn base_offset(response: &Response) -> Option<i64> {
+    let Response::Produce(data) = response else { return None };
+    Some(data.responses.first()?.partition_responses.first()?.base_offset)
+}
+
+/// Returns the offset from a single-partition OffsetFetch response.
+pub(crate) fn fetched_offset(response: &Response) -> Option<i64> {
+    let Response::OffsetFetch(data) = response else { return None };
+    Some(data.groups.first()?.topics.first()?.partitions.first()?.committed_offset)
+}
+
+/// Returns the offset from a single-partition ListOffsets response.
+pub(crate) fn listed_offset(response: &Response) -> Option<i64> {
+    let Response::ListOffsets(data) = response else { return None };
+    Some(data.topics.first()?.partitions.first()?.offset)
+}
+
+/// Returns a producer's coordinator epoch from a DescribeProducers response, or 0 if it has none
+/// yet.
+pub(crate) fn coordinator_epoch(response: &Response, pid: i64) -> Option<i32> {
+    let Response::DescribeProducers(data) = response else { return None };
+    let partition = data.topics.first()?.partitions.first()?;
+    let of = partition.active_producers.iter().find(|producer| producer.producer_id == pid)?;
+    Some(of.coordinator_epoch.max(0))
+}
+
+/// Returns whether the protocol makes a request safe to deliver after its sender has moved on.
+///
+/// Older versions of EndTxn and TxnOffsetCommit would end or join the next transaction of the same
+/// epoch (fixed by KIP-890). AddPartitionsToTxn and AddOffsetsToTxn would begin a transaction,
+/// OffsetCommit would restore an older offset, and ConsumerGroupHeartbeat would join, leave or
+/// release partitions again.
+pub(crate) fn is_safe_when_late(request: &Request, version: i16) -> bool {
+    match request {
+        Request::EndTxn(_) | Request::TxnOffsetCommit(_) => version >= 5,
+        // Version 4 and later is sent by brokers, which add with the transaction's epoch or only
+        // verify.
+        Request::AddPartitionsToTxn(_) => version >= 4,
+        Request::AddOffsetsToTxn(_) | Request::OffsetCommit(_) => false,
+        // The leader can validate the epoch strictly only if the marker carries transaction version
+        // 2 or later.
+        Request::WriteTxnMarkers(request) => {
+            version >= 2 && request.markers.iter().all(|marker| marker.transaction_version >= 2)
+        }
+        // A late UpdateFeatures would change a feature level that has since been changed back.
+        Request::ConsumerGroupHeartbeat(_) | Request::UpdateFeatures(_) => false,
+        // A late request would undo a later ACL change.
+        Request::CreateAcls(_) | Request::DeleteAcls(_) => false,
+        _ => true,
+    }
+}

@@ -1,0 +1,219 @@
+//! Builds the timeline of a run for the HTML page: the messages between clients and brokers, their
+//! outcomes, and the partitions' offsets.
+//!
+//! The world feeds it at the same points as the trace. It is opt-in: without a [`TimelineBuilder`] it costs
+//! nothing, and with one the run is unchanged.
+
+pub(crate) mod display;
+mod events;
+mod labels;
+mod nodes;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use verdict_core::io::ConnId;
+use verdict_core::wire::{Request, Response};
+use verdict_page::{DeliveryStatus, LaneId, LaneKind, StepId, StepKind, Timeline};
+
+use self::events::TransactionIndex;
+use self::nodes::ObservedBrokers;
+use crate::history::{ClientId, PartitionNumber};
+
+/// A message that is in flight for longer than this is shown as late. Without a fault, delivery
+/// takes at most a millisecond.
+const LATE_US: u64 = 100_000;
+
+/// Identifies a message by its connection, its correlation ID and whether it is a response.
+type MessageKey = (ConnId, u32, bool);
+
+/// Builds the timeline of a run.
+#[derive(Clone, Debug, Default)]
+pub struct TimelineBuilder {
+    timeline: Timeline,
+    clients: Vec<LaneId>,
+    brokers: Vec<LaneId>,
+    messages: BTreeMap<MessageKey, StepId>,
+    /// For each sender, the recipient and the label of its last lost message.
+    lost: BTreeMap<LaneId, (LaneId, String)>,
+    /// The clients that have crashed and have not sent a request since.
+    crashed: BTreeSet<ClientId>,
+    txn_index: TransactionIndex,
+    observed: ObservedBrokers,
+}
+
+/// The name and description of a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ClientRole {
+    /// A short name, not necessarily unique.
+    pub(crate) name: String,
+    /// A one-line description.
+    pub(crate) description: &'static str,
+    /// The transactional ID and its number in the history.
+    pub(crate) id: Option<(String, u32)>,
+}
+
+impl TimelineBuilder {
+    /// Creates the swimlanes for the clients, brokers and partitions. Client 0 is the auditor.
+    pub(crate) fn begin(&mut self, roles: &[ClientRole], brokers: usize, parts: PartitionNumber) {
+        // The auditor acts last, so its swimlane comes last.
+        self.clients = vec![0; roles.len()];
+        for (at, role) in roles.iter().enumerate().skip(1).chain(roles.iter().enumerate().take(1)) {
+            let is_unique = roles.iter().filter(|other| other.name == role.name).count() == 1;
+            let name = if is_unique { role.name.clone() } else { format!("{} c{at}", role.name) };
+            let description = format!("{}; c{at} in the trace", role.description);
+            self.clients[at] = self.timeline.lane(LaneKind::Client, name, &description);
+            self.txn_index.ids.extend(role.id.clone());
+        }
+        let lanes = (0..brokers)
+            .map(|at| self.timeline.lane(LaneKind::Broker, format!("b{at}"), "a broker"))
+            .collect();
+        self.brokers = lanes;
+        self.observed = ObservedBrokers::new(&mut self.timeline, brokers, parts);
+    }
+
+    /// Adds the heading of a new phase of the run.
+    pub(crate) fn phase(&mut self, now_us: u64, text: &str) {
+        self.timeline.note(now_us, 0, StepKind::Part, text);
+    }
+
+    /// Adds an event to a broker's swimlane.
+    pub(crate) fn broker(&mut self, now_us: u64, broker: usize, kind: StepKind, text: &str) {
+        self.timeline.note(now_us, self.brokers[broker], kind, text);
+    }
+
+    /// Adds a routine event, marked as minor, to a broker's swimlane.
+    pub(crate) fn broker_minor(&mut self, now_us: u64, broker: usize, text: &str) {
+        let step = self.timeline.note(now_us, self.brokers[broker], StepKind::Note, text);
+        self.timeline.steps[step].is_minor = true;
+    }
+
+    /// Adds an event to a client's swimlane.
+    pub(crate) fn client(&mut self, now_us: u64, client: ClientId, kind: StepKind, text: &str) {
+        if kind == StepKind::Crash {
+            self.crashed.insert(client);
+        }
+        self.timeline.note(now_us, self.clients[usize::from(client)], kind, text);
+    }
+
+    /// Adds a client's request. `arrives_us` is `None` if the request is lost.
+    pub(crate) fn client_request(
+        &mut self,
+        now_us: u64,
+        client: ClientId,
+        (conn, corr): (ConnId, u32),
+        broker: usize,
+        request: &Request,
+        arrives_us: Option<u64>,
+    ) {
+        if self.crashed.remove(&client) {
+            self.client(now_us, client, StepKind::Ready, "has restarted");
+        }
+        let from = self.clients[usize::from(client)];
+        let label = labels::request_label(request, &self.txn_index, client);
+        self.add_message(
+            now_us,
+            (conn, corr, false),
+            (from, self.brokers[broker]),
+            label,
+            arrives_us,
+        );
+    }
+
+    /// Adds a response to a client.
+    pub(crate) fn client_response(
+        &mut self,
+        now_us: u64,
+        (broker, client): (usize, ClientId),
+        (conn, corr): (ConnId, u32),
+        (api, response): (&str, &Response),
+        arrives_us: Option<u64>,
+    ) {
+        let route = (self.brokers[broker], self.clients[usize::from(client)]);
+        let label = labels::response_label(api, response);
+        self.add_message(now_us, (conn, corr, true), route, label, arrives_us);
+    }
+
+    /// Adds a request between brokers.
+    pub(crate) fn broker_request(
+        &mut self,
+        now_us: u64,
+        (from, to): (usize, usize),
+        conn: ConnId,
+        request: &Request,
+        arrives_us: Option<u64>,
+    ) {
+        let route = (self.brokers[from], self.brokers[to]);
+        // Pass an ID that no client has, so that no client's transaction is looked up.
+        let label = labels::request_label(request, &self.txn_index, ClientId::MAX);
+        self.add_message(now_us, (conn, 0, false), route, label, arrives_us);
+    }
+
+    /// Adds a response between brokers.
+    pub(crate) fn broker_response(
+        &mut self,
+        now_us: u64,
+        (from, to): (usize, usize),
+        conn: ConnId,
+        (api, response): (&str, &Response),
+        arrives_us: Option<u64>,
+    ) {
+        let route = (self.brokers[from], self.brokers[to]);
+        self.add_message(
+            now_us,
+            (conn, 0, true),
+            route,
+            labels::response_label(api, response),
+            arrives_us,
+        );
+    }
+
+    fn add_message(
+        &mut self,
+        now_us: u64,
+        message: MessageKey,
+        (from, to): (LaneId, LaneId),
+        label: labels::MessageLabel,
+        arrives_us: Option<u64>,
+    ) {
+        let step = self.timeline.send(now_us, from, to, label.kind, label.text);
+        self.timeline.steps[step].detail = label.detail;
+        self.timeline.steps[step].is_minor = label.is_minor;
+        let (conn, corr, is_response) = message;
+        if is_response {
+            self.timeline.steps[step].answer_to = self.messages.get(&(conn, corr, false)).copied();
+        }
+        self.messages.insert(message, step);
+        match arrives_us {
+            Some(at_us) => self.mark_arrived(at_us, message),
+            None => self.mark_lost(message),
+        }
+    }
+
+    /// Sets the arrival time of a message, which a pause may have delayed.
+    pub(crate) fn mark_arrived(&mut self, now_us: u64, message: MessageKey) {
+        let Some(&step) = self.messages.get(&message) else { return };
+        if now_us > self.timeline.steps[step].at_us + LATE_US {
+            self.timeline.arrive_late(step, now_us);
+        } else {
+            self.timeline.arrive(step, now_us);
+        }
+    }
+
+    /// Marks a message as lost. If the sender repeats it to the same unreachable recipient, the
+    /// repeats are marked as minor.
+    pub(crate) fn mark_lost(&mut self, message: MessageKey) {
+        let Some(&at) = self.messages.get(&message) else { return };
+        let step = &mut self.timeline.steps[at];
+        let Some(trip) = &mut step.trip else { return };
+        trip.fate = DeliveryStatus::Lost;
+        let (lane, label) = (step.lane, (trip.to, step.text.clone()));
+        let is_repeat = self.lost.insert(lane, label.clone()).is_some_and(|before| before == label);
+        self.timeline.steps[at].is_minor |= is_repeat;
+    }
+
+    /// Returns the finished timeline.
+    #[must_use]
+    pub fn end(self) -> Timeline {
+        self.timeline
+    }
+}

@@ -1,0 +1,145 @@
+//! Decides when a node crashes and which data on its disk is lost.
+
+use verdict_core::config::Durability;
+use verdict_core::marks::Mark;
+use verdict_page::StepKind;
+
+use super::Broker;
+use crate::choices::{Choices, Fault, Label};
+use crate::disk::SimDisk;
+use crate::env::Env;
+use crate::marks;
+
+/// A point at which an operation is only partly durable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum CrashWindow {
+    /// The node has become ready.
+    Started,
+    /// A log directory is created, or compaction renames its output files.
+    DirEntryChanged,
+}
+
+impl Broker {
+    /// May schedule another crash shortly after a restart.
+    pub(super) fn schedule_repeat_crash(&mut self, env: &mut Env) {
+        self.inputs_until_crash = None;
+        let again = env.profile.rate(Fault::CrashAgain);
+        if self.incarnation > 1 && env.choices.chance(Label::CrashAgain, again) {
+            self.inputs_until_crash = Some(env.choices.between(Label::CrashInputs, 1, 40));
+        }
+    }
+
+    /// Usually schedules a crash while the transaction with a producer's last epoch ends, since
+    /// epoch exhaustion happens only once per id. Applies only if epochs were advanced and crashes
+    /// are enabled.
+    pub(super) fn maybe_crash_on_epoch_exhaustion(&mut self, env: &mut Env) {
+        let can_crash = env.has_aged_epochs && env.profile.rate(Fault::Crash) > 0;
+        if can_crash
+            && self.inputs_until_crash.is_none()
+            && env.choices.below(Label::CrashInputs, 4) > 0
+        {
+            self.inputs_until_crash = Some(env.choices.between(Label::CrashInputs, 1, 6));
+        }
+    }
+
+    /// Often schedules a crash after compaction has reduced a producer's last marker to an empty
+    /// batch, which is rare. The node restarts without snapshots and must read that batch. Applies
+    /// only while faults are enabled.
+    pub(super) fn maybe_crash_after_compaction(&mut self, env: &mut Env) {
+        let emptied = marks::count(Mark::CleanedMarkerStays);
+        let more = core::mem::replace(&mut self.emptied_markers, emptied) < emptied;
+        let can_crash = !self.is_clustered() && env.profile.on().next().is_some();
+        if more {
+            self.trace_line(env, || "compaction reduced a marker to an empty batch".to_owned());
+        }
+        if more && can_crash && self.inputs_until_crash.is_none() {
+            self.crash_after_compaction = env.choices.below(Label::CrashInputs, 2) == 1;
+            if self.crash_after_compaction {
+                self.inputs_until_crash = Some(env.choices.between(Label::CrashInputs, 5, 60));
+            }
+        }
+    }
+
+    /// Occasionally schedules a power loss right after a checkpoint, while the turns after it are
+    /// not durable. Applies only while faults are enabled.
+    fn maybe_lose_power_soon(&mut self, env: &mut Env) {
+        let can_crash = env.profile.rate(Fault::Crash) > 0 && self.inputs_until_crash.is_none();
+        if can_crash && env.choices.below(Label::PowerSoon, 8) == 7 {
+            self.inputs_until_crash = Some(env.choices.between(Label::PowerSoon, 1, 8));
+            self.loses_power_next = true;
+        }
+    }
+
+    /// Often schedules a crash shortly after a restart, after a log is created, or after compaction
+    /// renames its files. Applies only in worlds with power loss, while faults are enabled.
+    ///
+    /// In those worlds the partial state left by one crash affects the next: recovery may read data
+    /// without making it durable, or reuse a name or number that was lost.
+    pub(super) fn maybe_crash_in_window(&mut self, env: &mut Env, window: CrashWindow) {
+        let can_crash = env.loses_power && env.profile.rate(Fault::Crash) > 0;
+        if !can_crash || self.inputs_until_crash.is_some() {
+            return;
+        }
+        let odds = if window == CrashWindow::Started { 4 } else { 6 };
+        if env.choices.below(Label::DeathSoon, odds) + 1 < odds {
+            return;
+        }
+        self.inputs_until_crash = Some(env.choices.between(Label::DeathSoon, 1, 10));
+        self.loses_power_next = env.choices.below(Label::DeathSoon, 2) == 1;
+    }
+
+    /// Applies the data loss of a crash to the disk.
+    ///
+    /// With `fsync`, most crashes are power losses, which discard more. A process crash keeps
+    /// unsynced data, which then appears durable. If `os` and `fsync` incarnations alternate,
+    /// losses are reported as for `os`, and nothing that an `fsync` incarnation persisted may be
+    /// lost.
+    pub(super) fn apply_data_loss(&mut self, env: &mut Env) {
+        if !self.pending_damage.is_empty() {
+            // Only the scripted damage applies to this crash.
+            return self.disk.kill(&mut env.choices);
+        }
+        if self.config.verdict_durability == Durability::Fsync {
+            let is_lost = env.choices.below(Label::Death, 4) < 3 || self.disk.has_failed_sync();
+            let disk = &mut self.disk;
+            let apply = if is_lost { SimDisk::crash } else { SimDisk::kill };
+            return apply(disk, &mut env.choices);
+        }
+        let faults = env.profile.on().next().is_some();
+        let is_due = core::mem::take(&mut self.loses_power_next);
+        let loses = faults && (env.choices.below(Label::Death, 3) == 2 || is_due);
+        if !(env.loses_power && (loses || self.disk.has_failed_sync())) {
+            return self.disk.kill(&mut env.choices);
+        }
+        self.trace_heading(env, StepKind::Fault, || {
+            "loses power, along with all clients".to_owned()
+        });
+        self.disk.crash(&mut env.choices);
+        self.turn_tracker.lose_power(env.now_us);
+        env.lose_power();
+    }
+
+    /// Records when turns were created, in worlds where that determines what a power loss discards.
+    pub(super) fn track_turns(&mut self, env: &mut Env) {
+        let Some(node) = self.node.as_ref().filter(|_| env.loses_power) else { return };
+        if let Some(event) = self.turn_tracker.observe(self.incarnation, env.now_us, node) {
+            self.trace_line(env, || format!("{event:?}"));
+            env.history.push(env.now_us, 0, event);
+        }
+        if self.syncs {
+            self.turn_tracker.write_back(node);
+        }
+        if self.turn_tracker.take_checkpointed() {
+            self.maybe_lose_power_soon(env);
+        }
+    }
+
+    /// Writes back the page cache. This also works while the node is down, because the cache
+    /// outlives the process.
+    pub(in crate::world) fn write_back(&mut self) {
+        self.disk.write_back();
+        if let Some(node) = &self.node {
+            self.turn_tracker.write_back(node);
+        }
+    }
+}

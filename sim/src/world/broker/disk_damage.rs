@@ -1,0 +1,84 @@
+//! Damages or edits the disk of a node while it is down.
+
+use verdict_core::marks::Mark;
+use verdict_page::StepKind;
+
+use super::{Broker, ShutdownState};
+use crate::choices::{Choices, Fault, Label};
+use crate::env::Env;
+use crate::env::scripted_faults::DiskDamage;
+use crate::history::Event;
+use crate::marks;
+
+impl Broker {
+    /// Applies scripted and random changes to the disk after the node has stopped.
+    pub(super) fn damage_disk(&mut self, env: &mut Env) {
+        for damage in core::mem::take(&mut self.pending_damage) {
+            self.apply_damage(env, damage);
+        }
+        let deleted = env.records_deleted || marks::count(Mark::RetentionMovedLogStart) > 0;
+        if core::mem::take(&mut self.crash_after_compaction) {
+            self.disk.lose_snapshots(deleted);
+        }
+        if env.choices.chance(Label::DerivedDamaged, env.profile.rate(Fault::DerivedDamaged))
+            && let Some(path) = self.disk.damage_derived(deleted, &mut env.choices)
+        {
+            self.trace_notable(env, StepKind::Fault, || format!("disk fault: {path} is damaged"));
+        }
+        if env.choices.chance(Label::NewerRecord, env.profile.rate(Fault::NewerRecord)) {
+            self.disk.put_records_of_other_versions();
+        }
+        // In a cluster, epochs are advanced in the shared store instead.
+        if matches!(core::mem::take(&mut self.stopping), ShutdownState::Done)
+            && !self.is_clustered()
+            && core::mem::take(&mut env.epochs_to_age)
+        {
+            self.trace_line(env, || {
+                "producer epochs on disk are advanced to near exhaustion".to_owned()
+            });
+            let aged = self.disk.age_epochs(&mut env.choices);
+            env.note_aged(aged);
+        }
+        let rate = env.profile.rate(Fault::CheckpointLost);
+        let rate =
+            if self.disk.has_hole() { rate.max(env.checkpoint_loss_rate_with_hole) } else { rate };
+        if env.choices.chance(Label::CheckpointLost, rate) {
+            let both = self.disk.lose_checkpoints(&mut env.choices);
+            let what = if both { "both checkpoint files are" } else { "one checkpoint file is" };
+            self.trace_notable(env, StepKind::Fault, || format!("disk fault: {what} lost"));
+            if both {
+                env.history.push(env.now_us, 0, Event::Damaged { records: false });
+            }
+        }
+        if env.choices.chance(Label::Rot, env.profile.rate(Fault::Rot))
+            && let Some(path) = self.disk.rot(&mut env.choices)
+        {
+            self.trace_notable(env, StepKind::Fault, || {
+                format!("disk fault: bit flipped in {path}")
+            });
+            // A clustered broker's disk is not the only copy of the data.
+            if self.is_clustered() {
+                self.has_rot = true;
+            } else {
+                env.history.push(env.now_us, 0, Event::Damaged { records: true });
+            }
+            env.profile.set(Fault::Rot, 0);
+        }
+    }
+
+    fn apply_damage(&mut self, env: &mut Env, damage: DiskDamage) {
+        self.trace_notable(env, StepKind::Fault, || format!("scripted disk fault: {damage:?}"));
+        match damage {
+            DiskDamage::LoseCheckpoints => {
+                self.disk.lose_both_checkpoints();
+                env.history.push(env.now_us, 0, Event::Damaged { records: false });
+            }
+            // Unsynced segments can be lost in any order. The journal still has their data.
+            DiskDamage::LoseSegment(part, nth) => self.disk.lose_segment(part, nth),
+            DiskDamage::Rot(part) => {
+                self.disk.rot_segment(part, &mut env.choices);
+                env.history.push(env.now_us, 0, Event::Damaged { records: true });
+            }
+        }
+    }
+}

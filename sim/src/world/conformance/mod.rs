@@ -1,0 +1,239 @@
+//! Conformance checks: scripted requests with exactly one correct response, run at the end of a
+//! world.
+//!
+//! The conformance client runs in isolation. No other client uses its topics, groups or
+//! transactional ids, no random faults are injected, and its requests are sequential. Apache
+//! Kafka's response is therefore known exactly, and is written next to each request. The only
+//! faults are routine ones: the broker crashes between two requests, stays down for days, or
+//! restarts with a different configuration. Its logs, coordinators and checkpoints are the ones
+//! that the run left behind. At the end the broker is shut down and its [`files`] are verified.
+//!
+//! The checks of the [`storage_model`] engine and of [`imports`] do not need a broker.
+
+mod classic_group;
+mod classic_rebalances;
+mod consumer_churn;
+mod consumer_group;
+mod consumer_heartbeats;
+mod dynamic_config;
+mod files;
+mod group_migration;
+mod harness;
+mod imports;
+mod logs;
+mod metrics;
+mod offsets;
+mod records;
+mod requests;
+mod storage_model;
+mod transactions;
+
+use self::harness::BrokerHarness;
+use super::{Env, RunPhase, World};
+use crate::choices::{Choices, Label};
+use crate::clients::{Client, ConformanceClient};
+use crate::history::{ClientId, Event};
+
+/// The description of a failed check.
+#[derive(Clone, Debug)]
+pub(super) struct CheckFailure(String);
+
+/// The result of a check, which stops at the first failure.
+type CheckResult<T = ()> = Result<T, CheckFailure>;
+
+/// A conformance check that runs against the broker.
+type BrokerCheck = fn(&mut BrokerHarness<'_>) -> CheckResult;
+
+/// All broker checks. Append new ones at the end, because recorded runs refer to them by index.
+const BROKER_CHECKS: [(&str, BrokerCheck); 21] = [
+    ("classic group lifecycle", classic_group::lifecycle),
+    ("classic group static membership", classic_group::static_membership),
+    ("consumer group lifecycle", consumer_group::lifecycle),
+    (
+        "consumer group regex subscriptions and static membership",
+        consumer_group::regex_and_static_members,
+    ),
+    ("committed offset lifecycle", offsets::lifecycle),
+    ("transaction lifecycle", transactions::lifecycle),
+    ("producer id and transactional id expiration", transactions::expiration),
+    ("Fetch and ListOffsets", logs::fetch_and_list_offsets),
+    ("DeleteRecords and retention", logs::deletion_and_retention),
+    ("group protocol migration", group_migration::upgrade_and_downgrade),
+    ("dynamic topic and group configuration", dynamic_config::topic_and_group_config),
+    ("consumer group offset commits", offsets::consumer_group_offsets),
+    ("producer sequences in a recreated topic", logs::recreated_topic),
+    ("consumer group membership churn", consumer_churn::random_changes),
+    ("consumer group heartbeat handling", consumer_heartbeats::heartbeat_handling),
+    ("regex subscription refresh", consumer_heartbeats::regex_refresh),
+    ("classic group rebalances", classic_rebalances::rebalances),
+    (
+        "group protocol migration of static members",
+        group_migration::static_members::rolling_migration,
+    ),
+    ("record validation", records::validation),
+    ("log compaction scheduling", records::compaction_schedule),
+    ("producer epoch exhaustion", transactions::epoch_exhaustion::epoch_exhaustion),
+];
+
+/// The index of the first short check. A world runs one long check followed by one short check.
+const FIRST_SHORT_CHECK: u32 = 13;
+
+/// A check of one component of the core, which needs no broker.
+type ComponentCheck = fn(&mut Env) -> CheckResult;
+
+/// The number of the first component check.
+const FIRST_COMPONENT_CHECK: u32 = 1_000;
+
+/// All component checks, with their weights for random selection.
+const COMPONENT_CHECKS: [(&str, ComponentCheck, usize); 5] = [
+    ("storage model without faults", storage_model::without_faults, 5),
+    ("storage model with faults", storage_model::with_faults, 3),
+    ("storage recovery without checkpoints", storage_model::without_checkpoints, 3),
+    ("storage recovery with lost journal frames", storage_model::lost_frames, 1),
+    ("import of an Apache Kafka log", imports::import_log, 4),
+];
+
+/// The broker's configuration during checks: low limits, and expiration times of up to a day.
+pub(super) const CHECK_CONFIG: [(&str, &str); 22] = [
+    ("group.initial.rebalance.delay.ms", "200"),
+    ("group.min.session.timeout.ms", "300"),
+    ("group.max.session.timeout.ms", "60000"),
+    ("group.max.size", "3"),
+    ("group.consumer.max.size", "3"),
+    ("group.consumer.min.session.timeout.ms", "300"),
+    ("group.consumer.max.session.timeout.ms", "60000"),
+    ("group.consumer.session.timeout.ms", "3000"),
+    ("group.consumer.min.heartbeat.interval.ms", "40"),
+    ("group.consumer.heartbeat.interval.ms", "500"),
+    ("group.consumer.assignment.interval.ms", "0"),
+    ("group.consumer.migration.policy", "bidirectional"),
+    ("offsets.retention.minutes", "1440"),
+    ("offsets.retention.check.interval.ms", "600"),
+    ("transactional.id.expiration.ms", "86400000"),
+    ("transaction.remove.expired.transaction.cleanup.interval.ms", "600"),
+    ("producer.id.expiration.ms", "43200000"),
+    ("producer.id.expiration.check.interval.ms", "600"),
+    // Large enough for the largest batch of tombstones, as is every journal size that a real
+    // configuration allows.
+    ("sim.journal.bytes", "65536"),
+    ("log.cleaner.backoff.ms", "600"),
+    ("log.initial.task.delay.ms", "300"),
+    ("log.retention.check.interval.ms", "600"),
+];
+
+/// One hour in ms.
+const HOUR_MS: u64 = 3_600_000;
+
+impl World {
+    /// Runs the conformance checks of this world, if it has any and the run completed.
+    pub(super) fn run_conformance_checks(&mut self) {
+        let checker = self.clients.iter().enumerate().find_map(|(at, client)| match client {
+            Client::Examiner(checker) => Some((at as ClientId, checker.checks().to_vec())),
+            _ => None,
+        });
+        let Some((client, checks)) = checker.filter(|_| self.phase == RunPhase::Over) else {
+            return;
+        };
+        if self.is_stuck {
+            return;
+        }
+        self.enter(RunPhase::Conformance);
+        // Stop damaging the disk on restarts.
+        self.env.checkpoint_loss_rate_with_hole = 0;
+        self.env.epochs_to_age = false;
+        // Drop the other clients' messages, so that the oracles do not check responses that arrive
+        // days later.
+        self.env.drop_in_flight();
+        let (component_checks, checks): (Vec<u32>, _) =
+            checks.iter().partition(|check| **check >= FIRST_COMPONENT_CHECK);
+        let result = self
+            .run_broker_checks(client, &checks)
+            .and_then(|()| self.run_component_checks(client, &component_checks));
+        if let Err(CheckFailure(what)) = result {
+            self.env.note(client, Event::Misanswered { what });
+        }
+        self.enter(RunPhase::Over);
+    }
+
+    fn run_broker_checks(&mut self, client: ClientId, checks: &[u32]) -> CheckResult {
+        if checks.is_empty() {
+            return Ok(());
+        }
+        let mut harness = BrokerHarness::new(self, client);
+        harness.set_up()?;
+        for check in checks {
+            let (name, check) = BROKER_CHECKS[*check as usize % BROKER_CHECKS.len()];
+            harness.begin(name);
+            check(&mut harness)
+                .map_err(|CheckFailure(what)| CheckFailure(format!("{name}: {what}")))?;
+        }
+        harness.tear_down()
+    }
+
+    fn run_component_checks(&mut self, client: ClientId, component_checks: &[u32]) -> CheckResult {
+        component_checks.iter().try_for_each(|check| {
+            let (name, check, _) =
+                COMPONENT_CHECKS[(check - FIRST_COMPONENT_CHECK) as usize % COMPONENT_CHECKS.len()];
+            self.env.trace_line(client, || format!("conformance check: {name}"));
+            crate::marks::without_counting(|| check(&mut self.env))
+                .map_err(|CheckFailure(what)| CheckFailure(format!("{name}: {what}")))
+        })
+    }
+}
+
+/// Chooses the checks of a world. Three in eight worlds run broker checks, if `may_be_asked` allows
+/// it. Almost all others run a component check.
+pub(super) fn draw(
+    choices: &mut impl Choices,
+    allow_broker_checks: bool,
+) -> Option<ConformanceClient> {
+    if allow_broker_checks && choices.below(Label::Exam, 8) >= 5 {
+        let long = choices.below(Label::Exam, FIRST_SHORT_CHECK);
+        let short = FIRST_SHORT_CHECK
+            + choices.below(Label::Exam, BROKER_CHECKS.len() as u32 - FIRST_SHORT_CHECK);
+        return Some(ConformanceClient::new(vec![long, short]));
+    }
+    let weights = (FIRST_COMPONENT_CHECK..)
+        .zip(COMPONENT_CHECKS)
+        .flat_map(|(at, (.., weights))| vec![at; weights]);
+    let weights: Vec<u32> = weights.collect();
+    let drawn = choices.below(Label::Exam, 1 + weights.len() as u32) as usize;
+    Some(ConformanceClient::new(vec![weights[drawn.checked_sub(1)?]]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::choices::{ChoiceSource, FaultProfile};
+    use crate::env::scripted_faults::ScriptedFaults;
+    use crate::explore::run_world;
+    use crate::trace::Trace;
+    use crate::world::{Plan, base_properties};
+
+    #[test]
+    fn all_checks_pass_in_a_world_without_faults() {
+        let mut failures = Vec::new();
+        for check in (0..BROKER_CHECKS.len() as u32)
+            .chain((FIRST_COMPONENT_CHECK..).take(COMPONENT_CHECKS.len()))
+        {
+            for seed in 0..6 {
+                let run = run_world(|| {
+                    let plan = Plan {
+                        properties: base_properties(),
+                        clients: vec![Client::Examiner(ConformanceClient::new(vec![check]))],
+                        profile: FaultProfile::no_faults(),
+                        ..Plan::dull()
+                    };
+                    World::new(
+                        plan,
+                        ChoiceSource::seeded(seed),
+                        Trace::quiet(),
+                        ScriptedFaults::default(),
+                    )
+                });
+                failures.extend(run.failure.map(|failure| format!("seed {seed}: {failure}")));
+            }
+        }
+        assert!(failures.is_empty(), "{}", failures.join("\n"));
+    }
+}

@@ -1,0 +1,382 @@
+//! Committed offsets: the last commit is returned with all its fields until it is deleted, its
+//! topic is deleted, or it expires.
+
+use kacrab_protocol::generated as k;
+use verdict_core::types::TopicId;
+use verdict_core::wire::{
+    Request, TxnOffsetCommitPartition, TxnOffsetCommitRequest, TxnOffsetCommitTopic,
+};
+
+use super::classic_group::list_group;
+use super::consumer_group::{ConsumerMember, create_topics, stabilize};
+use super::harness::{check_eq, request};
+use super::requests::{create, delete, text};
+use super::transactions::{TxnEnd, TxnProducer};
+use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
+
+/// A committed offset with its leader epoch and metadata.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct CommittedOffset {
+    topic: String,
+    partition: i32,
+    pub(super) offset: i64,
+    leader_epoch: i32,
+    metadata: String,
+}
+
+fn committed_offset(topic: &str, partition: i32, offset: i64, metadata: &str) -> CommittedOffset {
+    let (topic, metadata) = (topic.to_owned(), metadata.to_owned());
+    CommittedOffset { topic, partition, offset, leader_epoch: offset as i32 % 3, metadata }
+}
+
+/// Builds an OffsetCommit request without a member id. A `retention_ms` of -1 selects the broker's
+/// retention.
+fn commit(group: &str, all: &[&CommittedOffset], retention_ms: i64) -> Request {
+    commit_as_member((group, "", -1), all, retention_ms)
+}
+
+/// Builds an OffsetCommit request from a member with its epoch or generation.
+fn commit_as_member(
+    (group, member, epoch): (&str, &str, i32),
+    all: &[&CommittedOffset],
+    retention_ms: i64,
+) -> Request {
+    let topics = all.iter().map(|one| k::offset_commit_request::OffsetCommitRequestTopic {
+        name: text(&one.topic),
+        partitions: vec![k::offset_commit_request::OffsetCommitRequestPartition {
+            partition_index: one.partition,
+            committed_offset: one.offset,
+            committed_leader_epoch: one.leader_epoch,
+            committed_metadata: (!one.metadata.is_empty()).then(|| text(&one.metadata)),
+            ..Default::default()
+        }],
+        ..Default::default()
+    });
+    Request::OffsetCommit(k::OffsetCommitRequestData {
+        group_id: text(group),
+        member_id: text(member),
+        generation_id_or_member_epoch: epoch,
+        retention_time_ms: retention_ms,
+        topics: topics.collect(),
+        ..Default::default()
+    })
+}
+
+/// Fetches all offsets of a group in sorted order, or the first error code in the response.
+pub(super) fn fetch_offsets(
+    harness: &mut BrokerHarness<'_>,
+    group: &str,
+    stable: bool,
+) -> CheckResult<Result<Vec<CommittedOffset>, i16>> {
+    fetch_offsets_as_member(harness, (group, None, -1), stable)
+}
+
+/// Like [`fetch_offsets`], with a member id and epoch.
+fn fetch_offsets_as_member(
+    harness: &mut BrokerHarness<'_>,
+    (group, member, epoch): (&str, Option<&str>, i32),
+    stable: bool,
+) -> CheckResult<Result<Vec<CommittedOffset>, i16>> {
+    let request_group = k::offset_fetch_request::OffsetFetchRequestGroup {
+        group_id: text(group),
+        member_id: member.map(text),
+        member_epoch: epoch,
+        topics: None,
+        ..Default::default()
+    };
+    let request = k::OffsetFetchRequestData {
+        groups: vec![request_group],
+        require_stable: stable,
+        ..Default::default()
+    };
+    let mut actual = request!(harness, 9, OffsetFetch(request));
+    let actual = actual
+        .groups
+        .pop()
+        .ok_or_else(|| CheckFailure("OffsetFetch response contains no group".to_owned()))?;
+    if actual.error_code != 0 {
+        return Ok(Err(actual.error_code));
+    }
+    let mut all = Vec::new();
+    for topic in actual.topics {
+        for one in topic.partitions {
+            if one.error_code != 0 {
+                return Ok(Err(one.error_code));
+            }
+            all.push(CommittedOffset {
+                topic: topic.name.as_str().to_owned(),
+                partition: one.partition_index,
+                offset: one.committed_offset,
+                leader_epoch: one.committed_leader_epoch,
+                metadata: one.metadata.as_ref().map_or("null", |text| text.as_str()).to_owned(),
+            });
+        }
+    }
+    all.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    Ok(Ok(all))
+}
+
+fn expect_offsets(
+    harness: &mut BrokerHarness<'_>,
+    group: &str,
+    expected: &[&CommittedOffset],
+) -> CheckResult {
+    let expected = expected.iter().map(|one| (*one).clone()).collect();
+    let actual = fetch_offsets(harness, group, true)?;
+    check_eq("committed offsets of the group", actual, Ok(expected))
+}
+
+/// Checks the lifecycle of offsets: commit, overwrite, transactional commit, deletion and
+/// expiration.
+pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
+    let (group, other) = (harness.name("offsets"), harness.name("more-offsets"));
+    let (a, b) = (harness.name("a"), harness.name("b"));
+    create(harness, &a, 3, &[])?;
+    create(harness, &b, 1, &[])?;
+    let (a0, a1, b0) = (
+        committed_offset(&a, 0, 10, "one"),
+        committed_offset(&a, 1, 20, ""),
+        committed_offset(&b, 0, 30, "three"),
+    );
+    harness.expect_code(8, commit(&group, &[&a0, &a1, &b0], -1), 0)?;
+    harness.expect_code(8, commit(&group, &[&committed_offset(&a, 3, 1, "")], -1), 3)?;
+    harness.expect_code(8, commit(&group, &[&committed_offset("nowhere", 0, 1, "")], -1), 3)?;
+    let (most, more) = (
+        committed_offset(&a, 2, 40, &"m".repeat(4096)),
+        committed_offset(&a, 2, 41, &"m".repeat(4097)),
+    );
+    harness.expect_code(8, commit(&group, &[&most], -1), 0)?;
+    harness.expect_code(8, commit(&group, &[&more], -1), 12)?;
+    harness.maybe_restart()?;
+    expect_offsets(harness, &group, &[&a0, &a1, &most, &b0])?;
+    expect_offsets(harness, &other, &[])?;
+    super::metrics::check_metrics(harness)?;
+    let as_listed = Some((String::new(), "Empty".to_owned(), "classic".to_owned()));
+    check_eq(
+        "ListGroups for a group with only offsets",
+        list_group(harness, &group, "", "")?,
+        as_listed,
+    )?;
+    let a0 = check_pending_offset(harness, &group, a0, &[&a1, &most, &b0])?;
+    harness.expect_code(0, offset_delete_request("nowhere", &a, 2), 69)?;
+    harness.expect_code(0, offset_delete_request(&group, &a, 2), 0)?;
+    // A commit with a generation requires an existing group.
+    harness.expect_code(8, commit_as_member(("nowhere", "nobody", 3), &[&a0], -1), 22)?;
+    harness.expect_code(9, commit_as_member(("nowhere", "nobody", 3), &[&a0], -1), 69)?;
+    harness.maybe_restart()?;
+    expect_offsets(harness, &group, &[&a0, &a1, &b0])?;
+    check_expiration(harness, (&group, &other), (&a0, &a1, &b0))?;
+    delete(harness, &b)?;
+    harness.sleep(50)?;
+    expect_offsets(harness, &other, &[])?;
+    harness.sleep(1_500)?;
+    harness.maybe_restart()?;
+    expect_offsets(harness, &other, &[])?;
+    check_eq(
+        "ListGroups after the group's last offset was deleted",
+        list_group(harness, &other, "", "")?,
+        None,
+    )
+}
+
+/// Builds an OffsetDelete request.
+pub(super) fn offset_delete_request(group: &str, topic: &str, partition: i32) -> Request {
+    let partition = k::offset_delete_request::OffsetDeleteRequestPartition {
+        partition_index: partition,
+        ..Default::default()
+    };
+    let topic = k::offset_delete_request::OffsetDeleteRequestTopic {
+        name: text(topic),
+        partitions: vec![partition],
+        ..Default::default()
+    };
+    let (group_id, topics) = (text(group), vec![topic]);
+    Request::OffsetDelete(k::OffsetDeleteRequestData { group_id, topics, ..Default::default() })
+}
+
+/// Checks that a pending transactional offset is invisible until the transaction ends, and that
+/// OffsetFetch with `require_stable` fails until then.
+fn check_pending_offset(
+    harness: &mut BrokerHarness<'_>,
+    group: &str,
+    before: CommittedOffset,
+    others: &[&CommittedOffset],
+) -> CheckResult<CommittedOffset> {
+    let id = harness.name("offsets-owner");
+    let producer = TxnProducer::new(harness, &id, 60_000)?;
+    let after = CommittedOffset {
+        offset: before.offset + 1,
+        metadata: "staged".to_owned(),
+        ..before.clone()
+    };
+    let add = k::AddOffsetsToTxnRequestData {
+        transactional_id: text(&id),
+        producer_id: producer.pid,
+        producer_epoch: producer.epoch,
+        group_id: text(group),
+        ..Default::default()
+    };
+    harness.expect_code(3, Request::AddOffsetsToTxn(add), 0)?;
+    let partition = TxnOffsetCommitPartition {
+        partition: after.partition,
+        committed_offset: after.offset,
+        committed_leader_epoch: after.leader_epoch,
+        committed_metadata: Some(text(&after.metadata)),
+    };
+    let request = TxnOffsetCommitRequest {
+        transactional_id: text(&id),
+        group_id: text(group),
+        producer_id: producer.pid,
+        producer_epoch: producer.epoch,
+        generation_id: -1,
+        member_id: text(""),
+        group_instance_id: None,
+        topics: vec![TxnOffsetCommitTopic {
+            name: after.topic.as_str().into(),
+            topic_id: TopicId(0),
+            partitions: vec![partition],
+        }],
+    };
+    harness.expect_code(3, Request::TxnOffsetCommit(request), 0)?;
+    harness.maybe_restart_or_migrate()?;
+    check_eq(
+        "OffsetFetch with require_stable while an offset is pending",
+        fetch_offsets(harness, group, true)?,
+        Err(88),
+    )?;
+    let all = |first: &CommittedOffset| -> Vec<CommittedOffset> {
+        core::iter::once(first).chain(others.iter().copied()).cloned().collect()
+    };
+    check_eq(
+        "OffsetFetch without require_stable while an offset is pending",
+        fetch_offsets(harness, group, false)?,
+        Ok(all(&before)),
+    )?;
+    let commits = harness.pick(2) == 0;
+    producer.end(harness, if commits { TxnEnd::Commit } else { TxnEnd::Abort })?;
+    let left = if commits { after } else { before };
+    for _ in 0..200 {
+        match fetch_offsets(harness, group, true)? {
+            Err(88) => harness.sleep(20)?,
+            actual => {
+                return check_eq(
+                    "committed offsets after the transaction ended",
+                    actual,
+                    Ok(all(&left)),
+                )
+                .map(|()| left);
+            }
+        }
+    }
+    Err(CheckFailure(
+        "OffsetFetch still returns UNSTABLE_OFFSET_COMMIT after the transaction ended".to_owned(),
+    ))
+}
+
+/// Checks that an offset expires one day after its commit, unless the commit set its own retention
+/// time.
+fn check_expiration(
+    harness: &mut BrokerHarness<'_>,
+    (group, other): (&str, &str),
+    (a0, a1, b0): (&CommittedOffset, &CommittedOffset, &CommittedOffset),
+) -> CheckResult {
+    harness.expect_code(4, commit(other, &[a0], HOUR_MS as i64), 0)?;
+    harness.expect_code(4, commit(other, &[b0], 90 * HOUR_MS as i64), 0)?;
+    // Kafka does not store the leader epoch of an offset with an explicit retention time.
+    let b0_alone = CommittedOffset { leader_epoch: -1, ..b0.clone() };
+    harness.restart(22 * HOUR_MS)?;
+    harness.sleep(1_500)?;
+    expect_offsets(harness, group, &[a0, a1, b0])?;
+    expect_offsets(harness, other, &[&b0_alone])?;
+    harness.expect_code(8, commit(group, &[a1], -1), 0)?;
+    harness.restart(3 * HOUR_MS)?;
+    harness.sleep(1_500)?;
+    expect_offsets(harness, group, &[a1])?;
+    expect_offsets(harness, other, &[&b0_alone])?;
+    harness.maybe_restart()?;
+    expect_offsets(harness, group, &[a1])?;
+    harness.restart(22 * HOUR_MS)?;
+    harness.sleep(1_500)?;
+    expect_offsets(harness, group, &[])?;
+    check_eq("ListGroups after all offsets expired", list_group(harness, group, "", "")?, None)
+}
+
+/// Checks that a consumer group validates the member id and epoch of offset commits and fetches,
+/// and that offsets of subscribed topics do not expire.
+pub(super) fn consumer_group_offsets(harness: &mut BrokerHarness<'_>) -> CheckResult {
+    let group = harness.name("epochs");
+    let topics = create_topics(harness, &[4, 1])?;
+    let (read, other) = (topics[0].0.clone(), topics[1].0.clone());
+    let mut clients = vec![ConsumerMember::new(&group, "m1", &[0])];
+    let first = stabilize(harness, &mut clients, &topics)?;
+    clients.push(ConsumerMember::new(&group, "m2", &[0]));
+    let second = stabilize(harness, &mut clients, &topics)?;
+    harness.maybe_restart()?;
+    // One partition that m1 has owned since before m2 joined, and one that was assigned to m2.
+    let of = |at: usize| clients[at].owned.values().flatten().next().copied().unwrap_or(-1);
+    let (old, new) =
+        (committed_offset(&read, of(0), 5, "old"), committed_offset(&read, of(1), 6, "new"));
+    let unsubscribed = committed_offset(&other, 0, 7, "aside");
+    let rows = [
+        ("m1", second, 9, &old, 0),
+        ("m1", first, 9, &old, 0),
+        ("m1", first, 9, &new, 113),
+        ("m2", first, 9, &new, 113),
+        ("m2", second, 9, &new, 0),
+        ("m2", second + 1, 9, &new, 113),
+        ("m1", second, 8, &old, 35),
+        ("stranger", second, 9, &old, 25),
+        ("", -1, 9, &old, 25),
+        ("m2", second, 9, &unsubscribed, 0),
+    ];
+    for (member, epoch, version, offset, expected) in rows {
+        harness
+            .expect_code(
+                version,
+                commit_as_member((&group, member, epoch), &[offset], -1),
+                expected,
+            )
+            .map_err(|CheckFailure(what)| {
+                CheckFailure(format!(
+                    "OffsetCommit from member {member} with epoch {epoch}: {what}"
+                ))
+            })?;
+    }
+    let mut all = [old, new, unsubscribed.clone()];
+    all.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    for (member, epoch, expected) in [
+        (None, -1, Ok(all.to_vec())),
+        (Some("m1"), second, Ok(all.to_vec())),
+        (Some("m1"), first, Err(113)),
+        (Some("stranger"), second, Err(25)),
+    ] {
+        check_eq(
+            "OffsetFetch with a member id and epoch",
+            fetch_offsets_as_member(harness, (&group, member, epoch), true)?,
+            expected,
+        )?;
+    }
+    harness.expect_code(0, offset_delete_request(&group, &read, all[0].partition), 86)?;
+    harness.expect_code(0, offset_delete_request(&group, &other, 0), 0)?;
+    // Offsets of subscribed topics never expire. Other offsets do.
+    harness.expect_code(9, commit_as_member((&group, "m2", second), &[&unsubscribed], -1), 0)?;
+    harness.advance_clock(25 * HOUR_MS);
+    for _ in 0..3 {
+        harness.sleep(500)?;
+        stabilize(harness, &mut clients, &topics)?;
+    }
+    expect_offsets(harness, &group, &[&all[0], &all[1]])?;
+    let all = all.map(|one| CommittedOffset { offset: one.offset + 1, ..one });
+    clients.iter().try_for_each(|client| client.leave(harness, -1))?;
+    // The group is empty, so a commit without an epoch is accepted.
+    harness.expect_code(9, commit_as_member((&group, "m1", second), &[&all[0]], -1), 25)?;
+    harness.expect_code(9, commit(&group, &[&all[0], &all[1]], -1), 0)?;
+    expect_offsets(harness, &group, &[&all[0], &all[1]])?;
+    harness.restart(22 * HOUR_MS)?;
+    harness.sleep(1_500)?;
+    expect_offsets(harness, &group, &[&all[0], &all[1]])?;
+    harness.restart(3 * HOUR_MS)?;
+    harness.sleep(1_500)?;
+    expect_offsets(harness, &group, &[])?;
+    check_eq("ListGroups after all offsets expired", list_group(harness, &group, "", "")?, None)
+}

@@ -1,0 +1,655 @@
+//! Generates the plan of a world: broker configuration, clients and their steps, and fault rates.
+
+mod durability;
+mod group;
+pub(crate) mod removals;
+pub(crate) mod restart_config;
+pub(crate) mod size;
+mod two_phase;
+
+use verdict_core::config::BrokerConfig;
+
+use self::durability::draw_durability;
+use self::group::GroupPlan;
+use self::restart_config::{draw_restart_overrides, is_restart_override};
+use self::size::{SizeRanges, WorldOverrides, WorldSize, draw_in_range};
+use self::two_phase::{draw_levels, draw_two_phase};
+use super::conformance;
+use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};
+use crate::clients::{
+    AclAdmin, AdminClient, Client, ClientOp, FetchSessionConsumer, OffsetClient, Producer,
+    ProducerKind, RestrictedClient, SimpleConsumer, TxnWorkload, draw_sends, draw_transactions,
+    insert_sleep,
+};
+use crate::env::cluster::SimCluster;
+use crate::history::{ClientId, PartitionNumber};
+
+/// The parameters of a world that are fixed before it starts.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    /// The broker properties, with Kafka's names.
+    pub properties: Vec<(String, String)>,
+    /// The number of partitions of the topic.
+    pub parts: PartitionNumber,
+    /// The number of groups that commit offsets.
+    pub groups: u16,
+    /// The clients, starting with client 1. Client 0 is the auditor, which is not in this list.
+    pub clients: Vec<Client>,
+    /// The fault rates.
+    pub profile: FaultProfile,
+    /// The latest time at which faults stop, in microseconds.
+    pub work_us: u64,
+    /// The multiplier for the idle time of background clients; 1 in a large world.
+    pub leisure: u64,
+    /// The multiplier for the fault rates in `profile` during the work phase.
+    pub intensity: u32,
+    /// Whether producer state expires within the run.
+    pub forgets_producers: bool,
+    /// Whether producer epochs are advanced to near exhaustion at the first clean shutdown.
+    pub ages_epochs: bool,
+    /// The probability, out of 10,000, that the checkpoint is lost when a crash leaves a hole in a
+    /// log. The oracles can check little after that, so it is 0 in large worlds, where holes are
+    /// frequent.
+    pub holes_rot: u32,
+    /// `Some` if the clients' topic is compacted. The value is whether tombstones expire within the
+    /// run.
+    pub compacts: Option<bool>,
+    /// Whether the last group has members that run a consume-transform-produce loop.
+    pub pipeline: bool,
+    /// Whether `__consumer_offsets` is created on demand, by the first client that needs it.
+    pub late_groups: bool,
+    /// The transaction timeout, in ms.
+    pub timeout_ms: i32,
+    /// `group.max.size` from the second incarnation of a node on, as if an operator had changed it.
+    pub later_group_size: Option<i32>,
+    /// Whether power loss is injected with `durability=os`.
+    pub loses_power: bool,
+    /// Whether the data directory contains a directory that the broker does not own.
+    pub has_bystander: bool,
+    /// Whether the disk acknowledges syncs without performing them. This is the canary, which the
+    /// oracles must detect.
+    pub lying_disk: bool,
+    /// The brokers.
+    pub brokers: BrokerPlan,
+}
+
+impl Plan {
+    /// Returns a plan with one broker, no clients and no faults.
+    #[must_use]
+    pub fn dull() -> Self {
+        Self {
+            properties: Vec::new(),
+            parts: 1,
+            groups: 0,
+            clients: Vec::new(),
+            profile: FaultProfile::no_faults(),
+            work_us: 0,
+            leisure: 1,
+            intensity: 1,
+            forgets_producers: false,
+            ages_epochs: false,
+            holes_rot: 0,
+            compacts: None,
+            pipeline: false,
+            late_groups: false,
+            timeout_ms: 0,
+            later_group_size: None,
+            loses_power: false,
+            has_bystander: false,
+            lying_disk: false,
+            brokers: BrokerPlan { count: 1, ..BrokerPlan::default() },
+        }
+    }
+}
+
+/// The number of brokers and their cluster configuration.
+#[derive(Clone, Debug, Default)]
+pub struct BrokerPlan {
+    /// The number of brokers. A single broker without a bucket is standalone.
+    pub count: usize,
+    /// The indexes of the older brokers that do not support WriteTxnMarkers v2 (KIP-1228).
+    pub of_old: Vec<usize>,
+    /// The leader of the first partition of `__transaction_state`. The other partitions are
+    /// assigned round-robin.
+    pub first_leader: usize,
+    /// Whether clients discover leaders with Metadata and FindCoordinator requests. Otherwise the
+    /// world provides them.
+    pub asked: bool,
+    /// Whether the brokers store their logs in a bucket.
+    pub bucket: bool,
+}
+
+impl BrokerPlan {
+    /// Chooses a cluster for one seed in eight, and otherwise a single broker.
+    fn draw(choices: &mut ChoiceSource, profile: &mut FaultProfile) -> Self {
+        let count = match choices.below(Label::Brokers, 16) {
+            14 => 2,
+            15 => 3,
+            _ => return Self { count: 1, ..Self::default() },
+        };
+        let of_old =
+            (0..count as usize).filter(|_| choices.below(Label::Brokers, 6) == 5).collect();
+        let first_leader = choices.below(Label::Brokers, count) as usize;
+        profile.draw_between_brokers(choices);
+        // A clustered broker only reads logs that it has written since it became the leader.
+        for fault in [Fault::NewerRecord, Fault::CheckpointLost] {
+            profile.set(fault, 0);
+        }
+        let asked = choices.below(Label::Brokers, 4) > 0;
+        Self { count: count as usize, of_old, first_leader, asked, bucket: false }
+    }
+
+    /// In one world in ten, unless `given` decides it, replaces these brokers with one to three
+    /// that store their logs in a bucket.
+    fn or_in_bucket(
+        self,
+        choices: &mut ChoiceSource,
+        overrides: WorldOverrides,
+        profile: &mut FaultProfile,
+        set: &mut impl FnMut(&str, String),
+    ) -> Self {
+        let bucket_choice = match overrides.bucket.or_else(|| overrides.os.map(|_| false)) {
+            None => choices.below(Label::Bucket, 10),
+            Some(bucket_choice) => {
+                choices.decide(Label::Bucket, 10, if bucket_choice { 9 } else { 0 })
+            }
+        };
+        if bucket_choice < 9 {
+            return self;
+        }
+        let count = 1 + choices.below(Label::Bucket, 3) as usize;
+        if self.count == 1 {
+            profile.draw_between_brokers(choices);
+            for fault in [Fault::NewerRecord, Fault::CheckpointLost] {
+                profile.set(fault, 0);
+            }
+        }
+        // A broker needs several bucket round trips before it leads a partition, so cap the crash
+        // rate.
+        profile.set(Fault::Crash, profile.rate(Fault::Crash).min(40));
+        let lease_ms = [1_000, 300, 3_000][choices.below(Label::Bucket, 3) as usize];
+        set("verdict.lease.ms", lease_ms.to_string());
+        set("verdict.bucket.poll.ms", (lease_ms / 6).to_string());
+        let linger_ms = [5, 0, 50][choices.below(Label::Bucket, 3) as usize];
+        set("verdict.bucket.linger.ms", linger_ms.to_string());
+        let cache_bytes = [1 << 30, 0, 2_000][choices.below(Label::Bucket, 3) as usize];
+        set("verdict.bucket.cache.bytes", cache_bytes.to_string());
+        let of_old = self.of_old.into_iter().filter(|at| *at < count).collect();
+        Self { count, of_old, first_leader: 0, asked: true, bucket: true }
+    }
+}
+
+/// The interval between checks for timed-out transactions in every world, in ms.
+pub const SWEEP_MS: u64 = 200;
+
+/// Returns the base properties of every world: few internal partitions, a small journal and
+/// frequent checks for timed-out transactions.
+#[must_use]
+pub fn base_properties() -> Vec<(String, String)> {
+    [
+        ("offsets.topic.num.partitions", "2".to_owned()),
+        ("transaction.state.log.num.partitions", "2".to_owned()),
+        ("transaction.abort.timed.out.transaction.cleanup.interval.ms", SWEEP_MS.to_string()),
+        ("num.partitions", "1".to_owned()),
+        ("sim.journal.bytes", "65536".to_owned()),
+        ("verdict.place.bytes", i64::MAX.to_string()),
+    ]
+    .into_iter()
+    .map(|(key, value)| (key.to_owned(), value))
+    .collect()
+}
+
+/// Builds a broker configuration from properties.
+///
+/// # Errors
+///
+/// Returns an error if the core rejects one of the properties.
+pub fn broker_config(properties: &[(String, String)]) -> Result<BrokerConfig, String> {
+    let mut config = BrokerConfig::default();
+    for (key, value) in properties.iter().filter(|(key, _)| !is_restart_override(key)) {
+        set_property(&mut config, key, value)?;
+    }
+    Ok(config)
+}
+
+/// Sets one property.
+pub(super) fn set_property(
+    config: &mut BrokerConfig,
+    key: &str,
+    value: &str,
+) -> Result<(), String> {
+    let number = || value.parse().map_err(|error| format!("{key}={value}: {error}"));
+    match key {
+        // These bypass the minimum values of the real properties, so that the journal wraps and
+        // segments roll within a short run.
+        "sim.journal.bytes" => config.verdict_journal_bytes = number()?,
+        "sim.segment.bytes.max" => config.segment_bytes_max = number()? as _,
+        "sim.segment.bytes" => config.log_segment_bytes = number()? as _,
+        _ => config.set(key, value).map_err(|error| format!("{key}={value}: {error}"))?,
+    }
+    Ok(())
+}
+
+impl Plan {
+    /// Generates a standard world: clients, their steps, the configuration and a random subset of
+    /// faults. Parameters that are set in `given` are not chosen at random.
+    #[must_use]
+    pub fn draw(choices: &mut ChoiceSource, overrides: WorldOverrides) -> Self {
+        let size = WorldSize::draw(choices, overrides.size);
+        let scale = size.scale();
+        let mut profile = FaultProfile::draw(choices);
+        let parts = draw_in_range(choices, Label::Size, scale.parts) as PartitionNumber;
+        let groups = draw_in_range(choices, Label::Size, scale.groups) as u16;
+        let timeout_ms = draw_in_range(choices, Label::Size, scale.timeout_ms) as i32;
+        let mut properties = base_properties();
+        let mut set = |key: &str, value: String| properties.push((key.to_owned(), value));
+        draw_store(choices, &scale, &mut set);
+        let version = [2, 2, 2, 2, 2, 2, 1, 0][choices.below(Label::Property, 8) as usize];
+        set("verdict.feature.transaction.version", version.to_string());
+        set("offsets.retention.check.interval.ms", "400".to_owned());
+        let forgets = draw_producer_expiry(choices, &mut profile, &mut set);
+        let expires = choices.below(Label::Property, 8) == 7;
+        if expires {
+            set("transactional.id.expiration.ms", "2500".to_owned());
+            set("transaction.remove.expired.transaction.cleanup.interval.ms", "700".to_owned());
+        }
+        let ages_epochs = draw_epoch_exhaustion(choices, &mut profile);
+        let brokers = BrokerPlan::draw(choices, &mut profile);
+        let brokers = brokers.or_in_bucket(choices, overrides, &mut profile, &mut set);
+        let standalone = brokers.count == 1 && !brokers.bucket;
+        let loses_power =
+            draw_durability(choices, overrides.os, standalone, &mut profile, &mut set);
+        let group =
+            (choices.below(Label::Size, 3) == 2).then(|| GroupPlan::draw(choices, &mut set));
+        let later_group_size = group.as_ref().and_then(|group| group.restart_max_size);
+        let pipeline = group.is_some();
+        draw_deletion(choices, !pipeline && (standalone || brokers.bucket), &mut set);
+        let sleeps = forgets && size != WorldSize::Large;
+        let params = WorldParams {
+            group,
+            parts,
+            groups,
+            timeout_ms,
+            version,
+            long_ids: expires,
+            standalone,
+            loses_power,
+            scale,
+            sleeps,
+        };
+        let (mut clients, parts) = draw_clients(choices, &params);
+        let compacts = draw_later_features(choices, &params, &mut properties, &mut clients);
+        let intensity = size.draw_intensity(choices);
+        let work_ms = draw_in_range(choices, Label::WorldSize, scale.work_ms);
+        let work_us = if forgets { 25_000_000 } else { u64::from(work_ms) * 1_000 };
+        let late_groups = draw_late_groups(choices, standalone && !pipeline);
+        draw_newest_features(choices, &params, &mut properties, &mut clients);
+        // With `durability=os`, a power loss almost always leaves holes.
+        let holes_rot =
+            if standalone && size != WorldSize::Large && !loses_power { 8_000 } else { 0 };
+        Self {
+            properties,
+            parts,
+            groups: groups + u16::from(pipeline),
+            clients,
+            profile,
+            work_us,
+            leisure: scale.idle_factor,
+            intensity,
+            forgets_producers: forgets,
+            // A power loss could roll back the edited epochs.
+            ages_epochs: ages_epochs && !loses_power,
+            holes_rot,
+            compacts,
+            pipeline,
+            late_groups,
+            timeout_ms,
+            brokers,
+            later_group_size,
+            loses_power,
+            has_bystander: choices.below(Label::Bystander, 4) > 0,
+            lying_disk: false,
+        }
+    }
+
+    /// Returns the cluster environment, or `None` for a standalone broker.
+    pub(super) fn cluster(&self, config: &BrokerConfig) -> Option<SimCluster> {
+        let BrokerPlan { count, of_old, first_leader, asked, bucket } = &self.brokers;
+        let internal =
+            (config.offsets_topic_num_partitions, config.transaction_state_log_num_partitions);
+        (*count > 1 || *bucket)
+            .then(|| SimCluster::new(*count, of_old.clone(), self.parts, internal, *first_leader))
+            .map(|cluster| cluster.with_leader_discovery(*asked).in_bucket(*bucket))
+    }
+}
+
+/// Decides whether the state of idle producers expires within the run.
+fn draw_producer_expiry(
+    choices: &mut ChoiceSource,
+    profile: &mut FaultProfile,
+    set: &mut impl FnMut(&str, String),
+) -> bool {
+    let forgets = choices.below(Label::Property, 8) == 7;
+    if forgets {
+        // Longer than any batch can be in flight, given that the faults below are disabled.
+        set("producer.id.expiration.ms", "16000".to_owned());
+        set("producer.id.expiration.check.interval.ms", "300".to_owned());
+        for fault in [Fault::RequestDelayed, Fault::ClockJump, Fault::ResponseDelayed] {
+            profile.set(fault, 0);
+        }
+    }
+    forgets
+}
+
+/// Draws the features that were added to the simulator later. They come after the other choices so
+/// that existing seeds are otherwise unchanged. Returns the result of [`draw_cleaning`].
+fn draw_later_features(
+    choices: &mut ChoiceSource,
+    params: &WorldParams,
+    properties: &mut Vec<(String, String)>,
+    clients: &mut Vec<Client>,
+) -> Option<bool> {
+    let compacts = draw_cleaning(choices, properties);
+    draw_two_phase(choices, params, properties, clients);
+    draw_levels(choices, params, clients);
+    compacts
+}
+
+/// Like [`draw_later_features`], for the features that were added after those.
+fn draw_newest_features(
+    choices: &mut ChoiceSource,
+    params: &WorldParams,
+    properties: &mut Vec<(String, String)>,
+    clients: &mut Vec<Client>,
+) {
+    draw_small_batches(choices, properties, clients);
+    draw_restricted_client(choices, params, properties, clients);
+    draw_restart_overrides(choices, params.standalone, properties);
+    clients.extend(
+        conformance::draw(choices, params.standalone && !params.loses_power).map(Client::Examiner),
+    );
+}
+
+/// In one world in four, limits the batch size and makes the admin client commit offsets for many
+/// groups, so that many offsets are deleted at once.
+fn draw_small_batches(
+    choices: &mut ChoiceSource,
+    properties: &mut Vec<(String, String)>,
+    clients: &mut [Client],
+) {
+    if choices.below(Label::Property, 4) < 3 {
+        return;
+    }
+    // Large enough for the largest batch that a simulated client writes.
+    properties.push(("message.max.bytes".to_owned(), "20000".to_owned()));
+    for client in clients {
+        if let Client::Admin(admin) = client {
+            admin.uses_many_groups = true;
+        }
+    }
+}
+
+/// In one in six worlds with a durable standalone broker, adds a client whose ACLs are repeatedly
+/// created and deleted. The other clients are super users.
+fn draw_restricted_client(
+    choices: &mut ChoiceSource,
+    params: &WorldParams,
+    properties: &mut Vec<(String, String)>,
+    clients: &mut Vec<Client>,
+) {
+    let client = clients.len() as ClientId + 1;
+    let possible = params.standalone && params.group.is_none() && !params.loses_power;
+    if !possible || choices.of(client).below(Label::ClientKind, 6) < 5 {
+        return;
+    }
+    let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    properties.push(("authorizer.class.name".to_owned(), class.to_owned()));
+    properties.push(("super.users".to_owned(), "User:ANONYMOUS".to_owned()));
+    clients.push(Client::Guest(RestrictedClient::new(client, params.parts)));
+    clients.push(Client::Guard(AclAdmin::new(client + 1)));
+}
+
+/// In one world in three, runs log compaction continuously on the internal topics, and in half of
+/// those also on the clients' topic. Drawn late so that other worlds are unchanged.
+fn draw_cleaning(
+    choices: &mut ChoiceSource,
+    properties: &mut Vec<(String, String)>,
+) -> Option<bool> {
+    if choices.below(Label::Property, 3) < 2 {
+        return None;
+    }
+    let mut set = |key: &str, value: &str| properties.push((key.to_owned(), value.to_owned()));
+    set("log.cleaner.backoff.ms", "150");
+    set("log.cleaner.min.cleanable.ratio", "0");
+    // One day exceeds the clock jumps of any run.
+    let (retention_ms, expire) = [("0", true), ("400", true), ("86400000", false)]
+        [choices.below(Label::Property, 3) as usize];
+    set("log.cleaner.delete.retention.ms", retention_ms);
+    let segment_bytes = ["1500", "600", "4000"][choices.below(Label::Property, 3) as usize];
+    set("sim.segment.bytes.max", segment_bytes);
+    let keys = ["134217728", "300"][choices.below(Label::Property, 2) as usize];
+    set("log.cleaner.dedupe.buffer.size", keys);
+    let compacts = choices.below(Label::Property, 2) == 1;
+    if compacts {
+        let policy = ["compact", "compact,delete"][choices.below(Label::Property, 2) as usize];
+        set("log.cleanup.policy", policy);
+    }
+    compacts.then_some(expire)
+}
+
+/// Decides whether producer epochs are advanced to near exhaustion at the first clean shutdown.
+/// Each id exhausts its epochs only once and the interesting case is a crash at that moment, so
+/// this also raises the shutdown and crash rates.
+fn draw_epoch_exhaustion(choices: &mut impl Choices, profile: &mut FaultProfile) -> bool {
+    let ages_epochs = choices.below(Label::Property, 4) == 3;
+    if ages_epochs {
+        profile.set(Fault::Stopped, profile.rate(Fault::Stopped).max(24));
+        profile.set(Fault::Crash, profile.rate(Fault::Crash).max(60));
+    }
+    ages_epochs
+}
+
+/// In one in three worlds where it is `possible`, no client has looked up a group coordinator
+/// before the work phase, so that `__consumer_offsets` is created during it.
+fn draw_late_groups(choices: &mut impl Choices, possible: bool) -> bool {
+    choices.below(Label::Property, 3) == 2 && possible
+}
+
+/// The parameters of a world that are chosen before its clients.
+pub(super) struct WorldParams {
+    /// The consume-transform-produce group, if any.
+    group: Option<GroupPlan>,
+    pub(super) parts: PartitionNumber,
+    pub(super) groups: u16,
+    pub(super) timeout_ms: i32,
+    /// The level of the `transaction.version` feature.
+    pub(super) version: i16,
+    /// Whether transactional ids are so long that their tombstones do not fit in one batch.
+    long_ids: bool,
+    /// Whether the broker is standalone.
+    pub(super) standalone: bool,
+    /// Whether a power loss can discard data that an external database relies on.
+    pub(super) loses_power: bool,
+    /// The ranges for the world's size.
+    scale: SizeRanges,
+    /// Whether a producer sleeps until its state expires, in a world that would otherwise end
+    /// before that.
+    sleeps: bool,
+}
+
+impl WorldParams {
+    /// Makes the first producer sleep for longer than the producer id expiration, if `sleeps` is
+    /// set.
+    fn put_sleep(&self, choices: &mut impl Choices, client: ClientId, ops: &mut Vec<ClientOp>) {
+        if self.sleeps && client == 1 {
+            insert_sleep(choices, ops, 16_500);
+        }
+    }
+}
+
+/// Returns the clients and the total number of partitions, including those private to one client.
+fn draw_clients(
+    choices: &mut ChoiceSource,
+    params: &WorldParams,
+) -> (Vec<Client>, PartitionNumber) {
+    let &WorldParams { parts: common, groups, timeout_ms, version, long_ids, .. } = params;
+    let mut parts = common;
+    let mut clients = Vec::new();
+    let scale = &params.scale;
+    let producers = draw_in_range(choices, Label::Size, scale.producers);
+    let mut ids = 0_u32;
+    for _ in 0..producers {
+        let client = clients.len() as ClientId + 1;
+        let choices = &mut choices.of(client);
+        let kind = match choices.below(Label::ClientKind, 5) {
+            // A client almost always detects an older transaction version through ApiVersions.
+            0 | 1 if version == 2 || choices.below(Label::ClientKind, 8) == 7 => ProducerKind::V2,
+            0..=3 => ProducerKind::Classic,
+            _ => ProducerKind::Idempotent,
+        };
+        if kind == ProducerKind::Idempotent {
+            let count = u64::from(draw_in_range(choices, Label::Count, scale.sends));
+            let own = (choices.below(Label::Target, 2) == 1).then_some(parts);
+            parts += PartitionNumber::from(own.is_some());
+            let high = version < 2 || choices.below(Label::Size, 3) == 2;
+            let mut ops = draw_sends(choices, common, own, count, high);
+            params.put_sleep(choices, client, &mut ops);
+            let producer = Producer::new(client, kind, None, timeout_ms, ops)
+                .with_own_partition(own)
+                .with_high_sequences(high)
+                .with_back_off(draw_back_off(choices))
+                .with_produce_timeout(draw_produce_timeout(choices));
+            clients.push(Client::Producer(Box::new(producer)));
+            continue;
+        }
+        // Some producers share their transactional id with the previous transactional producer.
+        let odds = scale.shared_ids;
+        let shared = ids > 0 && choices.below(Label::ClientKind, odds) + 1 == odds;
+        ids += u32::from(!shared);
+        let length = if long_ids { 9_000 } else { 0 };
+        let id = (format!("id-{ids}{}", "x".repeat(length)), ids);
+        let count = u64::from(draw_in_range(choices, Label::Count, scale.transactions));
+        let own = (choices.below(Label::Target, 4) == 3).then_some(parts);
+        parts += PartitionNumber::from(own.is_some());
+        let v2 = kind == ProducerKind::V2;
+        let SizeRanges { long, late_markers, .. } = *scale;
+        let races = !params.standalone;
+        let workload =
+            TxnWorkload { parts: common, groups, count, late_markers, races, long, v2, own };
+        let mut ops = draw_transactions(choices, workload);
+        params.put_sleep(choices, client, &mut ops);
+        let producer = Producer::new(client, kind, Some(id), timeout_ms, ops)
+            .with_own_partition(own)
+            .with_delivery_timeout(draw_delivery_timeout(choices))
+            .with_old_produce(choices.below(Label::ClientKind, 3) == 2)
+            .with_unsupported_version(version < 2 && kind == ProducerKind::V2)
+            .with_produce_timeout(draw_produce_timeout(choices));
+        clients.push(Client::Producer(Box::new(producer)));
+    }
+    if let Some(group) = &params.group {
+        parts += group.draw_members(choices, params, parts, &mut clients);
+    }
+    draw_readers(choices, params, parts, &mut clients);
+    for group in 0..groups {
+        let client = clients.len() as ClientId + 1;
+        let commits = choices.of(client).below(Label::ClientKind, 2) == 1;
+        clients.push(Client::Offsets(OffsetClient::new(client, group, commits, common)));
+    }
+    if choices.below(Label::ClientKind, 2) == 1 {
+        let client = clients.len() as ClientId + 1;
+        let trims = choices.of(client).below(Label::ClientKind, 4) == 3;
+        let often =
+            trims && params.group.is_none() && choices.of(client).below(Label::ClientKind, 2) == 1;
+        clients.push(Client::Admin(
+            AdminClient::new(client, common, trims).with_frequent_trims(often),
+        ));
+    }
+    (clients, parts)
+}
+
+/// Adds one consumer for each isolation level, with or without a fetch session.
+fn draw_readers(
+    choices: &mut ChoiceSource,
+    params: &WorldParams,
+    parts: PartitionNumber,
+    clients: &mut Vec<Client>,
+) {
+    let scale = &params.scale;
+    for committed in [true, false] {
+        let client = clients.len() as ClientId + 1;
+        let pace_ms = u64::from(draw_in_range(&mut choices.of(client), Label::Size, scale.pace_ms));
+        let follows = choices.of(client).below(Label::ClientKind, 3) == 2 && params.standalone;
+        clients.push(if follows {
+            Client::Follower(Box::new(FetchSessionConsumer::new(client, committed, parts, pace_ms)))
+        } else {
+            Client::Reader(SimpleConsumer::new(client, committed, parts, pace_ms))
+        });
+    }
+}
+
+/// Chooses the checkpoint interval and the sizes of the segments, the cache and the journal.
+fn draw_store(choices: &mut ChoiceSource, scale: &SizeRanges, set: &mut impl FnMut(&str, String)) {
+    set(
+        "verdict.checkpoint.interval.ms",
+        [60_000, 200, 1_000, 5_000][choices.below(Label::Property, 4) as usize].to_string(),
+    );
+    set(
+        "sim.segment.bytes",
+        [1 << 20, 2_000, 10_000][choices.below(Label::Property, 3) as usize].to_string(),
+    );
+    set(
+        "verdict.cache.bytes",
+        [1 << 20, 0, 4_000][choices.below(Label::Property, 3) as usize].to_string(),
+    );
+    set(
+        "sim.journal.bytes",
+        scale.journal_bytes[choices.below(Label::Property, 4) as usize].to_string(),
+    );
+    // Most worlds write all batches through the journal, where turns have more failure modes.
+    if let Some(bytes) =
+        (choices.below(Label::Placing, 8) as usize).checked_sub(5).map(|size| [0, 200, 1_000][size])
+    {
+        set("verdict.place.bytes", bytes.to_string());
+    }
+}
+
+/// Chooses when segments are rolled and deleted, and the limit on fetch sessions. Retention is
+/// enabled only if `allowed`, because the output of group members is compared with their input at
+/// the end.
+fn draw_deletion(choices: &mut ChoiceSource, allowed: bool, set: &mut impl FnMut(&str, String)) {
+    let roll_ms = [300, 2_000];
+    match choices.below(Label::Property, 8) {
+        5 => set("log.roll.ms", roll_ms[choices.below(Label::Property, 2) as usize].to_string()),
+        6 if allowed => {
+            set("log.roll.ms", "300".to_owned());
+            set(
+                "log.retention.ms",
+                [1_500, 5_000][choices.below(Label::Property, 2) as usize].to_string(),
+            );
+        }
+        7 if allowed => set("log.retention.bytes", "6000".to_owned()),
+        _ => {}
+    }
+    set("log.initial.task.delay.ms", "400".to_owned());
+    set("log.retention.check.interval.ms", "400".to_owned());
+    if choices.below(Label::Property, 3) == 2 {
+        set("max.incremental.fetch.session.cache.slots", "1".to_owned());
+        set("verdict.fetch.session.eviction.ms", "500".to_owned());
+    }
+}
+
+/// Chooses a delivery timeout that is sometimes short enough for a batch to arrive after its
+/// transaction has ended.
+fn draw_delivery_timeout(choices: &mut impl Choices) -> u64 {
+    [12_000_000, 1_100_000][choices.below(Label::Property, 2) as usize]
+}
+
+/// Chooses a backoff that is sometimes long enough for checkpoints, restarts and deletions to
+/// happen before a retry.
+fn draw_back_off(choices: &mut impl Choices) -> u64 {
+    [30_000, 30_000, 700_000][choices.below(Label::Property, 3) as usize]
+}
+
+fn draw_produce_timeout(choices: &mut impl Choices) -> i32 {
+    [5_000, 5_000, 5_000, 60][choices.below(Label::Property, 4) as usize]
+}

@@ -1,0 +1,145 @@
+//! The clients and producer steps that shrinking removed from a plan.
+//!
+//! Removals are applied after the plan is generated, so they do not change the random choices for
+//! the rest of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::clients::{Client, ClientOp};
+use crate::history::ClientId;
+use crate::world::Plan;
+
+/// The parts removed from a plan.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PlanRemovals {
+    /// The removed clients.
+    pub clients: BTreeSet<ClientId>,
+    /// Whether the disk ignores syncs. This is an addition, not a removal, and is used by the
+    /// canary.
+    pub lying_disk: bool,
+    /// The removed producer steps, by their index in the generated plan.
+    pub steps: BTreeMap<ClientId, BTreeSet<u32>>,
+}
+
+impl PlanRemovals {
+    /// Formats the removals as one string per client: `2 gone`, `3 without 0 4 5-9`.
+    #[must_use]
+    pub fn to_texts(&self) -> Vec<String> {
+        let gone = self.clients.iter().map(|client| format!("{client} gone"));
+        let steps = self.steps.iter().filter(|(client, _)| !self.clients.contains(client));
+        let steps =
+            steps.map(|(client, indexes)| format!("{client} without {}", format_ranges(indexes)));
+        let lie = self.lying_disk.then(|| "lying disk".to_owned());
+        lie.into_iter().chain(gone).chain(steps).collect()
+    }
+
+    /// Parses the output of [`Self::to_texts`]. Returns `None` if a string is malformed.
+    #[must_use]
+    pub fn from_texts(texts: &[String]) -> Option<Self> {
+        let mut removals = Self::default();
+        for text in texts {
+            if text == "lying disk" {
+                removals.lying_disk = true;
+                continue;
+            }
+            let mut words = text.split_whitespace();
+            let client = words.next()?.parse().ok()?;
+            match words.next()? {
+                "gone" => {
+                    removals.clients.insert(client);
+                }
+                "without" => {
+                    let indexes = removals.steps.entry(client).or_default();
+                    for word in words {
+                        let (from, to) = word.split_once('-').unwrap_or((word, word));
+                        let (from, to): (u32, u32) = (from.parse().ok()?, to.parse().ok()?);
+                        // No plan has more steps than this.
+                        indexes.extend(from..=to.min(100_000));
+                    }
+                }
+                _ => return None,
+            }
+        }
+        Some(removals)
+    }
+}
+
+fn format_ranges(indexes: &BTreeSet<u32>) -> String {
+    let mut spans: Vec<(u32, u32)> = Vec::new();
+    for &index in indexes {
+        match spans.last_mut() {
+            Some((_, to)) if *to + 1 == index => *to = index,
+            _ => spans.push((index, index)),
+        }
+    }
+    let text = |(from, to): (u32, u32)| {
+        if from == to { from.to_string() } else { format!("{from}-{to}") }
+    };
+    spans.into_iter().map(text).collect::<Vec<_>>().join(" ")
+}
+
+impl Plan {
+    /// Applies the removals to this plan.
+    #[must_use]
+    pub fn without(mut self, removals: &PlanRemovals) -> Self {
+        self.lying_disk = removals.lying_disk;
+        for (client, at) in (1..).zip(&mut self.clients) {
+            if removals.clients.contains(&client) {
+                *at = Client::Gone;
+            } else if let (Client::Producer(producer), Some(indexes)) =
+                (at, removals.steps.get(&client))
+            {
+                producer.leave_out(indexes);
+            }
+        }
+        self
+    }
+
+    /// Returns the steps of each producer.
+    pub fn steps(&self) -> impl Iterator<Item = (ClientId, Vec<&ClientOp>)> {
+        (1..).zip(&self.clients).filter_map(|(client, at)| match at {
+            Client::Producer(producer) => Some((client, producer.ops().collect())),
+            _ => None,
+        })
+    }
+
+    /// Returns the size of the workload: one for each producer step, and one for each other client
+    /// that does more than read.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        let size = |client: &Client| match client {
+            Client::Producer(producer) => producer.ops().len(),
+            Client::Offsets(_)
+            | Client::Admin(_)
+            | Client::Member(_)
+            | Client::TwoPhase(_)
+            | Client::Guest(_)
+            | Client::Guard(_)
+            | Client::Examiner(_) => 1,
+            Client::Reader(_) | Client::Follower(_) | Client::Auditor(_) | Client::Gone => 0,
+        };
+        self.clients.iter().map(size).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn removals_round_trip_through_text() {
+        let mut removals = PlanRemovals { lying_disk: true, ..PlanRemovals::default() };
+        removals.clients.insert(2);
+        removals.steps.insert(3, BTreeSet::from([0, 4, 5, 6]));
+        let texts = removals.to_texts();
+        assert_eq!(texts, ["lying disk", "2 gone", "3 without 0 4-6"]);
+        assert_eq!(PlanRemovals::from_texts(&texts), Some(removals));
+    }
+
+    #[test]
+    fn malformed_removal_is_rejected() {
+        for text in ["", "x gone", "1 here", "1 without a"] {
+            assert_eq!(PlanRemovals::from_texts(&[text.to_owned()]), None, "{text}");
+        }
+    }
+}

@@ -1,0 +1,321 @@
+//! Shadow recovery: checks what a node would serve if it recovered from the data that is durable
+//! now.
+//!
+//! At a random moment the disk is copied, a power loss is applied to the copy, and a second node
+//! starts from it while the real node keeps running. The records that it serves go into the
+//! history, and O12 compares them with earlier responses to clients: only data that no client has
+//! seen or had acknowledged may differ. In a cluster the second node starts with an empty disk and
+//! becomes the leader of all partitions of the clients' topic, using the data committed so far.
+
+use std::collections::VecDeque;
+
+use verdict_core::cluster::{ClusterInput, ClusterOutput, PeerError};
+use verdict_core::config::{BrokerConfig, Durability};
+use verdict_core::io::{ConnId, Input, IoQueue, Output, RequestId};
+use verdict_core::node::Node;
+use verdict_core::time::{Now, Timestamp};
+use verdict_core::wire::{Request, Response};
+
+use super::file_regions;
+use crate::choices::{ChoiceSource, FaultProfile};
+use crate::clients::{TOPIC, code_of, fetch, list_offsets, listed_offset, read_fetch};
+use crate::disk::SimDisk;
+use crate::env::cluster::bucket::SimBucket;
+use crate::env::cluster::bucket_invariants;
+use crate::history::{Event, ObservedFetch, PartitionNumber};
+
+/// An upper bound on the steps of any recovery.
+const MAX_STEPS: u32 = 50_000;
+/// The maximum number of fetch attempts for a partition, which may not be served yet.
+const MAX_ATTEMPTS: u32 = 200;
+const MAX_BYTES: i32 = 1 << 20;
+
+struct ShadowNode {
+    node: Node,
+    disk: SimDisk,
+    choices: ChoiceSource,
+    profile: FaultProfile,
+    now_us: u64,
+    wall_ms: i64,
+    /// The file operations in flight, with their completion times.
+    in_flight: Vec<(u64, IoQueue)>,
+    ready: bool,
+    fatal_error: Option<String>,
+    response: Option<Response>,
+    requests_sent: u64,
+    /// Whether the node is clustered, with leaders assigned by the world.
+    is_clustered: bool,
+    /// The bucket with the logs of a clustered node, and the node's pending cluster inputs.
+    bucket: SimBucket,
+    cluster_inputs: VecDeque<ClusterInput>,
+}
+
+/// Returns what a node serves from each partition after recovering from a power loss on this disk.
+/// With `durability=os`, which guarantees less, it recovers from a process crash instead.
+pub(super) fn recover(
+    config: &BrokerConfig,
+    disk: &SimDisk,
+    wall_ms: i64,
+    parts: PartitionNumber,
+) -> Vec<Event> {
+    let mut shadow = ShadowNode::new(Node::new(config.clone()), disk.clone(), wall_ms);
+    match config.verdict_durability {
+        Durability::Fsync => shadow.disk.crash(&mut shadow.choices),
+        Durability::Os => shadow.disk.kill(&mut shadow.choices),
+    }
+    // The shadow checks what is durable, not whether there is space. Its clock also starts at 0,
+    // which would make a disk that was full at any earlier time full again.
+    shadow.disk.fill_until(0);
+    shadow.start();
+    shadow.read_all(parts)
+}
+
+/// Returns what a clustered broker with an empty disk serves after receiving these inputs.
+pub(super) fn lead(
+    config: &BrokerConfig,
+    inputs: Vec<ClusterInput>,
+    wall_ms: i64,
+    parts: PartitionNumber,
+) -> Vec<Event> {
+    let config = BrokerConfig { node_id: 1, ..config.clone() };
+    let mut shadow = ShadowNode::new(Node::member(config), SimDisk::default(), wall_ms);
+    shadow.is_clustered = true;
+    shadow.handle(Input::Start);
+    for input in inputs {
+        shadow.handle(Input::Cluster(Box::new(input)));
+    }
+    shadow.run_until(|shadow| shadow.ready);
+    shadow.read_all(parts)
+}
+
+/// Returns what a new broker would serve from this bucket alone if all other brokers crashed now.
+pub(super) fn take_over(
+    config: &BrokerConfig,
+    bucket: SimBucket,
+    wall_ms: i64,
+    parts: PartitionNumber,
+) -> Vec<Event> {
+    let config = BrokerConfig { node_id: 99, entropy: !config.entropy, ..config.clone() };
+    let mut shadow = ShadowNode::new(Node::in_bucket(config), SimDisk::default(), wall_ms);
+    shadow.bucket = bucket;
+    shadow.start();
+    shadow.read_all(parts)
+}
+
+/// Runs a single new broker on the bucket, as if all others had crashed, until it has collected the
+/// garbage. Then asserts that none is left.
+pub(super) fn check_garbage_collection(config: &BrokerConfig, bucket: SimBucket, wall_ms: i64) {
+    let lease_ms = config.verdict_lease_ms;
+    let config = BrokerConfig {
+        node_id: 99,
+        entropy: !config.entropy,
+        verdict_bucket_poll_ms: 60_000,
+        log_cleaner_backoff_ms: lease_ms.cast_signed(),
+        // Disable compaction and retention, which would produce more garbage.
+        log_cleaner_enable: false,
+        log_initial_task_delay_ms: 3_600_000,
+        ..config.clone()
+    };
+    let mut shadow = ShadowNode::new(Node::in_bucket(config), SimDisk::default(), wall_ms);
+    shadow.bucket = bucket;
+    shadow.start();
+    shadow.sleep(8_000 * lease_ms);
+    // A transaction that times out can still cause a new remote segment, and then a merge.
+    for _ in 0..MAX_ATTEMPTS {
+        let remote_segments =
+            |shadow: &ShadowNode| shadow.bucket.memory.with_prefix("segments").count();
+        let before = remote_segments(&shadow);
+        shadow.sleep(3_000 * lease_ms);
+        if remote_segments(&shadow) == before {
+            break;
+        }
+    }
+    shadow.handle(Input::Stop);
+    // A turn may still be waiting for its PUT.
+    shadow.sleep(1_000 * lease_ms);
+    bucket_invariants::assert_no_garbage(&shadow.bucket.memory);
+}
+
+impl ShadowNode {
+    fn new(node: Node, disk: SimDisk, wall_ms: i64) -> Self {
+        Self {
+            node,
+            disk,
+            choices: ChoiceSource::all_default(),
+            profile: FaultProfile::no_faults(),
+            now_us: 0,
+            wall_ms,
+            in_flight: Vec::new(),
+            ready: false,
+            fatal_error: None,
+            response: None,
+            requests_sent: 0,
+            is_clustered: false,
+            bucket: SimBucket::default(),
+            cluster_inputs: VecDeque::new(),
+        }
+    }
+
+    fn start(&mut self) {
+        self.handle(Input::Start);
+        self.run_until(|shadow| shadow.ready);
+    }
+
+    /// Reads every partition to its end.
+    fn read_all(mut self, parts: PartitionNumber) -> Vec<Event> {
+        if !self.ready {
+            let reason =
+                self.fatal_error.unwrap_or_else(|| "the node did not become ready".to_owned());
+            return vec![Event::Unrecovered { reason }];
+        }
+        (0..parts).map(|part| self.read(part)).collect()
+    }
+
+    /// Reads a partition to its end.
+    fn read(&mut self, part: PartitionNumber) -> Event {
+        let (mut from, mut batches) = (0, Vec::new());
+        for _ in 0..MAX_ATTEMPTS {
+            let request = fetch(part, from, false, 0, MAX_BYTES);
+            let Some(response) = self.request(12, request) else { break };
+            match code_of(&response) {
+                0 => {}
+                // OFFSET_OUT_OF_RANGE: the earlier records were deleted.
+                1 => {
+                    let Some(found) = self.request(7, list_offsets(TOPIC, part, -2)) else { break };
+                    from = listed_offset(&found).unwrap_or(from);
+                    continue;
+                }
+                // UNKNOWN_TOPIC_OR_PARTITION. A clustered broker creates the topic asynchronously,
+                // so it is retried.
+                3 if !self.is_clustered => {
+                    return Event::Recovered { part, log_start: 0, batches };
+                }
+                _ => {
+                    self.sleep(50_000);
+                    continue;
+                }
+            }
+            let key = (part, from, false);
+            let Ok(Some(ObservedFetch { high_watermark, log_start, batches: more, .. })) =
+                read_fetch(&response, key, 0)
+            else {
+                break;
+            };
+            from = more.last().map_or(from, |batch| batch.last + 1);
+            batches.extend(more);
+            if from >= high_watermark {
+                return Event::Recovered { part, log_start, batches };
+            }
+        }
+        Event::Unrecovered { reason: format!("partition {part} is not served from offset {from}") }
+    }
+
+    fn request(&mut self, version: i16, request: Request) -> Option<Response> {
+        self.requests_sent += 1;
+        let (id, client_id) = (RequestId(self.requests_sent), "shadow".into());
+        self.handle(Input::Request { id, conn: ConnId(1), version, client_id, request });
+        self.run_until(|shadow| shadow.response.is_some());
+        self.response.take()
+    }
+
+    /// Advances the time by `us` microseconds.
+    fn sleep(&mut self, us: u64) {
+        let until_us = self.now_us + us;
+        self.run_until(|shadow| shadow.now_us >= until_us);
+        self.now_us = self.now_us.max(until_us);
+    }
+
+    fn now(&self) -> Now {
+        let past_ms = i64::try_from(self.now_us / 1_000).unwrap_or(i64::MAX);
+        Now { at: Timestamp(self.now_us), wall_ms: self.wall_ms.saturating_add(past_ms) }
+    }
+
+    /// Runs the node until the condition holds or no event is left.
+    fn run_until(&mut self, condition: impl Fn(&Self) -> bool) {
+        for _ in 0..MAX_STEPS {
+            if condition(self) || self.fatal_error.is_some() {
+                return;
+            }
+            let ends = self.in_flight.iter().enumerate().min_by_key(|&(at, &(end, _))| (end, at));
+            let file = ends.map(|(at, &(end_us, _))| (end_us, at));
+            let timer = self.node.next_timeout().map(|due| due.0);
+            match (file, timer) {
+                (Some((end_us, at)), timer) if timer.is_none_or(|due| end_us <= due) => {
+                    let (_, lane) = self.in_flight.remove(at);
+                    self.now_us = self.now_us.max(end_us);
+                    self.file_done(lane);
+                }
+                (_, Some(due_us)) => {
+                    self.now_us = self.now_us.max(due_us);
+                    self.handle(Input::Tick);
+                }
+                (_, None) => return,
+            }
+        }
+    }
+
+    fn file_done(&mut self, lane: IoQueue) {
+        let done = self.disk.complete(self.now_us, lane, &self.profile, &mut self.choices);
+        if let Some((ticket, _, result)) = done {
+            self.handle(Input::FileDone { ticket, result });
+        }
+    }
+
+    fn handle(&mut self, input: Input) {
+        self.handle_one(input);
+        while let Some(cluster_input) = self.cluster_inputs.pop_front() {
+            self.handle_one(Input::Cluster(Box::new(cluster_input)));
+        }
+    }
+
+    fn handle_one(&mut self, input: Input) {
+        let now = self.now();
+        self.node.handle(now, input);
+        while let Some(output) = self.node.poll_output(now) {
+            match output {
+                Output::File { ticket, op } => {
+                    let (lane, end_us) =
+                        self.disk.submit(self.now_us, ticket, op, &self.profile, &mut self.choices);
+                    self.in_flight.push((end_us, lane));
+                }
+                Output::Respond { mut response, .. } => {
+                    match file_regions::read_regions(&mut response, &self.disk) {
+                        Ok(()) => self.response = Some(response),
+                        Err(what) => self.fatal_error = Some(what),
+                    }
+                }
+                Output::Ready => self.ready = true,
+                Output::Fault { reason } => self.fatal_error = Some(reason),
+                Output::Cluster(ClusterOutput::Bucket { ticket, op }) => {
+                    let result = Ok(self.bucket.perform(op));
+                    self.cluster_inputs.push_back(ClusterInput::Bucket { ticket, result });
+                }
+                // All other brokers are down.
+                Output::Cluster(ClusterOutput::Request { id, .. }) => {
+                    let result = Err(PeerError::Disconnected);
+                    self.cluster_inputs.push_back(ClusterInput::Answer { id, result });
+                }
+                // Compaction jobs that the shadow node starts are never run.
+                Output::Job { .. }
+                | Output::Cluster(_)
+                | Output::Silent { .. }
+                | Output::Disconnect { .. }
+                | Output::Stopped => {}
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shadow_recovers_from_a_disk_that_was_full_earlier() {
+        let mut disk = SimDisk::default();
+        disk.fill_until(1_000_000);
+        let config = BrokerConfig { verdict_journal_bytes: 1 << 16, ..BrokerConfig::default() };
+        let events = recover(&config, &disk, 0, 1);
+        assert!(matches!(events[..], [Event::Recovered { .. }]), "{events:?}");
+    }
+}

@@ -54,8 +54,8 @@ async fn client_connects_with_sasl_ssl_and_reports_misconfiguration() {
         (format!("{sasl}\n{}", user("a=b;")), Some("UnknownIssuer")),
         (format!("{sasl}\n{trust}"), Some("sasl.jaas.config: is not set")),
         (format!("security.protocol=SSL\n{trust}"), Some("closed")),
-        (sasl.replace("PLAIN", "GSSAPI") + &user(""), Some("none of PLAIN")),
-        ("security.protocol=TLS".to_owned(), Some("none of PLAINTEXT")),
+        (sasl.replace("PLAIN", "GSSAPI") + &user(""), Some("unsupported SASL mechanism")),
+        ("security.protocol=TLS".to_owned(), Some("unknown security protocol")),
     ] {
         let entered = try_connect(&address, &properties).await;
         match expected {

@@ -90,7 +90,7 @@ fn manual_lists_every_config() {
     let server_rows: String =
         SERVER_KEYS.iter().map(|(name, doc)| format!("| `{name}` | {doc} |\n")).collect();
     let page = [
-        "| name | |\n|---|---|\n",
+        "| name | description |\n|---|---|\n",
         &*server_rows,
         "\n## Broker configs\n\n",
         &*broker_config_table(false),

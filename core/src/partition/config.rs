@@ -14,7 +14,7 @@ pub struct LogConfig {
     pub timestamp_before_max_ms: i64,
     /// `message.timestamp.after.max.ms`: how far in the future a record's timestamp may be.
     pub timestamp_after_max_ms: i64,
-    /// `min.insync.replicas`. With one replica, any value above 1 rejects acks=all.
+    /// `min.insync.replicas`. It is stored and reported, but has no effect.
     pub min_insync_replicas: i32,
     /// `transaction.partition.verification.enable`.
     pub verification_enabled: bool,

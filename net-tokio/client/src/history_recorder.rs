@@ -72,7 +72,7 @@ impl HistoryRecorder {
         if violations.is_empty() { Ok(summary(&shared.history)) } else { Err(violations) }
     }
 
-    /// Writes the history as JSON lines, the format that `verdict-sim judge` reads.
+    /// Writes the history as JSON lines, the format that `verdict-sim check` reads.
     ///
     /// # Errors
     /// Any error from the writer.

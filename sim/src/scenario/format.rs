@@ -307,8 +307,8 @@ impl FaultEntry {
 ///   8000`, `jump -5000`.
 /// * Leader change: `move transactions 0 1 late 3000` (also `records` and `offsets`), with the
 ///   partition, the new leader and the delay until the other brokers are notified.
-/// * Disk damage: `lose checkpoints`, `lose segment 0 1`, `rot 0`.
-/// * Bucket: `unheard`, `unheard 8000`, `repeated`, `conflict`, `cut 8000`.
+/// * Disk damage: `lose checkpoints`, `lose segment 0 1`, `corrupt 0`.
+/// * Bucket: `lose-response`, `lose-response 8000`, `repeated`, `conflict`, `cut 8000`.
 fn act(text: &str) -> Result<FaultAction, ScenarioError> {
     let error = || ScenarioError::Fault(text.to_owned());
     let us = |word: &str| word.parse::<u64>().map(|ms| ms * 1_000).map_err(|_| error());

@@ -57,7 +57,7 @@ impl TimelineBuilder {
             // Already shown by the response.
             Event::SendEnded { outcome: OpOutcome::Ok, .. } => return,
             &Event::SendEnded { app, outcome, .. } => match outcome {
-                OpOutcome::Failed => (format!("knows that record {app} was not written"), false),
+                OpOutcome::Failed => (format!("observes that record {app} was not written"), false),
                 _ => (format!("does not know whether record {app} was written"), false),
             },
             &Event::Begun { txn, id } => {
@@ -66,9 +66,9 @@ impl TimelineBuilder {
             }
             &Event::Ended { txn, commit, outcome } => {
                 let text = match outcome {
-                    OpOutcome::Ok => format!("knows that transaction {txn} is {}", ended(commit)),
+                    OpOutcome::Ok => format!("observes that transaction {txn} is {}", ended(commit)),
                     OpOutcome::Failed => {
-                        format!("knows that transaction {txn} is not {}", ended(commit))
+                        format!("observes that transaction {txn} is not {}", ended(commit))
                     }
                     OpOutcome::Maybe => format!("does not know the outcome of transaction {txn}"),
                 };

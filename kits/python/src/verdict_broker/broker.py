@@ -95,7 +95,7 @@ class VerdictBroker(BrokerAliases, AbstractContextManager["VerdictBroker"]):
         return events.read(self._control, last=500_000)
 
     def history(self) -> str:
-        """Returns the complete history, as input for `verdict-sim judge`."""
+        """Returns the complete history, as input for `verdict-sim check`."""
         return self._control.request("GET", "/history", None)
 
     def check(self, input_topic: str | None = None, output_topic: str | None = None) -> CheckResult:

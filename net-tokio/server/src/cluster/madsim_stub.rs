@@ -5,15 +5,15 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use tokio::sync::{mpsc, watch};
-use verdict_core::cluster::{ClusterOutput, Contact};
-use verdict_transport::runtime::Worker;
+use verdict_core::cluster::{ClusterOutput, BrokerRegistration};
+use verdict_transport::runtime::WorkerHandle;
 
-use crate::config::Settings;
-use crate::dispatch::combiner::{Driven, Machine};
-use crate::dispatch::events::Notice;
+use crate::config::ServerConfig;
+use crate::dispatch::combiner::{Combiner, StateMachine};
+use crate::dispatch::events::NodeNotice;
 use crate::error::ServeError;
-use crate::lifecycle::Phase;
-use crate::metrics::Meters;
+use crate::lifecycle::LifecycleState;
+use crate::metrics::ServerMetrics;
 
 /// Stub that cannot be constructed.
 pub(crate) struct ClusterIo(Infallible);
@@ -22,7 +22,7 @@ pub(crate) struct ClusterIo(Infallible);
 pub(crate) struct ClusterIoConfig(Infallible);
 
 impl ClusterIoConfig {
-    pub(crate) fn read(settings: &Settings) -> Result<Option<Self>, ServeError> {
+    pub(crate) fn read(settings: &ServerConfig) -> Result<Option<Self>, ServeError> {
         match settings.bucket() {
             None => Ok(None),
             Some(_) => {
@@ -33,17 +33,17 @@ impl ClusterIoConfig {
 }
 
 impl ClusterIo {
-    pub(crate) fn start<M: Machine>(
+    pub(crate) fn start<M: StateMachine>(
         config: ClusterIoConfig,
-        _: &Arc<Driven<M>>,
-        _: &watch::Receiver<Phase>,
-        _: (Arc<Meters>, mpsc::UnboundedSender<Notice>),
-        _: watch::Sender<Vec<Contact>>,
-    ) -> std::io::Result<(Self, Worker)> {
+        _: &Arc<Combiner<M>>,
+        _: &watch::Receiver<LifecycleState>,
+        _: (Arc<ServerMetrics>, mpsc::UnboundedSender<NodeNotice>),
+        _: watch::Sender<Vec<BrokerRegistration>>,
+    ) -> std::io::Result<(Self, WorkerHandle)> {
         match config.0 {}
     }
 
-    pub(crate) fn set_brokers(&self, _: &[Contact]) {
+    pub(crate) fn set_brokers(&self, _: &[BrokerRegistration]) {
         match self.0 {}
     }
 

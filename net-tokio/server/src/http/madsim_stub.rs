@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use tokio::sync::watch;
-use verdict_transport::runtime::Worker;
+use verdict_transport::runtime::WorkerHandle;
 
 use crate::error::ServeError;
-use crate::network::connection::Shared;
+use crate::network::connection::ConnectionContext;
 
 /// The client connection details that the console shows.
 pub(crate) struct BootstrapInfo {
@@ -18,10 +18,10 @@ pub(crate) struct BootstrapInfo {
 #[expect(clippy::unused_async, reason = "must match the signature of the real implementation")]
 pub(crate) async fn start(
     address: &str,
-    _shared: Arc<Shared>,
+    _shared: Arc<ConnectionContext>,
     _ready: watch::Receiver<bool>,
     _bootstrap_info: BootstrapInfo,
-) -> Result<Worker, ServeError> {
+) -> Result<WorkerHandle, ServeError> {
     let error = std::io::Error::from(std::io::ErrorKind::Unsupported);
     Err(ServeError::Listen { address: address.to_owned(), error })
 }

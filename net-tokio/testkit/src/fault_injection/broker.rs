@@ -18,7 +18,7 @@ use crate::test_broker::{READY_TIMEOUT, settings, spawn_broker_thread};
 ///
 /// let broker = FaultyBroker::start();
 /// let lost = broker.fault(&Fault::at_response("EndTxn", "drop"));
-/// Run a program that commits a transaction on `broker.bootstrap()`.
+/// // Run a program that commits a transaction on `broker.bootstrap()`.
 /// assert!(broker.wait_for(lost, Duration::from_secs(10)).struck);
 /// broker.advance(Duration::from_secs(900));
 /// ```

@@ -9,7 +9,7 @@ use super::parse::{FaultAction, Trigger, parse_mark};
 ///
 /// ```
 /// use verdict_testkit::fault_injection::Fault;
-/// Drop the response to this client's second commit.
+/// // Drop the response to this client's second commit.
 /// let fault = Fault::at_response("EndTxn", "drop").of_client("payments-1").nth(2);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,7 +21,7 @@ pub struct Fault {
     /// The occurrence of the trigger at which the fault fires, starting at 1.
     #[serde(default = "first")]
     pub nth: u64,
-    /// The action: `drop`, `silence`, `delay MS`, `refuse CODE`, `hold`, `crash`, `crash MS`,
+    /// The action: `drop`, `silence`, `delay MS`, `reject CODE`, `hold`, `crash`, `crash MS`,
     /// `pause CLIENT MS`, `io`, `no-space`, `advance MS` or `jump MS`.
     #[serde(rename = "do")]
     pub act: String,

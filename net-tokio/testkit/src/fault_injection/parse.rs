@@ -169,7 +169,7 @@ impl FromStr for FaultAction {
     fn from_str(text: &str) -> Result<Self, BadFault> {
         let unknown = || {
             BadFault(format!(
-                "invalid action `{text}`; expected drop, silence, delay MS, refuse CODE, hold, \
+                "invalid action `{text}`; expected drop, silence, delay MS, reject CODE, hold, \
              crash [MS], pause CLIENT MS, io, no-space, advance MS or jump MS"
             ))
         };
@@ -196,7 +196,7 @@ impl FromStr for FaultAction {
                 ms(time.strip_prefix('-').unwrap_or(time))?;
                 Self::Jump(time.parse().map_err(|_| unknown())?)
             }
-            ("refuse", name) => Self::Reject(parse_error_code(name)?),
+            ("reject" | "refuse", name) => Self::Reject(parse_error_code(name)?),
             // A client id may contain spaces.
             ("pause", rest) => {
                 let (client, time) = rest.rsplit_once(' ').ok_or_else(unknown)?;

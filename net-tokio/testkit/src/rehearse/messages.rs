@@ -58,8 +58,8 @@ pub(super) fn describe_fault(fault: &Fault) -> String {
     match keyword {
         "drop" | "silence" => format!("{response_prefix}{message} was lost"),
         "delay" => format!("{response_prefix}{message} was delayed by {seconds} s"),
-        "refuse" if is_after => format!("{message} took effect but returned {argument}"),
-        "refuse" => format!("{message} was rejected with {argument}"),
+        "reject" | "refuse" if is_after => format!("{message} took effect but returned {argument}"),
+        "reject" | "refuse" => format!("{message} was rejected with {argument}"),
         "crash" => format!("the broker crashed {when}"),
         "advance" => format!("the broker's clock advanced by {seconds} s {when}"),
         "jump" => format!("the broker's wall clock jumped by {seconds} s {when}"),

@@ -8,9 +8,9 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-use crate::config_error::Refusal;
-use crate::listeners::Protocol;
-use crate::properties::Scope;
+use crate::config_error::InvalidConfig;
+use crate::listeners::SecurityProtocol;
+use crate::properties::PropertyScope;
 
 /// Stub that cannot be constructed.
 pub(crate) struct Encrypted(Infallible);
@@ -44,11 +44,11 @@ const UNSUPPORTED: &str = "TLS is not supported in madsim builds";
 impl ListenerTls {
     pub(crate) fn read(
         _: &str,
-        _: &Scope<'_>,
-        _: Protocol,
+        _: &PropertyScope<'_>,
+        _: SecurityProtocol,
         _: &mut Vec<String>,
-    ) -> Result<Self, Refusal> {
-        Err(Refusal::new("listeners", ABSENT))
+    ) -> Result<Self, InvalidConfig> {
+        Err(InvalidConfig::new("listeners", UNSUPPORTED))
     }
 
     pub(crate) async fn accept(
@@ -68,8 +68,8 @@ impl ListenerTls {
 }
 
 impl TrustRoots {
-    pub(crate) fn read(_: &Scope<'_>) -> Result<Self, Refusal> {
-        Err(Refusal::new("sasl.oauthbearer.jwks.endpoint.url", ABSENT))
+    pub(crate) fn read(_: &PropertyScope<'_>) -> Result<Self, InvalidConfig> {
+        Err(InvalidConfig::new("sasl.oauthbearer.jwks.endpoint.url", UNSUPPORTED))
     }
 }
 

@@ -26,7 +26,7 @@ struct ActiveInterval {
 pub struct MemberScript(Vec<ActiveInterval>);
 
 impl MemberScript {
-    /// Parses lines such as `from 500`, `leave 3000` and `die 3000`, with times in milliseconds.
+    /// Parses lines such as `from 500`, `leave 3000` and `crash 3000`, with times in milliseconds.
     /// Without an initial `from`, the member starts at time 0.
     ///
     /// # Errors

@@ -133,7 +133,7 @@ public final class VerdictBroker extends DeprecatedAliases.BrokerMethods impleme
         return Events.table(Events.read(control, count));
     }
 
-    /** Returns the complete history, as input for {@code verdict-sim judge}. */
+    /** Returns the complete history, as input for {@code verdict-sim check}. */
     public String history() {
         return control.request("GET", "/history", null, Duration.ZERO);
     }

@@ -1,9 +1,12 @@
 #!/usr/bin/env python3
-"""copy_topics.py FROM TO: copies topics with their settings and records, and groups' offsets, from one broker to another.
+"""Usage: copy_topics.py SOURCE TARGET
 
-Partition, key, value, headers and timestamp stay as they are. Offsets do not: the source has markers, aborted records and
-holes of compaction between its records. So a group's offset is translated to the same record at the target. Stop all
-producers first. Needs confluent-kafka.
+Copies topics, with their configs and records, and the committed offsets of consumer groups from one broker to another.
+SOURCE and TARGET are bootstrap addresses. Stop all producers first. Requires the confluent-kafka package.
+
+Each record keeps its partition, key, value, headers and timestamp. Its offset can change, because transaction markers,
+aborted records and gaps left by compaction are not copied. Committed offsets are therefore translated, so that each
+group resumes at the same record on the target.
 """
 
 import bisect
@@ -24,30 +27,32 @@ from confluent_kafka.admin import (
     TopicMetadata,
 )
 
-SET_FOR_TOPIC = 1  # the source of a setting that somebody gave the topic
+DYNAMIC_TOPIC_CONFIG = 1  # the config source of a topic-level override
 EARLIEST = -2
 
 Topics = dict[str, TopicMetadata]
 Offsets = dict[tuple[str, int], list[int]]
 
 
-def copy_settings(old: AdminClient, new: AdminClient, topics: Topics) -> None:
-    """Creates the topics."""
-    told = old.describe_configs([ConfigResource(ResourceType.TOPIC, name) for name in topics])
-    own = {
-        resource.name: {key: entry.value for key, entry in answer.result().items() if entry.source == SET_FOR_TOPIC}
-        for resource, answer in told.items()
+def create_topics(old: AdminClient, new: AdminClient, topics: Topics) -> None:
+    """Creates the topics on the target, with the same partition counts and config overrides."""
+    described = old.describe_configs([ConfigResource(ResourceType.TOPIC, name) for name in topics])
+    overrides = {
+        resource.name: {
+            key: entry.value for key, entry in future.result().items() if entry.source == DYNAMIC_TOPIC_CONFIG
+        }
+        for resource, future in described.items()
     }
-    made = new.create_topics(
-        [NewTopic(name, len(topic.partitions), 1, config=own[name]) for name, topic in topics.items()]
+    created = new.create_topics(
+        [NewTopic(name, len(topic.partitions), 1, config=overrides[name]) for name, topic in topics.items()]
     )
-    for answer in made.values():
-        answer.result()
+    for future in created.values():
+        future.result()
 
 
 def copy_records(source: str, target: str, topic: str, partition: int) -> list[int]:
-    """Copies one partition; its offsets at the source, in order: their places are the offsets at the target."""
-    reader = Consumer(
+    """Copies one partition and returns the source offsets of its records, indexed by target offset."""
+    consumer = Consumer(
         {
             "bootstrap.servers": source,
             "group.id": "copy-topics",
@@ -56,7 +61,7 @@ def copy_records(source: str, target: str, topic: str, partition: int) -> list[i
             "isolation.level": "read_committed",
         }
     )
-    writer = Producer(
+    producer = Producer(
         {
             "bootstrap.servers": target,
             "enable.idempotence": True,
@@ -71,21 +76,21 @@ def copy_records(source: str, target: str, topic: str, partition: int) -> list[i
         if error:
             failed.append(error)
 
-    reader.assign([TopicPartition(topic, partition, EARLIEST)])
+    consumer.assign([TopicPartition(topic, partition, EARLIEST)])
     offsets: list[int] = []
     while True:
-        record = reader.poll(30)
+        record = consumer.poll(30)
         if record is None:
-            raise SystemExit(f"{topic}-{partition}: no answer for 30 s")
+            raise SystemExit(f"{topic}-{partition}: timed out after 30 s waiting for records from the source")
         error, offset = record.error(), record.offset()
         if error and error.code() == KafkaError._PARTITION_EOF:
             break
         if error or offset is None:
-            raise SystemExit(f"{topic}-{partition}: {error}")
+            raise SystemExit(f"{topic}-{partition}: failed to read from the source: {error}")
         offsets.append(offset)
         while True:
             try:
-                writer.produce(
+                producer.produce(
                     topic,
                     record.value(),
                     record.key(),
@@ -96,42 +101,42 @@ def copy_records(source: str, target: str, topic: str, partition: int) -> list[i
                 )
                 break
             except BufferError:
-                writer.poll(0.1)
-    if writer.flush(60) or failed:
-        raise SystemExit(f"{topic}-{partition}: not all records were written: {failed[:1]}")
-    reader.close()
+                producer.poll(0.1)
+    if producer.flush(60) or failed:
+        raise SystemExit(f"{topic}-{partition}: failed to write all records to the target: {failed[:1]}")
+    consumer.close()
     return offsets
 
 
 def copy_groups(old: AdminClient, new: AdminClient, offsets: Offsets) -> None:
-    """Puts every group before the record that it would have read next."""
+    """Commits translated offsets on the target, so that each group resumes at the same record."""
     for listed in old.list_consumer_groups().result().valid:
         group = listed.group_id
-        answer = old.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])
+        futures = old.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])
         committed = [
             TopicPartition(at.topic, at.partition, bisect.bisect_left(offsets[at.topic, at.partition], at.offset))
-            for at in answer[group].result().topic_partitions
+            for at in futures[group].result().topic_partitions
             if (at.topic, at.partition) in offsets
         ]
         if committed:
             new.alter_consumer_group_offsets([ConsumerGroupTopicPartitions(group, committed)])[group].result()
-            print(f"group {group}: {len(committed)} offsets")
+            print(f"group {group}: committed {len(committed)} offsets")
 
 
 def main() -> None:
-    """Copies everything but the broker's own topics."""
+    """Copies all topics except internal ones, and then the committed offsets."""
     if len(sys.argv) != 3:
         raise SystemExit(__doc__)
     source, target = sys.argv[1:]
     old, new = AdminClient({"bootstrap.servers": source}), AdminClient({"bootstrap.servers": target})
     found = old.list_topics(timeout=10).topics
     topics = {name: topic for name, topic in found.items() if not name.startswith("__")}
-    copy_settings(old, new, topics)
+    create_topics(old, new, topics)
     offsets: Offsets = {}
     for name, topic in topics.items():
         for partition in topic.partitions:
             offsets[name, partition] = copy_records(source, target, name, partition)
-            print(f"{name}-{partition}: {len(offsets[name, partition])} records")
+            print(f"{name}-{partition}: copied {len(offsets[name, partition])} records")
     copy_groups(old, new, offsets)
 
 

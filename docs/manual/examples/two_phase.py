@@ -1,14 +1,14 @@
 #!/usr/bin/env python3
-"""Orders that are in an SQLite database and in a topic of Verdict, or in neither.
+"""Writes orders atomically to an SQLite database and a Verdict topic with two-phase commit.
 
-    two_phase.py run 5                       five orders
-    two_phase.py run 5 --die prepared        the same, and dies in the middle of the fifth: before
-                                             the database decides,
-    two_phase.py run 5 --die decided         or after, before Verdict hears of it
-    two_phase.py recover                     ends what the last instance left open
-    two_phase.py check                       compares the database with the topic
+    two_phase.py run 5                   write five orders
+    two_phase.py run 5 --die prepared    crash in the fifth order, before the database commits
+    two_phase.py run 5 --die decided     crash in the fifth order, after the database commits
+                                         and before EndTxn is sent
+    two_phase.py recover                 commit or abort the transaction that was left open
+    two_phase.py check                   compare the database with the topic
 
-Python 3 and nothing else: the few requests that it takes are written out below.
+Requires only Python 3. The script encodes the few Kafka requests that it needs itself.
 """
 import argparse
 import os
@@ -19,12 +19,12 @@ import sys
 import time
 
 TOPIC, TRANSACTIONAL_ID = "orders", "shop"
-# The codes that a client tries again: COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE,
-# NOT_COORDINATOR, CONCURRENT_TRANSACTIONS, and UNKNOWN_TOPIC_OR_PARTITION of a topic just created.
+# Retriable error codes: UNKNOWN_TOPIC_OR_PARTITION (for a newly created topic),
+# COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR, CONCURRENT_TRANSACTIONS.
 AGAIN = {3, 14, 15, 16, 51}
 
 
-# ---- The protocol: flexible versions only, so every length is a varint, one too large.
+# ---- Kafka protocol. Only flexible versions are used, which encode a length N as the varint N + 1.
 
 def varint(n):
     out = b""
@@ -93,18 +93,18 @@ class Broker:
         while len(data) < count:
             more = self.socket.recv(count - len(data))
             if not more:
-                sys.exit("the connection is gone")
+                sys.exit("the broker closed the connection")
             data += more
         return data
 
     def insist(self, request):
-        """Asks again while the answer says so: the code is the first of what `request` returns."""
+        """Calls `request`, which returns (error code, ...), until the code is not retriable."""
         for _ in range(200):
             code, *rest = request()
             if code not in AGAIN:
                 return code, *rest
             time.sleep(0.05)
-        sys.exit(f"still refused with code {code}")
+        sys.exit(f"retries exhausted; the last error code was {code}")
 
     def create_topic(self):
         topic = text(TOPIC) + struct.pack(">ih", 1, 1) + array([]) + array([]) + NO_TAGS
@@ -120,7 +120,10 @@ class Broker:
         self.insist(found)
 
     def init_producer_id(self):
-        """A new instance that keeps what is open: who it is, and whose transaction it found."""
+        """Sends InitProducerId with enable2Pc and keepPreparedTxn.
+
+        Returns the new (producer ID, epoch), and that of the open transaction or None.
+        """
         body = text(TRANSACTIONAL_ID) + struct.pack(">iqh??", 60000, -1, -1, True, True) + NO_TAGS
 
         def given():
@@ -129,7 +132,7 @@ class Broker:
             return answer.take("h"), answer.take("qh"), answer.take("qh")
 
         code, producer, ongoing = self.insist(given)
-        code and sys.exit(f"InitProducerId: code {code}")
+        code and sys.exit(f"InitProducerId failed with error code {code}")
         return producer, (ongoing if ongoing[0] >= 0 else None)
 
     def produce(self, producer, sequence, value):
@@ -144,10 +147,10 @@ class Broker:
             return (answer.take("h"),)
 
         (code,) = self.insist(written)
-        code and sys.exit(f"Produce: code {code}")
+        code and sys.exit(f"Produce failed with error code {code}")
 
     def end(self, producer, commit):
-        """EndTxn: who the producer is from here on."""
+        """Sends EndTxn and returns the (producer ID, epoch) for the next transaction."""
         body = text(TRANSACTIONAL_ID) + struct.pack(">qh?", *producer, commit) + NO_TAGS
 
         def ended():
@@ -156,11 +159,11 @@ class Broker:
             return answer.take("h"), answer.take("qh")
 
         code, producer = self.insist(ended)
-        code and sys.exit(f"EndTxn: code {code}")
+        code and sys.exit(f"EndTxn failed with error code {code}")
         return producer
 
     def committed(self):
-        """Every value that read_committed shows, and the last stable offset and the end."""
+        """Returns the committed record values, the last stable offset and the high watermark."""
         values, offset = [], 0
         while True:
             part = struct.pack(">iiqiqi", 0, -1, offset, -1, -1, 1 << 20) + NO_TAGS
@@ -169,7 +172,7 @@ class Broker:
             answer = self.ask(1, 12, body + array([topic]) + array([]) + text("") + NO_TAGS)
             answer.take("ihi"), answer.varint(), answer.bytes(), answer.varint()
             _, code, end, stable, _ = answer.take("ihqqq")
-            code and sys.exit(f"Fetch: code {code}")
+            code and sys.exit(f"Fetch failed with error code {code}")
             aborted = answer.array(lambda answer=answer: (answer.take("qq"), answer.tags())[0])
             answer.take("i")
             last, shown = visible(answer.bytes(), aborted)
@@ -179,7 +182,7 @@ class Broker:
             offset = last + 1
 
 
-# ---- Record batches, one record each.
+# ---- Record batches. Each batch that this script writes has one record.
 
 def crc32c(data):
     crc = 0xFFFFFFFF
@@ -204,7 +207,7 @@ def batch(producer, sequence, value):
 
 
 def visible(data, aborted):
-    """The last offset of a fetch, and what is left of it without aborted transactions."""
+    """Returns the last fetched offset and the (offset, value) of each record that is not aborted."""
     last, shown, hidden, aborted = -1, [], set(), sorted(aborted, key=lambda it: it[1])
     answer = Answer(data)
     while answer.at + 61 <= len(data):
@@ -232,21 +235,24 @@ def visible(data, aborted):
     return last, shown
 
 
-# ---- The application.
+# ---- Application.
 
 def open_database(path):
     database = sqlite3.connect(path, isolation_level=None)
     database.execute("PRAGMA synchronous = FULL")
     database.execute("CREATE TABLE IF NOT EXISTS orders (name TEXT PRIMARY KEY)")
-    # The decisions: a row here commits the transaction that this producer began.
+    # Commit decisions. A row means that the transaction with this producer ID and epoch must commit.
     database.execute("CREATE TABLE IF NOT EXISTS commits (pid INT, epoch INT, PRIMARY KEY (pid, epoch))")
     database.execute("CREATE TABLE IF NOT EXISTS owner (instance INT)")
     return database
 
 
 def take_over(database, broker):
-    """The next instance: fences the one before in the database, then in Verdict, and ends what it
-    left open. The order matters: from the first step on nothing more can be decided for it."""
+    """Fences the previous instance, then commits or aborts the transaction that it left open.
+
+    The previous instance is fenced in the database first, so that it cannot record a commit
+    decision after this instance has looked for one.
+    """
     database.execute("BEGIN IMMEDIATE")
     (instance,) = database.execute("SELECT coalesce(max(instance), 0) + 1 FROM owner").fetchone()
     database.execute("INSERT INTO owner VALUES (?)", (instance,))
@@ -255,7 +261,7 @@ def take_over(database, broker):
     if ongoing:
         found = database.execute("SELECT 1 FROM commits WHERE pid = ? AND epoch = ?", ongoing)
         commit = found.fetchone() is not None
-        print(f"found {ongoing} open: the database says {'commit' if commit else 'abort'}")
+        print(f"open transaction {ongoing}: the decision is {'commit' if commit else 'abort'}")
         producer = broker.end(producer, commit)
     return instance, producer
 
@@ -265,29 +271,29 @@ def run(database, broker, count, die):
     for number in range(1, count + 1):
         last = number == count
         name = f"order {instance}/{number}"
-        # Prepared is what every answer has come for.
+        # Prepare. The transaction is prepared once all its records have been acknowledged.
         broker.produce(producer, 0, name.encode())
         if last and die == "prepared":
             os._exit(1)
-        # The decision: the application's rows and the producer, in one transaction.
+        # Decide. One database transaction writes the order and the producer ID and epoch.
         database.execute("BEGIN IMMEDIATE")
         (newest,) = database.execute("SELECT max(instance) FROM owner").fetchone()
         if newest != instance:
-            sys.exit("another instance has taken over")
+            sys.exit("fenced by a newer instance")
         database.execute("INSERT INTO orders VALUES (?)", (name,))
         database.execute("INSERT INTO commits VALUES (?, ?)", producer)
         database.execute("COMMIT")
         if last and die == "decided":
             os._exit(1)
         producer = broker.end(producer, True)
-        print(f"{name} is in both")
+        print(f"{name} committed to the database and the topic")
 
 
 def check(database, broker):
     values, stable, end = broker.committed()
     rows = {name for (name,) in database.execute("SELECT name FROM orders")}
     print(f"{len(rows)} orders in the database, {len(values)} in the topic", end="")
-    print("" if stable == end else f"; a transaction is open from offset {stable} on")
+    print("" if stable == end else f"; an open transaction starts at offset {stable}")
     if sorted(rows) != sorted(values):
         print("only in the database:", sorted(rows - set(values)))
         print("only in the topic:", sorted(set(values) - rows))

@@ -1,7 +1,7 @@
 //! Conformance tests that compare Verdict's responses with responses recorded from Apache Kafka.
 //!
 //! A [`Recording`] is a text file of requests on named connections, each with the response from
-//! Apache Kafka 4.4.0. [`run()`] replays it against a [`peer::PeerVisitor`]: either an in-process node in
+//! Apache Kafka 4.4.0. [`run()`] replays it against a [`peer::Peer`]: either an in-process node in
 //! virtual time or a broker reached over TCP.
 //!
 //! * Each line describes what is sent on the wire. The only other requests are those listed in

@@ -1,4 +1,4 @@
-//! The broker process: drives a [`verdict_core::node::BrokerAddress`] over real sockets, files and object
+//! The broker process: drives a [`verdict_core::node::Node`] over real sockets, files and object
 //! stores. [`server::serve`] is the entry point.
 //!
 //! ```text

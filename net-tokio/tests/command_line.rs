@@ -199,7 +199,10 @@ fn all_config_errors_are_reported_at_once() {
     let lines: Vec<&str> = message.lines().collect();
     assert_eq!(lines.len(), 5, "{message}");
     assert!(lines[0].contains("ssl.keystore.location: is not set"), "{message}");
-    assert!(lines[1].contains("sasl.enabled.mechanisms: gives clients of SASL_SSL"), "{message}");
+    assert!(
+        lines[1].contains("sasl.enabled.mechanisms: enables no supported mechanism"),
+        "{message}"
+    );
     for (line, expected) in lines[2..].iter().zip([
         "line 3: authorizer.class.name: ",
         "did you mean num.partitions?",
@@ -249,11 +252,11 @@ fn kafka_server_properties_set_listeners_and_log_dirs() {
     assert!(data.join("journal-0").exists());
     let mut log = BufReader::new(broker.child.stderr.take().expect("piped"));
     let mut reported = String::new();
-    while !reported.contains("listener=OUTSIDE address=") {
+    while !reported.contains("OUTSIDE listens on ") {
         assert!(log.read_line(&mut reported).expect("readable") > 0, "{reported}");
     }
     let outside =
-        reported.split("listener=OUTSIDE address=").nth(1).and_then(|rest| rest.split(' ').next());
+        reported.split("OUTSIDE listens on ").nth(1).and_then(|rest| rest.split(';').next());
     let inside = broker.line.split_whitespace().nth(3).expect("an address");
     assert_eq!(advertised(inside), ("inside".to_owned(), 1));
     assert_eq!(advertised(outside.expect("an address")), ("outside".to_owned(), 2));

@@ -66,7 +66,9 @@ impl TimelineBuilder {
             }
             &Event::Ended { txn, commit, outcome } => {
                 let text = match outcome {
-                    OpOutcome::Ok => format!("observes that transaction {txn} is {}", ended(commit)),
+                    OpOutcome::Ok => {
+                        format!("observes that transaction {txn} is {}", ended(commit))
+                    }
                     OpOutcome::Failed => {
                         format!("observes that transaction {txn} is not {}", ended(commit))
                     }

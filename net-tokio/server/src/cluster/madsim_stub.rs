@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use tokio::sync::{mpsc, watch};
-use verdict_core::cluster::{ClusterOutput, BrokerRegistration};
+use verdict_core::cluster::{BrokerRegistration, ClusterOutput};
 use verdict_transport::runtime::WorkerHandle;
 
 use crate::config::ServerConfig;

@@ -183,7 +183,8 @@ fn nullable_bytes(bytes: Option<&[u8]>) -> usize {
     bytes.map_or(varlong_bytes(-1), |bytes| varlong_bytes(bytes.len() as i64) + bytes.len())
 }
 
-fn put_varlong(out: &mut BytesMut, value: i64) {
+/// Writes a signed varint in the zigzag encoding.
+pub(crate) fn put_varlong(out: &mut BytesMut, value: i64) {
     let mut rest = zigzag(value);
     while rest >= 0x80 {
         out.put_u8((rest as u8 & 0x7f) | 0x80);

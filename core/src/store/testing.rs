@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::batch::{BatchAttributes, BatchHeader};
+use crate::batch::{BatchAttributes, BatchHeader, put_varlong};
 use crate::io::{FileError, FileOp, FileOutcome, FileResult};
 use crate::store::log::block::LogBatch;
 use crate::types::Offset;
@@ -22,14 +22,14 @@ pub(super) fn batch_at(base_offset: Offset, records: i32, value: &[u8], ms: i64)
     for delta in 0..records {
         let mut record = BytesMut::new();
         record.put_slice(&[0, 0]);
-        put_varint(&mut record, i64::from(delta));
+        put_varlong(&mut record, i64::from(delta));
         // Use a unique key so that compaction retains the record.
-        put_varint(&mut record, 8);
+        put_varlong(&mut record, 8);
         record.put_i64(base_offset + i64::from(delta));
-        put_varint(&mut record, value.len() as i64);
+        put_varlong(&mut record, value.len() as i64);
         record.put_slice(value);
         record.put_u8(0);
-        put_varint(&mut body, record.len() as i64);
+        put_varlong(&mut body, record.len() as i64);
         body.put_slice(&record);
     }
     seal(base_offset, records, 0, ms, &body)
@@ -42,7 +42,7 @@ pub(super) fn marker(base_offset: Offset, commit: bool, coordinator_epoch: i32) 
     record.put_i32(coordinator_epoch);
     record.put_u8(0);
     let mut body = BytesMut::new();
-    put_varint(&mut body, record.len() as i64);
+    put_varlong(&mut body, record.len() as i64);
     body.put_slice(&record);
     seal(base_offset, 1, BatchAttributes::TRANSACTIONAL | BatchAttributes::CONTROL, 1_000, &body)
 }
@@ -77,15 +77,6 @@ pub(super) fn seal(
     header.encode(&mut bytes);
     bytes.put_slice(body);
     LogBatch::split_from(&mut bytes.freeze()).unwrap()
-}
-
-fn put_varint(out: &mut BytesMut, value: i64) {
-    let mut rest = ((value << 1) ^ (value >> 63)).cast_unsigned();
-    while rest >= 0x80 {
-        out.put_u8(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    out.put_u8(rest as u8);
 }
 
 /// Granularity of torn writes in a crash.

@@ -201,7 +201,7 @@ struct StateHasher(u64);
 impl StateHasher {
     fn update(&mut self, text: fmt::Arguments<'_>) {
         // `write_str` never fails.
-        self.write_fmt(text).unwrap_or(());
+        let _ = self.write_fmt(text);
     }
 }
 

@@ -5,8 +5,11 @@
 
 use alloc::vec::Vec;
 
+use bytes::BytesMut;
+
 use super::definition::{MessageSchema, SchemaField, SchemaFieldType};
 use super::{find_schema, requests};
+use crate::codec::put_uvarint;
 
 /// SplitMix64, a small generator that is good enough for tests and identical on every platform.
 #[derive(Clone, Debug)]
@@ -216,12 +219,8 @@ impl<V: FieldValues> BodyWriter<'_, V> {
 }
 
 /// Encodes an unsigned varint.
-pub(in crate::wire) fn varint(mut value: u32) -> Vec<u8> {
-    let mut out = Vec::new();
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-    out
+pub(in crate::wire) fn varint(value: u32) -> Vec<u8> {
+    let mut out = BytesMut::new();
+    put_uvarint(&mut out, value);
+    out.to_vec()
 }

@@ -1,0 +1,73 @@
+//! Submits the node's file operations to the simulated disk and applies scripted faults to them.
+
+use verdict_core::io::{FileOp, IoQueue, Ticket};
+
+use super::Broker;
+use super::crashes::CrashWindow;
+use crate::disk::{DiskFault, op_name, op_path};
+use crate::env::Env;
+use crate::env::event_queue::ScheduledEvent;
+use crate::env::scripted_faults::FaultAction;
+use crate::trace::{TraceEventKind, hash_bytes, mix};
+
+impl Broker {
+    /// Traces a file operation, submits it to the disk and schedules its completion.
+    pub(super) fn submit(&mut self, env: &mut Env, ticket: Ticket, mut op: FileOp) {
+        let data = if let FileOp::Write { position, data, .. } = &op {
+            data.iter().fold(*position, |hash, part| mix(hash, hash_bytes(part)))
+        } else {
+            0
+        };
+        let (name, path) = (op_name(&op), op_path(&op));
+        let path_hash = hash_bytes(path.as_bytes());
+        env.trace.event(
+            env.now_us,
+            TraceEventKind::Output,
+            [ticket.0, hash_bytes(name.as_bytes()), path_hash, data],
+        );
+        if env.trace.wants_files() {
+            let size = if let FileOp::Write { data, position, .. } = &op {
+                format!("{} bytes at {position}", data.iter().map(bytes::Bytes::len).sum::<usize>())
+            } else {
+                String::new()
+            };
+            self.trace_line(env, || format!("{name} {path} {size}"));
+        }
+        let is_name = matches!(&op, FileOp::CreateFolder { .. } | FileOp::Rename { .. });
+        if self.ready && is_name && !path.ends_with(".tmp") {
+            self.maybe_crash_in_window(env, CrashWindow::DirEntryChanged);
+        }
+        if op.lane() == IoQueue::Journal && core::mem::take(&mut self.fails_next_turn) {
+            self.disk.pin(ticket, DiskFault::NoSpace);
+        }
+        let scripted = env.scripted_faults.disk(name, path);
+        match scripted {
+            Some(FaultAction::DiskIo) => self.disk.pin(ticket, DiskFault::Io),
+            Some(FaultAction::Tear(frames, _)) => tear(&mut op, frames),
+            Some(FaultAction::DiskNoSpace) => self.disk.pin(ticket, DiskFault::NoSpace),
+            _ => {}
+        }
+        let (lane, end_us) =
+            self.disk.submit(env.now_us, ticket, op, &env.profile, &mut env.choices);
+        let done =
+            ScheduledEvent::FileDone { broker: self.index, incarnation: self.incarnation, lane };
+        env.queue.push(end_us, done);
+        if let Some(FaultAction::Crash(restart_us) | FaultAction::Tear(_, restart_us)) = scripted {
+            // Crash after the operation completes on disk and before the node sees the result.
+            self.crash_when_done = Some((ticket, restart_us));
+        }
+    }
+}
+
+/// Truncates a journal write to its first `frames` frames. The length of a frame is at byte 4 and
+/// excludes the 36-byte header.
+fn tear(op: &mut FileOp, frames: u64) {
+    let FileOp::Write { data, .. } = op else { return };
+    let all: Vec<u8> = data.iter().flat_map(|part| part.iter().copied()).collect();
+    let mut end = 0;
+    for _ in 0..frames {
+        let Some(&[a, b, c, d]) = all.get(end + 4..end + 8) else { break };
+        end += 36 + u32::from_be_bytes([a, b, c, d]) as usize;
+    }
+    *data = vec![all[..end.min(all.len())].to_vec().into()];
+}

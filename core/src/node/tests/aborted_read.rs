@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use super::error_codes::{OFFSET_OUT_OF_RANGE, UNKNOWN_TOPIC_ID};
 use super::queries::{COMMITTED, UNCOMMITTED, fetch_request, fetched};
 use super::requests::{ABORT, CLASSIC, COMMIT, TV2, TestProducer, batch, produce, produced};
 use crate::node::testing::TestNode;
@@ -214,7 +215,7 @@ fn fetch_by_topic_id_returns_the_aborted_list() {
         assert_eq!(fetch_result[0].aborted, Some([(p.0, 0)].into()));
         request.topics[0].topic_id = crate::types::TopicId(77).to_kafka();
         let fetch_result = fetched(node.call(version, Request::Fetch(request)));
-        assert_eq!(fetch_result[0].code, 100, "expected UNKNOWN_TOPIC_ID");
+        assert_eq!(fetch_result[0].code, UNKNOWN_TOPIC_ID, "expected UNKNOWN_TOPIC_ID");
     }
 }
 
@@ -234,7 +235,7 @@ fn aborted_list_survives_delete_records_inside_the_transaction() {
         let fetch_result = node.fetch(COMMITTED, "t-0", 2);
         assert_eq!(fetch_result.log_start, 2, "{case:?}");
         assert_eq!(fetch_result.visible, [4], "{case:?}");
-        assert_eq!(node.fetch(COMMITTED, "t-0", 1).code, 1);
+        assert_eq!(node.fetch(COMMITTED, "t-0", 1).code, OFFSET_OUT_OF_RANGE);
     }
 }
 

@@ -16,6 +16,7 @@ use kacrab_protocol::generated::{
     DeleteAclsRequestData, DescribeAclsRequestData, MetadataRequestData,
 };
 
+use super::error_codes::{TOPIC_AUTHORIZATION_FAILED, UNKNOWN_TOPIC_OR_PARTITION};
 use super::queries::{COMMITTED, fetch_request, fetched};
 use super::requests::{TestProducer, batch, create_topics, delete_topics, produce, text};
 use crate::access::{Operation, Principal, ScramCredential, ScramMechanism};
@@ -26,8 +27,6 @@ use crate::wire::{Request, Response};
 
 const BOB: u64 = 7;
 const ANY: i8 = 1;
-const NOT_AUTHORIZED: i16 = 29; // TOPIC_AUTHORIZATION_FAILED
-const UNKNOWN: i16 = 3; // UNKNOWN_TOPIC_OR_PARTITION
 
 /// Starts a node with an authorizer. Unauthenticated clients are super users, and bob is subject to
 /// ACLs.
@@ -127,17 +126,17 @@ impl TestNode {
 #[test]
 fn produce_requires_a_write_acl_that_survives_a_crash() {
     let mut node = with_authorizer();
-    assert_eq!(node.produce_as_bob("orders-0"), NOT_AUTHORIZED);
+    assert_eq!(node.produce_as_bob("orders-0"), TOPIC_AUTHORIZATION_FAILED);
     node.allow(Operation::Write, "orders");
     for _ in 0..2 {
         assert_eq!(node.produce_as_bob("orders-0"), 0);
-        assert_eq!(node.produce_as_bob("others-0"), NOT_AUTHORIZED);
+        assert_eq!(node.produce_as_bob("others-0"), TOPIC_AUTHORIZATION_FAILED);
         node = node.crash();
         node.authenticate_bob();
     }
     assert_eq!(node.acl_count(), 1);
     assert_eq!(node.delete_acls(), 1);
-    assert_eq!(node.produce_as_bob("orders-0"), NOT_AUTHORIZED);
+    assert_eq!(node.produce_as_bob("orders-0"), TOPIC_AUTHORIZATION_FAILED);
 }
 
 #[test]
@@ -151,10 +150,10 @@ fn delayed_fetch_is_rejected_after_its_acl_is_deleted() {
     assert_eq!(node.delete_acls(), 1);
     node.plain("orders-0", 1);
     let parts = fetched(node.await_response(pending));
-    assert_eq!((parts[0].code, parts[0].records.len()), (NOT_AUTHORIZED, 0));
+    assert_eq!((parts[0].code, parts[0].records.len()), (TOPIC_AUTHORIZATION_FAILED, 0));
     let again = node.send_over(BOB, 12, Request::Fetch(request));
     let parts = fetched(node.take(again).expect("an unauthorized fetch completes immediately"));
-    assert_eq!(parts[0].code, NOT_AUTHORIZED);
+    assert_eq!(parts[0].code, TOPIC_AUTHORIZATION_FAILED);
 }
 
 #[test]
@@ -166,7 +165,7 @@ fn metadata_lists_only_topics_with_describe_permission() {
     let topic_codes = node.metadata_as_bob(Some(&["orders", "others"]));
     assert_eq!(
         topic_codes,
-        [(String::from("orders"), 0), (String::from("others"), NOT_AUTHORIZED)]
+        [(String::from("orders"), 0), (String::from("others"), TOPIC_AUTHORIZATION_FAILED)]
     );
 }
 
@@ -174,7 +173,10 @@ fn metadata_lists_only_topics_with_describe_permission() {
 fn topic_auto_creation_requires_create_permission() {
     let mut node = with_authorizer();
     node.allow(Operation::Describe, "new");
-    assert_eq!(node.metadata_as_bob(Some(&["new"])), [(String::from("new"), NOT_AUTHORIZED)]);
+    assert_eq!(
+        node.metadata_as_bob(Some(&["new"])),
+        [(String::from("new"), TOPIC_AUTHORIZATION_FAILED)]
+    );
     assert!(node.inner.broker.meta.topic("new").is_none());
     node.allow(Operation::Create, "new");
     assert_eq!(node.metadata_as_bob(Some(&["new"])), [(String::from("new"), 0)]);
@@ -188,15 +190,15 @@ fn create_and_delete_topics_require_acls() {
         Response::DeleteTopics(reply) => reply.responses[0].error_code,
         _ => panic!(),
     };
-    assert_eq!(code(node.as_bob(7, create_topics("new", 1, &[]))), NOT_AUTHORIZED);
-    assert_eq!(code(node.as_bob(5, delete_topics("orders"))), NOT_AUTHORIZED);
+    assert_eq!(code(node.as_bob(7, create_topics("new", 1, &[]))), TOPIC_AUTHORIZATION_FAILED);
+    assert_eq!(code(node.as_bob(5, delete_topics("orders"))), TOPIC_AUTHORIZATION_FAILED);
     assert_eq!(
         code(node.as_bob(5, delete_topics("nothing"))),
-        NOT_AUTHORIZED,
+        TOPIC_AUTHORIZATION_FAILED,
         "the error must not reveal whether the topic exists"
     );
     node.allow(Operation::Describe, "nothing");
-    assert_eq!(code(node.as_bob(5, delete_topics("nothing"))), UNKNOWN);
+    assert_eq!(code(node.as_bob(5, delete_topics("nothing"))), UNKNOWN_TOPIC_OR_PARTITION);
     node.allow(Operation::Delete, "orders");
     assert_eq!(code(node.as_bob(5, delete_topics("orders"))), 0);
 }

@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 
 use kacrab_protocol::generated::AddPartitionsToTxnRequestData;
 
+use super::error_codes::{KAFKA_STORAGE_ERROR, NOT_COORDINATOR, NOT_LEADER_OR_FOLLOWER};
 use super::requests::{
     COMMIT, LONG_MS, TestProducer, add, add_offsets, added, batch, batched, delete_records, end,
     init, offsets_added, produce, txn_offset, txn_offsets,
@@ -248,10 +249,6 @@ impl TwoBrokers {
     }
 }
 
-const NOT_LEADER: i16 = 6;
-const NOT_COORDINATOR: i16 = 16;
-const STORAGE: i16 = 56;
-
 #[test]
 fn transaction_commits_in_a_partition_led_by_another_broker() {
     let mut pair = TwoBrokers::start();
@@ -303,7 +300,11 @@ fn replaced_leader_cannot_acknowledge_a_write() {
     let producer = pair.init(1);
     assert_eq!(pair.write(2, producer, 0), (0, 0));
     pair.move_to(RECORDS, 1);
-    assert_eq!(pair.write(2, producer, 1).0, NOT_LEADER, "the store fences the old leader");
+    assert_eq!(
+        pair.write(2, producer, 1).0,
+        NOT_LEADER_OR_FOLLOWER,
+        "the store fences the old leader"
+    );
     assert_eq!(pair.log(RECORDS).len(), 1);
     assert_eq!(
         pair.write(1, producer, 1),
@@ -501,7 +502,7 @@ fn leader_resigns_after_a_fatal_write_error() {
     let producer = pair.init(1);
     assert_eq!(pair.write(2, producer, 0), (0, 0));
     pair.brokers[1].files.fail(FailingOps::Journal, FileError::Io, Some(1));
-    assert_eq!(pair.write(2, producer, 1).0, STORAGE);
+    assert_eq!(pair.write(2, producer, 1).0, KAFKA_STORAGE_ERROR);
     assert_eq!(pair.resigned, [RECORDS]);
     pair.move_to(RECORDS, 1);
     assert_eq!(pair.write(1, producer, 1), (0, 1));

@@ -2,6 +2,10 @@
 
 use alloc::vec::Vec;
 
+use super::error_codes::{
+    CONCURRENT_TRANSACTIONS, COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE,
+    INVALID_TXN_STATE, KAFKA_STORAGE_ERROR, NOT_COORDINATOR,
+};
 use super::queries::COMMITTED;
 use super::requests::{ABORT, CLASSIC, COMMIT, LEGACY, TV2, TestProducer, TxnFlavour, end};
 use crate::io::FileError;
@@ -78,7 +82,11 @@ fn crash_at_any_point_of_end_txn_is_atomic() {
                 let same = node.end_with_retries(flavour.end, "a", p, decision);
                 assert_eq!(same, Ok(if flavour.is_tv2() { p.next_epoch() } else { p }));
                 let other = if decision == COMMIT { ABORT } else { COMMIT };
-                assert_eq!(node.end(flavour.end, "a", p, other), Err(48), "{case:?}");
+                assert_eq!(
+                    node.end(flavour.end, "a", p, other),
+                    Err(INVALID_TXN_STATE),
+                    "{case:?}"
+                );
                 let next = node.init_with_retries("a");
                 assert!(next.1 > p.1);
                 node.write_as(flavour, "a", "t-0", next, 0, 1).unwrap();
@@ -127,7 +135,16 @@ fn responses_are_consistent_while_a_recovered_commit_completes() {
         let mut node = node.crash();
         for _ in 0..50 {
             let abort = node.end(flavour.end, "a", p, ABORT);
-            assert!([Err(14), Err(16), Err(51), Err(48)].contains(&abort), "{abort:?}");
+            assert!(
+                [
+                    Err(COORDINATOR_LOAD_IN_PROGRESS),
+                    Err(NOT_COORDINATOR),
+                    Err(CONCURRENT_TRANSACTIONS),
+                    Err(INVALID_TXN_STATE)
+                ]
+                .contains(&abort),
+                "{abort:?}"
+            );
             let state = node.state("a");
             if state == "CompleteCommit" {
                 assert_eq!(assert_atomic_outcome(&mut node, &flavour), COMMIT);
@@ -163,7 +180,12 @@ fn recovered_commit_completes_while_logs_open_incrementally() {
 
 #[test]
 fn failed_write_leaves_no_pending_state_for_any_request() {
-    let codes = [14, 15, 16, 51];
+    let codes = [
+        COORDINATOR_LOAD_IN_PROGRESS,
+        COORDINATOR_NOT_AVAILABLE,
+        NOT_COORDINATOR,
+        CONCURRENT_TRANSACTIONS,
+    ];
     for times in [1, 2] {
         let mut node = TestNode::open();
         node.topic("t", 1);
@@ -188,7 +210,7 @@ fn failed_write_leaves_no_pending_state_for_any_request() {
         assert_eq!(node.add_offsets(3, "a", p, "g"), 0);
 
         fail(&mut node);
-        assert_eq!(node.write_in(11, "a", "t-0", p, 0, 1), Err(56));
+        assert_eq!(node.write_in(11, "a", "t-0", p, 0, 1), Err(KAFKA_STORAGE_ERROR));
         node.files.clear_fault();
         assert_eq!(node.open_on("t-0"), [0_i64; 0]);
         assert_eq!(node.write_in(11, "a", "t-0", p, 0, 1), Ok(0));
@@ -206,7 +228,7 @@ fn failed_write_leaves_no_pending_state_for_any_request() {
             node.end_with_retries(4, "a", p, COMMIT).is_ok(),
             "either decision is allowed until one is persisted"
         );
-        assert_eq!(node.end(4, "a", p, ABORT), Err(48));
+        assert_eq!(node.end(4, "a", p, ABORT), Err(INVALID_TXN_STATE));
         assert_eq!(node.visible("t-0"), [0]);
         assert_eq!(node.group_offset("g", "in-0", true), Ok(6));
     }
@@ -249,8 +271,8 @@ fn failed_marker_writes_are_retried() {
             node.await_response(id);
             node.pass_ms(3_000);
             assert_eq!(node.state("a"), "PrepareCommit");
-            assert_eq!(node.end(flavour.end, "a", p, ABORT), Err(51));
-            assert_eq!(node.init("a"), Err(51));
+            assert_eq!(node.end(flavour.end, "a", p, ABORT), Err(CONCURRENT_TRANSACTIONS));
+            assert_eq!(node.init("a"), Err(CONCURRENT_TRANSACTIONS));
             node.files.clear_fault();
             if crash {
                 node = node.crash();

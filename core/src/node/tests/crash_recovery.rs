@@ -3,6 +3,9 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use super::error_codes::{
+    COORDINATOR_LOAD_IN_PROGRESS, KAFKA_STORAGE_ERROR, OUT_OF_ORDER_SEQUENCE_NUMBER,
+};
 use super::queries::UNCOMMITTED;
 use super::requests::{COMMIT, LONG_MS, TV2, TestProducer, batch, init, inited, produce, produced};
 use crate::io::FileError;
@@ -57,7 +60,7 @@ fn retry_of_a_failed_batch_is_appended_not_deduplicated() {
             .chain([(12, produce(12, None, "t-0", batch(q, 0, 1, false)))])
             .collect();
         for id in node.send_at_once(requests) {
-            assert_eq!(produced(node.await_response(id)), Err(56));
+            assert_eq!(produced(node.await_response(id)), Err(KAFKA_STORAGE_ERROR));
         }
         assert_eq!(node.ends("t-0"), (3, 3));
         node.files.clear_fault();
@@ -108,7 +111,8 @@ fn acknowledged_writes_survive_a_crash_at_any_point() {
             for i in 0..6 {
                 let at = node.write("t-0", TestProducer(1, 0), i, 1);
                 let forgotten = i64::from(i) < end - 5;
-                let expected = if forgotten { Err(45) } else { Ok(i64::from(i)) };
+                let expected =
+                    if forgotten { Err(OUT_OF_ORDER_SEQUENCE_NUMBER) } else { Ok(i64::from(i)) };
                 assert_eq!(at, expected, "{point} {again:?}");
             }
             assert_eq!(node.ends("t-0"), (6, 6));
@@ -150,7 +154,10 @@ fn crash_during_producer_id_block_reservation_does_not_reuse_ids() {
             let id = node.send(5, init(None, LONG_MS, TestProducer::NONE));
             match node.take(id).map(inited) {
                 Some(Ok(producer)) => assert!(seen.insert(producer.0)),
-                Some(Err(code)) => assert_eq!(code, 14, "expected COORDINATOR_LOAD_IN_PROGRESS"),
+                Some(Err(code)) => assert_eq!(
+                    code, COORDINATOR_LOAD_IN_PROGRESS,
+                    "expected COORDINATOR_LOAD_IN_PROGRESS"
+                ),
                 None => waiting += 1,
             }
         }
@@ -175,7 +182,7 @@ fn producer_id_allocation_resumes_after_a_failed_block_reservation() {
         match inited(node.call(5, init(None, LONG_MS, TestProducer::NONE))) {
             Ok(producer) => assert!(seen.insert(producer.0)),
             Err(code) => {
-                assert_eq!(code, 14);
+                assert_eq!(code, COORDINATOR_LOAD_IN_PROGRESS);
                 rejected += 1;
             }
         }
@@ -206,7 +213,7 @@ fn requests_fail_on_a_full_disk_and_succeed_once_space_is_freed() {
             node.files.fail(FailingOps::Journal, FileError::NoSpace, None);
         }
         let plain = produce(9, None, "t-0", batch(TestProducer::NONE, -1, 1, false));
-        assert_eq!(produced(node.call(9, plain)), Err(56));
+        assert_eq!(produced(node.call(9, plain)), Err(KAFKA_STORAGE_ERROR));
         assert!(node.delete_records("t-0", 0).is_err());
         assert_ne!(node.delete_topic("t"), 0);
         assert!(node.init("new").is_err());
@@ -234,7 +241,7 @@ fn read_error_is_not_fatal() {
     let mut node = node.restart();
     node.files.fail(FailingOps::Reads, FileError::Io, None);
     let seen = node.fetch(UNCOMMITTED, "t-0", 0);
-    assert!(seen.code == 56 || seen.records.len() == 3, "{seen:?}");
+    assert!(seen.code == KAFKA_STORAGE_ERROR || seen.records.len() == 3, "{seen:?}");
     node.files.clear_fault();
     assert_eq!(node.fetch(UNCOMMITTED, "t-0", 0).records, [0, 1, 2]);
 }
@@ -284,7 +291,7 @@ fn failed_checkpoint_fsync_is_fatal_and_loses_no_data() {
         node.pass_ms(70_000);
         node.files.clear_fault();
         assert!(!node.faults.is_empty());
-        assert_eq!(node.write("t-0", p, 3, 1), Err(56));
+        assert_eq!(node.write("t-0", p, 3, 1), Err(KAFKA_STORAGE_ERROR));
         assert_eq!(node.fetch(UNCOMMITTED, "t-0", 0).records, [0, 1, 2]);
         let mut node = node.crash();
         assert_eq!(node.write("t-0", p, 3, 1), Ok(3));

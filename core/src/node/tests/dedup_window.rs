@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use super::error_codes::OUT_OF_ORDER_SEQUENCE_NUMBER;
 use super::queries::COMMITTED;
 use super::requests::{ABORT, CLASSIC, COMMIT, LEGACY, TV2, TestProducer};
 use crate::node::testing::TestNode;
@@ -24,7 +25,7 @@ fn retry_is_deduplicated_only_inside_the_window() {
     }
     assert_eq!(
         node.write("t-0", p, 0, 3),
-        Err(45),
+        Err(OUT_OF_ORDER_SEQUENCE_NUMBER),
         "the sixth most recent batch is outside the window"
     );
     assert_eq!(node.write("t-0", p, 18, 3), Ok(18));
@@ -42,10 +43,18 @@ fn overlapping_sequence_range_is_not_a_duplicate() {
     six_batches(&mut node, "t-0", p);
     for (sequence, count) in [(3, 2), (4, 2), (15, 2), (16, 2), (17, 2), (12, 6), (15, 4), (14, 1)]
     {
-        assert_eq!(node.write("t-0", p, sequence, count), Err(45), "{sequence} {count}");
+        assert_eq!(
+            node.write("t-0", p, sequence, count),
+            Err(OUT_OF_ORDER_SEQUENCE_NUMBER),
+            "{sequence} {count}"
+        );
     }
     for (sequence, count) in [(19, 1), (21, 3), (100, 1)] {
-        assert_eq!(node.write("t-0", p, sequence, count), Err(45), "a gap: {sequence} {count}");
+        assert_eq!(
+            node.write("t-0", p, sequence, count),
+            Err(OUT_OF_ORDER_SEQUENCE_NUMBER),
+            "a gap: {sequence} {count}"
+        );
     }
     assert_eq!(node.ends("t-0"), (18, 18));
 }
@@ -63,7 +72,7 @@ fn windows_are_per_partition_and_per_producer() {
     }
     for to in ["t-2", "t-0", "t-1"] {
         assert_eq!(node.write(to, p, 3, 3), Ok(3));
-        assert_eq!(node.write(to, p, 0, 3), Err(45));
+        assert_eq!(node.write(to, p, 0, 3), Err(OUT_OF_ORDER_SEQUENCE_NUMBER));
     }
     assert_eq!(node.write("t-1", q, 0, 1), Ok(18));
     assert_eq!(node.ends("t-1"), (21, 21));
@@ -231,7 +240,7 @@ fn sequence_wraps_to_zero_after_the_maximum() {
     assert_eq!(node.write("t-0", p, 2_147_483_645, 5), Ok(6));
     assert_eq!(node.write("t-0", p, 2, 2), Ok(11));
     assert_eq!(node.producers("t-0")[0].last_sequence, 3);
-    assert_eq!(node.write("t-0", p, 0, 1), Err(45));
+    assert_eq!(node.write("t-0", p, 0, 1), Err(OUT_OF_ORDER_SEQUENCE_NUMBER));
     assert_eq!(node.write("t-0", p, 2_147_483_645, 5), Ok(6), "a retry across the wraparound");
     let mut node = node.crash();
     assert_eq!(
@@ -251,7 +260,7 @@ fn batch_ending_at_the_maximum_sequence_is_followed_by_zero() {
         let p = node.idempotent();
         assert_eq!(node.write("t-0", p, i32::MAX - last + 1, last), Ok(1));
         assert_eq!(node.producers("t-0")[0].last_sequence, i32::MAX);
-        assert_eq!(node.write("t-0", p, 1, 1), Err(45));
+        assert_eq!(node.write("t-0", p, 1, 1), Err(OUT_OF_ORDER_SEQUENCE_NUMBER));
         assert_eq!(node.write("t-0", p, 0, 1), Ok(1 + i64::from(last)));
     }
 }

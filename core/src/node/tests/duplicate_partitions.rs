@@ -24,6 +24,7 @@ use kacrab_protocol::generated::{
     OffsetCommitRequestData, WriteTxnMarkersRequestData,
 };
 
+use super::error_codes::UNKNOWN_TOPIC_OR_PARTITION;
 use super::queries::{UNCOMMITTED, fetch_request, fetched};
 use super::requests::{add, added, create_topics, text};
 use crate::error::ErrorCode;
@@ -241,9 +242,12 @@ fn describe_quorum_accepts_only_the_single_metadata_partition() {
         response.topics[0].partitions.iter().map(|one| one.error_code).collect()
     };
     assert_eq!(codes("__cluster_metadata", &[0]), [0]);
-    assert_eq!(codes("__cluster_metadata", &[0, 0]), [3, 3]);
-    assert_eq!(codes("__cluster_metadata", &[1]), [3]);
-    assert_eq!(codes("t", &[0]), [3]);
+    assert_eq!(
+        codes("__cluster_metadata", &[0, 0]),
+        [UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_OR_PARTITION]
+    );
+    assert_eq!(codes("__cluster_metadata", &[1]), [UNKNOWN_TOPIC_OR_PARTITION]);
+    assert_eq!(codes("t", &[0]), [UNKNOWN_TOPIC_OR_PARTITION]);
 }
 
 #[test]

@@ -16,6 +16,7 @@ use kacrab_protocol::generated::{
     IncrementalAlterConfigsRequestData, UpdateFeaturesRequestData, alter_configs_request,
 };
 
+use super::error_codes::INVALID_CONFIG;
 use super::requests::{TestProducer, batch, produce, produced, text};
 use crate::error::ErrorCode;
 use crate::node::testing::TestNode;
@@ -453,7 +454,6 @@ fn update_features_changes_only_transaction_version() {
 }
 
 const GROUP: i8 = 32;
-const INVALID_CONFIG: i16 = 40;
 
 #[test]
 fn group_config_is_limited_by_the_broker_bounds() {

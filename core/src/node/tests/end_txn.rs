@@ -1,6 +1,7 @@
 //! Tests EndTxn requests that are retried, conflict with an earlier decision, or end an empty
 //! transaction.
 
+use super::error_codes::{CONCURRENT_TRANSACTIONS, INVALID_TXN_STATE, PRODUCER_FENCED};
 use super::queries::COMMITTED;
 use super::requests::{
     ABORT, CLASSIC, COMMIT, LEGACY, LONG_MS, TV2, TestProducer, end, ended, init, inited, name,
@@ -30,12 +31,16 @@ fn tv2_end_txn_retry_returns_the_same_response() {
             }
             for _ in 0..2 {
                 assert_eq!(node.end_with_retries(5, "a", p, decision), Ok(p1));
-                assert_eq!(node.end(5, "a", p, opposite(decision)), Err(48));
+                assert_eq!(node.end(5, "a", p, opposite(decision)), Err(INVALID_TXN_STATE));
             }
             assert_eq!(node.ends("t-0"), (4, 4), "one marker");
             assert_eq!(node.write_as(TV2, "a", "t-0", p1, 0, 3), Ok(4));
             for late in [COMMIT, ABORT] {
-                assert_eq!(node.end(5, "a", p, late), Err(90), "the next transaction is open");
+                assert_eq!(
+                    node.end(5, "a", p, late),
+                    Err(PRODUCER_FENCED),
+                    "the next transaction is open"
+                );
             }
             assert_eq!(node.ends("t-0"), (4, 7));
             assert_eq!(node.end(5, "a", p1, COMMIT), Ok(p.epoch(2)));
@@ -55,7 +60,10 @@ fn concurrent_duplicate_tv2_end_txn_writes_one_marker() {
         assert_eq!(ended(node.await_response(ids[0])), Ok(p.next_epoch()));
         for id in &ids[1..] {
             let response = ended(node.await_response(*id));
-            assert!([Err(51), Ok(p.next_epoch())].contains(&response), "{response:?}");
+            assert!(
+                [Err(CONCURRENT_TRANSACTIONS), Ok(p.next_epoch())].contains(&response),
+                "{response:?}"
+            );
         }
         assert_eq!(node.ends("t-0"), (2, 2));
     }
@@ -74,7 +82,10 @@ fn classic_end_txn_retry_writes_no_second_marker() {
             assert!(node.end(flavour.end, "a", p, decision).is_ok());
             for _ in 0..3 {
                 assert!(node.end(flavour.end, "a", p, decision).is_ok());
-                assert_eq!(node.end(flavour.end, "a", p, opposite(decision)), Err(48));
+                assert_eq!(
+                    node.end(flavour.end, "a", p, opposite(decision)),
+                    Err(INVALID_TXN_STATE)
+                );
             }
             assert_eq!(node.open_on("t-0"), [0], "the other producer's transaction is still open");
             assert_eq!(node.ends("t-0"), (0, 5));
@@ -117,7 +128,11 @@ fn end_txn_racing_with_the_timeout_check_has_one_outcome() {
             match response {
                 Ok(_) => assert!(committed),
                 Err(code) => {
-                    assert!([90, 51, 48].contains(&code), "{code}");
+                    assert!(
+                        [PRODUCER_FENCED, CONCURRENT_TRANSACTIONS, INVALID_TXN_STATE]
+                            .contains(&code),
+                        "{code}"
+                    );
                     assert_eq!(node.state("a"), "CompleteAbort");
                 }
             }
@@ -173,7 +188,7 @@ fn classic_end_txn_without_a_transaction_is_rejected() {
         node.topic("t", 1);
         let p = node.init("a").unwrap();
         for decision in [COMMIT, ABORT, COMMIT] {
-            assert_eq!(node.end(flavour.end, "a", p, decision), Err(48));
+            assert_eq!(node.end(flavour.end, "a", p, decision), Err(INVALID_TXN_STATE));
             assert_eq!(node.describe("a"), Ok(("Empty".into(), p, [].into())));
         }
         node.write_as(flavour, "a", "t-0", p, 0, 1).unwrap();
@@ -187,19 +202,19 @@ fn tv2_empty_abort_bumps_the_epoch_and_empty_commit_is_rejected() {
     let mut node = TestNode::open();
     node.topic("t", 1);
     let p = node.init("a").unwrap();
-    assert_eq!(node.end(5, "a", p, COMMIT), Err(48), "a new transactional id");
+    assert_eq!(node.end(5, "a", p, COMMIT), Err(INVALID_TXN_STATE), "a new transactional id");
     let p1 = p.next_epoch();
     assert_eq!(node.end(5, "a", p, ABORT), Ok(p1));
     assert_eq!(node.end(5, "a", p, ABORT), Ok(p1), "repeated");
-    assert_eq!(node.end(5, "a", p1, COMMIT), Err(48), "after an empty abort");
+    assert_eq!(node.end(5, "a", p1, COMMIT), Err(INVALID_TXN_STATE), "after an empty abort");
     assert!(node.end(4, "a", p1, ABORT).is_ok(), "a classic retry");
-    assert_eq!(node.end(4, "a", p1, COMMIT), Err(48));
+    assert_eq!(node.end(4, "a", p1, COMMIT), Err(INVALID_TXN_STATE));
     let p2 = node.end(5, "a", p1, ABORT).unwrap();
     assert_eq!(p2, p.epoch(2));
     assert_eq!(node.ends("t-0"), (0, 0), "no marker is written");
     node.write_as(TV2, "a", "t-0", p2, 0, 1).unwrap();
     let p3 = node.end(5, "a", p2, COMMIT).unwrap();
-    assert_eq!(node.end(5, "a", p3, COMMIT), Err(48), "after a commit");
+    assert_eq!(node.end(5, "a", p3, COMMIT), Err(INVALID_TXN_STATE), "after a commit");
     assert_eq!(node.end(5, "a", p3, ABORT), Ok(p.epoch(4)));
     assert_eq!(node.ends("t-0"), (2, 2));
 }
@@ -232,9 +247,13 @@ fn requests_during_end_txn_get_concurrent_transactions() {
     ];
     let ids = node.send_at_once(requests);
     assert!(ended(node.await_response(ids[0])).is_ok());
-    assert_eq!(ended(node.await_response(ids[1])), Err(51));
-    assert_eq!(ended(node.await_response(ids[2])), Err(51), "the abort must not succeed");
-    assert_eq!(inited(node.await_response(ids[3])), Err(51));
+    assert_eq!(ended(node.await_response(ids[1])), Err(CONCURRENT_TRANSACTIONS));
+    assert_eq!(
+        ended(node.await_response(ids[2])),
+        Err(CONCURRENT_TRANSACTIONS),
+        "the abort must not succeed"
+    );
+    assert_eq!(inited(node.await_response(ids[3])), Err(CONCURRENT_TRANSACTIONS));
     assert_eq!(node.visible("t-0"), [0]);
 }
 
@@ -247,7 +266,7 @@ fn end_txn_responds_before_markers_are_written() {
     node.input(Input::HoldMarkers(true));
     assert_eq!(node.end(5, "a", p, COMMIT), Ok(p.next_epoch()));
     assert_eq!(node.ends("t-0"), (0, 3), "nothing is visible");
-    assert_eq!(node.init("a"), Err(51), "the next transaction has to wait");
+    assert_eq!(node.init("a"), Err(CONCURRENT_TRANSACTIONS), "the next transaction has to wait");
     node.input(Input::HoldMarkers(false));
     assert_eq!(node.ends("t-0"), (4, 4));
 }

@@ -2,6 +2,11 @@
 
 use std::sync::LazyLock;
 
+use super::error_codes::{
+    CONCURRENT_TRANSACTIONS, COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE,
+    INVALID_PRODUCER_EPOCH, INVALID_PRODUCER_ID_MAPPING, INVALID_TXN_STATE, NOT_COORDINATOR,
+    PRODUCER_FENCED,
+};
 use super::queries::COMMITTED;
 use super::requests::{
     ABORT, CLASSIC, COMMIT, LEGACY, LONG_MS, TV2, TestProducer, TxnFlavour, end, ended, init,
@@ -19,7 +24,7 @@ fn with_200_ms_timeout_check() -> TestNode {
 /// Returns the fencing error for a request version: INVALID_PRODUCER_EPOCH before `since`, then
 /// PRODUCER_FENCED.
 const fn fenced(since: i16, version: i16) -> i16 {
-    if version < since { 47 } else { 90 }
+    if version < since { INVALID_PRODUCER_EPOCH } else { PRODUCER_FENCED }
 }
 
 #[test]
@@ -34,7 +39,10 @@ fn transaction_timeout_fences_the_producer() {
         assert_eq!(seen.markers[0].offset, 3);
         assert_eq!(seen.markers[0].producer, p.next_epoch());
         assert_eq!(seen.markers[0].decision, ABORT);
-        assert_eq!(node.write_in(flavour.produce, "a", "t-0", p, 3, 1), Err(47));
+        assert_eq!(
+            node.write_in(flavour.produce, "a", "t-0", p, 3, 1),
+            Err(INVALID_PRODUCER_EPOCH)
+        );
         assert_eq!(node.add(flavour.add, "a", p, &["t-0"]), [fenced(2, flavour.add)]);
         assert_eq!(node.end(flavour.end, "a", p, COMMIT), Err(fenced(2, flavour.end)));
         assert_eq!(node.describe("a"), Ok(("CompleteAbort".into(), p.next_epoch(), [].into())));
@@ -90,11 +98,11 @@ fn tv2_requests_after_a_timeout_are_fenced_except_abort() {
     node.pass_ms(1_500);
     let p1 = p.next_epoch();
     for _ in 0..2 {
-        assert_eq!(node.end(5, "a", p, COMMIT), Err(90));
-        assert_eq!(node.write_in(12, "a", "t-0", p, 3, 3), Err(47));
+        assert_eq!(node.end(5, "a", p, COMMIT), Err(PRODUCER_FENCED));
+        assert_eq!(node.write_in(12, "a", "t-0", p, 3, 3), Err(INVALID_PRODUCER_EPOCH));
         assert_eq!(
             node.write_in(12, "a", "t-1", p, 0, 3),
-            Err(47),
+            Err(INVALID_PRODUCER_EPOCH),
             "a partition that was never in the transaction"
         );
         assert_eq!(node.end(5, "a", p, ABORT), Ok(p1));
@@ -114,15 +122,18 @@ fn new_producer_instance_aborts_and_fences_the_old_one() {
         node.topic("t", 1);
         let p = node.init("a").unwrap();
         assert_eq!(node.write_as(flavour, "a", "t-0", p, 0, 2), Ok(0));
-        assert_eq!(node.init("a"), Err(51));
+        assert_eq!(node.init("a"), Err(CONCURRENT_TRANSACTIONS));
         let q = node.init_with_retries("a");
         assert_eq!(q, p.epoch(2), "{flavour:?}");
-        assert_eq!(node.write_in(flavour.produce, "a", "t-0", p, 2, 1), Err(47));
+        assert_eq!(
+            node.write_in(flavour.produce, "a", "t-0", p, 2, 1),
+            Err(INVALID_PRODUCER_EPOCH)
+        );
         assert_eq!(node.end(flavour.end, "a", p, COMMIT), Err(fenced(2, flavour.end)));
         assert_eq!(node.add_offsets(1, "a", p, "g"), 47);
         assert_eq!(node.add_offsets(3, "a", p, "g"), 90);
-        assert_eq!(node.init_as(3, "a", p), Err(47));
-        assert_eq!(node.init_as(5, "a", p), Err(90));
+        assert_eq!(node.init_as(3, "a", p), Err(INVALID_PRODUCER_EPOCH));
+        assert_eq!(node.init_as(5, "a", p), Err(PRODUCER_FENCED));
         assert_eq!(node.visible("t-0"), [0_i64; 0]);
         assert_eq!(node.write_as(flavour, "a", "t-0", q, 0, 1), Ok(3));
         assert!(node.end(flavour.end, "a", q, COMMIT).is_ok());
@@ -137,10 +148,10 @@ fn unknown_producer_id_and_wrong_epoch_return_different_errors() {
     let p = node.init("a").unwrap();
     let other = TestProducer(p.0 + 1_000, 0);
     assert_eq!(node.add(3, "a", other, &["t-0"]), [49]);
-    assert_eq!(node.end(5, "a", other, COMMIT), Err(49));
+    assert_eq!(node.end(5, "a", other, COMMIT), Err(INVALID_PRODUCER_ID_MAPPING));
     assert_eq!(node.add_offsets(3, "b", p, "g"), 49, "an unknown transactional id");
-    assert_eq!(node.end(4, "b", p, ABORT), Err(49));
-    assert_eq!(node.end(5, "a", p.epoch(7), ABORT), Err(90), "a future epoch");
+    assert_eq!(node.end(4, "b", p, ABORT), Err(INVALID_PRODUCER_ID_MAPPING));
+    assert_eq!(node.end(5, "a", p.epoch(7), ABORT), Err(PRODUCER_FENCED), "a future epoch");
 }
 
 /// Returns a node with an empty topic and a producer at epoch 32766. The result is cached, because
@@ -176,13 +187,16 @@ fn end_txn_at_the_last_epoch_rotates_the_producer_id() {
         assert_ne!(q.0, p.0);
         assert_eq!(q.1, 0);
         assert_eq!(node.end(5, "a", p, decision), Ok(q), "a retry");
-        assert_eq!(node.end(5, "a", p, other), Err(48));
+        assert_eq!(node.end(5, "a", p, other), Err(INVALID_TXN_STATE));
         let seen = node.fetch(COMMITTED, "t-0", 0);
         assert_eq!(seen.markers[0].producer, p.epoch(32_767));
         assert_eq!(seen.marker_offsets(), [2]);
         assert_eq!(seen.visible.is_empty(), decision == ABORT);
-        assert_eq!(node.write_in(12, "a", "t-0", p, 2, 1), Err(47));
-        assert_eq!(node.write_in(12, "a", "t-0", p.epoch(32_767), 0, 1), Err(49));
+        assert_eq!(node.write_in(12, "a", "t-0", p, 2, 1), Err(INVALID_PRODUCER_EPOCH));
+        assert_eq!(
+            node.write_in(12, "a", "t-0", p.epoch(32_767), 0, 1),
+            Err(INVALID_PRODUCER_ID_MAPPING)
+        );
         assert_eq!(node.add(3, "a", p, &["t-0"]), [49]);
         let mut node = node.crash();
         assert_eq!(node.end_with_retries(5, "a", p, decision), Ok(q), "a retry after a crash");
@@ -196,12 +210,12 @@ fn new_instance_at_the_last_epoch_gets_a_new_producer_id() {
     for flavour in [TV2, CLASSIC] {
         let (mut node, p) = at_the_last_epoch(flavour);
         node.write_as(flavour, "a", "t-0", p, 0, 2).unwrap();
-        assert_eq!(node.init("a"), Err(51));
+        assert_eq!(node.init("a"), Err(CONCURRENT_TRANSACTIONS));
         let q = node.init_with_retries("a");
         assert_ne!(q.0, p.0);
         assert_eq!(q.1, 1, "{flavour:?}");
         assert_eq!(node.fetch(COMMITTED, "t-0", 0).markers[0].producer, p.epoch(32_767));
-        assert_eq!(node.end(flavour.end, "a", p, COMMIT), Err(49));
+        assert_eq!(node.end(flavour.end, "a", p, COMMIT), Err(INVALID_PRODUCER_ID_MAPPING));
         assert_eq!(node.ends("t-0"), (3, 3));
         assert_eq!(node.visible("t-0"), [0_i64; 0]);
     }
@@ -218,7 +232,7 @@ fn timeout_at_the_last_epoch_aborts_and_rotates_the_producer_id() {
     assert_ne!(q.0, p.0);
     for _ in 0..3 {
         assert_eq!(node.end(5, "a", p, ABORT), Ok(q));
-        assert_eq!(node.end(5, "a", p, COMMIT), Err(48));
+        assert_eq!(node.end(5, "a", p, COMMIT), Err(INVALID_TXN_STATE));
     }
     assert_eq!(node.write_as(TV2, "a", "t-0", q, 0, 1), Ok(3));
 }
@@ -241,13 +255,22 @@ fn failed_fencing_writes_do_not_consume_epochs() {
         node.files.fail(FailingOps::Journal, FileError::NoSpace, None);
         for _ in 0..attempts {
             let code = node.init("a").unwrap_err();
-            assert!([15, 16].contains(&code), "{code}");
+            assert!([COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR].contains(&code), "{code}");
             let code = node.end(4, "a", p, COMMIT).unwrap_err();
-            assert!([15, 16, 51, 90].contains(&code), "{code}");
+            assert!(
+                [
+                    COORDINATOR_NOT_AVAILABLE,
+                    NOT_COORDINATOR,
+                    CONCURRENT_TRANSACTIONS,
+                    PRODUCER_FENCED
+                ]
+                .contains(&code),
+                "{code}"
+            );
         }
         node.files.clear_fault();
         node.pass_ms(2_000);
-        assert_eq!(node.init("a"), Err(51));
+        assert_eq!(node.init("a"), Err(CONCURRENT_TRANSACTIONS));
         assert_eq!(node.init_with_retries("a"), p.epoch(2), "{attempts} attempts");
         assert_eq!(node.visible("t-0"), [0_i64; 0]);
         assert_eq!(node.ends("t-0"), (2, 2));
@@ -287,7 +310,7 @@ fn concurrent_init_producer_id_returns_distinct_epochs_or_an_error() {
                 assert!(!seen.contains(&producer));
                 seen.push(producer);
             }
-            Err(code) => assert_eq!(code, 51),
+            Err(code) => assert_eq!(code, CONCURRENT_TRANSACTIONS),
         }
     }
     assert!(!seen.is_empty());
@@ -316,7 +339,7 @@ fn end_txn_racing_with_init_producer_id_has_one_outcome() {
             }
             let committed = ended(node.await_response(ids[0])).is_ok();
             let fence = inited(node.await_response(ids[1]));
-            assert_eq!(fence, Err(51));
+            assert_eq!(fence, Err(CONCURRENT_TRANSACTIONS));
             assert_eq!(committed, !init_first, "{flavour:?}");
             node.init_with_retries("a");
             assert_eq!(node.visible("t-0").len(), usize::from(committed));
@@ -378,13 +401,13 @@ fn epoch_bump_retry_is_recognized_after_a_crash_and_id_rotation() {
     for _ in 0..3 {
         assert_eq!(node.init_until_as("a", p), Ok(q));
     }
-    assert_eq!(node.init_as(5, "a", p.epoch(32_765)), Err(90));
+    assert_eq!(node.init_as(5, "a", p.epoch(32_765)), Err(PRODUCER_FENCED));
     assert_eq!(node.write_as(TV2, "a", "t-0", q, 0, 1), Ok(0));
     let next = node.end(5, "a", q, COMMIT).unwrap();
     let mut node = node.crash();
     assert_eq!(
         node.init_until_as("a", p),
-        Err(90),
+        Err(PRODUCER_FENCED),
         "the producer has since moved to a later epoch"
     );
     assert_eq!(node.init_as(5, "a", q), Ok(next), "the commit bumped the epoch");
@@ -399,7 +422,7 @@ fn commit_after_a_timeout_is_fenced_after_a_crash() {
     node.pass_ms(1_500);
     assert_eq!(node.state("a"), "CompleteAbort");
     let mut node = node.crash();
-    assert_eq!(node.end_with_retries(5, "a", p, COMMIT), Err(90));
+    assert_eq!(node.end_with_retries(5, "a", p, COMMIT), Err(PRODUCER_FENCED));
     assert_eq!(node.end(5, "a", p, ABORT), Ok(p.next_epoch()));
 }
 
@@ -409,7 +432,9 @@ impl TestNode {
     fn init_until_as(&mut self, id: &str, producer: TestProducer) -> Result<TestProducer, i16> {
         for _ in 0..100 {
             match self.init_as(5, id, producer) {
-                Err(14..=16) => self.pass_ms(20),
+                Err(COORDINATOR_LOAD_IN_PROGRESS | COORDINATOR_NOT_AVAILABLE | NOT_COORDINATOR) => {
+                    self.pass_ms(20)
+                }
                 other => return other,
             }
         }

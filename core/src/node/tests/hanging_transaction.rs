@@ -1,5 +1,6 @@
 //! Tests that late writes do not cause hanging transactions (KAFKA-12671, KAFKA-14402).
 
+use super::error_codes::{INVALID_PRODUCER_EPOCH, TRANSACTION_ABORTABLE};
 use super::queries::COMMITTED;
 use super::requests::{
     ABORT, CLASSIC, COMMIT, LEGACY, TV2, TxnFlavour, batch, end, ended, produce, produced,
@@ -56,7 +57,11 @@ fn tv2_write_after_end_txn_is_rejected_for_its_stale_epoch() {
         let before = if written { (3, 3) } else { (0, 0) };
         assert_eq!(node.ends("t-0"), before, "an empty abort writes no marker");
         for (to, sequence) in [("t-0", 0), ("t-0", 2), ("t-1", 0), ("t-0", 5)] {
-            assert_eq!(node.write_in(12, "a", to, p, sequence, 3), Err(47), "{to} {sequence}");
+            assert_eq!(
+                node.write_in(12, "a", to, p, sequence, 3),
+                Err(INVALID_PRODUCER_EPOCH),
+                "{to} {sequence}"
+            );
         }
         assert_no_hanging_transaction(&mut node, "t-0");
         assert_no_hanging_transaction(&mut node, "t-1");
@@ -97,7 +102,7 @@ fn rejected_write_succeeds_after_the_partition_is_added() {
     node.topic("t", 1);
     let p = node.init("a").unwrap();
     for _ in 0..3 {
-        assert_eq!(node.write_in(11, "a", "t-0", p, 0, 2), Err(120));
+        assert_eq!(node.write_in(11, "a", "t-0", p, 0, 2), Err(TRANSACTION_ABORTABLE));
     }
     assert_eq!(node.write_as(CLASSIC, "a", "t-0", p, 0, 2), Ok(0));
     assert!(node.end(4, "a", p, COMMIT).is_ok());

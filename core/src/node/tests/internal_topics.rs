@@ -9,6 +9,7 @@ use kacrab_protocol::generated::offset_commit_request::{
 use kacrab_protocol::generated::{ListGroupsRequestData, OffsetCommitRequestData};
 
 use super::dynamic_config::alter_request_for_each;
+use super::error_codes::TRANSACTIONAL_ID_NOT_FOUND;
 use super::requests::{CLASSIC, find_coordinator, name, split, text};
 use crate::node::testing::TestNode;
 use crate::types::TxnDecision;
@@ -109,7 +110,11 @@ fn transactional_id_expiry_respects_the_topic_max_message_bytes() {
     }
     node.pass_ms(20_000);
     for n in 0..30 {
-        assert_eq!(node.describe(&name("id", n)), Err(105), "the id has expired");
+        assert_eq!(
+            node.describe(&name("id", n)),
+            Err(TRANSACTIONAL_ID_NOT_FOUND),
+            "the id has expired"
+        );
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tests what `read_committed` can see, by offset and by timestamp, and when a Fetch waits.
 
+use super::error_codes::{NONE, OFFSET_OUT_OF_RANGE, UNKNOWN_TOPIC_OR_PARTITION};
 use super::queries::{COMMITTED, UNCOMMITTED, fetch_request, fetched};
 use super::requests::{ABORT, CLASSIC, COMMIT, LEGACY, TV2, batch, produce, produced};
 use crate::batch::{BatchBuilder, ValidatedRecords};
@@ -25,7 +26,7 @@ fn read_committed_stops_below_the_last_stable_offset() {
             let fetch_result = node.fetch(COMMITTED, "t-0", from);
             assert_eq!((fetch_result.code, fetch_result.records.len()), (0, 0), "from {from}");
         }
-        assert_eq!(node.fetch(COMMITTED, "t-0", 5).code, 1);
+        assert_eq!(node.fetch(COMMITTED, "t-0", 5).code, OFFSET_OUT_OF_RANGE);
         assert_eq!(node.fetch(UNCOMMITTED, "t-0", 0).records, [0, 1, 2, 3]);
         assert_eq!(node.ends("t-0"), (1, 4));
         node.end(flavour.end, "a", p, ABORT).unwrap();
@@ -202,7 +203,10 @@ fn partition_error_does_not_affect_other_partitions_of_a_fetch() {
     node.pass_ms(59_000);
     assert!(node.take(id).is_none(), "an unknown partition does not complete the fetch early");
     let fetch_result = fetched(node.await_response(id));
-    assert_eq!([fetch_result[0].code, fetch_result[1].code, fetch_result[2].code], [3, 0, 3]);
+    assert_eq!(
+        [fetch_result[0].code, fetch_result[1].code, fetch_result[2].code],
+        [UNKNOWN_TOPIC_OR_PARTITION, NONE, UNKNOWN_TOPIC_OR_PARTITION]
+    );
     assert_eq!(fetch_result[1].records, [0, 1], "the batch that contains the offset");
     node.topic("u", 1);
     request.topics[2].topic = super::requests::text("u");
@@ -210,7 +214,10 @@ fn partition_error_does_not_affect_other_partitions_of_a_fetch() {
     request.topics[2].partitions[0].fetch_offset = 99;
     let id = node.send(12, Request::Fetch(request));
     let fetch_result = fetched(node.take(id).expect("a log error completes the fetch immediately"));
-    assert_eq!([fetch_result[0].code, fetch_result[1].code, fetch_result[2].code], [3, 0, 1]);
+    assert_eq!(
+        [fetch_result[0].code, fetch_result[1].code, fetch_result[2].code],
+        [UNKNOWN_TOPIC_OR_PARTITION, NONE, OFFSET_OUT_OF_RANGE]
+    );
 }
 
 #[test]
@@ -258,7 +265,7 @@ fn max_timestamp_lookup_handles_out_of_order_timestamps() {
     assert_eq!(node.list_offset(UNCOMMITTED, "t-0", -2), Ok((2, -1)));
     let mut node = node.restart();
     assert_eq!(node.list_offset(UNCOMMITTED, "t-0", 0), Ok((2, 200)));
-    assert_eq!(node.list_offset(UNCOMMITTED, "t-9", 0), Err(3));
+    assert_eq!(node.list_offset(UNCOMMITTED, "t-9", 0), Err(UNKNOWN_TOPIC_OR_PARTITION));
 }
 
 #[test]

@@ -4,6 +4,7 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
+use super::error_codes::OUT_OF_ORDER_SEQUENCE_NUMBER;
 use super::queries::{COMMITTED, UNCOMMITTED};
 use super::requests::{ABORT, COMMIT, TV2, TestProducer, produce, produced};
 use crate::batch::{self, BatchBuilder, BatchHeader, ValidatedRecords};
@@ -153,7 +154,7 @@ fn retry_is_deduplicated_after_its_record_is_compacted() {
     for sequence in [0, 2, 4] {
         assert_eq!(node.write("t-0", p, sequence, 1), Ok(i64::from(sequence)), "{sequence}");
     }
-    assert_eq!(node.write("t-0", p, 6, 1), Err(45));
+    assert_eq!(node.write("t-0", p, 6, 1), Err(OUT_OF_ORDER_SEQUENCE_NUMBER));
     assert_eq!(node.write("t-0", p, 5, 1), Ok(35));
 }
 

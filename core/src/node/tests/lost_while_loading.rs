@@ -4,6 +4,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
+use super::error_codes::COORDINATOR_LOAD_IN_PROGRESS;
 use super::requests::{LONG_MS, TestProducer, find_coordinator, init, inited};
 use crate::cluster::{BucketOp, ClusterInput, ClusterOutput};
 use crate::in_memory::InMemoryBucket;
@@ -53,7 +54,11 @@ fn losing_a_coordinator_partition_while_loading_is_not_fatal() {
     let loading = &mut start_incarnation(3);
     run(loading, bucket, false);
     let request_id = loading.send(4, init(Some(id), LONG_MS, TestProducer::NONE));
-    assert_eq!(inited(loading.take(request_id).unwrap()), Err(14), "COORDINATOR_LOAD_IN_PROGRESS");
+    assert_eq!(
+        inited(loading.take(request_id).unwrap()),
+        Err(COORDINATOR_LOAD_IN_PROGRESS),
+        "COORDINATOR_LOAD_IN_PROGRESS"
+    );
     run(&mut start_incarnation(4), bucket, true);
     run(loading, bucket, false);
     run(loading, bucket, true);

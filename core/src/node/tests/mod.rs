@@ -11,6 +11,7 @@ mod duplicate_partitions;
 mod dynamic_config;
 mod end_txn;
 mod epoch_fencing;
+mod error_codes;
 mod fetch_min_bytes;
 mod fetch_session;
 mod hanging_transaction;

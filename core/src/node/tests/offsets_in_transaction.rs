@@ -1,5 +1,6 @@
 //! Tests offsets that are committed in a transaction.
 
+use super::error_codes::UNSTABLE_OFFSET_COMMIT;
 use super::requests::{
     ABORT, CLASSIC, COMMIT, LEGACY, TV2, TestProducer, end, ended, find_coordinator, txn_offset,
     txn_offsets,
@@ -41,7 +42,7 @@ fn pending_offsets_are_unstable_until_the_transaction_ends() {
                 if crash {
                     node = node.crash();
                 }
-                assert_eq!(node.group_offset("g", "in-0", true), Err(88));
+                assert_eq!(node.group_offset("g", "in-0", true), Err(UNSTABLE_OFFSET_COMMIT));
                 assert_eq!(node.group_offset("g", "in-0", false), Ok(4));
                 assert_eq!(node.group_offset("g", "in-1", true), Ok(-1), "another partition");
                 node.end_with_retries(flavour.end, "a", p, decision).unwrap();
@@ -64,7 +65,7 @@ fn pending_offsets_are_aborted_when_the_transaction_times_out() {
             let p = node.init_for("a", 1_000).unwrap();
             assert_eq!(node.commit_txn_offset(flavour, "a", p, "g", "in-0", 10), 0);
             node.write_as(flavour, "a", "t-0", p, 0, 1).unwrap();
-            assert_eq!(node.group_offset("g", "in-0", true), Err(88));
+            assert_eq!(node.group_offset("g", "in-0", true), Err(UNSTABLE_OFFSET_COMMIT));
             if let Some(ms) = crash_at_ms {
                 // Time passes while the broker is down.
                 node.now.wall_ms += i64::from(ms);
@@ -177,7 +178,7 @@ fn next_transaction_starts_after_the_previous_offsets_are_committed() {
                 node.pass_ms(20);
             }
             assert_eq!(node.group_offset("g", "in-0", false), Ok(10), "{flavour:?}");
-            assert_eq!(node.group_offset("g", "in-0", true), Err(88));
+            assert_eq!(node.group_offset("g", "in-0", true), Err(UNSTABLE_OFFSET_COMMIT));
             node.end(flavour.end, "a", p1, decision).unwrap();
             assert_eq!(node.group_offset("g", "in-0", true), Ok(last));
         }

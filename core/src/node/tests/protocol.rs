@@ -6,6 +6,12 @@ use alloc::vec::Vec;
 
 use kacrab_protocol::generated::{AddPartitionsToTxnRequestData, ListTransactionsRequestData};
 
+use super::error_codes::{
+    INVALID_PRODUCER_ID_MAPPING, INVALID_REQUEST, INVALID_REQUIRED_ACKS,
+    INVALID_TRANSACTION_TIMEOUT, NONE, OPERATION_NOT_ATTEMPTED, OUT_OF_ORDER_SEQUENCE_NUMBER,
+    PRODUCER_FENCED, TRANSACTION_ABORTABLE, UNKNOWN_TOPIC_ID, UNKNOWN_TOPIC_OR_PARTITION,
+    UNSUPPORTED_VERSION,
+};
 use super::queries::UNCOMMITTED;
 use super::requests::{
     ABORT, CLASSIC, COMMIT, LEGACY, TV2, TestProducer, TxnFlavour, added, batch, batched, produce,
@@ -23,7 +29,7 @@ fn unsupported_api_versions_request_returns_the_supported_range() {
     let mut node = TestNode::start();
     let response = node.call(0, Request::ApiVersionsUnsupported);
     let Response::ApiVersionsUnsupported(response) = response else { panic!("{response:?}") };
-    assert_eq!(response.error_code, 35);
+    assert_eq!(response.error_code, UNSUPPORTED_VERSION);
     let ranges: Vec<_> = response
         .api_keys
         .iter()
@@ -79,14 +85,18 @@ fn tv2_requests_are_rejected_below_level_2_without_side_effects() {
         node.topic("t", 1);
         node.topic("in", 1);
         let p = node.init("a").unwrap();
-        assert_eq!(node.write_in(12, "a", "t-0", p, 0, 1), Err(35));
+        assert_eq!(node.write_in(12, "a", "t-0", p, 0, 1), Err(UNSUPPORTED_VERSION));
         assert_ne!(node.txn_offset(5, "a", p, "g", "in-0", 3), 0);
-        assert_eq!(node.end(5, "a", p, ABORT), Err(35));
+        assert_eq!(node.end(5, "a", p, ABORT), Err(UNSUPPORTED_VERSION));
         assert_eq!(node.ends("t-0"), (0, 0));
         assert_eq!(node.describe("a"), Ok(("Empty".into(), p, [].into())));
         assert_eq!(node.write_as(CLASSIC, "a", "t-0", p, 0, 1), Ok(0));
         assert_eq!(node.commit_txn_offset(CLASSIC, "a", p, "g", "in-0", 4), 0);
-        assert_eq!(node.end(5, "a", p, COMMIT), Err(35), "on an open classic transaction");
+        assert_eq!(
+            node.end(5, "a", p, COMMIT),
+            Err(UNSUPPORTED_VERSION),
+            "on an open classic transaction"
+        );
         assert!(node.end(4, "a", p, COMMIT).is_ok());
         assert_eq!(node.visible("t-0"), [0]);
         assert_eq!(node.group_offset("g", "in-0", true), Ok(4));
@@ -156,7 +166,20 @@ fn batched_add_partitions_to_txn_adds_and_verifies_several_transactions() {
             ..Default::default()
         });
         let codes = added(node.call(version, request));
-        assert_eq!(codes, [0, 0, 120, 0, 90, 49, 3, 55], "v{version}");
+        assert_eq!(
+            codes,
+            [
+                NONE,
+                NONE,
+                TRANSACTION_ABORTABLE,
+                NONE,
+                PRODUCER_FENCED,
+                INVALID_PRODUCER_ID_MAPPING,
+                UNKNOWN_TOPIC_OR_PARTITION,
+                OPERATION_NOT_ATTEMPTED
+            ],
+            "v{version}"
+        );
         assert_eq!(node.describe("a").unwrap().2, ["t-0", "t-1"]);
         assert_eq!(node.describe("b").unwrap().2, ["t-1"]);
         assert_eq!(node.state("c"), "Empty");
@@ -181,7 +204,7 @@ fn acks_determines_whether_produce_gets_a_response() {
     assert_eq!(produced(node.await_response(id)), Ok(2));
     for acks in [2, -2, 7] {
         let id = node.send(9, with_acks(acks, 3));
-        assert_eq!(produced(node.await_response(id)), Err(21));
+        assert_eq!(produced(node.await_response(id)), Err(INVALID_REQUIRED_ACKS));
     }
     assert_eq!(node.ends("t-0"), (3, 3));
     assert_eq!(node.fetch(UNCOMMITTED, "t-0", 0).records, [0, 1, 2]);
@@ -216,7 +239,10 @@ fn produce_response_has_an_error_code_per_partition() {
         .flat_map(|topic| &topic.partition_responses)
         .map(|part| (part.error_code, part.base_offset))
         .collect();
-    assert_eq!(codes, [(0, 0), (45, -1), (3, -1)]);
+    assert_eq!(
+        codes,
+        [(NONE, 0), (OUT_OF_ORDER_SEQUENCE_NUMBER, -1), (UNKNOWN_TOPIC_OR_PARTITION, -1)]
+    );
 }
 
 #[test]
@@ -240,7 +266,7 @@ fn produce_and_offset_commit_by_topic_id() {
     };
     assert_eq!(produced(node.call(13, by_id(id, p, 0))), Ok(0));
     assert_eq!(produced(node.call(13, by_id(id, p, 0))), Ok(0), "a retry");
-    assert_eq!(produced(node.call(13, by_id(TopicId(99), p, 1))), Err(100));
+    assert_eq!(produced(node.call(13, by_id(TopicId(99), p, 1))), Err(UNKNOWN_TOPIC_ID));
     let commit = |topic_id| {
         Request::TxnOffsetCommit(TxnOffsetCommitRequest {
             transactional_id: text("a"),
@@ -305,11 +331,15 @@ fn protocol_versions_can_be_mixed_within_and_across_transactions() {
 fn invalid_transaction_timeout_is_rejected() {
     let mut node = TestNode::open();
     for timeout_ms in [0, -1, 900_001, i32::MIN] {
-        assert_eq!(node.init_for("a", timeout_ms), Err(50), "{timeout_ms}");
+        assert_eq!(
+            node.init_for("a", timeout_ms),
+            Err(INVALID_TRANSACTION_TIMEOUT),
+            "{timeout_ms}"
+        );
     }
     assert!(node.init_for("a", 900_000).is_ok());
     assert!(node.init_for("b", 1).is_ok());
-    assert_eq!(node.init(""), Err(42));
+    assert_eq!(node.init(""), Err(INVALID_REQUEST));
 }
 
 #[test]
@@ -317,11 +347,11 @@ fn init_producer_id_with_only_id_or_only_epoch_is_invalid() {
     let mut node = TestNode::open();
     let p = node.init("a").unwrap();
     for producer in [TestProducer(p.0, -1), TestProducer(-1, 0)] {
-        assert_eq!(node.init_as(5, "a", producer), Err(42));
+        assert_eq!(node.init_as(5, "a", producer), Err(INVALID_REQUEST));
     }
     assert_eq!(node.init_as(5, "a", p), Ok(p.next_epoch()));
     assert_eq!(node.init_as(5, "a", p), Ok(p.next_epoch()), "a retry after a lost response");
-    assert_eq!(node.init_as(5, "a", TestProducer(p.0 + 5, 0)), Err(90));
+    assert_eq!(node.init_as(5, "a", TestProducer(p.0 + 5, 0)), Err(PRODUCER_FENCED));
 }
 
 #[test]
@@ -374,6 +404,6 @@ fn metadata_by_topic_id_ignores_names_and_creates_no_topic() {
     let id = by_name[0].topic_id;
     assert_eq!(request_metadata(&mut node, "", id), by_name);
     let unknown = request_metadata(&mut node, "u", TopicId(7).to_kafka());
-    assert_eq!((unknown[0].error_code, unknown[0].name.is_none()), (100, true));
+    assert_eq!((unknown[0].error_code, unknown[0].name.is_none()), (UNKNOWN_TOPIC_ID, true));
     assert_eq!(unknown[0].topic_id, TopicId(7).to_kafka());
 }

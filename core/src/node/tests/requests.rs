@@ -22,6 +22,10 @@ use kacrab_protocol::generated::{
     FindCoordinatorRequestData, InitProducerIdRequestData, WriteTxnMarkersRequestData,
 };
 
+use super::error_codes::{
+    CONCURRENT_TRANSACTIONS, COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE,
+    NOT_COORDINATOR,
+};
 use crate::batch::{BatchBuilder, ValidatedRecords};
 use crate::config::BrokerConfig;
 use crate::node::testing::TestNode;
@@ -392,7 +396,12 @@ impl TestNode {
         for _ in 0..100 {
             match self.init(id) {
                 Ok(producer) => return producer,
-                Err(14 | 15 | 16 | 51) => self.pass_ms(20),
+                Err(
+                    COORDINATOR_LOAD_IN_PROGRESS
+                    | COORDINATOR_NOT_AVAILABLE
+                    | NOT_COORDINATOR
+                    | CONCURRENT_TRANSACTIONS,
+                ) => self.pass_ms(20),
                 Err(code) => panic!("{code}"),
             }
         }
@@ -528,7 +537,12 @@ impl TestNode {
     ) -> Result<TestProducer, i16> {
         for _ in 0..100 {
             match self.end(version, id, producer, decision) {
-                Err(14 | 15 | 16 | 51) => self.pass_ms(20),
+                Err(
+                    COORDINATOR_LOAD_IN_PROGRESS
+                    | COORDINATOR_NOT_AVAILABLE
+                    | NOT_COORDINATOR
+                    | CONCURRENT_TRANSACTIONS,
+                ) => self.pass_ms(20),
                 other => return other,
             }
         }

@@ -1,5 +1,9 @@
 //! Tests how expiry, topic deletion and DeleteRecords affect producer and transaction state.
 
+use super::error_codes::{
+    INVALID_PRODUCER_ID_MAPPING, NOT_LEADER_OR_FOLLOWER, OUT_OF_ORDER_SEQUENCE_NUMBER,
+    TRANSACTIONAL_ID_NOT_FOUND, UNKNOWN_TOPIC_OR_PARTITION,
+};
 use super::queries::{COMMITTED, UNCOMMITTED};
 use super::requests::{
     ABORT, CLASSIC, COMMIT, LONG_MS, TV2, TestProducer, batch, init, name, produce, produced,
@@ -29,7 +33,7 @@ fn expired_producer_can_continue_with_its_next_sequence() {
         assert_eq!(node.producers("t-0").len(), 0, "the producer has expired, crash {crash}");
         assert_eq!(node.write("t-0", p, 5, 2), Ok(5));
         assert_eq!(node.write("t-0", p, 5, 2), Ok(5));
-        assert_eq!(node.write("t-0", p, 9, 1), Err(45));
+        assert_eq!(node.write("t-0", p, 9, 1), Err(OUT_OF_ORDER_SEQUENCE_NUMBER));
         assert_eq!(node.write("t-0", p, 7, 1), Ok(7));
     }
 }
@@ -108,11 +112,14 @@ fn expired_transactional_id_is_unknown_and_gets_a_new_producer_id() {
         }
         for (id, producer) in [("a", a), ("c", c)] {
             assert_eq!(node.add(3, id, producer, &["t-0"]), [49]);
-            assert_eq!(node.end(4, id, producer, COMMIT), Err(49));
-            assert_eq!(node.end(5, id, producer, ABORT), Err(49));
+            assert_eq!(node.end(4, id, producer, COMMIT), Err(INVALID_PRODUCER_ID_MAPPING));
+            assert_eq!(node.end(5, id, producer, ABORT), Err(INVALID_PRODUCER_ID_MAPPING));
             assert_eq!(node.add_offsets(3, id, producer, "g"), 49);
-            assert_eq!(node.write_in(12, id, "t-0", producer, 5, 1), Err(49));
-            assert_eq!(node.describe(id), Err(105));
+            assert_eq!(
+                node.write_in(12, id, "t-0", producer, 5, 1),
+                Err(INVALID_PRODUCER_ID_MAPPING)
+            );
+            assert_eq!(node.describe(id), Err(TRANSACTIONAL_ID_NOT_FOUND));
         }
         let again = node.init("a").unwrap();
         assert!(again.0 != a.0 && again.1 == 0);
@@ -136,7 +143,7 @@ fn ten_thousand_ids_expire_in_several_batches() {
     node.pass_ms(4_000);
     for i in [0, 1, 4_999, 9_999] {
         let id = name("some-transactional-id-", i);
-        assert_eq!(node.describe(&id), Err(105));
+        assert_eq!(node.describe(&id), Err(TRANSACTIONAL_ID_NOT_FOUND));
         assert_eq!(node.init(&id).unwrap().1, 0);
     }
 }
@@ -156,7 +163,7 @@ fn failed_expiry_write_leaves_no_transactional_id_stuck() {
     assert_eq!(node.init("x7").map(|now| now.0), Ok(producer[7].0));
     assert_eq!(node.add(3, "x8", producer[8], &["t-0"]), [0]);
     node.pass_ms(1_500);
-    assert_eq!(node.describe("x9"), Err(105));
+    assert_eq!(node.describe("x9"), Err(TRANSACTIONAL_ID_NOT_FOUND));
     assert_eq!(node.state("x8"), "Ongoing");
     assert!(node.end(4, "x8", producer[8], COMMIT).is_ok());
 }
@@ -169,8 +176,8 @@ fn id_whose_first_write_failed_expires_without_an_error() {
     node.files.clear_fault();
     let b = node.init_with_retries("b");
     node.pass_ms(5_000);
-    assert_eq!(node.describe("c"), Err(105));
-    assert_eq!(node.describe("b"), Err(105));
+    assert_eq!(node.describe("c"), Err(TRANSACTIONAL_ID_NOT_FOUND));
+    assert_eq!(node.describe("b"), Err(TRANSACTIONAL_ID_NOT_FOUND));
     assert!(node.init("c").is_ok());
     assert!(node.init("b").unwrap().0 != b.0);
     assert_eq!(node.faults, [""; 0]);
@@ -284,7 +291,10 @@ fn pending_produce_completes_when_its_topic_is_deleted() {
     node.release();
     assert!(matches!(node.await_response(delete), crate::wire::Response::DeleteTopics(_)));
     let written = produced(node.await_response(id));
-    assert!(matches!(written, Ok(0) | Err(3 | 6)), "{written:?}");
+    assert!(
+        matches!(written, Ok(0) | Err(UNKNOWN_TOPIC_OR_PARTITION | NOT_LEADER_OR_FOLLOWER)),
+        "{written:?}"
+    );
     node.end_with_retries(5, "x", p, ABORT).unwrap();
     node.topic("a", 1);
     assert_eq!(node.ends("a-0"), (0, 0));
@@ -304,7 +314,7 @@ fn delete_records_keeps_the_producer_state() {
             node = node.crash();
         }
         assert_eq!(node.write("t-0", p, 6, 3), Ok(6), "a retry, crash {crash}");
-        assert_eq!(node.write("t-0", p, 10, 1), Err(45));
+        assert_eq!(node.write("t-0", p, 10, 1), Err(OUT_OF_ORDER_SEQUENCE_NUMBER));
         assert_eq!(node.write("t-0", p, 9, 1), Ok(9));
         assert_eq!(node.fetch(COMMITTED, "t-0", 9).records, [9]);
     }
@@ -434,7 +444,7 @@ fn delayed_fetch_completes_when_its_topic_is_deleted() {
     assert_eq!(node.delete_topic("a"), 0);
     let fetch_result =
         super::queries::fetched(node.take(id).expect("the fetch completes immediately"));
-    assert_eq!(fetch_result[0].code, 3);
+    assert_eq!(fetch_result[0].code, UNKNOWN_TOPIC_OR_PARTITION);
 }
 
 #[test]
@@ -449,6 +459,6 @@ fn unused_transactional_ids_expire_and_active_ones_do_not() {
         node.write_as(TV2, "busy", "t-0", producer, 0, 1).unwrap();
         producer = node.end(5, "busy", producer, COMMIT).unwrap();
     }
-    assert_eq!(node.describe("idle"), Err(105));
+    assert_eq!(node.describe("idle"), Err(TRANSACTIONAL_ID_NOT_FOUND));
     assert_eq!(node.state("busy"), "CompleteCommit");
 }

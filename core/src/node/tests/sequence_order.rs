@@ -1,5 +1,6 @@
 //! Tests which first sequence number a partition accepts from an unknown producer.
 
+use super::error_codes::{INVALID_PRODUCER_EPOCH, MESSAGE_TOO_LARGE, OUT_OF_ORDER_SEQUENCE_NUMBER};
 use super::requests::{CLASSIC, LEGACY, TV2, produce, produced};
 use crate::batch::{BatchBuilder, ValidatedRecords};
 use crate::node::testing::TestNode;
@@ -9,7 +10,11 @@ fn new_log_accepts_only_sequence_zero_from_an_unknown_producer() {
     let mut node = TestNode::open();
     node.topic("t", 1);
     let p = node.idempotent();
-    assert_eq!(node.write("t-0", p, 17, 5), Err(45), "the batch arrived before the first one");
+    assert_eq!(
+        node.write("t-0", p, 17, 5),
+        Err(OUT_OF_ORDER_SEQUENCE_NUMBER),
+        "the batch arrived before the first one"
+    );
     assert_eq!(node.write("t-0", p, 0, 17), Ok(0));
     assert_eq!(node.write("t-0", p, 17, 5), Ok(17));
     assert_eq!(node.ends("t-0"), (22, 22));
@@ -29,7 +34,7 @@ fn reordered_batches_are_appended_in_sequence_order() {
                     false
                 }
                 Err(code) => {
-                    assert_eq!(code, 45);
+                    assert_eq!(code, OUT_OF_ORDER_SEQUENCE_NUMBER);
                     true
                 }
             });
@@ -64,10 +69,10 @@ fn tv2_transaction_must_start_at_sequence_zero() {
     node.plain("t-1", 3);
     let p = node.init("a").unwrap();
     for to in ["t-0", "t-1"] {
-        assert_eq!(node.write_as(TV2, "a", to, p, 5, 1), Err(45));
+        assert_eq!(node.write_as(TV2, "a", to, p, 5, 1), Err(OUT_OF_ORDER_SEQUENCE_NUMBER));
         assert_eq!(node.open_on(to), [0_i64; 0]);
         assert!(node.write_as(TV2, "a", to, p, 0, 1).is_ok());
-        assert_eq!(node.write_as(TV2, "a", to, p, 2, 1), Err(45));
+        assert_eq!(node.write_as(TV2, "a", to, p, 2, 1), Err(OUT_OF_ORDER_SEQUENCE_NUMBER));
         assert!(node.write_as(TV2, "a", to, p, 1, 1).is_ok());
     }
 }
@@ -80,10 +85,10 @@ fn new_epoch_must_start_at_sequence_zero() {
     assert_eq!(node.write("t-0", p, 0, 2), Ok(0));
     let p1 = p.next_epoch();
     for sequence in [2, 1, 7] {
-        assert_eq!(node.write("t-0", p1, sequence, 1), Err(45));
+        assert_eq!(node.write("t-0", p1, sequence, 1), Err(OUT_OF_ORDER_SEQUENCE_NUMBER));
     }
     assert_eq!(node.write("t-0", p1, 0, 1), Ok(2));
-    assert_eq!(node.write("t-0", p, 2, 1), Err(47), "the old epoch is fenced");
+    assert_eq!(node.write("t-0", p, 2, 1), Err(INVALID_PRODUCER_EPOCH), "the old epoch is fenced");
     assert_eq!(node.write("t-0", p1, 1, 1), Ok(3));
 }
 
@@ -104,12 +109,12 @@ fn producer_continues_its_sequence_in_a_recreated_topic() {
         if !restart {
             assert_eq!(
                 node.write("t-0", p, 8, 1),
-                Err(45),
+                Err(OUT_OF_ORDER_SEQUENCE_NUMBER),
                 "the batch arrived before its predecessor"
             );
             assert_eq!(
                 node.write("t-0", q, 7, 1),
-                Err(45),
+                Err(OUT_OF_ORDER_SEQUENCE_NUMBER),
                 "this producer never wrote to the old topic"
             );
         }
@@ -135,7 +140,11 @@ fn recreated_topic_accepts_existing_producers_after_a_restart() {
     }
     let mut node = node.crash();
     assert_eq!(node.write("t-0", p, 3, 1), Ok(0));
-    assert_eq!(node.write("new-0", p, 3, 1), Err(45), "this topic was not recreated");
+    assert_eq!(
+        node.write("new-0", p, 3, 1),
+        Err(OUT_OF_ORDER_SEQUENCE_NUMBER),
+        "this topic was not recreated"
+    );
 }
 
 #[test]
@@ -143,11 +152,11 @@ fn permanently_rejected_first_batch_does_not_block_later_batches() {
     let mut node = TestNode::open();
     node.topic_with("t", 1, &[("max.message.bytes", "200")]);
     let p = node.idempotent();
-    let too_large = Err(10);
+    let too_large = Err(MESSAGE_TOO_LARGE);
     assert_eq!(node.write("t-0", p, 0, 30), too_large);
     assert_eq!(
         node.write("t-0", p, 30, 1),
-        Err(45),
+        Err(OUT_OF_ORDER_SEQUENCE_NUMBER),
         "the client will split the first batch and resend it"
     );
     let single = |sequence| {
@@ -156,7 +165,11 @@ fn permanently_rejected_first_batch_does_not_block_later_batches() {
         produce(11, None, "t-0", ValidatedRecords::Batch(batch.build()))
     };
     assert_eq!(produced(node.call(11, single(0))), too_large);
-    assert_eq!(node.write("t-0", p, 2, 1), Err(45), "sequence 1 is missing");
+    assert_eq!(
+        node.write("t-0", p, 2, 1),
+        Err(OUT_OF_ORDER_SEQUENCE_NUMBER),
+        "sequence 1 is missing"
+    );
     assert_eq!(produced(node.call(11, single(1))), too_large);
     assert_eq!(node.write("t-0", p, 2, 1), Ok(0));
     assert_eq!(node.write("t-0", p, 3, 1), Ok(1));

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use kacrab_protocol::generated::UpdateFeaturesRequestData;
 use kacrab_protocol::generated::update_features_request::FeatureUpdateKey;
 
+use super::error_codes::{INVALID_PRODUCER_EPOCH, PRODUCER_FENCED, UNSUPPORTED_VERSION};
 use super::queries::COMMITTED;
 use super::requests::{ABORT, CLASSIC, COMMIT, LEGACY, TV2, TestProducer, TxnFlavour, text};
 use crate::node::testing::TestNode;
@@ -13,7 +14,6 @@ use crate::wire::{ApiVersionsRequest, Request, Response};
 
 /// Every upgrade and downgrade, as (from, to).
 const CHANGES: [(i16, i16); 6] = [(0, 1), (0, 2), (1, 2), (2, 1), (2, 0), (1, 0)];
-const UNSUPPORTED_VERSION: i16 = 35;
 
 impl TestNode {
     fn at_level(level: i16) -> Self {
@@ -175,7 +175,7 @@ fn level_0_ends_a_tv2_transaction_by_classic_end_txn_or_init() {
     let q = node.init_with_retries("a");
     assert_eq!(q, p.epoch(2));
     assert_eq!(node.visible("t-0"), [0_i64; 0]);
-    assert_eq!(node.end(4, "a", p, COMMIT), Err(90));
+    assert_eq!(node.end(4, "a", p, COMMIT), Err(PRODUCER_FENCED));
 }
 
 #[test]
@@ -212,8 +212,11 @@ fn transaction_times_out_after_a_level_change() {
         node.pass_ms(1_500);
         assert_eq!(node.state("a"), "CompleteAbort", "{from} -> {to}");
         node.assert_decided(ABORT, &(from, to));
-        assert_eq!(node.write_in(flavour.produce, "a", "t-0", p, 1, 1), Err(47));
-        assert_eq!(node.end(4, "a", p, COMMIT), Err(90));
+        assert_eq!(
+            node.write_in(flavour.produce, "a", "t-0", p, 1, 1),
+            Err(INVALID_PRODUCER_EPOCH)
+        );
+        assert_eq!(node.end(4, "a", p, COMMIT), Err(PRODUCER_FENCED));
         assert_eq!(node.init("a"), Ok(p.epoch(2)));
     }
 }

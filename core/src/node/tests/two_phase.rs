@@ -7,6 +7,11 @@ use kacrab_protocol::generated::{
     DescribeTransactionsRequestData, InitProducerIdRequestData, ListTransactionsRequestData,
 };
 
+use super::error_codes::{
+    CONCURRENT_TRANSACTIONS, COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE,
+    INVALID_PRODUCER_EPOCH, INVALID_TRANSACTION_TIMEOUT, INVALID_TXN_STATE, NOT_COORDINATOR,
+    PRODUCER_FENCED, TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+};
 use super::queries::COMMITTED;
 use super::requests::{ABORT, COMMIT, LONG_MS, TV2, TestProducer, inited, ok, text};
 use crate::node::testing::TestNode;
@@ -45,7 +50,12 @@ impl TestNode {
             let response = self.call(6, init_v6(true, true, -5));
             let Response::InitProducerId(reply) = response else { panic!("{response:?}") };
             match ok(reply.error_code) {
-                Err(14 | 15 | 16 | 51) => self.pass_ms(20),
+                Err(
+                    COORDINATOR_LOAD_IN_PROGRESS
+                    | COORDINATOR_NOT_AVAILABLE
+                    | NOT_COORDINATOR
+                    | CONCURRENT_TRANSACTIONS,
+                ) => self.pass_ms(20),
                 result => {
                     let new = TestProducer(reply.producer_id, reply.producer_epoch);
                     let found = TestProducer(
@@ -81,7 +91,7 @@ fn next_instance_ends_a_prepared_transaction_after_crashes() {
         let mut node = node.crash();
         let (new, found) = node.init_keeping_prepared().unwrap();
         assert_eq!((new, found), (old.epoch(2), old));
-        assert_eq!(node.end(5, "a", old, decision), Err(90));
+        assert_eq!(node.end(5, "a", old, decision), Err(PRODUCER_FENCED));
         let mut node = node.crash();
         assert_eq!(node.ends("t-0").1, 2, "the records survive");
         assert_eq!(node.fetch(COMMITTED, "t-0", 0).lso, 0, "the records are not yet stable");
@@ -109,7 +119,7 @@ fn kept_transaction_rejects_further_writes() {
     for to in ["t-0", "t-1"] {
         assert_eq!(
             node.write_in(12, "a", to, new, 0, 1),
-            Err(48),
+            Err(INVALID_TXN_STATE),
             "the new instance cannot write either"
         );
     }
@@ -119,7 +129,11 @@ fn kept_transaction_rejects_further_writes() {
     node.end(5, "a", new, COMMIT).unwrap();
     assert_eq!(node.visible("t-0"), [0, 1]);
     assert_eq!(node.group_offset("g", "t-0", true), Ok(7));
-    assert_eq!(node.write_in(12, "a", "t-0", old, 2, 1), Err(47), "fenced by the marker");
+    assert_eq!(
+        node.write_in(12, "a", "t-0", old, 2, 1),
+        Err(INVALID_PRODUCER_EPOCH),
+        "fenced by the marker"
+    );
 }
 
 #[test]
@@ -133,7 +147,7 @@ fn leader_accepts_the_old_instances_records_until_the_marker() {
     assert_eq!(node.write_in(12, "a", "t-0", old, 0, 2), Ok(0), "a retry is still deduplicated");
     node.end(5, "a", new, ABORT).unwrap();
     assert_eq!(node.visible("t-0"), [0_i64; 0]);
-    assert_eq!(node.write_in(12, "a", "t-0", old, 3, 1), Err(47));
+    assert_eq!(node.write_in(12, "a", "t-0", old, 3, 1), Err(INVALID_PRODUCER_EPOCH));
 }
 
 #[test]
@@ -185,12 +199,12 @@ fn force_terminate_aborts_a_prepared_transaction() {
     let mut node = TestNode::open_two_phase();
     let old = node.prepare();
     let (owner, _) = node.init_keeping_prepared().unwrap();
-    assert_eq!(node.init_for("a", LONG_MS), Err(51));
+    assert_eq!(node.init_for("a", LONG_MS), Err(CONCURRENT_TRANSACTIONS));
     let next = node.init_with_retries("a");
     assert_eq!(next, old.epoch(3));
     assert_eq!(node.visible("t-0"), [0_i64; 0]);
     assert_eq!(node.ends("t-0"), (3, 3));
-    assert_eq!(node.end(5, "a", owner, COMMIT), Err(90));
+    assert_eq!(node.end(5, "a", owner, COMMIT), Err(PRODUCER_FENCED));
     assert_eq!(node.init_keeping_prepared(), Ok((old.epoch(4), TestProducer::NONE)));
 }
 
@@ -198,15 +212,21 @@ fn force_terminate_aborts_a_prepared_transaction() {
 fn disabled_2pc_rejects_enable_2pc_but_allows_keep_prepared_txn() {
     let mut node = TestNode::open_with(|config| config.unstable_api_versions_enable = true);
     node.topic("t", 1);
-    assert_eq!(inited(node.call(6, init_v6(true, false, LONG_MS))), Err(53));
-    assert_eq!(inited(node.call(6, init_v6(true, true, LONG_MS))), Err(53));
+    assert_eq!(
+        inited(node.call(6, init_v6(true, false, LONG_MS))),
+        Err(TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
+    );
+    assert_eq!(
+        inited(node.call(6, init_v6(true, true, LONG_MS))),
+        Err(TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
+    );
     let plain = inited(node.call(6, init_v6(false, true, LONG_MS))).unwrap();
     assert_eq!(node.write_as(TV2, "a", "t-0", plain, 0, 1), Ok(0));
     assert_eq!(inited(node.call(6, init_v6(false, true, LONG_MS))), Ok(plain.next_epoch()));
     assert_eq!(node.state("a"), "Ongoing");
     assert_eq!(
         inited(node.call(6, init_v6(false, true, 0))),
-        Err(50),
+        Err(INVALID_TRANSACTION_TIMEOUT),
         "the timeout is still validated"
     );
 }

@@ -104,7 +104,7 @@ fn features_with_min_version_0_are_omitted_before_v4() {
 
 #[test]
 fn unsupported_api_versions_response_is_encoded_as_v0() {
-    let data = api_versions().with_error_code(35);
+    let data = api_versions().with_error_code(ErrorCode::UnsupportedVersion.code());
     #[rustfmt::skip]
     let expected =
         [0, 0, 0, 16, 0, 0, 1, 2, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 5];

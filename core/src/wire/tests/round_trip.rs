@@ -140,7 +140,10 @@ fn txn_offset_commit_response_round_trips_in_every_version() {
         if version <= 5 {
             let mut body = frame.slice(if version >= 3 { 5 } else { 4 }..);
             let theirs = TxnOffsetCommitResponseData::read(&mut body, version).unwrap();
-            assert_eq!(theirs.topics[0].partitions[1].error_code, 120);
+            assert_eq!(
+                theirs.topics[0].partitions[1].error_code,
+                ErrorCode::TransactionAbortable.code()
+            );
             assert!(body.is_empty());
         }
     }

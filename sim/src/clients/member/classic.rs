@@ -4,9 +4,13 @@
 use verdict_core::wire::{Request, Response};
 
 use super::classic_requests::{assign_round_robin, decode_assignment};
-use super::membership::{FENCED_INSTANCE_ID, GROUP_MAX_SIZE_REACHED, UNKNOWN_MEMBER_ID};
 use super::{JoinStage, Member, classic_requests as ask, membership};
 use crate::choices::{Choices, Label};
+use crate::clients::error_codes::{
+    COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, FENCED_INSTANCE_ID,
+    GROUP_MAX_SIZE_REACHED, ILLEGAL_GENERATION, MEMBER_ID_REQUIRED, NOT_COORDINATOR,
+    REBALANCE_IN_PROGRESS, UNKNOWN_MEMBER_ID,
+};
 use crate::clients::session::ClientCall;
 use crate::env::Env;
 use crate::history::Event;
@@ -19,10 +23,6 @@ pub(super) enum ClassicCall {
     Heartbeat,
     Leave,
 }
-
-const ILLEGAL_GENERATION: i16 = 22;
-const REBALANCE_IN_PROGRESS: i16 = 27;
-const MEMBER_ID_REQUIRED: i16 = 79;
 
 impl Member {
     pub(super) fn poll_classic(&mut self, env: &mut Env) {
@@ -94,7 +94,9 @@ impl Member {
     ) {
         match (ask, code) {
             // COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR.
-            (_, 14..=16) => return self.coordinator.retry(env, index, call),
+            (_, COORDINATOR_LOAD_IN_PROGRESS | COORDINATOR_NOT_AVAILABLE | NOT_COORDINATOR) => {
+                return self.coordinator.retry(env, index, call);
+            }
             (ClassicCall::Leave, _) => return self.on_left(env),
             (ClassicCall::Join, 0) => return self.on_joined(env, response),
             (ClassicCall::Join, MEMBER_ID_REQUIRED) => {

@@ -12,9 +12,12 @@ use super::consumer_requests::{
     ASSIGNORS, HeartbeatFields, LEAVE_GROUP_MEMBER_EPOCH, LEAVE_GROUP_STATIC_MEMBER_EPOCH,
     PartitionsByTopic, Subscription,
 };
-use super::membership::{FENCED_INSTANCE_ID, GROUP_MAX_SIZE_REACHED, UNKNOWN_MEMBER_ID};
 use super::{JoinStage, Member, consumer_requests, membership};
 use crate::choices::{Choices, Label};
+use crate::clients::error_codes::{
+    FENCED_INSTANCE_ID, FENCED_MEMBER_EPOCH, GROUP_ID_NOT_FOUND, GROUP_MAX_SIZE_REACHED,
+    INVALID_REGULAR_EXPRESSION, UNKNOWN_MEMBER_ID, UNRELEASED_INSTANCE_ID, UNSUPPORTED_ASSIGNOR,
+};
 use crate::env::Env;
 use crate::history::PartitionNumber;
 
@@ -26,12 +29,6 @@ pub(super) enum ConsumerCall {
     Leave,
     Describe,
 }
-
-const FENCED_MEMBER_EPOCH: i16 = 110;
-const UNRELEASED_INSTANCE_ID: i16 = 111;
-const UNSUPPORTED_ASSIGNOR: i16 = 112;
-const GROUP_ID_NOT_FOUND: i16 = 69;
-const INVALID_REGULAR_EXPRESSION: i16 = 128;
 
 /// A member's state for the consumer protocol.
 #[derive(Clone, Debug, Default)]

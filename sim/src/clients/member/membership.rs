@@ -4,6 +4,9 @@ use verdict_core::wire::Response;
 
 use super::{JoinStage, Member, classic, consumer};
 use crate::choices::{Choices, Label};
+use crate::clients::error_codes::{
+    COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR,
+};
 use crate::clients::session::ClientCall;
 use crate::env::Env;
 use crate::history::{Event, GroupProtocol, PartitionNumber};
@@ -14,10 +17,6 @@ pub(super) enum GroupCall {
     Classic(classic::ClassicCall),
     Consumer(consumer::ConsumerCall),
 }
-
-pub(super) const UNKNOWN_MEMBER_ID: i16 = 25;
-pub(super) const GROUP_MAX_SIZE_REACHED: i16 = 81;
-pub(super) const FENCED_INSTANCE_ID: i16 = 82;
 
 /// The size of each client's range of history numbers for dynamic members. The ranges are disjoint
 /// and lie above all instance IDs.
@@ -61,7 +60,10 @@ impl Member {
         code: i16,
         response: &Response,
     ) {
-        if (14..=16).contains(&code) {
+        if matches!(
+            code,
+            COORDINATOR_LOAD_IN_PROGRESS | COORDINATOR_NOT_AVAILABLE | NOT_COORDINATOR
+        ) {
             self.coordinator.invalidate_route(env, &call);
         }
         match call.kind {

@@ -4,13 +4,12 @@ use verdict_core::wire::Response;
 
 use super::classic_requests::MemberIdentity;
 use super::consumer_requests::{topic_id, topic_metadata};
-use super::membership::UNKNOWN_MEMBER_ID;
 use super::{JoinStage, Member, classic_requests as ask};
 use crate::choices::{Choices, Label};
 use crate::clients::admin::list_offsets;
 use crate::clients::error_codes::{
     DUPLICATE_SEQUENCE_NUMBER, ErrorReaction, NONE, OFFSET_OUT_OF_RANGE, ProducerApi,
-    STALE_MEMBER_EPOCH, react,
+    STALE_MEMBER_EPOCH, UNKNOWN_MEMBER_ID, react,
 };
 use crate::clients::fetching::{fetch, read_fetch};
 use crate::clients::records::{BatchProducer, batch, validated};

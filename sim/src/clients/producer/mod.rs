@@ -15,7 +15,9 @@ use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
 
 use super::code_of;
-use super::error_codes::{ErrorReaction, ProducerApi, is_outcome_unknown, react};
+use super::error_codes::{
+    ErrorReaction, OUT_OF_ORDER_SEQUENCE_NUMBER, ProducerApi, is_outcome_unknown, react,
+};
 use super::ops::ClientOp;
 use super::session::{ClientCall, ClientSession};
 use crate::choices::{Choices, Label};
@@ -373,10 +375,10 @@ impl Producer {
         }
         call.maybe_applied |= is_outcome_unknown(env, code);
         let mut reaction = react(call.kind.api(), code);
-        if code == super::error_codes::OUT_OF_ORDER_SEQUENCE_NUMBER && index > 0 {
+        if code == OUT_OF_ORDER_SEQUENCE_NUMBER && index > 0 {
             reaction = ErrorReaction::Retry;
         }
-        if code == super::error_codes::DUPLICATE_SEQUENCE_NUMBER {
+        if code == DUPLICATE_SEQUENCE_NUMBER {
             reaction = ErrorReaction::Done;
         }
         if reaction != ErrorReaction::Retry {
@@ -402,11 +404,14 @@ impl Producer {
     /// world.
     fn record_rejection(&self, env: &mut Env, kind: &ProducerCall, code: i16) {
         let Some((pid, epoch)) = self.identity else { return };
-        if !matches!(code, 45 | 46 | 49 | 59) || env.forgets_producers() || env.forgets_ids() {
+        if !matches!(code, OUT_OF_ORDER_SEQUENCE_NUMBER | 46 | 49 | 59)
+            || env.forgets_producers()
+            || env.forgets_ids()
+        {
             return;
         }
         // A late retry can block the first batch of the next transaction, as in Apache Kafka 4.4.0.
-        if code == 45 && self.kind == ProducerKind::Classic {
+        if code == OUT_OF_ORDER_SEQUENCE_NUMBER && self.kind == ProducerKind::Classic {
             return;
         }
         // A deposed coordinator that has not been notified yet does not know newer IDs. A deposed

@@ -10,6 +10,11 @@ use super::harness::{RequestHandle, check_eq, check_that, request};
 use super::requests::text;
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
 use crate::clients::TOPIC;
+use crate::clients::error_codes::{
+    FENCED_INSTANCE_ID, GROUP_ID_NOT_FOUND, GROUP_MAX_SIZE_REACHED, ILLEGAL_GENERATION,
+    INCONSISTENT_GROUP_PROTOCOL, INVALID_SESSION_TIMEOUT, MEMBER_ID_REQUIRED, NON_EMPTY_GROUP,
+    NONE, REBALANCE_IN_PROGRESS, UNKNOWN_MEMBER_ID,
+};
 
 /// The client-side state of a classic group member.
 #[derive(Clone, Debug)]
@@ -122,7 +127,7 @@ impl ClassicMember {
         }
         let actual = request!(harness, 9, JoinGroup(self.join()));
         let expected = k::JoinGroupResponseData {
-            error_code: 79,
+            error_code: MEMBER_ID_REQUIRED,
             generation_id: -1,
             protocol_name: None,
             member_id: actual.member_id.clone(),
@@ -142,7 +147,7 @@ impl ClassicMember {
     pub(super) fn obtain_any_member_id(&mut self, harness: &mut BrokerHarness<'_>) -> CheckResult {
         let actual = request!(harness, 9, JoinGroup(self.join()));
         self.member = actual.member_id.as_str().to_owned();
-        check_eq("error code of the first JoinGroup", actual.error_code, 79)
+        check_eq("error code of the first JoinGroup", actual.error_code, MEMBER_ID_REQUIRED)
     }
 }
 
@@ -342,16 +347,16 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
         ClassicMember::new(&group, &["r", "q", "p"], "three"),
     ];
     let invalid = k::JoinGroupRequestData { session_timeout_ms: 200, ..clients[0].join() };
-    harness.expect_code(9, Request::JoinGroup(invalid), 26)?;
+    harness.expect_code(9, Request::JoinGroup(invalid), INVALID_SESSION_TIMEOUT)?;
     let invalid = k::JoinGroupRequestData { session_timeout_ms: 60_001, ..clients[0].join() };
-    harness.expect_code(9, Request::JoinGroup(invalid), 26)?;
+    harness.expect_code(9, Request::JoinGroup(invalid), INVALID_SESSION_TIMEOUT)?;
     let invalid = k::JoinGroupRequestData { member_id: text("nobody"), ..clients[0].join() };
-    harness.expect_code(9, Request::JoinGroup(invalid), 25)?;
+    harness.expect_code(9, Request::JoinGroup(invalid), UNKNOWN_MEMBER_ID)?;
     rebalance(harness, &mut clients, 1, "q")?;
     check_rejections(harness, &clients)?;
     check_commits(harness, &clients)?;
     harness.maybe_restart()?;
-    expect_heartbeats(harness, &clients, 0)?;
+    expect_heartbeats(harness, &clients, NONE)?;
     check_eq(
         "description of the stable group",
         describe(harness, &group)?,
@@ -373,19 +378,19 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
         list_group(harness, &group, "", "consumer")?,
         None,
     )?;
-    harness.expect_code(2, delete_group(&group), 68)?;
+    harness.expect_code(2, delete_group(&group), NON_EMPTY_GROUP)?;
     // A member that rejoins with changed metadata triggers a rebalance.
     clients[1].protocols[0].1 = Bytes::from_static(b"something else");
     let changed = harness.send(9, Request::JoinGroup(clients[1].join()));
     harness.sleep(5)?;
-    harness.expect_code(4, clients[0].heartbeat(), 27)?;
+    harness.expect_code(4, clients[0].heartbeat(), REBALANCE_IN_PROGRESS)?;
     check_that(
         "JoinGroup must not complete before all members have rejoined",
         harness.try_response(changed).is_none(),
     )?;
     clients[1].pending_join = Some(harness.send(9, Request::JoinGroup(clients[1].join())));
     await_join(harness, changed).and_then(|actual| {
-        check_eq("error code of a superseded JoinGroup", actual.error_code, 27)
+        check_eq("error code of a superseded JoinGroup", actual.error_code, REBALANCE_IN_PROGRESS)
     })?;
     rebalance(harness, &mut clients, 2, "q")?;
     check_leave_and_session_expiry(harness, &mut clients)?;
@@ -402,7 +407,7 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
         as_listed("Empty"),
     )?;
     if harness.pick(2) == 1 {
-        harness.expect_code(2, delete_group(&group), 0)?;
+        harness.expect_code(2, delete_group(&group), NONE)?;
     } else {
         // The group expires with its offsets, one day after its last member left.
         harness.restart(22 * HOUR_MS)?;
@@ -416,7 +421,7 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
         harness.sleep(1_500)?;
     }
     harness.maybe_restart()?;
-    harness.expect_code(2, delete_group(&group), 69)?;
+    harness.expect_code(2, delete_group(&group), GROUP_ID_NOT_FOUND)?;
     check_eq("ListGroups after the group was removed", list_group(harness, &group, "", "")?, None)
 }
 
@@ -445,26 +450,26 @@ pub(crate) fn commit(group: &str, member: &str, generation: i32) -> Request {
 fn check_commits(harness: &mut BrokerHarness<'_>, clients: &[ClassicMember]) -> CheckResult {
     let group = &clients[0].group;
     let (member, generation) = (&clients[0].member, clients[0].generation);
-    harness.expect_code(8, commit(group, member, generation), 0)?;
-    harness.expect_code(8, commit(group, member, generation + 1), 22)?;
-    harness.expect_code(8, commit(group, "stranger", generation), 25)?;
-    harness.expect_code(8, commit(group, "", -1), 25)
+    harness.expect_code(8, commit(group, member, generation), NONE)?;
+    harness.expect_code(8, commit(group, member, generation + 1), ILLEGAL_GENERATION)?;
+    harness.expect_code(8, commit(group, "stranger", generation), UNKNOWN_MEMBER_ID)?;
+    harness.expect_code(8, commit(group, "", -1), UNKNOWN_MEMBER_ID)
 }
 
 /// Checks that a stable group rejects invalid requests without changing its state.
 fn check_rejections(harness: &mut BrokerHarness<'_>, clients: &[ClassicMember]) -> CheckResult {
     let older = ClassicMember { generation: 0, ..clients[0].clone() };
-    harness.expect_code(4, older.heartbeat(), 22)?;
-    harness.expect_code(5, Request::SyncGroup(older.sync(&[])), 22)?;
+    harness.expect_code(4, older.heartbeat(), ILLEGAL_GENERATION)?;
+    harness.expect_code(5, Request::SyncGroup(older.sync(&[])), ILLEGAL_GENERATION)?;
     let unknown = ClassicMember { member: "stranger".to_owned(), ..clients[0].clone() };
-    harness.expect_code(4, unknown.heartbeat(), 25)?;
-    harness.expect_code(5, Request::SyncGroup(unknown.sync(&[])), 25)?;
+    harness.expect_code(4, unknown.heartbeat(), UNKNOWN_MEMBER_ID)?;
+    harness.expect_code(5, Request::SyncGroup(unknown.sync(&[])), UNKNOWN_MEMBER_ID)?;
     let other = k::SyncGroupRequestData { protocol_name: Some(text("p")), ..clients[0].sync(&[]) };
-    harness.expect_code(5, Request::SyncGroup(other), 23)?;
+    harness.expect_code(5, Request::SyncGroup(other), INCONSISTENT_GROUP_PROTOCOL)?;
     let full = ClassicMember { member: String::new(), ..clients[0].clone() };
-    harness.expect_code(9, Request::JoinGroup(full.join()), 81)?;
+    harness.expect_code(9, Request::JoinGroup(full.join()), GROUP_MAX_SIZE_REACHED)?;
     let wrong_type = k::JoinGroupRequestData { protocol_type: text("alien"), ..clients[0].join() };
-    harness.expect_code(9, Request::JoinGroup(wrong_type), 23)?;
+    harness.expect_code(9, Request::JoinGroup(wrong_type), INCONSISTENT_GROUP_PROTOCOL)?;
     let expected = clients.iter().map(|client| (client.member.clone(), client.assignment.clone()));
     let expected: BTreeMap<String, Bytes> = expected.collect();
     for client in clients {
@@ -494,9 +499,9 @@ fn check_leave_and_session_expiry(
     check_eq(
         "error codes of a repeated LeaveGroup",
         (actual.error_code, actual.members[0].error_code),
-        (0, 25),
+        (NONE, UNKNOWN_MEMBER_ID),
     )?;
-    expect_heartbeats(harness, clients, 27)?;
+    expect_heartbeats(harness, clients, REBALANCE_IN_PROGRESS)?;
     // A tied vote is decided by the iteration order of a Java HashMap.
     let protocol =
         if clients.iter().any(|client| client.protocols[0].0 == "p") { "p" } else { "q" };
@@ -504,11 +509,11 @@ fn check_leave_and_session_expiry(
     // One member lets its session expire. The other commits offsets, which counts as a heartbeat.
     for _ in 0..3 {
         harness.sleep(2_500)?;
-        harness.expect_code(8, commit(&clients[0].group, &clients[0].member, 3), 0)?;
+        harness.expect_code(8, commit(&clients[0].group, &clients[0].member, 3), NONE)?;
     }
     harness.sleep(600)?;
-    harness.expect_code(4, clients[0].heartbeat(), 27)?;
-    harness.expect_code(4, clients[1].heartbeat(), 25)?;
+    harness.expect_code(4, clients[0].heartbeat(), REBALANCE_IN_PROGRESS)?;
+    harness.expect_code(4, clients[1].heartbeat(), UNKNOWN_MEMBER_ID)?;
     clients.truncate(1);
     let protocol = clients[0].protocols[0].0;
     rebalance(harness, clients, 4, protocol)?;
@@ -558,9 +563,9 @@ pub(super) fn static_membership(harness: &mut BrokerHarness<'_>) -> CheckResult 
             actual.assignment,
             old.assignment.clone(),
         )?;
-        harness.expect_code(4, old.heartbeat(), 82)?;
-        harness.expect_code(5, Request::SyncGroup(old.sync(&[])), 82)?;
-        harness.expect_code(9, Request::JoinGroup(old.join()), 82)?;
+        harness.expect_code(4, old.heartbeat(), FENCED_INSTANCE_ID)?;
+        harness.expect_code(5, Request::SyncGroup(old.sync(&[])), FENCED_INSTANCE_ID)?;
+        harness.expect_code(9, Request::JoinGroup(old.join()), FENCED_INSTANCE_ID)?;
         harness.maybe_restart()?;
         check_eq(
             "description of the group after a static member rejoins",
@@ -568,7 +573,7 @@ pub(super) fn static_membership(harness: &mut BrokerHarness<'_>) -> CheckResult 
             expected_description(&group, &clients, "p"),
         )?;
     }
-    expect_heartbeats(harness, &clients, 0)?;
+    expect_heartbeats(harness, &clients, NONE)?;
     // An admin client removes a member by its instance id alone.
     let by_name = ClassicMember { member: String::new(), ..clients[0].clone() };
     let actual = request!(harness, 5, LeaveGroup(by_name.leave()));
@@ -577,8 +582,8 @@ pub(super) fn static_membership(harness: &mut BrokerHarness<'_>) -> CheckResult 
         (actual.error_code, actual.members[0].error_code),
         (0, 0),
     )?;
-    harness.expect_code(4, clients[0].heartbeat(), 25)?;
-    harness.expect_code(4, clients[1].heartbeat(), 27)?;
+    harness.expect_code(4, clients[0].heartbeat(), UNKNOWN_MEMBER_ID)?;
+    harness.expect_code(4, clients[1].heartbeat(), REBALANCE_IN_PROGRESS)?;
     clients.remove(0);
     rebalance(harness, &mut clients, 2, "p")?;
     // A static member rejoins with a different subscription.
@@ -622,10 +627,10 @@ fn check_sync_timeout(harness: &mut BrokerHarness<'_>) -> CheckResult {
     }
     let assignments: Vec<_> =
         clients.iter().map(|client| (client.member.clone(), Bytes::new())).collect();
-    harness.expect_code(5, Request::SyncGroup(clients[leader_index].sync(&assignments)), 0)?;
+    harness.expect_code(5, Request::SyncGroup(clients[leader_index].sync(&assignments)), NONE)?;
     harness.sleep(3_800)?;
-    expect_heartbeats(harness, &clients, 0)?;
+    expect_heartbeats(harness, &clients, NONE)?;
     harness.sleep(400)?;
-    harness.expect_code(4, clients[leader_index].heartbeat(), 27)?;
-    harness.expect_code(4, clients[1 - leader_index].heartbeat(), 25)
+    harness.expect_code(4, clients[leader_index].heartbeat(), REBALANCE_IN_PROGRESS)?;
+    harness.expect_code(4, clients[1 - leader_index].heartbeat(), UNKNOWN_MEMBER_ID)
 }

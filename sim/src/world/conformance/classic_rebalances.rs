@@ -5,6 +5,10 @@ use verdict_core::wire::Request;
 use super::classic_group::{
     ClassicMember, await_join, commit, describe, expect_heartbeats, rebalance,
 };
+use crate::clients::error_codes::{
+    FENCED_INSTANCE_ID, GROUP_ID_NOT_FOUND, GROUP_MAX_SIZE_REACHED, INCONSISTENT_GROUP_PROTOCOL,
+    INVALID_GROUP_ID, INVALID_REQUEST, NONE, REBALANCE_IN_PROGRESS, UNKNOWN_MEMBER_ID,
+};
 use crate::world::conformance::harness::{check_eq, check_that, request};
 use crate::world::conformance::{BrokerHarness, CheckResult, metrics};
 
@@ -35,18 +39,18 @@ pub(crate) fn rebalances(harness: &mut BrokerHarness<'_>) -> CheckResult {
         ..ClassicMember::new(&group, &["p"], metadata)
     };
     for (invalid, expected) in [
-        (ClassicMember { group: String::new(), ..client("") }, 24),
-        (ClassicMember { group: "g".repeat(40_000), ..client("") }, 24),
-        (ClassicMember { instance: Some("i".repeat(32_731)), ..client("") }, 42),
-        (ClassicMember { protocol_type: "", ..client("") }, 23),
-        (ClassicMember { protocols: Vec::new(), ..client("") }, 23),
+        (ClassicMember { group: String::new(), ..client("") }, INVALID_GROUP_ID),
+        (ClassicMember { group: "g".repeat(40_000), ..client("") }, INVALID_GROUP_ID),
+        (ClassicMember { instance: Some("i".repeat(32_731)), ..client("") }, INVALID_REQUEST),
+        (ClassicMember { protocol_type: "", ..client("") }, INCONSISTENT_GROUP_PROTOCOL),
+        (ClassicMember { protocols: Vec::new(), ..client("") }, INCONSISTENT_GROUP_PROTOCOL),
     ] {
         harness.expect_code(9, Request::JoinGroup(invalid.join()), expected)?;
     }
     check_eq(
         "error code of DescribeGroups after only invalid joins",
         describe(harness, &group)?.error_code,
-        69,
+        GROUP_ID_NOT_FOUND,
     )?;
     // The first rebalance waits for 200 ms, and again if another member joined in the meantime.
     let mut clients = vec![client("one"), client("two")];
@@ -55,7 +59,7 @@ pub(crate) fn rebalances(harness: &mut BrokerHarness<'_>) -> CheckResult {
     expect_state(harness, &group, ("PreparingRebalance", 2))?;
     harness.sleep(180)?;
     expect_state(harness, &group, ("CompletingRebalance", 2))?;
-    harness.expect_code(8, commit(&group, &clients[0].member, 1), 27)?;
+    harness.expect_code(8, commit(&group, &clients[0].member, 1), REBALANCE_IN_PROGRESS)?;
     let again = request!(harness, 9, JoinGroup(clients[0].join()));
     check_eq(
         "generation and member count of a retried JoinGroup",
@@ -71,9 +75,9 @@ pub(crate) fn rebalances(harness: &mut BrokerHarness<'_>) -> CheckResult {
     harness.expect_code(
         9,
         Request::JoinGroup(ClassicMember::new(&group, &["q"], "").join()),
-        23,
+        INCONSISTENT_GROUP_PROTOCOL,
     )?;
-    expect_heartbeats(harness, &clients, 0)?;
+    expect_heartbeats(harness, &clients, NONE)?;
     metrics::check_metrics(harness)?;
 
     // The rebalance waits for a pending member until it leaves or its session expires.
@@ -82,7 +86,7 @@ pub(crate) fn rebalances(harness: &mut BrokerHarness<'_>) -> CheckResult {
     clients.iter_mut().try_for_each(|client| join(harness, client, 20))?;
     expect_state(harness, &group, ("PreparingRebalance", 2))?;
     match harness.pick(2) {
-        0 => harness.expect_code(5, Request::LeaveGroup(pending.leave()), 0)?,
+        0 => harness.expect_code(5, Request::LeaveGroup(pending.leave()), NONE)?,
         _ => harness.sleep(300)?,
     }
     expect_state(harness, &group, ("CompletingRebalance", 2))?;
@@ -92,10 +96,10 @@ pub(crate) fn rebalances(harness: &mut BrokerHarness<'_>) -> CheckResult {
     let leader = clients.remove(0);
     clients.extend([client("four"), client("five")]);
     clients.iter_mut().rev().try_for_each(|client| join(harness, client, 20))?;
-    harness.expect_code(9, Request::JoinGroup(client("six").join()), 81)?;
-    harness.expect_code(5, Request::SyncGroup(leader.sync(&[])), 27)?;
+    harness.expect_code(9, Request::JoinGroup(client("six").join()), GROUP_MAX_SIZE_REACHED)?;
+    harness.expect_code(5, Request::SyncGroup(leader.sync(&[])), REBALANCE_IN_PROGRESS)?;
     rebalance(harness, &mut clients, 3, "p")?;
-    harness.expect_code(4, leader.heartbeat(), 25)?;
+    harness.expect_code(4, leader.heartbeat(), UNKNOWN_MEMBER_ID)?;
     check_single_static_member(harness)
 }
 
@@ -112,7 +116,11 @@ fn check_single_static_member(harness: &mut BrokerHarness<'_>) -> CheckResult {
         let sent = harness.send(5, Request::JoinGroup(new.join()));
         await_join(harness, sent)
     })?;
-    expect_heartbeats(harness, &clients, if actual.error_code == 0 { 82 } else { 0 })?;
+    expect_heartbeats(
+        harness,
+        &clients,
+        if actual.error_code == NONE { FENCED_INSTANCE_ID } else { NONE },
+    )?;
     // Below version 9 the response names another leader, so that the member does not compute a new
     // assignment.
     check_that(

@@ -10,6 +10,11 @@ use super::classic_group::{delete_group, list_group};
 use super::harness::{check_eq, check_that, request};
 use super::requests::{create, text};
 use super::{BrokerHarness, CheckFailure, CheckResult};
+use crate::clients::error_codes::{
+    FENCED_INSTANCE_ID, FENCED_MEMBER_EPOCH, GROUP_ID_NOT_FOUND, GROUP_MAX_SIZE_REACHED,
+    INVALID_REGULAR_EXPRESSION, INVALID_REQUEST, NON_EMPTY_GROUP, NONE, UNKNOWN_MEMBER_ID,
+    UNRELEASED_INSTANCE_ID, UNSUPPORTED_ASSIGNOR,
+};
 
 /// An assignment: partitions by the index of their topic in the check's topic list.
 pub(crate) type TopicAssignment = BTreeMap<usize, BTreeSet<i32>>;
@@ -430,28 +435,38 @@ fn check_rejections(
     topics: &[TestTopic],
 ) -> CheckResult {
     let one = &clients[0];
-    ConsumerMember { epoch: one.epoch + 1, ..one.clone() }
-        .expect_heartbeat_code(harness, topics, 110)?;
+    ConsumerMember { epoch: one.epoch + 1, ..one.clone() }.expect_heartbeat_code(
+        harness,
+        topics,
+        FENCED_MEMBER_EPOCH,
+    )?;
     ConsumerMember {
         epoch: 1,
         owned: TopicAssignment::from([(0, BTreeSet::from([77]))]),
         ..one.clone()
     }
-    .expect_heartbeat_code(harness, topics, 110)?;
-    ConsumerMember { member: "nobody".to_owned(), ..one.clone() }
-        .expect_heartbeat_code(harness, topics, 81)?;
-    ConsumerMember::new(&one.group, "m9", &[0]).expect_heartbeat_code(harness, topics, 81)?;
+    .expect_heartbeat_code(harness, topics, FENCED_MEMBER_EPOCH)?;
+    ConsumerMember { member: "nobody".to_owned(), ..one.clone() }.expect_heartbeat_code(
+        harness,
+        topics,
+        GROUP_MAX_SIZE_REACHED,
+    )?;
+    ConsumerMember::new(&one.group, "m9", &[0]).expect_heartbeat_code(
+        harness,
+        topics,
+        GROUP_MAX_SIZE_REACHED,
+    )?;
     let unknown =
         ConsumerMember { assignor: Some("unknown"), ..ConsumerMember::new(&one.group, "m9", &[0]) };
-    unknown.expect_heartbeat_code(harness, topics, 112)?;
+    unknown.expect_heartbeat_code(harness, topics, UNSUPPORTED_ASSIGNOR)?;
     let unknown_group = ConsumerMember { group: "nowhere".to_owned(), ..one.clone() };
-    unknown_group.expect_heartbeat_code(harness, topics, 69)?;
+    unknown_group.expect_heartbeat_code(harness, topics, GROUP_ID_NOT_FOUND)?;
     let early = k::ConsumerGroupHeartbeatRequestData {
         rebalance_timeout_ms: -1,
         ..ConsumerMember::new(&one.group, "m9", &[0]).heartbeat_request(topics)
     };
-    harness.expect_code(1, Request::ConsumerGroupHeartbeat(early), 42)?;
-    harness.expect_code(2, delete_group(&one.group), 68)
+    harness.expect_code(1, Request::ConsumerGroupHeartbeat(early), INVALID_REQUEST)?;
+    harness.expect_code(2, delete_group(&one.group), NON_EMPTY_GROUP)
 }
 
 /// The session of one member expires, and the others leave.
@@ -479,14 +494,14 @@ fn check_expiry_and_leave(
         }
     }
     harness.sleep(250)?;
-    clients[0].expect_heartbeat_code(harness, topics, 25)?;
+    clients[0].expect_heartbeat_code(harness, topics, UNKNOWN_MEMBER_ID)?;
     clients.remove(0);
     let next = stabilize(harness, &mut clients, topics)?;
     check_eq("group epoch after a session expired", next, epoch + 1)?;
     check_complete(&clients, topics)?;
     clients[0].leave(harness, -1)?;
     let gone = clients.remove(0);
-    gone.expect_heartbeat_code(harness, topics, 25)?;
+    gone.expect_heartbeat_code(harness, topics, UNKNOWN_MEMBER_ID)?;
     let next = stabilize(harness, &mut clients, topics)?;
     check_complete(&clients, topics)?;
     check_description(harness, &clients, topics, ("Stable", next, assignor))?;
@@ -498,7 +513,7 @@ fn check_expiry_and_leave(
         list_group(harness, &group, "", "")?,
         as_listed("Empty"),
     )?;
-    harness.expect_code(2, delete_group(&group), 0)?;
+    harness.expect_code(2, delete_group(&group), NONE)?;
     harness.maybe_restart()?;
     check_eq("ListGroups after DeleteGroups", list_group(harness, &group, "", "")?, None)
 }
@@ -513,7 +528,7 @@ pub(super) fn regex_and_static_members(harness: &mut BrokerHarness<'_>) -> Check
         pattern: Some("a)(b".to_owned()),
         ..ConsumerMember::new(&group, "m1", &[])
     };
-    bad.expect_heartbeat_code(harness, &topics, 128)?;
+    bad.expect_heartbeat_code(harness, &topics, INVALID_REGULAR_EXPRESSION)?;
     let mut clients = vec![
         ConsumerMember { pattern: Some(pattern), ..ConsumerMember::new(&group, "m1", &[]) },
         ConsumerMember {
@@ -531,7 +546,7 @@ pub(super) fn regex_and_static_members(harness: &mut BrokerHarness<'_>) -> Check
         owned: TopicAssignment::new(),
         ..clients[1].clone()
     };
-    taken.expect_heartbeat_code(harness, &topics, 111)?;
+    taken.expect_heartbeat_code(harness, &topics, UNRELEASED_INSTANCE_ID)?;
     clients[1].leave(harness, -2)?;
     let had = clients[1].clone();
     harness.maybe_restart()?;
@@ -542,7 +557,7 @@ pub(super) fn regex_and_static_members(harness: &mut BrokerHarness<'_>) -> Check
         (&clients[1].owned, clients[1].epoch),
         (&had.owned, had.epoch),
     )?;
-    had.expect_heartbeat_code(harness, &topics, 82)?;
+    had.expect_heartbeat_code(harness, &topics, FENCED_INSTANCE_ID)?;
     check_eq(
         "group epoch after a static member rejoins",
         stabilize(harness, &mut clients, &topics)?,

@@ -6,6 +6,7 @@ use verdict_core::wire::Request;
 use super::consumer_group::{
     ConsumerMember, REBALANCE_MS, TestTopic, create_topics, partition_count, stabilize,
 };
+use crate::clients::error_codes::{FENCED_MEMBER_EPOCH, INVALID_REQUEST, NONE, UNKNOWN_MEMBER_ID};
 use crate::world::conformance::classic_group::list_group;
 use crate::world::conformance::dynamic_config::{GROUP, alter_config};
 use crate::world::conformance::harness::{check_eq, request};
@@ -44,11 +45,21 @@ pub(crate) fn heartbeat_handling(harness: &mut BrokerHarness<'_>) -> CheckResult
     let mut stale = clients[0].clone();
     clients[0].heartbeat(harness, &topics)?;
     let without_partitions = Beat { topic_partitions: None, ..stale.heartbeat_request(&topics) };
-    harness.expect_code(1, Request::ConsumerGroupHeartbeat(without_partitions), 110)?;
-    ConsumerMember { owned: [(0, [0, 1].into())].into(), ..stale.clone() }
-        .expect_heartbeat_code(harness, &topics, 110)?;
-    ConsumerMember { epoch: first - 1, ..stale.clone() }
-        .expect_heartbeat_code(harness, &topics, 110)?;
+    harness.expect_code(
+        1,
+        Request::ConsumerGroupHeartbeat(without_partitions),
+        FENCED_MEMBER_EPOCH,
+    )?;
+    ConsumerMember { owned: [(0, [0, 1].into())].into(), ..stale.clone() }.expect_heartbeat_code(
+        harness,
+        &topics,
+        FENCED_MEMBER_EPOCH,
+    )?;
+    ConsumerMember { epoch: first - 1, ..stale.clone() }.expect_heartbeat_code(
+        harness,
+        &topics,
+        FENCED_MEMBER_EPOCH,
+    )?;
     stale.heartbeat(harness, &topics)?;
     check_eq("member epoch after a retry with the previous epoch", stale.epoch, first + 1)
 }
@@ -69,10 +80,10 @@ fn check_malformed(harness: &mut BrokerHarness<'_>, join: &Beat) -> CheckResult 
     for change in changes {
         let mut heartbeat = join.clone();
         change(&mut heartbeat);
-        harness.expect_code(1, Request::ConsumerGroupHeartbeat(heartbeat), 42)?;
+        harness.expect_code(1, Request::ConsumerGroupHeartbeat(heartbeat), INVALID_REQUEST)?;
     }
     // In version 0 the coordinator generates the member id.
-    for (member_epoch, expected) in [(1, 42), (-1, 42), (0, 0)] {
+    for (member_epoch, expected) in [(1, INVALID_REQUEST), (-1, INVALID_REQUEST), (0, NONE)] {
         let (group_id, member_id) = (text(&harness.name("nameless")), text(""));
         let heartbeat = Beat { group_id, member_id, member_epoch, ..join.clone() };
         harness.expect_code(0, Request::ConsumerGroupHeartbeat(heartbeat), expected)?;
@@ -122,7 +133,7 @@ fn check_rebalance_timeout(
 ) -> CheckResult {
     clients[0].owned = [(0, [0, 1].into())].into();
     harness.maybe_restart()?;
-    for (ms, code, owned) in [(REBALANCE_MS as u64 - 500, 0, 0), (600, 25, 2)] {
+    for (ms, code, owned) in [(REBALANCE_MS as u64 - 500, NONE, 0), (600, UNKNOWN_MEMBER_ID, 2)] {
         harness.sleep(ms)?;
         clients[0].expect_heartbeat_code(harness, topics, code)?;
         clients[1].heartbeat(harness, topics)?;

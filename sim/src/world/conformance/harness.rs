@@ -9,6 +9,10 @@ use verdict_core::wire::{Request, Response};
 
 use super::{CHECK_CONFIG, CheckFailure, CheckResult};
 use crate::choices::{Choices, Label};
+use crate::clients::error_codes::{
+    CONCURRENT_TRANSACTIONS, COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NONE,
+    NOT_COORDINATOR, NOT_LEADER_OR_FOLLOWER,
+};
 use crate::clients::{Client, find_coordinator};
 use crate::disk::MigrationMethod;
 use crate::env::event_queue::ScheduledEvent;
@@ -53,7 +57,13 @@ const TIMEOUT_US: u64 = 60_000_000;
 
 /// The error codes that every client retries: NOT_LEADER_OR_FOLLOWER, COORDINATOR_LOAD_IN_PROGRESS,
 /// COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR and CONCURRENT_TRANSACTIONS.
-const RETRIABLE_CODES: [i16; 5] = [6, 14, 15, 16, 51];
+const RETRIABLE_CODES: [i16; 5] = [
+    NOT_LEADER_OR_FOLLOWER,
+    COORDINATOR_LOAD_IN_PROGRESS,
+    COORDINATOR_NOT_AVAILABLE,
+    NOT_COORDINATOR,
+    CONCURRENT_TRANSACTIONS,
+];
 
 /// Returns the first error code in a response, or 0 if there is none.
 fn code_of(response: &Response) -> i16 {
@@ -102,7 +112,7 @@ impl<'w> BrokerHarness<'w> {
         self.restart(1)?;
         // The first FindCoordinator request of each key type creates the internal topic.
         for kind in [0, 1] {
-            self.expect_code(4, find_coordinator("x", kind), 0)?;
+            self.expect_code(4, find_coordinator("x", kind), NONE)?;
         }
         Ok(())
     }
@@ -141,7 +151,7 @@ impl<'w> BrokerHarness<'w> {
     /// Waits until the group coordinator has loaded its log. It responds to heartbeats even before
     /// that.
     fn await_group_load(&mut self) -> CheckResult {
-        self.expect_code(5, Request::ListGroups(Default::default()), 0)
+        self.expect_code(5, Request::ListGroups(Default::default()), NONE)
     }
 
     /// Crashes and restarts the broker in half of the runs.

@@ -7,6 +7,9 @@ use verdict_core::wire::{Request, Response};
 use super::harness::{check_eq, check_that, request};
 use super::requests::{create, produce, text};
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
+use crate::clients::error_codes::{
+    INVALID_TIMESTAMP, NONE, OFFSET_OUT_OF_RANGE, OUT_OF_ORDER_SEQUENCE_NUMBER,
+};
 use crate::clients::records::BatchProducer;
 use crate::clients::{self, read_fetch};
 use crate::disk::BYSTANDER;
@@ -196,7 +199,7 @@ pub(super) fn fetch_and_list_offsets(harness: &mut BrokerHarness<'_>) -> CheckRe
         let from = i64::from(harness.pick(end as u32 + 1));
         check_fetch(harness, at, &log, from)?;
     }
-    harness.expect_code(12, fetch(at, end + 1, 1_000, false), 1)?;
+    harness.expect_code(12, fetch(at, end + 1, 1_000, false), OFFSET_OUT_OF_RANGE)?;
     for _ in 0..6 {
         let target_ms = log[harness.pick(count) as usize].at_ms + i64::from(harness.pick(3)) - 1;
         check_timestamp_lookup(harness, at, &log, target_ms)?;
@@ -248,7 +251,7 @@ pub(super) fn deletion_and_retention(harness: &mut BrokerHarness<'_>) -> CheckRe
     let start = i64::from(harness.pick(end as u32 + 1));
     let low = delete_to(harness, at, start)?;
     check_eq("low watermark of DeleteRecords", low, start)?;
-    harness.expect_code(2, delete_records_request(at, end + 1), 1)?;
+    harness.expect_code(2, delete_records_request(at, end + 1), OFFSET_OUT_OF_RANGE)?;
     harness.maybe_restart_or_migrate()?;
     check_eq(
         "log start offset after DeleteRecords",
@@ -256,7 +259,7 @@ pub(super) fn deletion_and_retention(harness: &mut BrokerHarness<'_>) -> CheckRe
         start,
     )?;
     if start > 0 {
-        harness.expect_code(12, fetch(at, start - 1, 1_000, false), 1)?;
+        harness.expect_code(12, fetch(at, start - 1, 1_000, false), OFFSET_OUT_OF_RANGE)?;
     }
     check_fetch(harness, at, &log, start)?;
     harness.restart(48 * HOUR_MS)?;
@@ -337,27 +340,27 @@ pub(super) fn recreated_topic(harness: &mut BrokerHarness<'_>) -> CheckResult {
     };
     create(harness, &topic, 1, &configs)?;
     for sequence in 0..3 {
-        send(harness, 0, sequence, 0, 0)?;
+        send(harness, 0, sequence, 0, NONE)?;
     }
     // A log that has never held a record rejects a batch that arrives out of order.
     super::requests::delete(harness, &topic)?;
     create(harness, &topic, 1, &configs)?;
-    send(harness, 1, 1, 0, 45)?;
+    send(harness, 1, 1, 0, OUT_OF_ORDER_SEQUENCE_NUMBER)?;
     // After a non-retriable rejection, the next batch does not have to wait for that sequence.
-    send(harness, 1, 0, 100_000_000, 32)?;
-    send(harness, 0, 4, 0, 45)?;
+    send(harness, 1, 0, 100_000_000, INVALID_TIMESTAMP)?;
+    send(harness, 0, 4, 0, OUT_OF_ORDER_SEQUENCE_NUMBER)?;
     if harness.pick(2) == 1 {
         // These sequences expire after `producer.id.expiration.ms`, like other producer state.
         harness.advance_clock(11 * HOUR_MS);
         harness.sleep(1_000)?;
-        send(harness, 1, 2, 0, 45)?;
+        send(harness, 1, 2, 0, OUT_OF_ORDER_SEQUENCE_NUMBER)?;
         harness.advance_clock(2 * HOUR_MS);
         harness.sleep(1_000)?;
-        send(harness, 0, 3, 0, 45)?;
-        send(harness, 1, 1, 0, 45)?;
-        return send(harness, 2, 0, 0, 0);
+        send(harness, 0, 3, 0, OUT_OF_ORDER_SEQUENCE_NUMBER)?;
+        send(harness, 1, 1, 0, OUT_OF_ORDER_SEQUENCE_NUMBER)?;
+        return send(harness, 2, 0, 0, NONE);
     }
-    send(harness, 1, 1, 0, 0)?;
-    send(harness, 2, 0, 0, 0)?;
-    send(harness, 2, 2, 0, 45)
+    send(harness, 1, 1, 0, NONE)?;
+    send(harness, 2, 0, 0, NONE)?;
+    send(harness, 2, 2, 0, OUT_OF_ORDER_SEQUENCE_NUMBER)
 }

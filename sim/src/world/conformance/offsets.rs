@@ -13,6 +13,11 @@ use super::harness::{check_eq, request};
 use super::requests::{create, delete, text};
 use super::transactions::{TxnEnd, TxnProducer};
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
+use crate::clients::error_codes::{
+    GROUP_ID_NOT_FOUND, GROUP_SUBSCRIBED_TO_TOPIC, ILLEGAL_GENERATION, NONE,
+    OFFSET_METADATA_TOO_LARGE, STALE_MEMBER_EPOCH, UNKNOWN_MEMBER_ID, UNKNOWN_TOPIC_OR_PARTITION,
+    UNSTABLE_OFFSET_COMMIT, UNSUPPORTED_VERSION,
+};
 
 /// A committed offset with its leader epoch and metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,15 +143,23 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
         committed_offset(&a, 1, 20, ""),
         committed_offset(&b, 0, 30, "three"),
     );
-    harness.expect_code(8, commit(&group, &[&a0, &a1, &b0], -1), 0)?;
-    harness.expect_code(8, commit(&group, &[&committed_offset(&a, 3, 1, "")], -1), 3)?;
-    harness.expect_code(8, commit(&group, &[&committed_offset("nowhere", 0, 1, "")], -1), 3)?;
+    harness.expect_code(8, commit(&group, &[&a0, &a1, &b0], -1), NONE)?;
+    harness.expect_code(
+        8,
+        commit(&group, &[&committed_offset(&a, 3, 1, "")], -1),
+        UNKNOWN_TOPIC_OR_PARTITION,
+    )?;
+    harness.expect_code(
+        8,
+        commit(&group, &[&committed_offset("nowhere", 0, 1, "")], -1),
+        UNKNOWN_TOPIC_OR_PARTITION,
+    )?;
     let (most, more) = (
         committed_offset(&a, 2, 40, &"m".repeat(4096)),
         committed_offset(&a, 2, 41, &"m".repeat(4097)),
     );
-    harness.expect_code(8, commit(&group, &[&most], -1), 0)?;
-    harness.expect_code(8, commit(&group, &[&more], -1), 12)?;
+    harness.expect_code(8, commit(&group, &[&most], -1), NONE)?;
+    harness.expect_code(8, commit(&group, &[&more], -1), OFFSET_METADATA_TOO_LARGE)?;
     harness.maybe_restart()?;
     expect_offsets(harness, &group, &[&a0, &a1, &most, &b0])?;
     expect_offsets(harness, &other, &[])?;
@@ -158,11 +171,19 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
         as_listed,
     )?;
     let a0 = check_pending_offset(harness, &group, a0, &[&a1, &most, &b0])?;
-    harness.expect_code(0, offset_delete_request("nowhere", &a, 2), 69)?;
-    harness.expect_code(0, offset_delete_request(&group, &a, 2), 0)?;
+    harness.expect_code(0, offset_delete_request("nowhere", &a, 2), GROUP_ID_NOT_FOUND)?;
+    harness.expect_code(0, offset_delete_request(&group, &a, 2), NONE)?;
     // A commit with a generation requires an existing group.
-    harness.expect_code(8, commit_as_member(("nowhere", "nobody", 3), &[&a0], -1), 22)?;
-    harness.expect_code(9, commit_as_member(("nowhere", "nobody", 3), &[&a0], -1), 69)?;
+    harness.expect_code(
+        8,
+        commit_as_member(("nowhere", "nobody", 3), &[&a0], -1),
+        ILLEGAL_GENERATION,
+    )?;
+    harness.expect_code(
+        9,
+        commit_as_member(("nowhere", "nobody", 3), &[&a0], -1),
+        GROUP_ID_NOT_FOUND,
+    )?;
     harness.maybe_restart()?;
     expect_offsets(harness, &group, &[&a0, &a1, &b0])?;
     check_expiration(harness, (&group, &other), (&a0, &a1, &b0))?;
@@ -216,7 +237,7 @@ fn check_pending_offset(
         group_id: text(group),
         ..Default::default()
     };
-    harness.expect_code(3, Request::AddOffsetsToTxn(add), 0)?;
+    harness.expect_code(3, Request::AddOffsetsToTxn(add), NONE)?;
     let partition = TxnOffsetCommitPartition {
         partition: after.partition,
         committed_offset: after.offset,
@@ -237,12 +258,12 @@ fn check_pending_offset(
             partitions: vec![partition],
         }],
     };
-    harness.expect_code(3, Request::TxnOffsetCommit(request), 0)?;
+    harness.expect_code(3, Request::TxnOffsetCommit(request), NONE)?;
     harness.maybe_restart_or_migrate()?;
     check_eq(
         "OffsetFetch with require_stable while an offset is pending",
         fetch_offsets(harness, group, true)?,
-        Err(88),
+        Err(UNSTABLE_OFFSET_COMMIT),
     )?;
     let all = |first: &CommittedOffset| -> Vec<CommittedOffset> {
         core::iter::once(first).chain(others.iter().copied()).cloned().collect()
@@ -257,7 +278,7 @@ fn check_pending_offset(
     let left = if commits { after } else { before };
     for _ in 0..200 {
         match fetch_offsets(harness, group, true)? {
-            Err(88) => harness.sleep(20)?,
+            Err(UNSTABLE_OFFSET_COMMIT) => harness.sleep(20)?,
             actual => {
                 return check_eq(
                     "committed offsets after the transaction ended",
@@ -280,15 +301,15 @@ fn check_expiration(
     (group, other): (&str, &str),
     (a0, a1, b0): (&CommittedOffset, &CommittedOffset, &CommittedOffset),
 ) -> CheckResult {
-    harness.expect_code(4, commit(other, &[a0], HOUR_MS as i64), 0)?;
-    harness.expect_code(4, commit(other, &[b0], 90 * HOUR_MS as i64), 0)?;
+    harness.expect_code(4, commit(other, &[a0], HOUR_MS as i64), NONE)?;
+    harness.expect_code(4, commit(other, &[b0], 90 * HOUR_MS as i64), NONE)?;
     // Kafka does not store the leader epoch of an offset with an explicit retention time.
     let b0_alone = CommittedOffset { leader_epoch: -1, ..b0.clone() };
     harness.restart(22 * HOUR_MS)?;
     harness.sleep(1_500)?;
     expect_offsets(harness, group, &[a0, a1, b0])?;
     expect_offsets(harness, other, &[&b0_alone])?;
-    harness.expect_code(8, commit(group, &[a1], -1), 0)?;
+    harness.expect_code(8, commit(group, &[a1], -1), NONE)?;
     harness.restart(3 * HOUR_MS)?;
     harness.sleep(1_500)?;
     expect_offsets(harness, group, &[a1])?;
@@ -318,16 +339,16 @@ pub(super) fn consumer_group_offsets(harness: &mut BrokerHarness<'_>) -> CheckRe
         (committed_offset(&read, of(0), 5, "old"), committed_offset(&read, of(1), 6, "new"));
     let unsubscribed = committed_offset(&other, 0, 7, "aside");
     let rows = [
-        ("m1", second, 9, &old, 0),
-        ("m1", first, 9, &old, 0),
-        ("m1", first, 9, &new, 113),
-        ("m2", first, 9, &new, 113),
-        ("m2", second, 9, &new, 0),
-        ("m2", second + 1, 9, &new, 113),
-        ("m1", second, 8, &old, 35),
-        ("stranger", second, 9, &old, 25),
-        ("", -1, 9, &old, 25),
-        ("m2", second, 9, &unsubscribed, 0),
+        ("m1", second, 9, &old, NONE),
+        ("m1", first, 9, &old, NONE),
+        ("m1", first, 9, &new, STALE_MEMBER_EPOCH),
+        ("m2", first, 9, &new, STALE_MEMBER_EPOCH),
+        ("m2", second, 9, &new, NONE),
+        ("m2", second + 1, 9, &new, STALE_MEMBER_EPOCH),
+        ("m1", second, 8, &old, UNSUPPORTED_VERSION),
+        ("stranger", second, 9, &old, UNKNOWN_MEMBER_ID),
+        ("", -1, 9, &old, UNKNOWN_MEMBER_ID),
+        ("m2", second, 9, &unsubscribed, NONE),
     ];
     for (member, epoch, version, offset, expected) in rows {
         harness
@@ -347,8 +368,8 @@ pub(super) fn consumer_group_offsets(harness: &mut BrokerHarness<'_>) -> CheckRe
     for (member, epoch, expected) in [
         (None, -1, Ok(all.to_vec())),
         (Some("m1"), second, Ok(all.to_vec())),
-        (Some("m1"), first, Err(113)),
-        (Some("stranger"), second, Err(25)),
+        (Some("m1"), first, Err(STALE_MEMBER_EPOCH)),
+        (Some("stranger"), second, Err(UNKNOWN_MEMBER_ID)),
     ] {
         check_eq(
             "OffsetFetch with a member id and epoch",
@@ -356,10 +377,14 @@ pub(super) fn consumer_group_offsets(harness: &mut BrokerHarness<'_>) -> CheckRe
             expected,
         )?;
     }
-    harness.expect_code(0, offset_delete_request(&group, &read, all[0].partition), 86)?;
-    harness.expect_code(0, offset_delete_request(&group, &other, 0), 0)?;
+    harness.expect_code(
+        0,
+        offset_delete_request(&group, &read, all[0].partition),
+        GROUP_SUBSCRIBED_TO_TOPIC,
+    )?;
+    harness.expect_code(0, offset_delete_request(&group, &other, 0), NONE)?;
     // Offsets of subscribed topics never expire. Other offsets do.
-    harness.expect_code(9, commit_as_member((&group, "m2", second), &[&unsubscribed], -1), 0)?;
+    harness.expect_code(9, commit_as_member((&group, "m2", second), &[&unsubscribed], -1), NONE)?;
     harness.advance_clock(25 * HOUR_MS);
     for _ in 0..3 {
         harness.sleep(500)?;
@@ -369,8 +394,12 @@ pub(super) fn consumer_group_offsets(harness: &mut BrokerHarness<'_>) -> CheckRe
     let all = all.map(|one| CommittedOffset { offset: one.offset + 1, ..one });
     clients.iter().try_for_each(|client| client.leave(harness, -1))?;
     // The group is empty, so a commit without an epoch is accepted.
-    harness.expect_code(9, commit_as_member((&group, "m1", second), &[&all[0]], -1), 25)?;
-    harness.expect_code(9, commit(&group, &[&all[0], &all[1]], -1), 0)?;
+    harness.expect_code(
+        9,
+        commit_as_member((&group, "m1", second), &[&all[0]], -1),
+        UNKNOWN_MEMBER_ID,
+    )?;
+    harness.expect_code(9, commit(&group, &[&all[0], &all[1]], -1), NONE)?;
     expect_offsets(harness, &group, &[&all[0], &all[1]])?;
     harness.restart(22 * HOUR_MS)?;
     harness.sleep(1_500)?;

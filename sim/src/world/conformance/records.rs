@@ -11,6 +11,7 @@ use super::logs::read;
 use super::requests::{create, delete, produce, produce_bytes};
 use super::transactions::TxnProducer;
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
+use crate::clients::error_codes::{MESSAGE_TOO_LARGE, NONE, OUT_OF_ORDER_SEQUENCE_NUMBER};
 use crate::clients::records::BatchProducer;
 
 const MINUTE_MS: i64 = 60_000;
@@ -94,20 +95,20 @@ fn check_sequence_after_rejection(harness: &mut BrokerHarness<'_>) -> CheckResul
     let configs = [("cleanup.policy", "delete"), ("max.message.bytes", "200")];
     create(harness, &topic, 1, &configs)?;
     // A batch of two records is too large, so they are resent separately.
-    send(harness, 0, (&[1, 2], 200), 10)?;
-    send(harness, 2, (&[1], 0), 45)?;
-    send(harness, 0, (&[1], 200), 10)?;
-    send(harness, 1, (&[1, 2], 0), 0)?;
+    send(harness, 0, (&[1, 2], 200), MESSAGE_TOO_LARGE)?;
+    send(harness, 2, (&[1], 0), OUT_OF_ORDER_SEQUENCE_NUMBER)?;
+    send(harness, 0, (&[1], 200), MESSAGE_TOO_LARGE)?;
+    send(harness, 1, (&[1, 2], 0), NONE)?;
     delete(harness, &topic)?;
     create(harness, &topic, 1, &configs)?;
     harness.sleep(700)?;
-    send(harness, 4, (&[1], 0), 45)?;
+    send(harness, 4, (&[1], 0), OUT_OF_ORDER_SEQUENCE_NUMBER)?;
     let sequence = [3, 1, 9][harness.pick(3) as usize];
     if sequence == 9 {
         // After a restart the broker no longer knows the expected sequence.
         harness.restart(10)?;
     }
-    send(harness, sequence, (&[1], 0), 0)
+    send(harness, sequence, (&[1], 0), NONE)
 }
 
 /// Checks that a log is compacted when its configuration requires it, and not earlier.
@@ -125,7 +126,7 @@ pub(super) fn compaction_schedule(harness: &mut BrokerHarness<'_>) -> CheckResul
     let no_producer = BatchProducer { pid: -1, epoch: -1, sequence: -1, transactional: false };
     for minutes in [4, 4, 0] {
         let at_ms = harness.wall_ms() - minutes * MINUTE_MS;
-        harness.expect_code(11, produce(None, (&topic, 0), no_producer, at_ms, (&[1], 0)), 0)?;
+        harness.expect_code(11, produce(None, (&topic, 0), no_producer, at_ms, (&[1], 0)), NONE)?;
     }
     let first = |harness: &mut BrokerHarness<'_>| -> CheckResult<Option<i64>> {
         harness.sleep(CLEANER_BACKOFF_MS + 100)?;

@@ -7,6 +7,7 @@ use verdict_core::wire::{ProduceRequest, ProduceTopic, Request};
 
 use super::harness::request;
 use super::{BrokerHarness, CheckResult};
+use crate::clients::error_codes::NONE;
 use crate::clients::records::{BatchProducer, padded, validated};
 pub(super) use crate::clients::text;
 
@@ -43,7 +44,7 @@ pub(super) fn delete(harness: &mut BrokerHarness<'_>, name: &str) -> CheckResult
         timeout_ms: 5_000,
         ..Default::default()
     };
-    harness.expect_code(5, Request::DeleteTopics(request), 0)
+    harness.expect_code(5, Request::DeleteTopics(request), NONE)
 }
 
 /// Builds a Produce request with one batch of records with the given ids, each padded by `pad`

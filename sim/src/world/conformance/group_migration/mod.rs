@@ -11,6 +11,7 @@ use super::consumer_group::{TestTopic, create_topics};
 use super::harness::{check_eq, request};
 use super::requests::text;
 use super::{BrokerHarness, CheckFailure, CheckResult, classic_group, consumer_group};
+use crate::clients::error_codes::{NONE, REBALANCE_IN_PROGRESS};
 
 const PARTITIONS: i32 = 4;
 
@@ -152,7 +153,7 @@ pub(super) fn upgrade_and_downgrade(harness: &mut BrokerHarness<'_>) -> CheckRes
         new.owned.len(),
         0,
     )?;
-    old.expect_heartbeat(harness, 27)?;
+    old.expect_heartbeat(harness, REBALANCE_IN_PROGRESS)?;
     check_revocation(harness, &mut old, &mut new, &topics, &all)?;
     let rack = (version >= 3).then(|| "here".to_owned());
     let epoch = new.epoch;
@@ -167,11 +168,11 @@ pub(super) fn upgrade_and_downgrade(harness: &mut BrokerHarness<'_>) -> CheckRes
         as_listed("consumer"),
     )?;
     harness.maybe_restart()?;
-    old.expect_heartbeat(harness, 0)?;
+    old.expect_heartbeat(harness, NONE)?;
     // The last member with the consumer protocol leaves, which downgrades the group.
     new.leave(harness, -1)?;
     harness.maybe_restart()?;
-    old.expect_heartbeat(harness, 27)
+    old.expect_heartbeat(harness, REBALANCE_IN_PROGRESS)
         .map_err(|CheckFailure(what)| CheckFailure(format!("after the downgrade: {what}")))?;
     let before = old.client.generation;
     let actual = old.join(harness, &[0, 1])?;
@@ -189,7 +190,7 @@ pub(super) fn upgrade_and_downgrade(harness: &mut BrokerHarness<'_>) -> CheckRes
         list_group(harness, &group, "", "")?,
         as_listed("classic"),
     )?;
-    harness.expect_code(5, Request::LeaveGroup(old.client.leave()), 0)?;
+    harness.expect_code(5, Request::LeaveGroup(old.client.leave()), NONE)?;
     check_classic_member_joins_later(harness, topics, version)
 }
 
@@ -212,16 +213,16 @@ fn check_classic_member_joins_later(
     old.client.obtain_any_member_id(harness)?;
     old.join(harness, &[])?;
     old.expect_assignment(harness, &[])?;
-    old.expect_heartbeat(harness, 0)?;
+    old.expect_heartbeat(harness, NONE)?;
     new.heartbeat(harness, &topics)?;
-    old.expect_heartbeat(harness, 0)?;
+    old.expect_heartbeat(harness, NONE)?;
     new.heartbeat(harness, &topics)?;
-    old.expect_heartbeat(harness, 27)?;
+    old.expect_heartbeat(harness, REBALANCE_IN_PROGRESS)?;
     old.join(harness, &[])?;
     let half: Vec<i32> = (0..PARTITIONS).filter(|part| !new.owned[&0].contains(part)).collect();
     check_eq("number of partitions revoked for the classic member", half.len(), 2)?;
     old.expect_assignment(harness, &half)?;
-    old.expect_heartbeat(harness, 0)
+    old.expect_heartbeat(harness, NONE)
 }
 
 /// The classic member revokes half of its partitions and acknowledges it. The new member then
@@ -243,10 +244,10 @@ fn check_revocation(
             "expected the classic member to keep half of the partitions, got {actual:?}"
         ))
     })?;
-    old.expect_heartbeat(harness, 27)?;
+    old.expect_heartbeat(harness, REBALANCE_IN_PROGRESS)?;
     old.join(harness, half)?;
     old.expect_assignment(harness, half)?;
-    old.expect_heartbeat(harness, 0)?;
+    old.expect_heartbeat(harness, NONE)?;
     for _ in 0..3 {
         new.heartbeat(harness, topics)?;
     }

@@ -5,6 +5,10 @@ use kacrab_protocol::generated as k;
 use verdict_core::wire::Request;
 
 use super::{ClassicConsumer, assignment, describe_members, subscription};
+use crate::clients::error_codes::{
+    FENCED_INSTANCE_ID, GROUP_ID_NOT_FOUND, GROUP_SUBSCRIBED_TO_TOPIC, ILLEGAL_GENERATION,
+    INCONSISTENT_GROUP_PROTOCOL, NONE, UNKNOWN_MEMBER_ID,
+};
 use crate::world::conformance::classic_group::list_group;
 use crate::world::conformance::consumer_group::{TestTopic, create_topics};
 use crate::world::conformance::harness::{check_eq, request};
@@ -80,14 +84,17 @@ pub(crate) fn rolling_migration(harness: &mut BrokerHarness<'_>) -> CheckResult 
         (&clients[0].owned, epoch),
     )?;
     expect_stable(harness, &group, "consumer")?;
-    classic_members[0].expect_heartbeat(harness, 82)?;
-    classic_members[1].expect_heartbeat(harness, 0)?;
+    classic_members[0].expect_heartbeat(harness, FENCED_INSTANCE_ID)?;
+    classic_members[1].expect_heartbeat(harness, NONE)?;
     metrics::check_metrics(harness)?;
     let id = classic_members[1].client.member.clone();
-    let last = if harness.pick(2) == 0 { (&*id, None, 0) } else { ("", Some("i1"), 0) };
-    for (member, instance, expected) in
-        [("x", None, 25), ("", Some("x"), 25), ("x", Some("i1"), 82), last]
-    {
+    let last = if harness.pick(2) == 0 { (&*id, None, NONE) } else { ("", Some("i1"), NONE) };
+    for (member, instance, expected) in [
+        ("x", None, UNKNOWN_MEMBER_ID),
+        ("", Some("x"), UNKNOWN_MEMBER_ID),
+        ("x", Some("i1"), FENCED_INSTANCE_ID),
+        last,
+    ] {
         let client = &mut classic_members[1].client;
         (client.member, client.instance) = (member.to_owned(), instance.map(str::to_owned));
         let actual = request!(harness, 5, LeaveGroup(client.leave()));
@@ -109,20 +116,30 @@ fn check_rejections(
 ) -> CheckResult {
     let (sync, other) = (old.client.sync(&[]), Some(text("other")));
     for (invalid, expected) in [
-        (k::SyncGroupRequestData { generation_id: 77, ..sync.clone() }, 22),
-        (k::SyncGroupRequestData { protocol_type: other.clone(), ..sync.clone() }, 23),
-        (k::SyncGroupRequestData { protocol_name: other, ..sync.clone() }, 23),
-        (k::SyncGroupRequestData { member_id: text("x"), ..sync }, 82),
+        (k::SyncGroupRequestData { generation_id: 77, ..sync.clone() }, ILLEGAL_GENERATION),
+        (
+            k::SyncGroupRequestData { protocol_type: other.clone(), ..sync.clone() },
+            INCONSISTENT_GROUP_PROTOCOL,
+        ),
+        (
+            k::SyncGroupRequestData { protocol_name: other, ..sync.clone() },
+            INCONSISTENT_GROUP_PROTOCOL,
+        ),
+        (k::SyncGroupRequestData { member_id: text("x"), ..sync }, FENCED_INSTANCE_ID),
     ] {
         harness.expect_code(5, Request::SyncGroup(invalid), expected)?;
     }
     let [mut wrong_type, mut wrong_protocol] = [old.client.join(), old.client.join()];
     (wrong_type.protocol_type, wrong_protocol.protocols[0].name) = (text("other"), text("other"));
-    harness.expect_code(9, Request::JoinGroup(wrong_type), 23)?;
-    harness.expect_code(9, Request::JoinGroup(wrong_protocol), 23)?;
-    harness.expect_code(0, offset_delete_request(&old.client.group, &topics[0].0, 0), 86)?;
-    harness.expect_code(0, offset_delete_request(&old.client.group, &topics[1].0, 0), 0)?;
-    old.expect_heartbeat(harness, 0)
+    harness.expect_code(9, Request::JoinGroup(wrong_type), INCONSISTENT_GROUP_PROTOCOL)?;
+    harness.expect_code(9, Request::JoinGroup(wrong_protocol), INCONSISTENT_GROUP_PROTOCOL)?;
+    harness.expect_code(
+        0,
+        offset_delete_request(&old.client.group, &topics[0].0, 0),
+        GROUP_SUBSCRIBED_TO_TOPIC,
+    )?;
+    harness.expect_code(0, offset_delete_request(&old.client.group, &topics[1].0, 0), NONE)?;
+    old.expect_heartbeat(harness, NONE)
 }
 
 /// Checks that a group is not upgraded if an assignment has user data from a custom assignor, which
@@ -135,10 +152,10 @@ fn check_upgrade_is_rejected(harness: &mut BrokerHarness<'_>, topics: &[TestTopi
     harness.expect_code(
         5,
         Request::SyncGroup(old.client.sync(&[(old.client.member.clone(), assigned)])),
-        0,
+        NONE,
     )?;
     let heartbeat =
         consumer_group::ConsumerMember::new(&group, "new", &[0]).heartbeat_request(topics);
-    harness.expect_code(1, Request::ConsumerGroupHeartbeat(heartbeat), 69)?;
+    harness.expect_code(1, Request::ConsumerGroupHeartbeat(heartbeat), GROUP_ID_NOT_FOUND)?;
     expect_stable(harness, &group, "classic")
 }

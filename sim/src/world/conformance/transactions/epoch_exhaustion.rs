@@ -5,6 +5,7 @@ use kacrab_protocol::generated as k;
 use verdict_core::wire::Request;
 
 use super::{TIMEOUT_MS, TxnProducer, init};
+use crate::clients::error_codes::{INVALID_REQUEST, PRODUCER_FENCED};
 use crate::world::conformance::harness::{check_eq, check_that, request};
 use crate::world::conformance::{BrokerHarness, CheckResult};
 
@@ -48,9 +49,12 @@ impl TxnProducer {
 pub(crate) fn epoch_exhaustion(harness: &mut BrokerHarness<'_>) -> CheckResult {
     let id = harness.name("epochs");
     let mut producer = TxnProducer::new(harness, &id, TIMEOUT_MS)?;
-    for (pid, epoch, expected) in
-        [(-1, 0, 42), (producer.pid, -1, 42), (producer.pid + 1, 0, 90), (producer.pid, 1, 90)]
-    {
+    for (pid, epoch, expected) in [
+        (-1, 0, INVALID_REQUEST),
+        (producer.pid, -1, INVALID_REQUEST),
+        (producer.pid + 1, 0, PRODUCER_FENCED),
+        (producer.pid, 1, PRODUCER_FENCED),
+    ] {
         let other = TxnProducer { pid, epoch, ..producer.clone() };
         harness.expect_code(4, Request::InitProducerId(other.reinit_request()), expected)?;
     }

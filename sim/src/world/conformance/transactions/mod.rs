@@ -9,6 +9,11 @@ use super::harness::{check_eq, check_that, request};
 use super::logs::{list_offset, read};
 use super::requests::{create, produce, text};
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
+use crate::clients::error_codes::{
+    INVALID_PRODUCER_EPOCH, INVALID_PRODUCER_ID_MAPPING, INVALID_REQUEST,
+    INVALID_TRANSACTION_TIMEOUT, INVALID_TXN_STATE, NONE, OUT_OF_ORDER_SEQUENCE_NUMBER,
+    PRODUCER_FENCED,
+};
 use crate::clients::records::BatchProducer;
 use crate::history::BatchKind;
 
@@ -60,7 +65,7 @@ impl TxnProducer {
 
     /// Ends the transaction with EndTxn v3, which does not bump the epoch.
     pub(super) fn end(&self, harness: &mut BrokerHarness<'_>, end: TxnEnd) -> CheckResult {
-        harness.expect_code(3, self.end_request(end), 0)
+        harness.expect_code(3, self.end_request(end), NONE)
     }
 
     fn writer(&self, sequence: i32) -> BatchProducer {
@@ -193,9 +198,17 @@ fn describe_producer(
 pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
     let (id, topic) = (harness.name("txn"), harness.name("log"));
     create(harness, &topic, 2, &[("cleanup.policy", "delete"), ("retention.ms", "-1")])?;
-    harness.expect_code(4, Request::InitProducerId(init(Some(&id), 0)), 50)?;
-    harness.expect_code(4, Request::InitProducerId(init(Some(&id), 900_001)), 50)?;
-    harness.expect_code(4, Request::InitProducerId(init(Some(""), TIMEOUT_MS)), 42)?;
+    harness.expect_code(
+        4,
+        Request::InitProducerId(init(Some(&id), 0)),
+        INVALID_TRANSACTION_TIMEOUT,
+    )?;
+    harness.expect_code(
+        4,
+        Request::InitProducerId(init(Some(&id), 900_001)),
+        INVALID_TRANSACTION_TIMEOUT,
+    )?;
+    harness.expect_code(4, Request::InitProducerId(init(Some(""), TIMEOUT_MS)), INVALID_REQUEST)?;
     let mut txn_producer = TxnProducer::new(harness, &id, TIMEOUT_MS)?;
     check_eq("epoch of a new transactional id", txn_producer.epoch, 0)?;
     txn_producer.expect_state(harness, "Empty", (-1, &[]))?;
@@ -204,7 +217,7 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
     for round in 0..2 {
         let end = if harness.pick(2) == 0 { TxnEnd::Commit } else { TxnEnd::Abort };
         let began_ms = harness.wall_ms();
-        harness.expect_code(3, txn_producer.add_partitions_request(&topic, &[1, 0]), 0)?;
+        harness.expect_code(3, txn_producer.add_partitions_request(&topic, &[1, 0]), NONE)?;
         let started_ms = txn_producer.describe(harness)?.transaction_start_time_ms;
         check_that(
             "transaction start time must be the time of AddPartitionsToTxn",
@@ -224,9 +237,9 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
         txn_producer.await_completion(harness, state)?;
         txn_producer.expect_state(harness, state, (started_ms, &[]))?;
         logs.iter_mut().try_for_each(|log| log.check_marker(harness, &txn_producer, kind))?;
-        harness.expect_code(3, txn_producer.end_request(end), 0)?;
+        harness.expect_code(3, txn_producer.end_request(end), NONE)?;
         let other = if end == TxnEnd::Commit { TxnEnd::Abort } else { TxnEnd::Commit };
-        harness.expect_code(3, txn_producer.end_request(other), 48)?;
+        harness.expect_code(3, txn_producer.end_request(other), INVALID_TXN_STATE)?;
     }
     let sequence = logs[0].sequence;
     check_timeout(harness, &mut txn_producer, (&topic, sequence))
@@ -258,9 +271,9 @@ impl TxnPartition<'_> {
             now_ms,
             (apps, 0),
         );
-        harness.expect_code(11, batch.clone(), 0)?;
+        harness.expect_code(11, batch.clone(), NONE)?;
         // A retry is recognized as a duplicate.
-        harness.expect_code(11, batch, 0)?;
+        harness.expect_code(11, batch, NONE)?;
         let actual = describe_producer(harness, self.at, txn_producer.pid)?;
         let actual = actual.ok_or_else(|| {
             CheckFailure("DescribeProducers response does not contain the producer".to_owned())
@@ -369,7 +382,7 @@ fn check_timeout(
     txn_producer: &mut TxnProducer,
     (topic, sequence): (&str, i32),
 ) -> CheckResult {
-    harness.expect_code(3, txn_producer.add_partitions_request(topic, &[0]), 0)?;
+    harness.expect_code(3, txn_producer.add_partitions_request(topic, &[0]), NONE)?;
     let batch = produce(
         Some(&txn_producer.id),
         (topic, 0),
@@ -377,7 +390,7 @@ fn check_timeout(
         harness.wall_ms(),
         (&[200], 0),
     );
-    harness.expect_code(11, batch.clone(), 0)?;
+    harness.expect_code(11, batch.clone(), NONE)?;
     harness.sleep(TIMEOUT_MS as u64 - 500)?;
     check_eq(
         "transaction state before the timeout",
@@ -386,15 +399,15 @@ fn check_timeout(
     )?;
     harness.sleep(1_000)?;
     txn_producer.await_completion(harness, "CompleteAbort")?;
-    harness.expect_code(3, txn_producer.add_partitions_request(topic, &[0]), 90)?;
-    harness.expect_code(3, txn_producer.end_request(TxnEnd::Commit), 90)?;
+    harness.expect_code(3, txn_producer.add_partitions_request(topic, &[0]), PRODUCER_FENCED)?;
+    harness.expect_code(3, txn_producer.end_request(TxnEnd::Commit), PRODUCER_FENCED)?;
     let next = TxnProducer::new(harness, &txn_producer.id, TIMEOUT_MS)?;
     check_that(
         "after a timeout the next producer must get the same producer id and an epoch at \
              least 2 higher",
         next.pid == txn_producer.pid && next.epoch > txn_producer.epoch + 1,
     )?;
-    harness.expect_code(11, batch, 47)?;
+    harness.expect_code(11, batch, INVALID_PRODUCER_EPOCH)?;
     *txn_producer = next;
     txn_producer.expect_state(harness, "Empty", (-1, &[]))
 }
@@ -419,10 +432,10 @@ pub(super) fn expiration(harness: &mut BrokerHarness<'_>) -> CheckResult {
         harness.expect_code(11, batch, expected)
     };
     for sequence in [0, 2, 4, 6, 8, 10] {
-        send(harness, sequence, 0)?;
+        send(harness, sequence, NONE)?;
     }
-    send(harness, 2, 0)?;
-    send(harness, 14, 45)?;
+    send(harness, 2, NONE)?;
+    send(harness, 14, OUT_OF_ORDER_SEQUENCE_NUMBER)?;
     check_eq(
         "log end offset after a duplicate and an out-of-order batch",
         list_offset(harness, (&topic, 0), -1, false)?.offset,
@@ -430,7 +443,7 @@ pub(super) fn expiration(harness: &mut BrokerHarness<'_>) -> CheckResult {
     )?;
     harness.restart(11 * HOUR_MS)?;
     harness.sleep(1_500)?;
-    send(harness, 14, 45)?;
+    send(harness, 14, OUT_OF_ORDER_SEQUENCE_NUMBER)?;
     let actual = describe_producer(harness, (&topic, 0), pid)?;
     check_eq(
         "last sequence of an idle producer before it expires",
@@ -455,7 +468,11 @@ pub(super) fn expiration(harness: &mut BrokerHarness<'_>) -> CheckResult {
         txn_producer.describe(harness)?.error_code,
         105,
     )?;
-    harness.expect_code(3, txn_producer.add_partitions_request(&topic, &[0]), 49)?;
+    harness.expect_code(
+        3,
+        txn_producer.add_partitions_request(&topic, &[0]),
+        INVALID_PRODUCER_ID_MAPPING,
+    )?;
     harness.maybe_restart()?;
     let next = TxnProducer::new(harness, &id, TIMEOUT_MS)?;
     check_that(

@@ -1,7 +1,10 @@
 //! Builds the requests of simulated clients and extracts values from the responses.
 
+use std::fmt;
+
 use kacrab_protocol::generated as k;
 use verdict_core::batch::ValidatedRecords;
+use verdict_core::io::ConnId;
 use verdict_core::types::TopicId;
 use verdict_core::wire::{
     ProduceRequest, ProduceTopic, Request, Response, TxnOffsetCommitPartition,
@@ -20,6 +23,41 @@ pub(crate) const SIDE_PARTS: i32 = 3;
 pub(crate) const RESTRICTED_USER: &str = "guest";
 
 type Text = kacrab_protocol::KafkaString;
+
+/// A producer ID with one of its epochs.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ProducerIdAndEpoch {
+    /// The producer ID.
+    pub(crate) pid: i64,
+    /// The producer epoch.
+    pub(crate) epoch: i16,
+}
+
+/// Formats as a tuple, because recorded runs store a hash of the plan's `Debug` output.
+impl fmt::Debug for ProducerIdAndEpoch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&(self.pid, self.epoch), f)
+    }
+}
+
+impl ProducerIdAndEpoch {
+    /// The value that a client sends when it has no producer ID.
+    pub(crate) const NONE: Self = Self::new(-1, -1);
+
+    /// Pairs a producer ID with an epoch.
+    pub(crate) const fn new(pid: i64, epoch: i16) -> Self {
+        Self { pid, epoch }
+    }
+}
+
+/// Identifies a request and its response.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RequestKey {
+    /// The connection that the request was sent on.
+    pub(crate) conn: ConnId,
+    /// The correlation ID.
+    pub(crate) corr: u32,
+}
 
 pub(crate) fn text(value: &str) -> Text {
     Text::from(value.to_owned())
@@ -66,8 +104,9 @@ pub(crate) fn find_coordinator(key: &str, kind: i8) -> Request {
 pub(crate) fn init_producer_id(
     id: Option<&str>,
     timeout_ms: i32,
-    (pid, epoch): (i64, i16),
+    identity: ProducerIdAndEpoch,
 ) -> Request {
+    let ProducerIdAndEpoch { pid, epoch } = identity;
     Request::InitProducerId(k::InitProducerIdRequestData {
         transactional_id: id.map(text),
         transaction_timeout_ms: timeout_ms,
@@ -105,15 +144,20 @@ pub(crate) fn produce_to(
     })
 }
 
-pub(crate) fn add_partition(id: &str, identity: (i64, i16), part: PartitionNumber) -> Request {
+pub(crate) fn add_partition(
+    id: &str,
+    identity: ProducerIdAndEpoch,
+    part: PartitionNumber,
+) -> Request {
     add_partitions(id, identity, &[part])
 }
 
 pub(crate) fn add_partitions(
     id: &str,
-    (pid, epoch): (i64, i16),
+    identity: ProducerIdAndEpoch,
     parts: &[PartitionNumber],
 ) -> Request {
+    let ProducerIdAndEpoch { pid, epoch } = identity;
     let topic = k::add_partitions_to_txn_request::AddPartitionsToTxnTopic {
         name: topic_name(),
         partitions: parts.iter().map(|&part| i32::from(part)).collect(),
@@ -128,7 +172,8 @@ pub(crate) fn add_partitions(
     })
 }
 
-pub(crate) fn add_offsets(id: &str, (pid, epoch): (i64, i16), group: &str) -> Request {
+pub(crate) fn add_offsets(id: &str, identity: ProducerIdAndEpoch, group: &str) -> Request {
+    let ProducerIdAndEpoch { pid, epoch } = identity;
     Request::AddOffsetsToTxn(k::AddOffsetsToTxnRequestData {
         transactional_id: text(id),
         producer_id: pid,
@@ -140,11 +185,12 @@ pub(crate) fn add_offsets(id: &str, (pid, epoch): (i64, i16), group: &str) -> Re
 
 pub(crate) fn txn_offset_commit(
     id: &str,
-    (pid, epoch): (i64, i16),
+    identity: ProducerIdAndEpoch,
     group: &str,
     part: PartitionNumber,
     offset: i64,
 ) -> Request {
+    let ProducerIdAndEpoch { pid, epoch } = identity;
     Request::TxnOffsetCommit(TxnOffsetCommitRequest {
         transactional_id: text(id),
         group_id: text(group),
@@ -166,7 +212,8 @@ pub(crate) fn txn_offset_commit(
     })
 }
 
-pub(crate) fn end_txn(id: &str, (pid, epoch): (i64, i16), commit: bool) -> Request {
+pub(crate) fn end_txn(id: &str, identity: ProducerIdAndEpoch, commit: bool) -> Request {
+    let ProducerIdAndEpoch { pid, epoch } = identity;
     Request::EndTxn(k::EndTxnRequestData {
         transactional_id: text(id),
         producer_id: pid,
@@ -178,12 +225,13 @@ pub(crate) fn end_txn(id: &str, (pid, epoch): (i64, i16), commit: bool) -> Reque
 
 /// Builds a WriteTxnMarkers request, as sent by `kafka-transactions abort` or a faulty coordinator.
 pub(crate) fn write_marker(
-    (pid, epoch): (i64, i16),
+    identity: ProducerIdAndEpoch,
     commit: bool,
     coordinator_epoch: i32,
     version: i8,
     part: PartitionNumber,
 ) -> Request {
+    let ProducerIdAndEpoch { pid, epoch } = identity;
     let topic = k::write_txn_markers_request::WritableTxnMarkerTopic {
         name: topic_name(),
         partition_indexes: vec![i32::from(part)],

@@ -172,7 +172,7 @@ fn on_read_done(
             Some((context, DelayedRequest::Fetch(fetch))),
             ReadTarget::Fetch { topic, partition, .. },
         ) => {
-            fetch::on_read_done(broker, context, fetch, (topic, partition), result);
+            fetch::on_read_done(broker, context, fetch, topic, partition, result);
         }
         (
             Some((context, DelayedRequest::ListOffsets(list))),

@@ -92,8 +92,8 @@ impl BatchBuilder {
     /// Adds a record without consuming the builder.
     pub fn push(&mut self, key: Option<&[u8]>, value: Option<&[u8]>, headers: &[RecordHeader]) {
         let timestamp_delta = self.timestamp_ms.wrapping_sub(self.header.base_timestamp);
-        let deltas = (timestamp_delta, self.header.record_count);
-        put_parts(&mut self.records, deltas, key, value, headers);
+        let offset_delta = self.header.record_count;
+        put_parts(&mut self.records, timestamp_delta, offset_delta, key, value, headers);
 
         self.header.record_count += 1;
         self.header.last_offset_delta += 1;
@@ -132,13 +132,15 @@ impl BatchBuilder {
 
 /// Encodes a record for a batch with the given header.
 pub(super) fn put_record(out: &mut BytesMut, header: &BatchHeader, record: &Record) {
-    let deltas = (record.timestamp.wrapping_sub(header.base_timestamp), record.offset_delta);
-    put_parts(out, deltas, record.key.as_deref(), record.value.as_deref(), &record.headers);
+    let timestamp_delta = record.timestamp.wrapping_sub(header.base_timestamp);
+    let (key, value) = (record.key.as_deref(), record.value.as_deref());
+    put_parts(out, timestamp_delta, record.offset_delta, key, value, &record.headers);
 }
 
 fn put_parts(
     out: &mut BytesMut,
-    (timestamp_delta, offset_delta): (i64, i32),
+    timestamp_delta: i64,
+    offset_delta: i32,
     key: Option<&[u8]>,
     value: Option<&[u8]>,
     headers: &[RecordHeader],

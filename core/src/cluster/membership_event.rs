@@ -9,6 +9,7 @@ use super::{
     BrokerEndpoint, ClusterInput, ConfirmId, LeaderAssignment, LogStateSnapshot, NodeId,
     PartitionLeader,
 };
+use crate::cluster::Leadership;
 use crate::file::RemoteFile;
 use crate::partition::AbortedTxn;
 use crate::types::{Offset, PartitionId};
@@ -34,7 +35,7 @@ pub(crate) struct RemotePrefix {
 #[derive(Clone, Debug)]
 pub(crate) struct UploadedSegments {
     /// The partition and its leader epoch.
-    pub(crate) leadership: (PartitionId, i32),
+    pub(crate) leadership: Leadership,
     pub(crate) segments: Vec<RemoteFile>,
     /// The offset after the last segment.
     pub(crate) end: Offset,

@@ -46,6 +46,22 @@ use crate::time::Timestamp;
 use crate::types::{Offset, PartitionId, ProducerId, TopicId, TopicName};
 use crate::wire::Response;
 
+/// A partition and a leader epoch, ordered by partition and then by epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Leadership {
+    /// The partition.
+    pub(crate) partition: PartitionId,
+    /// The leader epoch.
+    pub(crate) epoch: i32,
+}
+
+impl Leadership {
+    /// Pairs a partition with a leader epoch.
+    pub(crate) const fn new(partition: PartitionId, epoch: i32) -> Self {
+        Self { partition, epoch }
+    }
+}
+
 /// One incarnation of a broker, from joining the cluster until it leaves or is sealed. The value is
 /// the number of the metadata object in which it joined.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -10,7 +10,7 @@ use crate::cluster::keys::JournalListing;
 use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::entry::{self, MetadataEntry};
 use crate::cluster::metadata::state::{ClusterMetadata, JournalSpan};
-use crate::cluster::{BucketOp, BucketOutcome, Incarnation, PartitionLeader, keys};
+use crate::cluster::{BucketOp, BucketOutcome, Incarnation, Leadership, PartitionLeader, keys};
 use crate::time::Timestamp;
 use crate::types::{PartitionId, TopicName};
 
@@ -73,8 +73,10 @@ impl MetadataObserver {
                 self.state.partitions().iter().filter(|(_, it)| it.leader == Some(*node))
             {
                 let own = [JournalSpan { incarnation, epoch: placement.epoch, end }];
-                wanted
-                    .insert((*id, placement.epoch), [&placement.previous_spans[..], &own].concat());
+                wanted.insert(
+                    Leadership::new(*id, placement.epoch),
+                    [&placement.previous_spans[..], &own].concat(),
+                );
             }
         }
         let (mut takeover, now) = (Takeover::new(wanted), Timestamp::default());
@@ -82,7 +84,7 @@ impl MetadataObserver {
             && takeover.on_result(now, part, perform(op)).is_ok()
         {}
         let mut names = BTreeSet::new();
-        for ((id, _), mut image) in takeover.take_complete() {
+        for (Leadership { partition: id, .. }, mut image) in takeover.take_complete() {
             image.drop_deleted_segments(id);
             names.extend(image.object_keys(id));
         }

@@ -553,7 +553,7 @@ impl GroupCoordinator {
         };
         if let AppendPurpose::Consumer { group, .. } = &in_flight.purpose {
             let (partition, entries) = (in_flight.partition, &in_flight.entries);
-            self.on_update_appended(now, partition, group, (id, entries), outcome);
+            self.on_update_appended(now, partition, group, id, entries, outcome);
         }
         self.complete_append(now, in_flight.partition, in_flight.purpose, outcome);
     }

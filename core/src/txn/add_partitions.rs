@@ -8,7 +8,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::in_flight::Continuation;
-use super::metadata::TV2;
+use super::metadata::{ProducerIdAndEpoch, TV2};
 use super::{TransactionalId, TxnCoordinator, TxnError, TxnReply, TxnReplyTo, TxnState};
 use crate::mark;
 use crate::time::Now;
@@ -18,6 +18,7 @@ impl TxnCoordinator {
     /// Adds partitions to a producer's transaction, opening it if necessary. `client_version` is 0
     /// for AddPartitionsToTxn v0-3 and AddOffsetsToTxn, and 2 when a leader adds on behalf of a TV2
     /// producer. The response is a [`TxnReply::AddPartitions`].
+    #[allow(clippy::too_many_arguments, reason = "the signature is released API")]
     pub fn add_partitions(
         &mut self,
         now: Now,
@@ -28,7 +29,7 @@ impl TxnCoordinator {
         partitions: Vec<TopicPartition>,
         client_version: i16,
     ) {
-        let producer = (producer_id, producer_epoch);
+        let producer = ProducerIdAndEpoch::new(producer_id, producer_epoch);
         match self.try_add(now, to, transactional_id, producer, partitions, client_version) {
             Ok(true) => {}
             Ok(false) => {
@@ -44,10 +45,11 @@ impl TxnCoordinator {
         now: Now,
         to: TxnReplyTo,
         transactional_id: &str,
-        (producer_id, producer_epoch): (ProducerId, ProducerEpoch),
+        producer: ProducerIdAndEpoch,
         partitions: Vec<TopicPartition>,
         client_version: i16,
     ) -> Result<bool, TxnError> {
+        let ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch } = producer;
         let (partition, entry) = self.lookup_entry(transactional_id)?;
         if entry.pending.is_some() {
             return Err(TxnError::ConcurrentTransactions);

@@ -4,7 +4,7 @@
 use alloc::sync::Arc;
 
 use super::in_flight::{Continuation, EndInitiator};
-use super::metadata::{EXHAUSTED_EPOCH, TV2, TransactionMetadata};
+use super::metadata::{EXHAUSTED_EPOCH, ProducerIdAndEpoch, TV2, TransactionMetadata};
 use super::{TransactionalId, TxnCoordinator, TxnError, TxnReply, TxnReplyTo, TxnState};
 use crate::io::RequestId;
 use crate::mark;
@@ -26,6 +26,7 @@ pub(crate) enum EndTxnAction {
 impl TxnCoordinator {
     /// Ends a producer's transaction. `v5` means EndTxn v5 or later. The response is a
     /// [`TxnReply::EndTxn`], sent once the decision is persisted and before any marker is written.
+    #[allow(clippy::too_many_arguments, reason = "the signature is released API")]
     pub fn end_txn(
         &mut self,
         now: Now,
@@ -36,7 +37,7 @@ impl TxnCoordinator {
         decision: TxnDecision,
         v5: bool,
     ) {
-        let producer = (producer_id, producer_epoch);
+        let producer = ProducerIdAndEpoch::new(producer_id, producer_epoch);
         match self.try_end(now, to, transactional_id, producer, decision, v5) {
             Ok(None) => {}
             Ok(Some(response)) => {
@@ -54,7 +55,7 @@ impl TxnCoordinator {
         now: Now,
         to: RequestId,
         transactional_id: &str,
-        producer: (ProducerId, ProducerEpoch),
+        producer: ProducerIdAndEpoch,
         decision: TxnDecision,
         v5: bool,
     ) -> Result<Option<(ProducerId, ProducerEpoch)>, TxnError> {
@@ -185,9 +186,10 @@ impl TxnCoordinator {
 pub(crate) fn validate_end_classic(
     metadata: &TransactionMetadata,
     pending: bool,
-    (producer_id, producer_epoch): (ProducerId, ProducerEpoch),
+    producer: ProducerIdAndEpoch,
     decision: TxnDecision,
 ) -> Result<EndTxnAction, TxnError> {
+    let ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch } = producer;
     use TxnDecision::{Abort, Commit};
     metadata.check_owner(producer_id, producer_epoch)?;
     if metadata.is_kept() {
@@ -222,9 +224,10 @@ pub(crate) fn validate_end_classic(
 pub(crate) fn validate_end_bumped(
     metadata: &TransactionMetadata,
     pending: bool,
-    (producer_id, producer_epoch): (ProducerId, ProducerEpoch),
+    producer: ProducerIdAndEpoch,
     decision: TxnDecision,
 ) -> Result<EndTxnAction, TxnError> {
+    let ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch } = producer;
     use TxnDecision::{Abort, Commit};
     if pending {
         return Err(TxnError::ConcurrentTransactions);

@@ -16,7 +16,9 @@
 //! KIP.
 
 use super::in_flight::{Continuation, EndInitiator};
-use super::metadata::{EXHAUSTED_EPOCH, NO_TIMEOUT_MS, TV2, TransactionMetadata};
+use super::metadata::{
+    EXHAUSTED_EPOCH, NO_TIMEOUT_MS, ProducerIdAndEpoch, TV2, TransactionMetadata,
+};
 use super::{TransactionalId, TxnCoordinator, TxnError, TxnReply, TxnReplyTo, TxnState};
 use crate::io::RequestId;
 use crate::mark;
@@ -51,8 +53,6 @@ pub struct InitProducerIdResult {
     /// identifies it. `None` if no transaction was open.
     pub ongoing: Option<(ProducerId, ProducerEpoch)>,
 }
-
-type ProducerIdAndEpoch = (ProducerId, ProducerEpoch);
 
 /// The validated options of an InitProducerId request.
 #[derive(Clone, Copy)]
@@ -90,7 +90,7 @@ impl TxnCoordinator {
         let expected = match (request.producer_id, request.producer_epoch) {
             (NO_PRODUCER_ID, NO_PRODUCER_EPOCH) => None,
             (NO_PRODUCER_ID, _) | (_, NO_PRODUCER_EPOCH) => return Err(TxnError::InvalidRequest),
-            producer => Some(producer),
+            (id, epoch) => Some(ProducerIdAndEpoch::new(id, epoch)),
         };
         let Some(id) = request.transactional_id else {
             return self.take_producer_id().map(Some);
@@ -170,9 +170,15 @@ impl TxnCoordinator {
                 self.fence(now, partition, id, EndInitiator::Fence(to))
             }
             TxnState::Empty | TxnState::CompleteCommit | TxnState::CompleteAbort => {
-                let (producer_id, epochs) = self.next_producer(&metadata, options.expected)?;
-                let target =
-                    metadata.prepare_init(producer_id, epochs, options.timeout_ms, now.wall_ms);
+                let (producer_id, (epoch, last_epoch)) =
+                    self.next_producer(&metadata, options.expected)?;
+                let target = metadata.prepare_init(
+                    producer_id,
+                    epoch,
+                    last_epoch,
+                    options.timeout_ms,
+                    now.wall_ms,
+                );
                 self.append_transition(partition, id, target, Continuation::RespondInit(to));
                 Ok(())
             }
@@ -187,8 +193,8 @@ impl TxnCoordinator {
         expected: Option<ProducerIdAndEpoch>,
     ) -> Result<(ProducerId, (ProducerEpoch, ProducerEpoch)), TxnError> {
         let epoch = metadata.producer_epoch;
-        let rotates = metadata.is_exhausted()
-            && expected.is_none_or(|(_, expected_epoch)| expected_epoch == epoch);
+        let rotates =
+            metadata.is_exhausted() && expected.is_none_or(|expected| expected.epoch == epoch);
         if rotates {
             mark!(TxnPidRotated);
             let last = if expected.is_some() { epoch } else { NO_PRODUCER_EPOCH };
@@ -205,10 +211,10 @@ impl TxnCoordinator {
     ) -> Result<ProducerIdAndEpoch, TxnError> {
         if metadata.is_exhausted() {
             mark!(TxnPidRotated);
-            Ok((self.take_producer_id()?, 0))
+            Ok(ProducerIdAndEpoch::new(self.take_producer_id()?, 0))
         } else {
             let (producer_id, epoch) = metadata.client();
-            Ok((producer_id, epoch + 1))
+            Ok(ProducerIdAndEpoch::new(producer_id, epoch + 1))
         }
     }
 }
@@ -216,7 +222,8 @@ impl TxnCoordinator {
 /// Returns whether a client may resume from the given producer id and epoch (`docs/protocol.md`
 /// §3.3 row 2). For an open two-phase transaction, only the owner may. Apache Kafka accepts any
 /// epoch of the producer id, which would let a fenced instance abort a prepared transaction.
-fn may_resume(metadata: &TransactionMetadata, (producer_id, epoch): ProducerIdAndEpoch) -> bool {
+fn may_resume(metadata: &TransactionMetadata, producer: ProducerIdAndEpoch) -> bool {
+    let ProducerIdAndEpoch { id: producer_id, epoch } = producer;
     if metadata.state == TxnState::Ongoing && metadata.is_two_phase() {
         return metadata.client() == (producer_id, epoch);
     }
@@ -237,8 +244,8 @@ fn increment_epoch(
     match expected {
         None => Ok((epoch + 1, NO_PRODUCER_EPOCH)),
         Some(_) if epoch == NO_PRODUCER_EPOCH => Ok((0, NO_PRODUCER_EPOCH)),
-        Some((_, expected)) if expected == epoch => Ok((epoch + 1, epoch)),
-        Some((_, expected)) if expected == metadata.last_producer_epoch => {
+        Some(expected) if expected.epoch == epoch => Ok((epoch + 1, epoch)),
+        Some(expected) if expected.epoch == metadata.last_producer_epoch => {
             mark!(TxnInitRetryAnswered);
             Ok((epoch, metadata.last_producer_epoch))
         }

@@ -25,6 +25,22 @@ pub(crate) const NO_TIMEOUT_MS: i32 = i32::MAX;
 /// The first transaction version in which every transaction has its own epoch (KIP-890).
 pub(crate) const TV2: i16 = 2;
 
+/// A producer id with one of its epochs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ProducerIdAndEpoch {
+    /// The producer id.
+    pub(crate) id: ProducerId,
+    /// The producer epoch.
+    pub(crate) epoch: ProducerEpoch,
+}
+
+impl ProducerIdAndEpoch {
+    /// Pairs a producer id with an epoch.
+    pub(crate) const fn new(id: ProducerId, epoch: ProducerEpoch) -> Self {
+        Self { id, epoch }
+    }
+}
+
 /// The state of one transactional id.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct TransactionMetadata {
@@ -171,7 +187,8 @@ impl TransactionMetadata {
     pub(crate) fn prepare_init(
         &self,
         producer_id: ProducerId,
-        (epoch, last_epoch): (ProducerEpoch, ProducerEpoch),
+        epoch: ProducerEpoch,
+        last_epoch: ProducerEpoch,
         timeout_ms: i32,
         now_ms: i64,
     ) -> Self {
@@ -198,10 +215,11 @@ impl TransactionMetadata {
     /// owner. This can remove the transaction's timeout, but never adds one.
     pub(crate) fn prepare_keep(
         &self,
-        (next_producer_id, next_producer_epoch): (ProducerId, ProducerEpoch),
+        producer: ProducerIdAndEpoch,
         timeout_ms: i32,
         now_ms: i64,
     ) -> Self {
+        let ProducerIdAndEpoch { id: next_producer_id, epoch: next_producer_epoch } = producer;
         let no_timeout = timeout_ms == NO_TIMEOUT_MS;
         Self {
             next_producer_id,

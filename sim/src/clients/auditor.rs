@@ -275,7 +275,7 @@ impl Auditor {
         asked_us: u64,
     ) {
         let (part, from, committed) = key;
-        let Ok(Some(mut fetched)) = read_fetch(response, key, asked_us) else {
+        let Ok(Some(mut fetched)) = read_fetch(response, from, committed, asked_us) else {
             self.status = "malformed Fetch response".to_owned();
             self.next_us = env.now_us + 500_000;
             return env.wake(self.client, self.next_us);

@@ -99,6 +99,8 @@ pub(crate) const UNSTABLE_OFFSET_COMMIT: i16 = 88;
 pub(crate) const PRODUCER_FENCED: i16 = 90;
 /// `ErrorCode::UnknownTopicId`.
 pub(crate) const UNKNOWN_TOPIC_ID: i16 = 100;
+/// `ErrorCode::TransactionalIdNotFound`.
+pub(crate) const TRANSACTIONAL_ID_NOT_FOUND: i16 = 105;
 /// `ErrorCode::FencedMemberEpoch`.
 pub(crate) const FENCED_MEMBER_EPOCH: i16 = 110;
 /// `ErrorCode::UnreleasedInstanceId`.

@@ -170,7 +170,16 @@ impl FetchSessionConsumer {
         }
         let max = 300 + env.choices.of(self.client).below(Label::Count, 6_000) as i32;
         let at = (self.id, self.epoch);
-        let request = fetch_in_session(at, &wanted, &forgotten, self.committed, 200, max);
+        let (session_id, session_epoch) = at;
+        let request = fetch_in_session(
+            session_id,
+            session_epoch,
+            &wanted,
+            &forgotten,
+            self.committed,
+            200,
+            max,
+        );
         self.session.call(env, SessionConsumerCall::Fetch, 12, request);
     }
 

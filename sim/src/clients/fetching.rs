@@ -7,9 +7,6 @@ use verdict_core::wire::{Request, Response};
 use crate::history::{ObservedFetch, PartitionNumber, parse_batches};
 use crate::requests::topic_name;
 
-/// A fetch session ID and epoch (KIP-227). (0, -1) means no session, and (0, 0) requests a new one.
-pub(super) type FetchSessionMetadata = (i32, i32);
-
 /// Builds a Fetch request for one partition, without a session.
 pub(crate) fn fetch(
     part: PartitionNumber,
@@ -18,14 +15,15 @@ pub(crate) fn fetch(
     wait_ms: i32,
     max: i32,
 ) -> Request {
-    fetch_in_session((0, -1), &[(part, from, -1)], &[], committed, wait_ms, max)
+    fetch_in_session(0, -1, &[(part, from, -1)], &[], committed, wait_ms, max)
 }
 
 /// Builds a Fetch request in a session. Each entry of `wanted` is a partition, a fetch offset and
 /// the last fetched leader epoch (-1 if unknown). `forgotten` lists the partitions to remove from
 /// the session.
 pub(super) fn fetch_in_session(
-    (session_id, session_epoch): FetchSessionMetadata,
+    session_id: i32,
+    session_epoch: i32,
     wanted: &[(PartitionNumber, i64, i32)],
     forgotten: &[PartitionNumber],
     committed: bool,
@@ -117,7 +115,8 @@ pub(super) fn read_fetches(
 /// batches are malformed.
 pub(crate) fn read_fetch(
     response: &Response,
-    (_, from, committed): (PartitionNumber, i64, bool),
+    from: i64,
+    committed: bool,
     asked_us: u64,
 ) -> Result<Option<ObservedFetch>, ()> {
     match read_fetches(response, |_| from, committed, asked_us).pop() {

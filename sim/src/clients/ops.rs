@@ -237,7 +237,8 @@ pub(crate) fn draw_transactions(choices: &mut impl Choices, of: TxnWorkload) -> 
         ops.push(ClientOp::Commit);
     }
     if choices.below(Label::Size, 40) == 39 {
-        ops.extend(long_transaction(choices, parts, long));
+        let (least, span) = long;
+        ops.extend(long_transaction(choices, parts, least, span));
     }
     for _ in 0..count {
         ops.push(ClientOp::Begin);
@@ -315,7 +316,8 @@ fn draw_send(choices: &mut impl Choices, parts: PartitionNumber) -> ClientOp {
 fn long_transaction(
     choices: &mut impl Choices,
     parts: PartitionNumber,
-    (least, span): (u32, u32),
+    least: u32,
+    span: u32,
 ) -> Vec<ClientOp> {
     let batches = least + choices.below(Label::Count, span);
     let mut ops = vec![ClientOp::Begin];

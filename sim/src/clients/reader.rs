@@ -128,8 +128,8 @@ impl SimpleConsumer {
             }
             return self.schedule_next(env);
         }
-        let key = (part, self.positions[at], self.committed);
-        match read_fetch(&response, key, call.asked_us) {
+        let (from, committed) = (self.positions[at], self.committed);
+        match read_fetch(&response, from, committed, call.asked_us) {
             Ok(Some(fetched)) => {
                 self.empty_fetches += 1;
                 if let Some(last) = fetched.batches.last() {

@@ -14,7 +14,7 @@ use super::{TOPIC, code_of};
 use crate::choices::{Choices, Label};
 use crate::env::Env;
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
-use crate::requests::{init_producer_id, produce};
+use crate::requests::{ProducerIdAndEpoch, init_producer_id, produce};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RestrictedCall {
@@ -70,8 +70,8 @@ impl RestrictedClient {
         let part = env.choices.of(self.client).below(Label::Target, parts) as PartitionNumber;
         let operation = env.choices.of(self.client).below(Label::Operation, 9);
         if operation == 8 {
-            let request = init_producer_id(None, 0, (-1, -1));
-            return self.session.call_within(env, RestrictedCall::Init, (4, request), 0);
+            let request = init_producer_id(None, 0, ProducerIdAndEpoch::NONE);
+            return self.session.call_within(env, RestrictedCall::Init, 4, request, 0);
         }
         if operation.is_multiple_of(2) {
             let from = self.positions[usize::from(part)];
@@ -80,7 +80,8 @@ impl RestrictedClient {
             return self.session.call_within(
                 env,
                 RestrictedCall::Read { part, from },
-                (12, request),
+                12,
+                request,
                 0,
             );
         }
@@ -90,7 +91,7 @@ impl RestrictedClient {
         let (pid, epoch, sequence) = (-1, -1, -1);
         env.note(self.client, Event::Sent { app, part, txn: None, pid, epoch, sequence });
         let request = produce(None, part, records, 5_000);
-        self.session.call_within(env, RestrictedCall::Write { app }, (9, request), 0);
+        self.session.call_within(env, RestrictedCall::Write { app }, 9, request, 0);
     }
 
     pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
@@ -114,7 +115,7 @@ impl RestrictedClient {
         }
         match (call.kind, code) {
             (RestrictedCall::Read { part, from }, NONE) => {
-                if let Ok(Some(fetched)) = read_fetch(&response, (part, from, false), asked_us) {
+                if let Ok(Some(fetched)) = read_fetch(&response, from, false, asked_us) {
                     if let Some(last) = fetched.batches.last() {
                         self.positions[usize::from(part)] = last.last + 1;
                     }

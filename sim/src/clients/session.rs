@@ -118,7 +118,7 @@ impl<K> ClientSession<K> {
 
     /// Queues a request and sends it as soon as possible.
     pub(super) fn call(&mut self, env: &mut Env, kind: K, version: i16, request: Request) {
-        self.call_within(env, kind, (version, request), self.timeouts.delivery_us);
+        self.call_within(env, kind, version, request, self.timeouts.delivery_us);
     }
 
     /// Like [`Self::call`], but with the given delivery timeout in microseconds.
@@ -126,7 +126,8 @@ impl<K> ClientSession<K> {
         &mut self,
         env: &mut Env,
         kind: K,
-        (version, request): (i16, Request),
+        version: i16,
+        request: Request,
         delivery_us: u64,
     ) {
         self.calls.push_back(ClientCall {

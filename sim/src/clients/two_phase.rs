@@ -21,10 +21,9 @@ use super::records::{BatchProducer, batch, validated};
 use super::session::{ClientCall, ClientSession};
 use crate::choices::{Choices, Label};
 use crate::env::Env;
-use crate::env::external_database::ProducerIdAndEpoch;
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber, TxnNumber};
 use crate::requests as ask;
-use crate::requests::{base_offset, text};
+use crate::requests::{ProducerIdAndEpoch, base_offset, text};
 
 /// The purpose of a request.
 #[derive(Clone, Debug)]
@@ -100,7 +99,7 @@ impl TwoPhaseClient {
             session: ClientSession::new(client, 5),
             stage: TwoPhaseStage::Starting,
             instance: 0,
-            identity: (-1, -1),
+            identity: ProducerIdAndEpoch::NONE,
             sequences: BTreeMap::new(),
             failed: false,
             planned_commits: planned_commits.into(),
@@ -208,18 +207,19 @@ impl TwoPhaseClient {
     fn initialized(&mut self, env: &mut Env, asked_us: u64, response: &Response) {
         let Response::InitProducerId(data) = response else { return };
         let (pid, epoch) = (data.producer_id, data.producer_epoch);
-        self.set_producer((pid, epoch));
+        self.set_producer(ProducerIdAndEpoch::new(pid, epoch));
         env.trace_line(self.client, || format!("is initialized as producer {pid} epoch {epoch}"));
-        let found = (data.ongoing_txn_producer_id, data.ongoing_txn_producer_epoch);
+        let found =
+            ProducerIdAndEpoch::new(data.ongoing_txn_producer_id, data.ongoing_txn_producer_epoch);
         let id = self.id.1;
-        if found.0 < 0 {
+        if found.pid < 0 {
             // All markers have been written, so the partition leaders know about the fencing too.
             env.note(self.client, Event::Initialized { id, pid, epoch });
             self.stage = TwoPhaseStage::Idle;
             return;
         }
         let txn = env.outside.txn_of(id, found);
-        let (pid, epoch) = found;
+        let ProducerIdAndEpoch { pid, epoch } = found;
         env.note(self.client, Event::Kept { id, pid, epoch, txn, asked_us });
         let Some(txn) = txn else { return self.restart(env) };
         self.decide(env, txn, found, false);
@@ -243,7 +243,7 @@ impl TwoPhaseClient {
             return;
         };
         env.note(self.client, Event::Ended { txn, commit, outcome: OpOutcome::Ok });
-        self.set_producer((data.producer_id, data.producer_epoch));
+        self.set_producer(ProducerIdAndEpoch::new(data.producer_id, data.producer_epoch));
         self.stage = TwoPhaseStage::Idle;
         self.checking_liveness &= !commit;
     }
@@ -358,7 +358,7 @@ impl TwoPhaseClient {
     fn send(&mut self, env: &mut Env, txn: TxnNumber) {
         let part = env.choices.of(self.client).below(Label::Target, u32::from(self.parts))
             as PartitionNumber;
-        let (pid, epoch) = self.identity;
+        let ProducerIdAndEpoch { pid, epoch } = self.identity;
         let next = self.sequences.entry(part).or_insert(0);
         let sequence = *next;
         *next += 1;

@@ -9,9 +9,7 @@
 use std::collections::BTreeMap;
 
 use crate::history::TxnNumber;
-
-/// A producer ID and epoch, as stored in a database.
-pub(crate) type ProducerIdAndEpoch = (i64, i16);
+use crate::requests::ProducerIdAndEpoch;
 
 /// The external databases, keyed by the number of their transactional ID.
 #[derive(Clone, Debug, Default)]
@@ -67,10 +65,10 @@ mod tests {
     fn decision_is_final_and_only_newest_instance_decides() {
         let mut databases = ExternalDatabases::default();
         let first = databases.take_over(1);
-        assert_eq!(databases.decide(1, first, (7, 0), true), Some(true));
+        assert_eq!(databases.decide(1, first, ProducerIdAndEpoch::new(7, 0), true), Some(true));
         let second = databases.take_over(1);
-        assert_eq!(databases.decide(1, first, (7, 1), true), None);
-        assert_eq!(databases.decide(1, second, (7, 0), false), Some(true));
-        assert_eq!(databases.decide(1, second, (7, 1), false), Some(false));
+        assert_eq!(databases.decide(1, first, ProducerIdAndEpoch::new(7, 1), true), None);
+        assert_eq!(databases.decide(1, second, ProducerIdAndEpoch::new(7, 0), false), Some(true));
+        assert_eq!(databases.decide(1, second, ProducerIdAndEpoch::new(7, 1), false), Some(false));
     }
 }

@@ -20,7 +20,8 @@ use self::scripted_faults::{FaultAction, ScriptedFaults};
 use self::txn_requests::TxnRequests;
 use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};
 use crate::history::{ClientId, Event, History, PartitionNumber, TxnNumber};
-use crate::requests::is_safe_when_late;
+use crate::requests::{RequestKey, is_safe_when_late};
+use crate::timeline::ApiResponse;
 use crate::timeline::display::api_name;
 use crate::trace::{Trace, TraceEventKind, mix};
 
@@ -361,7 +362,7 @@ impl Env {
             || self.fires(client, Label::RequestLost, Fault::RequestLost)
         {
             self.trace_line(client, || format!("  {api} is lost"));
-            self.add_request_to_timeline((client, conn, corr), &request, None);
+            self.add_request_to_timeline(client, RequestKey { conn, corr }, &request, None);
             self.break_link(conn);
             return false;
         }
@@ -377,13 +378,13 @@ impl Env {
             latency_us += self.choices.of(client).between(Label::LongDelay, 500_000, 9_000_000);
             self.trace_line(client, || format!("  {api} is delayed by {latency_us} us"));
         }
-        self.note_request((client, conn, corr), version, &request, false);
+        self.note_request(client, RequestKey { conn, corr }, version, &request, false);
         let repeated = self.maybe_duplicate(client, version, &request, latency_us);
         let now_us = self.now_us;
         let Some(link) = self.links.get_mut(&conn) else { return repeated };
         let at = (now_us + latency_us).max(link.to_broker_us + 1);
         link.to_broker_us = at;
-        self.add_request_to_timeline((client, conn, corr), &request, Some(at));
+        self.add_request_to_timeline(client, RequestKey { conn, corr }, &request, Some(at));
         let request = Box::new(request);
         self.queue.push(at, ScheduledEvent::RequestArrives { conn, corr, version, request });
         repeated
@@ -416,8 +417,13 @@ impl Env {
         });
         let broker = self.route_now(client, request);
         let conn = self.connect(client, broker);
-        self.note_request((client, conn, 0), version, request, true);
-        self.add_request_to_timeline((client, conn, 0), request, Some(self.now_us + delay_us));
+        self.note_request(client, RequestKey { conn, corr: 0 }, version, request, true);
+        self.add_request_to_timeline(
+            client,
+            RequestKey { conn, corr: 0 },
+            request,
+            Some(self.now_us + delay_us),
+        );
         let request = Box::new(request.clone());
         let again = ScheduledEvent::RequestArrives { conn, corr: 0, version, request };
         self.queue.push(self.now_us + delay_us, again);
@@ -479,7 +485,7 @@ impl Env {
             || self.fires(client, Label::ResponseLost, Fault::ResponseLost)
         {
             self.trace_line(client, || format!("  {api} response is lost"));
-            self.add_response_to_timeline((client, conn, corr), (api, &response), None);
+            self.add_response_to_timeline(client, RequestKey { conn, corr }, api, &response, None);
             return self.break_link(conn);
         }
         let mut latency_us = self.choices.of(client).between(Label::Latency, 50, 1_000);
@@ -497,7 +503,7 @@ impl Env {
         let Some(link) = self.links.get_mut(&conn) else { return };
         let at = (now_us + latency_us).max(link.to_client_us + 1);
         link.to_client_us = at;
-        self.add_response_to_timeline((client, conn, corr), (api, &response), Some(at));
+        self.add_response_to_timeline(client, RequestKey { conn, corr }, api, &response, Some(at));
         let response = Box::new(response);
         self.queue.push(
             at,
@@ -577,26 +583,36 @@ impl Env {
 
     fn add_request_to_timeline(
         &mut self,
-        (client, conn, corr): (ClientId, ConnId, u32),
+        client: ClientId,
+        key: RequestKey,
         request: &Request,
         at_us: Option<u64>,
     ) {
-        let broker = self.broker_of(conn);
+        let broker = self.broker_of(key.conn);
         let now_us = self.now_us;
         self.trace.update_timeline(|timeline| {
-            timeline.client_request(now_us, client, (conn, corr), broker, request, at_us)
+            timeline.client_request(now_us, client, key, broker, request, at_us)
         });
     }
 
     fn add_response_to_timeline(
         &mut self,
-        (client, conn, corr): (ClientId, ConnId, u32),
-        response: (&str, &Response),
+        client: ClientId,
+        key: RequestKey,
+        api: &str,
+        response: &Response,
         at_us: Option<u64>,
     ) {
-        let route = (self.broker_of(conn), client);
+        let broker = self.broker_of(key.conn);
         self.trace.update_timeline(|timeline| {
-            timeline.client_response(self.now_us, route, (conn, corr), response, at_us)
+            timeline.client_response(
+                self.now_us,
+                broker,
+                client,
+                key,
+                ApiResponse { api, body: response },
+                at_us,
+            )
         });
     }
 

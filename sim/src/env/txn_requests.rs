@@ -14,7 +14,7 @@ use verdict_core::wire::{Request, Response, code_of};
 use crate::disk::AgedEpochs;
 use crate::env::Env;
 use crate::history::{ClientId, Event, PartitionNumber, TxnRequestKind};
-use crate::requests::TOPIC;
+use crate::requests::{RequestKey, TOPIC};
 
 /// The known transactional ids and the outstanding requests for them.
 #[derive(Clone, Debug, Default)]
@@ -91,11 +91,13 @@ impl Env {
     /// about.
     pub(crate) fn note_request(
         &mut self,
-        (client, conn, corr): (ClientId, ConnId, u32),
+        client: ClientId,
+        key: RequestKey,
         version: i16,
         request: &Request,
         is_duplicate: bool,
     ) {
+        let RequestKey { conn, corr } = key;
         if self.forgets_ids() {
             return;
         }
@@ -118,8 +120,9 @@ impl Env {
     }
 
     /// Records that the node started to handle an attempt.
-    pub(crate) fn note_begun(&mut self, broker: usize, at: (ConnId, u32), request: &Request) {
-        let coordinated = self.begin_request(broker, at, request);
+    pub(crate) fn note_begun(&mut self, broker: usize, key: RequestKey, request: &Request) {
+        let coordinated = self.begin_request(broker, key, request);
+        let at = (key.conn, key.corr);
         let counts = coordinated.is_some() || !self.is_cluster();
         if counts && self.txn_requests.outstanding.contains(&at) {
             self.txn_requests.begun.insert(at, coordinated);

@@ -198,7 +198,7 @@ impl ScenarioFile {
             if entry.kind == members::KIND {
                 let before = &self.clients[..clients.len()];
                 let nth = before.iter().filter(|entry| entry.kind == members::KIND).count();
-                clients.push(members::member((client, nth as u32), entry, &self.cluster)?);
+                clients.push(members::member(client, nth as u32, entry, &self.cluster)?);
                 continue;
             }
             let kind = match entry.kind.as_str() {

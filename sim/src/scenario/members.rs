@@ -32,7 +32,8 @@ pub(super) fn properties(session_ms: i32) -> BTreeMap<String, String> {
 
 /// Builds the file's `nth` member.
 pub(super) fn member(
-    (client, nth): (ClientId, u32),
+    client: ClientId,
+    nth: u32,
     entry: &ClientEntry,
     cluster: &ClusterEntry,
 ) -> Result<Client, ScenarioError> {

@@ -18,6 +18,7 @@ use verdict_page::{DeliveryStatus, LaneId, LaneKind, StepId, StepKind, Timeline}
 use self::events::TransactionIndex;
 use self::nodes::ObservedBrokers;
 use crate::history::{ClientId, PartitionNumber};
+use crate::requests::RequestKey;
 
 /// A message that is in flight for longer than this is shown as late. Without a fault, delivery
 /// takes at most a millisecond.
@@ -25,6 +26,15 @@ const LATE_US: u64 = 100_000;
 
 /// Identifies a message by its connection, its correlation ID and whether it is a response.
 type MessageKey = (ConnId, u32, bool);
+
+/// A response and the name of its API.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ApiResponse<'a> {
+    /// The name of the API.
+    pub(crate) api: &'a str,
+    /// The response.
+    pub(crate) body: &'a Response,
+}
 
 /// Builds the timeline of a run.
 #[derive(Clone, Debug, Default)]
@@ -100,11 +110,12 @@ impl TimelineBuilder {
         &mut self,
         now_us: u64,
         client: ClientId,
-        (conn, corr): (ConnId, u32),
+        key: RequestKey,
         broker: usize,
         request: &Request,
         arrives_us: Option<u64>,
     ) {
+        let RequestKey { conn, corr } = key;
         if self.crashed.remove(&client) {
             self.client(now_us, client, StepKind::Ready, "has restarted");
         }
@@ -113,7 +124,8 @@ impl TimelineBuilder {
         self.add_message(
             now_us,
             (conn, corr, false),
-            (from, self.brokers[broker]),
+            from,
+            self.brokers[broker],
             label,
             arrives_us,
         );
@@ -123,45 +135,52 @@ impl TimelineBuilder {
     pub(crate) fn client_response(
         &mut self,
         now_us: u64,
-        (broker, client): (usize, ClientId),
-        (conn, corr): (ConnId, u32),
-        (api, response): (&str, &Response),
+        broker: usize,
+        client: ClientId,
+        key: RequestKey,
+        response: ApiResponse<'_>,
         arrives_us: Option<u64>,
     ) {
-        let route = (self.brokers[broker], self.clients[usize::from(client)]);
+        let ApiResponse { api, body: response } = response;
+        let RequestKey { conn, corr } = key;
+        let (sender, receiver) = (self.brokers[broker], self.clients[usize::from(client)]);
         let label = labels::response_label(api, response);
-        self.add_message(now_us, (conn, corr, true), route, label, arrives_us);
+        self.add_message(now_us, (conn, corr, true), sender, receiver, label, arrives_us);
     }
 
     /// Adds a request between brokers.
     pub(crate) fn broker_request(
         &mut self,
         now_us: u64,
-        (from, to): (usize, usize),
+        from: usize,
+        to: usize,
         conn: ConnId,
         request: &Request,
         arrives_us: Option<u64>,
     ) {
-        let route = (self.brokers[from], self.brokers[to]);
+        let (sender, receiver) = (self.brokers[from], self.brokers[to]);
         // Pass an ID that no client has, so that no client's transaction is looked up.
         let label = labels::request_label(request, &self.txn_index, ClientId::MAX);
-        self.add_message(now_us, (conn, 0, false), route, label, arrives_us);
+        self.add_message(now_us, (conn, 0, false), sender, receiver, label, arrives_us);
     }
 
     /// Adds a response between brokers.
     pub(crate) fn broker_response(
         &mut self,
         now_us: u64,
-        (from, to): (usize, usize),
+        from: usize,
+        to: usize,
         conn: ConnId,
-        (api, response): (&str, &Response),
+        response: ApiResponse<'_>,
         arrives_us: Option<u64>,
     ) {
-        let route = (self.brokers[from], self.brokers[to]);
+        let ApiResponse { api, body: response } = response;
+        let (sender, receiver) = (self.brokers[from], self.brokers[to]);
         self.add_message(
             now_us,
             (conn, 0, true),
-            route,
+            sender,
+            receiver,
             labels::response_label(api, response),
             arrives_us,
         );
@@ -171,7 +190,8 @@ impl TimelineBuilder {
         &mut self,
         now_us: u64,
         message: MessageKey,
-        (from, to): (LaneId, LaneId),
+        from: LaneId,
+        to: LaneId,
         label: labels::MessageLabel,
         arrives_us: Option<u64>,
     ) {

@@ -97,7 +97,8 @@ impl TimelineBuilder {
     pub(crate) fn observe(
         &mut self,
         now_us: u64,
-        (broker, incarnation): (usize, u32),
+        broker: usize,
+        incarnation: u32,
         view: NodeView<'_>,
         wall_ms: i64,
     ) {

@@ -18,7 +18,6 @@ mod power_loss;
 mod shadow_recovery;
 mod stepper;
 
-use verdict_core::io::ConnId;
 use verdict_core::marks::Mark;
 use verdict_core::wire::Response;
 
@@ -35,10 +34,12 @@ use crate::clients::{Auditor, Client};
 pub use crate::compat::world::*;
 use crate::disk::SimDisk;
 pub use crate::env::Env;
+use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::scripted_faults::{FaultAction, ScriptedFaults};
 use crate::history::{ClientId, Event, History};
 use crate::marks;
+use crate::requests::RequestKey;
 use crate::trace::{Trace, TraceEventKind};
 
 /// The phase of a run.
@@ -294,7 +295,7 @@ impl World {
             ScheduledEvent::ResponseArrives { client, conn, corr, api, of_old, response } => {
                 if !env.handle_lookup_response(conn, &response) {
                     env.response_is_stale = of_old;
-                    self.deliver_response(client, (conn, corr), api, *response);
+                    self.deliver_response(client, RequestKey { conn, corr }, api, *response);
                 }
             }
             ScheduledEvent::RequestArrives { conn, corr, version, request } => {
@@ -338,10 +339,10 @@ impl World {
                 }
             }
             ScheduledEvent::Confirm { broker, incarnation, id, changes } => {
-                env.commit((broker, incarnation), id, changes);
+                env.commit(BrokerIncarnation { broker, incarnation }, id, changes);
             }
             ScheduledEvent::Bucket { broker, incarnation, ticket, op, fate } => {
-                env.apply_bucket_op((broker, incarnation), ticket, (*op, fate));
+                env.apply_bucket_op(BrokerIncarnation { broker, incarnation }, ticket, *op, fate);
             }
             ScheduledEvent::LeaderUpdate { broker } => self.brokers[broker].send_leader_update(env),
             ScheduledEvent::PeerTimeout { conn } => {
@@ -355,10 +356,11 @@ impl World {
     fn deliver_response(
         &mut self,
         client: ClientId,
-        (conn, corr): (ConnId, u32),
+        key: RequestKey,
         api: &str,
         response: Response,
     ) {
+        let RequestKey { conn, corr } = key;
         let env = &mut self.env;
         env.responding_broker = env.broker_of(conn);
         env.trace.update_timeline(|timeline| timeline.mark_arrived(env.now_us, (conn, corr, true)));

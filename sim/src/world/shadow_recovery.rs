@@ -18,6 +18,7 @@ use verdict_core::wire::{Request, Response};
 
 use super::file_regions;
 use crate::choices::{ChoiceSource, FaultProfile};
+use crate::clients::error_codes::{NONE, OFFSET_OUT_OF_RANGE, UNKNOWN_TOPIC_OR_PARTITION};
 use crate::clients::{TOPIC, code_of, fetch, list_offsets, listed_offset, read_fetch};
 use crate::disk::SimDisk;
 use crate::env::cluster::bucket::SimBucket;
@@ -178,16 +179,15 @@ impl ShadowNode {
             let request = fetch(part, from, false, 0, MAX_BYTES);
             let Some(response) = self.request(12, request) else { break };
             match code_of(&response) {
-                0 => {}
-                // OFFSET_OUT_OF_RANGE: the earlier records were deleted.
-                1 => {
+                NONE => {}
+                // The earlier records were deleted.
+                OFFSET_OUT_OF_RANGE => {
                     let Some(found) = self.request(7, list_offsets(TOPIC, part, -2)) else { break };
                     from = listed_offset(&found).unwrap_or(from);
                     continue;
                 }
-                // UNKNOWN_TOPIC_OR_PARTITION. A clustered broker creates the topic asynchronously,
-                // so it is retried.
-                3 if !self.is_clustered => {
+                // A clustered broker creates the topic asynchronously, so it is retried.
+                UNKNOWN_TOPIC_OR_PARTITION if !self.is_clustered => {
                     return Event::Recovered { part, log_start: 0, batches };
                 }
                 _ => {
@@ -195,9 +195,8 @@ impl ShadowNode {
                     continue;
                 }
             }
-            let key = (part, from, false);
             let Ok(Some(ObservedFetch { high_watermark, log_start, batches: more, .. })) =
-                read_fetch(&response, key, 0)
+                read_fetch(&response, from, false, 0)
             else {
                 break;
             };

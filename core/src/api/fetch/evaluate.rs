@@ -327,7 +327,8 @@ pub(crate) fn on_read_done(
     broker: &mut ApiBroker,
     context: RequestContext,
     mut fetch: DelayedFetch,
-    (topic, partition): (usize, usize),
+    topic: usize,
+    partition: usize,
     result: Result<ReadBatches, StorageError>,
 ) {
     fetch.pending_reads -= 1;

@@ -11,7 +11,7 @@ impl ApiBroker {
     pub(in crate::api) fn charge_produce(&mut self, context: &RequestContext, bytes: usize) -> i32 {
         let key = QuotaKey::ProducerByteRate;
         let limit = self.quota_for(context, key);
-        limit.map_or(0, |limit| self.charge(context, key, limit, bytes))
+        limit.map_or(0, |(entity_key, limit)| self.charge(context, key, entity_key, limit, bytes))
     }
 
     /// Charges fetched bytes to the client's quota. Returns the throttle time in ms and whether the
@@ -32,7 +32,7 @@ impl ApiBroker {
             self.window(),
             self.now.at.as_ms(),
         );
-        let throttle_ms = self.charge(context, key, (entity_key.clone(), limit), bytes);
+        let throttle_ms = self.charge(context, key, entity_key.clone(), limit, bytes);
         if throttle_ms > 0 && !is_first {
             self.clients.quota_meters.refund(key, &entity_key, bytes as f64);
         }
@@ -71,7 +71,8 @@ impl ApiBroker {
         &mut self,
         context: &RequestContext,
         key: QuotaKey,
-        (entity_key, limit): (QuotaEntityKey, f64),
+        entity_key: QuotaEntityKey,
+        limit: f64,
         bytes: usize,
     ) -> i32 {
         if bytes == 0 {

@@ -9,7 +9,9 @@ use alloc::vec::Vec;
 
 use super::state::{LeaderLoad, LeaderLoadStep as Step};
 use crate::broker::{Broker, BrokerTimer, EventSink, OnPersisted};
-use crate::cluster::{LeaderAssignment, PartitionLeader, RemotePrefix, UploadedSegments};
+use crate::cluster::{
+    LeaderAssignment, Leadership, PartitionLeader, RemotePrefix, UploadedSegments,
+};
 use crate::mark;
 use crate::partition::Partition;
 use crate::store::{RecoveredLog, TurnId, summary_of};
@@ -261,7 +263,7 @@ impl<L: EventSink> Broker<L> {
 
     /// Registers new remote segments of a log that this broker leads or is about to lead.
     pub(super) fn on_segments_uploaded(&mut self, uploaded: UploadedSegments) {
-        let (id, epoch) = uploaded.leadership;
+        let Leadership { partition: id, epoch } = uploaded.leadership;
         let load = self.cluster.as_mut().and_then(|own| own.leader_loads.get_mut(&id));
         if let Some(load) = load.filter(|load| load.lead.epoch == epoch) {
             return load.uploaded.push(uploaded);

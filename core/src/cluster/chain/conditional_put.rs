@@ -9,9 +9,9 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use crate::cluster::Backoff;
 use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
-use crate::cluster::chain::object::{self, BucketObjectKind, ObjectHeader};
-use crate::cluster::{Backoff, Incarnation};
+use crate::cluster::chain::object::{self, ObjectHeader};
 use crate::time::Timestamp;
 
 /// A conditional PUT in progress.
@@ -38,12 +38,9 @@ pub(crate) enum PutStep {
 }
 
 impl ConditionalPut {
-    pub(crate) fn new(
-        key: String,
-        (kind, writer, nonce): (BucketObjectKind, Incarnation, u128),
-        content: Vec<Bytes>,
-    ) -> Self {
-        let data = object::pack(ObjectHeader { kind, writer, nonce }, content);
+    pub(crate) fn new(key: String, header: ObjectHeader, content: Vec<Bytes>) -> Self {
+        let ObjectHeader { nonce, .. } = header;
+        let data = object::pack(header, content);
         Self { key, data, nonce, verify_by_get: false, backoff: Backoff::default() }
     }
 
@@ -81,10 +78,16 @@ impl ConditionalPut {
 mod tests {
     use super::*;
     use crate::batch::join;
+    use crate::cluster::Incarnation;
     use crate::cluster::bucket::UnknownOutcome;
+    use crate::cluster::chain::object::BucketObjectKind;
 
     fn new_put() -> ConditionalPut {
-        ConditionalPut::new("a".into(), (BucketObjectKind::Journal, Incarnation(3), 5), Vec::new())
+        ConditionalPut::new(
+            "a".into(),
+            ObjectHeader { kind: BucketObjectKind::Journal, writer: Incarnation(3), nonce: 5 },
+            Vec::new(),
+        )
     }
 
     #[test]

@@ -12,11 +12,20 @@ use alloc::vec::Vec;
 
 use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
 use crate::cluster::chain::conditional_put::{ConditionalPut, PutStep};
-use crate::cluster::chain::object::{BucketObjectKind, is_seal};
+use crate::cluster::chain::object::{BucketObjectKind, ObjectHeader, is_seal};
 use crate::cluster::keys::{self, JournalListing};
 use crate::cluster::{Backoff, Incarnation};
 use crate::mark;
 use crate::time::Timestamp;
+
+/// The values that identify the writer in the header of a seal.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SealWriter {
+    /// The incarnation that writes the seal.
+    pub(crate) incarnation: Incarnation,
+    /// A value that is unique among the objects of the chain.
+    pub(crate) nonce: u128,
+}
 
 /// The next step of a failure detector.
 #[derive(Clone, Debug)]
@@ -140,11 +149,11 @@ impl FailureDetector {
     }
 
     /// Handles the result of the last operation. Returns the number of the seal once the
-    /// incarnation is sealed. `writer` and `nonce` are used if a seal is to be written next.
+    /// incarnation is sealed. `writer` is used if a seal is to be written next.
     pub(crate) fn on_result(
         &mut self,
         now: Timestamp,
-        (writer, nonce): (Incarnation, u128),
+        writer: SealWriter,
         result: BucketResult,
     ) -> Option<u64> {
         self.is_waiting = false;
@@ -179,18 +188,14 @@ impl FailureDetector {
             }
             (DetectorStep::Probing(_), _) => self.step = DetectorStep::Listing,
             (DetectorStep::Listing, BucketOutcome::Keys(listed)) => {
-                self.on_listed(
-                    now,
-                    JournalListing::parse(self.incarnation, &listed).end,
-                    (writer, nonce),
-                );
+                self.on_listed(now, JournalListing::parse(self.incarnation, &listed).end, writer);
                 self.missed_at = now;
             }
             (DetectorStep::CheckingLastObject, BucketOutcome::Bytes(bytes)) if is_seal(&bytes) => {
                 self.end -= 1;
                 self.step = DetectorStep::ValidatingSeal;
             }
-            (DetectorStep::CheckingLastObject, _) => self.seal((writer, nonce)),
+            (DetectorStep::CheckingLastObject, _) => self.seal(writer),
             (DetectorStep::ValidatingSeal, BucketOutcome::Keys(listed)) => {
                 let found = JournalListing::parse(self.incarnation, &listed);
                 if !found.is_checkpointed(self.end) {
@@ -205,7 +210,7 @@ impl FailureDetector {
         None
     }
 
-    fn on_listed(&mut self, now: Timestamp, end: u64, (writer, nonce): (Incarnation, u128)) {
+    fn on_listed(&mut self, now: Timestamp, end: u64, writer: SealWriter) {
         if self.timeout_ms > 0 {
             let Some(since) = self.since.filter(|_| end == self.end) else {
                 return self.on_journal_grew(now, end);
@@ -218,15 +223,16 @@ impl FailureDetector {
         if end > 0 {
             self.step = DetectorStep::CheckingLastObject;
         } else {
-            self.seal((writer, nonce));
+            self.seal(writer);
         }
     }
 
-    fn seal(&mut self, (writer, nonce): (Incarnation, u128)) {
+    fn seal(&mut self, writer: SealWriter) {
+        let SealWriter { incarnation, nonce } = writer;
         let key = keys::journal(self.incarnation, self.end);
         self.step = DetectorStep::Sealing(ConditionalPut::new(
             key,
-            (BucketObjectKind::Seal, writer, nonce),
+            ObjectHeader { kind: BucketObjectKind::Seal, writer: incarnation, nonce },
             Vec::new(),
         ));
     }
@@ -250,7 +256,8 @@ mod tests {
     /// seal, if any.
     fn watch(
         watch: &mut FailureDetector,
-        (from, to): (u64, u64),
+        from: u64,
+        to: u64,
         bucket: &mut InMemoryBucket,
         mut on_tick: impl FnMut(u64, &mut InMemoryBucket),
     ) -> Option<(u64, u64)> {
@@ -259,7 +266,11 @@ mod tests {
             let now = Timestamp(ms * 1_000);
             while let Some(op) = watch.poll_op(now) {
                 let result = Ok(bucket.perform(op));
-                if let Some(end) = watch.on_result(now, (Incarnation(1), ms.into()), result) {
+                if let Some(end) = watch.on_result(
+                    now,
+                    SealWriter { incarnation: Incarnation(1), nonce: ms.into() },
+                    result,
+                ) {
                     return Some((ms, end));
                 }
             }
@@ -271,7 +282,7 @@ mod tests {
     fn journal_is_sealed_only_after_a_lease_without_writes() {
         let (mut bucket, mut detector) =
             (InMemoryBucket::default(), FailureDetector::new(INCARNATION, LEASE_MS));
-        let sealed = watch(&mut detector, (0, 20_000), &mut bucket, |ms, bucket| {
+        let sealed = watch(&mut detector, 0, 20_000, &mut bucket, |ms, bucket| {
             if ms % 1_000 == 0 && ms < 9_000 {
                 for number in 0..10 {
                     write(bucket, keys::journal(INCARNATION, ms / 100 + number));
@@ -292,17 +303,20 @@ mod tests {
         let (mut bucket, mut detector) =
             (InMemoryBucket::default(), FailureDetector::new(INCARNATION, LEASE_MS));
         write(&mut bucket, keys::journal(INCARNATION, 0));
-        assert_eq!(watch(&mut detector, (0, 3_299), &mut bucket, |_, _| {}), None);
+        assert_eq!(watch(&mut detector, 0, 3_299, &mut bucket, |_, _| {}), None);
         // During the detector's last LIST, every object that it knows of is checkpointed and
         // deleted.
         let now = Timestamp(3_300_000);
         let list = detector.poll_op(now).unwrap();
         let result = Ok(bucket.perform(list));
-        assert_eq!(detector.on_result(now, (Incarnation(1), 1), result), None);
+        assert_eq!(
+            detector.on_result(now, SealWriter { incarnation: Incarnation(1), nonce: 1 }, result),
+            None
+        );
         bucket.objects.clear();
         write(&mut bucket, keys::checkpoint(INCARNATION, 9));
         write(&mut bucket, keys::journal(INCARNATION, 9));
-        assert_eq!(watch(&mut detector, (3_300, 5_000), &mut bucket, |_, _| {}), None);
+        assert_eq!(watch(&mut detector, 3_300, 5_000, &mut bucket, |_, _| {}), None);
         assert_eq!(bucket.objects.len(), 2, "the invalid seal must be deleted");
     }
 
@@ -311,10 +325,10 @@ mod tests {
         let (mut bucket, mut first) =
             (InMemoryBucket::default(), FailureDetector::new(INCARNATION, LEASE_MS));
         write(&mut bucket, keys::journal(INCARNATION, 0));
-        let sealed = watch(&mut first, (0, 9_000), &mut bucket, |_, _| {});
+        let sealed = watch(&mut first, 0, 9_000, &mut bucket, |_, _| {});
         assert_eq!(sealed.map(|(_, end)| end), Some(1));
         let mut second = FailureDetector::new(INCARNATION, LEASE_MS);
-        let again = watch(&mut second, (9_000, 20_000), &mut bucket, |_, _| {});
+        let again = watch(&mut second, 9_000, 20_000, &mut bucket, |_, _| {});
         assert_eq!((again.map(|(_, end)| end), bucket.objects.len()), (Some(1), 2));
     }
 
@@ -322,14 +336,18 @@ mod tests {
     fn bucket_outage_does_not_count_towards_the_lease() {
         let (mut bucket, mut detector) =
             (InMemoryBucket::default(), FailureDetector::new(INCARNATION, LEASE_MS));
-        assert_eq!(watch(&mut detector, (0, 1), &mut bucket, |_, _| {}), None);
+        assert_eq!(watch(&mut detector, 0, 1, &mut bucket, |_, _| {}), None);
         for now in (1..10_000).map(|ms| Timestamp(ms * 1_000)) {
             if detector.poll_op(now).is_some() {
-                detector.on_result(now, (Incarnation(1), 1), Err(crate::cluster::UnknownOutcome));
+                detector.on_result(
+                    now,
+                    SealWriter { incarnation: Incarnation(1), nonce: 1 },
+                    Err(crate::cluster::UnknownOutcome),
+                );
             }
         }
-        assert_eq!(watch(&mut detector, (10_000, 11_200), &mut bucket, |_, _| {}), None);
-        assert!(watch(&mut detector, (11_200, 12_000), &mut bucket, |_, _| {}).is_some());
+        assert_eq!(watch(&mut detector, 10_000, 11_200, &mut bucket, |_, _| {}), None);
+        assert!(watch(&mut detector, 11_200, 12_000, &mut bucket, |_, _| {}).is_some());
     }
 
     #[test]
@@ -337,6 +355,6 @@ mod tests {
         let (mut bucket, mut detector) =
             (InMemoryBucket::default(), FailureDetector::for_dead_process(INCARNATION));
         write(&mut bucket, keys::journal(INCARNATION, 0));
-        assert_eq!(watch(&mut detector, (0, 1), &mut bucket, |_, _| {}), Some((0, 1)));
+        assert_eq!(watch(&mut detector, 0, 1, &mut bucket, |_, _| {}), Some((0, 1)));
     }
 }

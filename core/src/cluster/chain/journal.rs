@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use crate::cluster::bucket::{BucketOp, BucketResult};
 use crate::cluster::chain::changes;
 use crate::cluster::chain::conditional_put::{ConditionalPut, PutStep};
-use crate::cluster::chain::object::BucketObjectKind;
+use crate::cluster::chain::object::{BucketObjectKind, ObjectHeader};
 use crate::cluster::{ConfirmId, Incarnation, SharedChange, keys};
 use crate::time::Timestamp;
 use crate::types::PartitionId;
@@ -215,7 +215,11 @@ impl BucketJournal {
         self.next += 1;
         let put = ConditionalPut::new(
             keys::journal(self.incarnation, number),
-            (BucketObjectKind::Journal, self.incarnation, nonce()),
+            ObjectHeader {
+                kind: BucketObjectKind::Journal,
+                writer: self.incarnation,
+                nonce: nonce(),
+            },
             changes::encode(&changes),
         );
         let op = put.op();

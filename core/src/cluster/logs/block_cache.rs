@@ -63,7 +63,7 @@ impl RemoteBlockCache {
 
     /// Starts a read of `range` from an object of `bytes` bytes. `ticket` is the caller's id for
     /// the read.
-    pub(crate) fn begin(&mut self, ticket: u64, (key, bytes): (&str, u64), range: Range<u64>) {
+    pub(crate) fn begin(&mut self, ticket: u64, key: &str, bytes: u64, range: Range<u64>) {
         let range = range.start..range.end.min(bytes);
         if range.is_empty() {
             return self.completed.push_back((ticket, Some(Bytes::new())));
@@ -169,7 +169,7 @@ mod tests {
         bucket.objects.insert("a".into(), object.clone());
         let (mut requests, mut waits) = (0, 0);
         for range in ranges {
-            reads.begin(7, ("a", BYTES), range.clone());
+            reads.begin(7, "a", BYTES, range.clone());
             waits += usize::from(reads.completed.is_empty());
             while let Some((id, op)) = reads.poll_op() {
                 requests += 1;

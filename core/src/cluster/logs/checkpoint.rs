@@ -13,11 +13,11 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::checkpoint_format::CheckpointEncoder;
-use super::image::{BucketLogImage, BucketLogImages, FlushedPrefix, Leadership, LogStateRef};
+use super::image::{BucketLogImage, BucketLogImages, FlushedPrefix, LogStateRef};
 use super::remote_segment::RemoteSegmentBuilder;
 use super::size_policy::SizePolicy;
 use crate::cluster::chain::object::{self, BucketObjectKind, ObjectHeader};
-use crate::cluster::{BucketOp, Incarnation, UploadedSegments, keys};
+use crate::cluster::{BucketOp, Incarnation, Leadership, UploadedSegments, keys};
 use crate::partition::Partition;
 use crate::types::PartitionId;
 
@@ -51,7 +51,8 @@ pub(crate) struct BucketCheckpoint {
 impl BucketCheckpoint {
     /// Begins a checkpoint of all logs. Logs that are no longer in `led` are recorded unchanged.
     pub(crate) fn begin(
-        (incarnation, covers): (Incarnation, u64),
+        incarnation: Incarnation,
+        covers: u64,
         logs: &mut BucketLogImages,
         led: &BTreeSet<Leadership>,
         open: &BTreeMap<PartitionId, Partition>,
@@ -71,9 +72,9 @@ impl BucketCheckpoint {
                 encoder.put(leadership, image.log_start, &image.prefix, &image.tail);
                 continue;
             }
-            image.drop_deleted_segments(leadership.0);
+            image.drop_deleted_segments(leadership.partition);
             image.inlined_bytes += bytes;
-            let (log, prefix) = (open.get(&leadership.0), &image.prefix);
+            let (log, prefix) = (open.get(&leadership.partition), &image.prefix);
             if bytes > inline_budget
                 || image.inlined_bytes >= policy.remote_segment_bytes_min()
                 || policy.is_tail_due(image, log)
@@ -125,10 +126,17 @@ impl BucketCheckpoint {
                 self.unwritten.push(op);
             }
         }
-        let times = (policy.now_ms, policy.producer_id_expiration_ms);
-        let log_state = prefix.log_state.after(leadership.0, (*log_start, prefix.end), tail, times);
+        let (now_ms, expiration_ms) = (policy.now_ms, policy.producer_id_expiration_ms);
+        let log_state = prefix.log_state.after(
+            leadership.partition,
+            *log_start,
+            prefix.end,
+            tail,
+            now_ms,
+            expiration_ms,
+        );
         let log_state_ref = (log_state.bytes() > policy.inline_log_state_bytes_max()).then(|| {
-            let key = keys::log_state(leadership.0, leadership.1, number);
+            let key = keys::log_state(leadership.partition, leadership.epoch, number);
             let header =
                 ObjectHeader { kind: BucketObjectKind::LogState, writer: Incarnation(0), nonce: 0 };
             let data = object::pack(header, alloc::vec![log_state.encode()]);
@@ -172,8 +180,11 @@ impl BucketCheckpoint {
         let mut uploaded = Vec::new();
         for FlushedTail { leadership, batches, mut prefix } in self.flushed {
             let Some(image) = logs.get_mut(&leadership) else { continue };
-            let segments =
-                prefix.segments.iter().map(|segment| segment.remote_file(leadership.0)).collect();
+            let segments = prefix
+                .segments
+                .iter()
+                .map(|segment| segment.remote_file(leadership.partition))
+                .collect();
             uploaded.push(UploadedSegments {
                 leadership,
                 segments,

@@ -16,10 +16,11 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::image::{BucketLogImage, BucketLogImages, FlushedPrefix, Leadership, LogStateRef};
+use super::image::{BucketLogImage, BucketLogImages, FlushedPrefix, LogStateRef};
 use super::log_state::LogStateSnapshot;
 use super::remote_segment::RemoteSegment;
 use crate::batch::StoredBatch;
+use crate::cluster::Leadership;
 use crate::cluster::chain::changes::{put_batch, take_batch};
 use crate::cluster::chain::object::BucketObjectKind;
 use crate::codec::{
@@ -37,11 +38,12 @@ pub(crate) struct CheckpointEncoder {
 impl CheckpointEncoder {
     pub(crate) fn put(
         &mut self,
-        (id, epoch): Leadership,
+        leadership: Leadership,
         log_start: Offset,
         prefix: &FlushedPrefix,
         tail: &[StoredBatch],
     ) {
+        let Leadership { partition: id, epoch } = leadership;
         let open = &mut self.open;
         open.put_u128(id.topic_id.0);
         open.put_i32(id.partition);
@@ -101,7 +103,7 @@ pub(crate) fn decode(
         let prefix = decode_prefix(&mut reader, id, kind == BucketObjectKind::CheckpointV1)?;
         let tail = reader.compact_array(|reader| take_batch(bytes, reader))?;
         logs.insert(
-            (id, epoch),
+            Leadership::new(id, epoch),
             BucketLogImage { log_start, prefix, tail, ..BucketLogImage::default() },
         );
     }
@@ -160,7 +162,7 @@ mod tests {
 
     #[test]
     fn checkpoint_round_trips_and_truncated_input_is_rejected() {
-        let leadership = (PartitionId { topic_id: TopicId(5), partition: 2 }, 4);
+        let leadership = Leadership::new(PartitionId { topic_id: TopicId(5), partition: 2 }, 4);
         let (first_timestamp, max_timestamp) = (4, (5, 6));
         let segment = RemoteSegment {
             base: 3,

@@ -10,11 +10,8 @@ use alloc::vec::Vec;
 use super::log_state::LogStateSnapshot;
 use super::remote_segment::RemoteSegment;
 use crate::batch::StoredBatch;
-use crate::cluster::LogChange;
+use crate::cluster::{Leadership, LogChange};
 use crate::types::{Offset, PartitionId};
-
-/// A partition and a leader epoch.
-pub(crate) type Leadership = (PartitionId, i32);
 
 /// The logs of an incarnation.
 pub(crate) type BucketLogImages = BTreeMap<Leadership, BucketLogImage>;

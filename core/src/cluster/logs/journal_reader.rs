@@ -6,11 +6,11 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::checkpoint_format;
-use super::image::{BucketLogImage, BucketLogImages, Leadership};
+use super::image::{BucketLogImage, BucketLogImages};
 use crate::cluster::chain::changes;
 use crate::cluster::chain::object::{self, BucketObjectKind, ObjectError};
 use crate::cluster::keys::{self, JournalListing};
-use crate::cluster::{Backoff, BucketOp, BucketOutcome, Incarnation, LogChange};
+use crate::cluster::{Backoff, BucketOp, BucketOutcome, Incarnation, Leadership, LogChange};
 use crate::mark;
 use crate::time::Timestamp;
 
@@ -184,7 +184,9 @@ impl JournalReader {
             return Ok(());
         }
         for change in changes::decode(&content)? {
-            if let Some(changes) = self.changes.get_mut(&(change.partition, change.epoch)) {
+            if let Some(changes) =
+                self.changes.get_mut(&Leadership::new(change.partition, change.epoch))
+            {
                 changes.push(change.what);
             }
         }
@@ -216,10 +218,10 @@ mod tests {
     use crate::types::{PartitionId, TopicId};
 
     const INCARNATION: Incarnation = Incarnation(1);
-    const LOG: Leadership = (PartitionId { topic_id: TopicId(1), partition: 0 }, 3);
+    const LOG: Leadership = Leadership::new(PartitionId { topic_id: TopicId(1), partition: 0 }, 3);
 
     fn object(kind: BucketObjectKind, number: u64) -> Bytes {
-        let (partition, epoch) = LOG;
+        let Leadership { partition, epoch } = LOG;
         let what = LogChange::Append(batch(number.cast_signed(), b"x"));
         let change = (kind == Journal).then_some(SharedChange { partition, epoch, what });
         join(&pack(ObjectHeader { kind, writer: INCARNATION, nonce: 1 }, changes::encode(&change)))

@@ -31,13 +31,16 @@ impl LogStateSnapshot {
     pub(crate) fn after(
         &self,
         id: PartitionId,
-        (log_start, from): (Offset, Offset),
+        log_start: Offset,
+        from: Offset,
         batches: &[StoredBatch],
-        (now_ms, expiration_ms): (i64, i64),
+        now_ms: i64,
+        expiration_ms: i64,
     ) -> Self {
-        let Some(last) = batches.last() else { return self.clone() };
-        let end = last.last_offset() + 1;
-        let mut partition = self.at(id, (log_start, from, end), batches, (now_ms, expiration_ms));
+        if batches.is_empty() {
+            return self.clone();
+        }
+        let mut partition = self.at(id, log_start, from, batches, now_ms, expiration_ms);
         let mut aborted = self.aborted.clone();
         aborted.retain(|one| one.last_offset >= log_start);
         aborted.extend(partition.drain_new_aborted());
@@ -49,24 +52,28 @@ impl LogStateSnapshot {
     pub(crate) fn partition(
         &self,
         id: PartitionId,
-        (log_start, end): (Offset, Offset),
-        times: (i64, i64),
+        log_start: Offset,
+        end: Offset,
+        now_ms: i64,
+        expiration_ms: i64,
     ) -> Partition {
-        self.at(id, (log_start, end, end), &[], times)
+        self.at(id, log_start, end, &[], now_ms, expiration_ms)
     }
 
     fn at(
         &self,
         id: PartitionId,
-        (log_start, from, log_end): (Offset, Offset, Offset),
+        log_start: Offset,
+        from: Offset,
         batches: &[StoredBatch],
-        (now_ms, expiration_ms): (i64, i64),
+        now_ms: i64,
+        expiration_ms: i64,
     ) -> Partition {
         let log = RecoveredLog {
             id,
             topic: TopicPartition::new("", id.partition),
             log_start,
-            log_end,
+            log_end: batches.last().map_or(from, |last| last.last_offset() + 1),
             snapshot: (!self.producers.is_empty()).then(|| (from, self.producers.clone())),
             tail: batches.iter().map(summary).collect(),
             aborted: self.aborted.clone(),
@@ -155,7 +162,7 @@ mod tests {
         let batches = batches();
         let after = |state: &LogStateSnapshot, from: usize, to: usize| {
             let from_offset = i64::try_from(from).unwrap();
-            state.after(ID, (0, from_offset), &batches[from..to], (100, 1_000))
+            state.after(ID, 0, from_offset, &batches[from..to], 100, 1_000)
         };
         let whole = after(&LogStateSnapshot::default(), 0, batches.len());
         assert_eq!(whole.aborted.len(), 1);

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use bytes::{Bytes, BytesMut};
 
 use crate::batch::StoredBatch;
-use crate::cluster::{BucketOp, keys};
+use crate::cluster::{BucketOp, Leadership, keys};
 use crate::file::RemoteFile;
 use crate::types::{Offset, PartitionId};
 
@@ -63,7 +63,8 @@ pub(crate) struct RemoteSegmentBuilder {
 }
 
 impl RemoteSegmentBuilder {
-    pub(crate) fn new((id, epoch): (PartitionId, i32), number: u64, base: Offset) -> Self {
+    pub(crate) fn new(leadership: Leadership, number: u64, base: Offset) -> Self {
+        let Leadership { partition: id, epoch } = leadership;
         let (first_timestamp, max_timestamp) = (-1, (-1, -1));
         let segment = RemoteSegment {
             base,
@@ -124,7 +125,7 @@ impl RemoteSegmentBuilder {
     /// segment starts at its end.
     pub(crate) fn roll(&mut self) -> Option<(RemoteSegment, BucketOp)> {
         let segment = Some(self.segment).filter(|segment| segment.bytes > 0)?;
-        let next = Self::new((self.id, segment.epoch), segment.number, segment.end);
+        let next = Self::new(Leadership::new(self.id, segment.epoch), segment.number, segment.end);
         let Self { id, parts: mut data, open, .. } = core::mem::replace(self, next);
         data.push(open.freeze());
         data.retain(|part| !part.is_empty());

@@ -10,11 +10,11 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::image::{BucketLogImage, Leadership};
+use super::image::BucketLogImage;
 use super::remote_segment::{RemoteSegment, RemoteSegmentBuilder};
 use super::size_policy::SizePolicy;
 use crate::clean::{CleanPlan, Cleaner, CleanerJob, CleanerJobResult, UnreadableBatch};
-use crate::cluster::{BucketOp, BucketOutcome, UploadedSegments};
+use crate::cluster::{BucketOp, BucketOutcome, Leadership, UploadedSegments};
 use crate::mark;
 use crate::partition::Partition;
 
@@ -109,7 +109,7 @@ impl SegmentRewrite {
             return None;
         }
         self.requested += 1;
-        Some((RewriteOpKind::Read(self.requested - 1), piece.read(self.leadership.0)))
+        Some((RewriteOpKind::Read(self.requested - 1), piece.read(self.leadership.partition)))
     }
 
     /// Handles the outcome of an operation.
@@ -205,8 +205,8 @@ impl SegmentRewrite {
     pub(crate) fn finish(self, image: &mut BucketLogImage) -> UploadedSegments {
         let Self { leadership, new, cleaner, .. } = self;
         let end = new.last().expect("compaction keeps the last batch, even if it is empty").end;
-        image.replace(leadership.0, &new);
-        let segments = new.iter().map(|piece| piece.remote_file(leadership.0)).collect();
+        image.replace(leadership.partition, &new);
+        let segments = new.iter().map(|piece| piece.remote_file(leadership.partition)).collect();
         let Some(mut cleaner) = cleaner else {
             mark!(BucketPiecesMerged);
             return UploadedSegments { leadership, segments, end, aborted: None };
@@ -232,8 +232,9 @@ fn plan_compaction(
     policy.segments_to_compact(image, log, prefix.end)?;
     // A new leader starts from the log state of the flushed prefix, so the new segments must be
     // consistent with that state.
-    let times = (policy.now_ms, policy.producer_id_expiration_ms);
-    let at_prefix_end = prefix.log_state.partition(log.id(), (image.log_start, prefix.end), times);
+    let (now_ms, expiration_ms) = (policy.now_ms, policy.producer_id_expiration_ms);
+    let at_prefix_end =
+        prefix.log_state.partition(log.id(), image.log_start, prefix.end, now_ms, expiration_ms);
     let count = policy.segments_to_compact(image, log, at_prefix_end.last_stable_offset())?;
     let (start, end) = (prefix.segments[0].base, prefix.segments[count - 1].end);
     let (remembered, fenced) = at_prefix_end.remembered();

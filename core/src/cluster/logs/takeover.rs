@@ -8,12 +8,12 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::image::{BucketLogImage, Leadership, LogStateRef};
+use super::image::{BucketLogImage, LogStateRef};
 use super::journal_reader::{JournalReadTarget, JournalReader};
 use super::log_state::LogStateSnapshot;
 use crate::cluster::chain::object::{self, ObjectError};
 use crate::cluster::metadata::state::JournalSpan;
-use crate::cluster::{BucketOp, BucketOutcome, Incarnation};
+use crate::cluster::{BucketOp, BucketOutcome, Incarnation, Leadership};
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
@@ -47,11 +47,11 @@ impl Takeover {
     /// first.
     pub(crate) fn new(wanted: BTreeMap<Leadership, Vec<JournalSpan>>) -> Self {
         let mut readers = BTreeMap::new();
-        for ((id, _), spans) in &wanted {
+        for (Leadership { partition: id, .. }, spans) in &wanted {
             for JournalSpan { incarnation, epoch, end } in spans {
                 let reader =
                     readers.entry(*incarnation).or_insert_with(|| JournalReader::new(*incarnation));
-                reader.request_log((*id, *epoch), *end);
+                reader.request_log(Leadership::new(*id, *epoch), *end);
             }
         }
         Self { wanted, readers, ..Self::default() }
@@ -87,7 +87,7 @@ impl Takeover {
         }
         if self.readers.values().all(JournalReader::is_read) {
             for (leadership, spans) in core::mem::take(&mut self.wanted) {
-                let image = assemble(leadership.0, &spans, &self.readers);
+                let image = assemble(leadership.partition, &spans, &self.readers);
                 self.read.insert(leadership, (spans, image));
             }
         }
@@ -159,13 +159,15 @@ fn assemble(
     readers: &BTreeMap<Incarnation, JournalReader>,
 ) -> BucketLogImage {
     let found = spans.iter().enumerate().rev().find_map(|(at, span)| {
-        let image = readers.get(&span.incarnation)?.image((id, span.epoch))?;
+        let image = readers.get(&span.incarnation)?.image(Leadership::new(id, span.epoch))?;
         Some((at, image.clone()))
     });
     let (first, mut image) = found.unwrap_or_default();
     for span in &spans[first..] {
         let reader = readers.get(&span.incarnation);
-        for change in reader.map_or(&[][..], |reader| reader.changes((id, span.epoch))) {
+        for change in
+            reader.map_or(&[][..], |reader| reader.changes(Leadership::new(id, span.epoch)))
+        {
             image.apply(change);
         }
     }

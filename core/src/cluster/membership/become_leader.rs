@@ -5,9 +5,11 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use super::{Membership, RetriedOpKind};
-use crate::cluster::logs::image::{BucketLogImage, Leadership};
+use crate::cluster::logs::image::BucketLogImage;
 use crate::cluster::logs::takeover::Takeover;
-use crate::cluster::{LeaderAssignment, MembershipEvent, PartitionLeader, RemotePrefix};
+use crate::cluster::{
+    LeaderAssignment, Leadership, MembershipEvent, PartitionLeader, RemotePrefix,
+};
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
@@ -33,7 +35,8 @@ impl Membership {
     ) {
         let mut wanted = BTreeMap::new();
         for (id, PartitionLeader { node, epoch }) in leaders {
-            let is_own = node == self.config.member.id && self.state.is_current((id, epoch));
+            let is_own =
+                node == self.config.member.id && self.state.is_current(Leadership::new(id, epoch));
             self.handover.moved(now, id, is_own);
             if !is_own {
                 continue;
@@ -41,9 +44,9 @@ impl Membership {
             self.check_preferred_leader(now, id);
             let spans = self.state.partitions()[&id].previous_spans.clone();
             if spans.is_empty() {
-                self.start_leading((id, epoch), BucketLogImage::default());
+                self.start_leading(Leadership::new(id, epoch), BucketLogImage::default());
             } else {
-                wanted.insert((id, epoch), spans);
+                wanted.insert(Leadership::new(id, epoch), spans);
             }
         }
         if !wanted.is_empty() {
@@ -74,7 +77,8 @@ impl Membership {
     }
 
     /// Starts leading a log whose image is complete.
-    fn start_leading(&mut self, (id, epoch): Leadership, image: BucketLogImage) {
+    fn start_leading(&mut self, leadership: Leadership, image: BucketLogImage) {
+        let Leadership { partition: id, epoch } = leadership;
         let BucketLogImage { log_start, prefix, tail, .. } = &image;
         let remote_prefix = (prefix.end > 0).then(|| RemotePrefix {
             segments: prefix.segments.iter().map(|segment| segment.remote_file(id)).collect(),
@@ -84,9 +88,9 @@ impl Membership {
         });
         let lead =
             LeaderAssignment { partition: id, epoch, log_start: *log_start, batches: tail.clone() };
-        self.logs.insert((id, epoch), image);
+        self.logs.insert(leadership, image);
         // Do not open a partition that is already being handed over.
-        if self.leads((id, epoch)) {
+        if self.leads(leadership) {
             self.notify_broker(MembershipEvent::BecomeLeader(lead, remote_prefix));
         }
     }

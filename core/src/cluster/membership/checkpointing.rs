@@ -14,9 +14,8 @@ use alloc::string::String;
 
 use super::{Membership, RetriedOpKind};
 use crate::cluster::logs::checkpoint::BucketCheckpoint;
-use crate::cluster::logs::image::Leadership;
 use crate::cluster::metadata::entry::MetadataEntry;
-use crate::cluster::{BucketOp, BucketOutcome, MembershipEvent, keys};
+use crate::cluster::{BucketOp, BucketOutcome, Leadership, MembershipEvent, keys};
 use crate::mark;
 use crate::partition::Partition;
 use crate::time::Timestamp;
@@ -98,7 +97,7 @@ impl Membership {
             checkpointer.is_listing = true;
             self.retries.push(
                 RetriedOpKind::ListOrphans(leadership),
-                BucketOp::List { folder: keys::log(leadership.0) },
+                BucketOp::List { folder: keys::log(leadership.partition) },
             );
         }
     }
@@ -112,9 +111,9 @@ impl Membership {
         let incarnation = self.writer();
         for (leadership, image) in &mut self.logs {
             self.checkpointer.is_awaited |= if self.rewriter.candidates.contains(leadership) {
-                image.drop_deleted_segments(leadership.0);
+                image.drop_deleted_segments(leadership.partition);
                 !image.unneeded.is_empty()
-                    || self.config.policy.is_tail_due(image, open.get(&leadership.0))
+                    || self.config.policy.is_tail_due(image, open.get(&leadership.partition))
             } else {
                 !self.state.needs(incarnation, *leadership)
             };
@@ -139,10 +138,11 @@ impl Membership {
         for (leadership, image) in
             self.logs.extract_if(.., |leadership, _| !self.state.needs(incarnation, *leadership))
         {
-            if !self.state.partitions().contains_key(&leadership.0) {
+            if !self.state.partitions().contains_key(&leadership.partition) {
                 // Some objects may have been written after their topic's prefix was garbage
                 // collected.
-                let names = image.object_keys(leadership.0).chain(image.unneeded.iter().cloned());
+                let names =
+                    image.object_keys(leadership.partition).chain(image.unneeded.iter().cloned());
                 checkpointer.garbage.extend(names.map(|key| PendingDelete {
                     key,
                     after_commit: 0,
@@ -152,7 +152,7 @@ impl Membership {
         }
         let policy = &self.config.policy;
         let checkpoint =
-            BucketCheckpoint::begin((incarnation, covers), &mut self.logs, &led, open, policy);
+            BucketCheckpoint::begin(incarnation, covers, &mut self.logs, &led, open, policy);
         checkpointer.checkpoint =
             Some((checkpoint, releases_other_journals.then(|| self.state.next())));
         checkpointer.needs_other_journals &= !releases_other_journals;
@@ -199,9 +199,9 @@ impl Membership {
         else {
             return;
         };
-        let referenced: BTreeSet<String> = image.object_keys(leadership.0).collect();
+        let referenced: BTreeSet<String> = image.object_keys(leadership.partition).collect();
         for key in found {
-            if keys::epoch_of(&key).is_some_and(|epoch| epoch < leadership.1)
+            if keys::epoch_of(&key).is_some_and(|epoch| epoch < leadership.epoch)
                 && !referenced.contains(&key)
             {
                 mark!(BucketStrayFound);

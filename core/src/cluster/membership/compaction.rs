@@ -7,9 +7,8 @@ use core::ops::Bound;
 use super::checkpointing::OpenPartitionMap;
 use super::{Membership, MembershipOutput, RetriedOpKind};
 use crate::clean::{CleanerJobResult, UnreadableBatch};
-use crate::cluster::logs::image::Leadership;
 use crate::cluster::logs::rewrite::{self, SegmentRewrite};
-use crate::cluster::{BucketOutcome, MembershipEvent, keys};
+use crate::cluster::{BucketOutcome, Leadership, MembershipEvent, keys};
 
 /// The rewrite in progress and the candidates for the next one.
 #[derive(Clone, Debug, Default)]
@@ -56,7 +55,7 @@ impl Membership {
         {
             if self.leads(leadership)
                 && let (Some(image), Some(log)) =
-                    (self.logs.get_mut(&leadership), open.get(&leadership.0))
+                    (self.logs.get_mut(&leadership), open.get(&leadership.partition))
             {
                 self.rewriter.current =
                     SegmentRewrite::begin(leadership, image, log, &self.config.policy);
@@ -79,7 +78,7 @@ impl Membership {
             && let Some(rewrite) = &mut self.rewriter.current
             && rewrite.job_done(done) == Err(UnreadableBatch)
         {
-            let prefix = keys::log(rewrite.leadership.0);
+            let prefix = keys::log(rewrite.leadership.partition);
             tracing::warn!(%prefix, "log compaction aborted: a remote segment contains a corrupt batch");
             self.abort_rewrite();
         }
@@ -102,7 +101,7 @@ impl Membership {
         if let Some(SegmentRewrite { leadership, new, .. }) = self.rewriter.current.take()
             && let Some(image) = self.logs.get_mut(&leadership)
         {
-            image.unneeded.extend(new.iter().map(|segment| segment.key(leadership.0)));
+            image.unneeded.extend(new.iter().map(|segment| segment.key(leadership.partition)));
         }
     }
 }

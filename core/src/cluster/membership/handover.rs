@@ -9,7 +9,7 @@ use alloc::collections::BTreeMap;
 use super::Membership;
 use crate::cluster::metadata::balance::{self, PartitionLoads};
 use crate::cluster::metadata::entry::MetadataEntry;
-use crate::cluster::{MembershipEvent, NodeId};
+use crate::cluster::{Leadership, MembershipEvent, NodeId};
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
@@ -63,7 +63,7 @@ impl Membership {
     pub(super) fn resigned(&mut self, id: PartitionId, epoch: i32) {
         let own = self.config.member.id;
         let other = self.state.members().keys().find(|node| **node != own);
-        if self.leads((id, epoch)) {
+        if self.leads(Leadership::new(id, epoch)) {
             self.hand_over([(id, other.copied().unwrap_or(own))]);
         }
     }

@@ -9,7 +9,7 @@ use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
 use crate::cluster::chain::conditional_put::{ConditionalPut, PutStep};
 use crate::cluster::chain::failure_detector::FailureDetector;
 use crate::cluster::chain::journal::{BucketJournal, PendingTurn};
-use crate::cluster::chain::object::BucketObjectKind;
+use crate::cluster::chain::object::{BucketObjectKind, ObjectHeader};
 use crate::cluster::metadata::entry::{FORMAT, MetadataEntry};
 use crate::cluster::{Incarnation, MembershipEvent, keys};
 use crate::mark;
@@ -242,7 +242,7 @@ impl Membership {
             let led = self.state.partitions().iter().filter(|(_, it)| it.leader == Some(own));
             let lost = led.map(|(id, _)| *id).collect();
             self.outputs.push_back(MembershipOutput::Event(MembershipEvent::LeadershipLost(lost)));
-            let header = (BucketObjectKind::Seal, incarnation, nonce);
+            let header = ObjectHeader { kind: BucketObjectKind::Seal, writer: incarnation, nonce };
             let put = ConditionalPut::new(keys::journal(incarnation, end), header, Vec::new());
             let op = put.op();
             *seal = Some(put);

@@ -47,7 +47,7 @@ use crate::cluster::chain::changes;
 use crate::cluster::chain::failure_detector::FailureDetector;
 use crate::cluster::chain::journal::{BucketJournal, PendingTurn};
 use crate::cluster::logs::block_cache::RemoteBlockCache;
-use crate::cluster::logs::image::{BucketLogImages, Leadership};
+use crate::cluster::logs::image::BucketLogImages;
 use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::bundle::MetadataBundle;
 use crate::cluster::metadata::entry::MetadataEntry;
@@ -55,7 +55,7 @@ use crate::cluster::metadata::state::ClusterMetadata;
 use crate::cluster::metadata::writer::MetadataChain;
 use crate::cluster::retry_queue::RetryQueue;
 use crate::cluster::{
-    Backoff, BrokerRegistration, ClusterInput, ClusterOutput, ConfirmId, Incarnation,
+    Backoff, BrokerRegistration, ClusterInput, ClusterOutput, ConfirmId, Incarnation, Leadership,
     MembershipEvent, NodeId, SharedChange,
 };
 use crate::ids::IdGenerator;
@@ -215,7 +215,7 @@ impl Membership {
     fn confirm(&mut self, now: Timestamp, id: ConfirmId, mut changes: Vec<SharedChange>) {
         let (mut fenced, mut changed) = (BTreeSet::new(), BTreeSet::new());
         changes.retain(|change| {
-            let leads = self.leads((change.partition, change.epoch));
+            let leads = self.leads(Leadership::new(change.partition, change.epoch));
             let of = if leads { &mut changed } else { &mut fenced };
             of.insert(change.partition);
             leads
@@ -226,7 +226,8 @@ impl Membership {
             return self.confirmed([turn]);
         };
         for change in &changes {
-            if let Some(image) = self.logs.get_mut(&(change.partition, change.epoch)) {
+            if let Some(image) = self.logs.get_mut(&Leadership::new(change.partition, change.epoch))
+            {
                 image.apply(&change.what);
             }
             let bytes = changes::size_of(change) as u64;
@@ -249,7 +250,8 @@ impl Membership {
     }
 
     /// Returns whether this incarnation may write to a partition at the given epoch.
-    fn leads(&self, (id, epoch): Leadership) -> bool {
+    fn leads(&self, leadership: Leadership) -> bool {
+        let Leadership { partition: id, epoch } = leadership;
         let placement = self.state.partitions().get(&id);
         !self.handover.has(id)
             && !self.phase.is_leaving()

@@ -2,10 +2,9 @@
 
 use alloc::string::String;
 
-use crate::cluster::Incarnation;
 use crate::cluster::logs::block_cache::BlockId;
-use crate::cluster::logs::image::Leadership;
 use crate::cluster::logs::{rewrite, takeover};
+use crate::cluster::{Incarnation, Leadership};
 
 /// The purpose of a bucket operation.
 #[derive(Clone, Debug)]

@@ -3,6 +3,7 @@
 use super::metadata_prefetch::PrefetchStage;
 use super::op_kind::{BucketOpKind, RetriedOpKind};
 use super::{BrokerView, Membership, MembershipOutput, MembershipPhase};
+use crate::cluster::chain::failure_detector::SealWriter;
 use crate::cluster::chain::journal::BucketJournal;
 use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::entry::MetadataEntry;
@@ -76,9 +77,9 @@ impl Membership {
         path: &FilePath,
         part: (u64, u32),
     ) -> bool {
-        let Some(object) = keys::object(path) else { return false };
+        let Some((key, bytes)) = keys::object(path) else { return false };
         let (position, length) = part;
-        self.reads.begin(ticket, object, position..position + u64::from(length));
+        self.reads.begin(ticket, key, bytes, position..position + u64::from(length));
         true
     }
 
@@ -175,14 +176,18 @@ impl Membership {
                 let MembershipPhase::SealingPredecessor(_, detector) = &mut self.phase else {
                     return;
                 };
-                if let Some(end) = detector.on_result(now, (own, nonce), result) {
+                if let Some(end) =
+                    detector.on_result(now, SealWriter { incarnation: own, nonce }, result)
+                {
                     self.on_predecessor_sealed(end);
                 }
             }
             BucketOpKind::FailureDetector(incarnation) => {
                 let nonce = self.nonce();
                 let Some(detector) = self.detectors.get_mut(&incarnation) else { return };
-                if let Some(end) = detector.on_result(now, (own, nonce), result) {
+                if let Some(end) =
+                    detector.on_result(now, SealWriter { incarnation: own, nonce }, result)
+                {
                     tracing::warn!(
                         node_id = self.state.node_of(incarnation),
                         "sealed a broker whose lease expired"

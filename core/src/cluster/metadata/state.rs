@@ -17,7 +17,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::cluster::metadata::entry::{FORMAT, MetadataEntry};
-use crate::cluster::{BrokerRegistration, Incarnation, NodeId, PartitionLeader};
+use crate::cluster::{BrokerRegistration, Incarnation, Leadership, NodeId, PartitionLeader};
 use crate::metadata::assignment;
 use crate::metadata::assignment::PARTITION_CHANGE;
 use crate::metadata::records::MetadataRecord;
@@ -150,16 +150,18 @@ impl ClusterMetadata {
     }
 
     /// Returns whether `epoch` is the epoch of the partition's current leader.
-    pub(crate) fn is_current(&self, (id, epoch): (PartitionId, i32)) -> bool {
+    pub(crate) fn is_current(&self, leadership: Leadership) -> bool {
+        let Leadership { partition: id, epoch } = leadership;
         self.partitions.get(&id).is_some_and(|it| it.leader.is_some() && it.epoch == epoch)
     }
 
     /// Returns whether the changes that an incarnation wrote to a partition at `epoch` are still
     /// needed.
-    pub(crate) fn needs(&self, incarnation: Incarnation, (id, epoch): (PartitionId, i32)) -> bool {
+    pub(crate) fn needs(&self, incarnation: Incarnation, leadership: Leadership) -> bool {
+        let Leadership { partition: id, epoch } = leadership;
         let mut spans =
             self.partitions.get(&id).into_iter().flat_map(|placement| &placement.previous_spans);
-        self.is_current((id, epoch))
+        self.is_current(leadership)
             || spans.any(|it| (it.incarnation, it.epoch) == (incarnation, epoch))
     }
 

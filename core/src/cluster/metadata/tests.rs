@@ -8,7 +8,7 @@ use super::balance::{PartitionLoads, load_change_to_report, load_changes, moves}
 use super::conflicts::touched;
 use super::entry::MetadataEntry;
 use super::state::{ClusterMetadata, JournalSpan, MetadataDelta};
-use crate::cluster::{BrokerRegistration, Incarnation, NodeId};
+use crate::cluster::{BrokerRegistration, Incarnation, Leadership, NodeId};
 use crate::metadata::records::MetadataRecord;
 use crate::metadata::topic_records;
 use crate::types::{TopicId, TopicName};
@@ -90,7 +90,7 @@ fn checkpoint_releases_journals_of_earlier_assigned_partitions() {
         assert!(state.unneeded().is_empty());
         apply(&mut state, 1, MetadataEntry::Checkpointed { through });
         let id = *state.partitions().keys().next().unwrap();
-        assert_eq!(state.needs(Incarnation(0), (id, 0)), needed);
+        assert_eq!(state.needs(Incarnation(0), Leadership::new(id, 0)), needed);
     }
     assert_eq!(state.unneeded(), [(Incarnation(0), 5)].into());
     apply(&mut state, 1, MetadataEntry::IncarnationCollected { incarnation: Incarnation(0) });

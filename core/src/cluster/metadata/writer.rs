@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
 use crate::cluster::chain::conditional_put::{ConditionalPut, PutStep};
-use crate::cluster::chain::object::BucketObjectKind;
+use crate::cluster::chain::object::{BucketObjectKind, ObjectHeader};
 use crate::cluster::metadata::entry::{self, MetadataEntry};
 use crate::cluster::{Backoff, Incarnation, keys};
 use crate::time::Timestamp;
@@ -115,7 +115,7 @@ impl MetadataChain {
         if self.is_current && !self.pending.is_empty() {
             let entries = self.pending.len().min(ENTRIES_MAX);
             let content = entry::encode(self.pending.iter().take(entries).map(|(_, entry)| entry));
-            let header = (BucketObjectKind::Metadata, writer, nonce());
+            let header = ObjectHeader { kind: BucketObjectKind::Metadata, writer, nonce: nonce() };
             let put = ConditionalPut::new(keys::metadata(number), header, alloc::vec![content]);
             let op = put.op();
             self.writing = Some(MetadataPut { put, writer, entries });

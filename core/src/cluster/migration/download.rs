@@ -12,7 +12,7 @@ use crate::cluster::logs::image::BucketLogImage;
 use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::state::{ClusterMetadata, MetadataDelta};
 use crate::cluster::metadata::{bundle, entry};
-use crate::cluster::{BucketOp, BucketOutcome, NodeId, keys};
+use crate::cluster::{BucketOp, BucketOutcome, Leadership, NodeId, keys};
 use crate::metadata::import::KafkaMetadata;
 use crate::metadata::records::MetadataRecord;
 use crate::time::Timestamp;
@@ -95,7 +95,8 @@ impl BucketDownload {
         }
         let all = state.partitions().iter();
         let mut takeover = Takeover::new(
-            all.map(|(id, it)| ((*id, it.epoch), it.previous_spans.clone())).collect(),
+            all.map(|(id, it)| (Leadership::new(*id, it.epoch), it.previous_spans.clone()))
+                .collect(),
         );
         // The clock never advances, so nothing is retried. No newer checkpoint can appear.
         let now = Timestamp::default();
@@ -106,22 +107,24 @@ impl BucketDownload {
                 return Err(unreadable(&key)("the object does not exist").into());
             }
         }
-        let logs = takeover.take_complete().into_iter().map(|((id, _), image)| {
-            let name = state.topic(id.topic_id).expect("every partition belongs to a topic");
-            let BucketLogImage { log_start, prefix, tail, .. } = image;
-            let pieces = prefix.segments.iter().filter(|segment| segment.end > log_start);
-            DownloadableLog {
-                id,
-                topic: TopicPartition::new(name.clone(), id.partition),
-                log_start,
-                pieces: pieces.map(|segment| (segment.read(id), segment.end)).collect(),
-                producers: prefix
-                    .log_state
-                    .after(id, (log_start, prefix.end), &tail, (0, i64::MAX))
-                    .producers,
-                tail,
-            }
-        });
+        let logs = takeover.take_complete().into_iter().map(
+            |(Leadership { partition: id, .. }, image)| {
+                let name = state.topic(id.topic_id).expect("every partition belongs to a topic");
+                let BucketLogImage { log_start, prefix, tail, .. } = image;
+                let pieces = prefix.segments.iter().filter(|segment| segment.end > log_start);
+                DownloadableLog {
+                    id,
+                    topic: TopicPartition::new(name.clone(), id.partition),
+                    log_start,
+                    pieces: pieces.map(|segment| (segment.read(id), segment.end)).collect(),
+                    producers: prefix
+                        .log_state
+                        .after(id, log_start, prefix.end, &tail, 0, i64::MAX)
+                        .producers,
+                    tail,
+                }
+            },
+        );
         let leader_epoch = state.partitions().values().map(|it| it.epoch).max().unwrap_or(0);
         Ok(Self {
             metadata,

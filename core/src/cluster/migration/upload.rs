@@ -13,10 +13,10 @@ use bytes::Bytes;
 use crate::batch::StoredBatch;
 use crate::cluster::chain::object::{self, BucketObjectKind, ObjectHeader};
 use crate::cluster::logs::checkpoint_format::CheckpointEncoder;
-use crate::cluster::logs::image::{FlushedPrefix, Leadership};
+use crate::cluster::logs::image::FlushedPrefix;
 use crate::cluster::logs::remote_segment::RemoteSegmentBuilder;
 use crate::cluster::metadata::entry::{self, FORMAT, MetadataEntry};
-use crate::cluster::{BucketOp, Incarnation, keys};
+use crate::cluster::{BucketOp, Incarnation, Leadership, keys};
 use crate::metadata::import::KafkaMetadata;
 use crate::metadata::records::MetadataRecord;
 use crate::store::export::ExportedLog;
@@ -82,7 +82,7 @@ impl BucketUpload {
             holes_end: log_end,
             ..FlushedPrefix::default()
         };
-        let (leadership, number) = ((id, self.epoch), self.incarnation.0);
+        let (leadership, number) = (Leadership::new(id, self.epoch), self.incarnation.0);
         UploadingLog {
             leadership,
             number,
@@ -153,11 +153,14 @@ impl UploadingLog {
         let mut builder = RemoteSegmentBuilder::new(self.leadership, self.number, base);
         batches.iter().for_each(|batch| builder.add(batch));
         let (segment, op) = builder.roll()?;
+        let (now_ms, expiration_ms) = NO_PRODUCER_EXPIRY;
         prefix.log_state = prefix.log_state.after(
-            self.leadership.0,
-            (self.log_start, base),
+            self.leadership.partition,
+            self.log_start,
+            base,
             &batches,
-            NO_PRODUCER_EXPIRY,
+            now_ms,
+            expiration_ms,
         );
         prefix.segments.push(segment);
         (prefix.end, self.bytes) = (segment.end, 0);

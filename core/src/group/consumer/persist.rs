@@ -124,7 +124,8 @@ impl GroupCoordinator {
         now: Now,
         partition: i32,
         id: &GroupId,
-        (append, entries): (AppendId, &[GroupRecord]),
+        append: AppendId,
+        entries: &[GroupRecord],
         outcome: Result<(), GroupError>,
     ) {
         let Some(ShardState::Active(shard)) = self.shards.get_mut(&partition) else { return };

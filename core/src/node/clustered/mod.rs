@@ -150,7 +150,7 @@ impl ClusterRuntime {
             output => Some(output),
         };
         if let Some(output) = output {
-            self.barrier.push(now.at, output, self.own_change_end, (broker, &self.membership));
+            self.barrier.push(now.at, output, self.own_change_end, broker, &self.membership);
         }
     }
 

@@ -51,21 +51,23 @@ impl OutputBarrier {
         now: Timestamp,
         output: Output,
         changed: Option<u64>,
-        (broker, membership): (&ApiBroker, &Membership),
+        broker: &ApiBroker,
+        membership: &Membership,
     ) {
         if let Some(turn) = required_turn(broker, &output) {
             self.uncommitted.entry(turn).or_default().push((now, output));
         } else if let (Some(end), Output::Respond { .. }) = (changed, &output) {
             self.awaiting_propagation.push_back((end, (now, output)));
         } else {
-            self.check_lease(now, (now, output), membership);
+            self.check_lease(now, now, output, membership);
         }
     }
 
     fn check_lease(
         &mut self,
         now: Timestamp,
-        (produced_at, output): HeldOutput,
+        produced_at: Timestamp,
+        output: Output,
         membership: &Membership,
     ) {
         if !requires_lease(&output) || membership.may_respond(now, produced_at) {
@@ -85,12 +87,15 @@ impl OutputBarrier {
         while let Some(first) =
             self.uncommitted.first_entry().filter(|first| broker.is_confirmed(*first.key()))
         {
-            first.remove().into_iter().for_each(|held| self.check_lease(now, held, membership));
+            for (produced_at, output) in first.remove() {
+                self.check_lease(now, produced_at, output, membership);
+            }
         }
         while let Some((_, held)) =
             self.awaiting_propagation.pop_front_if(|(end, _)| membership.has_propagated(*end))
         {
-            self.check_lease(now, held, membership);
+            let (produced_at, output) = held;
+            self.check_lease(now, produced_at, output, membership);
         }
         while let Some((_, output)) = self
             .awaiting_lease

@@ -245,7 +245,7 @@ impl Store {
                 self.end_read(read_id, Ok(ReadBatches::default()));
             }
             ExtractOutcome::Found { from, bytes, end } => {
-                let found = log.verified_result(at, (from, end), bytes, read.request, &self.config);
+                let found = log.verified_result(at, from, end, bytes, read.request, &self.config);
                 self.end_read(read_id, Ok(found));
             }
             ExtractOutcome::Corrupt => {

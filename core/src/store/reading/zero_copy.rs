@@ -98,7 +98,8 @@ impl Log {
     pub(crate) fn verified_result(
         &self,
         at: usize,
-        (first, last): (u64, BatchBoundary),
+        first: u64,
+        last: BatchBoundary,
         bytes: bytes::Bytes,
         request: ReadRequest,
         config: &StoreConfig,

@@ -6,6 +6,7 @@ use TxnState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, Prep
 
 use super::*;
 use crate::txn::end_txn::{EndTxnAction, validate_end_bumped, validate_end_classic};
+use crate::txn::metadata::ProducerIdAndEpoch;
 
 fn in_state(state: TxnState) -> TransactionMetadata {
     TransactionMetadata {
@@ -32,11 +33,25 @@ fn classic_end_txn_result_in_every_state() {
     ];
     for (state, commit, abort) in table {
         let metadata = in_state(state);
-        assert_eq!(validate_end_classic(&metadata, false, (1, 5), Commit), commit, "{state:?}");
-        assert_eq!(validate_end_classic(&metadata, false, (1, 5), Abort), abort, "{state:?}");
+        assert_eq!(
+            validate_end_classic(&metadata, false, ProducerIdAndEpoch::new(1, 5), Commit),
+            commit,
+            "{state:?}"
+        );
+        assert_eq!(
+            validate_end_classic(&metadata, false, ProducerIdAndEpoch::new(1, 5), Abort),
+            abort,
+            "{state:?}"
+        );
         for decision in [Commit, Abort] {
-            let end =
-                |pending, producer| validate_end_classic(&metadata, pending, producer, decision);
+            let end = |pending, (id, epoch)| {
+                validate_end_classic(
+                    &metadata,
+                    pending,
+                    ProducerIdAndEpoch::new(id, epoch),
+                    decision,
+                )
+            };
             assert_eq!(end(false, (2, 5)), Err(InvalidProducerIdMapping), "{state:?}");
             assert_eq!(end(false, (1, 4)), Err(ProducerFenced), "{state:?}");
             assert_eq!(end(false, (1, 6)), Err(ProducerFenced), "{state:?}");
@@ -73,7 +88,9 @@ fn end_txn_v5_result_in_every_state() {
     ];
     for (state, commit_again, abort_again, commit, abort) in table {
         let metadata = in_state(state);
-        let end = |producer, decision| validate_end_bumped(&metadata, false, producer, decision);
+        let end = |(id, epoch), decision| {
+            validate_end_bumped(&metadata, false, ProducerIdAndEpoch::new(id, epoch), decision)
+        };
         assert_eq!(end((1, 4), Commit), commit_again, "{state:?}");
         assert_eq!(end((1, 4), Abort), abort_again, "{state:?}");
         assert_eq!(end((1, 5), Commit), commit, "{state:?}");
@@ -84,7 +101,12 @@ fn end_txn_v5_result_in_every_state() {
             assert_eq!(end((1, 6), decision), Err(ProducerFenced), "{state:?}");
             // EndTxn v5 checks the pending transition first, even for a zombie (KAFKA-18464).
             for producer in [(1, 5), (1, 3), (2, 5)] {
-                let result = validate_end_bumped(&metadata, true, producer, decision);
+                let result = validate_end_bumped(
+                    &metadata,
+                    true,
+                    ProducerIdAndEpoch::new(producer.0, producer.1),
+                    decision,
+                );
                 assert_eq!(result, Err(ConcurrentTransactions), "{state:?}");
             }
         }
@@ -95,9 +117,15 @@ fn end_txn_v5_result_in_every_state() {
 fn commit_after_coordinator_abort_is_fenced() {
     let mut metadata = in_state(CompleteAbort);
     metadata.aborted_by_coordinator = true;
-    assert_eq!(validate_end_bumped(&metadata, false, (1, 4), Commit), Err(ProducerFenced));
-    assert_eq!(validate_end_bumped(&metadata, false, (1, 4), Abort), DONE);
-    assert_eq!(validate_end_bumped(&metadata, false, (1, 5), Commit), Err(InvalidTxnState));
+    assert_eq!(
+        validate_end_bumped(&metadata, false, ProducerIdAndEpoch::new(1, 4), Commit),
+        Err(ProducerFenced)
+    );
+    assert_eq!(validate_end_bumped(&metadata, false, ProducerIdAndEpoch::new(1, 4), Abort), DONE);
+    assert_eq!(
+        validate_end_bumped(&metadata, false, ProducerIdAndEpoch::new(1, 5), Commit),
+        Err(InvalidTxnState)
+    );
 }
 
 #[test]
@@ -105,7 +133,12 @@ fn previous_epoch_is_fenced_after_legacy_end_txn() {
     let by_legacy_producer = |state| TransactionMetadata { client_version: 0, ..in_state(state) };
     for (state, decision) in [(CompleteCommit, Commit), (CompleteAbort, Abort)] {
         assert_eq!(
-            validate_end_bumped(&by_legacy_producer(state), false, (1, 4), decision),
+            validate_end_bumped(
+                &by_legacy_producer(state),
+                false,
+                ProducerIdAndEpoch::new(1, 4),
+                decision
+            ),
             Err(ProducerFenced)
         );
     }
@@ -119,10 +152,16 @@ fn end_txn_retry_is_recognised_after_producer_id_rotation() {
         producer_epoch: 0,
         ..in_state(CompleteCommit)
     };
-    assert_eq!(validate_end_bumped(&rotated, false, (1, 32_766), Commit), DONE);
-    assert_eq!(validate_end_bumped(&rotated, false, (1, 32_766), Abort), Err(InvalidTxnState));
     assert_eq!(
-        validate_end_bumped(&rotated, false, (1, 32_765), Commit),
+        validate_end_bumped(&rotated, false, ProducerIdAndEpoch::new(1, 32_766), Commit),
+        DONE
+    );
+    assert_eq!(
+        validate_end_bumped(&rotated, false, ProducerIdAndEpoch::new(1, 32_766), Abort),
+        Err(InvalidTxnState)
+    );
+    assert_eq!(
+        validate_end_bumped(&rotated, false, ProducerIdAndEpoch::new(1, 32_765), Commit),
         Err(InvalidProducerIdMapping)
     );
 }

@@ -9,6 +9,7 @@ use TxnState::{
 };
 
 use super::*;
+use crate::txn::metadata::ProducerIdAndEpoch;
 
 /// No next producer id: the owner keeps its id and gets the next epoch.
 const NONE: (i64, i16) = (-1, -1);
@@ -29,7 +30,7 @@ fn preparing_from_illegal_state_panics() {
     let table: [(&str, Prepare, &[TxnState]); 9] = [
         (
             "init",
-            |m| m.prepare_init(1, (6, 5), 60_000, EPOCH_MS),
+            |m| m.prepare_init(1, 6, 5, 60_000, EPOCH_MS),
             &[Empty, CompleteCommit, CompleteAbort],
         ),
         (
@@ -39,7 +40,7 @@ fn preparing_from_illegal_state_panics() {
         ),
         (
             "keep",
-            |m| m.prepare_keep((1, 6), 60_000, EPOCH_MS),
+            |m| m.prepare_keep(ProducerIdAndEpoch::new(1, 6), 60_000, EPOCH_MS),
             // This is only called from Ongoing, but the state table does not distinguish it from an
             // add.
             &[Empty, Ongoing, CompleteCommit, CompleteAbort],

@@ -27,7 +27,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
             continue;
         };
         if let Some(log) = index.logs.get(&part) {
-            check_end_offset(part, log, asked, (epoch, end), log_start, violations);
+            check_end_offset(part, log, asked, epoch, end, log_start, violations);
         }
     }
 }
@@ -36,7 +36,8 @@ fn check_end_offset(
     part: PartitionNumber,
     log: &FinalLog,
     asked: i32,
-    (epoch, end): (i32, i64),
+    epoch: i32,
+    end: i64,
     log_start: i64,
     violations: &mut Violations,
 ) {

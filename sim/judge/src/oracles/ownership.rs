@@ -62,9 +62,10 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 }
             }
             Event::Held { group, owner, epoch, ref parts, asked_us, until_us } => {
+                let to_us = entry.at_us;
                 for part in parts {
-                    let time = (asked_us, entry.at_us);
-                    if let Some(other) = definite_owner(&assignments, (group, *part), owner, time) {
+                    let other = definite_owner(&assignments, group, *part, owner, asked_us, to_us);
+                    if let Some(other) = other {
                         violations.add(11, || {
                             format!(
                                 "group {group}: partition {part} was assigned to member {owner} \
@@ -101,15 +102,8 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 assignments.insert((group, owner), assignment);
             }
             Event::OffsetAsked { group, part, offset, owner: Some(owner), .. } => {
-                let (client, asked_us) = (entry.client, entry.at_us);
-                commits.push(InFlightCommit {
-                    client,
-                    group,
-                    part,
-                    offset,
-                    owner,
-                    requested_us: asked_us,
-                });
+                let (client, requested_us) = (entry.client, entry.at_us);
+                commits.push(InFlightCommit { client, group, part, offset, owner, requested_us });
             }
             Event::OffsetEnded { group, part, offset, outcome } => {
                 let is_match = |one: &InFlightCommit| {
@@ -118,8 +112,8 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 };
                 let Some(position) = commits.iter().position(is_match) else { continue };
                 let commit = commits.swap_remove(position);
-                let time = (commit.requested_us, entry.at_us);
-                let other = definite_owner(&assignments, (group, part), commit.owner, time);
+                let (from_us, to_us) = (commit.requested_us, entry.at_us);
+                let other = definite_owner(&assignments, group, part, commit.owner, from_us, to_us);
                 if let Some(other) = other.filter(|_| outcome == OpOutcome::Ok) {
                     violations.add(11, || {
                         format!(
@@ -149,9 +143,11 @@ fn owned_since(
 /// Returns a member other than `owner` that owned the partition for the entire interval.
 fn definite_owner(
     assignments: &MemberAssignments,
-    (group, part): (u16, PartitionNumber),
+    group: u16,
+    part: PartitionNumber,
     owner: u32,
-    (from_us, to_us): (u64, u64),
+    from_us: u64,
+    to_us: u64,
 ) -> Option<u32> {
     let of_group = assignments.range((group, 0)..=(group, u32::MAX));
     let mut others = of_group.filter(|((_, other), _)| *other != owner);

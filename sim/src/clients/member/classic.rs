@@ -8,7 +8,7 @@ use super::{JoinStage, Member, classic_requests as ask, membership};
 use crate::choices::{Choices, Label};
 use crate::clients::error_codes::{
     COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, FENCED_INSTANCE_ID,
-    GROUP_MAX_SIZE_REACHED, ILLEGAL_GENERATION, MEMBER_ID_REQUIRED, NOT_COORDINATOR,
+    GROUP_MAX_SIZE_REACHED, ILLEGAL_GENERATION, MEMBER_ID_REQUIRED, NONE, NOT_COORDINATOR,
     REBALANCE_IN_PROGRESS, UNKNOWN_MEMBER_ID,
 };
 use crate::clients::session::ClientCall;
@@ -88,7 +88,8 @@ impl Member {
         &mut self,
         env: &mut Env,
         ask: ClassicCall,
-        (index, call): (usize, ClientCall<membership::GroupCall>),
+        index: usize,
+        call: ClientCall<membership::GroupCall>,
         code: i16,
         response: &Response,
     ) {
@@ -98,12 +99,12 @@ impl Member {
                 return self.coordinator.retry(env, index, call);
             }
             (ClassicCall::Leave, _) => return self.on_left(env),
-            (ClassicCall::Join, 0) => return self.on_joined(env, response),
+            (ClassicCall::Join, NONE) => return self.on_joined(env, response),
             (ClassicCall::Join, MEMBER_ID_REQUIRED) => {
                 return self.on_member_id_required(env, response);
             }
-            (ClassicCall::Sync, 0) => return self.on_synced(env, response, call.asked_us),
-            (ClassicCall::Heartbeat, 0) => return env.wake(self.client, self.next_heartbeat_us),
+            (ClassicCall::Sync, NONE) => return self.on_synced(env, response, call.asked_us),
+            (ClassicCall::Heartbeat, NONE) => return env.wake(self.client, self.next_heartbeat_us),
             (_, UNKNOWN_MEMBER_ID) => self.reset_membership(),
             (
                 ClassicCall::Heartbeat | ClassicCall::Sync,

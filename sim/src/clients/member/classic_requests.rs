@@ -8,7 +8,7 @@ use verdict_core::wire::{
 
 use crate::clients::TOPIC;
 use crate::history::PartitionNumber;
-use crate::requests::text;
+use crate::requests::{ProducerIdAndEpoch, text};
 
 /// The name of the only assignor.
 const PROTOCOL: &str = "spread";
@@ -108,11 +108,12 @@ pub(super) fn leave(membership: &MemberIdentity) -> Request {
 /// Builds a TxnOffsetCommit request that includes the member ID and generation.
 pub(super) fn txn_offset_commit(
     id: &str,
-    (pid, epoch): (i64, i16),
+    identity: ProducerIdAndEpoch,
     membership: &MemberIdentity,
     part: PartitionNumber,
     offset: i64,
 ) -> Request {
+    let ProducerIdAndEpoch { pid, epoch } = identity;
     Request::TxnOffsetCommit(TxnOffsetCommitRequest {
         transactional_id: text(id),
         group_id: text(&membership.group),

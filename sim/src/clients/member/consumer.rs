@@ -16,7 +16,8 @@ use super::{JoinStage, Member, consumer_requests, membership};
 use crate::choices::{Choices, Label};
 use crate::clients::error_codes::{
     FENCED_INSTANCE_ID, FENCED_MEMBER_EPOCH, GROUP_ID_NOT_FOUND, GROUP_MAX_SIZE_REACHED,
-    INVALID_REGULAR_EXPRESSION, UNKNOWN_MEMBER_ID, UNRELEASED_INSTANCE_ID, UNSUPPORTED_ASSIGNOR,
+    INVALID_REGULAR_EXPRESSION, NONE, UNKNOWN_MEMBER_ID, UNRELEASED_INSTANCE_ID,
+    UNSUPPORTED_ASSIGNOR,
 };
 use crate::env::Env;
 use crate::history::PartitionNumber;
@@ -218,7 +219,8 @@ impl Member {
         self.coordinator.call_within(
             env,
             membership::GroupCall::Consumer(kind),
-            (version, request),
+            version,
+            request,
             0,
         );
     }
@@ -242,7 +244,7 @@ impl Member {
         match (kind, code) {
             (ConsumerCall::Describe, _) => {}
             (ConsumerCall::Leave, _) => self.on_left(env),
-            (ConsumerCall::Join | ConsumerCall::Heartbeat, 0) => {
+            (ConsumerCall::Join | ConsumerCall::Heartbeat, NONE) => {
                 self.on_heartbeat_success(env, asked_us, response)
             }
             (_, UNKNOWN_MEMBER_ID | FENCED_MEMBER_EPOCH) => {

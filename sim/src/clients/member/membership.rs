@@ -56,7 +56,8 @@ impl Member {
     pub(super) fn on_coordinator_response(
         &mut self,
         env: &mut Env,
-        (index, call): (usize, ClientCall<GroupCall>),
+        index: usize,
+        call: ClientCall<GroupCall>,
         code: i16,
         response: &Response,
     ) {
@@ -68,7 +69,7 @@ impl Member {
         }
         match call.kind {
             GroupCall::Classic(kind) => {
-                self.on_classic_response(env, kind, (index, call), code, response)
+                self.on_classic_response(env, kind, index, call, code, response)
             }
             GroupCall::Consumer(kind) => {
                 self.on_consumer_response(env, kind, call.asked_us, code, response)

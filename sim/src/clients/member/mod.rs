@@ -37,6 +37,7 @@ use super::{ProducerKind, code_of};
 use crate::choices::{Choices, Label};
 use crate::env::Env;
 use crate::history::{ClientId, GroupProtocol, PartitionNumber};
+use crate::requests::ProducerIdAndEpoch;
 
 /// The configuration of a simulated group member.
 #[derive(Clone, Debug)]
@@ -115,7 +116,7 @@ pub struct Member {
     drained: BTreeSet<PartitionNumber>,
     round: usize,
     coordinator_found: bool,
-    identity: Option<(i64, i16)>,
+    identity: Option<ProducerIdAndEpoch>,
     sequences: BTreeMap<PartitionNumber, i32>,
     transform_txn: Option<TransformTxn>,
     next_fetch_us: u64,
@@ -270,11 +271,11 @@ impl Member {
         let code = code_of(&response);
         if let Some((index, call)) = self.coordinator.take(conn, corr) {
             self.last_code = code;
-            self.on_coordinator_response(env, (index, call), code, &response);
+            self.on_coordinator_response(env, index, call, code, &response);
         } else if let Some((index, mut call)) = self.work.take(conn, corr) {
             self.last_code = code;
             call.maybe_applied |= is_outcome_unknown(env, code);
-            self.on_transform_response(env, (index, call), code, &response);
+            self.on_transform_response(env, index, call, code, &response);
         }
         if !self.done && env.now_us >= self.asleep_until_us {
             self.poll_membership(env);

@@ -18,8 +18,8 @@ use crate::clients::{ProducerKind, TOPIC};
 use crate::env::Env;
 use crate::history::{Event, GroupProtocol, OpOutcome, PartitionNumber, TxnNumber, deliver};
 use crate::requests::{
-    add_offsets, add_partition, base_offset, end_txn, fetched_offset, find_coordinator,
-    init_producer_id, listed_offset, offset_fetch, produce,
+    ProducerIdAndEpoch, add_offsets, add_partition, base_offset, end_txn, fetched_offset,
+    find_coordinator, init_producer_id, listed_offset, offset_fetch, produce,
 };
 
 /// The purpose of a request. The number after a partition is the assignment under which the request
@@ -80,7 +80,8 @@ impl Member {
             return self.work.call(env, TransformCall::Find, 4, find_coordinator(id, 1));
         }
         if self.identity.is_none() {
-            let request = init_producer_id(Some(id), self.plan.timeout_ms, (-1, -1));
+            let request =
+                init_producer_id(Some(id), self.plan.timeout_ms, ProducerIdAndEpoch::NONE);
             return self.work.call(env, TransformCall::Init, 4, request);
         }
         if let Some(transform) = &self.transform_txn {
@@ -159,7 +160,8 @@ impl Member {
         self.work.call(env, TransformCall::TxnStep(step), version, request);
     }
 
-    fn produce(&mut self, env: &mut Env, (pid, epoch): (i64, i16)) {
+    fn produce(&mut self, env: &mut Env, identity: ProducerIdAndEpoch) {
+        let ProducerIdAndEpoch { pid, epoch } = identity;
         let Some(transform) = &self.transform_txn else { return };
         let next = self.sequences.entry(transform.output).or_insert(0);
         let first = *next;
@@ -182,7 +184,8 @@ impl Member {
     pub(super) fn on_transform_response(
         &mut self,
         env: &mut Env,
-        (index, call): (usize, ClientCall<TransformCall>),
+        index: usize,
+        call: ClientCall<TransformCall>,
         code: i16,
         response: &Response,
     ) {
@@ -195,7 +198,7 @@ impl Member {
                 return self.work.call(env, TransformCall::Earliest(part, of), 7, request);
             }
             (&TransformCall::TxnStep(step), _) => {
-                return self.on_step_response(env, (index, call), step, code, response);
+                return self.on_step_response(env, index, call, step, code, response);
             }
             (TransformCall::Init, code)
                 if react(ProducerApi::InitProducerId, code) == ErrorReaction::Fatal =>
@@ -221,13 +224,13 @@ impl Member {
             TransformCall::Find => self.coordinator_found = true,
             TransformCall::Init => self.initialized(env, response),
             TransformCall::Committed(part, of) => {
-                self.on_committed_offset(env, (part, of), response, call.asked_us)
+                self.on_committed_offset(env, part, of, response, call.asked_us)
             }
             TransformCall::Earliest(part, of) if self.is_assigned(part, of) => {
                 self.positions.insert(part, listed_offset(response).unwrap_or(0).max(0));
             }
             TransformCall::Fetch(part, of) => {
-                self.on_fetched(env, (part, of), response, call.asked_us)
+                self.on_fetched(env, part, of, response, call.asked_us)
             }
             TransformCall::Earliest(..) | TransformCall::TxnStep(_) => {}
         }
@@ -236,7 +239,7 @@ impl Member {
     fn initialized(&mut self, env: &mut Env, response: &Response) {
         let Response::InitProducerId(data) = response else { return };
         let (pid, epoch) = (data.producer_id, data.producer_epoch);
-        self.identity = Some((pid, epoch));
+        self.identity = Some(ProducerIdAndEpoch::new(pid, epoch));
         self.sequences.clear();
         env.note(self.client, Event::Initialized { id: self.plan.id.1, pid, epoch });
     }
@@ -244,7 +247,8 @@ impl Member {
     fn on_committed_offset(
         &mut self,
         env: &mut Env,
-        (part, of): (PartitionNumber, u64),
+        part: PartitionNumber,
+        of: u64,
         response: &Response,
         asked_us: u64,
     ) {
@@ -264,14 +268,15 @@ impl Member {
     fn on_fetched(
         &mut self,
         env: &mut Env,
-        (part, of): (PartitionNumber, u64),
+        part: PartitionNumber,
+        of: u64,
         response: &Response,
         asked_us: u64,
     ) {
         let Some(&from) = self.positions.get(&part).filter(|_| self.is_assigned(part, of)) else {
             return;
         };
-        let Ok(Some(fetched)) = read_fetch(response, (part, from, true), asked_us) else { return };
+        let Ok(Some(fetched)) = read_fetch(response, from, true, asked_us) else { return };
         let next = fetched.batches.last().map_or(from, |batch| batch.last + 1);
         let inputs: Vec<u64> = deliver(&fetched).iter().map(|seen| seen.app).collect();
         let (stable, watermark) = (fetched.last_stable, fetched.high_watermark);
@@ -314,7 +319,8 @@ impl Member {
     fn on_step_response(
         &mut self,
         env: &mut Env,
-        (index, call): (usize, ClientCall<TransformCall>),
+        index: usize,
+        call: ClientCall<TransformCall>,
         step: TxnStep,
         code: i16,
         response: &Response,
@@ -386,7 +392,7 @@ impl Member {
             && v2
             && data.producer_id >= 0
         {
-            self.identity = Some((data.producer_id, data.producer_epoch));
+            self.identity = Some(ProducerIdAndEpoch::new(data.producer_id, data.producer_epoch));
             self.sequences.clear();
         } else if !commit {
             // The sequence numbers are uncertain after an abort, so initialize the producer again.

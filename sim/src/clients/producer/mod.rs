@@ -16,13 +16,15 @@ use verdict_core::wire::Response;
 
 use super::code_of;
 use super::error_codes::{
-    ErrorReaction, OUT_OF_ORDER_SEQUENCE_NUMBER, ProducerApi, is_outcome_unknown, react,
+    DUPLICATE_SEQUENCE_NUMBER, ErrorReaction, NONE, OUT_OF_ORDER_SEQUENCE_NUMBER, ProducerApi,
+    is_outcome_unknown, react,
 };
 use super::ops::ClientOp;
 use super::session::{ClientCall, ClientSession};
 use crate::choices::{Choices, Label};
 use crate::env::Env;
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber, TxnNumber};
+use crate::requests::ProducerIdAndEpoch;
 
 /// The kind of producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -123,7 +125,7 @@ pub struct Producer {
     coordinator_found: bool,
     /// The groups whose coordinator has been found.
     groups_found: BTreeSet<u16>,
-    identity: Option<(i64, i16)>,
+    identity: Option<ProducerIdAndEpoch>,
     sequences: BTreeMap<PartitionNumber, i32>,
     /// The partitions that have accepted a batch with the current producer ID and epoch.
     accepted_parts: BTreeSet<PartitionNumber>,
@@ -135,7 +137,7 @@ pub struct Producer {
     coordinator_epoch: Option<i32>,
     /// The last two transactions, newest first: whether each committed, and the producer ID and
     /// epoch of its markers.
-    last_ends: [Option<(bool, (i64, i16))>; 2],
+    last_ends: [Option<(bool, ProducerIdAndEpoch)>; 2],
     /// The sequence numbers for the side topic.
     side_sequences: BTreeMap<PartitionNumber, i32>,
     /// Whether it uses Produce v9, which predates TRANSACTION_ABORTABLE.
@@ -363,7 +365,7 @@ impl Producer {
         let Some((index, mut call)) = self.session.take(conn, corr) else { return };
         let code = code_of(&response);
         self.last_code = code;
-        if let (&ProducerCall::Contradict { txn }, super::error_codes::NONE) = (&call.kind, code) {
+        if let (&ProducerCall::Contradict { txn }, NONE) = (&call.kind, code) {
             let (commit, outcome) = (true, OpOutcome::Ok);
             env.note(self.client, Event::Ended { txn, commit, outcome });
         }
@@ -403,7 +405,7 @@ impl Producer {
     /// Records a rejection for O13, unless producer state or transactional IDs expire in this
     /// world.
     fn record_rejection(&self, env: &mut Env, kind: &ProducerCall, code: i16) {
-        let Some((pid, epoch)) = self.identity else { return };
+        let Some(ProducerIdAndEpoch { pid, epoch }) = self.identity else { return };
         if !matches!(code, OUT_OF_ORDER_SEQUENCE_NUMBER | 46 | 49 | 59)
             || env.forgets_producers()
             || env.forgets_ids()

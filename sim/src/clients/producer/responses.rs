@@ -7,7 +7,7 @@ use crate::clients::ops::ClientOp;
 use crate::clients::session::ClientCall;
 use crate::env::Env;
 use crate::history::{Event, OpOutcome};
-use crate::requests::{base_offset, coordinator_epoch};
+use crate::requests::{ProducerIdAndEpoch, base_offset, coordinator_epoch};
 
 /// The coordinator epoch of a producer for which no marker has been written.
 pub(super) const NO_COORDINATOR_EPOCH: i32 = 0;
@@ -57,7 +57,7 @@ impl Producer {
                 }
             }
             ProducerCall::CoordinatorEpoch => {
-                let pid = self.identity.map_or(-1, |(pid, _)| pid);
+                let pid = self.identity.map_or(-1, |identity| identity.pid);
                 self.coordinator_epoch =
                     Some(coordinator_epoch(response, pid).unwrap_or(NO_COORDINATOR_EPOCH));
             }
@@ -69,7 +69,7 @@ impl Producer {
         let Response::InitProducerId(data) = response else { return };
         let (pid, epoch) = (data.producer_id, data.producer_epoch);
         env.trace_line(self.client, || format!("is initialized as producer {pid} epoch {epoch}"));
-        self.identity = Some((pid, epoch));
+        self.identity = Some(ProducerIdAndEpoch::new(pid, epoch));
         self.sequences.clear();
         self.side_sequences.clear();
         self.accepted_parts.clear();
@@ -88,7 +88,7 @@ impl Producer {
         if let Response::EndTxn(data) = response
             && data.producer_id >= 0
         {
-            self.identity = Some((data.producer_id, data.producer_epoch));
+            self.identity = Some(ProducerIdAndEpoch::new(data.producer_id, data.producer_epoch));
             self.sequences.clear();
             self.side_sequences.clear();
             self.accepted_parts.clear();

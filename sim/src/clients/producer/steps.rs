@@ -8,6 +8,7 @@ use crate::clients::records::{BatchProducer, batch, validated};
 use crate::env::Env;
 use crate::history::{Event, PartitionNumber};
 use crate::requests as ask;
+use crate::requests::ProducerIdAndEpoch;
 
 /// Longer than the producer ID expiration in worlds where producers expire during a run.
 const LONG_SLEEP_US: u64 = 16_000_000;
@@ -161,7 +162,11 @@ impl Producer {
         {
             return self.session.call(env, ProducerCall::Find, 4, ask::find_coordinator(id, 1));
         }
-        let known = if self.bump { self.identity.unwrap_or((-1, -1)) } else { (-1, -1) };
+        let known = if self.bump {
+            self.identity.unwrap_or(ProducerIdAndEpoch::NONE)
+        } else {
+            ProducerIdAndEpoch::NONE
+        };
         let request = ask::init_producer_id(id, self.timeout_ms, known);
         self.session.call(env, ProducerCall::Init, 4, request);
     }
@@ -181,12 +186,14 @@ impl Producer {
     }
 
     fn send(&mut self, env: &mut Env, part: PartitionNumber, count: u32) -> OpProgress {
-        let Some((pid, epoch)) = self.identity else { return OpProgress::Wait };
+        let Some(ProducerIdAndEpoch { pid, epoch }) = self.identity else {
+            return OpProgress::Wait;
+        };
         let id = self.id.as_ref().map(|(id, _)| id.as_str());
         if let (Some(open), Some(id)) = (&mut self.open, id) {
             open.touched = true;
             if self.kind == ProducerKind::Classic && !open.parts.contains(&part) {
-                let request = ask::add_partition(id, (pid, epoch), part);
+                let request = ask::add_partition(id, ProducerIdAndEpoch::new(pid, epoch), part);
                 self.session.call(env, ProducerCall::Add(part), 3, request);
                 return OpProgress::Wait;
             }
@@ -221,14 +228,14 @@ impl Producer {
         let id = id.filter(|_| transactional);
         let request = ask::produce(id, part, records, self.produce_timeout_ms);
         let kind = ProducerCall::Produce { part, apps };
-        self.session.call_within(env, kind, (version, request), self.delivery_us);
+        self.session.call_within(env, kind, version, request, self.delivery_us);
         OpProgress::Next
     }
 
     /// Sends a batch and abandons it immediately. The transaction must then be aborted and the
     /// epoch bumped. Waits for all earlier responses first, so that the batch overtakes nothing.
     fn send_straggler(&mut self, env: &mut Env, part: PartitionNumber, us: u64) -> OpProgress {
-        let (Some((pid, epoch)), Some((id, _)), Some(open)) =
+        let (Some(ProducerIdAndEpoch { pid, epoch }), Some((id, _)), Some(open)) =
             (self.identity, &self.id, &mut self.open)
         else {
             return OpProgress::Next;
@@ -241,7 +248,7 @@ impl Producer {
         }
         open.touched = true;
         if !open.parts.contains(&part) {
-            let request = ask::add_partition(id, (pid, epoch), part);
+            let request = ask::add_partition(id, ProducerIdAndEpoch::new(pid, epoch), part);
             self.session.call(env, ProducerCall::Add(part), 3, request);
             return OpProgress::Wait;
         }
@@ -262,7 +269,9 @@ impl Producer {
     /// transaction. Only for transaction version 2, where the next epoch rejects the batch if it
     /// arrives late.
     fn send_non_transactional(&mut self, env: &mut Env, part: PartitionNumber) -> OpProgress {
-        let Some((pid, epoch)) = self.identity else { return OpProgress::Wait };
+        let Some(ProducerIdAndEpoch { pid, epoch }) = self.identity else {
+            return OpProgress::Wait;
+        };
         if !self.session.is_idle() {
             return OpProgress::Wait;
         }
@@ -307,7 +316,7 @@ impl Producer {
     }
 
     fn send_to_side_topic(&mut self, env: &mut Env, part: PartitionNumber) -> OpProgress {
-        let (Some((pid, epoch)), Some((id, _)), Some(open)) =
+        let (Some(ProducerIdAndEpoch { pid, epoch }), Some((id, _)), Some(open)) =
             (self.identity, &self.id, &mut self.open)
         else {
             return OpProgress::Next;
@@ -336,13 +345,14 @@ impl Producer {
         epoch_delta: i16,
         older: i32,
     ) -> OpProgress {
-        let [Some((mut commit, (pid, mut epoch))), before] = self.last_ends else {
+        let [Some((mut commit, ProducerIdAndEpoch { pid, mut epoch })), before] = self.last_ends
+        else {
             return OpProgress::Next;
         };
         if epoch_delta < 0 {
             // Use the marker of the previous transaction, with that transaction's decision.
             let Some((other, identity)) = before else { return OpProgress::Next };
-            if identity != (pid, epoch - 1) {
+            if identity != ProducerIdAndEpoch::new(pid, epoch - 1) {
                 return OpProgress::Next;
             }
             (commit, epoch) = (other, epoch - 1);
@@ -366,7 +376,7 @@ impl Producer {
             );
             return OpProgress::Wait;
         };
-        let identity = (pid, epoch);
+        let identity = ProducerIdAndEpoch::new(pid, epoch);
         if coordinator_epoch == NO_COORDINATOR_EPOCH {
             self.coordinator_epoch = None;
             return OpProgress::Next;
@@ -439,7 +449,9 @@ impl Producer {
         epoch_delta: i16,
         version: i8,
     ) -> OpProgress {
-        let Some((pid, epoch)) = self.identity else { return OpProgress::Wait };
+        let Some(ProducerIdAndEpoch { pid, epoch }) = self.identity else {
+            return OpProgress::Wait;
+        };
         let Some(coordinator_epoch) = self.coordinator_epoch.take() else {
             self.session.call(
                 env,
@@ -449,7 +461,7 @@ impl Producer {
             );
             return OpProgress::Wait;
         };
-        let identity = (pid, epoch.saturating_add(epoch_delta));
+        let identity = ProducerIdAndEpoch::new(pid, epoch.saturating_add(epoch_delta));
         env.note(self.client, Event::MarkerAsked { part, pid });
         let request = ask::write_marker(identity, commit, coordinator_epoch, version, part);
         let api_version = if version >= 2 { 2 } else { 1 };

@@ -15,6 +15,7 @@ use super::PlacedTopic;
 use super::bucket_invariants::BucketInvariants;
 use crate::choices::{Choices, Fault, Label};
 use crate::env::Env;
+use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::{BucketOpFate, ScheduledEvent};
 use crate::env::scripted_faults::FaultAction;
 use crate::history::Event;
@@ -70,10 +71,11 @@ impl Env {
     /// Sends a broker's operation to the bucket.
     pub(crate) fn send_to_bucket(
         &mut self,
-        (broker, incarnation): (usize, u32),
+        sender: BrokerIncarnation,
         ticket: BucketTicket,
         op: BucketOp,
     ) {
+        let BrokerIncarnation { broker, incarnation } = sender;
         let mut at = self.now_us + self.choices.between(Label::Latency, 200, 5_000);
         let mut fate = self.bucket_fate(broker, &op);
         match self.scripted_faults.bucket(op.name(), op.key(), broker) {
@@ -100,7 +102,7 @@ impl Env {
         }
         if matches!(fate, BucketOpFate::ResponseLost | BucketOpFate::RequestLost) {
             let until = self.now_us + self.choices.between(Label::BucketFate, 10_000, TIMEOUT_US);
-            self.schedule_bucket_result((broker, incarnation), until, ticket, Err(UnknownOutcome));
+            self.schedule_bucket_result(sender, until, ticket, Err(UnknownOutcome));
         }
         if fate != BucketOpFate::RequestLost {
             let op = Box::new(op);
@@ -151,11 +153,12 @@ impl Env {
 
     fn schedule_bucket_result(
         &mut self,
-        (broker, incarnation): (usize, u32),
+        sender: BrokerIncarnation,
         at: u64,
         ticket: BucketTicket,
         result: BucketResult,
     ) {
+        let BrokerIncarnation { broker, incarnation } = sender;
         let input = Box::new(ClusterInput::Bucket { ticket, result });
         self.queue.push(at, ScheduledEvent::ClusterInput { broker, incarnation, input });
     }
@@ -163,9 +166,10 @@ impl Env {
     /// Applies an operation that has reached the bucket, even if the broker has crashed since.
     pub(crate) fn apply_bucket_op(
         &mut self,
-        (broker, incarnation): (usize, u32),
+        sender: BrokerIncarnation,
         ticket: BucketTicket,
-        (op, fate): (BucketOp, BucketOpFate),
+        op: BucketOp,
+        fate: BucketOpFate,
     ) {
         let Some(bucket) = self.bucket_mut() else { return };
         let outcome = match fate {
@@ -181,7 +185,7 @@ impl Env {
         }
         if fate != BucketOpFate::ResponseLost {
             let at = self.now_us + self.choices.between(Label::Latency, 200, 5_000);
-            self.schedule_bucket_result((broker, incarnation), at, ticket, Ok(outcome));
+            self.schedule_bucket_result(sender, at, ticket, Ok(outcome));
         }
     }
 

@@ -12,6 +12,7 @@ use verdict_page::StepKind;
 
 use crate::choices::{Choices, Fault, Label};
 use crate::env::Env;
+use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::ScheduledEvent;
 
 /// An incarnation that no broker has. Responses addressed to it are dropped.
@@ -71,7 +72,13 @@ impl Env {
             vec![ReassignableTopic { name, partitions: vec![partition], ..Default::default() }];
         let data = AlterPartitionReassignmentsRequestData { topics, ..Default::default() };
         let request = Box::new(Request::AlterPartitionReassignments(data));
-        self.send_to_peer((to, NO_INCARNATION), PeerRequestId(0), node, 1, request);
+        self.send_to_peer(
+            BrokerIncarnation { broker: to, incarnation: NO_INCARNATION },
+            PeerRequestId(0),
+            node,
+            1,
+            request,
+        );
     }
 
     /// Returns whether the leader of a partition is a transaction coordinator.

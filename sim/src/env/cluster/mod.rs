@@ -49,6 +49,15 @@ const FIRST_PEER_CONN: u64 = 1 << 40;
 const GROUP: i8 = 0;
 const TRANSACTIONAL_ID: i8 = 1;
 
+/// One incarnation of a broker.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BrokerIncarnation {
+    /// The index of the broker.
+    pub(crate) broker: usize,
+    /// The incarnation number, which changes when the broker restarts.
+    pub(crate) incarnation: u32,
+}
+
 /// The committed log of a partition.
 #[derive(Clone, Debug, Default)]
 struct SharedLog {
@@ -378,10 +387,11 @@ impl Env {
     /// Sends a broker's commit request to the store.
     pub(crate) fn confirm(
         &mut self,
-        (broker, incarnation): (usize, u32),
+        sender: BrokerIncarnation,
         id: ConfirmId,
         changes: Vec<SharedChange>,
     ) {
+        let BrokerIncarnation { broker, incarnation } = sender;
         let mut latency_us = self.choices.between(Label::Latency, 50, 500);
         if self.choices.chance(Label::ConfirmDelayed, self.profile.rate(Fault::ConfirmDelayed)) {
             latency_us += self.choices.between(Label::ConfirmFate, 10_000, 2_000_000);
@@ -396,10 +406,11 @@ impl Env {
     /// Applies a commit request that has reached the store, even if the broker has crashed since.
     pub(crate) fn commit(
         &mut self,
-        (broker, incarnation): (usize, u32),
+        sender: BrokerIncarnation,
         id: ConfirmId,
         changes: Vec<SharedChange>,
     ) {
+        let BrokerIncarnation { broker, incarnation } = sender;
         let fenced = self.cluster_mut().commit(broker, changes);
         let latency_us = self.choices.between(Label::Latency, 50, 500);
         let now_us = self.now_us;

@@ -6,21 +6,24 @@ use verdict_core::wire::{Request, Response};
 
 use super::{PEER_TIMEOUT_US, PeerRequest};
 use crate::choices::{Choices, Fault, Label};
+use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::{Env, scripted_faults};
 use crate::history::ClientId;
+use crate::timeline::ApiResponse;
 use crate::timeline::display::api_name;
 
 impl Env {
     /// Sends an inter-broker request, which the network may drop or delay.
     pub(crate) fn send_to_peer(
         &mut self,
-        (from, incarnation): (usize, u32),
+        sender: BrokerIncarnation,
         id: PeerRequestId,
         to: i32,
         version: i16,
         request: Box<Request>,
     ) {
+        let BrokerIncarnation { broker: from, incarnation } = sender;
         let to = to as usize - 1;
         let latency_us = self.choices.between(Label::Latency, 50, 1_000);
         let markers = matches!(&*request, Request::WriteTxnMarkers(_));
@@ -45,7 +48,7 @@ impl Env {
         if scripted == Some(scripted_faults::FaultAction::Drop) || self.is_cut(from, to) {
             let now_us = self.now_us;
             self.trace.update_timeline(|timeline| {
-                timeline.broker_request(now_us, (from, to), conn, &request, None)
+                timeline.broker_request(now_us, from, to, conn, &request, None)
             });
             return;
         }
@@ -54,7 +57,7 @@ impl Env {
         }
         let at = self.now_us + latency_us + delay;
         self.trace.update_timeline(|timeline| {
-            timeline.broker_request(self.now_us, (from, to), conn, &request, Some(at))
+            timeline.broker_request(self.now_us, from, to, conn, &request, Some(at))
         });
         let corr = 0;
         self.queue.push(at, ScheduledEvent::RequestArrives { conn, corr, version, request });
@@ -114,9 +117,16 @@ impl Env {
             arrives_us = self.complete_peer_request(conn, &Ok(response.clone()));
             self.queue.push(self.now_us + 1, ScheduledEvent::ConnClosed { conn });
         }
-        let direction = (peer.to, peer.from);
+        let (from, to) = (peer.to, peer.from);
         self.trace.update_timeline(|timeline| {
-            timeline.broker_response(self.now_us, direction, conn, (api, response), arrives_us);
+            timeline.broker_response(
+                self.now_us,
+                from,
+                to,
+                conn,
+                ApiResponse { api, body: response },
+                arrives_us,
+            );
         });
         // If the response is lost, the sender's request times out.
         true

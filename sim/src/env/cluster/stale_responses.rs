@@ -12,6 +12,7 @@ use verdict_core::wire::Request;
 
 use super::{SimCluster, TRANSACTIONAL_ID};
 use crate::env::Env;
+use crate::requests::RequestKey;
 
 /// The leaderships that a response depends on.
 #[derive(Clone, Copy, Debug)]
@@ -101,9 +102,10 @@ impl Env {
     pub(crate) fn begin_request(
         &mut self,
         broker: usize,
-        (conn, corr): (ConnId, u32),
+        key: RequestKey,
         request: &Request,
     ) -> Option<PartitionId> {
+        let RequestKey { conn, corr } = key;
         let cluster = self.cluster.as_mut()?;
         let transactional_id = verified_transactional_id(request);
         let coordinator =

@@ -6,6 +6,7 @@ use verdict_core::io::Input;
 use super::Broker;
 use crate::choices::{Choices, Fault, Label};
 use crate::env::Env;
+use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::ScheduledEvent;
 use crate::timeline::display::api_name;
 use crate::trace::TraceEventKind;
@@ -59,7 +60,7 @@ impl Broker {
     }
 
     pub(super) fn cluster_output(&mut self, env: &mut Env, output: ClusterOutput) {
-        let me = (self.index, self.incarnation);
+        let me = BrokerIncarnation { broker: self.index, incarnation: self.incarnation };
         match output {
             ClusterOutput::Confirm { id, changes } => env.confirm(me, id, changes),
             ClusterOutput::Request { id, to, version, request } => {

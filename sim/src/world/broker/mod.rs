@@ -29,7 +29,7 @@ use crate::env::scripted_faults::{DiskDamage, FaultAction};
 use crate::env::{EPOCH_MS, Env};
 use crate::history::Event;
 use crate::marks;
-use crate::requests::is_safe_when_late;
+use crate::requests::{RequestKey, is_safe_when_late};
 use crate::timeline::display::{api_name, response_hash_inputs};
 use crate::trace::{TraceEventKind, hash_bytes};
 
@@ -370,7 +370,7 @@ impl Broker {
             connection.queued.push_back((corr, version, request));
             self.queued_requests += 1;
         } else {
-            self.dispatch_request(env, conn, (corr, version, request));
+            self.dispatch_request(env, conn, corr, version, request);
         }
     }
 
@@ -378,12 +378,14 @@ impl Broker {
         &mut self,
         env: &mut Env,
         conn: ConnId,
-        (corr, version, request): QueuedRequest,
+        corr: u32,
+        version: i16,
+        request: Box<Request>,
     ) {
         let id = RequestId(self.next_request);
         self.next_request += 1;
         let api = api_name(&request);
-        env.note_begun(self.index, (conn, corr), &request);
+        env.note_begun(self.index, RequestKey { conn, corr }, &request);
         self.requests.insert(id, (conn, corr, api));
         self.conns.entry(conn).or_default().in_flight = Some(id);
         self.trace_line(env, || {
@@ -699,7 +701,8 @@ impl Broker {
                 env.note_lost(conn, waiting.0);
                 return self.next_requests(env);
             }
-            self.dispatch_request(env, conn, waiting);
+            let (corr, version, request) = waiting;
+            self.dispatch_request(env, conn, corr, version, request);
         }
     }
 
@@ -732,9 +735,9 @@ impl Broker {
     /// Updates the timeline with the node's current state.
     fn update_timeline(&self, env: &mut Env, now: Now) {
         let Some(node) = &self.node else { return };
-        let me = (self.index, self.incarnation);
-        env.trace
-            .update_timeline(|timeline| timeline.observe(env.now_us, me, node.view(), now.wall_ms));
+        env.trace.update_timeline(|timeline| {
+            timeline.observe(env.now_us, self.index, self.incarnation, node.view(), now.wall_ms)
+        });
     }
 
     fn trace_line(&self, env: &mut Env, text: impl FnOnce() -> String) {

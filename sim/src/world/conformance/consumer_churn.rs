@@ -31,7 +31,7 @@ pub(crate) fn random_changes(harness: &mut BrokerHarness<'_>) -> CheckResult {
         } else {
             check_uniform(&before, &clients, &topics)?;
         }
-        check_description(harness, &clients, &topics, ("Stable", epoch, assignor))?;
+        check_description(harness, &clients, &topics, "Stable", epoch, assignor)?;
     }
     metrics::check_metrics(harness)
 }

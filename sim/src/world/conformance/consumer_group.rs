@@ -214,7 +214,9 @@ pub(crate) fn check_description(
     harness: &mut BrokerHarness<'_>,
     clients: &[ConsumerMember],
     topics: &[TestTopic],
-    (state, epoch, assignor): (&str, i32, &str),
+    state: &str,
+    epoch: i32,
+    assignor: &str,
 ) -> CheckResult {
     let group = text(&clients[0].group);
     let request = k::ConsumerGroupDescribeRequestData {
@@ -381,7 +383,7 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
     clients[0].rack = Some("here");
     let first = stabilize(harness, &mut clients, &topics)?;
     check_balanced(&clients, &topics, assignor)?;
-    check_description(harness, &clients, &topics, ("Stable", first, assignor))?;
+    check_description(harness, &clients, &topics, "Stable", first, assignor)?;
     let before = clients.clone();
     clients.push(client("m2", if mixed { &[1] } else { &[0, 1] }));
     let second = stabilize(harness, &mut clients, &topics)?;
@@ -395,7 +397,7 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
         )?;
     }
     harness.maybe_restart()?;
-    check_description(harness, &clients, &topics, ("Stable", second, assignor))?;
+    check_description(harness, &clients, &topics, "Stable", second, assignor)?;
     let before = clients.clone();
     clients.push(client("m0", &[0, 1]));
     let third = stabilize(harness, &mut clients, &topics)?;
@@ -424,8 +426,8 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
     let fourth = stabilize(harness, &mut clients, &topics)?;
     check_eq("group epoch after a subscription change", fourth, third + 1)?;
     check_complete(&clients, &topics)?;
-    check_description(harness, &clients, &topics, ("Stable", fourth, assignor))?;
-    check_expiry_and_leave(harness, clients, &topics, (fourth, assignor))
+    check_description(harness, &clients, &topics, "Stable", fourth, assignor)?;
+    check_expiry_and_leave(harness, clients, &topics, fourth, assignor)
 }
 
 /// Checks that invalid requests are rejected without changing the group.
@@ -474,7 +476,8 @@ fn check_expiry_and_leave(
     harness: &mut BrokerHarness<'_>,
     mut clients: Vec<ConsumerMember>,
     topics: &[TestTopic],
-    (epoch, assignor): (i32, &str),
+    epoch: i32,
+    assignor: &str,
 ) -> CheckResult {
     let as_listed =
         |state: &str| Some(("consumer".to_owned(), state.to_owned(), "consumer".to_owned()));
@@ -504,10 +507,10 @@ fn check_expiry_and_leave(
     gone.expect_heartbeat_code(harness, topics, UNKNOWN_MEMBER_ID)?;
     let next = stabilize(harness, &mut clients, topics)?;
     check_complete(&clients, topics)?;
-    check_description(harness, &clients, topics, ("Stable", next, assignor))?;
+    check_description(harness, &clients, topics, "Stable", next, assignor)?;
     clients[0].leave(harness, -1)?;
     harness.maybe_restart()?;
-    check_description(harness, &clients, topics, ("Empty", next + 1, "uniform"))?;
+    check_description(harness, &clients, topics, "Empty", next + 1, "uniform")?;
     check_eq(
         "ListGroups after all members left",
         list_group(harness, &group, "", "")?,
@@ -538,7 +541,7 @@ pub(super) fn regex_and_static_members(harness: &mut BrokerHarness<'_>) -> Check
     ];
     let epoch = stabilize_with_regex(harness, &mut clients, &topics, &[0, 1])?;
     harness.maybe_restart()?;
-    check_description(harness, &clients, &topics, ("Stable", epoch, "uniform"))?;
+    check_description(harness, &clients, &topics, "Stable", epoch, "uniform")?;
     // The static member leaves temporarily and rejoins with a new member id.
     let taken = ConsumerMember {
         member: "m3".to_owned(),
@@ -574,7 +577,7 @@ pub(super) fn regex_and_static_members(harness: &mut BrokerHarness<'_>) -> Check
         }
     }
     let epoch = stabilize_with_regex(harness, &mut clients, &topics, &[0, 1, 2])?;
-    check_description(harness, &clients, &topics, ("Stable", epoch, "uniform"))?;
+    check_description(harness, &clients, &topics, "Stable", epoch, "uniform")?;
     // Adding partitions to a topic triggers a new assignment.
     let grown = k::create_partitions_request::CreatePartitionsTopic {
         name: text(&topics[0].0),
@@ -603,7 +606,7 @@ pub(super) fn regex_and_static_members(harness: &mut BrokerHarness<'_>) -> Check
     clients[0].send_heartbeat(harness, &topics, named)?;
     let epoch = stabilize(harness, &mut clients, &topics)?;
     check_complete(&clients, &topics)?;
-    check_description(harness, &clients, &topics, ("Stable", epoch, "uniform"))
+    check_description(harness, &clients, &topics, "Stable", epoch, "uniform")
 }
 
 /// Like [`stabilize`], for a group whose first member has a regex that matches the topics in

@@ -6,7 +6,7 @@ use verdict_core::wire::{Request, Response};
 use super::consumer_group::{ConsumerMember, create_topics};
 use super::harness::{check_eq, check_that, request};
 use super::logs::list_offset;
-use super::requests::{create, produce, text};
+use super::requests::{TopicPartitionRef, create, produce, text};
 use super::{BrokerHarness, CheckFailure, CheckResult};
 use crate::clients::records::{BatchProducer, padded};
 
@@ -75,7 +75,7 @@ pub(super) fn topic_and_group_config(harness: &mut BrokerHarness<'_>) -> CheckRe
         let at_ms = harness.wall_ms() - 5_000;
         harness.expect_code(
             11,
-            produce(None, (&topic, 0), no_producer, at_ms, (&[1], 400)),
+            produce(None, TopicPartitionRef::new(&topic, 0), no_producer, at_ms, &[1], 400),
             expected,
         )
     };
@@ -105,7 +105,7 @@ pub(super) fn topic_and_group_config(harness: &mut BrokerHarness<'_>) -> CheckRe
     )?;
     large(harness, 0)?;
     let kind = "message.timestamp.type";
-    let before_ms = list_offset(harness, (&topic, 0), -3, false)?.timestamp;
+    let before_ms = list_offset(harness, TopicPartitionRef::new(&topic, 0), -3, false)?.timestamp;
     check_that(
         "with CreateTime a record must keep the producer's timestamp",
         before_ms <= harness.wall_ms() - 5_000,
@@ -118,7 +118,7 @@ pub(super) fn topic_and_group_config(harness: &mut BrokerHarness<'_>) -> CheckRe
     harness.maybe_restart()?;
     let began_ms = harness.wall_ms();
     large(harness, 0)?;
-    let actual = list_offset(harness, (&topic, 0), -3, false)?;
+    let actual = list_offset(harness, TopicPartitionRef::new(&topic, 0), -3, false)?;
     check_eq("offset of the record with the largest timestamp", actual.offset, 2)?;
     check_that(
         "with LogAppendTime a record must have the broker's timestamp",

@@ -5,7 +5,7 @@ use kacrab_protocol::generated as k;
 use verdict_core::wire::{Request, Response};
 
 use super::harness::{check_eq, check_that, request};
-use super::requests::{create, produce, text};
+use super::requests::{TopicPartitionRef, create, produce, text};
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
 use crate::clients::error_codes::{
     INVALID_TIMESTAMP, NONE, OFFSET_OUT_OF_RANGE, OUT_OF_ORDER_SEQUENCE_NUMBER,
@@ -14,8 +14,6 @@ use crate::clients::records::BatchProducer;
 use crate::clients::{self, read_fetch};
 use crate::disk::BYSTANDER;
 use crate::history::{ObservedFetch, PartitionNumber};
-
-type TopicPartitionRef<'a> = (&'a str, i32);
 
 const NO_PRODUCER: BatchProducer =
     BatchProducer { pid: -1, epoch: -1, sequence: -1, transactional: false };
@@ -34,12 +32,8 @@ impl ProducedBatch {
     }
 }
 
-fn fetch(
-    (topic, partition): TopicPartitionRef<'_>,
-    from: i64,
-    max: i32,
-    committed: bool,
-) -> Request {
+fn fetch(at: TopicPartitionRef<'_>, from: i64, max: i32, committed: bool) -> Request {
+    let TopicPartitionRef { topic, partition } = at;
     let partition = k::fetch_request::FetchPartition {
         partition,
         current_leader_epoch: -1,
@@ -74,7 +68,7 @@ pub(super) fn read(
     committed: bool,
 ) -> CheckResult<ObservedFetch> {
     let actual = harness.request(12, fetch(at, from, max, committed))?;
-    match read_fetch(&actual, (at.1 as u16, from, committed), 0) {
+    match read_fetch(&actual, from, committed, 0) {
         Ok(Some(fetch)) => Ok(fetch),
         other => Err(CheckFailure(format!(
             "failed to parse the Fetch response from offset {from}: {other:?}, {actual:?}"
@@ -85,10 +79,11 @@ pub(super) fn read(
 /// Sends ListOffsets and returns the result for the partition.
 pub(super) fn list_offset(
     harness: &mut BrokerHarness<'_>,
-    (topic, partition): TopicPartitionRef<'_>,
+    at: TopicPartitionRef<'_>,
     timestamp: i64,
     committed: bool,
 ) -> CheckResult<k::list_offsets_response::ListOffsetsPartitionResponse> {
+    let TopicPartitionRef { topic, partition } = at;
     let request = clients::list(topic, partition as PartitionNumber, timestamp, committed);
     let Response::ListOffsets(mut actual) = harness.request(7, request)? else {
         return Err(CheckFailure("expected a ListOffsets response".to_owned()));
@@ -129,7 +124,7 @@ fn write(
         let at_ms = now_ms - 100_000 + i64::from(nth) * 1_000 - i64::from(harness.pick(3)) * 1_700;
         // A batch must fit in the smallest possible segment.
         let pad = [0, 40, 90][harness.pick(3) as usize];
-        let actual = harness.request(11, produce(None, at, NO_PRODUCER, at_ms, (&apps, pad)))?;
+        let actual = harness.request(11, produce(None, at, NO_PRODUCER, at_ms, &apps, pad))?;
         let Response::Produce(actual) = actual else {
             return Err(CheckFailure("expected a Produce response".to_owned()));
         };
@@ -190,7 +185,7 @@ pub(super) fn fetch_and_list_offsets(harness: &mut BrokerHarness<'_>) -> CheckRe
     // Sometimes the topic's name collides with an unknown directory, which must not be modified.
     let topic = if harness.pick(2) == 1 { BYSTANDER.to_owned() } else { harness.name("read") };
     create(harness, &topic, 1, &[("cleanup.policy", "delete"), ("retention.ms", "-1")])?;
-    let at = (topic.as_str(), 0);
+    let at = TopicPartitionRef::new(&topic, 0);
     let count = 8 + harness.pick(16);
     let log = write(harness, at, count)?;
     harness.maybe_restart_or_migrate()?;
@@ -244,7 +239,7 @@ pub(super) fn deletion_and_retention(harness: &mut BrokerHarness<'_>) -> CheckRe
     let days = ("retention.ms", "180000000");
     let configs = [("cleanup.policy", "delete"), days, ("message.timestamp.type", "CreateTime")];
     create(harness, &topic, 1, &configs)?;
-    let at = (topic.as_str(), 0);
+    let at = TopicPartitionRef::new(&topic, 0);
     let count = 6 + harness.pick(10);
     let log = write(harness, at, count)?;
     let end = log.last().map_or(0, ProducedBatch::end_offset);
@@ -277,8 +272,7 @@ pub(super) fn deletion_and_retention(harness: &mut BrokerHarness<'_>) -> CheckRe
         end,
     )?;
     check_eq("log end offset after retention", list_offset(harness, at, -1, false)?.offset, end)?;
-    let actual =
-        harness.request(11, produce(None, at, NO_PRODUCER, harness.wall_ms(), (&[1], 0)))?;
+    let actual = harness.request(11, produce(None, at, NO_PRODUCER, harness.wall_ms(), &[1], 0))?;
     let Response::Produce(actual) = actual else {
         return Err(CheckFailure("expected a Produce response".to_owned()));
     };
@@ -290,7 +284,8 @@ pub(super) fn deletion_and_retention(harness: &mut BrokerHarness<'_>) -> CheckRe
     )
 }
 
-fn delete_records_request((topic, partition): TopicPartitionRef<'_>, offset: i64) -> Request {
+fn delete_records_request(at: TopicPartitionRef<'_>, offset: i64) -> Request {
+    let TopicPartitionRef { topic, partition } = at;
     clients::delete_records(topic, partition as PartitionNumber, offset)
 }
 
@@ -333,7 +328,11 @@ pub(super) fn recreated_topic(harness: &mut BrokerHarness<'_>) -> CheckResult {
             BatchProducer { pid: pids[producer], epoch: 0, sequence, transactional: false };
         let at_ms = harness.wall_ms() + late_ms;
         harness
-            .expect_code(11, produce(None, (&topic, 0), writer, at_ms, (&[next], 0)), expected)
+            .expect_code(
+                11,
+                produce(None, TopicPartitionRef::new(&topic, 0), writer, at_ms, &[next], 0),
+                expected,
+            )
             .map_err(|CheckFailure(what)| {
                 CheckFailure(format!("producer {producer}, sequence {sequence}: {what}"))
             })

@@ -37,12 +37,14 @@ fn committed_offset(topic: &str, partition: i32, offset: i64, metadata: &str) ->
 /// Builds an OffsetCommit request without a member id. A `retention_ms` of -1 selects the broker's
 /// retention.
 fn commit(group: &str, all: &[&CommittedOffset], retention_ms: i64) -> Request {
-    commit_as_member((group, "", -1), all, retention_ms)
+    commit_as_member(group, "", -1, all, retention_ms)
 }
 
 /// Builds an OffsetCommit request from a member with its epoch or generation.
 fn commit_as_member(
-    (group, member, epoch): (&str, &str, i32),
+    group: &str,
+    member: &str,
+    epoch: i32,
     all: &[&CommittedOffset],
     retention_ms: i64,
 ) -> Request {
@@ -73,13 +75,15 @@ pub(super) fn fetch_offsets(
     group: &str,
     stable: bool,
 ) -> CheckResult<Result<Vec<CommittedOffset>, i16>> {
-    fetch_offsets_as_member(harness, (group, None, -1), stable)
+    fetch_offsets_as_member(harness, group, None, -1, stable)
 }
 
 /// Like [`fetch_offsets`], with a member id and epoch.
 fn fetch_offsets_as_member(
     harness: &mut BrokerHarness<'_>,
-    (group, member, epoch): (&str, Option<&str>, i32),
+    group: &str,
+    member: Option<&str>,
+    epoch: i32,
     stable: bool,
 ) -> CheckResult<Result<Vec<CommittedOffset>, i16>> {
     let request_group = k::offset_fetch_request::OffsetFetchRequestGroup {
@@ -176,17 +180,17 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
     // A commit with a generation requires an existing group.
     harness.expect_code(
         8,
-        commit_as_member(("nowhere", "nobody", 3), &[&a0], -1),
+        commit_as_member("nowhere", "nobody", 3, &[&a0], -1),
         ILLEGAL_GENERATION,
     )?;
     harness.expect_code(
         9,
-        commit_as_member(("nowhere", "nobody", 3), &[&a0], -1),
+        commit_as_member("nowhere", "nobody", 3, &[&a0], -1),
         GROUP_ID_NOT_FOUND,
     )?;
     harness.maybe_restart()?;
     expect_offsets(harness, &group, &[&a0, &a1, &b0])?;
-    check_expiration(harness, (&group, &other), (&a0, &a1, &b0))?;
+    check_expiration(harness, &group, &other, &a0, &a1, &b0)?;
     delete(harness, &b)?;
     harness.sleep(50)?;
     expect_offsets(harness, &other, &[])?;
@@ -298,8 +302,11 @@ fn check_pending_offset(
 /// time.
 fn check_expiration(
     harness: &mut BrokerHarness<'_>,
-    (group, other): (&str, &str),
-    (a0, a1, b0): (&CommittedOffset, &CommittedOffset, &CommittedOffset),
+    group: &str,
+    other: &str,
+    a0: &CommittedOffset,
+    a1: &CommittedOffset,
+    b0: &CommittedOffset,
 ) -> CheckResult {
     harness.expect_code(4, commit(other, &[a0], HOUR_MS as i64), NONE)?;
     harness.expect_code(4, commit(other, &[b0], 90 * HOUR_MS as i64), NONE)?;
@@ -352,11 +359,7 @@ pub(super) fn consumer_group_offsets(harness: &mut BrokerHarness<'_>) -> CheckRe
     ];
     for (member, epoch, version, offset, expected) in rows {
         harness
-            .expect_code(
-                version,
-                commit_as_member((&group, member, epoch), &[offset], -1),
-                expected,
-            )
+            .expect_code(version, commit_as_member(&group, member, epoch, &[offset], -1), expected)
             .map_err(|CheckFailure(what)| {
                 CheckFailure(format!(
                     "OffsetCommit from member {member} with epoch {epoch}: {what}"
@@ -373,18 +376,15 @@ pub(super) fn consumer_group_offsets(harness: &mut BrokerHarness<'_>) -> CheckRe
     ] {
         check_eq(
             "OffsetFetch with a member id and epoch",
-            fetch_offsets_as_member(harness, (&group, member, epoch), true)?,
+            fetch_offsets_as_member(harness, &group, member, epoch, true)?,
             expected,
         )?;
     }
-    harness.expect_code(
-        0,
-        offset_delete_request(&group, &read, all[0].partition),
-        GROUP_SUBSCRIBED_TO_TOPIC,
-    )?;
+    let delete = offset_delete_request(&group, &read, all[0].partition);
+    harness.expect_code(0, delete, GROUP_SUBSCRIBED_TO_TOPIC)?;
     harness.expect_code(0, offset_delete_request(&group, &other, 0), NONE)?;
     // Offsets of subscribed topics never expire. Other offsets do.
-    harness.expect_code(9, commit_as_member((&group, "m2", second), &[&unsubscribed], -1), NONE)?;
+    harness.expect_code(9, commit_as_member(&group, "m2", second, &[&unsubscribed], -1), NONE)?;
     harness.advance_clock(25 * HOUR_MS);
     for _ in 0..3 {
         harness.sleep(500)?;
@@ -394,11 +394,8 @@ pub(super) fn consumer_group_offsets(harness: &mut BrokerHarness<'_>) -> CheckRe
     let all = all.map(|one| CommittedOffset { offset: one.offset + 1, ..one });
     clients.iter().try_for_each(|client| client.leave(harness, -1))?;
     // The group is empty, so a commit without an epoch is accepted.
-    harness.expect_code(
-        9,
-        commit_as_member((&group, "m1", second), &[&all[0]], -1),
-        UNKNOWN_MEMBER_ID,
-    )?;
+    let former_member = commit_as_member(&group, "m1", second, &[&all[0]], -1);
+    harness.expect_code(9, former_member, UNKNOWN_MEMBER_ID)?;
     harness.expect_code(9, commit(&group, &[&all[0], &all[1]], -1), NONE)?;
     expect_offsets(harness, &group, &[&all[0], &all[1]])?;
     harness.restart(22 * HOUR_MS)?;

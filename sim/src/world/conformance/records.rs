@@ -8,7 +8,7 @@ use verdict_core::wire::Response;
 use super::dynamic_config::{TOPIC, alter_config};
 use super::harness::{check_eq, check_that};
 use super::logs::read;
-use super::requests::{create, delete, produce, produce_bytes};
+use super::requests::{TopicPartitionRef, create, delete, produce, produce_bytes};
 use super::transactions::TxnProducer;
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
 use crate::clients::error_codes::{MESSAGE_TOO_LARGE, NONE, OUT_OF_ORDER_SEQUENCE_NUMBER};
@@ -68,9 +68,10 @@ fn send(
     topic: &str,
     builder: BatchBuilder,
 ) -> CheckResult<k::produce_response::PartitionProduceResponse> {
-    let actual = match harness
-        .request(11, produce_bytes(None, (topic, 0), builder.build().bytes().clone()))?
-    {
+    let actual = match harness.request(
+        11,
+        produce_bytes(None, TopicPartitionRef::new(topic, 0), builder.build().bytes().clone()),
+    )? {
         Response::Produce(mut actual) => actual.responses.pop(),
         _ => None,
     };
@@ -84,31 +85,31 @@ fn send(
 fn check_sequence_after_rejection(harness: &mut BrokerHarness<'_>) -> CheckResult {
     let topic = harness.name("small");
     let pid = TxnProducer::new(harness, &topic, 1_000)?.pid;
-    let send = |harness: &mut BrokerHarness<'_>, sequence, records: (&[u64], usize), expected| {
+    let send = |harness: &mut BrokerHarness<'_>, sequence, apps: &[u64], pad, expected| {
         let writer = BatchProducer { pid, epoch: 0, sequence, transactional: false };
         harness.expect_code(
             11,
-            produce(None, (&topic, 0), writer, harness.wall_ms(), records),
+            produce(None, TopicPartitionRef::new(&topic, 0), writer, harness.wall_ms(), apps, pad),
             expected,
         )
     };
     let configs = [("cleanup.policy", "delete"), ("max.message.bytes", "200")];
     create(harness, &topic, 1, &configs)?;
     // A batch of two records is too large, so they are resent separately.
-    send(harness, 0, (&[1, 2], 200), MESSAGE_TOO_LARGE)?;
-    send(harness, 2, (&[1], 0), OUT_OF_ORDER_SEQUENCE_NUMBER)?;
-    send(harness, 0, (&[1], 200), MESSAGE_TOO_LARGE)?;
-    send(harness, 1, (&[1, 2], 0), NONE)?;
+    send(harness, 0, &[1, 2], 200, MESSAGE_TOO_LARGE)?;
+    send(harness, 2, &[1], 0, OUT_OF_ORDER_SEQUENCE_NUMBER)?;
+    send(harness, 0, &[1], 200, MESSAGE_TOO_LARGE)?;
+    send(harness, 1, &[1, 2], 0, NONE)?;
     delete(harness, &topic)?;
     create(harness, &topic, 1, &configs)?;
     harness.sleep(700)?;
-    send(harness, 4, (&[1], 0), OUT_OF_ORDER_SEQUENCE_NUMBER)?;
+    send(harness, 4, &[1], 0, OUT_OF_ORDER_SEQUENCE_NUMBER)?;
     let sequence = [3, 1, 9][harness.pick(3) as usize];
     if sequence == 9 {
         // After a restart the broker no longer knows the expected sequence.
         harness.restart(10)?;
     }
-    send(harness, sequence, (&[1], 0), NONE)
+    send(harness, sequence, &[1], 0, NONE)
 }
 
 /// Checks that a log is compacted when its configuration requires it, and not earlier.
@@ -126,11 +127,18 @@ pub(super) fn compaction_schedule(harness: &mut BrokerHarness<'_>) -> CheckResul
     let no_producer = BatchProducer { pid: -1, epoch: -1, sequence: -1, transactional: false };
     for minutes in [4, 4, 0] {
         let at_ms = harness.wall_ms() - minutes * MINUTE_MS;
-        harness.expect_code(11, produce(None, (&topic, 0), no_producer, at_ms, (&[1], 0)), NONE)?;
+        harness.expect_code(
+            11,
+            produce(None, TopicPartitionRef::new(&topic, 0), no_producer, at_ms, &[1], 0),
+            NONE,
+        )?;
     }
     let first = |harness: &mut BrokerHarness<'_>| -> CheckResult<Option<i64>> {
         harness.sleep(CLEANER_BACKOFF_MS + 100)?;
-        Ok(read(harness, (&topic, 0), 0, 1, false)?.batches.first().map(|batch| batch.base))
+        Ok(read(harness, TopicPartitionRef::new(&topic, 0), 0, 1, false)?
+            .batches
+            .first()
+            .map(|batch| batch.base))
     };
     check_eq("first offset before compaction is due", first(harness)?, Some(0))?;
     if lag.1 == hour {

@@ -11,6 +11,22 @@ use crate::clients::error_codes::NONE;
 use crate::clients::records::{BatchProducer, padded, validated};
 pub(super) use crate::clients::text;
 
+/// A partition of a topic, with a borrowed topic name.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TopicPartitionRef<'a> {
+    /// The topic name.
+    pub(super) topic: &'a str,
+    /// The partition index.
+    pub(super) partition: i32,
+}
+
+impl<'a> TopicPartitionRef<'a> {
+    /// Pairs a topic name with a partition index.
+    pub(super) const fn new(topic: &'a str, partition: i32) -> Self {
+        Self { topic, partition }
+    }
+}
+
 /// Creates a topic with the given configuration and returns its id.
 pub(super) fn create(
     harness: &mut BrokerHarness<'_>,
@@ -51,20 +67,22 @@ pub(super) fn delete(harness: &mut BrokerHarness<'_>, name: &str) -> CheckResult
 /// bytes.
 pub(super) fn produce(
     id: Option<&str>,
-    (topic, partition): (&str, i32),
+    at: TopicPartitionRef<'_>,
     writer: BatchProducer,
     at_ms: i64,
-    (apps, pad): (&[u64], usize),
+    apps: &[u64],
+    pad: usize,
 ) -> Request {
-    produce_bytes(id, (topic, partition), padded(writer, at_ms, apps, pad))
+    produce_bytes(id, at, padded(writer, at_ms, apps, pad))
 }
 
 /// Builds a Produce request for an encoded batch.
 pub(super) fn produce_bytes(
     id: Option<&str>,
-    (topic, partition): (&str, i32),
+    at: TopicPartitionRef<'_>,
     batch: bytes::Bytes,
 ) -> Request {
+    let TopicPartitionRef { topic, partition } = at;
     let records = validated(batch, 11);
     Request::Produce(ProduceRequest {
         transactional_id: id.map(text),

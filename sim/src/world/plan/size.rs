@@ -57,8 +57,21 @@ impl core::fmt::Display for Seed {
     }
 }
 
-/// A half-open range, as its minimum and its length.
-type DrawRange = (u32, u32);
+/// A half-open range to draw a value from.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct DrawRange {
+    /// The smallest value.
+    pub(super) min: u32,
+    /// The number of values.
+    pub(super) span: u32,
+}
+
+impl DrawRange {
+    /// Creates the range `min..min + span`.
+    const fn new(min: u32, span: u32) -> Self {
+        Self { min, span }
+    }
+}
 
 /// The parameter ranges for a world size.
 #[derive(Clone, Copy, Debug)]
@@ -129,48 +142,48 @@ impl WorldSize {
     pub(super) const fn scale(self) -> SizeRanges {
         match self {
             Self::Small => SizeRanges {
-                parts: (1, 3),
-                groups: (0, 2),
-                timeout_ms: (1_000, 2_000),
-                producers: (2, 2),
-                transactions: (1, 5),
+                parts: DrawRange::new(1, 3),
+                groups: DrawRange::new(0, 2),
+                timeout_ms: DrawRange::new(1_000, 2_000),
+                producers: DrawRange::new(2, 2),
+                transactions: DrawRange::new(1, 5),
                 late_markers: 3,
                 shared_ids: 3,
                 journal_bytes: [32_768, 16_384, 16_384, 65_536],
-                sends: (3, 8),
-                long: (20, 40),
-                pace_ms: (50, 400),
-                work_ms: (2_000, 4_000),
+                sends: DrawRange::new(3, 8),
+                long: DrawRange::new(20, 40),
+                pace_ms: DrawRange::new(50, 400),
+                work_ms: DrawRange::new(2_000, 4_000),
                 idle_factor: 3,
             },
             Self::Medium => SizeRanges {
-                parts: (1, 4),
-                groups: (0, 3),
-                timeout_ms: (1_000, 4_000),
-                producers: (2, 3),
-                transactions: (3, 8),
+                parts: DrawRange::new(1, 4),
+                groups: DrawRange::new(0, 3),
+                timeout_ms: DrawRange::new(1_000, 4_000),
+                producers: DrawRange::new(2, 3),
+                transactions: DrawRange::new(3, 8),
                 late_markers: 4,
                 shared_ids: 3,
                 journal_bytes: [32_768, 16_384, 16_384, 65_536],
-                sends: (5, 16),
-                long: (100, 200),
-                pace_ms: (20, 300),
-                work_ms: (6_000, 8_000),
+                sends: DrawRange::new(5, 16),
+                long: DrawRange::new(100, 200),
+                pace_ms: DrawRange::new(20, 300),
+                work_ms: DrawRange::new(6_000, 8_000),
                 idle_factor: 2,
             },
             Self::Large => SizeRanges {
-                parts: (1, 4),
-                groups: (0, 3),
-                timeout_ms: (1_500, 4_000),
-                producers: (2, 3),
-                transactions: (6, 14),
+                parts: DrawRange::new(1, 4),
+                groups: DrawRange::new(0, 3),
+                timeout_ms: DrawRange::new(1_500, 4_000),
+                producers: DrawRange::new(2, 3),
+                transactions: DrawRange::new(6, 14),
                 late_markers: 6,
                 shared_ids: 4,
                 journal_bytes: [65_536, 65_536, 32_768, 16_384],
-                sends: (10, 30),
-                long: (1_000, 1_000),
-                pace_ms: (20, 200),
-                work_ms: (25_000, 1),
+                sends: DrawRange::new(10, 30),
+                long: DrawRange::new(1_000, 1_000),
+                pace_ms: DrawRange::new(20, 200),
+                work_ms: DrawRange::new(25_000, 1),
                 idle_factor: 1,
             },
         }
@@ -189,11 +202,8 @@ impl WorldSize {
 }
 
 /// Draws a number from a range.
-pub(super) fn draw_in_range(
-    choices: &mut impl Choices,
-    label: Label,
-    (min, span): DrawRange,
-) -> u32 {
+pub(super) fn draw_in_range(choices: &mut impl Choices, label: Label, range: DrawRange) -> u32 {
+    let DrawRange { min, span } = range;
     min + choices.below(label, span)
 }
 

@@ -86,7 +86,7 @@ impl<'c> LinearizabilityChecker<'c> {
                     }
                 }
                 IdEvent::Served => self.effective_jump_us = self.jumped_us,
-                IdEvent::EpochChanged(pid, epoch) => self.on_epoch_change(at_us, (pid, epoch)),
+                IdEvent::EpochChanged(pid, epoch) => self.on_epoch_change(at_us, pid, epoch),
                 IdEvent::Crashed => self.on_crash(at_us),
                 IdEvent::Settled(position) => self.on_settled(at_us, position),
                 IdEvent::ResponseReceived(position) => {
@@ -158,8 +158,7 @@ impl<'c> LinearizabilityChecker<'c> {
             return;
         }
         let params = &self.history.requests[position].params;
-        let state =
-            CoordinatorState::initialized((reply.pid, reply.epoch), (params.pid, params.epoch));
+        let state = CoordinatorState::initialized(reply.pid, reply.epoch, params.pid, params.epoch);
         self.states = Some(BTreeMap::from([(state, 0)]));
     }
 
@@ -174,7 +173,7 @@ impl<'c> LinearizabilityChecker<'c> {
     }
 
     /// Applies an epoch change that the harness made while no transaction was open.
-    fn on_epoch_change(&mut self, at_us: u64, (pid, epoch): (i64, i16)) {
+    fn on_epoch_change(&mut self, at_us: u64, pid: i64, epoch: i16) {
         self.expand_states(at_us);
         let Some(known) = core::mem::take(&mut self.states) else { return };
         let moved = known.into_iter().filter_map(|(state, since)| {

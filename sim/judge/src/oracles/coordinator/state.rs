@@ -145,10 +145,7 @@ impl CoordinatorState {
 
     /// Returns the state right after an InitProducerId that carried the given previous producer id
     /// and epoch.
-    pub(super) fn initialized(
-        (pid, epoch): (i64, i16),
-        (previous_pid, last_epoch): (i64, i16),
-    ) -> Self {
+    pub(super) fn initialized(pid: i64, epoch: i16, previous_pid: i64, last_epoch: i16) -> Self {
         Self { phase: TxnPhase::Empty, pid, epoch, last_epoch, previous_pid, ..Self::unknown() }
     }
 

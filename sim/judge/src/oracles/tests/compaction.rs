@@ -10,7 +10,7 @@ fn compacted(tombstones_expire: bool) -> HistoryBuilder {
 /// Adds non-transactional records that were acknowledged at offsets 0, 1, 2 and so on.
 fn written(mut history: HistoryBuilder, apps: &[u64]) -> HistoryBuilder {
     for (offset, &app) in (0..).zip(apps) {
-        history = history.sent(app, 0, None, (7, 0)).acked(app, offset);
+        history = history.sent(app, 0, None, 7, 0).acked(app, offset);
     }
     history
 }
@@ -59,7 +59,7 @@ fn only_superseded_records_may_be_removed() {
 #[test]
 fn aborted_record_may_be_removed_and_supersedes_nothing() {
     let aborted =
-        || written(compacted(false), &[1]).sent(8, 0, Some(1), (9, 0)).acked(8, 1).aborted(1);
+        || written(compacted(false), &[1]).sent(8, 0, Some(1), 9, 0).acked(8, 1).aborted(1);
     aborted().final_read(0, &[plain(0, 7, 0, &[1])], &[]).assert_passes();
     aborted().final_read(0, &[], &[]).assert_violates(1);
 }
@@ -89,8 +89,8 @@ fn remaining_records_keep_their_offsets_and_producer() {
 fn fetched_unacknowledged_record_must_be_retained() {
     let seen = || {
         compacted(false)
-            .sent(1, 0, None, (7, 0))
-            .sent(2, 0, None, (7, 0))
+            .sent(1, 0, None, 7, 0)
+            .sent(2, 0, None, 7, 0)
             .fetched(earlier_fetch(true, vec![plain(0, 7, 0, &[1, 2])]))
     };
     seen().final_read(0, &[compacted_batch(1, &[(0, 1), (1, 2)])], &[]).assert_passes();
@@ -102,7 +102,7 @@ fn marker_must_outlive_its_transaction_records() {
     let seen = |log: &[ObservedBatch]| {
         compacted(true)
             .then(Event::Begun { txn: 1, id: 1 })
-            .sent(1, 0, Some(1), (7, 0))
+            .sent(1, 0, Some(1), 7, 0)
             .acked(1, 0)
             .committed(1)
             .fetched(earlier_fetch(false, vec![data(0, 7, 0, 0, &[1]), marker(1, 7, 1, true)]))

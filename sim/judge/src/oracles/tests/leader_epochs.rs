@@ -20,8 +20,8 @@ fn end_offset_response_from(log_start: i64, asked: i32, epoch: i32, end: i64) ->
 }
 
 fn written() -> HistoryBuilder {
-    let first = HistoryBuilder::new().sent(1, 0, None, (7, 0)).acked(1, 0);
-    first.sent(2, 0, None, (7, 0)).acked(2, 1)
+    let first = HistoryBuilder::new().sent(1, 0, None, 7, 0).acked(1, 0);
+    first.sent(2, 0, None, 7, 0).acked(2, 1)
 }
 
 #[test]

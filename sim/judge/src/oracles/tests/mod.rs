@@ -63,7 +63,7 @@ impl HistoryBuilder {
         self
     }
 
-    fn sent(self, app: u64, part: u16, txn: Option<u32>, (pid, epoch): (i64, i16)) -> Self {
+    fn sent(self, app: u64, part: u16, txn: Option<u32>, pid: i64, epoch: i16) -> Self {
         self.then(Event::Sent { app, part, txn, pid, epoch, sequence: 0 })
     }
 
@@ -137,8 +137,8 @@ impl HistoryBuilder {
 fn committed_transaction() -> HistoryBuilder {
     HistoryBuilder::new()
         .then(Event::Begun { txn: 1, id: 1 })
-        .sent(1, 0, Some(1), (7, 0))
-        .sent(2, 1, Some(1), (7, 0))
+        .sent(1, 0, Some(1), 7, 0)
+        .sent(2, 1, Some(1), 7, 0)
         .acked(1, 0)
         .acked(2, 0)
         .committed(1)
@@ -155,7 +155,7 @@ fn committed_transaction_in_two_partitions_passes() {
 #[test]
 fn hidden_aborted_transaction_passes() {
     HistoryBuilder::new()
-        .sent(1, 0, Some(1), (7, 0))
+        .sent(1, 0, Some(1), 7, 0)
         .acked(1, 0)
         .aborted(1)
         .final_read(0, &[data(0, 7, 0, 0, &[1]), marker(1, 7, 1, false)], &[(7, 0)])
@@ -165,7 +165,7 @@ fn hidden_aborted_transaction_passes() {
 #[test]
 fn o1_reports_lost_acknowledged_record() {
     HistoryBuilder::new()
-        .sent(1, 0, None, (7, 0))
+        .sent(1, 0, None, 7, 0)
         .acked(1, 0)
         .final_read(0, &[], &[])
         .assert_violates(1);
@@ -182,8 +182,8 @@ fn o1_reports_invisible_committed_record() {
 #[test]
 fn o1_reports_offset_gap_in_fetch() {
     HistoryBuilder::new()
-        .sent(1, 0, None, (7, 0))
-        .sent(2, 0, None, (7, 0))
+        .sent(1, 0, None, 7, 0)
+        .sent(2, 0, None, 7, 0)
         .final_read(0, &[plain(0, 7, 0, &[1]), plain(5, 7, 1, &[2])], &[])
         .assert_violates(1);
 }
@@ -203,16 +203,16 @@ fn o1_reports_loss_of_fetched_unacknowledged_record() {
         batches: vec![plain(0, 7, 0, &[1])],
         is_final: false,
     };
-    let seen = || HistoryBuilder::new().sent(1, 0, None, (7, 0)).fetched(early.clone());
+    let seen = || HistoryBuilder::new().sent(1, 0, None, 7, 0).fetched(early.clone());
     seen().final_read(0, &[plain(0, 7, 0, &[1])], &[]).assert_passes();
-    seen().sent(2, 0, None, (8, 0)).final_read(0, &[plain(0, 8, 0, &[2])], &[]).assert_violates(1);
+    seen().sent(2, 0, None, 8, 0).final_read(0, &[plain(0, 8, 0, &[2])], &[]).assert_violates(1);
 }
 
 #[test]
 fn record_with_lost_response_may_be_present_or_absent() {
-    HistoryBuilder::new().sent(1, 0, None, (7, 0)).final_read(0, &[], &[]).assert_passes();
+    HistoryBuilder::new().sent(1, 0, None, 7, 0).final_read(0, &[], &[]).assert_passes();
     HistoryBuilder::new()
-        .sent(1, 0, None, (7, 0))
+        .sent(1, 0, None, 7, 0)
         .final_read(0, &[plain(0, 7, 0, &[1])], &[])
         .assert_passes();
 }
@@ -220,7 +220,7 @@ fn record_with_lost_response_may_be_present_or_absent() {
 #[test]
 fn o2_reports_duplicate_sequence() {
     HistoryBuilder::new()
-        .sent(1, 0, None, (7, 0))
+        .sent(1, 0, None, 7, 0)
         .final_read(0, &[plain(0, 7, 0, &[1]), plain(1, 7, 0, &[1])], &[])
         .assert_violates(2);
 }
@@ -228,8 +228,8 @@ fn o2_reports_duplicate_sequence() {
 #[test]
 fn o3_reports_skipped_sequence() {
     HistoryBuilder::new()
-        .sent(1, 0, None, (7, 0))
-        .sent(2, 0, None, (7, 0))
+        .sent(1, 0, None, 7, 0)
+        .sent(2, 0, None, 7, 0)
         .final_read(0, &[plain(0, 7, 1, &[2])], &[])
         .assert_violates(3);
 }
@@ -237,7 +237,7 @@ fn o3_reports_skipped_sequence() {
 #[test]
 fn o4_reports_visible_uncommitted_record() {
     HistoryBuilder::new()
-        .sent(1, 0, Some(1), (7, 0))
+        .sent(1, 0, Some(1), 7, 0)
         .acked(1, 0)
         .final_read(0, &[data(0, 7, 0, 0, &[1]), marker(1, 7, 1, true)], &[])
         .assert_violates(4);
@@ -357,7 +357,7 @@ fn o6_reports_decreasing_high_watermark() {
 #[test]
 fn o7_reports_missing_aborted_transaction() {
     HistoryBuilder::new()
-        .sent(1, 0, Some(1), (7, 0))
+        .sent(1, 0, Some(1), 7, 0)
         .aborted(1)
         .final_read(0, &[data(0, 7, 0, 0, &[1]), marker(1, 7, 1, false)], &[])
         .assert_violates(7);
@@ -382,8 +382,8 @@ fn o8_reports_reversed_decision() {
 #[test]
 fn o9_reports_decreasing_producer_epoch() {
     HistoryBuilder::new()
-        .sent(1, 0, Some(1), (7, 1))
-        .sent(2, 0, Some(2), (7, 0))
+        .sent(1, 0, Some(1), 7, 1)
+        .sent(2, 0, Some(2), 7, 0)
         .aborted(1)
         .aborted(2)
         .final_read(
@@ -424,7 +424,7 @@ fn o10_reports_write_from_fenced_producer() {
     HistoryBuilder::new()
         .then(Event::Initialized { id: 1, pid: 7, epoch: 0 })
         .then(Event::Initialized { id: 1, pid: 7, epoch: 1 })
-        .sent(1, 0, Some(1), (7, 0))
+        .sent(1, 0, Some(1), 7, 0)
         .acked(1, 0)
         .aborted(1)
         .final_read(0, &[data(0, 7, 0, 0, &[1]), marker(1, 7, 2, false)], &[(7, 0)])
@@ -463,8 +463,7 @@ fn o12_reports_acknowledged_record_missing_after_recovery() {
         batches: batches.to_vec(),
     };
     let whole = [plain(0, 7, 0, &[1])];
-    let history =
-        || HistoryBuilder::new().sent(1, 0, None, (7, 0)).then(recovered(&[])).acked(1, 0);
+    let history = || HistoryBuilder::new().sent(1, 0, None, 7, 0).then(recovered(&[])).acked(1, 0);
     history().then(recovered(&whole)).final_read(0, &whole, &[]).assert_passes();
     history().then(recovered(&[])).final_read(0, &whole, &[]).assert_violates(12);
     HistoryBuilder::new().then(Event::Unrecovered { reason: "no".to_owned() }).assert_violates(12);
@@ -600,10 +599,10 @@ fn o11_reports_commit_for_partition_of_another_member() {
 fn pipeline(offset: i64) -> HistoryBuilder {
     let derived = |app: u64| Event::Derived { app, group: 0, from: 1 };
     HistoryBuilder::new()
-        .sent(1, 0, None, (3, 0))
+        .sent(1, 0, None, 3, 0)
         .acked(1, 0)
         .then(derived(2))
-        .sent(2, 1, Some(9), (7, 0))
+        .sent(2, 1, Some(9), 7, 0)
         .acked(2, 0)
         .then(Event::OffsetAsked { group: 0, part: 0, offset: 1, txn: Some(9), owner: None })
         .then(Event::OffsetEnded { group: 0, part: 0, offset: 1, outcome: OpOutcome::Maybe })
@@ -629,10 +628,10 @@ fn o11_allows_unconsumed_compacted_record_to_reappear() {
     let newer = (2..).find(same_key).expect("keys repeat");
     let history = |begin: HistoryBuilder| {
         begin
-            .sent(1, 0, None, (3, 0))
-            .sent(newer, 0, None, (3, 0))
+            .sent(1, 0, None, 3, 0)
+            .sent(newer, 0, None, 3, 0)
             .then(Event::Derived { app: 3, group: 0, from: newer })
-            .sent(3, 1, None, (7, 0))
+            .sent(3, 1, None, 7, 0)
             .then(Event::OffsetAsked { group: 0, part: 0, offset: 2, txn: None, owner: None })
             .then(seen(2))
             .final_read(0, &[plain(0, 3, 0, &[1]), plain(1, 3, 1, &[newer])], &[])
@@ -648,7 +647,7 @@ fn o2_reports_input_record_with_two_outputs() {
     let twice = [data(0, 7, 0, 0, &[2]), marker(1, 7, 1, true), plain(2, 8, 0, &[5])];
     pipeline(1)
         .then(Event::Derived { app: 5, group: 0, from: 1 })
-        .sent(5, 1, None, (8, 0))
+        .sent(5, 1, None, 8, 0)
         .final_read(1, &twice, &[])
         .assert_violates(2);
 }
@@ -656,7 +655,7 @@ fn o2_reports_input_record_with_two_outputs() {
 #[test]
 fn o14_reports_transaction_open_at_end() {
     HistoryBuilder::new()
-        .sent(1, 0, Some(1), (7, 0))
+        .sent(1, 0, Some(1), 7, 0)
         .final_read(0, &[data(0, 7, 0, 0, &[1])], &[])
         .assert_violates(14);
 }
@@ -668,11 +667,11 @@ fn o14_reports_stuck_event() {
 
 /// Returns a history with two batches, of which the second is rejected with a sequence error.
 fn rejected_batch(first_is_acknowledged: bool) -> HistoryBuilder {
-    let history = HistoryBuilder::new().sent(1, 0, None, (7, 0));
+    let history = HistoryBuilder::new().sent(1, 0, None, 7, 0);
     let history = if first_is_acknowledged { history.acked(1, 0) } else { history };
     let batch = Some((2, 0));
     history
-        .sent(2, 0, None, (7, 0))
+        .sent(2, 0, None, 7, 0)
         .then(Event::Refused { code: 45, id: None, pid: 7, epoch: 0, batch })
         .final_read(0, &[plain(0, 7, 0, &[1])], &[])
 }
@@ -715,7 +714,7 @@ fn o13_allows_new_producer_id_after_epoch_exhaustion() {
 fn listed(committed: bool, offset: i64) -> HistoryBuilder {
     HistoryBuilder::new()
         .then(Event::Begun { txn: 1, id: 1 })
-        .sent(1, 0, Some(1), (7, 0))
+        .sent(1, 0, Some(1), 7, 0)
         .acked(1, 0)
         .then(Event::Listed { part: 0, committed, offset, asked_us: 4 * MS })
         .committed(1)

@@ -5,9 +5,9 @@ use super::*;
 fn begun(history: HistoryBuilder) -> HistoryBuilder {
     history
         .then(Event::Begun { txn: 1, id: 9 })
-        .sent(1, 0, Some(1), (7, 0))
+        .sent(1, 0, Some(1), 7, 0)
         .acked(1, 0)
-        .sent(2, 1, Some(1), (7, 0))
+        .sent(2, 1, Some(1), 7, 0)
         .acked(2, 0)
 }
 

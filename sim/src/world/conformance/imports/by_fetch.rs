@@ -53,5 +53,5 @@ pub(super) fn check_import_by_fetch(
     let (changes, mut imported) = copied.finish(0);
     changes.into_iter().for_each(|change| dir.change(change));
     imported.copied = dir.0.keys().filter(|name| name.ends_with("index")).cloned().collect();
-    check_imported(env, &log, &expected, (&dir, imported))
+    check_imported(env, &log, &expected, &dir, imported)
 }

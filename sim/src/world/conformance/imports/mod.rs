@@ -104,7 +104,7 @@ fn check_after_clean_shutdown(
         dir.append(file_name(kafka_log::end_offset(segments), "snapshot"), &[1]);
     }
     let imported = describe(log, &dir).map_err(import_failure)?;
-    check_imported(env, log, segments, (&dir, imported))
+    check_imported(env, log, segments, &dir, imported)
 }
 
 /// Checks that all files from the recovery point on are revalidated, and that the log is truncated
@@ -142,7 +142,7 @@ fn check_after_crash(
             (log.log_start, log.log_start, 0),
         );
     }
-    check_imported(env, &log, &segments, (&dir, imported))
+    check_imported(env, &log, &segments, &dir, imported)
 }
 
 /// Checks that a log that cannot be imported completely is rejected with the right error.

@@ -19,7 +19,8 @@ pub(super) fn check_imported(
     env: &mut Env,
     log: &KafkaLog,
     all: &[ParsedSegment],
-    (from, imported): (&LogDirCopy, ImportedLog),
+    from: &LogDirCopy,
+    imported: ImportedLog,
 ) -> CheckResult {
     let (expected, end) = (kafka_log::log_dir(all), kafka_log::end_offset(all));
     let kept = &all[all.partition_point(|segment| segment.base <= log.log_start) - 1..];
@@ -61,7 +62,7 @@ pub(super) fn check_imported(
     let [actual, expected] =
         [&dir, &expected].map(|it| parse_snapshot(it.bytes(&file_name(end, "snapshot"))));
     check_eq("producer snapshot of the imported log", actual, expected)?;
-    check_store_starts(env, log, kept, (disk, imported))
+    check_store_starts(env, log, kept, disk, imported)
 }
 
 /// Checks that a store serves the imported log unchanged, even without its checkpoint, and does not
@@ -70,7 +71,8 @@ fn check_store_starts(
     env: &mut Env,
     log: &KafkaLog,
     all: &[ParsedSegment],
-    (mut disk, imported): (SimDisk, ImportedLog),
+    mut disk: SimDisk,
+    imported: ImportedLog,
 ) -> CheckResult {
     let range = (imported.log_start, imported.log_end);
     let mut logs = vec![imported];

@@ -59,11 +59,7 @@ impl StoreHarness<'_> {
         }
         let segments = files::check_log_dir(&dir, self.config.index_interval_bytes)?;
         let batches = || segments.iter().flat_map(|segment| &segment.batches);
-        self.check_batches(
-            (id, log),
-            log.start,
-            batches().filter(|batch| batch.end() > log.start),
-        )?;
+        self.check_batches(id, log, log.start, batches().filter(|batch| batch.end() > log.start))?;
         check_eq(
             "end offset of the segment files",
             batches().next_back().map_or(log.start, ParsedBatch::end),

@@ -66,7 +66,8 @@ impl StoreHarness<'_> {
     /// may have removed.
     pub(super) fn check_batches<'b>(
         &self,
-        (id, log): (PartitionId, &ModelLog),
+        id: PartitionId,
+        log: &ModelLog,
         offset: i64,
         actual: impl IntoIterator<Item = &'b ParsedBatch>,
     ) -> CheckResult {
@@ -116,7 +117,7 @@ impl StoreHarness<'_> {
             actual.is_empty(),
             request.offset == log.end(),
         )?;
-        self.check_batches((id, now), request.offset, &actual)
+        self.check_batches(id, now, request.offset, &actual)
     }
 
     /// Checks that a segment that has been validated once is then served zero-copy, in a
@@ -204,6 +205,6 @@ impl StoreHarness<'_> {
             (request, actual.iter().map(ParsedBatch::base).collect()),
             (request, expected),
         )?;
-        self.check_batches((id, log), request.offset, &actual)
+        self.check_batches(id, log, request.offset, &actual)
     }
 }

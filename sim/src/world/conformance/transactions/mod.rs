@@ -7,12 +7,12 @@ use verdict_core::wire::Request;
 
 use super::harness::{check_eq, check_that, request};
 use super::logs::{list_offset, read};
-use super::requests::{create, produce, text};
+use super::requests::{TopicPartitionRef, create, produce, text};
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
 use crate::clients::error_codes::{
     INVALID_PRODUCER_EPOCH, INVALID_PRODUCER_ID_MAPPING, INVALID_REQUEST,
     INVALID_TRANSACTION_TIMEOUT, INVALID_TXN_STATE, NONE, OUT_OF_ORDER_SEQUENCE_NUMBER,
-    PRODUCER_FENCED,
+    PRODUCER_FENCED, TRANSACTIONAL_ID_NOT_FOUND,
 };
 use crate::clients::records::BatchProducer;
 use crate::history::BatchKind;
@@ -106,7 +106,8 @@ impl TxnProducer {
         &self,
         harness: &mut BrokerHarness<'_>,
         state: &str,
-        (started_ms, topics): (i64, &[(&str, &[i32])]),
+        started_ms: i64,
+        topics: &[(&str, &[i32])],
     ) -> CheckResult {
         let topics =
             topics.iter().map(|(name, partitions)| k::describe_transactions_response::TopicData {
@@ -172,9 +173,10 @@ fn no_filters() -> k::ListTransactionsRequestData {
 /// Returns the state of a producer in a partition, from DescribeProducers.
 fn describe_producer(
     harness: &mut BrokerHarness<'_>,
-    (topic, partition): (&str, i32),
+    at: TopicPartitionRef<'_>,
     pid: i64,
 ) -> CheckResult<Option<k::describe_producers_response::ProducerState>> {
+    let TopicPartitionRef { topic, partition } = at;
     let request_topic = k::describe_producers_request::TopicRequest {
         name: text(topic),
         partition_indexes: vec![partition],
@@ -211,9 +213,12 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
     harness.expect_code(4, Request::InitProducerId(init(Some(""), TIMEOUT_MS)), INVALID_REQUEST)?;
     let mut txn_producer = TxnProducer::new(harness, &id, TIMEOUT_MS)?;
     check_eq("epoch of a new transactional id", txn_producer.epoch, 0)?;
-    txn_producer.expect_state(harness, "Empty", (-1, &[]))?;
-    let mut logs =
-        [0, 1].map(|partition| TxnPartition { at: (&topic, partition), sequence: 0, end: 0 });
+    txn_producer.expect_state(harness, "Empty", -1, &[])?;
+    let mut logs = [0, 1].map(|partition| TxnPartition {
+        at: TopicPartitionRef::new(&topic, partition),
+        sequence: 0,
+        end: 0,
+    });
     for round in 0..2 {
         let end = if harness.pick(2) == 0 { TxnEnd::Commit } else { TxnEnd::Abort };
         let began_ms = harness.wall_ms();
@@ -223,31 +228,31 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
             "transaction start time must be the time of AddPartitionsToTxn",
             (began_ms..=harness.wall_ms()).contains(&started_ms),
         )?;
-        txn_producer.expect_state(harness, "Ongoing", (started_ms, &[(&topic, &[0, 1])]))?;
+        txn_producer.expect_state(harness, "Ongoing", started_ms, &[(&topic, &[0, 1])])?;
         logs.iter_mut().try_for_each(|log| log.write_and_check(harness, &txn_producer, round))?;
         check_list_filters(harness, &txn_producer)?;
         super::metrics::check_metrics(harness)?;
         harness.maybe_restart_or_migrate()?;
-        txn_producer.expect_state(harness, "Ongoing", (started_ms, &[(&topic, &[0, 1])]))?;
+        txn_producer.expect_state(harness, "Ongoing", started_ms, &[(&topic, &[0, 1])])?;
         txn_producer.end(harness, end)?;
         let (state, kind) = match end {
             TxnEnd::Commit => ("CompleteCommit", BatchKind::CommitMarker),
             TxnEnd::Abort => ("CompleteAbort", BatchKind::AbortMarker),
         };
         txn_producer.await_completion(harness, state)?;
-        txn_producer.expect_state(harness, state, (started_ms, &[]))?;
+        txn_producer.expect_state(harness, state, started_ms, &[])?;
         logs.iter_mut().try_for_each(|log| log.check_marker(harness, &txn_producer, kind))?;
         harness.expect_code(3, txn_producer.end_request(end), NONE)?;
         let other = if end == TxnEnd::Commit { TxnEnd::Abort } else { TxnEnd::Commit };
         harness.expect_code(3, txn_producer.end_request(other), INVALID_TXN_STATE)?;
     }
     let sequence = logs[0].sequence;
-    check_timeout(harness, &mut txn_producer, (&topic, sequence))
+    check_timeout(harness, &mut txn_producer, &topic, sequence)
 }
 
 /// A partition that a transaction writes to.
 struct TxnPartition<'a> {
-    at: (&'a str, i32),
+    at: TopicPartitionRef<'a>,
     /// The producer's next sequence number.
     sequence: i32,
     end: i64,
@@ -262,14 +267,15 @@ impl TxnPartition<'_> {
         txn_producer: &TxnProducer,
         round: usize,
     ) -> CheckResult {
-        let apps = &[100, 101, 103][..=(round + self.at.1 as usize).min(2)];
+        let apps = &[100, 101, 103][..=(round + self.at.partition as usize).min(2)];
         let now_ms = harness.wall_ms();
         let batch = produce(
             Some(&txn_producer.id),
             self.at,
             txn_producer.writer(self.sequence),
             now_ms,
-            (apps, 0),
+            apps,
+            0,
         );
         harness.expect_code(11, batch.clone(), NONE)?;
         // A retry is recognized as a duplicate.
@@ -380,15 +386,17 @@ fn check_list_filters(harness: &mut BrokerHarness<'_>, txn_producer: &TxnProduce
 fn check_timeout(
     harness: &mut BrokerHarness<'_>,
     txn_producer: &mut TxnProducer,
-    (topic, sequence): (&str, i32),
+    topic: &str,
+    sequence: i32,
 ) -> CheckResult {
     harness.expect_code(3, txn_producer.add_partitions_request(topic, &[0]), NONE)?;
     let batch = produce(
         Some(&txn_producer.id),
-        (topic, 0),
+        TopicPartitionRef::new(topic, 0),
         txn_producer.writer(sequence),
         harness.wall_ms(),
-        (&[200], 0),
+        &[200],
+        0,
     );
     harness.expect_code(11, batch.clone(), NONE)?;
     harness.sleep(TIMEOUT_MS as u64 - 500)?;
@@ -409,13 +417,14 @@ fn check_timeout(
     )?;
     harness.expect_code(11, batch, INVALID_PRODUCER_EPOCH)?;
     *txn_producer = next;
-    txn_producer.expect_state(harness, "Empty", (-1, &[]))
+    txn_producer.expect_state(harness, "Empty", -1, &[])
 }
 
 /// Checks that idle producer ids and transactional ids expire, and not too early.
 pub(super) fn expiration(harness: &mut BrokerHarness<'_>) -> CheckResult {
     let (id, topic) = (harness.name("idle"), harness.name("log"));
     create(harness, &topic, 1, &[("cleanup.policy", "delete"), ("retention.ms", "-1")])?;
+    let at = TopicPartitionRef::new(&topic, 0);
     let txn_producer = TxnProducer::new(harness, &id, TIMEOUT_MS)?;
     let actual = request!(harness, 4, InitProducerId(init(None, 0)));
     check_eq(
@@ -428,7 +437,7 @@ pub(super) fn expiration(harness: &mut BrokerHarness<'_>) -> CheckResult {
     let writer = |sequence| BatchProducer { pid, epoch: 0, sequence, transactional: false };
     let send = |harness: &mut BrokerHarness<'_>, sequence: i32, expected: i16| {
         let at_ms = harness.wall_ms();
-        let batch = produce(None, (&topic, 0), writer(sequence), at_ms, (&[300, 301], 0));
+        let batch = produce(None, at, writer(sequence), at_ms, &[300, 301], 0);
         harness.expect_code(11, batch, expected)
     };
     for sequence in [0, 2, 4, 6, 8, 10] {
@@ -438,13 +447,13 @@ pub(super) fn expiration(harness: &mut BrokerHarness<'_>) -> CheckResult {
     send(harness, 14, OUT_OF_ORDER_SEQUENCE_NUMBER)?;
     check_eq(
         "log end offset after a duplicate and an out-of-order batch",
-        list_offset(harness, (&topic, 0), -1, false)?.offset,
+        list_offset(harness, at, -1, false)?.offset,
         12,
     )?;
     harness.restart(11 * HOUR_MS)?;
     harness.sleep(1_500)?;
     send(harness, 14, OUT_OF_ORDER_SEQUENCE_NUMBER)?;
-    let actual = describe_producer(harness, (&topic, 0), pid)?;
+    let actual = describe_producer(harness, at, pid)?;
     check_eq(
         "last sequence of an idle producer before it expires",
         actual.map(|actual| actual.last_sequence),
@@ -452,21 +461,17 @@ pub(super) fn expiration(harness: &mut BrokerHarness<'_>) -> CheckResult {
     )?;
     harness.restart(2 * HOUR_MS)?;
     harness.sleep(1_500)?;
-    check_eq(
-        "producer state after it expired",
-        describe_producer(harness, (&topic, 0), pid)?,
-        None,
-    )?;
-    txn_producer.expect_state(harness, "Empty", (-1, &[]))?;
+    check_eq("producer state after it expired", describe_producer(harness, at, pid)?, None)?;
+    txn_producer.expect_state(harness, "Empty", -1, &[])?;
     harness.restart(10 * HOUR_MS)?;
     harness.sleep(1_500)?;
-    txn_producer.expect_state(harness, "Empty", (-1, &[]))?;
+    txn_producer.expect_state(harness, "Empty", -1, &[])?;
     harness.restart(2 * HOUR_MS)?;
     harness.sleep(1_500)?;
     check_eq(
         "error code of DescribeTransactions for an expired transactional id",
         txn_producer.describe(harness)?.error_code,
-        105,
+        TRANSACTIONAL_ID_NOT_FOUND,
     )?;
     harness.expect_code(
         3,

@@ -20,7 +20,8 @@ pub(crate) fn fetch(
 
 /// Builds a Fetch request in a session. Each entry of `wanted` is a partition, a fetch offset and
 /// the last fetched leader epoch (-1 if unknown). `forgotten` lists the partitions to remove from
-/// the session.
+/// the session. A session ID and epoch (KIP-227) of 0 and -1 mean no session, and 0 and 0 request a
+/// new one.
 pub(super) fn fetch_in_session(
     session_id: i32,
     session_epoch: i32,

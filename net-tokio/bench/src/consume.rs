@@ -51,7 +51,7 @@ impl ConsumeWorkload {
 fn filled_topic(run: &mut RunContext<'_>) -> Result<String, ConnectionError> {
     let (topic, is_new) = run.shared_name("consume");
     if is_new {
-        TxnProducer::fill(run, &topic, PARTITIONS, LOAD, (TRANSACTIONS, REQUESTS))?;
+        TxnProducer::fill(run, &topic, PARTITIONS, LOAD, TRANSACTIONS, REQUESTS)?;
     }
     Ok(topic)
 }

@@ -166,8 +166,7 @@ impl Bench {
                 let last = self.targets.len() - 1;
                 let index = if round % 2 == 0 { place } else { last - place };
                 let target = &self.targets[index];
-                let measured =
-                    self.round(workload, (target, security), round, &mut prepared[index]);
+                let measured = self.round(workload, target, security, round, &mut prepared[index]);
                 let measured = measured.map_err(|error| BenchError::Workload {
                     workload: workload.name.clone(),
                     address: target.address.clone(),
@@ -184,7 +183,8 @@ impl Bench {
     fn round(
         &self,
         workload: &Workload,
-        (target, security): (&BenchTarget, &ClientSecurity),
+        target: &BenchTarget,
+        security: &ClientSecurity,
         round: u32,
         prepared: &mut BTreeSet<String>,
     ) -> Result<RoundResult, ConnectionError> {

@@ -73,7 +73,8 @@ impl TxnProducer {
         topic: &str,
         partitions: i32,
         load: BatchShape,
-        (transactions, requests): (u32, u32),
+        transactions: u32,
+        requests: u32,
     ) -> Result<(), ConnectionError> {
         create_topic(&run.address, topic, partitions)?;
         let partitions: Vec<i32> = (0..partitions).collect();

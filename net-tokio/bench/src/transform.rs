@@ -36,7 +36,7 @@ impl TransformWorkload {
     pub(super) fn run(self, run: &mut RunContext<'_>) -> Result<RunSample, ConnectionError> {
         let (source, is_new) = run.shared_name("source");
         if is_new {
-            TxnProducer::fill(run, &source, self.applications, LOAD, (1, BATCHES))?;
+            TxnProducer::fill(run, &source, self.applications, LOAD, 1, BATCHES)?;
         }
         let target = run.name("target");
         create_topic(&run.address, &target, self.applications)?;

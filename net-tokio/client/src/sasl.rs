@@ -38,13 +38,14 @@ pub(crate) enum ClientExchange {
 impl SaslCredentials {
     /// Reads the mechanism and credentials from a client's properties.
     pub(super) fn read(scope: &PropertyScope<'_>) -> Result<Self, InvalidConfig> {
-        Self::for_mechanism((MECHANISM, scope.get(MECHANISM).unwrap_or("GSSAPI")), scope)
+        Self::for_mechanism(MECHANISM, scope.get(MECHANISM).unwrap_or("GSSAPI"), scope)
     }
 
     /// Reads the credentials for a mechanism. `property` is the property that selected the
     /// mechanism, for use in errors.
     pub fn for_mechanism(
-        (property, mechanism): (&str, &str),
+        property: &str,
+        mechanism: &str,
         scope: &PropertyScope<'_>,
     ) -> Result<Self, InvalidConfig> {
         let scram = ScramMechanism::ALL.into_iter().find(|one| one.name() == mechanism);

@@ -150,7 +150,7 @@ async fn transaction(
     let batches = if producer.resends() && txn % 2 == 1 { PIPELINED_BATCHES } else { 1 };
     for part in 0..target.partitions {
         let apps: Vec<_> = (0..batches).map(|_| recorder.next_apps(1 + txn % 3)).collect();
-        write(target, recorder, producer, (client, txn, part), &apps).await?;
+        write(target, recorder, producer, client, txn, part, &apps).await?;
     }
     let commit = !txn.is_multiple_of(4);
     recorder.note(client, Event::EndAsked { txn, commit });
@@ -165,7 +165,9 @@ async fn write(
     target: &WorkloadTarget,
     recorder: &HistoryRecorder,
     producer: &mut Producer,
-    (client, txn, part): (ClientId, TxnNumber, PartitionNumber),
+    client: ClientId,
+    txn: TxnNumber,
+    part: PartitionNumber,
     batches: &[Vec<u64>],
 ) -> Result<(), ClientError> {
     let (pid, epoch) = producer.identity();

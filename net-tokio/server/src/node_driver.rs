@@ -70,22 +70,37 @@ pub(crate) struct NodeDriver {
     stopped: bool,
 }
 
+/// The inputs of [`NodeDriver::new`]. [`NodeDriver`] documents the fields.
+pub(crate) struct NodeDriverParts {
+    pub(crate) node: Node,
+    pub(crate) node_id: NodeId,
+    pub(crate) has_authorizer: bool,
+    pub(crate) io_workers: IoWorkers,
+    pub(crate) scheduler: RequestScheduler<NodeEvent>,
+    pub(crate) cluster_io: Option<ClusterIo>,
+    pub(crate) metrics: Arc<ServerMetrics>,
+    pub(crate) notices: mpsc::UnboundedSender<NodeNotice>,
+    pub(crate) dynamic_config: watch::Sender<Option<DynamicConfig>>,
+    pub(crate) phase: watch::Receiver<LifecycleState>,
+    pub(crate) hooks: Option<Arc<dyn Hooks>>,
+}
+
 impl NodeDriver {
     /// Creates the driver for a node that has not started yet.
-    pub(crate) fn new(
-        (node, node_id, has_authorizer): (Node, NodeId, bool),
-        (io_workers, scheduler, cluster_io, metrics): (
-            IoWorkers,
-            RequestScheduler<NodeEvent>,
-            Option<ClusterIo>,
-            Arc<ServerMetrics>,
-        ),
-        (notices, dynamic_config): (
-            mpsc::UnboundedSender<NodeNotice>,
-            watch::Sender<Option<DynamicConfig>>,
-        ),
-        (phase, hooks): (watch::Receiver<LifecycleState>, Option<Arc<dyn Hooks>>),
-    ) -> Self {
+    pub(crate) fn new(parts: NodeDriverParts) -> Self {
+        let NodeDriverParts {
+            node,
+            node_id,
+            has_authorizer,
+            io_workers,
+            scheduler,
+            cluster_io,
+            metrics,
+            notices,
+            dynamic_config,
+            phase,
+            hooks,
+        } = parts;
         Self {
             node,
             clock: NodeClock::start(hooks.as_ref().map(|hooks| hooks.clock_offset())),

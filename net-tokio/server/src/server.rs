@@ -23,6 +23,7 @@ use verdict_transport::{listeners, runtime};
 
 use crate::cluster::{ClusterIo, ClusterIoConfig};
 use crate::config::connection_limits::{ConnectionLimits, IpConnectionRates};
+use crate::config::dynamic::DynamicConfig;
 use crate::config::listener_security::ListenerSecurity;
 use crate::config::{BoundListener, ServerConfig};
 use crate::dispatch::combiner::Combiner;
@@ -42,7 +43,7 @@ use crate::network::connection_quotas::{ConnectionQuotas, QuotaRejection, SlotPe
 use crate::network::listener_state::{ListenerState, ListenerStates};
 use crate::network::{connection, credential_reload, reconfiguration};
 use crate::node_driver;
-use crate::node_driver::NodeDriver;
+use crate::node_driver::{NodeDriver, NodeDriverParts};
 use crate::shutdown::{AcceptLoopAction, AcceptLoopState, handover_timeout};
 use crate::storage::FileSystem;
 
@@ -88,12 +89,8 @@ pub async fn serve_with_hooks(
     let limits = ConnectionLimits::read(&settings.broker, listener_limits, rates, max_connections);
     let quotas = Arc::new(ConnectionQuotas::new(limits));
     let mut doors = Acceptor::open(&settings, &quotas).await?;
-    let mut server = RunningServer::start(
-        &settings,
-        (securities, quotas),
-        &doors.local_addresses,
-        (&env, hooks),
-    )?;
+    let mut server =
+        RunningServer::start(&settings, securities, quotas, &doors.local_addresses, &env, hooks)?;
     let (ready, is_ready) = watch::channel(false);
     let http = match &settings.broker.verdict_http_listen {
         Some(address) => {
@@ -186,24 +183,18 @@ struct RunningServer {
 impl RunningServer {
     fn start(
         settings: &ServerConfig,
-        (securities, quotas): (Vec<Arc<ListenerSecurity>>, Arc<ConnectionQuotas>),
+        securities: Vec<Arc<ListenerSecurity>>,
+        quotas: Arc<ConnectionQuotas>,
         locals: &[SocketAddr],
-        (env, hooks): (&Env, Option<Arc<dyn Hooks>>),
+        env: &Env,
+        hooks: Option<Arc<dyn Hooks>>,
     ) -> Result<Self, ServeError> {
         let served = settings.bound_listeners(locals);
         let (members, known) = watch::channel(Vec::new());
-        let doors = gates(settings, securities, &served, &known);
-        let (gates, gates_rx) = watch::channel(ListenerStates::new(doors));
-        credential_reload::start(&gates_rx, &env.phase).map_err(ServeError::Thread)?;
+        let states = ListenerStates::new(gates(settings, securities, &served, &known));
         let (config_tx, config_rx) = watch::channel(None);
-        reconfiguration::start(
-            settings.clone(),
-            config_rx,
-            gates,
-            Arc::clone(&quotas),
-            env.phase.clone(),
-        )
-        .map_err(ServeError::Thread)?;
+        let listeners = start_listener_updates(settings, states, config_rx, &quotas, &env.phase)
+            .map_err(ServeError::Thread)?;
         let mut broker = settings.broker_config(locals[0], env.entropy);
         (broker.listeners, broker.advertised_listeners) = effective_listeners(&served);
         // When the queue is full, connections stop reading, which applies backpressure to clients.
@@ -215,14 +206,20 @@ impl RunningServer {
         let (io_workers, mut workers) = IoWorkers::start(&env.files, &node, &env.phase, &metrics)
             .map_err(ServeError::Thread)?;
         let io_hints = env.files.lights().unwrap_or_default();
-        let known = (Arc::clone(&io_hints), Arc::clone(&metrics), hooks.clone());
-        let context = Arc::new(ConnectionContext::new(settings, &broker, Arc::clone(&node), known));
+        let context = Arc::new(ConnectionContext::new(
+            settings,
+            &broker,
+            Arc::clone(&node),
+            Arc::clone(&io_hints),
+            Arc::clone(&metrics),
+            hooks.clone(),
+        ));
         let has_authorizer = broker.authorizer_class_name.is_some();
         let is_clustered = cluster_config.is_some();
         let cluster_io = cluster_config.map(|cluster_config| {
-            let reporting = (Arc::clone(&metrics), notice.clone());
+            let (metrics, notice) = (Arc::clone(&metrics), notice.clone());
             let (cluster_io, worker) =
-                ClusterIo::start(cluster_config, &node, &env.phase, reporting, members)?;
+                ClusterIo::start(cluster_config, &node, &env.phase, metrics, notice, members)?;
             workers.push(worker);
             Ok(cluster_io)
         });
@@ -230,25 +227,30 @@ impl RunningServer {
         let processors = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
         let scheduler = RequestScheduler::new(&broker, io_hints, processors);
         let core = if is_clustered { Node::in_bucket(broker) } else { Node::new(broker) };
-        let driver = NodeDriver::new(
-            (core, settings.broker.node_id, has_authorizer),
-            (io_workers, scheduler, cluster_io, metrics),
-            (notice, config_tx),
-            (env.phase.clone(), hooks),
-        );
+        let driver = NodeDriver::new(NodeDriverParts {
+            node: core,
+            node_id: settings.broker.node_id,
+            has_authorizer,
+            io_workers,
+            scheduler,
+            cluster_io,
+            metrics,
+            notices: notice,
+            dynamic_config: config_tx,
+            phase: env.phase.clone(),
+            hooks,
+        });
         let owner = node_driver::own(driver, Arc::clone(&node));
         workers.push(runtime::dedicated("node", owner).map_err(ServeError::Thread)?);
-        let (connections, _) = watch::channel(LifecycleState::Run);
-        let alive = mpsc::channel(1);
         Ok(Self {
             context,
             node,
             notices,
             workers,
-            connections,
-            alive,
+            connections: watch::channel(LifecycleState::Run).0,
+            alive: mpsc::channel(1),
             last_conn: 0,
-            listeners: gates_rx,
+            listeners,
             quotas,
             is_clustered,
         })
@@ -287,7 +289,7 @@ impl RunningServer {
         let metrics = Arc::clone(&context.metrics);
         metrics.record_opened(listener_index);
         tokio::spawn(async move {
-            connection::serve(context, id, (stream, peer), (gates, listener_index), phase).await;
+            connection::serve(context, id, stream, peer, gates, listener_index, phase).await;
             metrics.record_closed(listener_index);
             drop((slot, permit));
             drop(alive);
@@ -331,6 +333,27 @@ impl RunningServer {
     }
 }
 
+/// Starts the tasks that reload credentials and apply dynamic configuration. Returns a receiver for
+/// the current state of each listener.
+fn start_listener_updates(
+    settings: &ServerConfig,
+    initial: ListenerStates,
+    dynamic_config: watch::Receiver<Option<DynamicConfig>>,
+    quotas: &Arc<ConnectionQuotas>,
+    phase: &watch::Receiver<LifecycleState>,
+) -> std::io::Result<watch::Receiver<ListenerStates>> {
+    let (sender, receiver) = watch::channel(initial);
+    credential_reload::start(&receiver, phase)?;
+    reconfiguration::start(
+        settings.clone(),
+        dynamic_config,
+        sender,
+        Arc::clone(quotas),
+        phase.clone(),
+    )?;
+    Ok(receiver)
+}
+
 /// Returns the security configuration of each listener. The default is plaintext without
 /// authentication.
 fn listener_security(settings: &ServerConfig) -> Vec<Arc<ListenerSecurity>> {
@@ -356,7 +379,8 @@ fn gates(
             // Scripts read the port of a further listener from this prefix.
             tracing::info!("{name} listens on {local}; advertised as {address}");
             AdvertisedListener::new(
-                (settings.broker.node_id, name),
+                settings.broker.node_id,
+                name,
                 advertised_address.clone(),
                 members.clone(),
             )

@@ -25,7 +25,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Performs operations until the node is dropped.
 pub(super) async fn run(
-    (bucket, metrics): (BucketClient, Arc<ServerMetrics>),
+    bucket: BucketClient,
+    metrics: Arc<ServerMetrics>,
     mut ops: mpsc::UnboundedReceiver<(BucketTicket, BucketOp)>,
     submit: impl Fn(ClusterInput) -> bool,
     notices: mpsc::UnboundedSender<NodeNotice>,

@@ -63,7 +63,7 @@ impl InterBrokerConfig {
         let scope = properties.for_listener(listener);
         let login = protocol.has_sasl().then(|| {
             let mechanism = properties.get(MECHANISM).unwrap_or("GSSAPI");
-            SaslCredentials::for_mechanism((MECHANISM, mechanism), &scope.for_mechanism(mechanism))
+            SaslCredentials::for_mechanism(MECHANISM, mechanism, &scope.for_mechanism(mechanism))
         });
         let entry = ClientSecurity {
             tls: protocol.is_encrypted().then(|| tls::client(&scope)).transpose()?,

@@ -76,7 +76,8 @@ impl ClusterIo {
         ClusterIoConfig { bucket, inter_broker, request_timeout }: ClusterIoConfig,
         node: &Arc<Combiner<M>>,
         phase: &watch::Receiver<LifecycleState>,
-        (metrics, notices): (Arc<ServerMetrics>, mpsc::UnboundedSender<NodeNotice>),
+        metrics: Arc<ServerMetrics>,
+        notices: mpsc::UnboundedSender<NodeNotice>,
         brokers: watch::Sender<Vec<BrokerRegistration>>,
     ) -> std::io::Result<(Self, WorkerHandle)> {
         let (ops, op_rx) = mpsc::unbounded_channel();
@@ -91,7 +92,7 @@ impl ClusterIo {
                 node.submit_to_owner(UrgentInput::Cluster(Box::new(input))).is_ok()
             }
         };
-        let bucket_part = bucket_worker::run((bucket, metrics), op_rx, submit_to(node), notices);
+        let bucket_part = bucket_worker::run(bucket, metrics, op_rx, submit_to(node), notices);
         let peer_part = peers::run(peer_context, request_rx, submit_to(node));
         let mut phase = phase.clone();
         let worker = runtime::dedicated_with_io("cluster", async move {

@@ -50,7 +50,8 @@ impl ListenerSecurity {
 
     /// Reads a listener's configuration from the properties. Appends any warnings to `warnings`.
     pub(crate) fn read(
-        (name, protocol): (&str, SecurityProtocol),
+        name: &str,
+        protocol: SecurityProtocol,
         properties: &Properties,
         warnings: &mut Vec<String>,
     ) -> Result<Self, Vec<InvalidConfig>> {

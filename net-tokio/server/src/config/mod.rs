@@ -154,8 +154,8 @@ impl ServerConfig {
                 warnings.extend(self.listeners.unknown_listener_warnings(properties));
                 self.guards.clear();
                 for listener in &all {
-                    let named = (listener.name.as_str(), listener.protocol);
-                    match ListenerSecurity::read(named, properties, &mut warnings) {
+                    let (name, protocol) = (listener.name.as_str(), listener.protocol);
+                    match ListenerSecurity::read(name, protocol, properties, &mut warnings) {
                         Ok(security) => self.guards.push(Arc::new(security)),
                         Err(more) => errors.extend(more),
                     }
@@ -183,7 +183,7 @@ impl ServerConfig {
             .find(|one| one.name == name)
             .map_or(SecurityProtocol::Plaintext, |listener| listener.protocol);
         let mut warnings = Vec::new();
-        let security = ListenerSecurity::read((name, protocol), &properties, &mut warnings)?;
+        let security = ListenerSecurity::read(name, protocol, &properties, &mut warnings)?;
         warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         Ok(Arc::new(security))
     }

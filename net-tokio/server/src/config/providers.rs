@@ -199,12 +199,12 @@ mod tests {
     }
 
     /// Resolves `value` with a provider named `p` that has the given class and parameter.
-    fn resolve_with(class: &str, (name, set): (&str, &str), value: &str) -> Result<String, String> {
+    fn resolve_with(class: &str, name: &str, setting: &str, value: &str) -> Result<String, String> {
         let parameter = format!("config.providers.p.param.{name}");
         let properties = [
             ("config.providers", "p, unset"),
             ("config.providers.p.class", class),
-            (parameter.as_str(), set),
+            (parameter.as_str(), setting),
         ];
         let look_up = |name: &str| {
             properties.iter().find(|(known, _)| *known == name).map(|(_, value)| *value)
@@ -220,7 +220,7 @@ mod tests {
     fn env_var_provider_respects_allowlist_pattern() {
         let class = "org.apache.kafka.common.config.provider.EnvVarConfigProvider";
         let all = ("allowlist.pattern", ".*");
-        for (allowed, value, expected) in [
+        for ((name, setting), value, expected) in [
             (all, "${p:PARTS}", Ok("5")),
             (all, "a${p:PARTS}b${p:PARTS}c", Ok("a5b5c")),
             (all, "${p:NOPE}/${p:PARTS}", Ok("${p:NOPE}/5")),
@@ -231,7 +231,7 @@ mod tests {
             (("allowlist.pattern", "PAR.*"), "${p:PARTS}", Ok("5")),
             (("allowlist.pattern", "("), "${p:PARTS}", Err("allowlist.pattern: ")),
         ] {
-            check(resolve_with(class, allowed, value), expected);
+            check(resolve_with(class, name, setting, value), expected);
         }
     }
 
@@ -246,7 +246,7 @@ mod tests {
         let (all, only_inner) = (("allowed.paths", ""), ("allowed.paths", inner.as_str()));
         let file = "org.apache.kafka.common.config.provider.FileConfigProvider";
         let directory = "org.apache.kafka.common.config.provider.DirectoryConfigProvider";
-        for (class, allowed, value, expected) in [
+        for (class, (name, setting), value, expected) in [
             (file, all, "${p:ROOT/p.properties:a}", Ok("k\u{e4}se")),
             (file, all, "${p:ROOT/p.properties:b}", Ok("${p:ROOT/p.properties:b}")),
             (file, all, "${p:a}", Ok("${p:a}")),
@@ -266,16 +266,15 @@ mod tests {
             (directory, only_inner, "${p:ROOT:parts}", Ok("${p:ROOT:parts}")),
         ] {
             let expected = expected.map(|expected| expected.replace("ROOT", root));
-            let found = resolve_with(class, allowed, &value.replace("ROOT", root));
+            let found = resolve_with(class, name, setting, &value.replace("ROOT", root));
             check(found, expected.as_deref().map_err(|error| *error));
         }
     }
 
     #[test]
     fn unsupported_provider_fails_only_when_referenced() {
-        let none = ("any", "");
-        check(resolve_with("org.example.Vault", none, "plain"), Ok("plain"));
-        check(resolve_with("org.example.Vault", none, "${p:key}"), Err("org.example.Vault"));
+        check(resolve_with("org.example.Vault", "any", "", "plain"), Ok("plain"));
+        check(resolve_with("org.example.Vault", "any", "", "${p:key}"), Err("org.example.Vault"));
     }
 
     fn check(found: Result<String, String>, expected: Result<&str, &str>) {

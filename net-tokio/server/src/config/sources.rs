@@ -105,7 +105,7 @@ impl RawProperties {
         });
         diagnostics.errors.extend(errors.iter().map(|invalid| self.with_origin(invalid)));
         for (name, RawProperty { value, origin }) in &self.properties {
-            self.set(config, &providers, (name, value, origin), &mut diagnostics);
+            self.set(config, &providers, name, value, origin, &mut diagnostics);
         }
         match config.resolve() {
             Ok(warnings) => diagnostics.warnings.extend(warnings),
@@ -127,7 +127,9 @@ impl RawProperties {
         &self,
         config: &mut ServerConfig,
         providers: &ConfigProviders<'_>,
-        (name, value, origin): (&str, &str, &PropertyOrigin),
+        name: &str,
+        value: &str,
+        origin: &PropertyOrigin,
         diagnostics: &mut Diagnostics,
     ) {
         let has_effect = !has_no_effect(name) || is_server_key(name);

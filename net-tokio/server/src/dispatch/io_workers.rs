@@ -54,8 +54,8 @@ impl IoWorkers {
         let (sync, sync_ops) = mpsc::unbounded_channel();
         let mut workers = Vec::new();
         for (name, ops) in [("journal", journal_ops), ("data", data_ops), ("sync", sync_ops)] {
-            let context = (Arc::clone(files), Arc::clone(metrics));
-            let work = run(context, ops, Arc::clone(node), phase.clone());
+            let work =
+                run(Arc::clone(files), Arc::clone(metrics), ops, Arc::clone(node), phase.clone());
             workers.push(runtime::dedicated(name, work)?);
         }
         let (jobs, job_rx) = mpsc::unbounded_channel();
@@ -153,7 +153,8 @@ fn log_failure(ticket: Ticket, result: &FileResult) {
 }
 
 async fn run<M: StateMachine<Urgent = UrgentInput>>(
-    (files, metrics): (Arc<dyn FileSystem>, Arc<ServerMetrics>),
+    files: Arc<dyn FileSystem>,
+    metrics: Arc<ServerMetrics>,
     mut ops: mpsc::UnboundedReceiver<(Ticket, FileOp)>,
     node: Arc<Combiner<M>>,
     phase: watch::Receiver<LifecycleState>,

@@ -35,7 +35,12 @@ const TOTAL_LINES_PER_SECOND: u32 = 10 * LINES_PER_SECOND;
 const ADDRESSES_MAX: usize = 1_000;
 
 /// The file and line of a call site, and the client address that the log line is about.
-type RateLimitKey = (&'static str, u32, Option<IpAddr>);
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct RateLimitKey {
+    file: &'static str,
+    line: u32,
+    peer: Option<IpAddr>,
+}
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -146,17 +151,17 @@ impl RateWindow {
 
 impl LogRateLimiter {
     /// Returns whether a line may be logged, and how many lines were suppressed before it.
-    fn admits(&self, (file, line, peer): RateLimitKey, limit: u32, now: Instant) -> (bool, u32) {
+    fn admits(&self, key: RateLimitKey, limit: u32, now: Instant) -> (bool, u32) {
         let mut windows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if windows.len() > ADDRESSES_MAX {
             // The limit for all addresses still applies.
-            windows.retain(|(.., peer), _| peer.is_none());
+            windows.retain(|key, _| key.peer.is_none());
         }
         let new = || RateWindow { start: now, lines: 0, suppressed: 0 };
-        let within_peer_limit = peer.is_none_or(|_| {
-            windows.entry((file, line, peer)).or_insert_with(new).admits(LINES_PER_SECOND, now)
-        });
-        let all = windows.entry((file, line, None)).or_insert_with(new);
+        let within_peer_limit = key
+            .peer
+            .is_none_or(|_| windows.entry(key).or_insert_with(new).admits(LINES_PER_SECOND, now));
+        let all = windows.entry(RateLimitKey { peer: None, ..key }).or_insert_with(new);
         if within_peer_limit && all.admits(limit, now) {
             (true, std::mem::take(&mut all.suppressed))
         } else {
@@ -196,8 +201,11 @@ impl<S: Subscriber> Filter<S> for LogRateLimiter {
         }
         let mut peer = PeerVisitor(None);
         event.record(&mut peer);
-        let key =
-            (metadata.file().unwrap_or_default(), metadata.line().unwrap_or_default(), peer.0);
+        let key = RateLimitKey {
+            file: metadata.file().unwrap_or_default(),
+            line: metadata.line().unwrap_or_default(),
+            peer: peer.0,
+        };
         // Errors concern the broker itself, so they also get the higher limit.
         let has_high_limit = peer.0.is_some() || *metadata.level() == Level::ERROR;
         let limit = if has_high_limit { TOTAL_LINES_PER_SECOND } else { LINES_PER_SECOND };
@@ -219,7 +227,13 @@ mod tests {
     #[test]
     fn call_site_is_rate_limited_and_reports_suppressed_lines() {
         let (limiter, start) = (LogRateLimiter::default(), Instant::now());
-        let line = |key, ms| limiter.admits((key, 1, None), 10, start + Duration::from_millis(ms));
+        let line = |key, ms| {
+            limiter.admits(
+                RateLimitKey { file: key, line: 1, peer: None },
+                10,
+                start + Duration::from_millis(ms),
+            )
+        };
         let admitted = (0..25).filter(|ms| line("a", *ms).0).count();
         assert_eq!(admitted, 10);
         assert_eq!(line("b", 30), (true, 0), "another call site has its own limit");
@@ -230,8 +244,15 @@ mod tests {
     #[test]
     fn one_address_cannot_suppress_lines_about_others() {
         let (limiter, now) = (LogRateLimiter::default(), Instant::now());
-        let line =
-            |last| limiter.admits(("a", 1, Some(IpAddr::from([10, 0, 0, last]))), 100, now).0;
+        let line = |last| {
+            limiter
+                .admits(
+                    RateLimitKey { file: "a", line: 1, peer: Some(IpAddr::from([10, 0, 0, last])) },
+                    100,
+                    now,
+                )
+                .0
+        };
         assert_eq!((0..500).filter(|_| line(1)).count(), 10);
         assert!(line(2));
         assert_eq!(

@@ -24,7 +24,8 @@ pub(crate) struct AdvertisedListener {
 
 impl AdvertisedListener {
     pub(crate) fn new(
-        (node_id, listener): (i32, &str),
+        node_id: i32,
+        listener: &str,
         (host, port): HostPort,
         members: watch::Receiver<Vec<BrokerRegistration>>,
     ) -> Self {
@@ -111,7 +112,7 @@ mod tests {
         let members =
             vec![member(1, "IN://inside:9092"), member(2, "IN://inside:9092,OUT://two:8")];
         let (_, members) = watch::channel(members);
-        AdvertisedListener::new((0, "OUT"), ("outside".to_owned(), 7), members)
+        AdvertisedListener::new(0, "OUT", ("outside".to_owned(), 7), members)
     }
 
     #[test]

@@ -48,7 +48,7 @@ impl FaultInjector {
                 .map(|metadata| metadata.leader);
             let read = match leader {
                 Some(leader) => {
-                    read_partition(&mut source, leader, &topic_partition, (&recorder, part)).await?
+                    read_partition(&mut source, leader, &topic_partition, &recorder, part).await?
                 }
                 None => None,
             };
@@ -82,7 +82,8 @@ async fn read_partition(
     source: &mut ClusterReader,
     leader: i32,
     topic_partition: &TopicPartition,
-    (recorder, part): (&TrafficRecorder, PartitionNumber),
+    recorder: &TrafficRecorder,
+    part: PartitionNumber,
 ) -> Result<Option<Vec<ObservedFetch>>, ClientError> {
     let mut fetches = Vec::new();
     for isolation in [IsolationLevel::Uncommitted, IsolationLevel::Committed] {

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kacrab_protocol::generated::produce_response::PartitionProduceResponse;
 use verdict_core::batch::{BatchHeader, ValidatedRecords};
 use verdict_core::wire::{Request, Response, code_of};
 use verdict_judge::history::{ClientId, Event, History, OpOutcome, PartitionNumber, TxnNumber};
@@ -106,7 +107,7 @@ impl TrafficRecorder {
                     for (partition, records) in &topic.partitions {
                         if let ValidatedRecords::Batch(batch) = records {
                             let part = self.part(&name, *partition);
-                            self.sent((now_us, client), id.as_deref(), part, batch.header());
+                            self.sent(now_us, client, id.as_deref(), part, batch.header());
                         }
                     }
                 }
@@ -131,7 +132,8 @@ impl TrafficRecorder {
         &mut self,
         now_us: u64,
         info: &RequestInfo,
-        (request, response): (&Request, &Response),
+        request: &Request,
+        response: &Response,
         is_delivered: bool,
     ) {
         if self.is_full() {
@@ -188,8 +190,7 @@ impl TrafficRecorder {
                     };
                     let part = self.part(&name, *partition);
                     if let ValidatedRecords::Batch(batch) = records {
-                        let outcome = (result.error_code, result.base_offset, is_delivered);
-                        self.send_ended((now_us, client), part, batch.header(), outcome);
+                        self.send_ended(now_us, client, part, batch.header(), result, is_delivered);
                     }
                 }
             }
@@ -203,7 +204,8 @@ impl TrafficRecorder {
 
     fn sent(
         &mut self,
-        (now_us, client): (u64, ClientId),
+        now_us: u64,
+        client: ClientId,
         id: Option<&str>,
         part: PartitionNumber,
         header: &BatchHeader,
@@ -239,11 +241,14 @@ impl TrafficRecorder {
 
     fn send_ended(
         &mut self,
-        (now_us, client): (u64, ClientId),
+        now_us: u64,
+        client: ClientId,
         part: PartitionNumber,
         header: &BatchHeader,
-        (code, base_offset, is_delivered): (i16, i64, bool),
+        result: &PartitionProduceResponse,
+        is_delivered: bool,
     ) {
+        let (code, base_offset) = (result.error_code, result.base_offset);
         for nth in 0..header.record_count {
             let offset = (code == 0 && base_offset >= 0).then(|| base_offset + i64::from(nth));
             let app = self.by_identity.get(&identity(part, header, nth)).copied();

@@ -48,7 +48,8 @@ impl FaultInjector {
         state.recorder.on_response(
             now_us,
             &request,
-            (request_body, response),
+            request_body,
+            response,
             disposition == Disposition::Deliver,
         );
         drop(state);

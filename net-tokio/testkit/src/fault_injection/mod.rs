@@ -85,7 +85,7 @@ impl FaultInjector {
     pub fn fault(&self, fault: &Fault) -> Result<u64, BadFault> {
         let (trigger, after, action) = fault.parse()?;
         let is_now = trigger == Trigger::Now;
-        let number = self.state().faults.add(fault.clone(), (trigger, after, action.clone()));
+        let number = self.state().faults.add(fault.clone(), trigger, after, action.clone());
         if is_now {
             self.apply_to_broker(&action);
         }

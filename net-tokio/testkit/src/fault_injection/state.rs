@@ -105,7 +105,9 @@ impl FaultRegistry {
     pub(super) fn add(
         &mut self,
         spec: Fault,
-        (trigger, after, action): (Trigger, Option<Mark>, FaultAction),
+        trigger: Trigger,
+        after: Option<Mark>,
+        action: FaultAction,
     ) -> u64 {
         self.last += 1;
         let status = FaultStatus { fault: self.last, asked: spec, struck: trigger == Trigger::Now };
@@ -166,8 +168,8 @@ mod tests {
         faults.on_mark(mark);
         let mut spec = Fault::at_response("EndTxn", "drop").nth(2);
         spec.at.after = Some(mark.name().to_owned());
-        let read = spec.parse().expect("valid fault");
-        faults.add(spec, read);
+        let (trigger, after, action) = spec.parse().expect("valid fault");
+        faults.add(spec, trigger, after, action);
         let mut fire_count =
             || faults.fire(|trigger| matches!(trigger, Trigger::Message { .. })).len();
         assert_eq!(

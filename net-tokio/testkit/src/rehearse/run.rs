@@ -86,7 +86,8 @@ enum CommandEnd {
 pub(super) async fn run(
     plan: &RehearsalPlan,
     schedule: &Schedule,
-    (hang_timeout, groups): (Duration, &BTreeSet<String>),
+    hang_timeout: Duration,
+    groups: &BTreeSet<String>,
     stop: &watch::Receiver<LifecycleState>,
 ) -> Result<RunResult, RunError> {
     let injector = Arc::new(FaultInjector::default());
@@ -125,7 +126,9 @@ pub(super) async fn run(
             plan,
             &injector,
             &broker.to_string(),
-            (&events, groups, schedule.faults.is_empty()),
+            &events,
+            groups,
+            schedule.faults.is_empty(),
         )
         .await?;
         Ok(RunResult {
@@ -232,7 +235,9 @@ async fn check_topics(
     plan: &RehearsalPlan,
     injector: &FaultInjector,
     broker: &str,
-    (events, groups, is_first): (&[TimedEvent], &BTreeSet<String>, bool),
+    events: &[TimedEvent],
+    groups: &BTreeSet<String>,
+    is_first: bool,
 ) -> Result<(Vec<Mismatch>, GroupOffsets), RunError> {
     // Requests that a fault has delayed must still take effect.
     injector.drain_connections(SETTLE_TIMEOUT).await;

@@ -130,8 +130,10 @@ impl Rehearsal {
 
     /// Performs the run without faults, which must pass.
     async fn run_baseline(&self) -> Result<Result<Baseline, RehearsalViolation>, RunError> {
-        let none = (self.plan.hang_timeout.unwrap_or(BASELINE_TIMEOUT), &BTreeSet::new());
-        let result = run(&self.plan, &Schedule::default(), none, &self.stop).await?;
+        let hang_timeout = self.plan.hang_timeout.unwrap_or(BASELINE_TIMEOUT);
+        let result =
+            run(&self.plan, &Schedule::default(), hang_timeout, &BTreeSet::new(), &self.stop)
+                .await?;
         (self.on_progress)(&format!("run without faults: {:.1} s", result.duration.as_secs_f64()));
         if result.outcome != RunOutcome::Passed {
             let description = messages::describe_outcome(&result.outcome, &Schedule::default());
@@ -195,7 +197,7 @@ impl Rehearsal {
         let (plan, stop) = (Arc::clone(&self.plan), self.stop.clone());
         async move {
             let result =
-                run(&plan, &schedule, (baseline.hang_timeout, &baseline.groups), &stop).await;
+                run(&plan, &schedule, baseline.hang_timeout, &baseline.groups, &stop).await;
             (schedule, result)
         }
     }

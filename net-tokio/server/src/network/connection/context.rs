@@ -48,7 +48,9 @@ impl ConnectionContext {
         settings: &ServerConfig,
         broker: &BrokerConfig,
         node: Arc<Combiner<NodeDriver>>,
-        (io_hints, metrics, hooks): (Arc<IoHints>, Arc<ServerMetrics>, Option<Arc<dyn Hooks>>),
+        io_hints: Arc<IoHints>,
+        metrics: Arc<ServerMetrics>,
+        hooks: Option<Arc<dyn Hooks>>,
     ) -> Self {
         let inflight = usize::try_from(broker.verdict_inflight_bytes).unwrap_or(usize::MAX);
         Self {

@@ -75,8 +75,10 @@ const CLOSE_NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) async fn serve(
     context: Arc<ConnectionContext>,
     id: ConnId,
-    (stream, peer): (TcpStream, SocketAddr),
-    (mut listener_states, listener_index): (watch::Receiver<ListenerStates>, usize),
+    stream: TcpStream,
+    peer: SocketAddr,
+    mut listener_states: watch::Receiver<ListenerStates>,
+    listener_index: usize,
     phase: watch::Receiver<LifecycleState>,
 ) {
     // Responses are written whole, so Nagle's algorithm would only add latency. A failure is

@@ -137,7 +137,9 @@ impl BlockingConnection {
         let mut authenticator = SaslClientAuthenticator::begin(credentials)?;
         while let Some((version, request)) = authenticator.next_request() {
             let response = self.call(version, &request)?;
-            authenticator.on_response(&response).map_err(ConnectionError::Login)?;
+            authenticator
+                .on_response(&response)
+                .map_err(|error| ConnectionError::Login(error.to_string()))?;
         }
         Ok(self)
     }

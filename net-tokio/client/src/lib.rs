@@ -36,7 +36,7 @@ pub(crate) use self::cluster_client::ClusterClient;
 pub use self::fetch::{FetchPosition, next_offset};
 pub use self::producer::{Producer, ProducerOptions, TxnProtocol};
 #[cfg(not(madsim))]
-pub use self::sasl::SaslCredentials;
+pub use self::sasl::{SaslClientError, SaslCredentials};
 #[cfg(not(madsim))]
 pub use self::security::ClientSecurity;
 #[cfg(not(madsim))]
@@ -165,7 +165,9 @@ impl Client {
             let mut authenticator = SaslClientAuthenticator::begin(credentials)?;
             while let Some((version, request)) = authenticator.next_request() {
                 let response = client.call(version, &request).await?;
-                authenticator.on_response(&response).map_err(ClientError::Protocol)?;
+                authenticator
+                    .on_response(&response)
+                    .map_err(|error| ClientError::Protocol(error.to_string()))?;
             }
         }
         Ok(client)

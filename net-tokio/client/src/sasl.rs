@@ -25,6 +25,35 @@ enum ClientMechanism {
     Scram(ScramMechanism),
 }
 
+/// The reason why a client failed to authenticate.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SaslClientError {
+    /// The broker supports only these mechanisms.
+    #[error(
+        "the broker does not support the configured SASL mechanism; it supports: {}",
+        .0.join(", ")
+    )]
+    UnsupportedMechanism(Vec<String>),
+    /// The broker rejected the credentials, with this message if it sent one.
+    #[error("{}", .0.as_deref().unwrap_or("authentication failed"))]
+    Rejected(Option<String>),
+    /// This SCRAM challenge is malformed, or has a wrong nonce or iteration count.
+    #[error("invalid SCRAM challenge from the broker: {0}")]
+    InvalidChallenge(String),
+    /// The SCRAM server signature is missing or wrong.
+    #[error(
+        "invalid SCRAM server signature: the broker could not prove that it has this user's \
+         credentials"
+    )]
+    InvalidServerSignature,
+    /// A response arrived after the exchange completed.
+    #[error("unexpected SaslAuthenticate response after the exchange completed")]
+    ResponseAfterCompletion,
+    /// The response belongs to an API other than the two SASL APIs.
+    #[error("unexpected response type during SASL authentication")]
+    UnexpectedResponse,
+}
+
 /// The state of a SASL exchange, which determines how the broker's next token is handled.
 pub(crate) enum ClientExchange {
     /// The next token completes the exchange.
@@ -61,7 +90,8 @@ impl SaslCredentials {
             }
         };
         let text = scope.get(JAAS).ok_or_else(|| scope.invalid(JAAS, "is not set"))?;
-        let mut module = jaas::read(text).map_err(|reason| scope.invalid(JAAS, reason))?;
+        let mut module =
+            jaas::read(text).map_err(|error| scope.invalid(JAAS, error.to_string()))?;
         let mut option = |name: &str| {
             let value = module.options.remove(name);
             value.ok_or_else(|| scope.invalid(JAAS, format!("is missing the `{name}` option")))
@@ -101,13 +131,13 @@ impl SaslCredentials {
 
 impl ClientExchange {
     /// Returns the response to the broker's token, or `None` if the exchange is complete.
-    pub(crate) fn respond(self, token: &[u8]) -> Result<Option<(Vec<u8>, Self)>, String> {
+    pub(crate) fn respond(self, token: &[u8]) -> Result<Option<(Vec<u8>, Self)>, SaslClientError> {
         let text = String::from_utf8_lossy(token);
         let part = |key: &str| text.split(',').find_map(|part| part.strip_prefix(key));
         match self {
             Self::End => Ok(None),
             Self::Challenge { mechanism, password, bare, nonce } => {
-                let invalid = || format!("invalid SCRAM challenge from the broker: {text}");
+                let invalid = || SaslClientError::InvalidChallenge(text.to_string());
                 let theirs = part("r=").filter(|theirs| theirs.starts_with(&nonce));
                 let salt = part("s=").and_then(|salt| LENIENT.decode(salt).ok());
                 let iterations = part("i=").and_then(|count| count.parse::<i32>().ok());
@@ -134,9 +164,7 @@ impl ClientExchange {
                 if proof.as_ref() == Some(&expected) {
                     Ok(None)
                 } else {
-                    Err("invalid SCRAM server signature: the broker could not prove that it has \
-                         this user's credentials"
-                        .to_owned())
+                    Err(SaslClientError::InvalidServerSignature)
                 }
             }
         }

@@ -17,7 +17,7 @@ use verdict_transport::listeners::{SecurityProtocol, host_and_port};
 use verdict_transport::properties::Properties;
 use verdict_transport::tls;
 
-use crate::sasl::{ClientExchange, SaslCredentials};
+use crate::sasl::{ClientExchange, SaslClientError, SaslCredentials};
 
 const PROTOCOL: &str = "security.protocol";
 
@@ -63,24 +63,18 @@ impl SaslClientAuthenticator {
     }
 
     /// Handles the response to the last request.
-    pub fn on_response(&mut self, response: &Response) -> Result<(), String> {
+    pub fn on_response(&mut self, response: &Response) -> Result<(), SaslClientError> {
         let token = match response {
             Response::SaslHandshake(response) if response.error_code == 0 => {
                 Some(std::mem::take(&mut self.first))
             }
             Response::SaslHandshake(response) => {
-                let supported: Vec<&str> =
-                    response.mechanisms.iter().map(KafkaString::as_str).collect();
-                return Err(format!(
-                    "the broker does not support the configured SASL mechanism; it supports: {}",
-                    supported.join(", ")
-                ));
+                let supported = response.mechanisms.iter().map(|name| name.as_str().to_owned());
+                return Err(SaslClientError::UnsupportedMechanism(supported.collect()));
             }
             Response::SaslAuthenticate(response) if response.error_code == 0 => {
-                let exchange = self
-                    .exchange
-                    .take()
-                    .ok_or("unexpected SaslAuthenticate response after the exchange completed")?;
+                let exchange =
+                    self.exchange.take().ok_or(SaslClientError::ResponseAfterCompletion)?;
                 exchange.respond(&response.auth_bytes)?.map(|(token, exchange)| {
                     self.exchange = Some(exchange);
                     token
@@ -88,11 +82,11 @@ impl SaslClientAuthenticator {
             }
             Response::SaslAuthenticate(response) => {
                 let message = response.error_message.as_ref();
-                return Err(message
-                    .map_or("authentication failed", |message| message.as_str())
-                    .to_owned());
+                return Err(SaslClientError::Rejected(
+                    message.map(|text| text.as_str().to_owned()),
+                ));
             }
-            _ => return Err("unexpected response type during SASL authentication".to_owned()),
+            _ => return Err(SaslClientError::UnexpectedResponse),
         };
         self.next_request = token.map(|token| {
             let token =

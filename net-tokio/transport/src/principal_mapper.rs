@@ -31,6 +31,22 @@ enum CaseConversion {
     Upper,
 }
 
+/// The reason why a principal mapping rule is invalid.
+#[derive(Debug, thiserror::Error)]
+pub enum MappingRuleError {
+    /// This rule has neither of the two supported forms.
+    #[error("invalid rule `{0}`; expected DEFAULT or RULE:pattern/replacement/[L|U]")]
+    InvalidSyntax(String),
+    /// The pattern of a rule does not compile.
+    #[error("invalid regular expression in rule `{rule}`: {error}")]
+    InvalidPattern {
+        /// The text of the rule.
+        rule: String,
+        /// The error from compiling the pattern.
+        error: regex::Error,
+    },
+}
+
 const RULE: &str = r"(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?).*?|(?:.*?)";
 static SPLITTER: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(&format!(r"\s*({RULE})\s*(?:,\s*|$)")).expect("the pattern is valid")
@@ -46,20 +62,19 @@ impl Default for SslPrincipalMapper {
 
 impl SslPrincipalMapper {
     /// Parses the rules. `None` means `DEFAULT`.
-    pub fn read(text: Option<&str>) -> Result<Self, String> {
+    pub fn read(text: Option<&str>) -> Result<Self, MappingRuleError> {
         let mut rules = Vec::new();
         for found in SPLITTER.captures_iter(text.unwrap_or("DEFAULT").trim()) {
             let rule = found.get(1).map_or("", |rule| rule.as_str());
             let parts = PARSER.captures(rule).filter(|parts| parts[0].len() == rule.len());
-            let parts = parts.ok_or_else(|| {
-                format!("invalid rule `{rule}`; expected DEFAULT or RULE:pattern/replacement/[L|U]")
-            })?;
+            let parts = parts.ok_or_else(|| MappingRuleError::InvalidSyntax(rule.to_owned()))?;
             if parts.get(1).is_some() {
                 rules.push(MappingRule::Default);
             } else if let (Some(pattern), Some(replacement)) = (parts.get(2), parts.get(3)) {
                 let compiled = |pattern: &str| {
-                    Regex::new(pattern).map_err(|error| {
-                        format!("invalid regular expression in rule `{rule}`: {error}")
+                    Regex::new(pattern).map_err(|error| MappingRuleError::InvalidPattern {
+                        rule: rule.to_owned(),
+                        error,
                     })
                 };
                 let whole = compiled(&format!(r"\A(?:{})\z", pattern.as_str()))?;

@@ -59,7 +59,8 @@ impl RetryingBucket {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| MigrationError::Bucket(error.to_string()))?;
         Ok(Self {
-            bucket: BucketClient::open(name, REQUEST_TIMEOUT).map_err(MigrationError::Bucket)?,
+            bucket: BucketClient::open(name, REQUEST_TIMEOUT)
+                .map_err(|error| MigrationError::Bucket(error.to_string()))?,
             runtime,
         })
     }

@@ -40,6 +40,29 @@ pub struct BucketClient {
     idle_timeout: Duration,
 }
 
+/// The failure to create a [`BucketClient`].
+#[derive(Debug, thiserror::Error)]
+#[error("cannot use bucket {name}: {cause}")]
+pub struct OpenBucketError {
+    name: String,
+    cause: Box<OpenFailure>,
+}
+
+/// The cause of an [`OpenBucketError`].
+#[derive(Debug, thiserror::Error)]
+enum OpenFailure {
+    #[error("the URL has no bucket name")]
+    MissingBucketName,
+    #[error("unsupported scheme {0}://; use s3://, gs://, az:// or abfss://")]
+    UnsupportedScheme(String),
+    #[error(transparent)]
+    CreateDirectory(#[from] std::io::Error),
+    #[error(transparent)]
+    Store(#[from] Error),
+    #[error(transparent)]
+    InvalidPrefix(#[from] object_store::path::Error),
+}
+
 /// The failure of a bucket operation. The operation may still have taken effect.
 #[derive(Debug)]
 pub enum BucketError {
@@ -115,8 +138,13 @@ impl BucketClient {
     ///
     /// # Errors
     /// Fails if the URL or the environment is invalid, or the directory cannot be created.
-    pub fn open(name: &str, idle_timeout: Duration) -> std::result::Result<Self, String> {
-        let open_error = |error: &dyn fmt::Display| format!("cannot use bucket {name}: {error}");
+    pub fn open(name: &str, idle_timeout: Duration) -> std::result::Result<Self, OpenBucketError> {
+        let store = Self::open_store(name)
+            .map_err(|cause| OpenBucketError { name: name.to_owned(), cause: Box::new(cause) })?;
+        Ok(Self { name: name.to_owned(), store, idle_timeout })
+    }
+
+    fn open_store(name: &str) -> std::result::Result<Arc<dyn ObjectStore>, OpenFailure> {
         let (scheme, rest) = name.split_once("://").unwrap_or(("file", name));
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         // The core does the retrying, because it must know that a repeated conditional PUT may find
@@ -126,11 +154,11 @@ impl BucketClient {
         let timeout_key = ClientConfigKey::Timeout;
         let store: Result<Arc<dyn ObjectStore>> = match scheme {
             _ if bucket.is_empty() && scheme != "file" => {
-                return Err(open_error(&"the URL has no bucket name"));
+                return Err(OpenFailure::MissingBucketName);
             }
             "file" => {
                 let dir = Folder::new(rest);
-                std::fs::create_dir_all(dir).map_err(|error| open_error(&error))?;
+                std::fs::create_dir_all(dir)?;
                 LocalFileSystem::new_with_prefix(dir)
                     .map(|store| Arc::new(store.with_fsync(true)) as _)
             }
@@ -152,21 +180,14 @@ impl BucketClient {
                 .with_retry(retry)
                 .build()
                 .map(|store| Arc::new(store) as _),
-            other => {
-                let reason =
-                    format!("unsupported scheme {other}://; use s3://, gs://, az:// or abfss://");
-                return Err(open_error(&reason));
-            }
+            other => return Err(OpenFailure::UnsupportedScheme(other.to_owned())),
         };
-        let store = store.map_err(|error| open_error(&error))?;
+        let store = store?;
         let prefix = prefix.trim_matches('/');
-        let store = if scheme == "file" || prefix.is_empty() {
-            store
-        } else {
-            let prefix = Path::parse(prefix).map_err(|error| open_error(&error))?;
-            Arc::new(PrefixStore::new(store, prefix))
-        };
-        Ok(Self { name: name.to_owned(), store, idle_timeout })
+        if scheme == "file" || prefix.is_empty() {
+            return Ok(store);
+        }
+        Ok(Arc::new(PrefixStore::new(store, Path::parse(prefix)?)))
     }
 
     /// Returns the bucket's name for use in messages.
@@ -288,7 +309,8 @@ mod tests {
     #[test]
     fn invalid_bucket_url_is_rejected() {
         for name in ["http://x/y", "s3://", "ftp://x"] {
-            let open_error = BucketClient::open(name, Duration::ZERO).err().expect("refused");
+            let open_error =
+                BucketClient::open(name, Duration::ZERO).err().expect("rejected").to_string();
             assert!(open_error.starts_with(&format!("cannot use bucket {name}")), "{open_error}");
         }
     }

@@ -25,6 +25,13 @@ pub(crate) struct InterBrokerConfig {
     pub(super) security: ClientSecurity,
 }
 
+/// The error for a broker that does not advertise the inter-broker listener.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the broker does not advertise listener {listener}")]
+pub(super) struct ListenerNotAdvertised {
+    listener: String,
+}
+
 impl InterBrokerConfig {
     /// Reads and validates the inter-broker properties.
     pub(crate) fn read(settings: &ServerConfig) -> Result<Self, InvalidConfig> {
@@ -73,10 +80,13 @@ impl InterBrokerConfig {
     }
 
     /// Returns the address of a broker's inter-broker listener.
-    pub(super) fn address(&self, broker: &BrokerRegistration) -> Result<String, String> {
+    pub(super) fn address(
+        &self,
+        broker: &BrokerRegistration,
+    ) -> Result<String, ListenerNotAdvertised> {
         let address = listeners::advertised_address(&broker.listeners, &self.listener);
-        let address = address
-            .ok_or_else(|| format!("the broker does not advertise listener {}", self.listener))?;
+        let address =
+            address.ok_or_else(|| ListenerNotAdvertised { listener: self.listener.clone() })?;
         Ok(listeners::address(&address))
     }
 }
@@ -85,13 +95,13 @@ impl InterBrokerConfig {
 mod tests {
     use super::*;
 
-    fn read(properties: &[(&str, &str)]) -> Result<InterBrokerConfig, String> {
+    fn read(properties: &[(&str, &str)]) -> Result<InterBrokerConfig, InvalidConfig> {
         let mut settings = ServerConfig::default();
         for (name, value) in properties {
             settings.set(name, value).expect(name);
         }
         settings.finish().expect("usable");
-        InterBrokerConfig::read(&settings).map_err(|error| error.to_string())
+        InterBrokerConfig::read(&settings)
     }
 
     const TWO: (&str, &str) = ("listeners", "OUT://h:1,IN://h:2");
@@ -116,8 +126,10 @@ mod tests {
             listeners: "OUT://out:1,IN://in:2,PLAINTEXT://p:3".into(),
         };
         let with = |more: &[(&'static str, &'static str)]| {
-            let config = read(&[&[TWO, MAP], &SASL[..], more].concat())?;
-            config.address(&broker).map(|address| (address, config.security.login.is_some()))
+            let config = read(&[&[TWO, MAP], &SASL[..], more].concat());
+            let config = config.map_err(|error| error.to_string())?;
+            let address = config.address(&broker).expect("the listener is advertised");
+            Ok::<_, String>((address, config.security.login.is_some()))
         };
         assert_eq!(with(&[(LISTENER, "in")]), Ok(("in:2".to_owned(), true)));
         assert_eq!(with(&[(LISTENER, "OUT")]), Ok(("out:1".to_owned(), false)));
@@ -134,6 +146,6 @@ mod tests {
     #[test]
     fn unsupported_inter_broker_mechanism_is_rejected_at_startup() {
         let result = read(&[&[TWO, MAP, (LISTENER, "in")], &SASL[..2]].concat());
-        assert!(result.expect_err("GSSAPI is Kafka's default").starts_with(MECHANISM));
+        assert!(result.expect_err("GSSAPI is Kafka's default").to_string().starts_with(MECHANISM));
     }
 }

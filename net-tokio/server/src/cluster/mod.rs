@@ -18,7 +18,7 @@ use verdict_core::cluster::{
 use verdict_transport::runtime;
 use verdict_transport::runtime::WorkerHandle;
 
-pub use self::bucket_client::BucketClient;
+pub use self::bucket_client::{BucketClient, OpenBucketError};
 use self::inter_broker_config::InterBrokerConfig;
 use self::peers::{OutboundRequest, PeerContext};
 use crate::config::ServerConfig;
@@ -62,7 +62,7 @@ impl ClusterIoConfig {
             BucketClient::open(name, bucket_part.clamp(BUCKET_TIMEOUT_MIN, BUCKET_TIMEOUT_MAX));
         let request_timeout = u64::try_from(broker.request_timeout_ms).unwrap_or(0);
         Ok(Some(Self {
-            bucket: bucket.map_err(ServeError::Unusable)?,
+            bucket: bucket.map_err(|error| ServeError::Unusable(error.to_string()))?,
             inter_broker: InterBrokerConfig::read(settings)
                 .map_err(|error| ServeError::Unusable(error.to_string()))?,
             request_timeout: Duration::from_millis(request_timeout),

@@ -210,7 +210,10 @@ impl PeerPool {
     }
 
     async fn handshake(&self, context: &PeerContext) -> Result<PeerConnection, ClientError> {
-        let address = context.inter_broker.address(&self.broker).map_err(ClientError::Protocol)?;
+        let address = context
+            .inter_broker
+            .address(&self.broker)
+            .map_err(|error| ClientError::Protocol(error.to_string()))?;
         let mut client =
             Client::connect_with_security(&context.inter_broker.security, &address, "").await?;
         client.set_request_timeout(context.request_timeout);

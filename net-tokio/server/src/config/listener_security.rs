@@ -63,7 +63,8 @@ impl ListenerSecurity {
             errors.push(scope.invalid(PRINCIPAL_BUILDER, reason));
         }
         let rules = SslPrincipalMapper::read(scope.get(MAPPING_RULES));
-        let rules = rules.map_err(|reason| errors.push(scope.invalid(MAPPING_RULES, reason)));
+        let rules =
+            rules.map_err(|error| errors.push(scope.invalid(MAPPING_RULES, error.to_string())));
         let delay = scope.parsed("connection.failed.authentication.delay.ms", 100);
         let delay = delay.map_err(|error| errors.push(error));
         // Read only the listener-prefixed properties. The unprefixed ones limit the total across

@@ -32,6 +32,20 @@ enum ConfigProvider {
     Unsupported(String),
 }
 
+/// The reason why a config provider cannot resolve a reference.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ProviderError {
+    #[error("EnvVarConfigProvider does not accept a path: remove `{0}:` from the reference")]
+    UnexpectedPath(String),
+    #[error("failed to read {}: {error}", .path.display())]
+    Read { path: PathBuf, error: std::io::Error },
+    #[error(
+        "cannot resolve {key}: config provider {class} is not supported; set the value \
+         directly, or use EnvVarConfigProvider, FileConfigProvider or DirectoryConfigProvider"
+    )]
+    Unsupported { key: String, class: String },
+}
+
 /// The value of `allowed.paths`. `None` allows every path.
 type AllowedPaths = Option<Vec<PathBuf>>;
 
@@ -68,7 +82,7 @@ impl<'a> ConfigProviders<'a> {
     ///
     /// # Errors
     /// Returns the reason if a lookup fails.
-    pub(super) fn resolve(&self, value: &str) -> Result<String, String> {
+    pub(super) fn resolve(&self, value: &str) -> Result<String, ProviderError> {
         let (mut resolved, mut done) = (String::new(), 0);
         for found in self.variable.captures_iter(value) {
             let part = |index| found.get(index).map(|part| part.as_str());
@@ -119,20 +133,17 @@ impl ConfigProvider {
         path: Option<&str>,
         key: &str,
         environment: EnvLookup<'_>,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Option<String>, ProviderError> {
         let path = path.filter(|path| !path.is_empty());
         match (self, path) {
-            (Self::EnvLookup(_), Some(path)) => Err(format!(
-                "EnvVarConfigProvider does not accept a path: remove `{path}:` from the \
-                     reference"
-            )),
+            (Self::EnvLookup(_), Some(path)) => Err(ProviderError::UnexpectedPath(path.to_owned())),
             (Self::EnvLookup(allowed), None) => {
                 let is_permitted = allowed.as_ref().is_none_or(|pattern| pattern.is_match(key));
                 Ok(if is_permitted { environment(key) } else { None })
             }
             (Self::File(allowed), Some(path)) if is_allowed(allowed, path) => {
                 let text = std::fs::read_to_string(path)
-                    .map_err(|error| format!("failed to read {path}: {error}"))?;
+                    .map_err(|error| ProviderError::Read { path: path.into(), error })?;
                 let last = entries(&text).into_iter().rfind(|entry| entry.name == key);
                 Ok(last.map(|entry| entry.value))
             }
@@ -142,15 +153,12 @@ impl ConfigProvider {
                     return Ok(None);
                 }
                 let text = std::fs::read_to_string(&file);
-                text.map(Some)
-                    .map_err(|error| format!("failed to read {}: {error}", file.display()))
+                text.map(Some).map_err(|error| ProviderError::Read { path: file, error })
             }
             (Self::File(_) | Self::Directory(_), _) => Ok(None),
-            (Self::Unsupported(class), _) => Err(format!(
-                "cannot resolve {key}: config provider {class} is not supported; set the \
-                     value directly, or use EnvVarConfigProvider, FileConfigProvider or \
-                     DirectoryConfigProvider"
-            )),
+            (Self::Unsupported(class), _) => {
+                Err(ProviderError::Unsupported { key: key.to_owned(), class: class.clone() })
+            }
         }
     }
 }
@@ -212,7 +220,7 @@ mod tests {
         let (providers, errors) = ConfigProviders::read(look_up, &environment);
         match errors.first() {
             Some(error) => Err(error.to_string()),
-            None => providers.resolve(value),
+            None => providers.resolve(value).map_err(|error| error.to_string()),
         }
     }
 

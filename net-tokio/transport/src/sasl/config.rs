@@ -154,17 +154,7 @@ impl SaslMechanism {
                 ));
             }
         };
-        // As in Apache Kafka, the unprefixed property is ignored, because each listener and
-        // mechanism has its own users.
-        let module = match scope.own(JAAS) {
-            Some(text) => jaas::read(text).map_err(|reason| scope.invalid_own(JAAS, reason))?,
-            None => {
-                let reason = format!(
-                    "is not set, but is required because {name} is enabled on listener {listener}"
-                );
-                return Err(scope.invalid_own(JAAS, reason));
-            }
-        };
+        let module = login_module(name, listener, &scope)?;
         let verifier = match scope.own(HANDLER).map_or(default_handler, simple_class_name) {
             "OAuthBearerValidatorCallbackHandler" if name == "OAUTHBEARER" => {
                 let validator = "sasl.oauthbearer.jwt.validator.class";
@@ -205,7 +195,8 @@ impl SaslMechanism {
                         scope.own_name(HANDLER)
                     ));
                     let unsigned = UnsecuredValidator::of(&module);
-                    let unsigned = unsigned.map_err(|reason| scope.invalid_own(JAAS, reason))?;
+                    let unsigned =
+                        unsigned.map_err(|error| scope.invalid_own(JAAS, error.to_string()))?;
                     CredentialVerifier::Bearer(Arc::new(TokenValidator::Unsigned(unsigned)))
                 }
             },
@@ -215,6 +206,23 @@ impl SaslMechanism {
             u64::try_from(ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
         Ok(Self { name, verifier, max_session_lifetime })
     }
+}
+
+/// Reads the JAAS login module of a mechanism on a listener.
+fn login_module(
+    mechanism: &str,
+    listener: &str,
+    scope: &PropertyScope<'_>,
+) -> Result<JaasModule, InvalidConfig> {
+    // As in Apache Kafka, the unprefixed property is ignored, because each listener and mechanism
+    // has its own users.
+    let Some(text) = scope.own(JAAS) else {
+        let reason = format!(
+            "is not set, but is required because {mechanism} is enabled on listener {listener}"
+        );
+        return Err(scope.invalid_own(JAAS, reason));
+    };
+    jaas::read(text).map_err(|error| scope.invalid_own(JAAS, error.to_string()))
 }
 
 /// Returns the simple name of an Apache Kafka class. Other class names are returned unchanged.

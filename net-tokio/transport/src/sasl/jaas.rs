@@ -15,14 +15,51 @@ pub struct JaasModule {
     pub options: BTreeMap<String, String>,
 }
 
+/// The reason why a JAAS configuration is invalid. The message follows the property name.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum JaasError {
+    /// There is no login module.
+    #[error("does not specify a login module")]
+    NoModule,
+    /// There is more than one login module.
+    #[error("contains several login modules, but only one is allowed")]
+    SeveralModules,
+    /// The module with this class name has no control flag.
+    #[error("expected a control flag such as `required` after {0}")]
+    MissingControlFlag(String),
+    /// The control flag is not one that JAAS defines.
+    #[error("expected a control flag such as `required` after {class}, found `{flag}`")]
+    UnknownControlFlag {
+        /// The class name of the module.
+        class: String,
+        /// The flag in upper case.
+        flag: String,
+    },
+    /// The module is not terminated.
+    #[error("must end with a semicolon")]
+    MissingSemicolon,
+    /// This character is in the place of an option name.
+    #[error("unexpected character `{0}`")]
+    UnexpectedCharacter(char),
+    /// The option with this name has no value.
+    #[error("missing value for option `{0}`")]
+    MissingValue(String),
+    /// The clock skew option of the unsecured token validator has this invalid value.
+    #[error(
+        "invalid value `{0}` for unsecuredValidatorAllowableClockSkewMs; expected a \
+         non-negative number of milliseconds"
+    )]
+    InvalidClockSkew(String),
+}
+
 /// Parses a JAAS configuration, which must contain exactly one login module.
-pub fn read(text: &str) -> Result<JaasModule, String> {
+pub fn read(text: &str) -> Result<JaasModule, JaasError> {
     let mut modules = JaasParser { words: JaasTokenizer::new(text) };
-    let first = modules.next().ok_or("does not specify a login module")??;
+    let first = modules.next().ok_or(JaasError::NoModule)??;
     match modules.next() {
         None => Ok(first),
-        Some(Ok(_)) => Err("contains several login modules, but only one is allowed".to_owned()),
-        Some(Err(reason)) => Err(reason),
+        Some(Ok(_)) => Err(JaasError::SeveralModules),
+        Some(Err(error)) => Err(error),
     }
 }
 
@@ -31,7 +68,7 @@ struct JaasParser<'a> {
 }
 
 impl Iterator for JaasParser<'_> {
-    type Item = Result<JaasModule, String>;
+    type Item = Result<JaasModule, JaasError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         let first = self.words.next()?;
@@ -40,33 +77,31 @@ impl Iterator for JaasParser<'_> {
 }
 
 impl JaasParser<'_> {
-    fn module(&mut self, first: JaasToken) -> Result<JaasModule, String> {
+    fn module(&mut self, first: JaasToken) -> Result<JaasModule, JaasError> {
         let JaasToken::Text(class) = first else {
-            return Err("does not specify a login module".to_owned());
+            return Err(JaasError::NoModule);
         };
         let flag = match self.words.next() {
             Some(JaasToken::Text(flag)) => flag.to_uppercase(),
-            _ => return Err(format!("expected a control flag such as `required` after {class}")),
+            _ => return Err(JaasError::MissingControlFlag(class)),
         };
         if !["REQUIRED", "REQUISITE", "SUFFICIENT", "OPTIONAL"].contains(&&*flag) {
-            return Err(format!(
-                "expected a control flag such as `required` after {class}, found `{flag}`"
-            ));
+            return Err(JaasError::UnknownControlFlag { class, flag });
         }
         let mut options = BTreeMap::new();
         loop {
             let name = match self.words.next() {
-                None => return Err("must end with a semicolon".to_owned()),
+                None => return Err(JaasError::MissingSemicolon),
                 Some(JaasToken::Symbol(';')) => return Ok(JaasModule { class, options }),
                 Some(JaasToken::Text(name)) => name,
                 Some(JaasToken::Symbol(sign)) => {
-                    return Err(format!("unexpected character `{sign}`"));
+                    return Err(JaasError::UnexpectedCharacter(sign));
                 }
             };
             let (Some(JaasToken::Symbol('=')), Some(JaasToken::Text(value))) =
                 (self.words.next(), self.words.next())
             else {
-                return Err(format!("missing value for option `{name}`"));
+                return Err(JaasError::MissingValue(name));
             };
             options.insert(name, value);
         }

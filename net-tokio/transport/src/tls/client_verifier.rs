@@ -13,6 +13,8 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
 
+use super::error::KeyStoreError;
+
 /// The verifier for client certificates.
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
@@ -27,20 +29,15 @@ impl ClientVerifier {
         trusted: Vec<CertificateDer<'static>>,
         is_required: bool,
         provider: &Arc<CryptoProvider>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, KeyStoreError> {
         let mut roots = RootCertStore::empty();
         for certificate in &trusted {
-            roots.add(certificate.clone()).map_err(|error| {
-                format!("cannot parse a certificate in the trust store: {error}")
-            })?;
+            roots.add(certificate.clone()).map_err(KeyStoreError::InvalidTrustedCertificate)?;
         }
         let builder =
             WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider));
         let builder = if is_required { builder } else { builder.allow_unauthenticated() };
-        let chain_verifier = builder.build().map_err(|_| {
-            "the trust store contains no trusted certificate; add one with `keytool \
-                 -importcert`"
-        })?;
+        let chain_verifier = builder.build().map_err(|_| KeyStoreError::NoTrustedCertificate)?;
         Ok(Self { trusted, chain_verifier })
     }
 }

@@ -48,7 +48,7 @@ pub fn client(scope: &PropertyScope<'_>) -> Result<Arc<ClientConfig>, InvalidCon
             identity.ok_or_else(|| source.invalid("the key store contains no private key"))?;
         builder
             .with_client_auth_cert(identity.chain, identity.key)
-            .map_err(|error| source.invalid(error.to_string()))?
+            .map_err(|error| source.invalid(error))?
     } else {
         builder.with_no_client_auth()
     };

@@ -1,5 +1,6 @@
 //! A blocking HTTP(S) client for fetching JWKS documents.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -46,14 +47,14 @@ pub(super) fn system_roots() -> Vec<CertificateDer<'static>> {
 }
 
 /// Sends a GET request and returns the response body.
-pub(crate) fn get(url: &str, roots: &TrustRoots) -> Result<String, String> {
+pub(crate) fn get(url: &str, roots: &TrustRoots) -> io::Result<String> {
     let tls = TlsConfig::builder()
         .root_certs(roots.0.clone())
         .unversioned_rustls_crypto_provider(Arc::new(aws_lc_rs::default_provider()))
         .build();
     let agent: Agent =
         Agent::config_builder().tls_config(tls).timeout_global(Some(TIMEOUT)).build().into();
-    let mut response = agent.get(url).call().map_err(|error| error.to_string())?;
+    let mut response = agent.get(url).call().map_err(io::Error::other)?;
     let body = response.body_mut().with_config().limit(BYTES_MAX).read_to_string();
-    body.map_err(|error| error.to_string())
+    body.map_err(io::Error::other)
 }

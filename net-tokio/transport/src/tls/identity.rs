@@ -6,6 +6,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
+use super::error::KeyStoreError;
 use super::keystores::KeyAndChain;
 
 /// The certificates of a listener. As in Java, a client gets the first whose signature scheme it
@@ -14,18 +15,17 @@ use super::keystores::KeyAndChain;
 pub(super) struct CertificateResolver(Vec<Arc<CertifiedKey>>);
 
 impl CertificateResolver {
-    pub(super) fn new(all: Vec<KeyAndChain>, provider: &CryptoProvider) -> Result<Self, String> {
+    pub(super) fn new(
+        all: Vec<KeyAndChain>,
+        provider: &CryptoProvider,
+    ) -> Result<Self, KeyStoreError> {
         let certified = |KeyAndChain { key, chain }| {
             CertifiedKey::from_der(chain, key, provider)
                 .map(Arc::new)
-                .map_err(|error| format!("cannot use the private key: {error}"))
+                .map_err(KeyStoreError::UnusableKey)
         };
         let all: Vec<_> = all.into_iter().map(certified).collect::<Result<_, _>>()?;
-        if all.is_empty() {
-            Err("the key store contains no private key".to_owned())
-        } else {
-            Ok(Self(all))
-        }
+        if all.is_empty() { Err(KeyStoreError::NoKey) } else { Ok(Self(all)) }
     }
 
     /// Returns all certificates in DER.

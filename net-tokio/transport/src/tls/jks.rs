@@ -5,6 +5,8 @@
 
 use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY};
 
+use super::error::KeyStoreError;
+
 /// The first bytes of a JKS file.
 pub(super) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 /// The constant between the password and the file contents in the integrity digest.
@@ -24,21 +26,18 @@ pub(super) enum JksEntry {
 }
 
 /// Parses all entries. As in Java, the integrity check is skipped if there is no password.
-pub(super) fn entries(file: &[u8], password: Option<&str>) -> Result<Vec<JksEntry>, String> {
-    let truncated = || "the JKS file is truncated".to_owned();
-    let (content, digest) = file.split_last_chunk::<DIGEST_BYTES>().ok_or_else(truncated)?;
+pub(super) fn entries(file: &[u8], password: Option<&str>) -> Result<Vec<JksEntry>, KeyStoreError> {
+    let (content, digest) =
+        file.split_last_chunk::<DIGEST_BYTES>().ok_or(KeyStoreError::TruncatedJks)?;
     if let Some(password) = password
         && digest_of(&[&to_utf16_be(password), WHITENER, content]) != *digest
     {
-        return Err("the store password is wrong, or the file is corrupt".to_owned());
+        return Err(KeyStoreError::JksDigestMismatch);
     }
     let mut reader = JksReader(content);
-    read(&mut reader).ok_or_else(truncated)?
-}
 
-fn read(reader: &mut JksReader<'_>) -> Option<Result<Vec<JksEntry>, String>> {
     if reader.take(MAGIC.len())? != MAGIC {
-        return Some(Err("not a JKS file".to_owned()));
+        return Err(KeyStoreError::NotJks);
     }
     let version = reader.number()?;
     let count = reader.number()?;
@@ -58,24 +57,23 @@ fn read(reader: &mut JksReader<'_>) -> Option<Result<Vec<JksEntry>, String>> {
                 JksEntry::Key { encrypted, chain }
             }
             2 => JksEntry::Trusted(reader.certificate(version)?),
-            _ => return Some(Err(format!("unsupported JKS entry type {kind}"))),
+            _ => return Err(KeyStoreError::UnsupportedJksEntry(kind)),
         });
     }
-    Some(Ok(entries))
+    Ok(entries)
 }
 
 /// Decrypts a private key and returns it in PKCS#8 format.
-pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<Vec<u8>, String> {
+pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<Vec<u8>, KeyStoreError> {
     let begin = encrypted.windows(KEY_ALGORITHM.len()).position(|window| window == KEY_ALGORITHM);
     let after = begin.map_or(&[][..], |begin| &encrypted[begin + KEY_ALGORITHM.len()..]);
     // An optional NULL may separate the algorithm from the octet string.
     let after = after.strip_prefix(&[5, 0]).unwrap_or(after);
-    let octets =
-        octets(after).ok_or("the private key is encrypted with an unsupported algorithm")?;
+    let octets = octets(after).ok_or(KeyStoreError::UnsupportedKeyEncryption)?;
     let parts = octets.split_first_chunk::<DIGEST_BYTES>().and_then(|(salt, rest)| {
         rest.split_last_chunk::<DIGEST_BYTES>().map(|(body, check)| (salt, body, check))
     });
-    let (salt, body, check) = parts.ok_or("the private key is truncated")?;
+    let (salt, body, check) = parts.ok_or(KeyStoreError::TruncatedKey)?;
     let password = to_utf16_be(password);
     let mut last = *salt;
     let mut key = Vec::with_capacity(body.len());
@@ -86,7 +84,7 @@ pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<Vec<u8>, S
     if digest_of(&[&password, &key]) == *check {
         Ok(key)
     } else {
-        Err("the password of the private key is wrong; check ssl.key.password".to_owned())
+        Err(KeyStoreError::WrongKeyPassword)
     }
 }
 
@@ -117,33 +115,39 @@ fn to_utf16_be(password: &str) -> Vec<u8> {
 struct JksReader<'a>(&'a [u8]);
 
 impl<'a> JksReader<'a> {
-    fn take(&mut self, count: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(count)?;
+    fn take(&mut self, count: usize) -> Result<&'a [u8], KeyStoreError> {
+        let (taken, rest) = self.0.split_at_checked(count).ok_or(KeyStoreError::TruncatedJks)?;
         self.0 = rest;
-        Some(taken)
+        Ok(taken)
     }
 
-    fn number(&mut self) -> Option<u32> {
-        Some(u32::from_be_bytes(self.take(size_of::<u32>())?.try_into().ok()?))
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], KeyStoreError> {
+        let (taken, rest) = self.0.split_first_chunk().ok_or(KeyStoreError::TruncatedJks)?;
+        self.0 = rest;
+        Ok(*taken)
+    }
+
+    fn number(&mut self) -> Result<u32, KeyStoreError> {
+        self.array().map(u32::from_be_bytes)
     }
 
     /// Reads bytes with a two-byte length prefix.
-    fn short(&mut self) -> Option<&'a [u8]> {
-        let length = u16::from_be_bytes(self.take(size_of::<u16>())?.try_into().ok()?);
+    fn short(&mut self) -> Result<&'a [u8], KeyStoreError> {
+        let length = u16::from_be_bytes(self.array()?);
         self.take(usize::from(length))
     }
 
     /// Reads bytes with a four-byte length prefix.
-    fn long(&mut self) -> Option<&'a [u8]> {
-        let length = usize::try_from(self.number()?).ok()?;
+    fn long(&mut self) -> Result<&'a [u8], KeyStoreError> {
+        let length = usize::try_from(self.number()?).map_err(|_| KeyStoreError::TruncatedJks)?;
         self.take(length)
     }
 
-    fn certificate(&mut self, version: u32) -> Option<Vec<u8>> {
+    fn certificate(&mut self, version: u32) -> Result<Vec<u8>, KeyStoreError> {
         if version == 2 {
             self.short()?; // the certificate type, which version 1 omits
         }
-        Some(self.long()?.to_vec())
+        Ok(self.long()?.to_vec())
     }
 }
 

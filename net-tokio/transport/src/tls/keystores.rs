@@ -7,6 +7,7 @@ use rustls::pki_types::{
     CertificateDer, PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer,
 };
 
+use super::error::KeyStoreError;
 use super::jks::{self, JksEntry};
 use super::pem;
 
@@ -48,7 +49,7 @@ pub(super) fn fuzz(data: &[u8]) {
 pub(super) fn identity_of_pem(
     text: &str,
     passwords: &StorePasswords,
-) -> Result<KeyAndChain, String> {
+) -> Result<KeyAndChain, KeyStoreError> {
     let (mut key, mut chain) = (None, Vec::new());
     for pem::PemBlock { label, der } in pem::blocks(text)? {
         match label {
@@ -57,29 +58,24 @@ pub(super) fn identity_of_pem(
             "RSA PRIVATE KEY" => key = Some(PrivatePkcs1KeyDer::from(der).into()),
             "EC PRIVATE KEY" => key = Some(PrivateSec1KeyDer::from(der).into()),
             "ENCRYPTED PRIVATE KEY" => {
-                let password = passwords
-                    .key
-                    .as_ref()
-                    .ok_or("the private key is encrypted; set ssl.key.password")?;
+                let password = passwords.key.as_ref().ok_or(KeyStoreError::MissingKeyPassword)?;
                 let encrypted = EncryptedPrivateKeyInfoRef::try_from(&*der)
-                    .map_err(|error| format!("cannot parse the encrypted private key: {error}"))?;
-                let plain = encrypted.decrypt(password).map_err(|error| {
-                    format!("cannot decrypt the private key with ssl.key.password: {error}")
-                })?;
+                    .map_err(KeyStoreError::InvalidEncryptedKey)?;
+                let plain = encrypted.decrypt(password).map_err(KeyStoreError::KeyDecryption)?;
                 key = Some(PrivatePkcs8KeyDer::from(plain.as_bytes().to_vec()).into());
             }
             _ => {}
         }
     }
     match key {
-        None => Err("the PEM data contains no private key".to_owned()),
-        Some(_) if chain.is_empty() => Err("the PEM data contains no certificate".to_owned()),
+        None => Err(KeyStoreError::NoPemKey),
+        Some(_) if chain.is_empty() => Err(KeyStoreError::NoPemCertificate),
         Some(key) => Ok(KeyAndChain { key, chain }),
     }
 }
 
 /// Reads all certificates from PEM text.
-pub(super) fn trusted_of_pem(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+pub(super) fn trusted_of_pem(text: &str) -> Result<Vec<CertificateDer<'static>>, KeyStoreError> {
     let blocks = pem::blocks(text)?.into_iter();
     Ok(blocks.filter(|block| block.label == "CERTIFICATE").map(|block| block.der.into()).collect())
 }
@@ -89,7 +85,7 @@ pub(super) fn trusted_of_pem(text: &str) -> Result<Vec<CertificateDer<'static>>,
 pub(super) fn identities(
     file: &[u8],
     passwords: &StorePasswords,
-) -> Result<Vec<KeyAndChain>, String> {
+) -> Result<Vec<KeyAndChain>, KeyStoreError> {
     if !file.starts_with(&jks::MAGIC) {
         return identities_of_pkcs12(&archive(file, passwords)?);
     }
@@ -110,7 +106,7 @@ pub(super) fn identities(
 pub(super) fn trusted(
     file: &[u8],
     passwords: &StorePasswords,
-) -> Result<Vec<CertificateDer<'static>>, String> {
+) -> Result<Vec<CertificateDer<'static>>, KeyStoreError> {
     if file.starts_with(&jks::MAGIC) {
         let entries = jks::entries(file, passwords.store.as_deref())?.into_iter();
         let certificate = |entry| match entry {
@@ -128,17 +124,15 @@ pub(super) fn trusted(
     Ok(marked.chain(key_certificates).collect())
 }
 
-fn archive(file: &[u8], passwords: &StorePasswords) -> Result<Pkcs12Archive, String> {
+fn archive(file: &[u8], passwords: &StorePasswords) -> Result<Pkcs12Archive, KeyStoreError> {
     if file.trim_ascii_start().starts_with(b"-----BEGIN") || file.starts_with(b"Bag Attributes") {
-        return Err("the file is in PEM format; set the store type to PEM".to_owned());
+        return Err(KeyStoreError::UnexpectedPem);
     }
     let password = passwords.store.as_deref().unwrap_or_default();
-    Pkcs12Archive::from_pkcs12(file, password).map_err(|error| {
-        format!("the store password is wrong, or the file is not in PKCS12 or JKS format: {error}")
-    })
+    Pkcs12Archive::from_pkcs12(file, password).map_err(KeyStoreError::InvalidPkcs12)
 }
 
-fn identities_of_pkcs12(archive: &Pkcs12Archive) -> Result<Vec<KeyAndChain>, String> {
+fn identities_of_pkcs12(archive: &Pkcs12Archive) -> Result<Vec<KeyAndChain>, KeyStoreError> {
     let mut found = Vec::new();
     for key in &archive.keys {
         let id = key.local_key_id.as_ref().map(AsRef::as_ref);
@@ -147,7 +141,7 @@ fn identities_of_pkcs12(archive: &Pkcs12Archive) -> Result<Vec<KeyAndChain>, Str
             .certs
             .iter()
             .find(belongs_to_key)
-            .ok_or("the store contains a private key without a certificate")?;
+            .ok_or(KeyStoreError::KeyWithoutCertificate)?;
         let mut chain = vec![leaf];
         // Add each certificate only once, so that a cycle of issuers terminates.
         while let Some(last) = chain.last().filter(|last| last.cert.issuer() != last.cert.subject())

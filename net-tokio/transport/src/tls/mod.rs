@@ -10,6 +10,7 @@ mod client_verifier;
 mod config;
 mod connector;
 mod distinguished_name;
+mod error;
 mod expiry;
 mod https;
 mod identity;
@@ -162,8 +163,9 @@ fn config(listener: &str, properties: &TlsProperties) -> Result<Arc<ServerConfig
         let verifier = match &properties.trusted {
             Some(source) => ClientVerifier::new(source.trusted()?, is_required, &provider)
                 .map_err(|reason| source.invalid(reason))?,
-            None => ClientVerifier::new(https::system_roots(), is_required, &provider)
-                .map_err(|reason| InvalidConfig::new("ssl.truststore.location", reason))?,
+            None => ClientVerifier::new(https::system_roots(), is_required, &provider).map_err(
+                |error| InvalidConfig::new("ssl.truststore.location", error.to_string()),
+            )?,
         };
         builder.with_client_cert_verifier(Arc::new(verifier))
     };

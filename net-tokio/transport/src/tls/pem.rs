@@ -2,6 +2,7 @@
 
 use base64::Engine;
 
+use super::error::KeyStoreError;
 use crate::base64_engines::LENIENT;
 
 /// The contents between a BEGIN line and its END line.
@@ -16,24 +17,20 @@ const END: &str = "-----END ";
 const DASHES: &str = "-----";
 
 /// Parses all blocks. Text between the blocks is ignored.
-pub(super) fn blocks(text: &str) -> Result<Vec<PemBlock<'_>>, String> {
+pub(super) fn blocks(text: &str) -> Result<Vec<PemBlock<'_>>, KeyStoreError> {
     let (mut blocks, mut rest) = (Vec::new(), text);
     while let Some((_, after)) = rest.split_once(BEGIN) {
-        let (label, after) =
-            after.split_once(DASHES).ok_or("invalid PEM data: a BEGIN line is incomplete")?;
+        let (label, after) = after.split_once(DASHES).ok_or(KeyStoreError::IncompletePemHeader)?;
         let (body, after) = after
             .split_once(END)
-            .ok_or_else(|| format!("invalid PEM data: the {label} block has no END line"))?;
+            .ok_or_else(|| KeyStoreError::UnterminatedPemBlock { label: label.to_owned() })?;
         if body.contains("DEK-Info") {
-            return Err(format!(
-                "the {label} block uses OpenSSL's legacy encryption, which is not \
-                     supported; convert it with `openssl pkcs8 -topk8`"
-            ));
+            return Err(KeyStoreError::LegacyPemEncryption { label: label.to_owned() });
         }
         let body: String = body.split_ascii_whitespace().collect();
         let der = LENIENT
             .decode(body)
-            .map_err(|error| format!("invalid Base64 in the {label} block: {error}"))?;
+            .map_err(|error| KeyStoreError::InvalidPemBase64 { label: label.to_owned(), error })?;
         blocks.push(PemBlock { label, der });
         rest = after;
     }

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use rustls::pki_types::CertificateDer;
 
+use super::error::KeyStoreError;
 use super::keystores;
 use super::keystores::{KeyAndChain, StorePasswords};
 use crate::config_error::InvalidConfig;
@@ -63,13 +64,13 @@ impl StoreSource {
 
     fn read<T>(
         &self,
-        parse_pem: impl Fn(&str) -> Result<T, String>,
-        parse_store: impl Fn(&[u8]) -> Result<T, String>,
+        parse_pem: impl Fn(&str) -> Result<T, KeyStoreError>,
+        parse_store: impl Fn(&[u8]) -> Result<T, KeyStoreError>,
     ) -> Result<T, InvalidConfig> {
-        let read = match &self.location {
-            StoreLocation::Text(text) => parse_pem(text),
+        match &self.location {
+            StoreLocation::Text(text) => parse_pem(text).map_err(|error| self.invalid(error)),
             StoreLocation::File { path, is_pem } => {
-                let file = std::fs::read(path).map_err(|error| error.to_string());
+                let file = std::fs::read(path).map_err(KeyStoreError::Io);
                 let read = file.and_then(|file| {
                     if *is_pem {
                         parse_pem(&String::from_utf8_lossy(&file))
@@ -77,15 +78,14 @@ impl StoreSource {
                         parse_store(&file)
                     }
                 });
-                read.map_err(|reason| format!("{}: {reason}", path.display()))
+                read.map_err(|error| self.invalid(format_args!("{}: {error}", path.display())))
             }
-        };
-        read.map_err(|reason| self.invalid(reason))
+        }
     }
 
     /// Creates an error for the property that configures this store.
-    pub(super) fn invalid(&self, reason: impl Into<String>) -> InvalidConfig {
-        InvalidConfig::new(&self.property, reason)
+    pub(super) fn invalid(&self, reason: impl fmt::Display) -> InvalidConfig {
+        InvalidConfig::new(&self.property, reason.to_string())
     }
 
     /// Returns a value that changes when the file is modified or replaced.

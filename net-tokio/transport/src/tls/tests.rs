@@ -50,12 +50,12 @@ fn same_key_is_loaded_from_every_format() {
 fn wrong_password_or_format_is_reported() {
     for name in ["openssl.p12", "openssl-legacy.p12", "keytool.p12", "keytool.jks"] {
         let error = keystores::identities(&file(name), &passwords("change")).expect_err(name);
-        assert!(error.contains("password is wrong"), "{name}: {error}");
+        assert!(error.to_string().contains("password is wrong"), "{name}: {error}");
     }
     let error = keystores::identity_of_pem(&text("encrypted.pem"), &passwords("changeit"));
-    assert!(error.expect_err("no key password").contains("set ssl.key.password"));
+    assert!(error.expect_err("no key password").to_string().contains("set ssl.key.password"));
     let error = keystores::identities(&file("server.pem"), &passwords("changeit"));
-    assert!(error.expect_err("PEM").contains("set the store type to PEM"));
+    assert!(error.expect_err("PEM").to_string().contains("set the store type to PEM"));
 }
 
 #[test]

@@ -103,17 +103,14 @@ pub(crate) async fn serve(
         greeted = handshake => greeted,
     };
     let Some((listener, accepted)) = accepted else {
-        tracing::warn!(
-            %peer,
-            reason = "the listener's dynamic configuration has not been applied yet",
-            "closed connection"
-        );
+        let reason = "the listener's dynamic configuration has not been applied yet";
+        tracing::warn!(%peer, reason, "closed connection");
         return;
     };
     let (stream, principal) = match accepted {
         Ok(accepted) => accepted,
-        Err(reason) => {
-            tracing::warn!(%peer, reason, "closed connection");
+        Err(error) => {
+            tracing::warn!(%peer, reason = error.to_string(), "closed connection");
             return;
         }
     };
@@ -154,6 +151,14 @@ pub(crate) async fn serve(
     }
     // Close the socket first, because notifying the node may have to wait.
     drop(conn);
+    log_close(peer, last, &close_reason);
+    // This fails only if the node has already stopped.
+    let _ = context.submit(NodeEvent::Closed(id)).await;
+    context.hooks.iter().for_each(|hooks| hooks.connection_closed());
+}
+
+/// Logs why a connection was closed. `last` is the header of its last request.
+fn log_close(peer: SocketAddr, last: Option<RequestHeader>, close_reason: &CloseReason) {
     if close_reason.is_warning() {
         let (client, api, version) = last.map_or((Arc::from(""), -1, -1), |header| {
             (header.client_id, header.api_key, header.version)
@@ -162,9 +167,6 @@ pub(crate) async fn serve(
     } else {
         tracing::debug!(%peer, reason = %close_reason, "closed connection");
     }
-    // This fails only if the node has already stopped.
-    let _ = context.submit(NodeEvent::Closed(id)).await;
-    context.hooks.iter().for_each(|hooks| hooks.connection_closed());
 }
 
 /// Returns the current state of a listener. For a listener with TLS or SASL, first waits until its
@@ -190,13 +192,24 @@ async fn wait_for_listener(
     }
 }
 
+/// The reason why a TLS connection is not accepted.
+#[derive(Debug, thiserror::Error)]
+enum TlsAcceptError {
+    #[error("TLS handshake failed: {0}")]
+    Handshake(std::io::Error),
+    #[error("TLS handshake timed out")]
+    TimedOut,
+    #[error("no rule in ssl.principal.mapping.rules matches the certificate subject {0}")]
+    UnmappedSubject(String),
+}
+
 /// Performs the TLS handshake if the listener requires one. Returns the stream, and the principal
 /// if the client certificate determines it.
 async fn accept_tls(
     security: &ListenerSecurity,
     stream: TcpStream,
     time: Duration,
-) -> Result<(ConnectionStream, Option<Principal>), String> {
+) -> Result<(ConnectionStream, Option<Principal>), TlsAcceptError> {
     let Some(tls) = &security.tls else { return Ok((ConnectionStream::Plain(stream), None)) };
     let (stream, subject) = match timeout(time, tls.accept(stream)).await {
         Ok(Ok(accepted)) => accepted,
@@ -204,9 +217,9 @@ async fn accept_tls(
             // Delay the close, as for a wrong password, to slow down brute-force attempts.
             tokio::time::sleep(security.failed_authentication_delay).await;
             drop(stream);
-            return Err(format!("TLS handshake failed: {error}"));
+            return Err(TlsAcceptError::Handshake(error));
         }
-        Err(_) => return Err("TLS handshake timed out".to_owned()),
+        Err(_) => return Err(TlsAcceptError::TimedOut),
     };
     let stream = ConnectionStream::Encrypted(Box::new(stream));
     // With SASL, the principal comes from SASL, so the certificate's subject needs no mapping rule.
@@ -214,9 +227,7 @@ async fn accept_tls(
         None => Ok((stream, None)),
         Some(subject) => match security.principal(&subject) {
             Some(principal) => Ok((stream, Some(principal))),
-            None => Err(format!(
-                "no rule in ssl.principal.mapping.rules matches the certificate subject {subject}"
-            )),
+            None => Err(TlsAcceptError::UnmappedSubject(subject)),
         },
     }
 }

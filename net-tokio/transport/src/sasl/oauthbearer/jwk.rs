@@ -16,22 +16,33 @@ struct JsonWebKey {
     material: PublicKey,
 }
 
+/// The reason why a JWKS document cannot be loaded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum JwksError {
+    /// Reading the file or fetching the URL failed.
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error(transparent)]
+    InvalidJson(#[from] serde_json::Error),
+    #[error("the JWKS document has no `keys` array")]
+    MissingKeys,
+    #[error("the JWKS document contains no supported signature key")]
+    NoSupportedKey,
+}
+
 /// The keys of an issuer.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct JsonWebKeySet(Vec<JsonWebKey>);
 
 impl JsonWebKeySet {
     /// Parses a JWKS document. Keys of unsupported types are skipped.
-    pub(crate) fn read(text: &str) -> Result<Self, String> {
-        let set: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
-        let keys = set
-            .get("keys")
-            .and_then(Value::as_array)
-            .ok_or("the JWKS document has no `keys` array")?;
+    pub(crate) fn read(text: &str) -> Result<Self, JwksError> {
+        let set: Value = serde_json::from_str(text)?;
+        let keys = set.get("keys").and_then(Value::as_array).ok_or(JwksError::MissingKeys)?;
         let usable: Vec<JsonWebKey> =
             keys.iter().filter_map(Value::as_object).filter_map(JsonWebKey::read).collect();
         if usable.is_empty() {
-            return Err("the JWKS document contains no supported signature key".to_owned());
+            return Err(JwksError::NoSupportedKey);
         }
         Ok(Self(usable))
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::jwk::JsonWebKeySet;
+use super::jwk::{JsonWebKeySet, JwksError};
 use super::jwt::Jwt;
 use crate::config_error::InvalidConfig;
 use crate::properties::PropertyScope;
@@ -123,8 +123,8 @@ impl JwksSource {
         cache.modified_time = modified;
         match from_file(path) {
             Ok(keys) => cache.keys = keys,
-            Err(reason) => {
-                let path = path.display();
+            Err(error) => {
+                let (path, reason) = (path.display(), error.to_string());
                 tracing::error!(%path, reason, "failed to reload the JWKS file; using cached keys");
             }
         }
@@ -154,7 +154,9 @@ impl JwksSource {
         let mut backoff = *retry;
         loop {
             let start = Instant::now();
-            let fetched = tls::get(url, roots).and_then(|text| JsonWebKeySet::read(&text));
+            let fetched = tls::get(url, roots)
+                .map_err(JwksError::Io)
+                .and_then(|text| JsonWebKeySet::read(&text));
             match fetched {
                 Ok(keys) => {
                     self.cache().keys = Arc::new(keys);
@@ -169,8 +171,9 @@ impl JwksSource {
                         () = tokio::time::sleep(*refresh) => {}
                     }
                 }
-                Err(reason) => {
+                Err(error) => {
                     if backoff == *retry {
+                        let reason = error.to_string();
                         tracing::error!(%url, reason, "failed to refresh JWKS; using cached keys");
                     }
                     tokio::time::sleep(backoff).await;
@@ -187,8 +190,8 @@ impl JwksSource {
     }
 }
 
-fn from_file(path: &Path) -> Result<Arc<JsonWebKeySet>, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
+fn from_file(path: &Path) -> Result<Arc<JsonWebKeySet>, JwksError> {
+    let text = std::fs::read_to_string(path)?;
     JsonWebKeySet::read(&text).map(Arc::new)
 }
 

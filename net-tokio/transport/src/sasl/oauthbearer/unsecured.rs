@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::jwt::Jwt;
 use super::{TokenClaims, TokenError};
-use crate::sasl::jaas::JaasModule;
+use crate::sasl::jaas::{JaasError, JaasModule};
 
 /// The validator for unsigned tokens.
 #[derive(Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct UnsecuredValidator {
 
 impl UnsecuredValidator {
     /// Creates the validator from the options of a JAAS module.
-    pub(crate) fn of(module: &JaasModule) -> Result<Self, String> {
+    pub(crate) fn of(module: &JaasModule) -> Result<Self, JaasError> {
         let option = |name: &str| {
             let value = module.options.get(&format!("unsecuredValidator{name}"));
             value.map(|value| value.trim()).filter(|value| !value.is_empty())
@@ -30,12 +30,7 @@ impl UnsecuredValidator {
             user_claim: option("PrincipalClaimName").unwrap_or("sub").to_owned(),
             scope_claim: option("ScopeClaimName").unwrap_or("scope").to_owned(),
             required_scope: words(option("RequiredScope").unwrap_or_default()),
-            skew_ms: skew_ms.ok_or_else(|| {
-                format!(
-                    "invalid value `{skew}` for unsecuredValidatorAllowableClockSkewMs; \
-                     expected a non-negative number of milliseconds"
-                )
-            })?,
+            skew_ms: skew_ms.ok_or_else(|| JaasError::InvalidClockSkew(skew.to_owned()))?,
         })
     }
 

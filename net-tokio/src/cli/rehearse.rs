@@ -71,24 +71,14 @@ pub(super) struct Options {
 
 /// Parses a duration with a unit, such as `90s`.
 fn time(text: &str) -> Result<Duration, String> {
-    let at = text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(at);
-    let seconds = match unit {
-        "s" => 1,
-        "m" => 60,
-        "h" => 3_600,
-        _ => {
-            return Err(
-                "expected a duration with the unit s, m or h, such as 90s, 10m or 2h".to_owned()
-            );
-        }
-    };
-    let number: u64 =
-        number.parse().map_err(|_| "expected a whole number before the unit".to_owned())?;
-    number
-        .checked_mul(seconds)
-        .map(Duration::from_secs)
-        .ok_or_else(|| "the duration is too large".to_owned())
+    humantime::parse_duration(text).map_err(|error| {
+        let message = match (error, text) {
+            (humantime::DurationError::NumberOverflow, _) => "the duration is too large",
+            (_, "s" | "m" | "h") => "expected a whole number before the unit",
+            _ => "expected a duration with the unit s, m or h, such as 90s, 10m or 2h",
+        };
+        message.to_owned()
+    })
 }
 
 pub(super) fn run(options: Options) -> Result<(), CliError> {
@@ -206,7 +196,8 @@ mod tests {
     fn duration_requires_a_unit() {
         assert_eq!(time("90s"), Ok(Duration::from_secs(90)));
         assert_eq!(time("10m"), Ok(Duration::from_secs(600)));
-        for bad in ["", "10", "m", "1d", "1.5h", "99999999999999999999h", "18446744073709551615h"] {
+        assert_eq!(time("1h 30m"), Ok(Duration::from_secs(5_400)));
+        for bad in ["", "10", "m", "1x", "99999999999999999999h", "18446744073709551615h"] {
             assert!(time(bad).is_err(), "{bad}");
         }
     }

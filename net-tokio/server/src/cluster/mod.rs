@@ -18,7 +18,7 @@ use verdict_core::cluster::{
 use verdict_transport::runtime;
 use verdict_transport::runtime::WorkerHandle;
 
-pub use self::bucket_client::BucketClient;
+pub use self::bucket_client::{BucketClient, OpenBucketError};
 use self::inter_broker_config::InterBrokerConfig;
 use self::peers::{OutboundRequest, PeerContext};
 use crate::config::ServerConfig;
@@ -62,7 +62,7 @@ impl ClusterIoConfig {
             BucketClient::open(name, bucket_part.clamp(BUCKET_TIMEOUT_MIN, BUCKET_TIMEOUT_MAX));
         let request_timeout = u64::try_from(broker.request_timeout_ms).unwrap_or(0);
         Ok(Some(Self {
-            bucket: bucket.map_err(ServeError::Unusable)?,
+            bucket: bucket.map_err(|error| ServeError::Unusable(error.to_string()))?,
             inter_broker: InterBrokerConfig::read(settings)
                 .map_err(|error| ServeError::Unusable(error.to_string()))?,
             request_timeout: Duration::from_millis(request_timeout),
@@ -76,7 +76,8 @@ impl ClusterIo {
         ClusterIoConfig { bucket, inter_broker, request_timeout }: ClusterIoConfig,
         node: &Arc<Combiner<M>>,
         phase: &watch::Receiver<LifecycleState>,
-        (metrics, notices): (Arc<ServerMetrics>, mpsc::UnboundedSender<NodeNotice>),
+        metrics: Arc<ServerMetrics>,
+        notices: mpsc::UnboundedSender<NodeNotice>,
         brokers: watch::Sender<Vec<BrokerRegistration>>,
     ) -> std::io::Result<(Self, WorkerHandle)> {
         let (ops, op_rx) = mpsc::unbounded_channel();
@@ -91,7 +92,7 @@ impl ClusterIo {
                 node.submit_to_owner(UrgentInput::Cluster(Box::new(input))).is_ok()
             }
         };
-        let bucket_part = bucket_worker::run((bucket, metrics), op_rx, submit_to(node), notices);
+        let bucket_part = bucket_worker::run(bucket, metrics, op_rx, submit_to(node), notices);
         let peer_part = peers::run(peer_context, request_rx, submit_to(node));
         let mut phase = phase.clone();
         let worker = runtime::dedicated_with_io("cluster", async move {

@@ -15,12 +15,16 @@ use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
 
 use super::code_of;
-use super::error_codes::{ErrorReaction, ProducerApi, is_outcome_unknown, react};
+use super::error_codes::{
+    DUPLICATE_SEQUENCE_NUMBER, ErrorReaction, NONE, OUT_OF_ORDER_SEQUENCE_NUMBER, ProducerApi,
+    is_outcome_unknown, react,
+};
 use super::ops::ClientOp;
 use super::session::{ClientCall, ClientSession};
 use crate::choices::{Choices, Label};
 use crate::env::Env;
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber, TxnNumber};
+use crate::requests::ProducerIdAndEpoch;
 
 /// The kind of producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -121,7 +125,7 @@ pub struct Producer {
     coordinator_found: bool,
     /// The groups whose coordinator has been found.
     groups_found: BTreeSet<u16>,
-    identity: Option<(i64, i16)>,
+    identity: Option<ProducerIdAndEpoch>,
     sequences: BTreeMap<PartitionNumber, i32>,
     /// The partitions that have accepted a batch with the current producer ID and epoch.
     accepted_parts: BTreeSet<PartitionNumber>,
@@ -133,7 +137,7 @@ pub struct Producer {
     coordinator_epoch: Option<i32>,
     /// The last two transactions, newest first: whether each committed, and the producer ID and
     /// epoch of its markers.
-    last_ends: [Option<(bool, (i64, i16))>; 2],
+    last_ends: [Option<(bool, ProducerIdAndEpoch)>; 2],
     /// The sequence numbers for the side topic.
     side_sequences: BTreeMap<PartitionNumber, i32>,
     /// Whether it uses Produce v9, which predates TRANSACTION_ABORTABLE.
@@ -361,7 +365,7 @@ impl Producer {
         let Some((index, mut call)) = self.session.take(conn, corr) else { return };
         let code = code_of(&response);
         self.last_code = code;
-        if let (&ProducerCall::Contradict { txn }, super::error_codes::NONE) = (&call.kind, code) {
+        if let (&ProducerCall::Contradict { txn }, NONE) = (&call.kind, code) {
             let (commit, outcome) = (true, OpOutcome::Ok);
             env.note(self.client, Event::Ended { txn, commit, outcome });
         }
@@ -373,10 +377,10 @@ impl Producer {
         }
         call.maybe_applied |= is_outcome_unknown(env, code);
         let mut reaction = react(call.kind.api(), code);
-        if code == super::error_codes::OUT_OF_ORDER_SEQUENCE_NUMBER && index > 0 {
+        if code == OUT_OF_ORDER_SEQUENCE_NUMBER && index > 0 {
             reaction = ErrorReaction::Retry;
         }
-        if code == super::error_codes::DUPLICATE_SEQUENCE_NUMBER {
+        if code == DUPLICATE_SEQUENCE_NUMBER {
             reaction = ErrorReaction::Done;
         }
         if reaction != ErrorReaction::Retry {
@@ -401,12 +405,15 @@ impl Producer {
     /// Records a rejection for O13, unless producer state or transactional IDs expire in this
     /// world.
     fn record_rejection(&self, env: &mut Env, kind: &ProducerCall, code: i16) {
-        let Some((pid, epoch)) = self.identity else { return };
-        if !matches!(code, 45 | 46 | 49 | 59) || env.forgets_producers() || env.forgets_ids() {
+        let Some(ProducerIdAndEpoch { pid, epoch }) = self.identity else { return };
+        if !matches!(code, OUT_OF_ORDER_SEQUENCE_NUMBER | 46 | 49 | 59)
+            || env.forgets_producers()
+            || env.forgets_ids()
+        {
             return;
         }
         // A late retry can block the first batch of the next transaction, as in Apache Kafka 4.4.0.
-        if code == 45 && self.kind == ProducerKind::Classic {
+        if code == OUT_OF_ORDER_SEQUENCE_NUMBER && self.kind == ProducerKind::Classic {
             return;
         }
         // A deposed coordinator that has not been notified yet does not know newer IDs. A deposed

@@ -10,6 +10,11 @@ use super::classic_group::{delete_group, list_group};
 use super::harness::{check_eq, check_that, request};
 use super::requests::{create, text};
 use super::{BrokerHarness, CheckFailure, CheckResult};
+use crate::clients::error_codes::{
+    FENCED_INSTANCE_ID, FENCED_MEMBER_EPOCH, GROUP_ID_NOT_FOUND, GROUP_MAX_SIZE_REACHED,
+    INVALID_REGULAR_EXPRESSION, INVALID_REQUEST, NON_EMPTY_GROUP, NONE, UNKNOWN_MEMBER_ID,
+    UNRELEASED_INSTANCE_ID, UNSUPPORTED_ASSIGNOR,
+};
 
 /// An assignment: partitions by the index of their topic in the check's topic list.
 pub(crate) type TopicAssignment = BTreeMap<usize, BTreeSet<i32>>;
@@ -209,7 +214,9 @@ pub(crate) fn check_description(
     harness: &mut BrokerHarness<'_>,
     clients: &[ConsumerMember],
     topics: &[TestTopic],
-    (state, epoch, assignor): (&str, i32, &str),
+    state: &str,
+    epoch: i32,
+    assignor: &str,
 ) -> CheckResult {
     let group = text(&clients[0].group);
     let request = k::ConsumerGroupDescribeRequestData {
@@ -376,7 +383,7 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
     clients[0].rack = Some("here");
     let first = stabilize(harness, &mut clients, &topics)?;
     check_balanced(&clients, &topics, assignor)?;
-    check_description(harness, &clients, &topics, ("Stable", first, assignor))?;
+    check_description(harness, &clients, &topics, "Stable", first, assignor)?;
     let before = clients.clone();
     clients.push(client("m2", if mixed { &[1] } else { &[0, 1] }));
     let second = stabilize(harness, &mut clients, &topics)?;
@@ -390,7 +397,7 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
         )?;
     }
     harness.maybe_restart()?;
-    check_description(harness, &clients, &topics, ("Stable", second, assignor))?;
+    check_description(harness, &clients, &topics, "Stable", second, assignor)?;
     let before = clients.clone();
     clients.push(client("m0", &[0, 1]));
     let third = stabilize(harness, &mut clients, &topics)?;
@@ -419,8 +426,8 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
     let fourth = stabilize(harness, &mut clients, &topics)?;
     check_eq("group epoch after a subscription change", fourth, third + 1)?;
     check_complete(&clients, &topics)?;
-    check_description(harness, &clients, &topics, ("Stable", fourth, assignor))?;
-    check_expiry_and_leave(harness, clients, &topics, (fourth, assignor))
+    check_description(harness, &clients, &topics, "Stable", fourth, assignor)?;
+    check_expiry_and_leave(harness, clients, &topics, fourth, assignor)
 }
 
 /// Checks that invalid requests are rejected without changing the group.
@@ -430,28 +437,38 @@ fn check_rejections(
     topics: &[TestTopic],
 ) -> CheckResult {
     let one = &clients[0];
-    ConsumerMember { epoch: one.epoch + 1, ..one.clone() }
-        .expect_heartbeat_code(harness, topics, 110)?;
+    ConsumerMember { epoch: one.epoch + 1, ..one.clone() }.expect_heartbeat_code(
+        harness,
+        topics,
+        FENCED_MEMBER_EPOCH,
+    )?;
     ConsumerMember {
         epoch: 1,
         owned: TopicAssignment::from([(0, BTreeSet::from([77]))]),
         ..one.clone()
     }
-    .expect_heartbeat_code(harness, topics, 110)?;
-    ConsumerMember { member: "nobody".to_owned(), ..one.clone() }
-        .expect_heartbeat_code(harness, topics, 81)?;
-    ConsumerMember::new(&one.group, "m9", &[0]).expect_heartbeat_code(harness, topics, 81)?;
+    .expect_heartbeat_code(harness, topics, FENCED_MEMBER_EPOCH)?;
+    ConsumerMember { member: "nobody".to_owned(), ..one.clone() }.expect_heartbeat_code(
+        harness,
+        topics,
+        GROUP_MAX_SIZE_REACHED,
+    )?;
+    ConsumerMember::new(&one.group, "m9", &[0]).expect_heartbeat_code(
+        harness,
+        topics,
+        GROUP_MAX_SIZE_REACHED,
+    )?;
     let unknown =
         ConsumerMember { assignor: Some("unknown"), ..ConsumerMember::new(&one.group, "m9", &[0]) };
-    unknown.expect_heartbeat_code(harness, topics, 112)?;
+    unknown.expect_heartbeat_code(harness, topics, UNSUPPORTED_ASSIGNOR)?;
     let unknown_group = ConsumerMember { group: "nowhere".to_owned(), ..one.clone() };
-    unknown_group.expect_heartbeat_code(harness, topics, 69)?;
+    unknown_group.expect_heartbeat_code(harness, topics, GROUP_ID_NOT_FOUND)?;
     let early = k::ConsumerGroupHeartbeatRequestData {
         rebalance_timeout_ms: -1,
         ..ConsumerMember::new(&one.group, "m9", &[0]).heartbeat_request(topics)
     };
-    harness.expect_code(1, Request::ConsumerGroupHeartbeat(early), 42)?;
-    harness.expect_code(2, delete_group(&one.group), 68)
+    harness.expect_code(1, Request::ConsumerGroupHeartbeat(early), INVALID_REQUEST)?;
+    harness.expect_code(2, delete_group(&one.group), NON_EMPTY_GROUP)
 }
 
 /// The session of one member expires, and the others leave.
@@ -459,7 +476,8 @@ fn check_expiry_and_leave(
     harness: &mut BrokerHarness<'_>,
     mut clients: Vec<ConsumerMember>,
     topics: &[TestTopic],
-    (epoch, assignor): (i32, &str),
+    epoch: i32,
+    assignor: &str,
 ) -> CheckResult {
     let as_listed =
         |state: &str| Some(("consumer".to_owned(), state.to_owned(), "consumer".to_owned()));
@@ -479,26 +497,26 @@ fn check_expiry_and_leave(
         }
     }
     harness.sleep(250)?;
-    clients[0].expect_heartbeat_code(harness, topics, 25)?;
+    clients[0].expect_heartbeat_code(harness, topics, UNKNOWN_MEMBER_ID)?;
     clients.remove(0);
     let next = stabilize(harness, &mut clients, topics)?;
     check_eq("group epoch after a session expired", next, epoch + 1)?;
     check_complete(&clients, topics)?;
     clients[0].leave(harness, -1)?;
     let gone = clients.remove(0);
-    gone.expect_heartbeat_code(harness, topics, 25)?;
+    gone.expect_heartbeat_code(harness, topics, UNKNOWN_MEMBER_ID)?;
     let next = stabilize(harness, &mut clients, topics)?;
     check_complete(&clients, topics)?;
-    check_description(harness, &clients, topics, ("Stable", next, assignor))?;
+    check_description(harness, &clients, topics, "Stable", next, assignor)?;
     clients[0].leave(harness, -1)?;
     harness.maybe_restart()?;
-    check_description(harness, &clients, topics, ("Empty", next + 1, "uniform"))?;
+    check_description(harness, &clients, topics, "Empty", next + 1, "uniform")?;
     check_eq(
         "ListGroups after all members left",
         list_group(harness, &group, "", "")?,
         as_listed("Empty"),
     )?;
-    harness.expect_code(2, delete_group(&group), 0)?;
+    harness.expect_code(2, delete_group(&group), NONE)?;
     harness.maybe_restart()?;
     check_eq("ListGroups after DeleteGroups", list_group(harness, &group, "", "")?, None)
 }
@@ -513,7 +531,7 @@ pub(super) fn regex_and_static_members(harness: &mut BrokerHarness<'_>) -> Check
         pattern: Some("a)(b".to_owned()),
         ..ConsumerMember::new(&group, "m1", &[])
     };
-    bad.expect_heartbeat_code(harness, &topics, 128)?;
+    bad.expect_heartbeat_code(harness, &topics, INVALID_REGULAR_EXPRESSION)?;
     let mut clients = vec![
         ConsumerMember { pattern: Some(pattern), ..ConsumerMember::new(&group, "m1", &[]) },
         ConsumerMember {
@@ -523,7 +541,7 @@ pub(super) fn regex_and_static_members(harness: &mut BrokerHarness<'_>) -> Check
     ];
     let epoch = stabilize_with_regex(harness, &mut clients, &topics, &[0, 1])?;
     harness.maybe_restart()?;
-    check_description(harness, &clients, &topics, ("Stable", epoch, "uniform"))?;
+    check_description(harness, &clients, &topics, "Stable", epoch, "uniform")?;
     // The static member leaves temporarily and rejoins with a new member id.
     let taken = ConsumerMember {
         member: "m3".to_owned(),
@@ -531,7 +549,7 @@ pub(super) fn regex_and_static_members(harness: &mut BrokerHarness<'_>) -> Check
         owned: TopicAssignment::new(),
         ..clients[1].clone()
     };
-    taken.expect_heartbeat_code(harness, &topics, 111)?;
+    taken.expect_heartbeat_code(harness, &topics, UNRELEASED_INSTANCE_ID)?;
     clients[1].leave(harness, -2)?;
     let had = clients[1].clone();
     harness.maybe_restart()?;
@@ -542,7 +560,7 @@ pub(super) fn regex_and_static_members(harness: &mut BrokerHarness<'_>) -> Check
         (&clients[1].owned, clients[1].epoch),
         (&had.owned, had.epoch),
     )?;
-    had.expect_heartbeat_code(harness, &topics, 82)?;
+    had.expect_heartbeat_code(harness, &topics, FENCED_INSTANCE_ID)?;
     check_eq(
         "group epoch after a static member rejoins",
         stabilize(harness, &mut clients, &topics)?,
@@ -559,7 +577,7 @@ pub(super) fn regex_and_static_members(harness: &mut BrokerHarness<'_>) -> Check
         }
     }
     let epoch = stabilize_with_regex(harness, &mut clients, &topics, &[0, 1, 2])?;
-    check_description(harness, &clients, &topics, ("Stable", epoch, "uniform"))?;
+    check_description(harness, &clients, &topics, "Stable", epoch, "uniform")?;
     // Adding partitions to a topic triggers a new assignment.
     let grown = k::create_partitions_request::CreatePartitionsTopic {
         name: text(&topics[0].0),
@@ -588,7 +606,7 @@ pub(super) fn regex_and_static_members(harness: &mut BrokerHarness<'_>) -> Check
     clients[0].send_heartbeat(harness, &topics, named)?;
     let epoch = stabilize(harness, &mut clients, &topics)?;
     check_complete(&clients, &topics)?;
-    check_description(harness, &clients, &topics, ("Stable", epoch, "uniform"))
+    check_description(harness, &clients, &topics, "Stable", epoch, "uniform")
 }
 
 /// Like [`stabilize`], for a group whose first member has a regex that matches the topics in

@@ -42,9 +42,10 @@ fn broker_startup_failure_is_reported_with_its_cause() {
 
 #[test]
 fn bench_counts_puts_per_commit() {
+    // `--members` is the former name of `--brokers`.
     let (code, out, log) = verdict("bench --members 2 --workloads commits --seconds 0.1");
     assert_eq!(code, Some(0), "{log}");
-    assert!(cell(&out, "2 members, bucket + 0 ms | 100", 7) > 0.0, "{out}");
+    assert!(cell(&out, "2 brokers, bucket + 0 ms | 100", 7) > 0.0, "{out}");
 }
 
 /// Returns the number in the given column of the table row that starts with `row`.

@@ -1,6 +1,8 @@
-//! Checks the module layering of every crate: no import cycle includes a directory, and no cycle
-//! between files has more than three of them. A module may import its ancestors, because they define
-//! the types that it adds methods to.
+//! Checks the module layering of every crate. Files in different directories never import each
+//! other, directly or indirectly, and a cycle within a directory has at most three files. Outside the
+//! core, whole directories do not import each other either.
+//!
+//! A module may import its ancestors, because they define the types that it adds methods to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -157,10 +159,19 @@ fn between_siblings(imports: &Imports) -> Imports {
     lifted
 }
 
-fn forbidden_cycles(imports: &Imports) -> Vec<String> {
+fn file_cycles(imports: &Imports) -> Vec<String> {
+    let spans_dirs = |cycle: &[&str]| {
+        let dirs = cycle.iter().map(|module| module.rsplit_once("::").map(|(dir, _)| dir));
+        dirs.collect::<BTreeSet<_>>().len() > 1
+    };
+    let forbidden = cycles(imports).into_iter().filter(|it| it.len() > 3 || spans_dirs(it));
+    forbidden.map(|cycle| cycle.join(", ")).collect()
+}
+
+fn directory_cycles(imports: &Imports) -> Vec<String> {
     let is_dir = |module: &&str| imports.keys().any(|key| key.starts_with(&format!("{module}::")));
     let lifted = between_siblings(imports);
-    let forbidden = cycles(&lifted).into_iter().filter(|it| it.len() > 3 || it.iter().any(is_dir));
+    let forbidden = cycles(&lifted).into_iter().filter(|it| it.iter().any(is_dir));
     forbidden.map(|cycle| cycle.join(", ")).collect()
 }
 
@@ -173,8 +184,13 @@ fn no_crate_has_an_import_cycle_between_directories() {
     for crate_dir in members.split('"').skip(1).step_by(2) {
         let imports = imports(crate_dir);
         assert!(imports.values().any(|targets| !targets.is_empty()), "no imports in {crate_dir}");
-        found
-            .extend(forbidden_cycles(&imports).iter().map(|cycle| format!("{crate_dir}: {cycle}")));
+        let mut cycles = file_cycles(&imports);
+        // In the core, a directory often holds both a state type and the handlers above it, such
+        // as `api::fetch`, so its layers are defined between files.
+        if crate_dir != "core" {
+            cycles.extend(directory_cycles(&imports));
+        }
+        found.extend(cycles.iter().map(|cycle| format!("{crate_dir}: {cycle}")));
     }
     assert!(found.is_empty(), "these modules import each other:\n{}", found.join("\n"));
 }
@@ -185,7 +201,7 @@ fn cycle_through_different_files_of_two_directories_is_found() {
         [("a", ""), ("a::x", "b::x"), ("a::y", ""), ("b", ""), ("b::x", ""), ("b::y", "a::y")];
     let targets = |to: &str| to.split_terminator(',').map(str::to_owned).collect();
     let imports = edges.iter().map(|(from, to)| ((*from).to_owned(), targets(to))).collect();
-    assert_eq!(forbidden_cycles(&imports), ["a, b"]);
+    assert_eq!(directory_cycles(&imports), ["a, b"]);
 }
 
 #[test]

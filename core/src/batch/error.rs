@@ -72,7 +72,7 @@ pub enum BatchErrorReason {
     #[error("batch length {0} is below the minimum")]
     BadLength(i32),
     /// The length field is so large that the batch size overflows.
-    #[error("batch length {0} is too large")]
+    #[error("corrupt record batch: its length field {0} overflows the batch size")]
     LengthOverflow(i32),
     /// The magic byte is not a known message format version.
     #[error("unknown magic byte {0}")]

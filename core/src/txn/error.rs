@@ -73,7 +73,7 @@ pub enum LogAppendError {
     #[error("the batch is too large")]
     TooLarge,
     /// A retriable error: unknown partition, too few replicas, or a timeout.
-    #[error("the partition is temporarily unavailable")]
+    #[error("cannot append to the transaction log: its partition is temporarily unavailable")]
     NotAvailable,
 }
 

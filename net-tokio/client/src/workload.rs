@@ -45,7 +45,7 @@ pub enum RunError {
     #[error("{}", Violations(.0))]
     Violated(Vec<Violation>),
     /// A setup or verification step failed.
-    #[error("error while {step}: {error}")]
+    #[error("the test client gave up while {step}: {error}")]
     Client {
         /// The step that failed.
         step: &'static str,

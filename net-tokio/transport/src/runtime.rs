@@ -106,7 +106,7 @@ pub fn abort_on_panic<R>(work: impl FnOnce() -> R) -> R {
 
 /// Runs `work`. A panic in a simulated node already fails the simulation.
 #[cfg(madsim)]
-pub(crate) fn abort_on_panic<R>(work: impl FnOnce() -> R) -> R {
+pub fn abort_on_panic<R>(work: impl FnOnce() -> R) -> R {
     work()
 }
 
@@ -120,7 +120,7 @@ pub fn set_backlog(listener: &TcpListener, connections: i32) {
 
 /// Does nothing, because a simulated listener has no backlog limit.
 #[cfg(madsim)]
-pub(crate) const fn set_backlog(_listener: &TcpListener, _connections: i32) {}
+pub const fn set_backlog(_listener: &TcpListener, _connections: i32) {}
 
 /// A guard that aborts the process if it is dropped during a panic.
 #[cfg(not(madsim))]

@@ -37,7 +37,8 @@ impl ClusterIo {
         config: ClusterIoConfig,
         _: &Arc<Combiner<M>>,
         _: &watch::Receiver<LifecycleState>,
-        _: (Arc<ServerMetrics>, mpsc::UnboundedSender<NodeNotice>),
+        _: Arc<ServerMetrics>,
+        _: mpsc::UnboundedSender<NodeNotice>,
         _: watch::Sender<Vec<BrokerRegistration>>,
     ) -> std::io::Result<(Self, WorkerHandle)> {
         match config.0 {}

@@ -1,5 +1,7 @@
 //! Stub for `madsim` builds, whose simulated sockets do not support TLS.
 
+#![allow(missing_docs, reason = "the real module documents these items")]
+
 use std::convert::Infallible;
 use std::io;
 use std::pin::Pin;
@@ -13,11 +15,11 @@ use crate::listeners::SecurityProtocol;
 use crate::properties::PropertyScope;
 
 /// Stub that cannot be constructed.
-pub(crate) struct Encrypted(Infallible);
+pub struct Encrypted(Infallible);
 
 /// Stub that cannot be constructed.
 #[derive(Debug)]
-pub(crate) struct ListenerTls(Infallible);
+pub struct ListenerTls(Infallible);
 
 /// Stub that cannot be constructed.
 #[derive(Clone, Debug)]
@@ -42,7 +44,7 @@ impl PublicKey {
 const UNSUPPORTED: &str = "TLS is not supported in madsim builds";
 
 impl ListenerTls {
-    pub(crate) fn read(
+    pub fn read(
         _: &str,
         _: &PropertyScope<'_>,
         _: SecurityProtocol,
@@ -51,31 +53,31 @@ impl ListenerTls {
         Err(InvalidConfig::new("listeners", UNSUPPORTED))
     }
 
-    pub(crate) async fn accept(
+    pub async fn accept(
         &self,
         _: TcpStream,
     ) -> Result<(Encrypted, Option<String>), (io::Error, TcpStream)> {
         match self.0 {}
     }
 
-    pub(crate) fn requires_certificates(&self) -> bool {
+    pub fn requires_certificates(&self) -> bool {
         match self.0 {}
     }
 
-    pub(crate) fn refresh(&self) {}
+    pub fn refresh(&self) {}
 
-    pub(crate) fn warn_of_expiry(&self) {}
+    pub fn warn_of_expiry(&self) {}
 }
 
 impl TrustRoots {
-    pub(crate) fn read(_: &PropertyScope<'_>) -> Result<Self, InvalidConfig> {
+    pub fn read(_: &PropertyScope<'_>) -> Result<Self, InvalidConfig> {
         Err(InvalidConfig::new("sasl.oauthbearer.jwks.endpoint.url", UNSUPPORTED))
     }
 }
 
 pub(crate) fn fuzz(_: &[u8]) {}
 
-pub(crate) fn get(_: &str, roots: &TrustRoots) -> Result<String, String> {
+pub(crate) fn get(_: &str, roots: &TrustRoots) -> io::Result<String> {
     match roots.0 {}
 }
 

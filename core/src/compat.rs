@@ -255,7 +255,7 @@ impl MetadataImage {
     #[deprecated = "renamed to `ignore_dynamic_configs`"]
     #[doc(hidden)]
     pub const fn pass_over_dynamic(&mut self) {
-        self.ignore_dynamic_configs()
+        self.ignore_dynamic_configs();
     }
 
     #[deprecated = "renamed to `plan_bootstrap`"]
@@ -303,7 +303,7 @@ impl Partition {
     #[deprecated = "renamed to `set_initial_sequences`"]
     #[doc(hidden)]
     pub fn succeed(&mut self, initial_sequences: InitialSequences) {
-        self.set_initial_sequences(initial_sequences)
+        self.set_initial_sequences(initial_sequences);
     }
 }
 
@@ -311,13 +311,13 @@ impl Store {
     #[deprecated = "renamed to `resolve_log_ownership`"]
     #[doc(hidden)]
     pub fn judge_logs(&mut self, is_ours: impl Fn(PartitionId) -> bool) {
-        self.resolve_log_ownership(is_ours)
+        self.resolve_log_ownership(is_ours);
     }
 
     #[deprecated = "renamed to `resolve_unknown_dirs`"]
     #[doc(hidden)]
     pub fn judge_strangers(&mut self, is_ours: impl Fn(PartitionId) -> bool) {
-        self.resolve_unknown_dirs(is_ours)
+        self.resolve_unknown_dirs(is_ours);
     }
 }
 

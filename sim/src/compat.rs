@@ -132,13 +132,13 @@ impl Client {
     #[deprecated = "renamed to `on_response`"]
     #[doc(hidden)]
     pub fn answer(&mut self, env: &mut Env, conn: ConnId, corr: u32, response: Response) {
-        self.on_response(env, conn, corr, response)
+        self.on_response(env, conn, corr, response);
     }
 
     #[deprecated = "renamed to `on_disconnect`"]
     #[doc(hidden)]
     pub fn cut(&mut self, env: &mut Env, conn: ConnId) {
-        self.on_disconnect(env, conn)
+        self.on_disconnect(env, conn);
     }
 }
 
@@ -154,7 +154,7 @@ impl Member {
     #[deprecated = "renamed to `start_liveness_check`"]
     #[doc(hidden)]
     pub fn prove_now(&mut self, env: &mut Env) {
-        self.start_liveness_check(env)
+        self.start_liveness_check(env);
     }
 }
 
@@ -168,7 +168,7 @@ impl Producer {
     #[deprecated = "renamed to `start_liveness_check`"]
     #[doc(hidden)]
     pub fn prove_now(&mut self, env: &mut Env) {
-        self.start_liveness_check(env)
+        self.start_liveness_check(env);
     }
 }
 
@@ -176,7 +176,7 @@ impl TwoPhaseClient {
     #[deprecated = "renamed to `start_liveness_check`"]
     #[doc(hidden)]
     pub fn prove_now(&mut self, env: &mut Env) {
-        self.start_liveness_check(env)
+        self.start_liveness_check(env);
     }
 }
 
@@ -204,7 +204,7 @@ impl Env {
     #[deprecated = "renamed to `send_detached`"]
     #[doc(hidden)]
     pub fn send_aside(&mut self, client: ClientId, version: i16, request: Request, delay_us: u64) {
-        self.send_detached(client, version, request, delay_us)
+        self.send_detached(client, version, request, delay_us);
     }
 
     #[deprecated = "renamed to `is_first_producer`"]
@@ -216,18 +216,18 @@ impl Env {
     #[deprecated = "renamed to `note_client_crash`"]
     #[doc(hidden)]
     pub fn note_dead(&mut self, client: ClientId) {
-        self.note_client_crash(client)
+        self.note_client_crash(client);
     }
 
     #[deprecated = "renamed to `trace_line`"]
     #[doc(hidden)]
     pub fn say(&mut self, client: ClientId, text: impl FnOnce() -> String) {
-        self.trace_line(client, text)
+        self.trace_line(client, text);
     }
 
     #[deprecated = "renamed to `topic_created`"]
     #[doc(hidden)]
     pub fn topic_is_there(&mut self) {
-        self.topic_created()
+        self.topic_created();
     }
 }

@@ -48,7 +48,7 @@ impl EventSink for ApiState {
                 }
             }
             BrokerEvent::PartitionChanged { partition } => {
-                fetch::on_partition_changed(broker, partition)
+                fetch::on_partition_changed(broker, partition);
             }
             BrokerEvent::ReadDone { read, result } => {
                 if let Some(reader) = broker.clients.purgatory.reads.remove(&read) {
@@ -93,10 +93,10 @@ fn on_part_completed(
         DelayedRequest::Produce(produce) => produce::respond_or_wait(broker, context, produce),
         DelayedRequest::DeleteRecords(delete) => delete_records::respond(broker, &context, delete),
         DelayedRequest::WriteTxnMarkers(markers) => {
-            write_txn_markers::respond(broker, &context, markers)
+            write_txn_markers::respond(broker, &context, markers);
         }
         DelayedRequest::Change(change) => {
-            metadata_write::respond(broker, &context, *change, result)
+            metadata_write::respond(broker, &context, *change, result);
         }
         _ => {}
     }
@@ -106,14 +106,14 @@ fn on_txn_reply(broker: &mut ApiBroker, request: RequestId, reply: TxnReply) {
     let Some((context, delayed)) = broker.clients.purgatory.take(request) else { return };
     match delayed {
         DelayedRequest::InitProducerId => {
-            transactions::complete_init_producer_id(broker, &context, reply)
+            transactions::complete_init_producer_id(broker, &context, reply);
         }
         DelayedRequest::AddOffsetsToTxn => {
-            transactions::complete_add_offsets(broker, &context, reply)
+            transactions::complete_add_offsets(broker, &context, reply);
         }
         DelayedRequest::EndTxn => transactions::complete_end_txn(broker, &context, reply),
         DelayedRequest::AddPartitionsToTxn(add) => {
-            add_partitions::on_txn_reply(broker, context, add, reply)
+            add_partitions::on_txn_reply(broker, context, add, reply);
         }
         _ => {}
     }

@@ -9,10 +9,10 @@ impl<L: EventSink> Broker<L> {
         while let Some(timer) = self.timers.pop(self.now.at) {
             match timer {
                 BrokerTimer::Deadline(request) => {
-                    L::notify(self, BrokerEvent::Deadline { request })
+                    L::notify(self, BrokerEvent::Deadline { request });
                 }
                 BrokerTimer::VerifyAgain(request) => {
-                    L::notify(self, BrokerEvent::VerifyAgain { request })
+                    L::notify(self, BrokerEvent::VerifyAgain { request });
                 }
                 BrokerTimer::CreateLogs => self.create_missing_logs(),
                 BrokerTimer::Import(partition) => self.retry_leader_load(partition),

@@ -149,7 +149,7 @@ impl<L: EventSink> Broker<L> {
             }
             OnPersisted::LogCreated { partition } => self.set_segment_limits(partition),
             OnPersisted::Import { partition, epoch } => {
-                self.on_leader_load_persisted(partition, epoch)
+                self.on_leader_load_persisted(partition, epoch);
             }
             OnPersisted::LogStart { partition, offset } => {
                 if let Some(partition) = self.partitions.get_mut(&partition) {
@@ -239,7 +239,7 @@ impl<L: EventSink> Broker<L> {
             }
             OnPersisted::LogCreated { partition } => self.log_not_created(partition),
             OnPersisted::Import { partition, epoch } => {
-                self.on_leader_load_failed(partition, epoch)
+                self.on_leader_load_failed(partition, epoch);
             }
         }
     }

@@ -624,7 +624,7 @@ impl GroupCoordinator {
                 }
             }
             (AppendPurpose::Commit { to, results }, Ok(())) => {
-                self.reply(to, GroupReply::Commit(results))
+                self.reply(to, GroupReply::Commit(results));
             }
             (AppendPurpose::Delete { to, group }, Ok(())) => {
                 self.deleting.remove(&group);

@@ -101,7 +101,7 @@ impl GroupShard {
             (GroupKey::Offset { group, tp }, None) => self.remove_offset(group, tp),
             (GroupKey::Classic(group), None) => self.remove_classic_group(group),
             (GroupKey::Consumer { group, what: consumer_key }, None) => {
-                self.replay_consumer(group, consumer_key, None)
+                self.replay_consumer(group, consumer_key, None);
             }
             (GroupKey::Classic(_) | GroupKey::Other(_) | GroupKey::Consumer { .. }, _) => {}
         }

@@ -118,7 +118,7 @@ impl KafkaMetadata {
             MetadataRecord::Other(PARTITION_CHANGE) => self.change_partition(record)?,
             MetadataRecord::Other(kind) if NODE_RECORD_TYPES.contains(&kind) => {}
             MetadataRecord::Access(_) | MetadataRecord::Quota(_) => {
-                self.passthrough.push(record.clone())
+                self.passthrough.push(record.clone());
             }
             MetadataRecord::Other(_) => {
                 self.unenforced.replay(record)?;

@@ -172,7 +172,7 @@ impl TxnCoordinator {
             }
             Continuation::RespondAdd(to) => self.reply(to, TxnReply::AddPartitions(Ok(()))),
             Continuation::SendMarkers(initiator) => {
-                self.decision_persisted(now, partition, txn, initiator)
+                self.decision_persisted(now, partition, txn, initiator);
             }
             Continuation::Done { .. } => match metadata.state {
                 TxnState::CompleteCommit => mark!(TxnCompletedCommit),

@@ -107,7 +107,7 @@ fn damage_snapshots(dir: &Path, snapshots: SnapshotDamage) {
             let length = file.metadata().expect("failed to stat the snapshot").len() as usize;
             match snapshots.length(length) {
                 Some(length) => {
-                    file.set_len(length as u64).expect("failed to truncate the snapshot")
+                    file.set_len(length as u64).expect("failed to truncate the snapshot");
                 }
                 None => std::fs::remove_file(&path).expect("failed to delete the snapshot"),
             }

@@ -396,7 +396,7 @@ impl StateMachine for NodeDriver {
     fn handle(&mut self, input: QueuedInput<UrgentInput, NodeEvent>) {
         match input {
             QueuedInput::Urgent(UrgentInput::FileDone { ticket, result }) => {
-                self.file_done(ticket, result)
+                self.file_done(ticket, result);
             }
             QueuedInput::Urgent(UrgentInput::JobDone { ticket, done }) => {
                 self.feed(Input::JobDone { ticket, done: *done });

@@ -15,7 +15,7 @@ impl FaultInjector {
     #[deprecated = "renamed to `resume`"]
     #[doc(hidden)]
     pub fn go_on(&self) {
-        self.resume()
+        self.resume();
     }
 }
 

@@ -15,6 +15,6 @@ impl Timeline {
     #[deprecated = "renamed to `add_violation`"]
     #[doc(hidden)]
     pub fn find(&mut self, by: impl Into<String>, what: impl Into<String>) {
-        self.add_violation(by, what)
+        self.add_violation(by, what);
     }
 }

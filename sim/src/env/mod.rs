@@ -370,7 +370,7 @@ impl Env {
         match scripted {
             Some(FaultAction::Delay(us)) => latency_us += us,
             Some(action) => {
-                self.queue.push(self.now_us, ScheduledEvent::ScriptedFault { act: action })
+                self.queue.push(self.now_us, ScheduledEvent::ScriptedFault { act: action });
             }
             None => {}
         }
@@ -492,7 +492,7 @@ impl Env {
         match scripted {
             Some(FaultAction::Delay(us)) => latency_us += us,
             Some(action) => {
-                self.queue.push(self.now_us, ScheduledEvent::ScriptedFault { act: action })
+                self.queue.push(self.now_us, ScheduledEvent::ScriptedFault { act: action });
             }
             None => {}
         }
@@ -591,7 +591,7 @@ impl Env {
         let broker = self.broker_of(key.conn);
         let now_us = self.now_us;
         self.trace.update_timeline(|timeline| {
-            timeline.client_request(now_us, client, key, broker, request, at_us)
+            timeline.client_request(now_us, client, key, broker, request, at_us);
         });
     }
 
@@ -612,7 +612,7 @@ impl Env {
                 key,
                 ApiResponse { api, body: response },
                 at_us,
-            )
+            );
         });
     }
 

@@ -287,7 +287,7 @@ impl World {
             ScheduledEvent::ClientDisconnected { conn, .. }
                 if env.handle_lookup_disconnect(conn) => {}
             ScheduledEvent::ClientDisconnected { client, conn } => {
-                self.clients[usize::from(client)].on_disconnect(env, conn)
+                self.clients[usize::from(client)].on_disconnect(env, conn);
             }
             ScheduledEvent::ResponseArrives { conn, corr, .. } if env.is_dead(conn) => {
                 env.trace.update_timeline(|timeline| timeline.mark_lost((conn, corr, true)));
@@ -324,7 +324,7 @@ impl World {
                 }
             }
             ScheduledEvent::Restart { broker, incarnation } => {
-                self.brokers[broker].restart(env, incarnation)
+                self.brokers[broker].restart(env, incarnation);
             }
             ScheduledEvent::Kill { broker, incarnation } => {
                 let broker = &mut self.brokers[broker];
@@ -446,7 +446,7 @@ impl World {
             RunPhase::Prove if self.clients[self.proving].is_done() => self.prove_next(),
             RunPhase::Audit if self.clients[0].is_done() => self.follow(),
             RunPhase::Follow if self.clients.iter().all(Client::is_done) => {
-                self.enter(RunPhase::Over)
+                self.enter(RunPhase::Over);
             }
             RunPhase::WindDown | RunPhase::Prove | RunPhase::Audit | RunPhase::Follow => {
                 let timeout_us = u64::try_from(self.timeout_ms).unwrap_or(0) * 1_000;

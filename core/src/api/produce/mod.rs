@@ -93,7 +93,7 @@ fn prepare(
             };
             match (name.is_some(), partition) {
                 (false, _) => {
-                    part.result = Some(ProducePartitionResult::code(ErrorCode::UnknownTopicId))
+                    part.result = Some(ProducePartitionResult::code(ErrorCode::UnknownTopicId));
                 }
                 (true, None) => {
                     part.result =
@@ -125,7 +125,7 @@ fn apply_validation_result(part: &mut ProducePartitionStatus, set: ValidatedReco
     match set {
         ValidatedRecords::Batch(batch) => part.batch = Some(Ok(batch)),
         ValidatedRecords::Empty => {
-            part.result = Some(ProducePartitionResult::code(ErrorCode::InvalidRecord))
+            part.result = Some(ProducePartitionResult::code(ErrorCode::InvalidRecord));
         }
         ValidatedRecords::Fault(error) if error.scope() == BatchErrorScope::Shape => {
             part.result = Some(ProducePartitionResult::invalid_batch(&error));

@@ -80,7 +80,7 @@ impl<L: EventSink> Broker<L> {
             MembershipEvent::ProposalRejected(proposal) => self.on_proposal_rejected(proposal),
             MembershipEvent::Leaders { members, leaders } => self.update_leaders(members, leaders),
             MembershipEvent::BecomeLeader(lead, remote_prefix) => {
-                self.become_leader(lead, remote_prefix)
+                self.become_leader(lead, remote_prefix);
             }
             MembershipEvent::SegmentsUploaded(all) => {
                 all.into_iter().for_each(|stored| self.on_segments_uploaded(stored));
@@ -102,7 +102,7 @@ impl<L: EventSink> Broker<L> {
                 self.fail_peer_requests(|broker, to| !broker.is_reachable(to));
             }
             MembershipEvent::LeadershipLost(ids) => {
-                ids.into_iter().for_each(|id| self.forget_leader(id))
+                ids.into_iter().for_each(|id| self.forget_leader(id));
             }
         }
     }

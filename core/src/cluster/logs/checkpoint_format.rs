@@ -147,7 +147,7 @@ fn decode_prefix(
     let (key, length) = (reader.compact_nullable_string()?, reader.i32()?.cast_unsigned());
     match key {
         Some(key) => {
-            prefix.log_state_ref = Some(LogStateRef { key: key.into(), position: 0, length })
+            prefix.log_state_ref = Some(LogStateRef { key: key.into(), position: 0, length });
         }
         None => prefix.log_state = LogStateSnapshot::decode(reader.take(length as usize)?)?,
     }

@@ -54,7 +54,7 @@ impl Membership {
     pub(super) fn advance(&mut self, now: Timestamp) {
         match &mut self.phase {
             MembershipPhase::Probing { nonce: None, .. } if self.retry_at <= now => {
-                self.start_probe()
+                self.start_probe();
             }
             MembershipPhase::ReadingMetadata
                 if self.metadata.is_current() && self.state.next() == 0 =>
@@ -70,12 +70,12 @@ impl Membership {
                 self.phase = MembershipPhase::ReadingMetadata;
             }
             MembershipPhase::ReadingMetadata if self.metadata.is_current() => {
-                self.join_or_seal_predecessor()
+                self.join_or_seal_predecessor();
             }
             MembershipPhase::SealingPredecessor(incarnation, _)
                 if !self.state.is_live(*incarnation) =>
             {
-                self.join_or_seal_predecessor()
+                self.join_or_seal_predecessor();
             }
             MembershipPhase::SealingPredecessor(_, detector) => {
                 if let Some(op) = detector.poll_op(now) {

@@ -229,7 +229,7 @@ impl Membership {
             RetriedOpKind::Rewrite(part) => self.on_rewrite_result(part, outcome),
             RetriedOpKind::DeleteGarbage => self.garbage_deleted(),
             RetriedOpKind::ListOrphans(leadership) => {
-                self.on_log_prefix_listed(leadership, outcome)
+                self.on_log_prefix_listed(leadership, outcome);
             }
         }
     }

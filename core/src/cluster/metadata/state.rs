@@ -192,7 +192,7 @@ impl ClusterMetadata {
                     }
                 }
                 MetadataEntry::Imported { incarnation, epoch } => {
-                    self.apply_imported(incarnation, epoch)
+                    self.apply_imported(incarnation, epoch);
                 }
                 MetadataEntry::Checkpointed { through } => self.apply_checkpointed(writer, through),
                 MetadataEntry::Records { proposal, records } => {

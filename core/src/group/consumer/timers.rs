@@ -77,7 +77,7 @@ impl GroupCoordinator {
                     MemberTimeoutKind::Session => crate::mark!(ConsumerSessionOver),
                     MemberTimeoutKind::Rebalance => crate::mark!(ConsumerRebalanceOver),
                     MemberTimeoutKind::Join | MemberTimeoutKind::Sync => {
-                        crate::mark!(ConsumerClassicMemberLate)
+                        crate::mark!(ConsumerClassicMemberLate);
                     }
                 }
                 update.fence(&LeavingMemberIds::from([member.clone()]))?;

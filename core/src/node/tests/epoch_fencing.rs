@@ -433,7 +433,7 @@ impl TestNode {
         for _ in 0..100 {
             match self.init_as(5, id, producer) {
                 Err(COORDINATOR_LOAD_IN_PROGRESS | COORDINATOR_NOT_AVAILABLE | NOT_COORDINATOR) => {
-                    self.pass_ms(20)
+                    self.pass_ms(20);
                 }
                 other => return other,
             }

@@ -320,7 +320,7 @@ impl Store {
                 checkpoint.stage = CheckpointStage::Root(checkpoint_file_ops(file));
             }
             (Ok(_), CheckpointStage::Root(queue)) if queue.is_empty() => {
-                self.checkpoint_durable(now)
+                self.checkpoint_durable(now);
             }
             (Ok(_), _) => {}
         }

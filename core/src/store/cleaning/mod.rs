@@ -293,7 +293,7 @@ impl Store {
         let Some(op) = cleaning.queue.pop_front() else { return };
         match (result, cleaning.stage) {
             (Ok(FileOutcome::Bytes(bytes)), CleaningStage::Collect | CleaningStage::Filter) => {
-                self.emit_job(bytes)
+                self.emit_job(bytes);
             }
             // `NotFound` means that an earlier attempt was reported as failed but did rename the
             // file.

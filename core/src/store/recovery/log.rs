@@ -170,7 +170,7 @@ impl LogRecovery {
                 self.scan(steps, config, segment, position, need)?;
             }
             LogRecoveryStep::Truncate { segment, position } => {
-                self.truncate(steps, segment, position)?
+                self.truncate(steps, segment, position)?;
             }
             LogRecoveryStep::End => return Ok(Some(self.end())),
         }

@@ -85,7 +85,7 @@ fn failed_cleaning_rename_is_retried_and_failed_sync_is_fatal() {
             }
             CleaningOpRole::Rename => assert_eq!((world.faults.len(), installed, done), (0, 1, 1)),
             CleaningOpRole::SyncOfRenames => {
-                assert_eq!(world.faults.len(), 1, "a failed sync of the renames is fatal")
+                assert_eq!(world.faults.len(), 1, "a failed sync of the renames is fatal");
             }
             CleaningOpRole::Other => {}
         }

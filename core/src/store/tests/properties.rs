@@ -94,7 +94,7 @@ impl PropertyRun {
         let world = &mut self.world;
         match *action {
             StoreTestAction::Append { log, records, bytes, logs } => {
-                self.append(log, records, bytes, logs)
+                self.append(log, records, bytes, logs);
             }
             StoreTestAction::Create { name } => {
                 let topic = TopicPartition::new(&*alloc::format!("t{name}"), 0);

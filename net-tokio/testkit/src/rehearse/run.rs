@@ -214,7 +214,7 @@ async fn run_command(
         drop(group);
         match ended? {
             CommandEnd::Exit(status) if !status.success() && restarts < plan.restarts => {
-                restarts += 1
+                restarts += 1;
             }
             end => break end,
         }

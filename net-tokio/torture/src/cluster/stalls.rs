@@ -144,7 +144,7 @@ mod tests {
             tracker.on_entry(&HistoryEntry { at_us, client, event });
         }
         let [total, after_fault] = [80, 20].map(Duration::from_micros);
-        assert_eq!(tracker.take(), StallTimes { total: total, after_fault: after_fault });
+        assert_eq!(tracker.take(), StallTimes { total, after_fault });
         assert_eq!(tracker.take(), StallTimes::default());
     }
 

@@ -245,7 +245,7 @@ impl Member {
             (ConsumerCall::Describe, _) => {}
             (ConsumerCall::Leave, _) => self.on_left(env),
             (ConsumerCall::Join | ConsumerCall::Heartbeat, NONE) => {
-                self.on_heartbeat_success(env, asked_us, response)
+                self.on_heartbeat_success(env, asked_us, response);
             }
             (_, UNKNOWN_MEMBER_ID | FENCED_MEMBER_EPOCH) => {
                 self.lose_membership(env);
@@ -258,7 +258,7 @@ impl Member {
             (_, FENCED_INSTANCE_ID | GROUP_ID_NOT_FOUND) => self.crash(env),
             (ConsumerCall::Join, UNRELEASED_INSTANCE_ID) => self.sleep(env, 200),
             (_, UNSUPPORTED_ASSIGNOR) => {
-                (self.consumer_state.assignor, self.consumer_state.send_all_fields) = (0, true)
+                (self.consumer_state.assignor, self.consumer_state.send_all_fields) = (0, true);
             }
             (_, INVALID_REGULAR_EXPRESSION) => {
                 (self.consumer_state.subscription, self.consumer_state.send_all_fields) = (0, true);

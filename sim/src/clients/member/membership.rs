@@ -69,10 +69,10 @@ impl Member {
         }
         match call.kind {
             GroupCall::Classic(kind) => {
-                self.on_classic_response(env, kind, index, call, code, response)
+                self.on_classic_response(env, kind, index, call, code, response);
             }
             GroupCall::Consumer(kind) => {
-                self.on_consumer_response(env, kind, call.asked_us, code, response)
+                self.on_consumer_response(env, kind, call.asked_us, code, response);
             }
         }
     }

@@ -224,13 +224,13 @@ impl Member {
             TransformCall::Find => self.coordinator_found = true,
             TransformCall::Init => self.initialized(env, response),
             TransformCall::Committed(part, of) => {
-                self.on_committed_offset(env, part, of, response, call.asked_us)
+                self.on_committed_offset(env, part, of, response, call.asked_us);
             }
             TransformCall::Earliest(part, of) if self.is_assigned(part, of) => {
                 self.positions.insert(part, listed_offset(response).unwrap_or(0).max(0));
             }
             TransformCall::Fetch(part, of) => {
-                self.on_fetched(env, part, of, response, call.asked_us)
+                self.on_fetched(env, part, of, response, call.asked_us);
             }
             TransformCall::Earliest(..) | TransformCall::TxnStep(_) => {}
         }

@@ -89,7 +89,7 @@ impl Env {
                 fate = BucketOpFate::RequestLost;
             }
             Some(action) => {
-                self.queue.push(self.now_us, ScheduledEvent::ScriptedFault { act: action })
+                self.queue.push(self.now_us, ScheduledEvent::ScriptedFault { act: action });
             }
             None => {}
         }

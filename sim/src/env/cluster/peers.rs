@@ -48,7 +48,7 @@ impl Env {
         if scripted == Some(scripted_faults::FaultAction::Drop) || self.is_cut(from, to) {
             let now_us = self.now_us;
             self.trace.update_timeline(|timeline| {
-                timeline.broker_request(now_us, from, to, conn, &request, None)
+                timeline.broker_request(now_us, from, to, conn, &request, None);
             });
             return;
         }
@@ -57,7 +57,7 @@ impl Env {
         }
         let at = self.now_us + latency_us + delay;
         self.trace.update_timeline(|timeline| {
-            timeline.broker_request(self.now_us, from, to, conn, &request, Some(at))
+            timeline.broker_request(self.now_us, from, to, conn, &request, Some(at));
         });
         let corr = 0;
         self.queue.push(at, ScheduledEvent::RequestArrives { conn, corr, version, request });

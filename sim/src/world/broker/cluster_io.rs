@@ -79,7 +79,7 @@ impl Broker {
                 env.send_to_bucket(me, ticket, op);
             }
             ClusterOutput::WantProducerIds => {
-                env.allocate_producer_ids(self.index, self.incarnation)
+                env.allocate_producer_ids(self.index, self.incarnation);
             }
         }
     }

@@ -487,7 +487,7 @@ impl Broker {
             match self.scripted_fault_at_mark(env) {
                 Some(FaultAction::Crash(restart_us)) => return self.crash(env, restart_us),
                 Some(action) => {
-                    env.queue.push(env.now_us, ScheduledEvent::ScriptedFault { act: action })
+                    env.queue.push(env.now_us, ScheduledEvent::ScriptedFault { act: action });
                 }
                 None => {}
             }
@@ -736,7 +736,7 @@ impl Broker {
     fn update_timeline(&self, env: &mut Env, now: Now) {
         let Some(node) = &self.node else { return };
         env.trace.update_timeline(|timeline| {
-            timeline.observe(env.now_us, self.index, self.incarnation, node.view(), now.wall_ms)
+            timeline.observe(env.now_us, self.index, self.incarnation, node.view(), now.wall_ms);
         });
     }
 

@@ -21,11 +21,11 @@ enum ClassicModelStep {
 fn step() -> impl Strategy<Value = ClassicModelStep> {
     let index = 0..4_usize;
     prop_oneof![
-        6 => (index.clone(), any::<bool>()).prop_map(|(index, changed)| ClassicModelStep::Join { index: index, changed }),
-        1 => index.clone().prop_map(|index| ClassicModelStep::Restart { index: index }),
-        6 => index.clone().prop_map(|index| ClassicModelStep::Sync { index: index }),
-        4 => index.clone().prop_map(|index| ClassicModelStep::Heartbeat { index: index }),
-        2 => index.prop_map(|index| ClassicModelStep::Leave { index: index }),
+        6 => (index.clone(), any::<bool>()).prop_map(|(index, changed)| ClassicModelStep::Join { index, changed }),
+        1 => index.clone().prop_map(|index| ClassicModelStep::Restart { index }),
+        6 => index.clone().prop_map(|index| ClassicModelStep::Sync { index }),
+        4 => index.clone().prop_map(|index| ClassicModelStep::Heartbeat { index }),
+        2 => index.prop_map(|index| ClassicModelStep::Leave { index }),
         5 => (0..20_000_u64).prop_map(|ms| ClassicModelStep::Advance { ms }),
         6 => Just(ClassicModelStep::Persist),
         1 => Just(ClassicModelStep::Fail),

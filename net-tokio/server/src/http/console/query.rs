@@ -28,7 +28,7 @@ impl PageQuery {
                 "search" => page_query.search = value.into_owned(),
                 "sort" => page_query.sort = value.into_owned(),
                 "page" => {
-                    page_query.page = value.parse::<usize>().map_or(0, |page| page.max(1) - 1)
+                    page_query.page = value.parse::<usize>().map_or(0, |page| page.max(1) - 1);
                 }
                 _ => {}
             }

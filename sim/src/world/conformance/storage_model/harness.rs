@@ -181,7 +181,7 @@ impl<'e> StoreHarness<'e> {
                 self.model.fail(from);
             }
             StoreEvent::LogRecovered(log) => {
-                drop(self.incarnation.recovered_logs.insert(log.id, *log))
+                drop(self.incarnation.recovered_logs.insert(log.id, *log));
             }
             StoreEvent::LogsUnjudged => {
                 let logs = self.model.after(self.store.turns().1);

@@ -4,9 +4,12 @@
 use kacrab_protocol::generated::ProduceRequestData;
 use verdict_core::wire::Response;
 
-use crate::{Client, ClientError, ClientSecurity, Producer};
+#[cfg(not(madsim))]
+use crate::ClientSecurity;
+use crate::{Client, ClientError, Producer};
 
 impl Client {
+    #[cfg(not(madsim))]
     #[deprecated = "renamed to `connect_with_security`"]
     #[doc(hidden)]
     pub async fn connect_by(

@@ -8,6 +8,7 @@
 pub mod batch;
 mod cluster_client;
 mod compat;
+#[cfg(not(madsim))]
 pub mod consumer;
 mod discovery;
 mod fetch;

@@ -76,6 +76,7 @@ impl<'a> PropertyScope<'a> {
     }
 
     /// Returns whether a property is set to an empty value.
+    #[cfg(not(madsim))]
     pub(crate) fn is_set_to_empty(&self, name: &str) -> bool {
         let full = self.name_of(name);
         self.properties.contains(&full) && self.properties.get(&full).is_none()

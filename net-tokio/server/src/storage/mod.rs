@@ -21,9 +21,7 @@ use std::time::Duration;
 
 use verdict_core::io::{FileOp, FileRegion, FileResult};
 
-#[cfg(not(madsim))]
 pub use self::cache_dir::MOVED_MARKER_FILE;
-#[cfg(not(madsim))]
 pub use self::cache_dir::is_cache_dir as is_cache;
 pub use self::disk::{DataDir, DataDirError, DiskFiles};
 pub use self::io_hints::IoHints;

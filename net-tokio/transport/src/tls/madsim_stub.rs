@@ -70,7 +70,7 @@ impl ListenerTls {
 }
 
 impl TrustRoots {
-    pub fn read(_: &PropertyScope<'_>) -> Result<Self, InvalidConfig> {
+    pub(crate) fn read(_: &PropertyScope<'_>) -> Result<Self, InvalidConfig> {
         Err(InvalidConfig::new("sasl.oauthbearer.jwks.endpoint.url", UNSUPPORTED))
     }
 }

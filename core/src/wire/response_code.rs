@@ -3,7 +3,7 @@
 use alloc::format;
 use alloc::string::String;
 
-use kacrab_protocol::generated::ErrorCode;
+use kacrab_protocol::generated::{ErrorCode, FetchResponseData, OffsetFetchResponseData};
 
 use super::Response;
 
@@ -40,15 +40,7 @@ pub fn code_of(response: &Response) -> i16 {
                 .flat_map(|t| &t.partitions)
                 .map(|p| p.error_code),
         ),
-        Response::Fetch(fetch) => first(
-            fetch
-                .data
-                .responses
-                .iter()
-                .flat_map(|t| &t.partitions)
-                .map(|p| p.error_code)
-                .chain([fetch.data.error_code]),
-        ),
+        Response::Fetch(fetch) => fetch_code(&fetch.data),
         Response::JoinGroup(data) => data.error_code,
         Response::SyncGroup(data) => data.error_code,
         Response::Heartbeat(data) => data.error_code,
@@ -60,14 +52,7 @@ pub fn code_of(response: &Response) -> i16 {
         Response::OffsetCommit(data) => {
             first(data.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code))
         }
-        Response::OffsetFetch(data) => {
-            let below_v8 = data.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code);
-            let from_v8 = data.groups.iter().flat_map(|g| {
-                let partitions = g.topics.iter().flat_map(|t| &t.partitions);
-                partitions.map(|p| p.error_code).chain([g.error_code])
-            });
-            first(below_v8.chain(from_v8).chain([data.error_code]))
-        }
+        Response::OffsetFetch(data) => offset_fetch_code(data),
         Response::DescribeTransactions(data) => {
             first(data.transaction_states.iter().map(|t| t.error_code))
         }
@@ -82,6 +67,20 @@ pub fn code_of(response: &Response) -> i16 {
         }
         _ => 0,
     }
+}
+
+fn fetch_code(data: &FetchResponseData) -> i16 {
+    let partitions = data.responses.iter().flat_map(|t| &t.partitions);
+    first(partitions.map(|p| p.error_code).chain([data.error_code]))
+}
+
+fn offset_fetch_code(data: &OffsetFetchResponseData) -> i16 {
+    let below_v8 = data.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code);
+    let from_v8 = data.groups.iter().flat_map(|g| {
+        let partitions = g.topics.iter().flat_map(|t| &t.partitions);
+        partitions.map(|p| p.error_code).chain([g.error_code])
+    });
+    first(below_v8.chain(from_v8).chain([data.error_code]))
 }
 
 fn first(mut codes: impl Iterator<Item = i16>) -> i16 {

@@ -115,6 +115,13 @@ pub(super) fn all() -> Vec<Workload> {
             WorkloadKind::LatencyUnderLoad(paced),
         ));
     }
+    list.extend(scaling_workloads());
+    list
+}
+
+/// Returns the scaling workloads in the order in which they run.
+fn scaling_workloads() -> Vec<Workload> {
+    let mut list = Vec::new();
     for count in [10, 1_000, 10_000] {
         let name = format!("growth-partitions-{count}");
         list.push(Workload::new(

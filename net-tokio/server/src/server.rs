@@ -95,16 +95,7 @@ pub async fn serve_with_hooks(
     let http = match &settings.broker.verdict_http_listen {
         Some(address) => {
             let context = Arc::clone(&server.context);
-            let advertised_address =
-                settings.bound_listeners(&doors.local_addresses).swap_remove(0).advertised_address;
-            let is_open = settings
-                .guards
-                .first()
-                .is_none_or(|security| security.protocol == SecurityProtocol::Plaintext);
-            let about = BootstrapInfo {
-                bootstrap: listeners::address(&advertised_address),
-                is_plaintext: is_open,
-            };
+            let about = bootstrap_info(&settings, &doors.local_addresses);
             Some(http::start(&address.0, context, is_ready, about).await?)
         }
         None => None,
@@ -152,6 +143,17 @@ pub async fn serve_with_hooks(
             Ok(())
         }
     }
+}
+
+/// Describes the first listener for the HTTP server.
+fn bootstrap_info(settings: &ServerConfig, local_addresses: &[SocketAddr]) -> BootstrapInfo {
+    let advertised_address =
+        settings.bound_listeners(local_addresses).swap_remove(0).advertised_address;
+    let is_plaintext = settings
+        .guards
+        .first()
+        .is_none_or(|security| security.protocol == SecurityProtocol::Plaintext);
+    BootstrapInfo { bootstrap: listeners::address(&advertised_address), is_plaintext }
 }
 
 /// Waits for a free connection slot and then for the next connection. Cancel safe.

@@ -281,6 +281,9 @@ impl World {
         if let Some(until_us) = self.deferred_until(&event) {
             return self.env.queue.push(until_us, event);
         }
+        if self.targets_stopped_broker(&event) {
+            return;
+        }
         let env = &mut self.env;
         match event {
             ScheduledEvent::Wake { client } => self.clients[usize::from(client)].wake(env),
@@ -305,38 +308,19 @@ impl World {
             ScheduledEvent::ConnClosed { conn } => {
                 self.brokers[env.broker_of(conn)].conn_closed(env, conn);
             }
-            ScheduledEvent::Tick { broker, incarnation } => {
-                let broker = &mut self.brokers[broker];
-                if broker.incarnation == incarnation && broker.node.is_some() {
-                    broker.tick(env);
-                }
+            ScheduledEvent::Tick { broker, .. } => self.brokers[broker].tick(env),
+            ScheduledEvent::FileDone { broker, lane, .. } => {
+                self.brokers[broker].file_done(env, lane);
             }
-            ScheduledEvent::FileDone { broker, incarnation, lane } => {
-                let broker = &mut self.brokers[broker];
-                if broker.incarnation == incarnation && broker.node.is_some() {
-                    broker.file_done(env, lane);
-                }
-            }
-            ScheduledEvent::JobDone { broker, incarnation, ticket, done } => {
-                let broker = &mut self.brokers[broker];
-                if broker.incarnation == incarnation && broker.node.is_some() {
-                    broker.job_done(env, ticket, *done);
-                }
+            ScheduledEvent::JobDone { broker, ticket, done, .. } => {
+                self.brokers[broker].job_done(env, ticket, *done);
             }
             ScheduledEvent::Restart { broker, incarnation } => {
                 self.brokers[broker].restart(env, incarnation);
             }
-            ScheduledEvent::Kill { broker, incarnation } => {
-                let broker = &mut self.brokers[broker];
-                if broker.incarnation == incarnation {
-                    broker.crash(env, 50_000);
-                }
-            }
-            ScheduledEvent::ClusterInput { broker, incarnation, input } => {
-                let broker = &mut self.brokers[broker];
-                if broker.incarnation == incarnation {
-                    broker.cluster_input(env, *input);
-                }
+            ScheduledEvent::Kill { broker, .. } => self.brokers[broker].crash(env, 50_000),
+            ScheduledEvent::ClusterInput { broker, input, .. } => {
+                self.brokers[broker].cluster_input(env, *input);
             }
             ScheduledEvent::Confirm { broker, incarnation, id, changes } => {
                 env.commit(BrokerIncarnation { broker, incarnation }, id, changes);
@@ -349,6 +333,23 @@ impl World {
                 env.break_peer(conn);
             }
             ScheduledEvent::ScriptedFault { act: action } => self.apply_scripted_fault(action),
+        }
+    }
+
+    /// Returns whether an event must be dropped because its broker incarnation has stopped.
+    fn targets_stopped_broker(&self, event: &ScheduledEvent) -> bool {
+        match *event {
+            ScheduledEvent::Tick { broker, incarnation }
+            | ScheduledEvent::FileDone { broker, incarnation, .. }
+            | ScheduledEvent::JobDone { broker, incarnation, .. } => {
+                let broker = &self.brokers[broker];
+                broker.incarnation != incarnation || broker.node.is_none()
+            }
+            ScheduledEvent::Kill { broker, incarnation }
+            | ScheduledEvent::ClusterInput { broker, incarnation, .. } => {
+                self.brokers[broker].incarnation != incarnation
+            }
+            _ => false,
         }
     }
 

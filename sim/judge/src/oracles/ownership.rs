@@ -63,18 +63,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
             }
             Event::Held { group, owner, epoch, ref parts, asked_us, until_us } => {
                 let to_us = entry.at_us;
-                for part in parts {
-                    let other = definite_owner(&assignments, group, *part, owner, asked_us, to_us);
-                    if let Some(other) = other {
-                        violations.add(11, || {
-                            format!(
-                                "group {group}: partition {part} was assigned to member {owner} \
-                                 at {} us, while member {other} still owned it",
-                                entry.at_us
-                            )
-                        });
-                    }
-                }
+                check_assignment(&assignments, group, parts, owner, asked_us, to_us, violations);
                 let before =
                     assignments.remove(&(group, owner)).filter(|old| old.client == entry.client);
                 if let Some(before) = before.as_ref().filter(|before| before.epoch > epoch) {
@@ -89,16 +78,12 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 let other_client = joining
                     .get(&(group, owner))
                     .filter(|other_client| **other_client != entry.client);
-                let mut assignment = MemberAssignment {
-                    client: entry.client,
-                    epoch,
-                    until_us,
-                    since: OwnedSince::new(),
-                };
+                let mut since = OwnedSince::new();
                 if other_client.is_none() {
                     joining.remove(&(group, owner));
-                    assignment.since = owned_since(before.as_ref(), parts, entry.at_us);
+                    since = owned_since(before.as_ref(), parts, entry.at_us);
                 }
+                let assignment = MemberAssignment { client: entry.client, epoch, until_us, since };
                 assignments.insert((group, owner), assignment);
             }
             Event::OffsetAsked { group, part, offset, owner: Some(owner), .. } => {
@@ -112,20 +97,53 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 };
                 let Some(position) = commits.iter().position(is_match) else { continue };
                 let commit = commits.swap_remove(position);
-                let (from_us, to_us) = (commit.requested_us, entry.at_us);
-                let other = definite_owner(&assignments, group, part, commit.owner, from_us, to_us);
-                if let Some(other) = other.filter(|_| outcome == OpOutcome::Ok) {
-                    violations.add(11, || {
-                        format!(
-                            "group {group}: member {} committed offset {offset} for partition \
-                             {part}, while member {other} owned it",
-                            commit.owner
-                        )
-                    });
+                if outcome == OpOutcome::Ok {
+                    check_commit(&assignments, &commit, entry.at_us, violations);
                 }
             }
             _ => {}
         }
+    }
+}
+
+/// Reports each partition assigned to `owner` that another member definitely owned from the request
+/// to the response.
+fn check_assignment(
+    assignments: &MemberAssignments,
+    group: u16,
+    parts: &[PartitionNumber],
+    owner: u32,
+    from_us: u64,
+    to_us: u64,
+    violations: &mut Violations,
+) {
+    for part in parts {
+        if let Some(other) = definite_owner(assignments, group, *part, owner, from_us, to_us) {
+            violations.add(11, || {
+                format!(
+                    "group {group}: partition {part} was assigned to member {owner} at {to_us} us, \
+                     while member {other} still owned it"
+                )
+            });
+        }
+    }
+}
+
+/// Reports a successful offset commit for a partition that another member definitely owned.
+fn check_commit(
+    assignments: &MemberAssignments,
+    commit: &InFlightCommit,
+    to_us: u64,
+    violations: &mut Violations,
+) {
+    let &InFlightCommit { group, part, offset, owner, requested_us, .. } = commit;
+    if let Some(other) = definite_owner(assignments, group, part, owner, requested_us, to_us) {
+        violations.add(11, || {
+            format!(
+                "group {group}: member {owner} committed offset {offset} for partition {part}, \
+                 while member {other} owned it"
+            )
+        });
     }
 }
 

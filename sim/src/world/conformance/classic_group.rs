@@ -362,22 +362,7 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
         describe(harness, &group)?,
         expected_description(&group, &clients, "q"),
     )?;
-    let as_listed = |state: &str| Some(("exam".to_owned(), state.to_owned(), "classic".to_owned()));
-    check_eq(
-        "ListGroups with matching filters",
-        list_group(harness, &group, "stable", "Classic")?,
-        as_listed("Stable"),
-    )?;
-    check_eq(
-        "ListGroups filtered by another state",
-        list_group(harness, &group, "Empty", "")?,
-        None,
-    )?;
-    check_eq(
-        "ListGroups filtered by another group type",
-        list_group(harness, &group, "", "consumer")?,
-        None,
-    )?;
+    check_list_filters(harness, &group)?;
     harness.expect_code(2, delete_group(&group), NON_EMPTY_GROUP)?;
     // A member that rejoins with changed metadata triggers a rebalance.
     clients[1].protocols[0].1 = Bytes::from_static(b"something else");
@@ -404,25 +389,54 @@ pub(super) fn lifecycle(harness: &mut BrokerHarness<'_>) -> CheckResult {
     check_eq(
         "ListGroups after all members left",
         list_group(harness, &group, "", "")?,
-        as_listed("Empty"),
+        Some(expected_listing("Empty")),
     )?;
+    check_group_removal(harness, &group)
+}
+
+/// Returns the protocol type, state and group type that ListGroups reports for a classic group.
+fn expected_listing(state: &str) -> (String, String, String) {
+    ("exam".to_owned(), state.to_owned(), "classic".to_owned())
+}
+
+/// Checks the state and type filters of ListGroups against a stable group.
+fn check_list_filters(harness: &mut BrokerHarness<'_>, group: &str) -> CheckResult {
+    check_eq(
+        "ListGroups with matching filters",
+        list_group(harness, group, "stable", "Classic")?,
+        Some(expected_listing("Stable")),
+    )?;
+    check_eq(
+        "ListGroups filtered by another state",
+        list_group(harness, group, "Empty", "")?,
+        None,
+    )?;
+    check_eq(
+        "ListGroups filtered by another group type",
+        list_group(harness, group, "", "consumer")?,
+        None,
+    )
+}
+
+/// Checks that an empty group is removed, either by DeleteGroups or by expiry.
+fn check_group_removal(harness: &mut BrokerHarness<'_>, group: &str) -> CheckResult {
     if harness.pick(2) == 1 {
-        harness.expect_code(2, delete_group(&group), NONE)?;
+        harness.expect_code(2, delete_group(group), NONE)?;
     } else {
         // The group expires with its offsets, one day after its last member left.
         harness.restart(22 * HOUR_MS)?;
         harness.sleep(1_500)?;
         check_eq(
             "ListGroups before the group expires",
-            list_group(harness, &group, "", "")?,
-            as_listed("Empty"),
+            list_group(harness, group, "", "")?,
+            Some(expected_listing("Empty")),
         )?;
         harness.restart(3 * HOUR_MS)?;
         harness.sleep(1_500)?;
     }
     harness.maybe_restart()?;
-    harness.expect_code(2, delete_group(&group), GROUP_ID_NOT_FOUND)?;
-    check_eq("ListGroups after the group was removed", list_group(harness, &group, "", "")?, None)
+    harness.expect_code(2, delete_group(group), GROUP_ID_NOT_FOUND)?;
+    check_eq("ListGroups after the group was removed", list_group(harness, group, "", "")?, None)
 }
 
 /// Builds an OffsetCommit request for the clients' topic from a member of the given generation.
@@ -539,33 +553,7 @@ pub(super) fn static_membership(harness: &mut BrokerHarness<'_>) -> CheckResult 
         expected_description(&group, &clients, "p"),
     )?;
     for at in [1 - leader_index, leader_index] {
-        let old = clients[at].clone();
-        clients[at].member = String::new();
-        let actual = request!(harness, 9, JoinGroup(clients[at].join()));
-        check_that(
-            "a rejoining static member must get a new member id",
-            actual.member_id.as_str() != old.member,
-        )?;
-        clients[at].member = actual.member_id.as_str().to_owned();
-        check_eq(
-            "error code and generation after a static member rejoins",
-            (actual.error_code, actual.generation_id),
-            (0, 1),
-        )?;
-        check_eq(
-            "skip_assignment (set only for the leader) after a static member rejoins",
-            actual.skip_assignment,
-            at == leader_index,
-        )?;
-        let actual = request!(harness, 5, SyncGroup(clients[at].sync(&[])));
-        check_eq(
-            "assignment after a static member rejoins",
-            actual.assignment,
-            old.assignment.clone(),
-        )?;
-        harness.expect_code(4, old.heartbeat(), FENCED_INSTANCE_ID)?;
-        harness.expect_code(5, Request::SyncGroup(old.sync(&[])), FENCED_INSTANCE_ID)?;
-        harness.expect_code(9, Request::JoinGroup(old.join()), FENCED_INSTANCE_ID)?;
+        check_static_rejoin(harness, &mut clients[at], at == leader_index)?;
         harness.maybe_restart()?;
         check_eq(
             "description of the group after a static member rejoins",
@@ -598,6 +586,42 @@ pub(super) fn static_membership(harness: &mut BrokerHarness<'_>) -> CheckResult 
     )?;
     clients[0].member = actual.member_id.as_str().to_owned();
     check_sync_timeout(harness)
+}
+
+/// Checks that a static member rejoins generation 1 with its assignment unchanged, and that its
+/// previous member id is fenced.
+fn check_static_rejoin(
+    harness: &mut BrokerHarness<'_>,
+    client: &mut ClassicMember,
+    is_leader: bool,
+) -> CheckResult {
+    let old = client.clone();
+    client.member = String::new();
+    let actual = request!(harness, 9, JoinGroup(client.join()));
+    check_that(
+        "a rejoining static member must get a new member id",
+        actual.member_id.as_str() != old.member,
+    )?;
+    client.member = actual.member_id.as_str().to_owned();
+    check_eq(
+        "error code and generation after a static member rejoins",
+        (actual.error_code, actual.generation_id),
+        (0, 1),
+    )?;
+    check_eq(
+        "skip_assignment (set only for the leader) after a static member rejoins",
+        actual.skip_assignment,
+        is_leader,
+    )?;
+    let actual = request!(harness, 5, SyncGroup(client.sync(&[])));
+    check_eq(
+        "assignment after a static member rejoins",
+        actual.assignment,
+        old.assignment.clone(),
+    )?;
+    harness.expect_code(4, old.heartbeat(), FENCED_INSTANCE_ID)?;
+    harness.expect_code(5, Request::SyncGroup(old.sync(&[])), FENCED_INSTANCE_ID)?;
+    harness.expect_code(9, Request::JoinGroup(old.join()), FENCED_INSTANCE_ID)
 }
 
 /// Checks that a member that joins but never sends SyncGroup is removed after the rebalance

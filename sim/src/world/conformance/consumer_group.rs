@@ -579,22 +579,7 @@ pub(super) fn regex_and_static_members(harness: &mut BrokerHarness<'_>) -> Check
     let epoch = stabilize_with_regex(harness, &mut clients, &topics, &[0, 1, 2])?;
     check_description(harness, &clients, &topics, "Stable", epoch, "uniform")?;
     // Adding partitions to a topic triggers a new assignment.
-    let grown = k::create_partitions_request::CreatePartitionsTopic {
-        name: text(&topics[0].0),
-        count: 4,
-        ..Default::default()
-    };
-    let request = k::CreatePartitionsRequestData {
-        topics: vec![grown],
-        timeout_ms: 5_000,
-        ..Default::default()
-    };
-    check_eq(
-        "error code of CreatePartitions",
-        request!(harness, 3, CreatePartitions(request)).results[0].error_code,
-        0,
-    )?;
-    topics[0].2 = 4;
+    increase_partitions(harness, &mut topics[0], 4)?;
     stabilize_with_regex(harness, &mut clients, &topics, &[0, 1, 2])?;
     // The member switches from a regex to topic names.
     (clients[0].pattern, clients[0].topics) = (None, vec![1]);
@@ -607,6 +592,31 @@ pub(super) fn regex_and_static_members(harness: &mut BrokerHarness<'_>) -> Check
     let epoch = stabilize(harness, &mut clients, &topics)?;
     check_complete(&clients, &topics)?;
     check_description(harness, &clients, &topics, "Stable", epoch, "uniform")
+}
+
+/// Increases the partition count of a topic to `count` with CreatePartitions.
+fn increase_partitions(
+    harness: &mut BrokerHarness<'_>,
+    topic: &mut TestTopic,
+    count: i32,
+) -> CheckResult {
+    let grown = k::create_partitions_request::CreatePartitionsTopic {
+        name: text(&topic.0),
+        count,
+        ..Default::default()
+    };
+    let request = k::CreatePartitionsRequestData {
+        topics: vec![grown],
+        timeout_ms: 5_000,
+        ..Default::default()
+    };
+    check_eq(
+        "error code of CreatePartitions",
+        request!(harness, 3, CreatePartitions(request)).results[0].error_code,
+        0,
+    )?;
+    topic.2 = count;
+    Ok(())
 }
 
 /// Like [`stabilize`], for a group whose first member has a regex that matches the topics in

@@ -244,16 +244,7 @@ impl Plan {
         let mut properties = base_properties();
         let mut set = |key: &str, value: String| properties.push((key.to_owned(), value));
         draw_store(choices, &scale, &mut set);
-        let version = [2, 2, 2, 2, 2, 2, 1, 0][choices.below(Label::Property, 8) as usize];
-        set("verdict.feature.transaction.version", version.to_string());
-        set("offsets.retention.check.interval.ms", "400".to_owned());
-        let forgets = draw_producer_expiry(choices, &mut profile, &mut set);
-        let expires = choices.below(Label::Property, 8) == 7;
-        if expires {
-            set("transactional.id.expiration.ms", "2500".to_owned());
-            set("transaction.remove.expired.transaction.cleanup.interval.ms", "700".to_owned());
-        }
-        let ages_epochs = draw_epoch_exhaustion(choices, &mut profile);
+        let txn = TransactionPlan::draw(choices, &mut profile, &mut set);
         let brokers = BrokerPlan::draw(choices, &mut profile);
         let brokers = brokers.or_in_bucket(choices, overrides, &mut profile, &mut set);
         let standalone = brokers.count == 1 && !brokers.bucket;
@@ -264,14 +255,14 @@ impl Plan {
         let later_group_size = group.as_ref().and_then(|group| group.restart_max_size);
         let pipeline = group.is_some();
         draw_deletion(choices, !pipeline && (standalone || brokers.bucket), &mut set);
-        let sleeps = forgets && size != WorldSize::Large;
+        let sleeps = txn.forgets_producers && size != WorldSize::Large;
         let params = WorldParams {
             group,
             parts,
             groups,
             timeout_ms,
-            version,
-            long_ids: expires,
+            version: txn.version,
+            long_ids: txn.expires_ids,
             standalone,
             loses_power,
             scale,
@@ -281,7 +272,7 @@ impl Plan {
         let compacts = draw_later_features(choices, &params, &mut properties, &mut clients);
         let intensity = size.draw_intensity(choices);
         let work_ms = draw_in_range(choices, Label::WorldSize, scale.work_ms);
-        let work_us = if forgets { 25_000_000 } else { u64::from(work_ms) * 1_000 };
+        let work_us = if txn.forgets_producers { 25_000_000 } else { u64::from(work_ms) * 1_000 };
         let late_groups = draw_late_groups(choices, standalone && !pipeline);
         draw_newest_features(choices, &params, &mut properties, &mut clients);
         // With `durability=os`, a power loss almost always leaves holes.
@@ -296,9 +287,9 @@ impl Plan {
             work_us,
             leisure: scale.idle_factor,
             intensity,
-            forgets_producers: forgets,
+            forgets_producers: txn.forgets_producers,
             // A power loss could roll back the edited epochs.
-            ages_epochs: ages_epochs && !loses_power,
+            ages_epochs: txn.ages_epochs && !loses_power,
             holes_rot,
             compacts,
             pipeline,
@@ -320,6 +311,38 @@ impl Plan {
         (*count > 1 || *bucket)
             .then(|| SimCluster::new(*count, of_old.clone(), self.parts, internal, *first_leader))
             .map(|cluster| cluster.with_leader_discovery(*asked).in_bucket(*bucket))
+    }
+}
+
+/// The transaction version, and the expiry and epoch settings for producers.
+struct TransactionPlan {
+    /// The level of the `transaction.version` feature.
+    version: i16,
+    /// Whether the state of idle producers expires within the run.
+    forgets_producers: bool,
+    /// Whether idle transactional ids expire within the run.
+    expires_ids: bool,
+    /// The result of [`draw_epoch_exhaustion`].
+    ages_epochs: bool,
+}
+
+impl TransactionPlan {
+    fn draw(
+        choices: &mut ChoiceSource,
+        profile: &mut FaultProfile,
+        set: &mut impl FnMut(&str, String),
+    ) -> Self {
+        let version = [2, 2, 2, 2, 2, 2, 1, 0][choices.below(Label::Property, 8) as usize];
+        set("verdict.feature.transaction.version", version.to_string());
+        set("offsets.retention.check.interval.ms", "400".to_owned());
+        let forgets_producers = draw_producer_expiry(choices, profile, set);
+        let expires_ids = choices.below(Label::Property, 8) == 7;
+        if expires_ids {
+            set("transactional.id.expiration.ms", "2500".to_owned());
+            set("transaction.remove.expired.transaction.cleanup.interval.ms", "700".to_owned());
+        }
+        let ages_epochs = draw_epoch_exhaustion(choices, profile);
+        Self { version, forgets_producers, expires_ids, ages_epochs }
     }
 }
 
@@ -555,16 +578,21 @@ fn draw_clients(
         let commits = choices.of(client).below(Label::ClientKind, 2) == 1;
         clients.push(Client::Offsets(OffsetClient::new(client, group, commits, common)));
     }
+    draw_admin(choices, params, &mut clients);
+    (clients, parts)
+}
+
+/// Adds an admin client to half of the worlds.
+fn draw_admin(choices: &mut ChoiceSource, params: &WorldParams, clients: &mut Vec<Client>) {
     if choices.below(Label::ClientKind, 2) == 1 {
         let client = clients.len() as ClientId + 1;
         let trims = choices.of(client).below(Label::ClientKind, 4) == 3;
         let often =
             trims && params.group.is_none() && choices.of(client).below(Label::ClientKind, 2) == 1;
         clients.push(Client::Admin(
-            AdminClient::new(client, common, trims).with_frequent_trims(often),
+            AdminClient::new(client, params.parts, trims).with_frequent_trims(often),
         ));
     }
-    (clients, parts)
 }
 
 /// Adds one consumer for each isolation level, with or without a fetch session.

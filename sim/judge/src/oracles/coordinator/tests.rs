@@ -168,6 +168,15 @@ fn valid_coordinator_responses_are_accepted() {
         ),
         ("offsets", after(begun(), [request(ADD_OFFSETS, A0, 0), request(OFFSETS, A0, 0)])),
         ("offset commit without AddOffsetsToTxn", after(begun(), [request(OFFSETS, A0, 48)])),
+    ];
+    for (what, steps) in table {
+        assert!(is_linearizable(&steps), "{what}: {:?}", check_history(&history(&steps)));
+    }
+}
+
+#[test]
+fn valid_epoch_bumps_are_accepted() {
+    let table: Vec<(&str, Vec<TestStep>)> = vec![
         ("epoch bump", vec![Ask(INIT, NO_PRODUCER, 0, A0), Ask(INIT, A0, 0, A1)]),
         (
             "retried epoch bump",
@@ -213,30 +222,6 @@ fn invalid_coordinator_responses_are_reported() {
             "CONCURRENT_TRANSACTIONS without a pending transition",
             after(begun(), [request(add(), A0, 51)]),
         ),
-        (
-            "fenced producer is served",
-            after(
-                begun(),
-                [
-                    Other(INIT, NO_PRODUCER, 51, NO_PRODUCER),
-                    Other(INIT, NO_PRODUCER, 0, A2),
-                    request(add(), A0, 0),
-                ],
-            ),
-        ),
-        (
-            "InitProducerId succeeds during an open transaction",
-            after(begun(), [Other(INIT, NO_PRODUCER, 0, A1)]),
-        ),
-        (
-            "epoch is returned twice",
-            vec![Ask(INIT, NO_PRODUCER, 0, A0), Other(INIT, NO_PRODUCER, 0, A0)],
-        ),
-        ("epoch is skipped", vec![Ask(INIT, NO_PRODUCER, 0, A0), Other(INIT, NO_PRODUCER, 0, A2)]),
-        (
-            "producer id changes before epoch exhaustion",
-            vec![Ask(INIT, NO_PRODUCER, 0, A0), Other(INIT, NO_PRODUCER, 0, (8, 0))],
-        ),
         ("EndTxn v5 does not bump the epoch", after(begun_v2(), [Ask(COMMIT_V5, A0, 0, A0)])),
         (
             "retried EndTxn v5 is fenced",
@@ -256,17 +241,6 @@ fn invalid_coordinator_responses_are_reported() {
         ),
         ("batch of the only producer is fenced", after(begun_v2(), [request(PRODUCE, A0, 47)])),
         (
-            "failed fencing bumped the epoch",
-            after(
-                begun(),
-                [
-                    Other(INIT, NO_PRODUCER, 16, NO_PRODUCER),
-                    Other(INIT, NO_PRODUCER, 51, NO_PRODUCER),
-                    Other(INIT, NO_PRODUCER, 0, (7, 3)),
-                ],
-            ),
-        ),
-        (
             "delayed pre-v5 EndTxn takes effect after later requests succeeded",
             after(
                 begun(),
@@ -277,6 +251,50 @@ fn invalid_coordinator_responses_are_reported() {
                     request(COMMIT, A0, 0),
                     request(add(), A0, 0),
                     request(ABORT, A0, 48),
+                ],
+            ),
+        ),
+    ];
+    for (what, steps) in table {
+        assert!(!is_linearizable(&steps), "{what}");
+    }
+}
+
+#[test]
+fn invalid_epoch_bumps_and_fencing_are_reported() {
+    let table: Vec<(&str, Vec<TestStep>)> = vec![
+        (
+            "InitProducerId succeeds during an open transaction",
+            after(begun(), [Other(INIT, NO_PRODUCER, 0, A1)]),
+        ),
+        (
+            "epoch is returned twice",
+            vec![Ask(INIT, NO_PRODUCER, 0, A0), Other(INIT, NO_PRODUCER, 0, A0)],
+        ),
+        ("epoch is skipped", vec![Ask(INIT, NO_PRODUCER, 0, A0), Other(INIT, NO_PRODUCER, 0, A2)]),
+        (
+            "producer id changes before epoch exhaustion",
+            vec![Ask(INIT, NO_PRODUCER, 0, A0), Other(INIT, NO_PRODUCER, 0, (8, 0))],
+        ),
+        (
+            "fenced producer is served",
+            after(
+                begun(),
+                [
+                    Other(INIT, NO_PRODUCER, 51, NO_PRODUCER),
+                    Other(INIT, NO_PRODUCER, 0, A2),
+                    request(add(), A0, 0),
+                ],
+            ),
+        ),
+        (
+            "failed fencing bumped the epoch",
+            after(
+                begun(),
+                [
+                    Other(INIT, NO_PRODUCER, 16, NO_PRODUCER),
+                    Other(INIT, NO_PRODUCER, 51, NO_PRODUCER),
+                    Other(INIT, NO_PRODUCER, 0, (7, 3)),
                 ],
             ),
         ),

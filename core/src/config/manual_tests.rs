@@ -68,13 +68,13 @@ fn broker_config_table(pending: bool) -> String {
 
 fn topic_config_table() -> String {
     let mut table = String::from(
-        "| name | valid values | default | broker default property | effect | description \
+        "| name | valid values | default | broker default property | implemented | description \
              |\n|---|---|---|---|---|---|\n",
     );
     for config in TOPIC_CONFIGS {
         let synonym = config.broker_synonym.map_or(String::new(), |name| format!("`{name}`"));
         let effect =
-            if UNIMPLEMENTED_TOPIC_CONFIGS.contains(&config.name) { "none yet" } else { "" };
+            if UNIMPLEMENTED_TOPIC_CONFIGS.contains(&config.name) { "no" } else { "yes" };
         let (name, values, default, doc) =
             (config.name, config.values(), config.default, config.doc);
         writeln!(table, "| `{name}` | {values} | {default} | {synonym} | {effect} | {doc} |")
@@ -97,7 +97,7 @@ fn manual_lists_every_config() {
         "\n## Broker configs that are validated but have no effect yet\n\n",
         &*broker_config_table(true),
         "\n## Topic configs\n\nAll topic configs can be changed while the topic is in \
-             use.\n\n",
+             use. A config that is not implemented is validated and stored, but has no effect.\n\n",
         &*topic_config_table(),
         "\n## Ignored configs\n\n",
         "These Apache Kafka configs are accepted and have no effect, so an existing \

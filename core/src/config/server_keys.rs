@@ -34,7 +34,8 @@ pub const SERVER_KEYS: &[(&str, &str)] = &[
     ("sasl.oauthbearer.sub.claim.name", "The name of the claim that contains the user name. Default: `sub`."),
     ("sasl.server.callback.handler.class", "The handler that validates tokens and passwords. Only Apache Kafka's built-in classes are supported."),
     ("sasl.server.max.receive.size", "Maximum request size before authentication completes, in bytes. Default: 524288."),
-    ("security.inter.broker.protocol", "The name of the inter-broker listener, if `inter.broker.listener.name` is not set."),
+    ("security.inter.broker.protocol", "The security protocol between brokers, such as `SSL`. Brokers use the listener \
+        with this name, unless `inter.broker.listener.name` is set."),
     ("ssl.cipher.suites", "The enabled cipher suites, by their Java names. Default: all secure suites."),
     ("ssl.client.auth", "Whether clients must present a certificate: `required`, `requested` or `none`."),
     ("ssl.enabled.protocols", "The enabled TLS versions: `TLSv1.2`, `TLSv1.3` or both (the default)."),

@@ -53,14 +53,14 @@ properties! {
     delete_topic_enable: bool = true, "true", "delete.topic.enable", [MIN, MAX];
     /// Default replication factor for a new topic.
     default_replication_factor: i32 = 1, "1", "default.replication.factor", [MIN, MAX];
-    /// Minimum number of replicas that must have a record before a write with acks=all succeeds
-    /// (topic: `min.insync.replicas`). It has no effect on a single node, where one copy is always
-    /// sufficient.
+    /// In Apache Kafka, the number of replicas that must have a record before a write with acks=all
+    /// succeeds (topic: `min.insync.replicas`). Verdict does not replicate partitions, so this
+    /// property never blocks a write, on a standalone broker or in a cluster.
     min_insync_replicas: i32 = 1, "1", "min.insync.replicas", [1, MAX];
     /// Maximum size of a record batch, in bytes (topic: `max.message.bytes`).
     message_max_bytes: i32 = 1048588, "1048588", "message.max.bytes", [0, MAX];
-    /// Maximum decompressed size of a record in a compressed batch, in bytes. The limit for all
-    /// records of the batch together is this value or 128 MiB, whichever is larger. Kafka's default
+    /// Maximum decompressed size of a record in a compressed batch, in bytes. A whole batch may
+    /// decompress to at most 128 MiB. A value above 128 MiB also raises that limit. Kafka's default
     /// is 2147483639.
     max_decompressed_message_bytes: i32 =
         134217728, "134217728", "max.decompressed.message.bytes", [1, 2147483639];
@@ -282,8 +282,8 @@ properties! {
     /// Maximum `consumer.assignment.interval.ms` that a group may set, in ms.
     group_consumer_max_assignment_interval_ms: i32 =
         15000, "15000", "group.consumer.max.assignment.interval.ms", [0, MAX];
-    /// Interval at which regular expression subscriptions are resolved again if no topic was
-    /// created, in ms.
+    /// Interval at which a group's regular expressions are matched against the topic names again,
+    /// in ms. Creating a topic triggers an earlier refresh.
     group_consumer_regex_refresh_interval_ms: i32 =
         600000, "600000", "group.consumer.regex.refresh.interval.ms", [10000, MAX];
     /// Segment size of the metadata log, in bytes.
@@ -292,19 +292,22 @@ properties! {
     /// Durability of acknowledged writes: `fsync` (synced to disk) or `os` (in the page cache, as
     /// in Apache Kafka).
     verdict_durability: Durability = Durability::Fsync, "fsync", "verdict.durability", [MIN, MAX];
-    /// Size of each of the two journal files, in bytes.
+    /// Size of the journal (the write-ahead log of all partitions), in bytes. A standalone broker
+    /// has two journal files of this size. A clustered broker writes a checkpoint each time it has
+    /// added this much data to its journal in the bucket.
     verdict_journal_bytes: u64 = 67108864, "67108864", "verdict.journal.bytes", [1048576, MAX];
-    /// Minimum size of a batch that is written directly to its segment, in bytes. The journal then
-    /// stores only a reference to the batch. -1 means 8192 with durability `os`, and disables
-    /// direct writes with `fsync`.
+    /// Minimum size of a batch that bypasses the journal, in bytes. Such a batch is written only to
+    /// its segment, and the journal stores a reference to it. With -1, the minimum is 8192 if
+    /// `verdict.durability` is `os`, and no batch bypasses the journal if it is `fsync`. A
+    /// clustered broker ignores this property.
     verdict_place_bytes: i64 = -1, "-1", "verdict.place.bytes", [-1, MAX];
-    /// Whether small requests take priority over checkpoints and Produce requests of 64 KiB or
-    /// more. `false` increases throughput for large batches and latency for small requests.
+    /// Whether small requests take priority over checkpoints and over Produce requests of 64 KiB or
+    /// more. With `false`, large batches get more throughput, but small requests wait longer.
     verdict_small_first: bool = true, "true", "verdict.small.first", [MIN, MAX];
     /// Size of the in-memory cache of recent record batches, in bytes.
     verdict_cache_bytes: u64 = 16777216, "16777216", "verdict.cache.bytes", [0, MAX];
-    /// Minimum size of a partition's data in a Fetch response for it to be sent directly from the
-    /// segment file with `sendfile`, in bytes.
+    /// Threshold for zero-copy fetches, in bytes. If a Fetch response has at least this much data
+    /// for a partition, the broker sends that data from the segment file with `sendfile`.
     verdict_sendfile_min_bytes: u64 = 65536, "65536", "verdict.sendfile.min.bytes", [1, MAX];
     /// Interval between checkpoints, which sync the segments and recycle the journal, in ms.
     verdict_checkpoint_interval_ms: u64 =
@@ -317,7 +320,9 @@ properties! {
     /// is a constant in Apache Kafka.
     verdict_fetch_session_eviction_ms: u64 =
         120000, "120000", "verdict.fetch.session.eviction.ms", [1, MAX];
-    /// Number of client topic logs that are opened per processed input during startup recovery.
+    /// Number of partitions that the broker opens in one step at startup, excluding internal
+    /// topics. The broker handles requests between steps, so a lower value delays each request
+    /// less. You rarely need to change it.
     verdict_recovery_logs_per_turn: i32 = 64, "64", "verdict.recovery.logs.per.turn", [1, 1000000];
     /// Time that a clustered broker may go without writing to the bucket before other brokers take
     /// over its partitions, in ms.
@@ -325,8 +330,8 @@ properties! {
     /// Minimum interval between two PUTs to a broker's journal in the bucket, in ms. Writes that
     /// arrive in between are batched into one object.
     verdict_bucket_linger_ms: u64 = 0, "0", "verdict.bucket.linger.ms", [0, 1000];
-    /// Interval at which a clustered broker polls the bucket for metadata changes that no other
-    /// broker has notified it of, in ms.
+    /// Interval at which a clustered broker polls the bucket for metadata changes, in ms. Brokers
+    /// also notify each other of changes, so polling matters only if a notification is missed.
     verdict_bucket_poll_ms: u64 = 1000, "1000", "verdict.bucket.poll.ms", [1, 60000];
     /// Bytes of records that a clustered broker caches in its data directory. Older records are
     /// read from the bucket.

@@ -16,9 +16,11 @@ pub(crate) mod root {
     #[deprecated]
     #[doc(hidden)]
     pub mod client {
+        #[cfg(not(madsim))]
+        pub use verdict_client::ClientSecurity as Entry;
         pub use verdict_client::{
-            Client, ClientError, ClientSecurity as Entry, FetchPosition as Place, Producer,
-            ProducerOptions as Kind, TxnProtocol as Protocol, next_offset as end,
+            Client, ClientError, FetchPosition as Place, Producer, ProducerOptions as Kind,
+            TxnProtocol as Protocol, next_offset as end,
         };
 
         #[deprecated]

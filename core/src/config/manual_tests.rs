@@ -73,8 +73,7 @@ fn topic_config_table() -> String {
     );
     for config in TOPIC_CONFIGS {
         let synonym = config.broker_synonym.map_or(String::new(), |name| format!("`{name}`"));
-        let effect =
-            if UNIMPLEMENTED_TOPIC_CONFIGS.contains(&config.name) { "no" } else { "yes" };
+        let effect = if UNIMPLEMENTED_TOPIC_CONFIGS.contains(&config.name) { "no" } else { "yes" };
         let (name, values, default, doc) =
             (config.name, config.values(), config.default, config.doc);
         writeln!(table, "| `{name}` | {values} | {default} | {synonym} | {effect} | {doc} |")

@@ -83,7 +83,7 @@ impl TxnCoordinator {
 
     /// Checks whether each partition is part of the producer's transaction. This changes no state
     /// and does not wait for a pending transition. Only a clustered coordinator confirms a positive
-    /// result first ([`from_memory`](super::read_from_cache)). The response is a [`TxnReply::Verify`].
+    /// result first ([`super::stale_read_check`]). The response is a [`TxnReply::Verify`].
     pub fn verify_partitions(
         &mut self,
         to: TxnReplyTo,

@@ -2,7 +2,7 @@
 //!
 //! See Kafka's `TransactionState` and `docs/protocol.md` §5.1. This is the only place that decides
 //! whether a transition is legal: every `prepare_*` method of
-//! [`Metadata`](super::metadata::Metadata) calls [`TxnState::assert_may_follow`]. An illegal
+//! [`super::metadata::TransactionMetadata`] calls [`TxnState::assert_may_follow`]. An illegal
 //! transition is a broken invariant, because every request handler checks the state first.
 
 use TxnState::{

@@ -181,7 +181,7 @@ impl BlockingConnection {
         Ok(frame.into())
     }
 
-    /// Enlarges the buffer for streaming responses with [`Self::on_response`] and [`Self::skip`].
+    /// Enlarges the buffer for streaming responses with [`Self::take`] and [`Self::skip`].
     pub(super) fn expect_large(&mut self) {
         self.buffer.resize(STREAMING_BUFFER_BYTES, 0);
     }

@@ -1,4 +1,4 @@
-//! Grants and revokes the read and write permissions of a [`RestrictedClient`].
+//! Grants and revokes the read and write permissions of a [`super::RestrictedClient`].
 
 use kacrab_protocol::generated as k;
 use verdict_core::access::{Operation, PatternType, Permission, ResourceType};

@@ -1,5 +1,5 @@
 //! The client of the conformance checks, which use their own topics, groups and transactional IDs.
-//! The checks in [`crate::two_phase_harness`] send the requests; this client only collects the responses.
+//! The checks in [`crate::world`] send the requests; this client only collects the responses.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Request authorization, checked before a request is handled and again when its response is sent.
 //!
 //! [`authorize`] rejects a whole request, or removes the unauthorized entries and keeps an error
-//! response for them. [`review()`] merges that into the final response and removes the resources
+//! response for them. [`filter_response()`] merges that into the final response and removes the resources
 //! that the client may not see. Most handlers are unaware of authorization. The main exceptions are
 //! Fetch, whose partitions are held in sessions, and Metadata, which may create topics.
 //!

@@ -1,7 +1,7 @@
 //! Holds a clustered broker's outputs until it is safe to send them.
 //!
 //! 1. Outputs of the transaction coordinator wait until the [pipelined
-//!    turns](crate::cluster::Told::TurnSequenced) they depend on are committed.
+//!    turns](crate::cluster::MembershipEvent::TurnSequenced) they depend on are committed.
 //! 2. The response to a metadata change waits briefly for the change to reach the other brokers.
 //! 3. A response based on in-memory state is sent only while no other broker can have taken over
 //!    from this one.

@@ -2,7 +2,7 @@
 //! `read_committed`, produces one record for each input record, and commits its offsets in the same
 //! transaction.
 //!
-//! Like the Java client it has two connections: one to the group coordinator ([`poll_membership`]), using
+//! Like the Java client it has two connections: one to the group coordinator ([`membership`]), using
 //! the [`classic`] or the [`consumer`] protocol, and one for everything else ([`transform`]). Offsets
 //! are committed with the generation (or member epoch) in which the records were fetched, so a
 //! member that missed a rebalance is rejected (KIP-447).

@@ -2,7 +2,7 @@
 //!
 //! It first shows the blocking transactions and how to end them, then consumer lag, then everything
 //! else. The pages are rendered on the server, use no scripts and are read-only. Names chosen by
-//! clients may contain any text: [`maud`] escapes them, and [`format::shown`] makes invisible
+//! clients may contain any text: [`maud`] escapes them, and [`format::display_name`] makes invisible
 //! characters visible.
 
 mod blocking_transactions;

@@ -17,10 +17,10 @@ use madsim::net::NetSim;
 use madsim::rand::{Rng, thread_rng};
 use madsim::runtime::{Handle, NodeHandle};
 use tokio::sync::watch;
-use verdict_client::history_recorder::Recorder;
-use verdict_client::workload::{self, Target};
-use verdict_server::config::Settings;
-use verdict_server::server::{Env, Phase, serve};
+use verdict_client::history_recorder::HistoryRecorder;
+use verdict_client::workload::{self, WorkloadTarget};
+use verdict_server::config::ServerConfig;
+use verdict_server::server::{Env, LifecycleState, serve};
 use verdict_server::storage::{MemoryDisk, PowerLoss};
 
 const BROKER: &str = "10.0.0.1:9092";
@@ -48,8 +48,9 @@ fn broker(disk: &MemoryDisk) -> NodeHandle {
             let files = disk.boot(|| thread_rng().gen_range(5..2_000));
             async move {
                 // Keep the sender alive as long as the server, which is never shut down cleanly.
-                let (_phase, phases) = watch::channel(Phase::Run);
-                let mut settings = Settings { listen: BROKER.to_owned(), ..Settings::default() };
+                let (_phase, phases) = watch::channel(LifecycleState::Run);
+                let mut settings =
+                    ServerConfig { listen: BROKER.to_owned(), ..ServerConfig::default() };
                 for (name, value) in SETTINGS {
                     settings.set(name, value).expect("a known setting");
                 }
@@ -110,8 +111,11 @@ async fn fault(broker: &NodeHandle, clients: &[NodeHandle], disk: &MemoryDisk) {
 async fn commits_survive_network_partitions_kills_and_power_loss() {
     let disk = MemoryDisk::new();
     let broker = broker(&disk);
-    let target =
-        Target { address: BROKER.to_owned(), topic: "sim".to_owned(), partitions: PARTITIONS };
+    let target = WorkloadTarget {
+        address: BROKER.to_owned(),
+        topic: "sim".to_owned(),
+        partitions: PARTITIONS,
+    };
     let (stop, stopped) = watch::channel(false);
     let clients: Vec<NodeHandle> = (0..PRODUCERS)
         .map(|index| {
@@ -124,7 +128,7 @@ async fn commits_survive_network_partitions_kills_and_power_loss() {
         async move { workload::prepare(&target).await }
     });
     setup.await.expect("no panic").expect("a topic");
-    let recorder = Recorder::default();
+    let recorder = HistoryRecorder::default();
     let reader =
         clients[0].spawn(workload::read(target.clone(), recorder.clone(), stopped.clone()));
     let producers: Vec<_> = clients

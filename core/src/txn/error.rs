@@ -70,7 +70,7 @@ pub enum LogAppendError {
     #[error("this broker is not the leader of the partition")]
     NotLeader,
     /// The batch exceeds the topic's limits.
-    #[error("the batch is too large")]
+    #[error("the batch exceeds the size limit of the transaction log")]
     TooLarge,
     /// A retriable error: unknown partition, too few replicas, or a timeout.
     #[error("cannot append to the transaction log: its partition is temporarily unavailable")]

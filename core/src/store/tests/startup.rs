@@ -1,4 +1,4 @@
-//! Tests the recovery outcome of a log for every row of the table in [`crate::store::recover_log`].
+//! Tests the recovery outcome of a log for every row of the table in [`crate::store::recovery`].
 
 use alloc::vec::Vec;
 

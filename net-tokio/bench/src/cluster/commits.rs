@@ -9,7 +9,7 @@ use verdict_client::{ClientError, Producer, ProducerOptions, TxnProtocol};
 use verdict_torture::local_cluster::{LocalCluster, ProxyMode};
 
 use super::ClusterBench;
-use super::requests::BucketRequestCounts;
+use super::bucket_request_counts::BucketRequestCounts;
 use super::topic::{self, TOPIC};
 
 /// The behaviour of a current Kafka client.

@@ -4,10 +4,10 @@
 //! request, so that a local object store can stand in for a remote one. The request counts come
 //! from the brokers' own metrics (see `requests`).
 
+mod bucket_request_counts;
 mod commits;
 mod handover;
 mod records;
-mod requests;
 mod topic;
 
 use std::io::Write;
@@ -17,7 +17,7 @@ use regex::Regex;
 use verdict_client::ClientError;
 use verdict_torture::local_cluster::{LocalCluster, LocalClusterConfig, ProxyMode};
 
-use self::requests::BucketRequestCounts;
+use self::bucket_request_counts::BucketRequestCounts;
 
 /// The number of rounds for which an idle cluster is measured, because it sends few requests.
 const IDLE_ROUNDS: u32 = 10;

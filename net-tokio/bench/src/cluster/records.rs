@@ -6,7 +6,7 @@ use verdict_client::{ClientError, FetchPosition, next_offset};
 use verdict_torture::local_cluster::LocalCluster;
 
 use super::ResultRows;
-use super::requests::BucketRequestCounts;
+use super::bucket_request_counts::BucketRequestCounts;
 use super::topic::{self, RECORD_BYTES, TOPIC};
 use crate::produce_template::PRODUCE_VERSION;
 

@@ -7,7 +7,7 @@ use kacrab_protocol::generated as k;
 use verdict_core::wire::{Request, Response};
 
 use super::harness::{RequestHandle, check_eq, check_that, request};
-use super::requests::text;
+use super::request_helpers::text;
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
 use crate::clients::TOPIC;
 use crate::clients::error_codes::{

@@ -6,7 +6,7 @@ use super::consumer_group::{
     create_topics, partition_count, stabilize,
 };
 use crate::world::conformance::harness::{check_eq, check_that};
-use crate::world::conformance::requests::text;
+use crate::world::conformance::request_helpers::text;
 use crate::world::conformance::{BrokerHarness, CheckResult, metrics};
 
 /// The subscriptions to choose from.

@@ -8,7 +8,8 @@ use verdict_core::wire::Request;
 
 use super::classic_group::{delete_group, list_group};
 use super::harness::{check_eq, check_that, request};
-use super::requests::{create, text};
+use super::request_helpers::create;
+use super::request_helpers::text;
 use super::{BrokerHarness, CheckFailure, CheckResult};
 use crate::clients::error_codes::{
     FENCED_INSTANCE_ID, FENCED_MEMBER_EPOCH, GROUP_ID_NOT_FOUND, GROUP_MAX_SIZE_REACHED,

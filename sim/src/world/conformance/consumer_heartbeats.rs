@@ -10,7 +10,9 @@ use crate::clients::error_codes::{FENCED_MEMBER_EPOCH, INVALID_REQUEST, NONE, UN
 use crate::world::conformance::classic_group::list_group;
 use crate::world::conformance::dynamic_config::{GROUP, alter_config};
 use crate::world::conformance::harness::{check_eq, request};
-use crate::world::conformance::requests::{create, delete, text};
+use crate::world::conformance::request_helpers::create;
+use crate::world::conformance::request_helpers::delete;
+use crate::world::conformance::request_helpers::text;
 use crate::world::conformance::{BrokerHarness, CheckResult};
 
 pub(crate) fn heartbeat_handling(harness: &mut BrokerHarness<'_>) -> CheckResult {

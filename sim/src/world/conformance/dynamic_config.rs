@@ -6,7 +6,10 @@ use verdict_core::wire::{Request, Response};
 use super::consumer_group::{ConsumerMember, create_topics};
 use super::harness::{check_eq, check_that, request};
 use super::logs::list_offset;
-use super::requests::{TopicPartitionRef, create, produce, text};
+use super::request_helpers::TopicPartitionRef;
+use super::request_helpers::create;
+use super::request_helpers::produce;
+use super::request_helpers::text;
 use super::{BrokerHarness, CheckFailure, CheckResult};
 use crate::clients::records::{BatchProducer, padded};
 

@@ -5,7 +5,10 @@ use kacrab_protocol::generated as k;
 use verdict_core::wire::{Request, Response};
 
 use super::harness::{check_eq, check_that, request};
-use super::requests::{TopicPartitionRef, create, produce, text};
+use super::request_helpers::TopicPartitionRef;
+use super::request_helpers::create;
+use super::request_helpers::produce;
+use super::request_helpers::text;
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
 use crate::clients::error_codes::{
     INVALID_TIMESTAMP, NONE, OFFSET_OUT_OF_RANGE, OUT_OF_ORDER_SEQUENCE_NUMBER,
@@ -342,7 +345,7 @@ pub(super) fn recreated_topic(harness: &mut BrokerHarness<'_>) -> CheckResult {
         send(harness, 0, sequence, 0, NONE)?;
     }
     // A log that has never held a record rejects a batch that arrives out of order.
-    super::requests::delete(harness, &topic)?;
+    super::request_helpers::delete(harness, &topic)?;
     create(harness, &topic, 1, &configs)?;
     send(harness, 1, 1, 0, OUT_OF_ORDER_SEQUENCE_NUMBER)?;
     // After a non-retriable rejection, the next batch does not have to wait for that sequence.

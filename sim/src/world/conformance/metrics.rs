@@ -7,7 +7,7 @@ use verdict_core::node::{BrokerMetrics, GroupMetrics};
 
 use super::harness::{check_eq, check_that, request};
 use super::offsets::fetch_offsets;
-use super::requests::text;
+use super::request_helpers::text;
 use super::{BrokerHarness, CheckResult, classic_group};
 use crate::disk::SimDisk;
 

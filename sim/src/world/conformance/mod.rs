@@ -24,7 +24,7 @@ mod logs;
 mod metrics;
 mod offsets;
 mod records;
-mod requests;
+mod request_helpers;
 mod storage_model;
 mod transactions;
 

@@ -10,7 +10,9 @@ use verdict_core::wire::{
 use super::classic_group::list_group;
 use super::consumer_group::{ConsumerMember, create_topics, stabilize};
 use super::harness::{check_eq, request};
-use super::requests::{create, delete, text};
+use super::request_helpers::create;
+use super::request_helpers::delete;
+use super::request_helpers::text;
 use super::transactions::{TxnEnd, TxnProducer};
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
 use crate::clients::error_codes::{

@@ -9,7 +9,7 @@ use verdict_core::wire::Request;
 use super::classic_group::list_group;
 use super::consumer_group::{TestTopic, create_topics};
 use super::harness::{check_eq, request};
-use super::requests::text;
+use super::request_helpers::text;
 use super::{BrokerHarness, CheckFailure, CheckResult, classic_group, consumer_group};
 use crate::clients::error_codes::{NONE, REBALANCE_IN_PROGRESS};
 

@@ -13,7 +13,7 @@ use crate::world::conformance::classic_group::list_group;
 use crate::world::conformance::consumer_group::{TestTopic, create_topics};
 use crate::world::conformance::harness::{check_eq, request};
 use crate::world::conformance::offsets::offset_delete_request;
-use crate::world::conformance::requests::text;
+use crate::world::conformance::request_helpers::text;
 use crate::world::conformance::{
     BrokerHarness, CheckResult, classic_group, consumer_group, metrics,
 };

@@ -7,7 +7,10 @@ use verdict_core::wire::Request;
 
 use super::harness::{check_eq, check_that, request};
 use super::logs::{list_offset, read};
-use super::requests::{TopicPartitionRef, create, produce, text};
+use super::request_helpers::TopicPartitionRef;
+use super::request_helpers::create;
+use super::request_helpers::produce;
+use super::request_helpers::text;
 use super::{BrokerHarness, CheckFailure, CheckResult, HOUR_MS};
 use crate::clients::error_codes::{
     INVALID_PRODUCER_EPOCH, INVALID_PRODUCER_ID_MAPPING, INVALID_REQUEST,

@@ -28,7 +28,7 @@ fn lost_response_appears_between_decision_and_retry() {
     let lost = find_step(&timeline, |step| step.kind == StepKind::Answer && is_lost(step));
     let request = timeline.steps[lost].answer_to.expect("the response has a request");
     assert_eq!(timeline.steps[request].text, "EndTxn: commit transaction 1");
-    let known = find_step(&timeline, has_text("knows that transaction 1 is committed"));
+    let known = find_step(&timeline, has_text("observes that transaction 1 is committed"));
     assert!(request < decided && decided < lost && lost < known);
     let markers = |step: &&TimelineStep| {
         step.kind == StepKind::Marker && step.text.contains("transaction 1 ")

@@ -17,7 +17,9 @@ use crate::cluster::{ClusterInput, ClusterOutput};
 #[deprecated]
 #[doc(hidden)]
 pub use crate::compat::io::*;
-pub use crate::file::{FilePath, FileRegion, RemoteFile};
+pub use crate::paths_and_regions::FilePath;
+pub use crate::paths_and_regions::FileRegion;
+pub use crate::paths_and_regions::RemoteFile;
 use crate::wire::{Request, Response};
 
 /// The id of a client connection, assigned by the driver and unique within one run of a node.

@@ -22,6 +22,7 @@
 
 pub mod canary;
 pub mod choices;
+mod client_requests;
 pub mod clients;
 mod compat;
 pub mod disk;
@@ -32,7 +33,6 @@ pub mod marks;
 pub mod nightly;
 pub mod page;
 pub mod report;
-mod requests;
 pub mod save;
 pub mod scenario;
 pub mod shrink;

@@ -12,7 +12,8 @@ use kacrab_protocol::generated::add_partitions_to_txn_response::{
 };
 
 use super::context::RequestContext;
-use super::delayed::{DelayedAddPartitions, DelayedRequest};
+use super::delayed_request_state::DelayedAddPartitions;
+use super::delayed_request_state::DelayedRequest;
 use super::duplicates::keep_last;
 use super::state::ApiBroker;
 use super::transactions::map_fenced_error;

@@ -19,9 +19,9 @@ use kacrab_protocol::generated::{
 };
 
 use super::authorized_operations;
+use super::classic_groups::kafka_string;
 use super::context::RequestContext;
-use super::delayed::DelayedRequest;
-use super::groups::kafka_string;
+use super::delayed_request_state::DelayedRequest;
 use super::offsets::optional_str;
 use super::state::ApiBroker;
 use crate::error::ErrorCode;

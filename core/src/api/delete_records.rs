@@ -9,7 +9,9 @@ use kacrab_protocol::generated::delete_records_response::{
 };
 
 use super::context::RequestContext;
-use super::delayed::{DelayedDeleteRecords, DelayedRequest, DeleteRecordsPartitionStatus};
+use super::delayed_request_state::DelayedDeleteRecords;
+use super::delayed_request_state::DelayedRequest;
+use super::delayed_request_state::DeleteRecordsPartitionStatus;
 use super::duplicates::keep_last;
 use super::state::ApiBroker;
 use crate::broker::OnPersisted;

@@ -1,16 +1,37 @@
 //! Routes each client request to the handler for its API.
 
+use super::acls;
+use super::add_partitions;
+use super::api_versions;
+use super::authorization;
+use super::classic_groups;
+use super::cluster_and_coordinator;
+use super::configs;
+use super::consumer_groups;
 use super::context::RequestContext;
-use super::delayed::DelayedRequest;
+use super::delayed_request_state::DelayedRequest;
+use super::delete_records;
 use super::error_response::reject;
+use super::fetch;
+use super::group_admin;
+use super::leader_epochs;
+use super::list_offsets;
+use super::log_dirs;
 use super::metadata_wait::MetadataWaiter;
+use super::offsets;
+use super::precheck;
+use super::produce;
+use super::quorum_and_features;
+use super::quotas;
+use super::reassignments_and_elections;
+use super::sasl_not_enabled;
+use super::scram;
 use super::state::ApiBroker;
-use super::{
-    acls, add_partitions, api_versions, authorization, cluster, configs, consumer_groups,
-    delete_records, fetch, group_admin, groups, leader_epochs, list_offsets, log_dirs, offsets,
-    precheck, produce, quorum, quotas, reassignments, sasl, scram, topics, transactions, txn_admin,
-    txn_offsets, write_txn_markers,
-};
+use super::topics;
+use super::transactions;
+use super::txn_admin;
+use super::txn_offsets;
+use super::write_txn_markers;
 use crate::error::ErrorCode;
 use crate::io::ConnId;
 use crate::mark;
@@ -75,17 +96,19 @@ pub(super) fn resume(broker: &mut ApiBroker, mut context: RequestContext, reques
         Request::InitProducerId(request) => {
             transactions::init_producer_id(broker, context, request);
         }
-        Request::FindCoordinator(request) => cluster::find_coordinator(broker, context, request),
+        Request::FindCoordinator(request) => {
+            cluster_and_coordinator::find_coordinator(broker, context, request);
+        }
         Request::AddPartitionsToTxn(request) => add_partitions::handle(broker, context, request),
         Request::AddOffsetsToTxn(request) => transactions::add_offsets(broker, context, request),
         Request::Produce(request) => produce::handle(broker, context, request),
         Request::TxnOffsetCommit(request) => txn_offsets::handle(broker, context, request),
         Request::OffsetCommit(request) => offsets::commit(broker, context, request),
         Request::OffsetFetch(request) => offsets::fetch(broker, &context, request),
-        Request::JoinGroup(request) => groups::join(broker, context, request),
-        Request::SyncGroup(request) => groups::sync(broker, context, request),
-        Request::Heartbeat(request) => groups::heartbeat(broker, &context, &request),
-        Request::LeaveGroup(request) => groups::leave(broker, context, &request),
+        Request::JoinGroup(request) => classic_groups::join(broker, context, request),
+        Request::SyncGroup(request) => classic_groups::sync(broker, context, request),
+        Request::Heartbeat(request) => classic_groups::heartbeat(broker, &context, &request),
+        Request::LeaveGroup(request) => classic_groups::leave(broker, context, &request),
         Request::DescribeGroups(request) => group_admin::describe(broker, &context, &request),
         Request::ListGroups(request) => group_admin::list(broker, &context, &request),
         Request::DeleteGroups(request) => group_admin::delete(broker, context, &request),
@@ -94,7 +117,9 @@ pub(super) fn resume(broker: &mut ApiBroker, mut context: RequestContext, reques
         Request::WriteTxnMarkers(request) => write_txn_markers::handle(broker, context, request),
         Request::Fetch(request) => fetch::handle(broker, context, request),
         Request::ListOffsets(request) => list_offsets::handle(broker, context, request),
-        Request::DescribeCluster(request) => cluster::describe(broker, &context, &request),
+        Request::DescribeCluster(request) => {
+            cluster_and_coordinator::describe(broker, &context, &request);
+        }
         other => resume_admin(broker, context, other),
     }
 }
@@ -128,12 +153,14 @@ fn resume_admin(broker: &mut ApiBroker, context: RequestContext, request: Reques
             topics::describe_partitions(broker, &context, &request);
         }
         Request::OffsetForLeaderEpoch(request) => leader_epochs::handle(broker, &context, &request),
-        Request::ElectLeaders(request) => reassignments::elect(broker, context, request),
+        Request::ElectLeaders(request) => {
+            reassignments_and_elections::elect(broker, context, request);
+        }
         Request::AlterPartitionReassignments(request) => {
-            reassignments::reassign(broker, context, request);
+            reassignments_and_elections::reassign(broker, context, request);
         }
         Request::ListPartitionReassignments(request) => {
-            reassignments::list_reassignments(broker, &context, &request);
+            reassignments_and_elections::list_reassignments(broker, &context, &request);
         }
         Request::DescribeLogDirs(request) => {
             log_dirs::describe(broker, &context, &request);
@@ -141,8 +168,12 @@ fn resume_admin(broker: &mut ApiBroker, context: RequestContext, request: Reques
         Request::AlterReplicaLogDirs(request) => {
             log_dirs::alter(broker, &context, request);
         }
-        Request::DescribeQuorum(request) => quorum::describe(broker, &context, &request),
-        Request::UpdateFeatures(request) => quorum::update_features(broker, context, request),
+        Request::DescribeQuorum(request) => {
+            quorum_and_features::describe(broker, &context, &request);
+        }
+        Request::UpdateFeatures(request) => {
+            quorum_and_features::update_features(broker, context, request);
+        }
         Request::DescribeAcls(request) => acls::describe(broker, &context, &request),
         Request::CreateAcls(request) => acls::create(broker, context, request),
         Request::DeleteAcls(request) => acls::delete(broker, context, request),
@@ -152,8 +183,8 @@ fn resume_admin(broker: &mut ApiBroker, context: RequestContext, request: Reques
             scram::describe(broker, &context, &request);
         }
         Request::AlterUserScramCredentials(request) => scram::alter(broker, context, request),
-        Request::SaslHandshake(_) => sasl::handshake(broker, &context),
-        Request::SaslAuthenticate(_) => sasl::authenticate(broker, &context),
+        Request::SaslHandshake(_) => sasl_not_enabled::handshake(broker, &context),
+        Request::SaslAuthenticate(_) => sasl_not_enabled::authenticate(broker, &context),
         // `resume` handles all other requests.
         other => reject(broker, &context, &other, ErrorCode::UnknownServerError),
     }

@@ -21,9 +21,10 @@ use kacrab_protocol::generated::{
 };
 
 use super::authorized_operations;
+use super::classic_groups::code_of;
+use super::classic_groups::kafka_string;
 use super::context::RequestContext;
-use super::delayed::DelayedRequest;
-use super::groups::{code_of, kafka_string};
+use super::delayed_request_state::DelayedRequest;
 use super::offsets::{check_partition, is_omitted, resolve};
 use super::state::ApiBroker;
 use crate::error::ErrorCode;

@@ -6,8 +6,9 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::context::RequestContext;
-use super::controller;
-use super::delayed::{DelayedChange, DelayedRequest};
+use super::delayed_request_state::DelayedChange;
+use super::delayed_request_state::DelayedRequest;
+use super::reported_controller;
 use super::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::wire::Response;
@@ -24,7 +25,7 @@ pub(super) fn append_all(
     }
     let change = DelayedChange {
         persisted: make_response(ErrorCode::None),
-        failed: make_response(controller::write_failure_code(broker)),
+        failed: make_response(reported_controller::write_failure_code(broker)),
     };
     append(broker, context, records, change);
 }

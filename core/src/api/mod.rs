@@ -2,7 +2,7 @@
 //! responses.
 //!
 //! There is one module per API family. [`dispatch()`] routes a request to its handler. A request
-//! that cannot complete immediately is parked in the [`purgatory`], and [`completion`] delivers the
+//! that cannot complete immediately is parked in the [`purgatory`], and [`event_delivery`] delivers the
 //! events that it waits for. It leaves the purgatory when its last part completes, its deadline
 //! passes, or its connection closes.
 
@@ -11,20 +11,19 @@ mod add_partitions;
 mod api_versions;
 mod authorization;
 mod authorized_operations;
-mod cluster;
-mod completion;
+mod classic_groups;
+mod cluster_and_coordinator;
 mod configs;
 mod consumer_groups;
 mod context;
-mod controller;
-mod delayed;
+mod delayed_request_state;
 mod delete_records;
 mod dispatch;
 mod duplicates;
 mod error_response;
+mod event_delivery;
 mod fetch;
 mod group_admin;
-mod groups;
 mod leader_epochs;
 mod list_offsets;
 mod log_dirs;
@@ -36,11 +35,12 @@ mod pending_authorization;
 mod precheck;
 mod produce;
 mod purgatory;
-mod quorum;
+mod quorum_and_features;
 mod quotas;
-mod reassignments;
+mod reassignments_and_elections;
+mod reported_controller;
 mod respond;
-mod sasl;
+mod sasl_not_enabled;
 mod scram;
 mod state;
 mod topic_stats;

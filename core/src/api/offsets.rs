@@ -15,7 +15,8 @@ use kacrab_protocol::generated::offset_fetch_response::{
 use kacrab_protocol::generated::{OffsetCommitRequestData, OffsetFetchRequestData};
 
 use super::context::RequestContext;
-use super::delayed::{CommitTopic, DelayedRequest};
+use super::delayed_request_state::CommitTopic;
+use super::delayed_request_state::DelayedRequest;
 use super::error_response::reject;
 use super::state::ApiBroker;
 use crate::error::ErrorCode;

@@ -10,7 +10,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::context::RequestContext;
-use super::delayed::DelayedRequest;
+use super::delayed_request_state::DelayedRequest;
 use super::metadata_wait::MetadataWaiter;
 use crate::io::{ConnId, RequestId};
 use crate::store::ReadId;

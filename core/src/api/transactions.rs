@@ -6,7 +6,7 @@ use kacrab_protocol::generated::{
 };
 
 use super::context::RequestContext;
-use super::delayed::DelayedRequest;
+use super::delayed_request_state::DelayedRequest;
 use super::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::txn::{InitProducerId, InitProducerIdResult, TxnReply, TxnReplyTo};

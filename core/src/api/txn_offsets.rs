@@ -12,7 +12,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::context::RequestContext;
-use super::delayed::{CommitTopic, DelayedRequest, DelayedTxnOffsets};
+use super::delayed_request_state::CommitTopic;
+use super::delayed_request_state::DelayedRequest;
+use super::delayed_request_state::DelayedTxnOffsets;
 use super::offsets::{check_partition, is_omitted, optional_str, resolve};
 use super::state::ApiBroker;
 use crate::broker::{Message, VerifyRequest};

@@ -11,7 +11,8 @@ use kacrab_protocol::generated::write_txn_markers_response::{
 };
 
 use super::context::RequestContext;
-use super::delayed::{DelayedMarkers, DelayedRequest};
+use super::delayed_request_state::DelayedMarkers;
+use super::delayed_request_state::DelayedRequest;
 use super::state::ApiBroker;
 use crate::broker::{MarkerReply, Message};
 use crate::error::ErrorCode;

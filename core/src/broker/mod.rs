@@ -12,7 +12,6 @@
 //!   them.
 
 mod append_error;
-mod boot;
 mod cleaning;
 mod cluster;
 mod component_configs;
@@ -21,12 +20,13 @@ mod dynamic_config;
 mod effects;
 mod event;
 mod internal_topics;
-mod load;
+mod log_replay;
 mod message;
 mod on_persisted;
 mod partitions;
 mod phase;
 mod retention;
+mod startup_and_shutdown;
 mod tick;
 mod timers;
 mod topics;
@@ -49,7 +49,7 @@ pub(crate) use self::timers::BrokerTimer;
 use self::timers::BrokerTimerQueue;
 use crate::config::BrokerConfig;
 use crate::group::GroupCoordinator;
-use crate::ids::IdGenerator;
+use crate::id_generator::IdGenerator;
 use crate::io::Output;
 use crate::metadata::MetadataImage;
 use crate::store::{ReadId, Store, TurnId};

@@ -3,9 +3,11 @@
 use bytes::Bytes;
 
 use super::chain::changes;
-use super::chain::object::{self, BucketObjectKind, ObjectHeader};
+use super::chain::envelope;
+use super::chain::envelope::BucketObjectKind;
+use super::chain::envelope::ObjectHeader;
 use super::logs::checkpoint_format;
-use super::metadata::state::ClusterMetadata;
+use super::metadata::brokers_and_leaders::ClusterMetadata;
 use super::metadata::{bundle, entry};
 use super::{Incarnation, LogStateSnapshot};
 use crate::batch::join;
@@ -17,8 +19,8 @@ pub fn read_any_object(data: &[u8]) {
     let bytes = Bytes::copy_from_slice(data);
     let stamp = ObjectHeader { kind: BucketObjectKind::Bundle, writer: Incarnation(0), nonce: 0 };
     let _unreadable = (
-        object::unpack(&bytes),
-        bundle::decode(&join(&object::pack(stamp, alloc::vec![bytes.clone()]))),
+        envelope::unpack(&bytes),
+        bundle::decode(&join(&envelope::pack(stamp, alloc::vec![bytes.clone()]))),
         changes::decode(&bytes),
         checkpoint_format::decode(BucketObjectKind::Checkpoint, &bytes),
         checkpoint_format::decode(BucketObjectKind::CheckpointV1, &bytes),

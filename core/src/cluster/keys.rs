@@ -16,7 +16,7 @@ use alloc::format;
 use alloc::string::String;
 
 use super::Incarnation;
-use crate::file::FilePath;
+use crate::paths_and_regions::FilePath;
 use crate::types::{Offset, PartitionId, TopicId};
 
 /// Returns the key prefix of an incarnation's objects.

@@ -10,8 +10,8 @@ use super::{
     PartitionLeader,
 };
 use crate::cluster::Leadership;
-use crate::file::RemoteFile;
 use crate::partition::AbortedTxn;
+use crate::paths_and_regions::RemoteFile;
 use crate::types::{Offset, PartitionId};
 
 /// The id of a proposed metadata change, assigned by the broker.

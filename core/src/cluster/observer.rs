@@ -5,11 +5,13 @@ use alloc::string::String;
 
 use bytes::Bytes;
 
-use crate::cluster::chain::object::{self, BucketObjectKind};
+use crate::cluster::chain::envelope;
+use crate::cluster::chain::envelope::BucketObjectKind;
 use crate::cluster::keys::JournalListing;
 use crate::cluster::logs::takeover::Takeover;
+use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
+use crate::cluster::metadata::brokers_and_leaders::JournalSpan;
 use crate::cluster::metadata::entry::{self, MetadataEntry};
-use crate::cluster::metadata::state::{ClusterMetadata, JournalSpan};
 use crate::cluster::{BucketOp, BucketOutcome, Incarnation, Leadership, PartitionLeader, keys};
 use crate::time::Timestamp;
 use crate::types::{PartitionId, TopicName};
@@ -31,7 +33,7 @@ impl MetadataObserver {
 
     /// Applies the next metadata object. Returns `false` if it cannot be decoded or applied.
     pub fn take(&mut self, object: &Bytes) -> bool {
-        let Ok((stamp, content)) = object::unpack(object) else { return false };
+        let Ok((stamp, content)) = envelope::unpack(object) else { return false };
         let entries =
             entry::decode(&content).ok().filter(|_| stamp.kind == BucketObjectKind::Metadata);
         for entry in entries.iter().flatten() {
@@ -57,7 +59,7 @@ impl MetadataObserver {
             .find(|key| {
                 perform(BucketOp::Get { key: key.clone() })
                     .into_bytes()
-                    .is_some_and(|it| object::is_seal(&it))
+                    .is_some_and(|it| envelope::is_seal(&it))
             });
         Some((incarnation, seal))
     }

@@ -15,7 +15,7 @@ mod log_levels;
 #[cfg(test)]
 mod manual_tests;
 mod per_address;
-mod properties;
+mod properties_macro;
 mod server_keys;
 mod suggest;
 mod table;
@@ -46,7 +46,7 @@ pub use self::ignored::{IGNORED, is_ignored};
 pub(crate) use self::internal::is_internal;
 pub use self::log_levels::{LOGGERS, LogLevel, LogLevels, ROOT_LOGGER};
 pub use self::per_address::ConnectionLimitOverrides;
-pub use self::properties::PropertyDef;
+pub use self::properties_macro::PropertyDef;
 pub use self::server_keys::{SERVER_KEYS, is_server_key};
 pub use self::suggest::suggest_property;
 pub use self::table::{BrokerConfig, PROPERTIES};

@@ -10,7 +10,7 @@ use alloc::string::String;
 
 use super::authorizer::{AuthorizerClass, Principals};
 use super::per_address::ConnectionLimitOverrides;
-use super::properties::properties;
+use super::properties_macro::properties;
 use super::value::{
     Assignors, CleanupPolicy, CompressionType, Durability, HostPort, MessageTimestampType,
     MigrationPolicy, Ratio,

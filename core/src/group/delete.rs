@@ -4,8 +4,8 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::offsets::Group;
 use super::records::GroupKey;
+use super::shard_state::Group;
 use super::{
     AppendPurpose, GroupCoordinator, GroupError, GroupId, GroupRecord, GroupReply, GroupState,
     InFlightAppend, PartitionResults, ShardState,

@@ -11,8 +11,9 @@
 
 use alloc::vec::Vec;
 
-use super::offsets::{Group, StoredOffset};
 use super::records::{GroupKey, OffsetValue};
+use super::shard_state::Group;
+use super::shard_state::StoredOffset;
 use super::{GroupCoordinator, GroupId, GroupRecord, GroupState, ShardState};
 use crate::time::Now;
 use crate::types::TopicPartition;

@@ -9,8 +9,8 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::offsets::Group;
 use super::records::{GroupKey, OffsetValue};
+use super::shard_state::Group;
 use super::{GroupCoordinator, GroupError, ShardState};
 use crate::types::{Offset, TopicId, TopicName, TopicPartition};
 

@@ -4,7 +4,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
-use super::offsets::{Group, GroupShard};
+use super::shard_state::Group;
+use super::shard_state::GroupShard;
 use super::{GroupCoordinator, GroupId, MemberId, ShardState};
 use crate::types::{Offset, TopicId, TopicName, TopicPartition};
 

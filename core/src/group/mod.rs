@@ -19,7 +19,6 @@
 //!   commit.
 
 mod classic;
-mod cleanup;
 mod commit;
 mod consumer;
 mod delete;
@@ -32,8 +31,9 @@ mod inspect;
 mod metadata_record;
 #[cfg(test)]
 mod model_tests;
-mod offsets;
+mod offset_tombstones;
 pub mod records;
+mod shard_state;
 pub mod summary;
 #[deprecated]
 #[doc(hidden)]
@@ -64,12 +64,13 @@ pub use self::error::GroupError;
 pub use self::fetch::{FetchedOffset, FetchedPartition};
 pub use self::inspect::{GroupView, MemberView};
 use self::metadata_record::GroupMetadata;
-use self::offsets::{Group, GroupShard};
 use self::records::{GroupKey, OffsetValue};
+use self::shard_state::Group;
+use self::shard_state::GroupShard;
 use crate::batch::BatchHeader;
 use crate::codec::RecordDecodeError;
 use crate::error::ErrorCode;
-use crate::ids::IdGenerator;
+use crate::id_generator::IdGenerator;
 use crate::io::RequestId;
 use crate::time::Now;
 use crate::types::{

@@ -13,7 +13,7 @@
 mod alter;
 pub(crate) mod assignment;
 mod client_metrics;
-mod cluster;
+mod cluster_id_and_registration;
 mod create;
 mod delegation_tokens;
 mod describe;
@@ -39,7 +39,7 @@ use bytes::Bytes;
 
 pub use self::alter::{AlterConfigOp, AlterConfigOpType, BrokerConfigPlan, NewPartitions};
 use self::client_metrics::ClientMetricsSubscriptions;
-pub use self::cluster::CLUSTER_ID_CONFIG;
+pub use self::cluster_id_and_registration::CLUSTER_ID_CONFIG;
 pub(crate) use self::create::NAME_BYTES_MAX;
 #[cfg(test)]
 pub(crate) use self::create::topic_records;
@@ -59,7 +59,7 @@ pub use self::topic_configs::{
     UNIMPLEMENTED_TOPIC_CONFIGS, topic_config,
 };
 use crate::access::{AccessImage, AccessRecord, Acl};
-pub use crate::ids::IdGenerator;
+pub use crate::id_generator::IdGenerator;
 use crate::quota::ClientQuotas;
 use crate::types::{Offset, PartitionId, ProducerId, TopicId, TopicName, TopicPartition};
 

@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 use super::Store;
 use super::log::segment::Segment;
 use super::writing::removals::FileRemoval;
-use crate::file::RemoteFile;
 use crate::mark;
+use crate::paths_and_regions::RemoteFile;
 use crate::types::{Offset, PartitionId};
 
 impl Store {

@@ -7,7 +7,7 @@ use kacrab_protocol::generated::ApiKey;
 use super::apis::{API_VERSIONS, PRODUCE, api_range, has_tagged_response_header, is_flexible};
 use super::encode::LAST_GENERATED;
 use super::frame::{skip_tagged, write_frame};
-use super::messages::generated_messages;
+use super::generated_apis::generated_messages;
 use super::{
     DecodeLimits, DeleteGroupsResponse, FetchResponse, Request, Response, TxnOffsetCommitResponse,
     WireError, delete_groups, schema,

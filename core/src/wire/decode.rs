@@ -5,7 +5,7 @@ use kacrab_protocol::generated as kafka;
 use kacrab_protocol::generated::ApiKey;
 
 use super::frame::{HeaderKind, read_header};
-use super::messages::generated_messages;
+use super::generated_apis::generated_messages;
 use super::{
     ApiVersionsRequest, DecodeLimits, ProduceRequest, Request, RequestHeader,
     TxnOffsetCommitRequest, WireError, delete_groups, schema,

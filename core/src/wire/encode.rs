@@ -9,7 +9,7 @@ use kacrab_protocol::generated::ApiVersionsResponseData;
 use super::apis::has_tagged_response_header;
 use super::fetch::ZeroCopyParts;
 use super::frame::{SIZE_BYTES, write_frame};
-use super::messages::generated_messages;
+use super::generated_apis::generated_messages;
 use super::{Response, WireError};
 
 /// Appends a response to `out` as a size-prefixed frame, in the version of its request.

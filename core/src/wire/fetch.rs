@@ -22,7 +22,7 @@ use kacrab_protocol::uuid::write_uuid;
 use kacrab_protocol::{Result, UnsupportedFieldVersion};
 
 use super::FetchResponse;
-use crate::file::FileRegion;
+use crate::paths_and_regions::FileRegion;
 
 const FLEXIBLE: i16 = 12;
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kacrab_protocol::{KafkaString, generated as kafka};
 
 use crate::error::ErrorCode;
-use crate::file::FileRegion;
+use crate::paths_and_regions::FileRegion;
 use crate::types::{TopicId, TopicName};
 
 /// A response, which is encoded in the version of its request.

@@ -8,10 +8,10 @@ use super::produce::ProduceWorkload;
 use super::sample::RunSample;
 use super::transactions::TransactionWorkload;
 use super::transform::TransformWorkload;
-use super::workload::RunContext;
 use super::{latency_under_load, open_transaction};
 use crate::connection::ConnectionError;
 use crate::produce_template::BatchShape;
+use crate::run_context::RunContext;
 use crate::scaling::ScalingWorkload;
 
 /// The type of a workload and its parameters.

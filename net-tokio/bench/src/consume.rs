@@ -7,9 +7,10 @@ use verdict_core::types::IsolationLevel;
 use super::reader::{BenchConsumer, FetchOptions};
 use super::sample::RunSample;
 use super::transactions::TxnProducer;
-use super::workload::{RunContext, run_concurrently};
 use crate::connection::{BlockingConnection, ConnectionError};
 use crate::produce_template::BatchShape;
+use crate::run_context::RunContext;
+use crate::run_context::run_concurrently;
 
 /// The number of partitions of the topic.
 const PARTITIONS: i32 = 8;

@@ -11,9 +11,9 @@ use super::paced::PacedWorkload;
 use super::produce::{IN_FLIGHT, ProduceSource, produce_round_robin};
 use super::sample::RunSample;
 use super::setup::{create_topic, init_producer};
-use super::workload::RunContext;
 use crate::connection::{BlockingConnection, ConnectionError};
 use crate::produce_template::{BatchShape, ProduceTemplate};
+use crate::run_context::RunContext;
 
 /// The bulk producer has the parameters of `produce-1kb-x256`.
 const LOAD: BatchShape = BatchShape { records: 256, record_bytes: 1_000 };

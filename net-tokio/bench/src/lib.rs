@@ -20,7 +20,7 @@ mod connection;
 mod consume;
 pub mod core_only;
 mod fetch_stream;
-mod groups;
+mod group_scaling;
 mod latency_under_load;
 mod open_transaction;
 mod paced;
@@ -31,12 +31,12 @@ mod produce;
 mod produce_template;
 mod reader;
 mod report;
+mod run_context;
 mod sample;
 mod setup;
 mod socket;
 mod transactions;
 mod transform;
-mod workload;
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -50,7 +50,7 @@ use self::catalog::Workload;
 use self::connection::BrokerEndpoint;
 pub use self::connection::ConnectionError;
 use self::report::{RoundResult, WorkloadResults};
-use self::workload::RunContext;
+use self::run_context::RunContext;
 
 /// A broker to measure.
 #[derive(Clone, Debug)]

@@ -11,9 +11,9 @@ use super::reader::{BenchConsumer, FetchOptions};
 use super::sample::RunSample;
 use super::setup::{create_topic, init_producer};
 use super::transactions::TxnProducer;
-use super::workload::RunContext;
 use crate::connection::{BlockingConnection, ConnectionError};
 use crate::produce_template::{BatchShape, ProduceTemplate};
+use crate::run_context::RunContext;
 
 /// Batches of 16 records of 1 kB.
 const LOAD: BatchShape = BatchShape { records: 16, record_bytes: 1_000 };

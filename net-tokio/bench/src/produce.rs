@@ -9,11 +9,12 @@ use verdict_core::wire::{Response, client};
 
 use super::sample::RunSample;
 use super::setup::{create_topic, init_producer};
-use super::workload::{RunContext, run_concurrently};
 use crate::connection::{BlockingConnection, ConnectionError, check};
 use crate::produce_template::{
     BatchShape, PRODUCE, PRODUCE_VERSION, ProduceTemplate, ProducerIdentity,
 };
+use crate::run_context::RunContext;
+use crate::run_context::run_concurrently;
 
 /// The number of requests in flight per connection.
 pub(super) const IN_FLIGHT: usize = 5;

@@ -4,14 +4,14 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
-use super::groups::groups;
 use super::paced::PacedWorkload;
 use super::produce::{ProduceSource, produce_round_robin, receive_produce_response};
 use super::sample::RunSample;
 use super::setup::{create_topic, init_producer};
-use super::workload::RunContext;
 use crate::connection::{BlockingConnection, ConnectionError};
+use crate::group_scaling::groups;
 use crate::produce_template::{BatchShape, ProduceTemplate, ProducerIdentity};
+use crate::run_context::RunContext;
 
 /// One record of 100 bytes, so that the per-request overhead dominates.
 const LOAD: BatchShape = BatchShape { records: 1, record_bytes: 100 };

@@ -10,9 +10,10 @@ use verdict_core::wire::Request;
 use super::produce::receive_produce_response;
 use super::sample::RunSample;
 use super::setup::{create_topic, identity_of, init_producer};
-use super::workload::{RunContext, run_concurrently};
 use crate::connection::{BlockingConnection, ConnectionError, retry};
 use crate::produce_template::{BatchShape, ProduceTemplate, ProducerIdentity};
+use crate::run_context::RunContext;
+use crate::run_context::run_concurrently;
 
 /// The EndTxn version whose response contains the new epoch (KIP-890).
 pub(super) const END_TXN_VERSION: i16 = 5;

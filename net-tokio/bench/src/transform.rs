@@ -13,9 +13,10 @@ use super::reader::{BenchConsumer, FetchOptions};
 use super::sample::RunSample;
 use super::setup::{create_topic, find_group_coordinator};
 use super::transactions::TxnProducer;
-use super::workload::{RunContext, run_concurrently};
 use crate::connection::{BlockingConnection, ConnectionError, check, retry};
 use crate::produce_template::BatchShape;
+use crate::run_context::RunContext;
+use crate::run_context::run_concurrently;
 
 /// The first version that adds the offsets to the transaction implicitly (KIP-890).
 const TXN_OFFSET_COMMIT_VERSION: i16 = 5;

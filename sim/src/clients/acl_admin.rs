@@ -5,12 +5,12 @@ use verdict_core::access::{Operation, PatternType, Permission, ResourceType};
 use verdict_core::io::ConnId;
 use verdict_core::wire::{Request, Response};
 
+use super::connections::ClientSession;
 use super::restricted_client::ACL_TOPIC;
-use super::session::ClientSession;
 use crate::choices::{Choices, Label};
+use crate::client_requests::text;
 use crate::env::Env;
 use crate::history::{ClientId, Event, OpOutcome};
-use crate::requests::text;
 
 /// One step of an ACL change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,7 +86,7 @@ impl AclAdmin {
             resource_type: ResourceType::Topic.code(),
             resource_name: text(name),
             resource_pattern_type: pattern.code(),
-            principal: text(&format!("User:{}", crate::requests::RESTRICTED_USER)),
+            principal: text(&format!("User:{}", crate::client_requests::RESTRICTED_USER)),
             host: text("*"),
             operation: operation(write).code(),
             permission_type: permission.code(),

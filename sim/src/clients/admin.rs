@@ -12,14 +12,15 @@ use verdict_core::io::ConnId;
 use verdict_core::types::TopicId;
 use verdict_core::wire::{ProduceRequest, ProduceTopic, Request, Response};
 
+use super::connections::ClientSession;
 use super::records::{BatchProducer, batch, padded, validated};
-use super::session::ClientSession;
 use super::{SIDE_TOPIC, TOPIC};
 use crate::choices::{Choices, Label};
+use crate::client_requests as ask;
+use crate::client_requests::SIDE_PARTS;
+use crate::client_requests::text;
 use crate::env::Env;
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
-use crate::requests as ask;
-use crate::requests::{SIDE_PARTS, text};
 
 /// The purpose of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

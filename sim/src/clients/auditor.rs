@@ -9,16 +9,19 @@ use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
 
 use super::admin::list_offsets;
+use super::connections::ClientSession;
 use super::error_codes::{NONE, NOT_CONTROLLER, OFFSET_OUT_OF_RANGE, TOPIC_ALREADY_EXISTS};
 use super::fetching::{fetch, read_fetch};
 use super::leader_epochs::{epoch_end_events, epoch_ends};
-use super::session::ClientSession;
 use super::{TOPIC, code_of};
+use crate::client_requests::create_topic;
+use crate::client_requests::fetched_offset;
+use crate::client_requests::find_coordinator;
+use crate::client_requests::listed_offset;
+use crate::client_requests::offset_commit;
+use crate::client_requests::offset_fetch;
 use crate::env::Env;
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
-use crate::requests::{
-    create_topic, fetched_offset, find_coordinator, listed_offset, offset_commit, offset_fetch,
-};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AuditStage {

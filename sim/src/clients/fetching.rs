@@ -4,8 +4,8 @@ use bytes::{Bytes, BytesMut};
 use kacrab_protocol::generated as k;
 use verdict_core::wire::{Request, Response};
 
+use crate::client_requests::topic_name;
 use crate::history::{ObservedFetch, PartitionNumber, parse_batches};
-use crate::requests::topic_name;
 
 /// Builds a Fetch request for one partition, without a session.
 pub(crate) fn fetch(

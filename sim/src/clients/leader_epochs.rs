@@ -4,8 +4,8 @@
 use kacrab_protocol::generated::offset_for_leader_epoch_request as asked;
 use verdict_core::wire::{Request, Response};
 
+use crate::client_requests::topic_name;
 use crate::history::{Event, PartitionNumber};
-use crate::requests::topic_name;
 
 /// Builds a request for the end offsets of the given leader epochs.
 pub(super) fn epoch_ends(part: PartitionNumber, epochs: &[i32]) -> Request {

@@ -5,19 +5,19 @@ mod acl_admin;
 mod admin;
 mod auditor;
 mod conformance_client;
+mod connections;
 pub(crate) mod error_codes;
 mod fetch_session_consumer;
 mod fetching;
 mod leader_epochs;
 mod member;
 mod offsets;
-mod ops;
 mod producer;
+mod producer_ops;
 mod reader;
 pub(crate) mod records;
 mod restricted_client;
-mod role;
-mod session;
+mod timeline_labels;
 mod two_phase;
 
 use verdict_core::io::ConnId;
@@ -33,19 +33,28 @@ pub use self::fetch_session_consumer::FetchSessionConsumer;
 pub(crate) use self::fetching::{fetch, read_fetch};
 pub use self::member::{Member, MemberPlan, MemberScript, MemberTimeouts};
 pub use self::offsets::OffsetClient;
-pub use self::ops::{ClientOp, OpError, parse_op};
-pub(crate) use self::ops::{TxnWorkload, draw_sends, draw_transactions, insert_sleep};
 pub use self::producer::{Producer, ProducerKind};
+pub use self::producer_ops::ClientOp;
+pub use self::producer_ops::OpError;
+pub(crate) use self::producer_ops::TxnWorkload;
+pub(crate) use self::producer_ops::draw_sends;
+pub(crate) use self::producer_ops::draw_transactions;
+pub(crate) use self::producer_ops::insert_sleep;
+pub use self::producer_ops::parse_op;
 pub use self::reader::SimpleConsumer;
 pub use self::restricted_client::RestrictedClient;
 pub use self::two_phase::TwoPhaseClient;
+pub use crate::client_requests::SIDE_TOPIC;
+pub use crate::client_requests::TOPIC;
+pub(crate) use crate::client_requests::find_coordinator;
+pub(crate) use crate::client_requests::listed_offset;
+pub(crate) use crate::client_requests::metadata;
+pub(crate) use crate::client_requests::text;
 #[deprecated]
 #[doc(hidden)]
 pub use crate::compat::clients::*;
 use crate::env::Env;
 pub use crate::env::external_database::ExternalDatabases;
-pub use crate::requests::{SIDE_TOPIC, TOPIC};
-pub(crate) use crate::requests::{find_coordinator, listed_offset, metadata, text};
 
 /// A simulated client.
 #[derive(Clone, Debug)]

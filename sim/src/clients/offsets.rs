@@ -4,12 +4,16 @@ use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
 
 use super::code_of;
+use super::connections::ClientCall;
+use super::connections::ClientSession;
 use super::error_codes::{NONE, is_outcome_unknown};
-use super::session::{ClientCall, ClientSession};
 use crate::choices::{Choices, Label};
+use crate::client_requests::fetched_offset;
+use crate::client_requests::find_coordinator;
+use crate::client_requests::offset_commit;
+use crate::client_requests::offset_fetch;
 use crate::env::Env;
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
-use crate::requests::{fetched_offset, find_coordinator, offset_commit, offset_fetch};
 
 #[derive(Clone, Copy, Debug)]
 enum OffsetCall {

@@ -5,14 +5,14 @@ use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
 
 use super::admin::{list_end, list_offsets};
+use super::connections::ClientSession;
 use super::error_codes::{NONE, OFFSET_OUT_OF_RANGE};
 use super::fetching::{fetch, read_fetch};
-use super::session::ClientSession;
 use super::{TOPIC, code_of};
 use crate::choices::{Choices, Label};
+use crate::client_requests::listed_offset;
 use crate::env::Env;
 use crate::history::{ClientId, Event, PartitionNumber};
-use crate::requests::listed_offset;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ReaderCall {

@@ -6,15 +6,17 @@
 use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
 
+use super::connections::ClientSession;
 use super::error_codes::{NONE, OFFSET_OUT_OF_RANGE, TOPIC_AUTHORIZATION_FAILED};
 use super::fetching::{fetch, read_fetch};
 use super::records::{BatchProducer, batch, validated};
-use super::session::ClientSession;
 use super::{TOPIC, code_of};
 use crate::choices::{Choices, Label};
+use crate::client_requests::ProducerIdAndEpoch;
+use crate::client_requests::init_producer_id;
+use crate::client_requests::produce;
 use crate::env::Env;
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
-use crate::requests::{ProducerIdAndEpoch, init_producer_id, produce};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RestrictedCall {

@@ -16,14 +16,17 @@ use verdict_core::io::ConnId;
 use verdict_core::wire::{Request, Response};
 
 use super::code_of;
+use super::connections::ClientCall;
+use super::connections::ClientSession;
 use super::error_codes::{ErrorReaction, ProducerApi, is_outcome_unknown, react};
 use super::records::{BatchProducer, batch, validated};
-use super::session::{ClientCall, ClientSession};
 use crate::choices::{Choices, Label};
+use crate::client_requests as ask;
+use crate::client_requests::ProducerIdAndEpoch;
+use crate::client_requests::base_offset;
+use crate::client_requests::text;
 use crate::env::Env;
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber, TxnNumber};
-use crate::requests as ask;
-use crate::requests::{ProducerIdAndEpoch, base_offset, text};
 
 /// The purpose of a request.
 #[derive(Clone, Debug)]

@@ -5,8 +5,8 @@ use verdict_core::io::FilePath;
 
 use super::{SimDisk, edit_records, unknown_dir};
 use crate::choices::{ChoiceSource, Choices, Label};
+use crate::client_requests::TOPIC;
 use crate::history::PartitionNumber;
-use crate::requests::TOPIC;
 
 /// The checkpoint file and its copy.
 const CHECKPOINTS: [&str; 2] = ["verdict-checkpoint", "verdict-checkpoint.copy"];

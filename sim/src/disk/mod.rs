@@ -13,9 +13,9 @@ mod damage;
 mod dir_entries;
 mod edit_records;
 mod epoch_exhaustion;
+mod export_import;
 mod file;
 mod log_dir;
-mod migration;
 mod sync;
 mod unknown_dir;
 
@@ -27,9 +27,9 @@ use verdict_core::io::{FileError, FileOp, FileOutcome, FilePath, FileResult, IoQ
 
 use self::dir_entries::{DirEntries, DirEntryChange, Inode};
 pub(crate) use self::epoch_exhaustion::{AgedEpochs, age_epochs_of};
+pub(crate) use self::export_import::MigrationMethod;
 use self::file::FileContents;
 pub(crate) use self::log_dir::LogDirCopy;
-pub(crate) use self::migration::MigrationMethod;
 use self::sync::{SyncSnapshot, is_sync};
 pub(crate) use self::unknown_dir::TOPIC as BYSTANDER;
 use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};

@@ -19,8 +19,9 @@ use self::external_database::ExternalDatabases;
 use self::scripted_faults::{FaultAction, ScriptedFaults};
 use self::txn_requests::TxnRequests;
 use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};
+use crate::client_requests::RequestKey;
+use crate::client_requests::is_safe_when_late;
 use crate::history::{ClientId, Event, History, PartitionNumber, TxnNumber};
-use crate::requests::{RequestKey, is_safe_when_late};
 use crate::timeline::ApiResponse;
 use crate::timeline::display::api_name;
 use crate::trace::{Trace, TraceEventKind, mix};
@@ -271,7 +272,7 @@ impl Env {
     pub(crate) fn principal(&self, conn: ConnId) -> Option<Principal> {
         let client = self.links.get(&conn)?.client;
         (self.restricted_client == Some(client))
-            .then(|| Principal::user(crate::requests::RESTRICTED_USER))
+            .then(|| Principal::user(crate::client_requests::RESTRICTED_USER))
     }
 
     /// Closes a connection from the client side. Requests already sent are still delivered.

@@ -108,7 +108,7 @@ impl MovedTopic {
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Records => crate::requests::TOPIC,
+            Self::Records => crate::client_requests::TOPIC,
             Self::Transactions => verdict_core::types::TRANSACTION_STATE_TOPIC,
             Self::Offsets => verdict_core::types::CONSUMER_OFFSETS_TOPIC,
         }

@@ -11,10 +11,11 @@ use verdict_core::io::ConnId;
 use verdict_core::types::PartitionId;
 use verdict_core::wire::{Request, Response, code_of};
 
+use crate::client_requests::RequestKey;
+use crate::client_requests::TOPIC;
 use crate::disk::AgedEpochs;
 use crate::env::Env;
 use crate::history::{ClientId, Event, PartitionNumber, TxnRequestKind};
-use crate::requests::{RequestKey, TOPIC};
 
 /// The known transactional ids and the outstanding requests for them.
 #[derive(Clone, Debug, Default)]

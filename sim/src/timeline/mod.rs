@@ -17,8 +17,8 @@ use verdict_page::{DeliveryStatus, LaneId, LaneKind, StepId, StepKind, Timeline}
 
 use self::events::TransactionIndex;
 use self::nodes::ObservedBrokers;
+use crate::client_requests::RequestKey;
 use crate::history::{ClientId, PartitionNumber};
-use crate::requests::RequestKey;
 
 /// A message that is in flight for longer than this is shown as late. Without a fault, delivery
 /// takes at most a millisecond.

@@ -8,8 +8,9 @@ use verdict_core::txn::{ListFilters, TxnState};
 use verdict_page::{LaneId, LaneKind, PartitionOffsets, StepKind, Timeline};
 
 use super::TimelineBuilder;
+use crate::client_requests::SIDE_TOPIC;
+use crate::client_requests::TOPIC;
 use crate::history::{PartitionNumber, TxnNumber};
-use crate::requests::{SIDE_TOPIC, TOPIC};
 
 /// The last observed state of a partition.
 #[derive(Clone, Debug, Default)]

@@ -28,6 +28,7 @@ pub use self::plan::size::{Seed, WorldOverrides, WorldSize};
 pub use self::plan::{BrokerPlan, Plan, SWEEP_MS, base_properties, broker_config};
 pub(crate) use self::stepper::CrashPoint;
 use crate::choices::{ChoiceSource, FaultProfile};
+use crate::client_requests::RequestKey;
 use crate::clients::{Auditor, Client};
 #[deprecated]
 #[doc(hidden)]
@@ -39,7 +40,6 @@ use crate::env::event_queue::ScheduledEvent;
 use crate::env::scripted_faults::{FaultAction, ScriptedFaults};
 use crate::history::{ClientId, Event, History};
 use crate::marks;
-use crate::requests::RequestKey;
 use crate::trace::{Trace, TraceEventKind};
 
 /// The phase of a run.

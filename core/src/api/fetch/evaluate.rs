@@ -7,11 +7,13 @@ use kacrab_protocol::generated::fetch_response::{
     AbortedTransaction, EpochEndOffset, PartitionData,
 };
 
-use super::delayed::{DelayedFetch, FetchPartitionStatus, FetchTopicStatus};
+use super::partition_state::DelayedFetch;
+use super::partition_state::FetchPartitionStatus;
+use super::partition_state::FetchTopicStatus;
 use super::{non_negative, response};
 use crate::access::{AclResource, Operation};
 use crate::api::context::RequestContext;
-use crate::api::delayed::DelayedRequest;
+use crate::api::delayed_request_state::DelayedRequest;
 use crate::api::purgatory::ReadTarget;
 use crate::api::state::ApiBroker;
 use crate::broker::{BrokerTimer, OpenPartitions};

@@ -8,8 +8,8 @@
 //! request is evaluated again only if that check shows that it may complete. The cost of an append
 //! therefore does not grow with the number of partitions that a consumer fetches.
 
-pub(super) mod delayed;
 pub(super) mod evaluate;
+pub(super) mod partition_state;
 mod response;
 pub(super) mod sessions;
 
@@ -20,9 +20,12 @@ use core::borrow::Borrow;
 use kacrab_protocol::generated::FetchRequestData;
 use kacrab_protocol::generated::fetch_response::PartitionData;
 
-use self::delayed::{DelayedFetch, FetchPartitionStatus, FetchSessionMode, FetchTopicStatus};
 use self::evaluate::evaluate;
 pub(super) use self::evaluate::{on_partition_changed, on_read_done, on_timeout, release};
+use self::partition_state::DelayedFetch;
+use self::partition_state::FetchPartitionStatus;
+use self::partition_state::FetchSessionMode;
+use self::partition_state::FetchTopicStatus;
 use self::sessions::{
     CachedPartition, FINAL_EPOCH, FetchPartitionKey, INITIAL_EPOCH, TOPIC_ID_VERSION,
 };

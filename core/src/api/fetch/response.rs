@@ -8,7 +8,10 @@ use kacrab_protocol::generated::fetch_response::{
     FetchResponseData, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint,
 };
 
-use super::delayed::{DelayedFetch, FetchPartitionStatus, FetchSessionMode, FetchTopicStatus};
+use super::partition_state::DelayedFetch;
+use super::partition_state::FetchPartitionStatus;
+use super::partition_state::FetchSessionMode;
+use super::partition_state::FetchTopicStatus;
 use super::sessions::{
     CachedPartition, FetchPartitionKey, FetchSessionLimits, PartitionResponseSummary,
     TOPIC_ID_VERSION,

@@ -12,7 +12,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 
 use crate::error::ErrorCode;
-use crate::ids::IdGenerator;
+use crate::id_generator::IdGenerator;
 use crate::mark;
 use crate::metadata::NAME_BYTES_MAX;
 use crate::types::{Offset, TopicId, TopicName};

@@ -1,7 +1,7 @@
 //! ListOffsets: the earliest and latest offsets and lookups by timestamp, bounded by the isolation
 //! level (`docs/protocol.md` §8.4).
 
-pub(super) mod delayed;
+pub(super) mod partition_state;
 
 use alloc::vec::Vec;
 
@@ -11,11 +11,13 @@ use kacrab_protocol::generated::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponseData, ListOffsetsTopicResponse,
 };
 
-use self::delayed::{
-    DelayedListOffsets, ListOffsetsPartitionStatus, ScanTarget, TimestampAndOffset, TimestampScan,
-};
+use self::partition_state::DelayedListOffsets;
+use self::partition_state::ListOffsetsPartitionStatus;
+use self::partition_state::ScanTarget;
+use self::partition_state::TimestampAndOffset;
+use self::partition_state::TimestampScan;
 use super::context::RequestContext;
-use super::delayed::DelayedRequest;
+use super::delayed_request_state::DelayedRequest;
 use super::duplicates::keep_last;
 use super::purgatory::ReadTarget;
 use super::state::ApiBroker;

@@ -1,6 +1,7 @@
 //! Appends the batches of a Produce request after verification.
 
-use super::delayed::{DelayedProduce, ProducePartitionStatus};
+use super::partition_state::DelayedProduce;
+use super::partition_state::ProducePartitionStatus;
 use super::result::ProducePartitionResult;
 use crate::api::context::RequestContext;
 use crate::api::state::ApiBroker;

@@ -5,18 +5,19 @@
 //! sets, the transaction (KIP-890), acks, and finally each partition's own rules.
 
 mod append;
-pub(super) mod delayed;
 mod ordering;
+pub(super) mod partition_state;
 mod response;
 mod result;
 mod verify;
 
 use alloc::vec::Vec;
 
-use self::delayed::{DelayedProduce, ProducePartitionStatus};
+use self::partition_state::DelayedProduce;
+use self::partition_state::ProducePartitionStatus;
 use self::result::ProducePartitionResult;
 use super::context::RequestContext;
-use super::delayed::DelayedRequest;
+use super::delayed_request_state::DelayedRequest;
 use super::state::ApiBroker;
 use crate::access::{AclResource, Operation};
 use crate::batch::{BatchErrorScope, ValidatedRecords};

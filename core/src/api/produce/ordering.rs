@@ -9,9 +9,9 @@
 
 use alloc::collections::BTreeSet;
 
-use super::delayed::DelayedProduce;
+use super::partition_state::DelayedProduce;
 use crate::api::context::RequestContext;
-use crate::api::delayed::DelayedRequest;
+use crate::api::delayed_request_state::DelayedRequest;
 use crate::api::state::ApiBroker;
 use crate::io::{ConnId, RequestId};
 use crate::types::PartitionId;

@@ -9,7 +9,8 @@ use kacrab_protocol::generated::produce_response::{
     ProduceResponseData, TopicProduceResponse,
 };
 
-use super::delayed::{DelayedProduce, ProducePartitionStatus};
+use super::partition_state::DelayedProduce;
+use super::partition_state::ProducePartitionStatus;
 use super::result::ProducePartitionResult;
 use crate::api::context::RequestContext;
 use crate::api::state::ApiBroker;

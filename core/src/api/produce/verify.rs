@@ -7,7 +7,7 @@
 
 use alloc::vec::Vec;
 
-use super::delayed::DelayedProduce;
+use super::partition_state::DelayedProduce;
 use super::result::ProducePartitionResult;
 use crate::api::context::RequestContext;
 use crate::api::state::ApiBroker;

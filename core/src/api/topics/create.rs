@@ -12,9 +12,9 @@ use kacrab_protocol::generated::create_topics_response::{
 };
 
 use crate::api::context::RequestContext;
-use crate::api::controller;
-use crate::api::delayed::DelayedRequest;
+use crate::api::delayed_request_state::DelayedRequest;
 use crate::api::metadata_wait::MetadataWaiter;
+use crate::api::reported_controller;
 use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::mark;
@@ -112,7 +112,7 @@ pub(crate) fn complete_create(
             }
             Ok(_) => error_result(
                 name,
-                controller::write_failure_code(broker),
+                reported_controller::write_failure_code(broker),
                 "the topic could not be written to the metadata log".into(),
             ),
         })

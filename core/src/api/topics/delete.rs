@@ -10,10 +10,11 @@ use kacrab_protocol::generated::delete_topics_response::{
 };
 
 use crate::api::context::RequestContext;
-use crate::api::controller;
-use crate::api::delayed::{DelayedRequest, DeletedTopic};
+use crate::api::delayed_request_state::DelayedRequest;
+use crate::api::delayed_request_state::DeletedTopic;
 use crate::api::duplicates::duplicates;
 use crate::api::metadata_wait::MetadataWaiter;
+use crate::api::reported_controller;
 use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::types::TopicId;
@@ -176,7 +177,7 @@ pub(crate) fn complete_delete(
         .map(|requested| {
             let still_exists = broker.meta.topic_by_id(requested.id).is_some();
             let code = if requested.code == ErrorCode::None && still_exists {
-                controller::write_failure_code(broker)
+                reported_controller::write_failure_code(broker)
             } else {
                 requested.code
             };

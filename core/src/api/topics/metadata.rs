@@ -11,10 +11,11 @@ use kacrab_protocol::generated::metadata_response::{
 };
 
 use crate::access::{AclResource, Operation};
+use crate::api::authorized_operations;
 use crate::api::context::RequestContext;
 use crate::api::metadata_wait::MetadataWaiter;
+use crate::api::reported_controller;
 use crate::api::state::ApiBroker;
-use crate::api::{authorized_operations, controller};
 use crate::error::ErrorCode;
 use crate::io::ConnId;
 use crate::metadata::{MetadataError, TopicImage, TopicSpec};
@@ -145,7 +146,7 @@ pub(super) fn respond(
             .meta
             .cluster_id()
             .map(|id| KafkaString::from(alloc::string::String::from(id))),
-        controller_id: controller::id(broker),
+        controller_id: reported_controller::id(broker),
         topics,
         cluster_authorized_operations: authorized_operations::if_requested(
             request.include_cluster_authorized_operations,

@@ -12,12 +12,13 @@ use kacrab_protocol::generated::create_partitions_response::CreatePartitionsTopi
 use kacrab_protocol::generated::{CreatePartitionsRequestData, CreatePartitionsResponseData};
 
 use crate::api::context::RequestContext;
-use crate::api::delayed::DelayedChange;
+use crate::api::delayed_request_state::DelayedChange;
 use crate::api::duplicates::duplicates;
 use crate::api::error_response::reject;
 use crate::api::metadata_wait::MetadataWaiter;
+use crate::api::metadata_write;
+use crate::api::reported_controller;
 use crate::api::state::ApiBroker;
-use crate::api::{controller, metadata_write};
 use crate::error::ErrorCode;
 use crate::metadata::{MetadataError, NewPartitions, PARTITIONS_PER_REQUEST_MAX};
 use crate::wire::{Request, Response};
@@ -59,7 +60,7 @@ pub(crate) fn create_partitions(
     };
     let change = DelayedChange {
         persisted: make_response(ErrorCode::None),
-        failed: make_response(controller::write_failure_code(broker)),
+        failed: make_response(reported_controller::write_failure_code(broker)),
     };
     let plans = planned.iter().filter_map(|(_, plan)| plan.as_ref().ok());
     let validate_only = request.validate_only;

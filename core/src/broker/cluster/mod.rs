@@ -4,20 +4,20 @@
 //! * The broker leads the partitions assigned by [`LeaderAssignment`](crate::cluster::LeaderAssignment) until there is a
 //!   leader with a higher epoch or the shared store rejects one of its changes. It then drops the
 //!   log and any coordinator state backed by it.
-//! * A turn counts as persisted only once its changes are confirmed ([`confirm`]). High watermarks,
+//! * A turn counts as persisted only once its changes are confirmed ([`uncommitted_turns`]). High watermarks,
 //!   coordinator state and responses wait for the confirmation, so everything this broker acts on
 //!   is in the log that the next leader starts from.
 //! * Messages for state machines on other brokers are sent as Kafka's inter-broker requests
 //!   ([`peers`]).
 
 mod become_leader;
-mod confirm;
+mod inter_broker_requests;
 mod metadata;
 mod peers;
 mod pipelining;
 mod placement;
-mod requests;
 pub(super) mod state;
+mod uncommitted_turns;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;

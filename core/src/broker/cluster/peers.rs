@@ -13,7 +13,10 @@ use kacrab_protocol::generated::{
     AddPartitionsToTxnRequestData, AddPartitionsToTxnResponseData, WriteTxnMarkersResponseData,
 };
 
-use super::requests::{MARKERS_V1, MARKERS_V2, markers_request, transaction};
+use super::inter_broker_requests::MARKERS_V1;
+use super::inter_broker_requests::MARKERS_V2;
+use super::inter_broker_requests::markers_request;
+use super::inter_broker_requests::transaction;
 use super::state::{PeerMarker, PeerRequest};
 use crate::broker::{Broker, EventSink, MarkerReply, Message, VerifyRequest};
 use crate::cluster::{ClusterOutput, NodeId, PeerError, PeerRequestId};

@@ -11,7 +11,8 @@ use bytes::Bytes;
 
 use crate::cluster::Backoff;
 use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
-use crate::cluster::chain::object::{self, ObjectHeader};
+use crate::cluster::chain::envelope;
+use crate::cluster::chain::envelope::ObjectHeader;
 use crate::time::Timestamp;
 
 /// A conditional PUT in progress.
@@ -40,7 +41,7 @@ pub(crate) enum PutStep {
 impl ConditionalPut {
     pub(crate) fn new(key: String, header: ObjectHeader, content: Vec<Bytes>) -> Self {
         let ObjectHeader { nonce, .. } = header;
-        let data = object::pack(header, content);
+        let data = envelope::pack(header, content);
         Self { key, data, nonce, verify_by_get: false, backoff: Backoff::default() }
     }
 
@@ -64,7 +65,8 @@ impl ConditionalPut {
             }
             (false, Err(_)) => self.verify_by_get = true,
             (true, Ok(BucketOutcome::Bytes(bytes))) => {
-                let own = object::unpack(&bytes).is_ok_and(|(stamp, _)| stamp.nonce == self.nonce);
+                let own =
+                    envelope::unpack(&bytes).is_ok_and(|(stamp, _)| stamp.nonce == self.nonce);
                 return if own { PutStep::Won } else { PutStep::Lost(bytes) };
             }
             (true, Ok(_)) => self.verify_by_get = false,
@@ -80,7 +82,7 @@ mod tests {
     use crate::batch::join;
     use crate::cluster::Incarnation;
     use crate::cluster::bucket::UnknownOutcome;
-    use crate::cluster::chain::object::BucketObjectKind;
+    use crate::cluster::chain::envelope::BucketObjectKind;
 
     fn new_put() -> ConditionalPut {
         ConditionalPut::new(

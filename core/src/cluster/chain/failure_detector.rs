@@ -12,7 +12,9 @@ use alloc::vec::Vec;
 
 use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
 use crate::cluster::chain::conditional_put::{ConditionalPut, PutStep};
-use crate::cluster::chain::object::{BucketObjectKind, ObjectHeader, is_seal};
+use crate::cluster::chain::envelope::BucketObjectKind;
+use crate::cluster::chain::envelope::ObjectHeader;
+use crate::cluster::chain::envelope::is_seal;
 use crate::cluster::keys::{self, JournalListing};
 use crate::cluster::{Backoff, Incarnation};
 use crate::mark;

@@ -3,6 +3,6 @@
 
 pub(super) mod changes;
 pub(super) mod conditional_put;
+pub(super) mod envelope;
 pub(super) mod failure_detector;
 pub(super) mod journal;
-pub(super) mod object;

@@ -16,7 +16,9 @@ use super::checkpoint_format::CheckpointEncoder;
 use super::image::{BucketLogImage, BucketLogImages, FlushedPrefix, LogStateRef};
 use super::remote_segment::RemoteSegmentBuilder;
 use super::size_policy::SizePolicy;
-use crate::cluster::chain::object::{self, BucketObjectKind, ObjectHeader};
+use crate::cluster::chain::envelope;
+use crate::cluster::chain::envelope::BucketObjectKind;
+use crate::cluster::chain::envelope::ObjectHeader;
 use crate::cluster::{BucketOp, Incarnation, Leadership, UploadedSegments, keys};
 use crate::partition::Partition;
 use crate::types::PartitionId;
@@ -97,7 +99,7 @@ impl BucketCheckpoint {
         }
         let header =
             ObjectHeader { kind: BucketObjectKind::Checkpoint, writer: incarnation, nonce: 0 };
-        let data = object::pack(header, encoder.finish());
+        let data = envelope::pack(header, encoder.finish());
         checkpoint.checkpoint_put =
             Some(BucketOp::Create { key: keys::checkpoint(incarnation, covers), data });
         checkpoint
@@ -139,7 +141,7 @@ impl BucketCheckpoint {
             let key = keys::log_state(leadership.partition, leadership.epoch, number);
             let header =
                 ObjectHeader { kind: BucketObjectKind::LogState, writer: Incarnation(0), nonce: 0 };
-            let data = object::pack(header, alloc::vec![log_state.encode()]);
+            let data = envelope::pack(header, alloc::vec![log_state.encode()]);
             let length =
                 u32::try_from(data.iter().map(Bytes::len).sum::<usize>()).unwrap_or(u32::MAX);
             self.unwritten.push(BucketOp::Create { key: key.clone(), data });

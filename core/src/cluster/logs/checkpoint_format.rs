@@ -22,7 +22,7 @@ use super::remote_segment::RemoteSegment;
 use crate::batch::StoredBatch;
 use crate::cluster::Leadership;
 use crate::cluster::chain::changes::{put_batch, take_batch};
-use crate::cluster::chain::object::BucketObjectKind;
+use crate::cluster::chain::envelope::BucketObjectKind;
 use crate::codec::{
     RecordDecodeError, RecordReader, put_compact_length, put_compact_nullable_string,
 };

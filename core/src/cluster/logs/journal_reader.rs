@@ -8,7 +8,9 @@ use bytes::Bytes;
 use super::checkpoint_format;
 use super::image::{BucketLogImage, BucketLogImages};
 use crate::cluster::chain::changes;
-use crate::cluster::chain::object::{self, BucketObjectKind, ObjectError};
+use crate::cluster::chain::envelope;
+use crate::cluster::chain::envelope::BucketObjectKind;
+use crate::cluster::chain::envelope::ObjectError;
 use crate::cluster::keys::{self, JournalListing};
 use crate::cluster::{Backoff, BucketOp, BucketOutcome, Incarnation, Leadership, LogChange};
 use crate::mark;
@@ -158,7 +160,7 @@ impl JournalReader {
                 (self.step, self.until) = (JournalReaderStep::Journal, self.next);
             }
             (JournalReadTarget::Checkpoint(number), BucketOutcome::Bytes(bytes)) => {
-                let (header, content) = object::unpack(&bytes)?;
+                let (header, content) = envelope::unpack(&bytes)?;
                 self.images = checkpoint_format::decode(header.kind, &content)?;
                 (self.step, self.next, self.requested) =
                     (JournalReaderStep::Journal, number, number);
@@ -178,7 +180,7 @@ impl JournalReader {
     }
 
     fn apply_object(&mut self, bytes: &Bytes) -> Result<(), ObjectError> {
-        let (header, content) = object::unpack(bytes)?;
+        let (header, content) = envelope::unpack(bytes)?;
         if header.kind == BucketObjectKind::Seal {
             self.step = JournalReaderStep::Request(JournalReadTarget::ValidateSeal);
             return Ok(());
@@ -213,7 +215,8 @@ mod tests {
     use crate::batch::join;
     use crate::cluster::SharedChange;
     use crate::cluster::chain::changes::tests::batch;
-    use crate::cluster::chain::object::{ObjectHeader, pack};
+    use crate::cluster::chain::envelope::ObjectHeader;
+    use crate::cluster::chain::envelope::pack;
     use crate::in_memory::InMemoryBucket;
     use crate::types::{PartitionId, TopicId};
 

@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 
 use crate::batch::StoredBatch;
 use crate::cluster::{BucketOp, Leadership, keys};
-use crate::file::RemoteFile;
+use crate::paths_and_regions::RemoteFile;
 use crate::types::{Offset, PartitionId};
 
 /// The metadata of a remote segment.

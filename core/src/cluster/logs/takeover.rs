@@ -11,8 +11,9 @@ use alloc::vec::Vec;
 use super::image::{BucketLogImage, LogStateRef};
 use super::journal_reader::{JournalReadTarget, JournalReader};
 use super::log_state::LogStateSnapshot;
-use crate::cluster::chain::object::{self, ObjectError};
-use crate::cluster::metadata::state::JournalSpan;
+use crate::cluster::chain::envelope;
+use crate::cluster::chain::envelope::ObjectError;
+use crate::cluster::metadata::brokers_and_leaders::JournalSpan;
 use crate::cluster::{BucketOp, BucketOutcome, Incarnation, Leadership};
 use crate::time::Timestamp;
 use crate::types::PartitionId;
@@ -136,7 +137,7 @@ impl Takeover {
                 .log_state_ref
                 .take_if(|log_state_ref| log_state_ref.position > 0)
                 .is_some();
-            let content = if is_bare { bytes } else { object::unpack(&bytes)?.1 };
+            let content = if is_bare { bytes } else { envelope::unpack(&bytes)?.1 };
             image.prefix.log_state = LogStateSnapshot::decode(&content)?;
             self.complete.push((leadership, image));
         } else {

@@ -10,8 +10,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{Membership, RetriedOpKind};
+use crate::cluster::chain::envelope::is_seal;
 use crate::cluster::chain::journal::UNCOMMITTED_MAX;
-use crate::cluster::chain::object::is_seal;
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::{BucketOp, BucketOutcome, keys};
 use crate::time::Timestamp;

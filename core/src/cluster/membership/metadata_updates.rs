@@ -7,11 +7,12 @@ use bytes::Bytes;
 
 use super::metadata_prefetch::PrefetchStage;
 use super::{MONITORED_MAX, Membership, MembershipOutput, RetriedOpKind};
+use crate::cluster::chain::envelope;
+use crate::cluster::chain::envelope::BucketObjectKind;
 use crate::cluster::chain::failure_detector::FailureDetector;
-use crate::cluster::chain::object::{self, BucketObjectKind};
+use crate::cluster::metadata::brokers_and_leaders::MetadataDelta;
 use crate::cluster::metadata::conflicts;
 use crate::cluster::metadata::entry::{self, MetadataEntry};
-use crate::cluster::metadata::state::MetadataDelta;
 use crate::cluster::metadata::writer::MetadataObject;
 use crate::cluster::{
     BrokerEndpoint, ClusterInput, Incarnation, MembershipEvent, NodeId, PartitionLeader, ProposalId,
@@ -30,7 +31,7 @@ impl Membership {
             MetadataObject::Own(writer, entries) => {
                 self.apply_entries(now, writer, &entry::encode(&entries), true);
             }
-            MetadataObject::Fetched(bytes) => match object::unpack(&bytes) {
+            MetadataObject::Fetched(bytes) => match envelope::unpack(&bytes) {
                 Ok((header, content)) if header.kind == BucketObjectKind::Metadata => {
                     self.apply_entries(now, header.writer, &content, false);
                 }

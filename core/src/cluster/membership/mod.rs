@@ -49,16 +49,16 @@ use crate::cluster::chain::journal::{BucketJournal, PendingTurn};
 use crate::cluster::logs::block_cache::RemoteBlockCache;
 use crate::cluster::logs::image::BucketLogImages;
 use crate::cluster::logs::takeover::Takeover;
+use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
 use crate::cluster::metadata::bundle::MetadataBundle;
 use crate::cluster::metadata::entry::MetadataEntry;
-use crate::cluster::metadata::state::ClusterMetadata;
 use crate::cluster::metadata::writer::MetadataChain;
 use crate::cluster::retry_queue::RetryQueue;
 use crate::cluster::{
     Backoff, BrokerRegistration, ClusterInput, ClusterOutput, ConfirmId, Incarnation, Leadership,
     MembershipEvent, NodeId, SharedChange,
 };
-use crate::ids::IdGenerator;
+use crate::id_generator::IdGenerator;
 use crate::time::{Now, Timestamp};
 
 /// The number of producer ids in a block.

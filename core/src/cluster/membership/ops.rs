@@ -8,7 +8,7 @@ use crate::cluster::chain::journal::BucketJournal;
 use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::{BucketOp, BucketOutcome, BucketResult, BucketTicket, Incarnation, keys};
-use crate::file::FilePath;
+use crate::paths_and_regions::FilePath;
 use crate::time::Timestamp;
 
 impl Membership {

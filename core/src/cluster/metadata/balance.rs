@@ -12,7 +12,8 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-use super::state::{ClusterMetadata, LiveBroker};
+use super::brokers_and_leaders::ClusterMetadata;
+use super::brokers_and_leaders::LiveBroker;
 use crate::cluster::NodeId;
 use crate::mark;
 use crate::types::PartitionId;

@@ -12,7 +12,10 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::cluster::chain::object::{self, BucketObjectKind, ObjectError, ObjectHeader};
+use crate::cluster::chain::envelope;
+use crate::cluster::chain::envelope::BucketObjectKind;
+use crate::cluster::chain::envelope::ObjectError;
+use crate::cluster::chain::envelope::ObjectHeader;
 use crate::cluster::{BucketOp, Incarnation, keys};
 use crate::codec::RecordReader;
 
@@ -40,7 +43,7 @@ impl MetadataBundle {
             let header =
                 ObjectHeader { kind: BucketObjectKind::Bundle, writer: Incarnation(0), nonce: 0 };
             let content = core::mem::take(&mut self.content).freeze();
-            let data = object::pack(header, alloc::vec![content]);
+            let data = envelope::pack(header, alloc::vec![content]);
             BucketOp::Create { key: keys::bundle(number / OBJECTS), data }
         })
     }
@@ -48,7 +51,7 @@ impl MetadataBundle {
 
 /// Decodes a bundle into the writer and the entries of each object.
 pub(crate) fn decode(bytes: &Bytes) -> Result<Vec<(Incarnation, Bytes)>, ObjectError> {
-    let (header, content) = object::unpack(bytes)?;
+    let (header, content) = envelope::unpack(bytes)?;
     if header.kind != BucketObjectKind::Bundle {
         return Err(ObjectError::Unknown);
     }

@@ -6,7 +6,7 @@ use alloc::string::String;
 
 use bytes::Bytes;
 
-use super::state::ClusterMetadata;
+use super::brokers_and_leaders::ClusterMetadata;
 use crate::metadata::records::MetadataRecord;
 
 /// Kafka's `ConfigResource.Type` for topics.

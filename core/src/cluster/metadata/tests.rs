@@ -5,9 +5,11 @@ use alloc::vec::Vec;
 use proptest::prelude::*;
 
 use super::balance::{PartitionLoads, load_change_to_report, load_changes, moves};
+use super::brokers_and_leaders::ClusterMetadata;
+use super::brokers_and_leaders::JournalSpan;
+use super::brokers_and_leaders::MetadataDelta;
 use super::conflicts::touched;
 use super::entry::MetadataEntry;
-use super::state::{ClusterMetadata, JournalSpan, MetadataDelta};
 use crate::cluster::{BrokerRegistration, Incarnation, Leadership, NodeId};
 use crate::metadata::records::MetadataRecord;
 use crate::metadata::topic_records;

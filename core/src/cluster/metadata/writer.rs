@@ -10,7 +10,8 @@ use bytes::Bytes;
 
 use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
 use crate::cluster::chain::conditional_put::{ConditionalPut, PutStep};
-use crate::cluster::chain::object::{BucketObjectKind, ObjectHeader};
+use crate::cluster::chain::envelope::BucketObjectKind;
+use crate::cluster::chain::envelope::ObjectHeader;
 use crate::cluster::metadata::entry::{self, MetadataEntry};
 use crate::cluster::{Backoff, Incarnation, keys};
 use crate::time::Timestamp;

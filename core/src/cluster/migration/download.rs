@@ -7,10 +7,11 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::batch::StoredBatch;
-use crate::cluster::chain::object;
+use crate::cluster::chain::envelope;
 use crate::cluster::logs::image::BucketLogImage;
 use crate::cluster::logs::takeover::Takeover;
-use crate::cluster::metadata::state::{ClusterMetadata, MetadataDelta};
+use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
+use crate::cluster::metadata::brokers_and_leaders::MetadataDelta;
 use crate::cluster::metadata::{bundle, entry};
 use crate::cluster::{BucketOp, BucketOutcome, Leadership, NodeId, keys};
 use crate::metadata::import::KafkaMetadata;
@@ -147,7 +148,7 @@ fn read_metadata<E: From<BucketDownloadError>>(
         let mut objects = found.and_then(|bytes| bundle::decode(&bytes).ok()).unwrap_or_default();
         if objects.is_empty() {
             let Some(bytes) = get(key.clone())? else { return Ok((state, metadata)) };
-            let (header, content) = object::unpack(&bytes).map_err(unreadable(&key))?;
+            let (header, content) = envelope::unpack(&bytes).map_err(unreadable(&key))?;
             objects.push((header.writer, content));
         }
         for (writer, content) in objects {

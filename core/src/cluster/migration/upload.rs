@@ -11,7 +11,9 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::batch::StoredBatch;
-use crate::cluster::chain::object::{self, BucketObjectKind, ObjectHeader};
+use crate::cluster::chain::envelope;
+use crate::cluster::chain::envelope::BucketObjectKind;
+use crate::cluster::chain::envelope::ObjectHeader;
 use crate::cluster::logs::checkpoint_format::CheckpointEncoder;
 use crate::cluster::logs::image::FlushedPrefix;
 use crate::cluster::logs::remote_segment::RemoteSegmentBuilder;
@@ -37,7 +39,7 @@ pub fn founding_key() -> String {
 /// Returns the nonce of the writer of the first metadata object.
 #[must_use]
 pub fn founded_by(object: &Bytes) -> Option<u128> {
-    object::unpack(object).ok().map(|(header, _)| header.nonce)
+    envelope::unpack(object).ok().map(|(header, _)| header.nonce)
 }
 
 /// An upload of logs into a bucket.
@@ -121,7 +123,7 @@ impl BucketUpload {
         ]);
         let create = |key, kind, content| BucketOp::Create {
             key,
-            data: object::pack(ObjectHeader { kind, writer: incarnation, nonce }, content),
+            data: envelope::pack(ObjectHeader { kind, writer: incarnation, nonce }, content),
         };
         [
             create(

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::MemberId;
 use super::state::ClassicGroup;
 use crate::group::ids::CONSUMER;
-use crate::group::offsets::Group;
+use crate::group::shard_state::Group;
 use crate::group::{GroupCoordinator, GroupError, GroupId, GroupState, ShardState};
 
 /// The group type of classic groups.

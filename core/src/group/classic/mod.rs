@@ -16,7 +16,7 @@ mod describe;
 mod heartbeat;
 mod join;
 mod leave;
-mod load;
+mod load_and_convert;
 mod member;
 mod rebalance;
 mod requests;

@@ -6,13 +6,14 @@ use alloc::collections::BTreeSet;
 use alloc::string::ToString;
 use alloc::sync::Arc;
 
+use super::heartbeat_messages::ConsumerHeartbeat;
+use super::heartbeat_messages::ConsumerHeartbeatReply;
 use super::member::{
     ConsumerGroupMember, ConsumerMemberMetadata, CurrentAssignment,
     LEAVE_GROUP_STATIC_MEMBER_EPOCH, without_epochs,
 };
 use super::record::{ConsumerKey, ConsumerRecord};
 use super::regex::RegexChange;
-use super::request::{ConsumerHeartbeat, ConsumerHeartbeatReply};
 use super::update::{ConsumerGroupUpdate, GroupUpdateResult, MemberTimeoutKind};
 use crate::group::{GroupCoordinator, GroupError, GroupReply, MemberId};
 use crate::io::RequestId;

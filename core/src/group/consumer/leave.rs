@@ -4,9 +4,10 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 
+use super::heartbeat_messages::ConsumerHeartbeat;
+use super::heartbeat_messages::ConsumerHeartbeatReply;
 use super::member::{AssignmentEpochs, LEAVE_GROUP_STATIC_MEMBER_EPOCH};
 use super::record::{ConsumerKey, ConsumerRecord};
-use super::request::{ConsumerHeartbeat, ConsumerHeartbeatReply};
 use super::update::{ConsumerGroupUpdate, GroupUpdateResult, LeavingMemberIds};
 use crate::group::{GroupError, GroupReply, MemberId};
 

@@ -16,19 +16,19 @@
 
 mod assign;
 mod classic_members;
-mod commit;
 mod config;
 mod consumer_protocol;
 mod describe;
 mod heartbeat;
+mod heartbeat_messages;
 mod leave;
 mod member;
 mod migration;
+mod offset_validation;
 mod persist;
 mod reconcile;
 mod record;
 mod regex;
-mod request;
 mod rollback;
 mod run_update;
 mod state;
@@ -37,17 +37,18 @@ mod target_assignment;
 #[cfg(test)]
 mod tests;
 mod timers;
-mod topics;
+mod topic_metadata;
 mod update;
 
 pub use self::config::{ConsumerConfig, GroupConfigOverrides};
 pub(super) use self::consumer_protocol::assigned_partitions;
 pub use self::describe::{DescribedConsumer, DescribedConsumerGroup};
+pub use self::heartbeat_messages::ConsumerHeartbeat;
+pub use self::heartbeat_messages::ConsumerHeartbeatReply;
 pub use self::member::PartitionsByTopicId;
 pub use self::record::ConsumerKey;
 pub(super) use self::record::ConsumerRecord;
-pub use self::request::{ConsumerHeartbeat, ConsumerHeartbeatReply};
 pub(super) use self::rollback::{RollbackState, apply};
 pub(super) use self::state::ConsumerGroup;
 pub use self::state::ConsumerState;
-pub(super) use self::topics::GroupTopicsImage;
+pub(super) use self::topic_metadata::GroupTopicsImage;

@@ -10,8 +10,8 @@ use super::rollback::{RollbackState, apply};
 use super::state::ConsumerGroup;
 use super::update::{FinishedGroupUpdate, MemberTimeoutKind, TimerChange};
 use crate::group::classic::ClassicGroup;
-use crate::group::offsets::Group;
 use crate::group::records::GroupKey;
+use crate::group::shard_state::Group;
 use crate::group::{
     AppendId, AppendPurpose, GroupCoordinator, GroupError, GroupId, GroupRecord, GroupRecordValue,
     GroupReply, InFlightAppend, MemberId, ShardState, active_group_mut,

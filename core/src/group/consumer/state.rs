@@ -12,7 +12,7 @@ use super::member::{
 };
 use super::record::{ConsumerKey, ConsumerRecord, ResolvedRegex};
 use super::subscription_counts::SubscriptionCounts;
-use super::topics::GroupTopicsImage;
+use super::topic_metadata::GroupTopicsImage;
 use crate::config::Assignors;
 use crate::group::MemberId;
 use crate::types::{TopicId, TopicName};

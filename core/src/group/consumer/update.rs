@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use super::record::{ConsumerKey, ConsumerRecord};
 use super::state::ConsumerGroup;
-use super::topics::GroupTopicsImage;
+use super::topic_metadata::GroupTopicsImage;
 use crate::group::classic::ClassicGroup;
 use crate::group::records::GroupKey;
 pub(super) use crate::group::timers::MemberTimeoutKind;
@@ -16,7 +16,7 @@ use crate::group::{
     ConsumerConfig, GroupConfig, GroupError, GroupId, GroupRecord, GroupRecordValue, GroupReply,
     MemberId,
 };
-use crate::ids::IdGenerator;
+use crate::id_generator::IdGenerator;
 use crate::time::Now;
 
 /// An update of a consumer group that is being built.

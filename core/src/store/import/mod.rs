@@ -9,11 +9,11 @@
 //!   as Apache Kafka does (`LogLoader.recoverLog`).
 
 mod copied_log;
+mod input_output;
 mod producers;
 mod segment;
 #[cfg(test)]
 mod tests;
-mod types;
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -22,9 +22,13 @@ use core::fmt;
 use bytes::Bytes;
 
 pub use self::copied_log::{CopiedLog, FileChange};
+pub use self::input_output::ImportError;
+pub use self::input_output::ImportedLog;
+pub use self::input_output::ImportedSegment;
+pub use self::input_output::KafkaLog;
+pub use self::input_output::LogFolder;
 use self::producers::ProducerStateBuilder;
 use self::segment::{IndexTrust, KafkaSegment, name, read_closed, scan_segment};
-pub use self::types::{ImportError, ImportedLog, ImportedSegment, KafkaLog, LogFolder};
 use crate::store::config::Durability;
 use crate::store::files::checkpoint::{self, LogImage, SegmentImage, SnapshotImage};
 use crate::store::files::index::FileImage;

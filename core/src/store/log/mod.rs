@@ -19,8 +19,8 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::file::RemoteFile;
 use crate::partition::AbortedTxn;
+use crate::paths_and_regions::RemoteFile;
 use crate::store::files;
 use crate::store::files::checkpoint::{LogImage, SegmentImage, SnapshotImage};
 use crate::store::log::block::LogBatch;

@@ -5,7 +5,7 @@
 
 use alloc::collections::VecDeque;
 
-use crate::file::RemoteFile;
+use crate::paths_and_regions::RemoteFile;
 use crate::types::Offset;
 
 /// Number of read positions remembered per log, so this many consumers can continue without a scan.

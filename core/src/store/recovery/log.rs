@@ -11,9 +11,10 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::direct_writes;
+use super::direct_writes::LogSuffix;
 use super::plan::{LogOrigin, LogRecoveryPlan};
 use super::recovered::{BatchSummary, RecoveredLog};
-use super::references::{self, LogSuffix};
 use super::resumable_step::{StepInterrupt, StepResults};
 use super::scan_dir::{GapPolicy, JournalBatches, ScannedLog};
 use super::segments::{finish_interrupted_cleaning, live_segments, load_segment, restore};
@@ -193,7 +194,7 @@ impl LogRecovery {
             let mut bases = Vec::new();
             let mut snapshots = Vec::new();
             if origin == LogOrigin::Journal {
-                references::remove_all_but_segments(steps, dir, &images)?;
+                direct_writes::remove_all_but_segments(steps, dir, &images)?;
             }
             let names = finish_interrupted_cleaning(steps, dir, &images)?;
             for name in &names {

@@ -21,14 +21,14 @@
 //! | its files only, and the partition is not in the metadata | anything | are left unchanged | unknown directory ([`unknown_dirs`]) |
 //! | nothing, although there is a checkpoint | | are left unchanged | unknown directory |
 
+mod checkpoint_and_journal;
+mod direct_writes;
 mod log;
 mod plan;
 pub mod recovered;
-mod references;
 mod resumable_step;
 mod scan_dir;
 mod segments;
-mod steps;
 pub(crate) mod unknown_dirs;
 mod without_checkpoint;
 
@@ -38,11 +38,11 @@ use alloc::string::String;
 
 use bytes::Bytes;
 
+pub(crate) use self::checkpoint_and_journal::RecoveryState;
+use self::checkpoint_and_journal::RecoveryStep;
 use self::log::LogRecoveryResult;
 use self::recovered::BatchSummary;
 use self::resumable_step::{StepInterrupt, StepResults};
-pub(crate) use self::steps::RecoveryState;
-use self::steps::RecoveryStep;
 use super::{FileOpPurpose, Store};
 use crate::io::{FileOp, FilePath, FileResult, IoQueue};
 use crate::mark;

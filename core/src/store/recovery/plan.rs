@@ -4,7 +4,8 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::references::{LogReferences, ReferenceChecker};
+use super::direct_writes::LogReferences;
+use super::direct_writes::ReferenceChecker;
 use crate::store::files;
 use crate::store::files::checkpoint::{CheckpointImage, LogImage};
 use crate::store::journal::frame::{JournalEntry, JournalFrame};

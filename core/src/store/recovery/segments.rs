@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::references::LogSuffix;
+use super::direct_writes::LogSuffix;
 use super::resumable_step::{StepInterrupt, StepResults};
 use crate::io::{FileOp, FilePath};
 use crate::mark;

@@ -7,7 +7,7 @@
 mod bucket_request_counts;
 mod commits;
 mod handover;
-mod records;
+mod leader_failover;
 mod topic;
 
 use std::io::Write;
@@ -62,7 +62,7 @@ impl ClusterBench {
             }
             let rows = match name {
                 "idle" => self.idle(&cluster).await?,
-                "records" => records::rows(&mut cluster).await?,
+                "records" => leader_failover::rows(&mut cluster).await?,
                 _ => handover::rows(&mut cluster).await?,
             };
             rows.iter().try_for_each(|(what, figure)| writeln!(out, "| {what} | {figure} |"))?;

@@ -6,7 +6,7 @@
 //! of others. The number of suppressed lines is logged before the next line. The debug and trace
 //! levels are not limited.
 
-mod targets;
+mod target_aliases;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -57,7 +57,7 @@ static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
 
 /// Initializes logging for this process.
 pub fn start(filter: Targets, format: LogFormat) {
-    let (filter, handle) = reload::Layer::new(targets::expand(&filter));
+    let (filter, handle) = reload::Layer::new(target_aliases::expand(&filter));
     // A second call panics in `init` below, so the result does not matter.
     let _ = FILTER.set(handle);
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_target(false);
@@ -96,7 +96,7 @@ pub(crate) fn set(levels: &LogLevels) {
     let targets = Targets::new()
         .with_default(of(ROOT_LOGGER))
         .with_targets(parts.map(|logger| (logger, of(logger))));
-    match filter.reload(targets::expand(&targets)) {
+    match filter.reload(target_aliases::expand(&targets)) {
         Ok(()) => tracing::info!("updated the log levels"),
         Err(error) => {
             tracing::error!(%error, "failed to update the log levels; keeping the previous levels");

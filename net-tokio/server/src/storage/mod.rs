@@ -7,10 +7,10 @@ mod disk;
 pub(crate) mod disk_usage;
 pub(crate) mod file_regions;
 mod handle_cache;
+mod in_memory_disk;
 mod io_hints;
 mod kafka_dir;
 mod kafka_lock;
-mod memory;
 mod sync_all;
 mod sync_file_range;
 mod write_back;
@@ -24,11 +24,13 @@ use verdict_core::io::{FileOp, FileRegion, FileResult};
 pub use self::cache_dir::MOVED_MARKER_FILE;
 pub use self::cache_dir::is_cache_dir as is_cache;
 pub use self::disk::{DataDir, DataDirError, DiskFiles};
+pub use self::in_memory_disk::MemoryDisk;
+pub use self::in_memory_disk::MemoryFiles;
+pub use self::in_memory_disk::PowerLoss;
 pub use self::io_hints::IoHints;
 pub(crate) use self::io_hints::{LARGE_CHUNK_BYTES, WriteBackPolicy};
 pub use self::kafka_dir::{UNFINISHED_IMPORT, is_verdict_dir};
 pub use self::kafka_lock::{LockKind, try_kafka_lock};
-pub use self::memory::{MemoryDisk, MemoryFiles, PowerLoss};
 
 /// Performs file operations. Several I/O workers call it concurrently.
 pub trait FileSystem: Send + Sync + 'static {

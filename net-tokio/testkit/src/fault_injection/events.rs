@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::message::MessageAttributes;
+use super::message_attributes::MessageAttributes;
 
 /// The maximum number of retained events. The oldest are discarded first.
 const RETAINED_MAX: usize = 500_000;

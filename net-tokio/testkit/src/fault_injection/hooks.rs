@@ -14,7 +14,7 @@ use verdict_server::hooks::{
     ClockOffset, Disposition, HookFuture, Hooks, InterceptedRequest, ResponseHook,
 };
 
-use super::message::MessageAttributes;
+use super::message_attributes::MessageAttributes;
 use super::parse::{FaultAction, Trigger};
 use super::{Event, FaultInjector, INJECTOR_CLIENT_ID, RequestInfo, mark_subscriber};
 

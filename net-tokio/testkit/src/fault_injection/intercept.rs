@@ -8,7 +8,8 @@ use verdict_server::hooks::Disposition;
 
 use super::FaultInjector;
 use super::events::{Event, RequestInfo};
-use super::message::{MessageAttributes, MessageDirection};
+use super::message_attributes::MessageAttributes;
+use super::message_attributes::MessageDirection;
 use super::parse::FaultAction;
 
 impl FaultInjector {

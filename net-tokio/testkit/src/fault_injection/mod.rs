@@ -17,7 +17,7 @@ mod history;
 mod hooks;
 mod intercept;
 mod mark_subscriber;
-mod message;
+mod message_attributes;
 mod parse;
 mod state;
 mod supervisor;

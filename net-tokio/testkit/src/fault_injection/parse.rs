@@ -11,7 +11,8 @@ use verdict_core::wire::{APIS, code_name};
 
 use super::JUMP_MAX;
 use super::fault::{At, BadFault};
-use super::message::{MessageAttributes, MessageDirection};
+use super::message_attributes::MessageAttributes;
+use super::message_attributes::MessageDirection;
 
 /// The downtime after a `crash` action that specifies none.
 const DEFAULT_DOWNTIME: Duration = Duration::from_millis(50);

@@ -6,8 +6,8 @@
 //! expose a bug, and then random combinations of faults ([`search`]). After each run, the topics
 //! are checked for exactly-once processing ([`crate::exactly_once_check`]).
 
+mod descriptions;
 mod fault_points;
-mod messages;
 mod plan;
 mod run;
 mod schedule;

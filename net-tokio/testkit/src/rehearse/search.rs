@@ -10,8 +10,8 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use verdict_server::lifecycle::LifecycleState;
 
+use super::descriptions;
 use super::fault_points::points;
-use super::messages;
 use super::plan::RehearsalPlan;
 use super::run::{RunError, RunOutcome, RunResult, run};
 use super::schedule::Schedule;
@@ -136,7 +136,7 @@ impl Rehearsal {
                 .await?;
         (self.on_progress)(&format!("run without faults: {:.1} s", result.duration.as_secs_f64()));
         if result.outcome != RunOutcome::Passed {
-            let description = messages::describe_outcome(&result.outcome, &Schedule::default());
+            let description = descriptions::describe_outcome(&result.outcome, &Schedule::default());
             let description = format!(
                 "the run without faults failed: {description}\n{}",
                 result.read_output_tail
@@ -182,7 +182,7 @@ impl Rehearsal {
         report.is_stopped = self.is_stopped();
         let status = found.len();
         report.findings.extend(found.into_iter().next().map(|outcome| {
-            let description = messages::describe_outcome(&outcome, schedule);
+            let description = descriptions::describe_outcome(&outcome, schedule);
             let description = format!("{description} (in {status} of {} runs)", report.runs - 1);
             RehearsalViolation { outcome, description, file: PathBuf::new() }
         }));
@@ -203,12 +203,16 @@ impl Rehearsal {
     }
 
     fn report_progress(&self, report: &RehearsalReport, schedule: &Schedule, result: &RunResult) {
-        let faults: Vec<String> = schedule.faults.iter().map(messages::describe_fault).collect();
+        let faults: Vec<String> =
+            schedule.faults.iter().map(descriptions::describe_fault).collect();
         let status = match (&result.outcome, result.all_fired) {
             (RunOutcome::Passed, true) => "ok".to_owned(),
             (RunOutcome::Passed, false) => "ok, but not all faults fired".to_owned(),
             (outcome, _) => {
-                format!("VIOLATION: {}", messages::describe_outcome(outcome, &Schedule::default()))
+                format!(
+                    "VIOLATION: {}",
+                    descriptions::describe_outcome(outcome, &Schedule::default())
+                )
             }
         };
         let (runs, seconds) = (report.runs, result.duration.as_secs_f64());

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use verdict_page::{LaneId, LaneKind, PartitionOffsets, StepId, StepKind, Timeline, render};
 
-use super::messages;
+use super::descriptions;
 use super::run::{RunOutcome, RunResult};
 use super::schedule::Schedule;
 use crate::fault_injection::{Event, RequestInfo, TimedEvent};
@@ -103,7 +103,7 @@ impl TimelineBuilder {
                 let at = usize::try_from(*fault).unwrap_or_default().checked_sub(1);
                 let fault = at.and_then(|at| schedule.faults.get(at));
                 let text =
-                    fault.map_or_else(|| "injected fault".to_owned(), messages::describe_fault);
+                    fault.map_or_else(|| "injected fault".to_owned(), descriptions::describe_fault);
                 let step = self.timeline.note(at_us, broker, StepKind::Fault, text);
                 self.first_fault.get_or_insert(step);
             }

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::descriptions;
 use super::run::{RunOutcome, RunResult};
 use super::schedule::Schedule;
 use super::search::{Baseline, REPRODUCTION_RUNS, Rehearsal};
-use super::{messages, timeline};
+use super::timeline;
 use crate::exactly_once_check::Mismatch;
 
 /// A failure of the rehearsed program.
@@ -60,7 +61,7 @@ impl Rehearsal {
             reproduced += u32::from(is_same_failure(&rerun.outcome, &result.outcome));
             tries += 1;
         }
-        let description = messages::describe_outcome(&result.outcome, &schedule);
+        let description = descriptions::describe_outcome(&result.outcome, &schedule);
         schedule.title.clone_from(&description);
         schedule.came_in = Some((reproduced, tries));
         schedule.command.clone_from(&self.plan.command);

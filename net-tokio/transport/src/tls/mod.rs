@@ -6,6 +6,7 @@
 //! Certificates are reloaded when their files change ([`ListenerTls::refresh`]). Existing connections are
 //! not affected.
 
+mod certificate_selection;
 mod client_verifier;
 mod config;
 mod connector;
@@ -13,14 +14,13 @@ mod distinguished_name;
 mod error;
 mod expiry;
 mod https;
-mod identity;
 mod jks;
 mod keystores;
 mod pem;
-mod signature;
 mod store_source;
 #[cfg(test)]
 mod tests;
+mod token_signature;
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -30,13 +30,13 @@ use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
+use self::certificate_selection::CertificateResolver;
 use self::client_verifier::ClientVerifier;
 use self::config::{ClientAuth, TlsProperties};
 pub use self::connector::client;
 pub(crate) use self::https::{TrustRoots, get};
-use self::identity::CertificateResolver;
-pub(crate) use self::signature::PublicKey;
 use self::store_source::{FileStamp, StoreSource};
+pub(crate) use self::token_signature::PublicKey;
 use crate::config_error::InvalidConfig;
 use crate::listeners::SecurityProtocol;
 use crate::properties::PropertyScope;

@@ -19,17 +19,18 @@
 //!   partition from start to end at both isolation levels. These fetches are marked as final.
 
 mod batches;
-mod filter;
 mod json;
 mod keys;
 mod power_loss;
+mod read_committed_filter;
 
 use serde::{Deserialize, Serialize};
 
 pub use self::batches::{BatchKind, ObservedBatch, parse_batches};
-pub use self::filter::{DeliveredRecord, deliver};
 pub use self::json::HistoryParseError;
 pub use self::keys::{is_tombstone, key_of};
+pub use self::read_committed_filter::DeliveredRecord;
+pub use self::read_committed_filter::deliver;
 #[deprecated]
 #[doc(hidden)]
 pub use crate::compat::history::*;

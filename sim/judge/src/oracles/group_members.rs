@@ -17,7 +17,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
 
 /// Checks groups that use only the classic protocol: a partition has one owner per generation, and
 /// generations never decrease. A group that changes protocol restarts its generations, so
-/// [`super::ownership`] checks it instead. Returns all groups that have members.
+/// [`super::group_partition_ownership`] checks it instead. Returns all groups that have members.
 fn check_owners(index: &HistoryIndex<'_>, violations: &mut Violations) -> BTreeSet<u16> {
     let entries = &index.history.entries;
     let consumers: BTreeSet<u16> =

@@ -44,13 +44,13 @@ mod fence;
 mod file_regions;
 mod group_members;
 mod group_offsets;
+mod group_partition_ownership;
 mod history_index;
 mod internal_records;
 mod leader_epochs;
 mod liveness;
 mod lso;
 mod order;
-mod ownership;
 mod shadow_recovery;
 mod spurious_errors;
 #[deprecated]
@@ -152,7 +152,7 @@ pub fn check_history(history: &History) -> Vec<Violation> {
     fence::check(&index, &mut violations);
     group_offsets::check(&index, &mut violations);
     group_members::check(&index, &mut violations);
-    ownership::check(&index, &mut violations);
+    group_partition_ownership::check(&index, &mut violations);
     shadow_recovery::check(&index, &mut violations);
     spurious_errors::check(&index, &mut violations);
     two_phase::check(&index, &mut violations);

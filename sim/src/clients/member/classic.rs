@@ -6,12 +6,12 @@ use verdict_core::wire::{Request, Response};
 use super::classic_requests::{assign_round_robin, decode_assignment};
 use super::{JoinStage, Member, classic_requests as ask, membership};
 use crate::choices::{Choices, Label};
+use crate::clients::connections::ClientCall;
 use crate::clients::error_codes::{
     COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, FENCED_INSTANCE_ID,
     GROUP_MAX_SIZE_REACHED, ILLEGAL_GENERATION, MEMBER_ID_REQUIRED, NONE, NOT_COORDINATOR,
     REBALANCE_IN_PROGRESS, UNKNOWN_MEMBER_ID,
 };
-use crate::clients::session::ClientCall;
 use crate::env::Env;
 use crate::history::Event;
 

@@ -6,9 +6,10 @@ use verdict_core::wire::{
     Request, TxnOffsetCommitPartition, TxnOffsetCommitRequest, TxnOffsetCommitTopic,
 };
 
+use crate::client_requests::ProducerIdAndEpoch;
+use crate::client_requests::text;
 use crate::clients::TOPIC;
 use crate::history::PartitionNumber;
-use crate::requests::{ProducerIdAndEpoch, text};
 
 /// The name of the only assignor.
 const PROTOCOL: &str = "spread";

@@ -7,9 +7,10 @@ use verdict_core::types::TopicId;
 use verdict_core::wire::{Request, Response};
 
 use super::classic_requests::MemberIdentity;
+use crate::client_requests::offset_fetch_of;
+use crate::client_requests::text;
 use crate::clients::{SIDE_TOPIC, TOPIC, metadata};
 use crate::history::PartitionNumber;
-use crate::requests::{offset_fetch_of, text};
 
 /// Partitions by topic ID.
 pub(super) type PartitionsByTopic = BTreeMap<TopicId, BTreeSet<i32>>;

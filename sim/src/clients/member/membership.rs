@@ -4,10 +4,10 @@ use verdict_core::wire::Response;
 
 use super::{JoinStage, Member, classic, consumer};
 use crate::choices::{Choices, Label};
+use crate::clients::connections::ClientCall;
 use crate::clients::error_codes::{
     COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR,
 };
-use crate::clients::session::ClientCall;
 use crate::env::Env;
 use crate::history::{Event, GroupProtocol, PartitionNumber};
 

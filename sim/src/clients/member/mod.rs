@@ -31,13 +31,13 @@ use self::consumer::ConsumerProtocolState;
 use self::membership::GroupCall;
 pub use self::script::MemberScript;
 use self::transform::{TransformCall, TransformTxn};
+use super::connections::ClientSession;
 use super::error_codes::is_outcome_unknown;
-use super::session::ClientSession;
 use super::{ProducerKind, code_of};
 use crate::choices::{Choices, Label};
+use crate::client_requests::ProducerIdAndEpoch;
 use crate::env::Env;
 use crate::history::{ClientId, GroupProtocol, PartitionNumber};
-use crate::requests::ProducerIdAndEpoch;
 
 /// The configuration of a simulated group member.
 #[derive(Clone, Debug)]

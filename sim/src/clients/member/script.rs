@@ -2,7 +2,7 @@
 //! and may then start again.
 
 use super::{JoinStage, Member};
-use crate::clients::ops::OpError;
+use crate::clients::producer_ops::OpError;
 use crate::env::Env;
 
 /// The way in which a member stops.

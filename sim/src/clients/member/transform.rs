@@ -6,21 +6,28 @@ use super::classic_requests::MemberIdentity;
 use super::consumer_requests::{topic_id, topic_metadata};
 use super::{JoinStage, Member, classic_requests as ask};
 use crate::choices::{Choices, Label};
+use crate::client_requests::ProducerIdAndEpoch;
+use crate::client_requests::add_offsets;
+use crate::client_requests::add_partition;
+use crate::client_requests::base_offset;
+use crate::client_requests::end_txn;
+use crate::client_requests::fetched_offset;
+use crate::client_requests::find_coordinator;
+use crate::client_requests::init_producer_id;
+use crate::client_requests::listed_offset;
+use crate::client_requests::offset_fetch;
+use crate::client_requests::produce;
 use crate::clients::admin::list_offsets;
+use crate::clients::connections::ClientCall;
 use crate::clients::error_codes::{
     DUPLICATE_SEQUENCE_NUMBER, ErrorReaction, NONE, OFFSET_OUT_OF_RANGE, ProducerApi,
     STALE_MEMBER_EPOCH, UNKNOWN_MEMBER_ID, react,
 };
 use crate::clients::fetching::{fetch, read_fetch};
 use crate::clients::records::{BatchProducer, batch, validated};
-use crate::clients::session::ClientCall;
 use crate::clients::{ProducerKind, TOPIC};
 use crate::env::Env;
 use crate::history::{Event, GroupProtocol, OpOutcome, PartitionNumber, TxnNumber, deliver};
-use crate::requests::{
-    ProducerIdAndEpoch, add_offsets, add_partition, base_offset, end_txn, fetched_offset,
-    find_coordinator, init_producer_id, listed_offset, offset_fetch, produce,
-};
 
 /// The purpose of a request. The number after a partition is the assignment under which the request
 /// was sent.

@@ -15,16 +15,17 @@ use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
 
 use super::code_of;
+use super::connections::ClientCall;
+use super::connections::ClientSession;
 use super::error_codes::{
     DUPLICATE_SEQUENCE_NUMBER, ErrorReaction, NONE, OUT_OF_ORDER_SEQUENCE_NUMBER, ProducerApi,
     is_outcome_unknown, react,
 };
-use super::ops::ClientOp;
-use super::session::{ClientCall, ClientSession};
+use super::producer_ops::ClientOp;
 use crate::choices::{Choices, Label};
+use crate::client_requests::ProducerIdAndEpoch;
 use crate::env::Env;
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber, TxnNumber};
-use crate::requests::ProducerIdAndEpoch;
 
 /// The kind of producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -3,11 +3,13 @@
 use verdict_core::wire::Response;
 
 use super::{Producer, ProducerCall, ProducerKind};
-use crate::clients::ops::ClientOp;
-use crate::clients::session::ClientCall;
+use crate::client_requests::ProducerIdAndEpoch;
+use crate::client_requests::base_offset;
+use crate::client_requests::coordinator_epoch;
+use crate::clients::connections::ClientCall;
+use crate::clients::producer_ops::ClientOp;
 use crate::env::Env;
 use crate::history::{Event, OpOutcome};
-use crate::requests::{ProducerIdAndEpoch, base_offset, coordinator_epoch};
 
 /// The coordinator epoch of a producer for which no marker has been written.
 pub(super) const NO_COORDINATOR_EPOCH: i32 = 0;

@@ -2,13 +2,13 @@
 
 use super::responses::NO_COORDINATOR_EPOCH;
 use super::{LivenessCheck, MAX_RESTARTS, OpenTransaction, Producer, ProducerCall, ProducerKind};
+use crate::client_requests as ask;
+use crate::client_requests::ProducerIdAndEpoch;
 use crate::clients::SIDE_TOPIC;
-use crate::clients::ops::ClientOp;
+use crate::clients::producer_ops::ClientOp;
 use crate::clients::records::{BatchProducer, batch, validated};
 use crate::env::Env;
 use crate::history::{Event, PartitionNumber};
-use crate::requests as ask;
-use crate::requests::ProducerIdAndEpoch;
 
 /// Longer than the producer ID expiration in worlds where producers expire during a run.
 const LONG_SLEEP_US: u64 = 16_000_000;

@@ -10,9 +10,10 @@ use verdict_core::wire::{Request, Response};
 
 use super::{GROUP, TRANSACTIONAL_ID};
 use crate::choices::{Choices, Label};
+use crate::client_requests::find_coordinator;
+use crate::client_requests::metadata;
 use crate::env::Env;
 use crate::history::ClientId;
-use crate::requests::{find_coordinator, metadata};
 
 /// The timeout of a lookup, in microseconds.
 const LOOKUP_TIMEOUT_US: u64 = 500_000;

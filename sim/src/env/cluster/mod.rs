@@ -36,8 +36,10 @@ use self::stale_responses::StaleResponseTracker;
 use super::Env;
 use super::event_queue::ScheduledEvent;
 use crate::choices::{Choices, Fault, Label};
+use crate::client_requests::SIDE_PARTS;
+use crate::client_requests::SIDE_TOPIC;
+use crate::client_requests::TOPIC;
 use crate::history::PartitionNumber;
-use crate::requests::{SIDE_PARTS, SIDE_TOPIC, TOPIC};
 
 /// The timeout of an inter-broker request, in microseconds.
 const PEER_TIMEOUT_US: u64 = 1_000_000;

@@ -11,8 +11,8 @@ use verdict_core::types::PartitionId;
 use verdict_core::wire::Request;
 
 use super::{SimCluster, TRANSACTIONAL_ID};
+use crate::client_requests::RequestKey;
 use crate::env::Env;
-use crate::requests::RequestKey;
 
 /// The leaderships that a response depends on.
 #[derive(Clone, Copy, Debug)]

@@ -23,13 +23,14 @@ use super::plan::set_property;
 use super::power_loss::TurnTracker;
 use super::{file_regions, shadow_recovery};
 use crate::choices::{Choices, Fault, Label};
+use crate::client_requests::RequestKey;
+use crate::client_requests::is_safe_when_late;
 use crate::disk::{SimDisk, op_name, op_path};
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::scripted_faults::{DiskDamage, FaultAction};
 use crate::env::{EPOCH_MS, Env};
 use crate::history::Event;
 use crate::marks;
-use crate::requests::{RequestKey, is_safe_when_late};
 use crate::timeline::display::{api_name, response_hash_inputs};
 use crate::trace::{TraceEventKind, hash_bytes};
 

@@ -23,7 +23,7 @@ mod imports;
 mod logs;
 mod metrics;
 mod offsets;
-mod records;
+mod record_validation;
 mod request_helpers;
 mod storage_model;
 mod transactions;
@@ -70,8 +70,8 @@ const BROKER_CHECKS: [(&str, BrokerCheck); 21] = [
         "group protocol migration of static members",
         group_migration::static_members::rolling_migration,
     ),
-    ("record validation", records::validation),
-    ("log compaction scheduling", records::compaction_schedule),
+    ("record validation", record_validation::validation),
+    ("log compaction scheduling", record_validation::compaction_schedule),
     ("producer epoch exhaustion", transactions::epoch_exhaustion::epoch_exhaustion),
 ];
 

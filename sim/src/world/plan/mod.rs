@@ -1,7 +1,7 @@
 //! Generates the plan of a world: broker configuration, clients and their steps, and fault rates.
 
-mod durability;
 mod group;
+mod os_durability;
 pub(crate) mod removals;
 pub(crate) mod restart_config;
 pub(crate) mod size;
@@ -9,8 +9,8 @@ mod two_phase;
 
 use verdict_core::config::BrokerConfig;
 
-use self::durability::draw_durability;
 use self::group::GroupPlan;
+use self::os_durability::draw_durability;
 use self::restart_config::{draw_restart_overrides, is_restart_override};
 use self::size::{SizeRanges, WorldOverrides, WorldSize, draw_in_range};
 use self::two_phase::{draw_levels, draw_two_phase};

@@ -4,16 +4,26 @@
 
 use alloc::vec::Vec;
 
+use super::add_partitions;
+use super::classic_groups;
+use super::consumer_groups;
 use super::context::RequestContext;
-use super::delayed::DelayedRequest;
+use super::delayed_request_state::DelayedRequest;
+use super::delete_records;
+use super::dispatch;
+use super::fetch;
+use super::group_admin;
+use super::list_offsets;
 use super::metadata_wait::{MetadataWaiter, WaiterAction};
+use super::metadata_write;
+use super::offsets;
+use super::produce;
 use super::purgatory::ReadTarget;
 use super::state::{ApiBroker, ApiState};
-use super::{
-    add_partitions, consumer_groups, delete_records, dispatch, fetch, group_admin, groups,
-    list_offsets, metadata_write, offsets, produce, topics, transactions, txn_offsets,
-    write_txn_markers,
-};
+use super::topics;
+use super::transactions;
+use super::txn_offsets;
+use super::write_txn_markers;
 use crate::broker::{BrokerEvent, EventSink};
 use crate::error::ErrorCode;
 use crate::group::GroupReply;
@@ -129,11 +139,13 @@ fn on_group_reply(broker: &mut ApiBroker, request: RequestId, reply: GroupReply)
             txn_offsets::commit_response(&context, *commit, &results)
         }
         (DelayedRequest::JoinGroup, GroupReply::Join(reply)) => {
-            groups::join_response(context.version, *reply)
+            classic_groups::join_response(context.version, *reply)
         }
-        (DelayedRequest::SyncGroup, GroupReply::Sync(result)) => groups::sync_response(result),
+        (DelayedRequest::SyncGroup, GroupReply::Sync(result)) => {
+            classic_groups::sync_response(result)
+        }
         (DelayedRequest::LeaveGroup, GroupReply::Leave(reply)) => {
-            groups::leave_response(context.version, &reply)
+            classic_groups::leave_response(context.version, &reply)
         }
         (DelayedRequest::ConsumerGroupHeartbeat, GroupReply::ConsumerHeartbeat(result)) => {
             consumer_groups::heartbeat_response(*result)

@@ -12,10 +12,11 @@ use kacrab_protocol::generated::find_coordinator_response::{
 };
 use kacrab_protocol::generated::{DescribeClusterRequestData, FindCoordinatorRequestData};
 
+use super::authorized_operations;
 use super::context::RequestContext;
 use super::metadata_wait::MetadataWaiter;
+use super::reported_controller;
 use super::state::ApiBroker;
-use super::{authorized_operations, controller};
 use crate::cluster::BrokerEndpoint;
 use crate::error::ErrorCode;
 use crate::types::{CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, TopicName, TopicPartition};
@@ -149,7 +150,7 @@ pub(crate) fn describe(
     let data = DescribeClusterResponseData {
         endpoint_type: BROKERS,
         cluster_id: KafkaString::from(String::from(broker.meta.cluster_id().unwrap_or(""))),
-        controller_id: controller::id(broker),
+        controller_id: reported_controller::id(broker),
         brokers: broker
             .members()
             .into_iter()

@@ -9,9 +9,9 @@ use alloc::vec::Vec;
 
 use bytes::{Bytes, BytesMut};
 
+use super::direct_writes::ReferenceChecker;
 use super::log::LogRecovery;
 use super::plan::{self, LogOrigin, LogRecoveryPlan};
-use super::references::ReferenceChecker;
 use super::resumable_step::{StepInterrupt, StepResults};
 use super::unknown_dirs;
 use crate::io::{FileOp, FilePath};

@@ -17,8 +17,8 @@ use verdict_core::wire::{Request, Response};
 
 use super::sample::RunSample;
 use super::setup::{create_topic, find_group_coordinator};
-use super::workload::RunContext;
 use crate::connection::{BlockingConnection, ConnectionError, check, retry};
+use crate::run_context::RunContext;
 
 /// The last versions in which a member can join without first obtaining a member id.
 const JOIN_GROUP: i16 = 3;

@@ -17,10 +17,11 @@ use kacrab_protocol::generated::{
 };
 
 use super::context::RequestContext;
-use super::delayed::DelayedChange;
+use super::delayed_request_state::DelayedChange;
 use super::metadata_wait::MetadataWaiter;
+use super::metadata_write;
+use super::reported_controller;
 use super::state::ApiBroker;
-use super::{controller, metadata_write};
 use crate::cluster::BrokerEndpoint;
 use crate::error::ErrorCode;
 use crate::metadata::{SUPPORTED_FEATURES, TRANSACTION_VERSION};
@@ -101,7 +102,7 @@ fn quorum_partition(broker: &ApiBroker, version: i16) -> PartitionData {
         ..Default::default()
     };
     PartitionData {
-        leader_id: controller::id(broker),
+        leader_id: reported_controller::id(broker),
         leader_epoch: broker.meta.leader_epoch(),
         high_watermark,
         current_voters: broker.members().iter().map(voter).collect(),
@@ -154,7 +155,7 @@ pub(crate) fn update_features(
     };
     let change = DelayedChange {
         persisted: make_response(code),
-        failed: make_response(controller::write_failure_code(broker)),
+        failed: make_response(reported_controller::write_failure_code(broker)),
     };
     let records = if request.validate_only { Vec::new() } else { records };
     metadata_write::append(broker, context, records, change);

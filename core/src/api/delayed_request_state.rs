@@ -10,9 +10,9 @@ use alloc::vec::Vec;
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
 
-use super::fetch::delayed::DelayedFetch;
-use super::list_offsets::delayed::DelayedListOffsets;
-use super::produce::delayed::DelayedProduce;
+use super::fetch::partition_state::DelayedFetch;
+use super::list_offsets::partition_state::DelayedListOffsets;
+use super::produce::partition_state::DelayedProduce;
 use crate::error::ErrorCode;
 use crate::group::{GroupError, GroupId, OffsetCommit, TxnOffsets};
 use crate::metadata::{MetadataError, TopicPlan};

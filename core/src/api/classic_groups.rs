@@ -18,7 +18,7 @@ use kacrab_protocol::generated::{
 };
 
 use super::context::RequestContext;
-use super::delayed::DelayedRequest;
+use super::delayed_request_state::DelayedRequest;
 use super::offsets::optional_str;
 use super::state::ApiBroker;
 use crate::error::ErrorCode;

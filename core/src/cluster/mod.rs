@@ -209,7 +209,7 @@ pub struct PeerRequestId(pub u64);
 pub enum PeerError {
     /// The connection was lost, or `request.timeout.ms` passed. The request may have been
     /// applied, or may still arrive.
-    #[error("connection lost or request timed out")]
+    #[error("no response from the other broker: the connection was lost or the request timed out")]
     Disconnected,
     /// The broker does not support this request version. Nothing was applied.
     #[error("unsupported request version")]

@@ -13,7 +13,7 @@ pub enum LifecycleState {
     Kill,
 }
 
-/// Waits until the state is `least` or later. Never returns if the sender is dropped before then.
+/// Waits until the state is `target` or later. Never returns if the sender is dropped before then.
 pub async fn reached(phase: &mut watch::Receiver<LifecycleState>, target: LifecycleState) {
     if phase.wait_for(|phase| *phase >= target).await.is_err() {
         std::future::pending::<()>().await;

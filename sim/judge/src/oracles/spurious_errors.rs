@@ -50,7 +50,7 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                     tracker.unacknowledged.entry(key).or_default().remove(&app);
                 }
             }
-            // The client is not notified of the change and may still be at epoch 0 (seed 39265).
+            // The client is not notified of the change and may still be at epoch 0.
             Event::EpochMoved { id, pid, .. } => {
                 tracker.near_exhaustion.insert((id, pid));
             }

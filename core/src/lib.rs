@@ -41,6 +41,7 @@ pub mod cluster;
 pub mod codec;
 mod compat;
 pub mod config;
+pub mod damage;
 pub mod error;
 mod error_codes;
 pub mod group;

@@ -1,0 +1,70 @@
+//! The results of `verdict check` and `verdict repair`, for data directories and buckets alike.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use super::Damage;
+use crate::types::{Offset, ProducerId, TopicPartition};
+
+/// The progress of a check, a repair, a backup or a restore.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// The bytes processed so far.
+    pub done_bytes: u64,
+    /// The bytes to process in total, as far as they are known.
+    pub total_bytes: u64,
+}
+
+/// The result of a check.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CheckReport {
+    /// Everything that is corrupt or missing.
+    pub damage: Vec<Damage>,
+    /// The number of partitions that were verified.
+    pub partitions: u64,
+    /// The bytes of record batches that were verified.
+    pub verified_bytes: u64,
+}
+
+/// What a repair does, and what remains lost afterwards.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RepairReport {
+    /// The damage that was found.
+    pub damage: Vec<Damage>,
+    /// The changes, each as an imperative sentence such as "rewrite orders-0/…".
+    pub actions: Vec<String>,
+    /// The offsets that become a gap in their partition.
+    pub lost: Vec<LostRecords>,
+    /// The transactions that may have had records or their marker at those offsets.
+    pub transactions: Vec<AffectedTransaction>,
+    /// The damage that only a backup can repair. If there is any, the repair changes nothing.
+    pub unrepairable: Vec<Damage>,
+}
+
+/// Offsets whose records are lost.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LostRecords {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The offsets. They are never assigned again.
+    pub offsets: Range<Offset>,
+    /// Whether the offsets are known to have been assigned. If not, they are skipped as a
+    /// precaution.
+    pub is_certain: bool,
+}
+
+/// A transaction that may be incomplete after a repair.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AffectedTransaction {
+    /// The partition in which it may have lost batches.
+    pub partition: TopicPartition,
+    /// Its producer id.
+    pub producer_id: ProducerId,
+    /// The offsets from its first known batch to its marker, or to the end of the log.
+    pub offsets: Range<Offset>,
+    /// Whether `read_committed` consumers see its remaining records.
+    pub is_visible: bool,
+}

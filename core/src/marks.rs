@@ -170,6 +170,16 @@ marks! {
     /// The last frame of a journal file was torn, stale or foreign, so the scan stopped before the
     /// end of the file.
     JournalTornTail = "store.journal.torn_tail",
+    /// Recovery rebuilt corrupt journal frames from the segments.
+    JournalRebuilt = "store.journal.rebuilt",
+    /// Recovery discarded an incomplete write at the end of the journal.
+    JournalTailDiscarded = "store.journal.tail_discarded",
+    /// The disk was full at startup, so the store appended to the recovered journal.
+    JournalResumed = "store.journal.resumed",
+    /// A damaged part of a segment was restored from the journal or the metadata copy.
+    SegmentRestored = "store.segment.restored",
+    /// The scrubber completed a pass over all logs.
+    ScrubCompleted = "store.scrub.completed",
     /// The journal switched to its other file.
     JournalSwitched = "store.journal.switched",
     /// Both journal files are full, so turns wait for a checkpoint.

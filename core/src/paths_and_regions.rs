@@ -10,7 +10,21 @@ use crate::types::Offset;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FilePath(Arc<str>);
 
+/// The prefix that marks a file path as an object key.
+pub(crate) const OBJECT_PREFIX: &str = "bucket://";
+
 impl FilePath {
+    /// Returns whether the path names an object in the bucket.
+    pub(crate) fn is_object(&self) -> bool {
+        self.0.starts_with(OBJECT_PREFIX)
+    }
+
+    /// Returns the path of a file, or the key of an object, as an operator would look it up.
+    pub(crate) fn display_name(&self) -> &str {
+        let object = self.0.strip_prefix(OBJECT_PREFIX).and_then(|rest| rest.rsplit_once('#'));
+        object.map_or(&self.0, |(key, _)| key)
+    }
+
     /// Returns the path as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {

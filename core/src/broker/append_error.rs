@@ -10,6 +10,8 @@ use crate::partition::AppendError;
 pub(crate) enum AppendRejection {
     /// This broker has no open log for the partition: [`ErrorCode::NotLeaderOrFollower`].
     NotLeader,
+    /// The disk is full: [`ErrorCode::KafkaStorageError`].
+    DiskFull,
     /// The partition rejected the append.
     Partition(AppendError),
 }
@@ -18,6 +20,7 @@ impl From<&AppendRejection> for ErrorCode {
     fn from(rejection: &AppendRejection) -> Self {
         match rejection {
             AppendRejection::NotLeader => Self::NotLeaderOrFollower,
+            AppendRejection::DiskFull => Self::KafkaStorageError,
             AppendRejection::Partition(error) => error.into(),
         }
     }
@@ -28,6 +31,7 @@ impl AppendRejection {
     pub(crate) fn message(&self) -> String {
         match self {
             Self::NotLeader => "this node does not lead the partition".into(),
+            Self::DiskFull => "the disk is full".into(),
             Self::Partition(error) => alloc::format!("{error}"),
         }
     }

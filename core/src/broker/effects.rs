@@ -36,6 +36,9 @@ impl<L: EventSink> Broker<L> {
     fn process_one_effect(&mut self) -> bool {
         if let Some(event) = self.store.poll_event() {
             self.store_event(event);
+        } else if let Some(id) = self.store.poll_corrupt_cache() {
+            // The next leader, which may be this broker, reads the log from the bucket again.
+            self.resign_leadership(id);
         } else if let Some(effect) = self.txn.poll_effect() {
             self.txn_effect(effect);
         } else if let Some(effect) = self.group.poll_effect() {
@@ -126,6 +129,7 @@ impl<L: EventSink> Broker<L> {
             Err(rejection) => {
                 let error = match rejection {
                     AppendRejection::NotLeader => LogAppendError::NotLeader,
+                    AppendRejection::DiskFull => LogAppendError::Storage,
                     AppendRejection::Partition(error) => log_append_error(&error),
                 };
                 self.txn.appended(self.now, append, Err(error));

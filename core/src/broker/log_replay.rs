@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::phase::{LoadTarget, LogLoad};
-use super::{Broker, EventSink};
+use super::{Broker, BrokerTimer, EventSink};
 use crate::batch::{self, CheckedBatch, Record};
 use crate::group::LoadedBatch;
 use crate::mark;
@@ -15,6 +15,8 @@ use crate::types::{Offset, PartitionId};
 
 /// The size of each read while loading a log, in bytes.
 const LOAD_CHUNK_BYTES: u32 = 1 << 20;
+/// The delay before a failed read is retried, in ms.
+const LOAD_RETRY_MS: u64 = 1_000;
 
 impl<L: EventSink> Broker<L> {
     /// Reads the next chunk of a log that is being loaded, or finishes the load at the end of the
@@ -35,7 +37,10 @@ impl<L: EventSink> Broker<L> {
                     self.loads.insert(read, LogLoad { into: loading, partition: id, next });
                     return;
                 }
-                ReadOutcome::Error(error) => return self.load_failed(loading, &error),
+                ReadOutcome::Error(error) => {
+                    return self
+                        .load_read_failed(LogLoad { into: loading, partition: id, next }, error);
+                }
             }
         }
     }
@@ -52,7 +57,7 @@ impl<L: EventSink> Broker<L> {
                 Some(after) if after > next => self.continue_load(loading, partition, after),
                 _ => self.load_failed(loading, &"no valid batch at the next offset"),
             },
-            Err(error) => self.load_failed(loading, &error),
+            Err(error) => self.load_read_failed(load, error),
         }
     }
 
@@ -140,10 +145,32 @@ impl<L: EventSink> Broker<L> {
         }
     }
 
-    /// Reports a log that cannot be read. Its coordinator stays in the loading state, so clients
+    /// Handles a failed read, which the store has reported. A coordinator retries it, because the
+    /// file or object may come back.
+    fn load_read_failed(&mut self, load: LogLoad, error: StorageError) {
+        if load.into == LoadTarget::Metadata
+            || !matches!(error, StorageError::Io | StorageError::Corrupt)
+        {
+            return self.load_failed(load.into, &error);
+        }
+        mark!(LoadFailed);
+        self.failed_loads.insert(load.partition, load);
+        self.timers.set(self.now.at.after_ms(LOAD_RETRY_MS), BrokerTimer::Load(load.partition));
+    }
+
+    pub(super) fn retry_load(&mut self, id: PartitionId) {
+        if let Some(load) =
+            self.failed_loads.remove(&id).filter(|_| self.partitions.contains_key(&id))
+        {
+            self.continue_load(load.into, id, load.next);
+        }
+    }
+
+    /// Reports a log that cannot be loaded. Its coordinator stays in the loading state, so clients
     /// retry.
     fn load_failed(&mut self, loading: LoadTarget, error: &dyn core::fmt::Display) {
         mark!(LoadFailed);
+        self.boot.is_metadata_unreadable |= loading == LoadTarget::Metadata;
         self.report_fatal_error(alloc::format!("failed to load {loading:?}: {error}"));
     }
 }

@@ -55,7 +55,7 @@ use crate::metadata::MetadataImage;
 use crate::store::{ReadId, Store, TurnId};
 use crate::time::{Now, Timestamp};
 use crate::txn::{TxnCoordinator, VerifyId};
-use crate::types::Offset;
+use crate::types::{Offset, PartitionId};
 
 /// The receiver of broker events.
 pub(crate) trait EventSink: Sized {
@@ -90,6 +90,8 @@ pub(crate) struct Broker<L> {
     unpersisted: VecDeque<(TurnId, Vec<OnPersisted>)>,
     /// Pending reads of the logs that are being loaded.
     loads: BTreeMap<ReadId, LogLoad>,
+    /// Loads whose last read failed and will be retried.
+    failed_loads: BTreeMap<PartitionId, LogLoad>,
     pub(crate) timers: BrokerTimerQueue,
     next_verify: u64,
     /// Cluster state; `None` on a standalone broker.
@@ -127,6 +129,7 @@ impl<L: EventSink> Broker<L> {
             open_turn: Vec::new(),
             unpersisted: VecDeque::new(),
             loads: BTreeMap::new(),
+            failed_loads: BTreeMap::new(),
             timers: BrokerTimerQueue::default(),
             next_verify: 0,
             cluster: None,

@@ -32,6 +32,7 @@ pub(super) struct BootState {
     pub(super) unopened: VecDeque<PartitionId>,
     pub(super) rebuilt: BTreeMap<PartitionId, Partition>,
     pub(super) metadata_read: bool,
+    pub(super) is_metadata_unreadable: bool,
     /// Whether the store is waiting to learn which of the logs it found belong to this broker.
     pub(super) needs_classification: bool,
     pub(super) store_recovered: bool,

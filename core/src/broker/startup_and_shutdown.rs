@@ -38,6 +38,10 @@ impl<L: EventSink> Broker<L> {
             let founding = self.meta.plan_bootstrap();
             self.metadata_persisted(&founding, self.metadata_end);
         }
+        self.store.set_entropy(self.config.entropy);
+        if self.is_clustered() {
+            self.store.use_as_cache();
+        }
         self.store.start();
     }
 
@@ -69,10 +73,12 @@ impl<L: EventSink> Broker<L> {
         self.boot.store_recovered = true;
         if !self.partitions.contains_key(&PartitionId::METADATA) {
             // A damaged metadata log must not be treated as missing: in a new directory all topics
-            // would be strays and be deleted. The store has already reported the error, and the
-            // broker serves nothing.
+            // would be strays and be deleted.
             if self.store.holds(PartitionId::METADATA) && self.cluster.is_none() {
-                return;
+                self.boot.is_metadata_unreadable = true;
+                return self.report_fatal_error(alloc::format!(
+                    "the metadata log {METADATA_TOPIC}-0 is corrupt"
+                ));
             }
             self.boot.metadata_read = true;
         }
@@ -199,6 +205,7 @@ impl<L: EventSink> Broker<L> {
         }
         self.output(Output::Ready);
         self.start_expiry();
+        self.start_scrubber();
         self.schedule_cleaning(false);
     }
 
@@ -260,6 +267,11 @@ impl<L: EventSink> Broker<L> {
         self.boot.booted
     }
 
+    /// Returns whether startup has failed and cannot succeed without a restart.
+    pub(crate) const fn has_failed_to_start(&self) -> bool {
+        !self.boot.booted && (self.boot.is_metadata_unreadable || self.store.has_failed())
+    }
+
     /// Returns whether all client logs found at startup are open.
     pub(crate) fn has_opened_logs(&self) -> bool {
         self.boot.booted && self.boot.unopened.is_empty()
@@ -297,6 +309,7 @@ impl<L: EventSink> Broker<L> {
         // Discard reads that are pending from an earlier leader epoch, so that they do not affect
         // this one.
         self.loads.retain(|_, load| load.partition != id);
+        self.failed_loads.remove(&id);
         self.partitions.insert(id, partition);
         self.set_initial_sequences(id);
         self.set_segment_limits(id);

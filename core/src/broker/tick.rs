@@ -3,6 +3,13 @@
 use super::timers::BrokerTimer;
 use super::{Broker, BrokerEvent, EventSink};
 
+/// The delay before the first scrub, in ms. Reading a bucket costs money, so a clustered broker
+/// that restarts often must not start over each time.
+const FIRST_SCRUB_MS: u64 = 10_000;
+const FIRST_BUCKET_SCRUB_MS: u64 = 3_600_000;
+/// The scrubber gets its allowance this many times per second.
+const SCRUB_TICKS_PER_SECOND: u64 = 4;
+
 impl<L: EventSink> Broker<L> {
     /// Runs all expired timers and ticks the state machines.
     pub(crate) fn tick(&mut self) {
@@ -19,6 +26,8 @@ impl<L: EventSink> Broker<L> {
                 BrokerTimer::Boot => self.write_boot_record(),
                 BrokerTimer::ExpireProducers => self.expire_producers(),
                 BrokerTimer::ExpireOffsets => self.expire_offsets(),
+                BrokerTimer::Scrub => self.scrub(),
+                BrokerTimer::Load(partition) => self.retry_load(partition),
                 BrokerTimer::Clean => self.clean_next(),
                 BrokerTimer::Retention(after) => self.enforce_retention(after),
             }
@@ -34,6 +43,24 @@ impl<L: EventSink> Broker<L> {
         self.schedule_offset_expiry();
         let delay_ms = u64::try_from(self.config.log_initial_task_delay_ms).unwrap_or(0);
         self.timers.set(self.now.at.after_ms(delay_ms), BrokerTimer::Retention(None));
+    }
+
+    /// Schedules the first pass of the scrubber.
+    pub(super) fn start_scrubber(&mut self) {
+        if self.config.verdict_scrub_bytes_per_second > 0 {
+            let delay_ms = if self.is_in_bucket() { FIRST_BUCKET_SCRUB_MS } else { FIRST_SCRUB_MS };
+            let delay_ms = delay_ms.min(self.config.verdict_scrub_interval_ms);
+            self.timers.set(self.now.at.after_ms(delay_ms), BrokerTimer::Scrub);
+        }
+    }
+
+    fn scrub(&mut self) {
+        let bytes = self.config.verdict_scrub_bytes_per_second.div_ceil(SCRUB_TICKS_PER_SECOND);
+        let delay_ms = match self.store.scrub(bytes) {
+            true => 1_000 / SCRUB_TICKS_PER_SECOND,
+            false => self.config.verdict_scrub_interval_ms,
+        };
+        self.timers.set(self.now.at.after_ms(delay_ms), BrokerTimer::Scrub);
     }
 
     fn schedule_producer_expiry(&mut self) {

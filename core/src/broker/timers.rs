@@ -27,6 +27,10 @@ pub(crate) enum BrokerTimer {
     Clean,
     /// Enforces retention on the logs that sort after this one.
     Retention(Option<PartitionId>),
+    /// Lets the scrubber read more.
+    Scrub,
+    /// Retries the load of a coordinator's log after a failed read.
+    Load(PartitionId),
 }
 
 /// All timers, ordered by deadline, so that a tick visits only the expired ones.

@@ -36,6 +36,9 @@ impl<L: EventSink> Broker<L> {
     ) -> Result<AppendOutcome, AppendRejection> {
         let now_ms = self.now.wall_ms;
         let partition = self.partitions.get_mut(&id).ok_or(AppendRejection::NotLeader)?;
+        if self.store.rejects_append(&partition.topic().topic) {
+            return Err(AppendRejection::DiskFull);
+        }
         let appended =
             partition.append(now_ms, batch, origin, guard).map_err(AppendRejection::Partition)?;
         match &appended {

@@ -17,6 +17,7 @@ use alloc::string::String;
 
 use super::Incarnation;
 use crate::paths_and_regions::FilePath;
+use crate::paths_and_regions::OBJECT_PREFIX as OBJECT;
 use crate::types::{Offset, PartitionId, TopicId};
 
 /// Returns the key prefix of an incarnation's objects.
@@ -46,9 +47,6 @@ pub(super) fn metadata(number: u64) -> String {
 pub(super) fn segment(id: PartitionId, base: Offset, epoch: i32, number: u64) -> String {
     format!("{}/{base:020}-{epoch}-{number}", log(id))
 }
-
-/// The prefix that marks a file path as an object key.
-const OBJECT: &str = "bucket://";
 
 /// Returns the file path by which readers refer to an object that holds `bytes` bytes of batches.
 pub(super) fn path(key: &str, bytes: u64) -> FilePath {

@@ -312,6 +312,12 @@ properties! {
     /// Interval between checkpoints, which sync the segments and recycle the journal, in ms.
     verdict_checkpoint_interval_ms: u64 =
         60000, "60000", "verdict.checkpoint.interval.ms", [1, MAX];
+    /// Maximum rate at which the scrubber reads segments to find corruption, in bytes per second.
+    /// 0 disables the scrubber.
+    verdict_scrub_bytes_per_second: u64 =
+        4194304, "4194304", "verdict.scrub.bytes.per.second", [0, MAX];
+    /// Time between the end of one pass of the scrubber and the start of the next, in ms.
+    verdict_scrub_interval_ms: u64 = 604800000, "604800000", "verdict.scrub.interval.ms", [1, MAX];
     /// Maximum total size of in-flight requests across all connections, in bytes. The same limit
     /// applies separately to responses. A message that exceeds the limit is processed when no other
     /// is in flight.

@@ -25,6 +25,7 @@ use crate::access::AccessImage;
 use crate::api::{self, ApiBroker, ApiState, RequestContext};
 use crate::cluster::{BrokerRegistration, BucketLag};
 use crate::config::{BrokerConfig, LogLevels};
+use crate::damage::DamageLog;
 use crate::io::{ConnId, Input, Output, Ticket};
 use crate::metadata::UnsupportedDelegationTokens;
 use crate::partition::Partition;
@@ -229,6 +230,31 @@ impl<'a> NodeView<'a> {
     #[must_use]
     pub fn lag(&self) -> BucketLag {
         self.cluster.map(|cluster| cluster.membership.lag()).unwrap_or_default()
+    }
+
+    /// Returns the corrupt or missing data that the node has found since it started.
+    #[must_use]
+    pub const fn damage(&self) -> &'a DamageLog {
+        self.broker.store.damage()
+    }
+
+    /// Returns whether the node rejects Produce requests because its disk is full.
+    #[must_use]
+    pub const fn is_disk_full(&self) -> bool {
+        self.broker.store.is_disk_full()
+    }
+
+    /// Returns the bytes that the scrubber has read since the node started.
+    #[must_use]
+    pub const fn scrubbed_bytes(&self) -> u64 {
+        self.broker.store.scrubbed_bytes()
+    }
+
+    /// Returns whether the node will never become ready. It has reported the reason as an
+    /// [`Output::Fault`].
+    #[must_use]
+    pub const fn has_failed_to_start(&self) -> bool {
+        self.broker.has_failed_to_start()
     }
 
     /// Returns the current load on the store.

@@ -136,6 +136,8 @@ fn name(kind: LogFileKind, offset: Offset) -> String {
 
 /// The names of the journal files.
 pub const JOURNAL_FILES: [&str; 2] = files::JOURNAL;
+/// The name of the file that records which journal file is in use.
+pub const JOURNAL_STATE_FILE: &str = files::JOURNAL_STATE;
 
 #[cfg(test)]
 mod tests {

@@ -7,9 +7,12 @@ use crate::store::files::{
     leader_epochs, parse_dir_name, parse_leader_epochs, parse_partition_metadata,
     partition_metadata,
 };
+use crate::store::journal::end_marker::JournalState;
 use crate::store::journal::frame::{
-    FrameScanResult, FrameScanner, FrameStamp, HEADER_BYTES, encode, encode_header,
+    FrameScanResult, FrameScanner, FrameStamp, HEADER_BYTES, JournalEntry, encode, encode_header,
 };
+use crate::store::journal::search::search;
+use crate::store::log::walk::{SegmentPart, SegmentSpan, SegmentWalk};
 
 /// Scans `data` as a journal file, then as the body of a frame with a valid header. A decoded frame
 /// must re-encode to the same bytes.
@@ -20,7 +23,19 @@ pub fn scan_any_journal(data: &[u8]) {
         scan.push(chunk.to_vec().into());
         while let FrameScanResult::JournalFrame(_) = scan.next() {}
     }
-    let stamp = FrameStamp { generation: 1, sequence: 1, previous: 0 };
+    let bytes = bytes::Bytes::copy_from_slice(data);
+    for run in search(&bytes, 0, |_| true).runs {
+        assert!(run.start < run.end && run.end <= data.len() as u64, "frames outside the file");
+    }
+    let _ = JournalEntry::find_append(&bytes, |_| true);
+    if let Some(state) = JournalState::decode(data) {
+        assert_eq!(
+            JournalState::decode(&state.encode()),
+            Some(state),
+            "state changed when re-encoded"
+        );
+    }
+    let stamp = FrameStamp { generation: 1, sequence: 1, ..FrameStamp::default() };
     let framed = [&encode_header(stamp, &[data.to_vec().into()])[..], data].concat();
     let mut scan = FrameScanner::default();
     scan.push(framed.clone().into());
@@ -49,8 +64,10 @@ pub fn read_any_checkpoint(data: &[u8]) {
     }
 }
 
-/// Parses `data` as the name of a partition directory and as each of its small text files.
+/// Parses `data` as the name of a partition directory, as a segment and as each of its small text
+/// files.
 pub fn read_any_folder(data: &[u8]) {
+    walk_any_segment(data);
     if let Some(id) = parse_partition_metadata(data) {
         assert_eq!(parse_partition_metadata(partition_metadata(id).as_bytes()), Some(id));
     }
@@ -61,6 +78,22 @@ pub fn read_any_folder(data: &[u8]) {
     if let Some(dir) = core::str::from_utf8(data).ok().and_then(parse_dir_name) {
         assert!(!dir.topic.as_str().is_empty(), "directory name has an empty topic");
     }
+}
+
+/// The valid batches and the damaged ranges of a segment must cover it exactly.
+fn walk_any_segment(data: &[u8]) {
+    let size = data.len() as u64;
+    let mut walk =
+        SegmentWalk::new(SegmentSpan { path: "".into(), size, offsets: 0..i64::MAX, holes_end: 0 });
+    let mut covered = 0;
+    while let Some((position, length)) = walk.next_read(200) {
+        let read = &data[position as usize..][..length as usize];
+        walk.feed(read.to_vec().into(), |part| match part {
+            SegmentPart::Batch(batch) => covered += batch.size(),
+            SegmentPart::Damaged(range) => covered += range.bytes.end - range.bytes.start,
+        });
+    }
+    assert_eq!(covered, size, "the parts do not add up to the segment");
 }
 
 #[cfg(test)]

@@ -8,6 +8,9 @@
 //! | `writing` | writes batches to segment files and deletes obsolete files |
 //! | `checkpoint` | syncs segments so that a journal file can be reused |
 //! | `reading` | serves reads |
+//! | `inspection` | locates the damage in a segment and restores it from another copy |
+//! | `scrub` | verifies all segments in the background |
+//! | `disk_full` | keeps the store usable without free space |
 //! | `cleaning` | log compaction |
 //! | `segment_cache` | evicts local segments whose batches are in the bucket |
 //! | `backpressure` | load indicators for the request scheduler |
@@ -34,21 +37,24 @@
 //!   any point is safe, including during recovery.
 //! * A failed fsync is fatal and is never retried (fsyncgate). The store stops accepting appends,
 //!   and a restart replays the journal.
-//! * Corruption below the checkpoint is detected and never served (as in KAFKA-10614).
+//! * Corruption below the checkpoint is reported and never served (as in KAFKA-10614).
 
 mod backpressure;
 mod checkpoint;
 mod cleaning;
 mod config;
+mod disk_full;
 mod events;
 pub mod export;
 mod files;
 pub mod fuzz;
 pub mod import;
+mod inspection;
 mod journal;
 mod log;
 mod reading;
 mod recovery;
+mod scrub;
 mod segment_cache;
 #[cfg(test)]
 mod testing;
@@ -72,11 +78,13 @@ pub use self::events::{LogSnapshot, ReadId, ReadOutcome, StorageError, StoreEven
 use self::journal::Journal;
 use self::log::registry::LogRegistry;
 use self::reading::PendingReads;
+use self::reading::damage::DamageState;
 pub use self::reading::request::{ReadBatches, ReadRequest, SegmentRange};
 use self::recovery::StorePhase;
 pub use self::recovery::recovered;
 pub use self::recovery::recovered::{BatchSummary, RecoveredLog, summary_of};
 use self::recovery::unknown_dirs::UnknownDirs;
+use self::scrub::ScrubState;
 use self::writing::WritebackState;
 use self::writing::removals::RemovalQueue;
 use crate::io::{FileError, FileOp, FileResult, Ticket};
@@ -97,7 +105,11 @@ enum FileOpPurpose {
     /// An operation of the cleaning run with this number.
     Cleaning(u64),
     Read(ReadId),
+    Inspection,
+    Scrub,
     Checkpoint,
+    /// The write that records a clean shutdown.
+    CleanShutdown,
     Recovery,
     /// The rename that moves an unknown directory aside.
     SetAside,
@@ -112,6 +124,9 @@ enum FileOpPurpose {
 struct WriteRetryState {
     at: Option<Timestamp>,
     last_error: StorageError,
+    is_disk_full: bool,
+    /// The number of retries that were scheduled during shutdown.
+    failed_while_stopping: u32,
 }
 
 /// Operations and events not yet polled, and the operations in flight.
@@ -144,6 +159,8 @@ pub struct Store {
     cleanings: CleaningState,
     reads: PendingReads,
     unknown_dirs: UnknownDirs,
+    damage: DamageState,
+    scrub: ScrubState,
     retries: WriteRetryState,
     out: StoreOutbox,
 }
@@ -152,12 +169,14 @@ impl Store {
     /// Creates a store. No file is read until [`Store::start`].
     #[must_use]
     pub fn new(config: StoreConfig) -> Self {
+        let mut journal = Journal::new(config.journal_bytes, config.place_bytes_min < u64::MAX);
+        journal.syncs = config.durability == Durability::Fsync;
         Self {
             config,
             phase: StorePhase::New,
             stopping: false,
             faulted: false,
-            journal: Journal::new(config.journal_bytes, config.place_bytes_min < u64::MAX),
+            journal,
             logs: LogRegistry::new(config.cache_bytes),
             writing: WritebackState::default(),
             removals: RemovalQueue::default(),
@@ -165,7 +184,14 @@ impl Store {
             cleanings: CleaningState::default(),
             reads: PendingReads::default(),
             unknown_dirs: UnknownDirs::default(),
-            retries: WriteRetryState { at: None, last_error: StorageError::Io },
+            damage: DamageState::default(),
+            scrub: ScrubState::default(),
+            retries: WriteRetryState {
+                at: None,
+                last_error: StorageError::Io,
+                is_disk_full: false,
+                failed_while_stopping: 0,
+            },
             out: StoreOutbox {
                 next_ticket: 1,
                 in_flight: BTreeMap::new(),
@@ -173,6 +199,16 @@ impl Store {
                 events: VecDeque::new(),
             },
         }
+    }
+
+    /// Sets a random value that differs for each run. Call this before [`Store::start`].
+    pub(crate) const fn set_entropy(&mut self, entropy: u128) {
+        self.journal.entropy = (entropy ^ (entropy >> 64)) as u32;
+    }
+
+    /// Returns whether recovery or a sync has failed, so that all appends are rejected.
+    pub(crate) const fn has_failed(&self) -> bool {
+        self.faulted
     }
 
     /// Begins recovery: the metadata log first, then `__transaction_state` and
@@ -244,6 +280,9 @@ impl Store {
             Some(FileOpPurpose::RemovalSync(removals)) => self.removal_sync_done(removals, &result),
             Some(FileOpPurpose::Cleaning(number)) => self.cleaning_op_done(now.at, number, result),
             Some(FileOpPurpose::Read(id)) => self.read_done(id, result),
+            Some(FileOpPurpose::Inspection) => self.inspection_op_done(result),
+            Some(FileOpPurpose::Scrub) => self.scrub_read_done(result),
+            Some(FileOpPurpose::CleanShutdown) => self.out.events.push_back(StoreEvent::Stopped),
             Some(FileOpPurpose::Checkpoint) => self.checkpoint_op_done(now.at, ticket, &result),
             Some(FileOpPurpose::Recovery) => self.recovery_op_done(now.at, result),
             Some(FileOpPurpose::SetAside) => self.set_aside_done(now.at, false, &result),
@@ -265,6 +304,7 @@ impl Store {
     pub fn tick(&mut self, now: Now) {
         if self.retries.at.is_some_and(|at| at <= now.at) {
             self.retries.at = None;
+            self.removals.has_failed = false;
         }
         let interval = self.checkpoints.last_at.after_ms(self.config.checkpoint_interval_ms);
         if self.has_changes() && interval <= now.at {
@@ -305,6 +345,7 @@ impl Store {
             self.journal.fail(self.retries.last_error);
             self.report_failed_turns();
         }
+        self.abandon_final_checkpoint();
         let last = self.stopping && !self.journal.is_busy();
         let journal_filling = self.journal.is_half_full() || self.exceeds_direct_write_limit();
         if last || stalled || self.checkpoints.needs_retry || journal_filling {
@@ -329,7 +370,11 @@ impl Store {
     /// Schedules a retry after a failed write.
     fn retry_later(&mut self, now: Timestamp, error: FileError) {
         self.retries.last_error = error.into();
+        self.retries.failed_while_stopping += u32::from(self.stopping && self.retries.at.is_none());
         self.retries.at.get_or_insert(now.after_ms(self.config.retry_ms));
+        if error == FileError::NoSpace {
+            self.on_disk_full();
+        }
     }
 
     fn emit(&mut self, purpose: FileOpPurpose, op: FileOp) -> Ticket {

@@ -9,6 +9,7 @@ use super::log::block::LogBatch;
 use super::writing::removals::FileRemoval;
 use super::{FileOpPurpose, Store, StoreEvent, TurnId, files};
 use crate::batch::StoredBatch;
+use crate::damage::Impact;
 use crate::io::FileResult;
 use crate::mark;
 use crate::partition::AbortedTxn;
@@ -189,8 +190,13 @@ impl Store {
                     self.removals.queue.extend(FileRemoval::segment(&log.dir.name, segment.base));
                 }
                 let waits = log.segments.get(1).is_some_and(|second| second.base <= log.log_start);
+                self.damage.log.resolve(&log.topic, |damage| {
+                    let is_deleted = damage.offsets.as_ref().is_some_and(|it| it.end <= offset);
+                    damage.impact == Impact::Unreadable && is_deleted
+                });
                 if waits {
                     self.write_now(id);
+                    self.discard_deleted_batches(id);
                 }
                 self.checkpoints.dirty.insert(id);
             }
@@ -211,6 +217,11 @@ impl Store {
 
     fn drop_log(&mut self, id: PartitionId) {
         let Some(log) = self.logs.remove(id) else { return };
+        // A cached log is dropped whenever its leader changes, which repairs nothing in the bucket.
+        let is_deleted = !self.damage.is_cache;
+        self.damage.log.resolve(&log.topic, |damage| {
+            damage.impact == Impact::Unreadable || (is_deleted && damage.impact == Impact::Offline)
+        });
         self.cancel_cleaning(id);
         self.checkpoints.dirty.remove(&id);
         if let Some(checkpoint) = &mut self.checkpoints.current {

@@ -16,7 +16,8 @@ pub enum ServeError {
         /// The error from the operating system.
         error: io::Error,
     },
-    /// A clustered broker cannot join the cluster or stay in it. Contains the reason.
+    /// Recovery failed, or a clustered broker cannot join the cluster or stay in it. Contains the
+    /// reason.
     #[error("{0}")]
     Unusable(String),
     /// A thread could not be started.

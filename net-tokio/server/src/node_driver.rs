@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use verdict_core::cluster::NodeId;
 use verdict_core::config::LogLevels;
+use verdict_core::damage::Impact;
 use verdict_core::io::{ConnId, FileResult, Input, Output, RequestId, Ticket};
 use verdict_core::node::Node;
 use verdict_core::time::{Now, Timestamp};
@@ -35,6 +36,7 @@ use crate::hooks::Hooks;
 use crate::lifecycle::{LifecycleState, reached};
 use crate::logging;
 use crate::metrics::ServerMetrics;
+use crate::metrics::storage::{StorageHealth, log_damage};
 use crate::storage::{disk_usage, file_regions};
 
 /// The node and the state needed to drive it.
@@ -67,6 +69,10 @@ pub(crate) struct NodeDriver {
     starting: bool,
     /// SCRAM credential lookups that wait for the node to load its metadata.
     lookups: Vec<CredentialLookup>,
+    /// The command-line option that names the data directory or the bucket.
+    location: String,
+    /// The number of damage reports that have been logged.
+    logged_damage: u64,
     stopped: bool,
 }
 
@@ -75,6 +81,7 @@ pub(crate) struct NodeDriverParts {
     pub(crate) node: Node,
     pub(crate) node_id: NodeId,
     pub(crate) has_authorizer: bool,
+    pub(crate) location: String,
     pub(crate) io_workers: IoWorkers,
     pub(crate) scheduler: RequestScheduler<NodeEvent>,
     pub(crate) cluster_io: Option<ClusterIo>,
@@ -92,6 +99,7 @@ impl NodeDriver {
             node,
             node_id,
             has_authorizer,
+            location,
             io_workers,
             scheduler,
             cluster_io,
@@ -121,6 +129,8 @@ impl NodeDriver {
             has_authorizer,
             starting: true,
             lookups: Vec::new(),
+            location,
+            logged_damage: 0,
             stopped: false,
         }
     }
@@ -153,6 +163,10 @@ impl NodeDriver {
             NodeEvent::MetricsScan(mut scan, reply) => {
                 let now = self.clock.now();
                 let is_complete = self.node.view().scan_step(&mut scan);
+                if is_complete {
+                    let volume = self.io_workers.files().volume();
+                    self.metrics.set_storage_health(StorageHealth::read(&self.node.view(), volume));
+                }
                 self.metrics.add_busy_time(self.clock.instant(now.at).elapsed());
                 let progress = ScanProgress { scan, is_complete, wall_ms: now.wall_ms };
                 // The requester may have given up.
@@ -333,14 +347,7 @@ impl NodeDriver {
                     cluster_io.set_brokers(self.node.view().members());
                     cluster_io.submit(output);
                 }
-                Output::Fault { reason } => {
-                    tracing::error!(reason, "the broker encountered a fatal error");
-                    // Shut down, so that other brokers take over. A new incarnation may succeed.
-                    if self.cluster_io.is_some() {
-                        // The server may already have stopped.
-                        let _ = self.notices.send(NodeNotice::Fatal(reason));
-                    }
-                }
+                Output::Fault { reason } => self.on_fault(reason),
                 Output::Stopped => self.stopped = true,
             }
         }
@@ -353,7 +360,30 @@ impl NodeDriver {
             // The server may already have stopped.
             let _ = self.notices.send(NodeNotice::Stopped);
         }
+        self.log_new_damage();
         self.publish_changes(may_change_membership);
+    }
+
+    fn on_fault(&mut self, reason: String) {
+        let view = self.node.view();
+        // A damage report has the same information, and the next command to run.
+        if !view.damage().since(self.logged_damage).any(|it| it.impact >= Impact::Offline) {
+            tracing::error!(reason, "the broker encountered a fatal error");
+        }
+        // A clustered broker shuts down so that others take over. A new incarnation may succeed.
+        if self.cluster_io.is_some() || view.has_failed_to_start() {
+            self.log_new_damage();
+            // The server may already have stopped.
+            let _ = self.notices.send(NodeNotice::Fatal(reason));
+        }
+    }
+
+    fn log_new_damage(&mut self) {
+        let log = self.node.view().damage();
+        if log.count() > self.logged_damage {
+            log.since(self.logged_damage).for_each(|damage| log_damage(damage, &self.location));
+            self.logged_damage = log.count();
+        }
     }
 
     /// Publishes changes in the node's state to the rest of the server. Cluster membership can only

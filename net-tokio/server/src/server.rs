@@ -65,8 +65,8 @@ pub struct Env {
 /// Runs the server until `env.phase` requests a shutdown or a kill.
 ///
 /// # Errors
-/// Fails if a listener cannot be bound, a thread cannot be started, or a clustered broker cannot
-/// stay in the cluster.
+/// Fails if a listener cannot be bound, a thread cannot be started, recovery fails, or a clustered
+/// broker cannot stay in the cluster.
 pub async fn serve(settings: ServerConfig, env: Env) -> Result<(), ServeError> {
     serve_with_hooks(settings, env, None).await
 }
@@ -135,13 +135,18 @@ pub async fn serve_with_hooks(
     if let Some(http) = http {
         http.ended().await;
     }
-    match state.fatal_error {
-        // Work that is still in flight ends when the process exits.
-        Some(reason) => Err(ServeError::Unusable(reason)),
-        None => {
-            server.shut_down(phase).await;
-            Ok(())
-        }
+    // The work that a failed clustered broker still has in flight ends when the process exits.
+    if state.fatal_error.is_none() || !server.is_clustered {
+        server.shut_down(phase).await;
+    }
+    state.fatal_error.map_or(Ok(()), |reason| Err(ServeError::Unusable(reason)))
+}
+
+/// Returns the command-line option that names the broker's bucket or data directory.
+fn storage_option(settings: &ServerConfig) -> String {
+    match settings.bucket() {
+        Some(bucket) => format!("--bucket {bucket}"),
+        None => format!("--data {}", settings.broker.log_dir),
     }
 }
 
@@ -233,6 +238,7 @@ impl RunningServer {
             node: core,
             node_id: settings.broker.node_id,
             has_authorizer,
+            location: storage_option(settings),
             io_workers,
             scheduler,
             cluster_io,

@@ -26,7 +26,7 @@ pub(crate) struct AcceptLoopState {
     pub(crate) is_clustered: bool,
     /// The deadline of the handover, while one is in progress.
     pub(crate) handover_deadline: Option<Instant>,
-    /// The error that forces a clustered broker to leave the cluster.
+    /// The error that ends the start or forces a clustered broker to leave the cluster.
     pub(crate) fatal_error: Option<String>,
 }
 

@@ -47,7 +47,10 @@ const fn is_change(op: &FileOp) -> bool {
 impl FailingOps {
     fn matches(self, op: &FileOp) -> bool {
         match self {
-            Self::Journal => matches!(op, FileOp::Write { lane: IoQueue::Journal, .. }),
+            Self::Journal => {
+                matches!(op, FileOp::Write { lane: IoQueue::Journal, .. })
+                    && op.path() != crate::store::export::JOURNAL_STATE_FILE
+            }
             Self::Data => {
                 matches!(op, FileOp::Write { lane: IoQueue::Data, .. } | FileOp::Allocate { .. })
             }

@@ -105,9 +105,11 @@ fn corrupt_metadata_log_is_not_treated_as_an_empty_directory() {
     node.call(7, create("t"));
     node.input(Input::Stop);
     node.files.truncate_last_byte("__cluster_metadata-0/00000000000000000000.log");
+    node.files.truncate_last_byte("verdict-metadata.copy");
     let mut node = node.crash();
     node.pass_ms(60_000);
     assert!(!node.ready && !node.faults.is_empty(), "{:?}", node.faults);
+    assert!(node.inner.view().has_failed_to_start());
     assert!(node.files.has_dir("t-0"), "topic directories must not be deleted as strays");
 }
 

@@ -12,7 +12,7 @@ use crate::store::files::index::FileImage;
 use crate::store::files::{self, LogFileKind, replace_ops};
 use crate::store::log::sync_set::SyncSet;
 use crate::store::log::{Log, LogDirState};
-use crate::types::Offset;
+use crate::types::{Offset, PartitionId};
 
 /// The state of a log as captured for a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -70,6 +70,9 @@ impl CheckpointedLog {
             let live = &log.segments[index];
             if segment.size > live.durable {
                 set.files.push(LogFileKind::Log.path(dir, segment.base));
+                if log.id == PartitionId::METADATA {
+                    set.files.push(files::METADATA_COPY.into());
+                }
             }
             for (kind, missing) in [
                 (LogFileKind::Index, live.index.unwritten(segment.index)),

@@ -112,7 +112,7 @@ enum CheckpointOpTarget {
 /// A checkpoint in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Checkpoint {
-    generation: u64,
+    pub(crate) generation: u64,
     sequence: u64,
     stage: CheckpointStage,
     /// Dirty logs whose snapshot has not been requested yet.
@@ -135,6 +135,11 @@ impl Checkpoint {
     /// Returns whether the checkpoint is waiting for a write to the log's segment.
     pub(crate) fn waits_for(&self, id: PartitionId) -> bool {
         self.waiting.contains_key(&id)
+    }
+
+    /// Returns whether the contents of the checkpoint file are still open.
+    pub(crate) fn is_capturing_logs(&self) -> bool {
+        self.stage == CheckpointStage::Logs
     }
 
     /// Returns whether any dirty logs have not been started yet.
@@ -354,6 +359,13 @@ impl Store {
         self.journal.checkpointed(checkpoint.sequence);
         checkpoint.stage = CheckpointStage::Cleanup(0);
         self.cleaning_checkpointed();
+        self.on_space_available();
+        if core::mem::take(&mut self.damage.has_rebuilt_journal) {
+            self.emit(
+                FileOpPurpose::Cleanup,
+                FileOp::Remove { path: files::REBUILT_JOURNAL.into() },
+            );
+        }
     }
 
     /// Marks the logs' files as durable and removes snapshots that no checkpoint references.
@@ -397,7 +409,8 @@ impl Store {
         }
         let last = checkpoint.is_final && self.cleanings.current.is_none();
         if last && !self.has_changes() && !self.journal.is_busy() {
-            self.out.events.push_back(StoreEvent::Stopped);
+            let sync = self.config.durability == Durability::Fsync;
+            self.emit(FileOpPurpose::CleanShutdown, self.journal.state(true).write_op(sync));
             self.stopping = false;
         } else {
             self.checkpoints.root_dirty = true;

@@ -217,12 +217,15 @@ impl Store {
                 .piece
                 .map_err(|_| ())
                 .and_then(|chunk| cleaning.on_chunk_done(chunk, self.config.index_interval_bytes));
-            let id = cleaning.id;
+            let (id, source) = (cleaning.id, cleaning.sources.get(cleaning.source_index).copied());
             self.cleanings.current = Some(cleaning);
             if taken.is_err() {
                 mark!(CleaningFoundDamage);
                 if let Some(log) = self.logs.by_id.get_mut(&id) {
                     log.cleaned.uncleanable = true;
+                    if let Some(span) = source.and_then(|source| log.span_at(source.base, false)) {
+                        self.inspect(id, span, None);
+                    }
                 }
                 self.abandon_cleaning();
             }

@@ -121,6 +121,13 @@ pub(crate) fn encode<'a>(
     out.freeze()
 }
 
+/// Returns the version of an intact checkpoint file that this release cannot read.
+pub(crate) fn unknown_version(mut bytes: &[u8]) -> Option<u16> {
+    let (magic, version) = (bytes.try_get_u32().ok()?, bytes.try_get_u16().ok()?);
+    let is_intact = magic == MAGIC && bytes.try_get_u32().ok()? == crc32c::crc32c(bytes);
+    (is_intact && version > VERSION && version != VERSION_UNSYNCED).then_some(version)
+}
+
 impl CheckpointImage {
     /// Encodes the checkpoint file.
     pub(crate) fn encode(&self) -> Bytes {

@@ -53,6 +53,12 @@ impl<const ENTRY: usize, const ONE_IN: usize> IndexFile<ENTRY, ONE_IN> {
         file
     }
 
+    /// Stands in for the missing index of a damaged segment. It keeps the length and checksum, so
+    /// that the file is accepted if it is put back.
+    pub(crate) fn unread(image: FileImage) -> Self {
+        Self { durable: image.length as usize / ENTRY, crc: image.crc, ..Self::default() }
+    }
+
     /// Appends an entry.
     pub(crate) fn put(&mut self, entry: [u8; ENTRY]) {
         self.crc = crc32c::crc32c_append(self.crc, &entry);

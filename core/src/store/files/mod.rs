@@ -15,6 +15,14 @@ use crate::types::{Offset, TopicId, TopicPartition};
 
 /// The two journal files, used alternately.
 pub(crate) const JOURNAL: [&str; 2] = ["journal-0", "journal-1"];
+/// Names the journal file in use, and records a clean shutdown.
+pub(crate) const JOURNAL_STATE: &str = "verdict-journal-state";
+/// Replaces a damaged journal until the checkpoint that ends recovery is durable.
+pub(crate) const REBUILT_JOURNAL: &str = "verdict-journal-rebuilt";
+/// A second copy of the metadata log: its segments, concatenated.
+pub(crate) const METADATA_COPY: &str = "verdict-metadata.copy";
+/// The directory for the bytes that recovery or a repair has removed.
+pub(crate) const QUARANTINE: &str = "quarantine";
 /// The checkpoint file and its copy. They record how much of the journal is in the segments, and
 /// the segment lengths. Nothing else does, so the copy guards against corruption.
 pub(crate) const CHECKPOINTS: [&str; 2] = ["verdict-checkpoint", "verdict-checkpoint.copy"];

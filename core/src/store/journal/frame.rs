@@ -1,7 +1,7 @@
 //! The journal frame format. A frame holds one turn and is recovered entirely or not at all.
 //!
 //! ```text
-//!  0 magic       u32  "VJF1"
+//!  0 magic       u32  "VJF1", or "VJS2" if the preceding frame was synced before this was written
 //!  4 length      u32  length of the body
 //!  8 crc         u32  CRC-32C from byte 12 to the end of the body
 //! 12 generation  u64  the file's current use; lower values are stale data in a recycled file
@@ -16,6 +16,7 @@
 //!   4 log start  offset i64
 //!   5 reference  base offset i64, offset after the last record i64, segment's base offset i64,
 //!                position u64, length u64, the batch's crc u32, name length u16, topic name
+//!   6 corrupt    as append, for a batch whose only copy is corrupt; only in a rebuilt journal
 //! ```
 //!
 //! All integers are big endian. The entry kinds are persisted and must never be renumbered.
@@ -35,6 +36,8 @@ use crate::types::{Offset, PartitionId, TopicId, TopicName};
 
 /// "VJF1".
 const MAGIC: u32 = 0x564a_4631;
+/// "VJS2". The CRC does not cover the magic, so the two values differ in several bits.
+const MAGIC_AFTER_SYNC: u32 = 0x564a_5332;
 /// Length of the frame header.
 pub(crate) const HEADER_BYTES: u64 = 36;
 /// Position of the first byte that the CRC covers.
@@ -49,6 +52,7 @@ const KIND_CREATE: u8 = 2;
 const KIND_DELETE: u8 = 3;
 const KIND_LOG_START: u8 = 4;
 const KIND_REFER: u8 = 5;
+const KIND_CORRUPT: u8 = 6;
 
 /// A reference to a batch that was written directly to its segment.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -106,6 +110,28 @@ impl JournalEntry {
             }
     }
 
+    /// Returns the encoded size of an entry that appends `batch`.
+    pub(crate) fn append_size(batch: &LogBatch) -> u64 {
+        ENTRY_HEAD + 12 + batch.size()
+    }
+
+    /// Decodes an append to a known log at the start of `bytes`, even if its batch is corrupt.
+    pub(crate) fn find_append(
+        bytes: &Bytes,
+        is_known: impl Fn(PartitionId) -> bool,
+    ) -> Option<(PartitionId, LogBatch)> {
+        let mut head = bytes.strip_prefix(&[KIND_APPEND])?;
+        let topic_id = TopicId(head.try_get_u128().ok()?);
+        let id = Some(PartitionId { topic_id, partition: head.try_get_i32().ok()? });
+        let id = id.filter(|id| is_known(*id))?;
+        let (base_offset, length) = (head.try_get_i64().ok()?, head.try_get_u32().ok()?);
+        let batch = bytes.slice_ref(head.get(..length as usize)?);
+        let batch =
+            LogBatch::split_from(&mut batch.clone()).ok().or_else(|| LogBatch::damaged(batch))?;
+        (batch.header.base_offset == base_offset && batch.size() == u64::from(length))
+            .then_some((id, batch))
+    }
+
     /// Returns the part of the encoded size that is copied rather than shared.
     fn copied_bytes(&self) -> usize {
         let shared: usize = match self {
@@ -121,6 +147,7 @@ impl JournalEntry {
     /// to `out`.
     fn encode(&self, head: &mut BytesMut, out: &mut Vec<Bytes>) {
         head.put_u8(match self {
+            Self::Append { block, .. } if block.is_damaged() => KIND_CORRUPT,
             Self::Append { .. } => KIND_APPEND,
             Self::Refer { .. } => KIND_REFER,
             Self::Create { .. } => KIND_CREATE,
@@ -165,14 +192,17 @@ impl JournalEntry {
         let topic_id = TopicId(body.try_get_u128().ok()?);
         let id = PartitionId { topic_id, partition: body.try_get_i32().ok()? };
         match kind {
-            KIND_APPEND => {
+            KIND_APPEND | KIND_CORRUPT => {
                 let base_offset = body.try_get_i64().ok()?;
                 let length = body.try_get_u32().ok()? as usize;
                 if length > body.len() {
                     return None;
                 }
                 let mut bytes = body.split_to(length);
-                let block = LogBatch::split_from(&mut bytes).ok()?;
+                let block = match kind {
+                    KIND_APPEND => LogBatch::split_from(&mut bytes).ok()?,
+                    _ => LogBatch::damaged(core::mem::take(&mut bytes))?,
+                };
                 (bytes.is_empty() && block.header.base_offset == base_offset)
                     .then_some(Self::Append { id, block })
             }
@@ -218,11 +248,13 @@ fn get_name(body: &mut Bytes) -> Option<TopicName> {
 }
 
 /// The header fields that place a frame in the journal's order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct FrameStamp {
     pub(crate) generation: u64,
     pub(crate) sequence: u64,
     pub(crate) previous: u64,
+    /// Whether every turn up to `previous` was durable before this frame was written.
+    pub(crate) follows_sync: bool,
 }
 
 /// A decoded frame.
@@ -230,6 +262,22 @@ pub(crate) struct FrameStamp {
 pub(crate) struct JournalFrame {
     pub(crate) stamp: FrameStamp,
     pub(crate) entries: Vec<JournalEntry>,
+}
+
+impl JournalFrame {
+    /// Returns whether the header of the invalid frame in `bytes` explains why it is invalid.
+    /// `expected` is what the neighbouring frames say about it.
+    pub(crate) fn is_header_damaged(bytes: &Bytes, expected: FrameStamp) -> bool {
+        let Some((header, body)) = bytes.split_at_checked(HEADER_BYTES as usize) else {
+            return true;
+        };
+        let follows_sync = FrameScanner::peek(header).is_some_and(|stamp| stamp.follows_sync);
+        let correct =
+            encode_header(FrameStamp { follows_sync, ..expected }, &[bytes.slice_ref(body)]);
+        // A changed body changes most bytes of the CRC.
+        let crc = CRC_START - 4..CRC_START;
+        header[crc.clone()].iter().zip(&correct[crc]).filter(|(a, b)| a != b).count() <= 1
+    }
 }
 
 /// Appends the buffers of a frame to `out`. Large batches are shared. Everything else is copied
@@ -268,7 +316,7 @@ fn write_header(stamp: FrameStamp, body: &[Bytes], mut header: &mut [u8]) {
     fields.put_u64(stamp.sequence);
     fields.put_u64(stamp.previous);
     let crc = body.iter().fold(crc32c::crc32c(&tail), |crc, part| crc32c::crc32c_append(crc, part));
-    header.put_u32(MAGIC);
+    header.put_u32(if stamp.follows_sync { MAGIC_AFTER_SYNC } else { MAGIC });
     header.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
     header.put_u32(crc);
     header.put_slice(&tail);
@@ -307,27 +355,39 @@ impl FrameScanner {
         self.bytes = all.freeze();
     }
 
-    /// Returns whether the last frame is followed by anything other than zeros.
-    pub(crate) fn is_torn(&self) -> bool {
-        self.bytes.iter().take(HEADER_BYTES as usize).any(|byte| *byte != 0)
+    /// Returns the bytes after the last frame.
+    pub(crate) const fn rest(&self) -> &Bytes {
+        &self.bytes
+    }
+
+    /// Decodes the frame header at the start of `bytes`, without verifying it.
+    pub(crate) fn peek(bytes: &[u8]) -> Option<FrameStamp> {
+        let mut head = bytes.get(..HEADER_BYTES as usize)?;
+        let magic = head.get_u32();
+        head.advance(CRC_START - 4);
+        let [generation, sequence, previous] = [(); 3].map(|()| head.get_u64());
+        let follows_sync = magic == MAGIC_AFTER_SYNC;
+        (follows_sync || magic == MAGIC).then_some(FrameStamp {
+            generation,
+            sequence,
+            previous,
+            follows_sync,
+        })
+    }
+
+    /// Returns the size that the frame header at the start of `bytes` states.
+    pub(crate) fn stated_size(bytes: &[u8]) -> Option<u64> {
+        Some(HEADER_BYTES + u64::from(bytes.get(4..)?.try_get_u32().ok()?))
     }
 
     /// Returns the next frame.
     pub(crate) fn next(&mut self) -> FrameScanResult {
-        let mut head = &self.bytes[..];
-        if head.len() < HEADER_BYTES as usize {
+        if self.bytes.len() < HEADER_BYTES as usize {
             return FrameScanResult::More;
         }
-        if head.get_u32() != MAGIC {
-            return FrameScanResult::End;
-        }
-        let length = head.get_u32() as usize;
-        let crc = head.get_u32();
-        let stamp = FrameStamp {
-            generation: head.get_u64(),
-            sequence: head.get_u64(),
-            previous: head.get_u64(),
-        };
+        let Some(stamp) = Self::peek(&self.bytes) else { return FrameScanResult::End };
+        let mut head = &self.bytes[4..];
+        let (length, crc) = (head.get_u32() as usize, head.get_u32());
         let follows = self.last.is_none_or(|last| {
             last.generation == stamp.generation && last.sequence == stamp.previous
         });
@@ -343,14 +403,14 @@ impl FrameScanner {
         if crc32c::crc32c(&self.bytes[CRC_START..size]) != crc {
             return FrameScanResult::End;
         }
-        let mut body = self.bytes.split_to(size);
-        body.advance(HEADER_BYTES as usize);
+        let mut body = self.bytes.slice(HEADER_BYTES as usize..size);
         // Most turns have one entry, and recovery keeps all turns in memory.
         let mut entries = Vec::with_capacity(1);
         while !body.is_empty() {
             let Some(entry) = JournalEntry::decode(&mut body) else { return FrameScanResult::End };
             entries.push(entry);
         }
+        self.bytes.advance(size);
         self.last = Some(stamp);
         FrameScanResult::JournalFrame(JournalFrame { stamp, entries })
     }
@@ -364,7 +424,7 @@ mod tests {
     const ID: PartitionId = PartitionId { topic_id: TopicId(0x0a0b), partition: 7 };
 
     fn stamp(generation: u64, sequence: u64, previous: u64) -> FrameStamp {
-        FrameStamp { generation, sequence, previous }
+        FrameStamp { generation, sequence, previous, follows_sync: false }
     }
 
     fn written(stamp: FrameStamp, entries: &[JournalEntry]) -> Vec<u8> {
@@ -388,22 +448,16 @@ mod tests {
     }
 
     #[test]
-    fn non_zero_bytes_after_last_frame_are_reported_as_torn() {
+    fn scan_leaves_the_bytes_after_the_last_frame() {
         let frame = written(stamp(1, 1, 0), &start(3));
         let next = written(stamp(1, 2, 1), &start(4));
         let corrupt = [&next[..40], &[1]].concat();
-        for (rest, torn) in [
-            (&[][..], false),
-            (&[0; 200], false),
-            (&next[..1], true),
-            (&next[..next.len() - 1], true),
-            (&corrupt, true),
-        ] {
+        for rest in [&[][..], &[0; 200], &next[..1], &next[..next.len() - 1], &corrupt] {
             let mut scan = FrameScanner::default();
             scan.push([&frame, rest].concat().into());
             assert!(matches!(scan.next(), FrameScanResult::JournalFrame(_)));
             assert!(!matches!(scan.next(), FrameScanResult::JournalFrame(_)));
-            assert_eq!(scan.is_torn(), torn, "{} bytes", rest.len());
+            assert_eq!(scan.rest(), rest);
         }
     }
 

@@ -8,30 +8,50 @@
 //! * After a failed sync nothing more is written, because the data may be lost even if a later sync
 //!   succeeds.
 
+pub(crate) mod end_marker;
 pub(crate) mod frame;
+pub(crate) mod search;
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use self::end_marker::{JournalState, WriteTrailer};
 use self::frame::{FrameStamp, JournalEntry};
 use crate::store::events::{StorageError, TurnId};
 
 /// Maximum number of generations assigned since the last durable checkpoint: one per file. Recovery
 /// may not see them, because a power loss can lose a file's first frame and keep later ones.
-const GENERATIONS_UNREAD_MAX: u64 = 2;
+pub(crate) const GENERATIONS_UNREAD_MAX: u64 = 2;
 
 /// The state of one of the two journal files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-struct JournalFile {
-    generation: u64,
+pub(crate) struct JournalFile {
+    pub(crate) generation: u64,
+    /// The last turn before the file's first frame.
+    pub(crate) previous: u64,
     /// Position of the next frame.
-    end: u64,
+    pub(crate) end: u64,
     /// The last persisted turn in the file, or 0 if there is none.
-    last: u64,
+    pub(crate) last: u64,
     /// Whether it holds turns that no checkpoint covers.
-    needed: bool,
+    pub(crate) needed: bool,
+}
+
+/// What recovery found in the journal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct RecoveredJournal {
+    /// The highest generation of a file.
+    pub(crate) generation: u64,
+    /// The last turn that was replayed.
+    pub(crate) last: u64,
+    /// A turn number higher than any that was read.
+    pub(crate) next_turn: u64,
+    /// The file that was in use, if any.
+    pub(crate) active: Option<usize>,
+    /// The state of both files, if they can be appended to without a new checkpoint.
+    pub(crate) resumable: Option<[JournalFile; 2]>,
 }
 
 /// A turn that has ended but is not persisted yet.
@@ -51,6 +71,8 @@ pub(crate) struct JournalWrite {
     pub(crate) data: Vec<Bytes>,
     /// Whether this is the first write after a switch of files.
     pub(crate) switched: bool,
+    /// The journal state to write first, and whether it must be synced.
+    pub(crate) state: Option<(JournalState, bool)>,
 }
 
 /// The journal's write state.
@@ -83,6 +105,13 @@ pub(crate) struct Journal {
     /// written again.
     filler_sequence: Option<u64>,
     faulted: Option<StorageError>,
+    /// Whether every write is synced.
+    pub(crate) syncs: bool,
+    /// A random value that keeps generations unpredictable for clients.
+    pub(crate) entropy: u32,
+    resumable: Option<[JournalFile; 2]>,
+    /// The journal has resumed and not yet replaced the state of the previous run.
+    has_stale_state: bool,
 }
 
 impl Journal {
@@ -107,6 +136,10 @@ impl Journal {
             failure_reported: false,
             filler_sequence: None,
             faulted: None,
+            syncs: false,
+            entropy: 0,
+            resumable: None,
+            has_stale_state: false,
         }
     }
 
@@ -117,14 +150,49 @@ impl Journal {
     /// those cannot appear to follow new ones. One more value is skipped for the checkpoint that
     /// ends recovery: any lower generation that a later recovery finds was either covered or
     /// discarded.
-    pub(crate) fn recovered(&mut self, generation: u64, persisted: u64, next_turn: u64) {
+    ///
+    /// Writing continues in the other file, so that the latest turns remain as a second copy.
+    pub(crate) fn recovered(&mut self, found: RecoveredJournal) {
+        let RecoveredJournal { generation, last, next_turn, active, resumable } = found;
         let generation = generation.saturating_add(GENERATIONS_UNREAD_MAX + 1);
+        let generation = generation.saturating_add(self.entropy.into());
         self.generation = generation;
-        self.persisted = persisted;
-        self.next_turn = next_turn.max(persisted.saturating_add(1));
+        self.persisted = last;
+        self.next_turn = next_turn.max(last.saturating_add(1));
+        (self.active, self.resumable) = (active.unwrap_or(self.active), resumable);
         for file in &mut self.files {
-            *file = JournalFile { generation, end: self.file_bytes, last: persisted, needed: true };
+            *file = JournalFile {
+                generation,
+                previous: last,
+                end: self.file_bytes,
+                last,
+                needed: true,
+            };
         }
+    }
+
+    /// Starts writing before the checkpoint that ends recovery, because there is no space for it.
+    /// Returns whether that is possible.
+    pub(crate) fn resume(&mut self) -> bool {
+        let Some(files) = self.resumable.take().filter(|_| !self.ready) else { return false };
+        self.has_stale_state = true;
+        if !files[self.active].needed {
+            self.checkpointed(self.persisted);
+            return true;
+        }
+        // The generation continues, so only unique turn numbers keep the remains of a torn write
+        // from following the new frames.
+        self.fail(StorageError::NoSpace);
+        self.next_turn = self.next_turn.saturating_add((1 << 32) + u64::from(self.entropy));
+        (self.files, self.generation, self.ready) = (files, files[self.active].generation, true);
+        true
+    }
+
+    /// Returns the contents of the journal state file.
+    pub(crate) const fn state(&self, is_clean: bool) -> JournalState {
+        let previous = if is_clean { self.persisted } else { self.files[self.active].previous };
+        let Self { generation, active, syncs, file_bytes: journal_bytes, .. } = *self;
+        JournalState { generation, previous, journal_bytes, active, syncs, is_clean }
     }
 
     /// Returns the maximum size of a turn.
@@ -214,15 +282,24 @@ impl Journal {
         let (mut data, mut end) = (Vec::new(), active.end);
         for turn in &turns {
             let generation = active.generation;
-            let stamp = FrameStamp { generation, sequence: turn.sequence, previous };
+            let follows_sync = self.syncs && end == active.end;
+            let stamp = FrameStamp { generation, sequence: turn.sequence, previous, follows_sync };
             frame::encode(stamp, &turn.entries, &mut data);
             previous = turn.sequence;
             let bytes: u64 = turn.entries.iter().map(JournalEntry::size).sum();
             end = end.saturating_add(frame::HEADER_BYTES + bytes);
         }
+        if self.syncs {
+            let (generation, synced) = (active.generation, self.persisted);
+            let trailer =
+                WriteTrailer { generation, synced, last: previous, start: active.end, end };
+            data.extend(trailer.encode(self.file_bytes));
+        }
+        let is_stale = core::mem::take(&mut self.has_stale_state);
+        let state = (switched || is_stale).then(|| (self.state(false), self.syncs || is_stale));
         self.writing = Some(turns);
         self.writing_end = end;
-        Some(JournalWrite { file: self.active, position: active.end, data, switched })
+        Some(JournalWrite { file: self.active, position: active.end, data, switched, state })
     }
 
     /// Dequeues the turns for one write. Sizes are computed as if no batch were replaced by a
@@ -257,8 +334,11 @@ impl Journal {
             return None;
         }
         self.generation += 1;
-        self.files[other] =
-            JournalFile { generation: self.generation, end: 0, last: 0, needed: false };
+        self.files[other] = JournalFile {
+            generation: self.generation,
+            previous: self.persisted,
+            ..JournalFile::default()
+        };
         self.active = other;
         Some(true)
     }

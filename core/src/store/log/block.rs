@@ -1,9 +1,11 @@
 //! The store's representation of a batch: a decoded header and shared bytes, whether the batch came
 //! from a partition, the journal or a segment.
 
+use core::ops::Range;
+
 use bytes::{Buf, Bytes};
 
-use crate::batch::{BatchHeader, StoredBatch};
+use crate::batch::{BatchBuilder, BatchHeader, StoredBatch};
 use crate::codec::read_varlong;
 use crate::types::{Offset, TxnDecision};
 
@@ -50,6 +52,35 @@ impl LogBatch {
             return Err(BatchDecodeError::Corrupt);
         }
         Ok(Self { header, parts: [bytes.split_to(size), Bytes::new()] })
+    }
+
+    /// Creates a batch without records that covers `offsets`, or as many of them as a batch can.
+    /// Consumers skip it, as they skip the batches that compaction has emptied.
+    pub(crate) fn empty(offsets: Range<Offset>) -> Self {
+        let mut header = *BatchBuilder::new(-1).build().header();
+        let delta = offsets.end.saturating_sub(offsets.start).saturating_sub(1);
+        header.base_offset = offsets.start;
+        header.last_offset_delta = i32::try_from(delta).unwrap_or(i32::MAX).clamp(0, i32::MAX - 1);
+        header.crc = crc32c::crc32c(&header.bytes()[BatchHeader::CRC_START..]);
+        Self { header, parts: [Bytes::copy_from_slice(&header.bytes()), Bytes::new()] }
+    }
+
+    /// Wraps the bytes of a corrupt batch, if its header still shows which offsets it had.
+    pub(crate) fn damaged(bytes: Bytes) -> Option<Self> {
+        let header = BatchHeader::decode(&bytes)?;
+        let is_consistent = header.size() == bytes.len()
+            && (0..Offset::MAX / 2).contains(&header.base_offset)
+            && header.record_count > 0
+            && header.last_offset_delta == header.record_count - 1;
+        is_consistent.then(|| Self {
+            header: BatchHeader { magic: 0, ..header },
+            parts: [bytes, Bytes::new()],
+        })
+    }
+
+    /// Returns whether the batch was created by [`LogBatch::damaged`].
+    pub(crate) const fn is_damaged(&self) -> bool {
+        self.header.magic == 0
     }
 
     /// Returns the non-empty buffers in order.

@@ -7,10 +7,12 @@
 pub(crate) mod block;
 pub(crate) mod boundaries;
 pub(crate) mod cache;
+pub(crate) mod damaged;
 pub(crate) mod registry;
 pub(crate) mod remote;
 pub(crate) mod segment;
 pub(crate) mod sync_set;
+pub(crate) mod walk;
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -20,13 +22,14 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::partition::AbortedTxn;
-use crate::paths_and_regions::RemoteFile;
+use crate::paths_and_regions::{FilePath, RemoteFile};
 use crate::store::files;
 use crate::store::files::checkpoint::{LogImage, SegmentImage, SnapshotImage};
 use crate::store::log::block::LogBatch;
 use crate::store::log::boundaries::BatchBoundary;
 use crate::store::log::remote::RemoteSegments;
 use crate::store::log::segment::{RollPolicy, Segment};
+use crate::store::log::walk::DamagedRange;
 use crate::types::{Offset, PartitionId, TopicPartition};
 
 /// The progress of creating a log's directory.
@@ -149,6 +152,8 @@ pub(crate) struct Log {
     pub(crate) cleaned: LogCleaningState,
     /// The log is corrupt on disk and is not served.
     pub(crate) offline: bool,
+    /// The parts of its segments that are known to be unreadable.
+    pub(crate) damaged: Vec<(FilePath, DamagedRange)>,
 }
 
 impl Log {
@@ -168,6 +173,7 @@ impl Log {
             durable: DurableLogState::default(),
             cleaned: LogCleaningState::default(),
             offline: false,
+            damaged: Vec::new(),
         }
     }
 
@@ -267,6 +273,20 @@ impl Log {
             below = 0;
         }
         self.segments.drain(..below).collect()
+    }
+
+    /// Treats the unwritten batches of the segments below the log start offset as written. Returns
+    /// whether there were any.
+    pub(crate) fn discard_unwritten_below_start(&mut self) -> bool {
+        let first = self.segments[self.segment_of(self.log_start).unwrap_or(0)].base;
+        let before = self.recent.unwritten;
+        while let Some(batch) =
+            self.first_unwritten().filter(|it| it.segment < first && !self.recent.busy)
+        {
+            self.recent.unwritten_bytes -= batch.block.size();
+            self.recent.unwritten -= 1;
+        }
+        self.recent.unwritten < before
     }
 
     /// Returns the new log start offset under the retention limits, or `None` if there is nothing

@@ -6,6 +6,7 @@
 //! A caller that only forwards the bytes can get a file region instead, for batches that are in the
 //! file and have been verified ([`crate::store::reading::zero_copy`]).
 
+pub(crate) mod damage;
 mod remote;
 pub(crate) mod request;
 mod zero_copy;
@@ -51,9 +52,22 @@ pub(crate) struct PendingRead {
     replaced: u32,
     /// The path of the file, if it is remote.
     remote_path: Option<FilePath>,
+    /// Whether the segment has already been inspected for this read.
+    is_repeated: bool,
 }
 
 impl PendingRead {
+    /// Keeps the read clear of the known damage in a file. Returns `false` if the requested offset
+    /// itself is damaged.
+    fn avoid_damage(&mut self, log: &Log, path: &FilePath) -> bool {
+        let Some(position) = log.readable_from(path, self.request.offset, self.position) else {
+            return false;
+        };
+        self.position = position;
+        self.end = log.readable_until(path, position).map_or(self.end, |until| until.min(self.end));
+        true
+    }
+
     /// Returns whether this is a read of the given log.
     pub(crate) fn is_of(&self, id: PartitionId) -> bool {
         self.id == id
@@ -111,6 +125,7 @@ impl Store {
             end: 0,
             replaced: 0,
             remote_path: None,
+            is_repeated: false,
         };
         self.emit_read(read_id, read);
         ReadOutcome::Pending(read_id)
@@ -168,14 +183,15 @@ impl Store {
         let segment = log.segments.iter().find(|s| s.base == read.segment);
         read.end = segment.map_or(0, |segment| segment.written);
         read.replaced = log.cleaned.replaced;
-        let op = FileOp::Read {
-            path: segment.map_or_else(
-                || LogFileKind::Log.path(&log.dir.name, read.segment),
-                |segment| segment.log_path(&log.dir.name),
-            ),
-            position: read.position,
-            length: u32::try_from(read.length).unwrap_or(u32::MAX),
-        };
+        let path = segment.map_or_else(
+            || LogFileKind::Log.path(&log.dir.name, read.segment),
+            |segment| segment.log_path(&log.dir.name),
+        );
+        if !read.avoid_damage(log, &path) {
+            return self.end_read(read_id, Err(StorageError::Corrupt));
+        }
+        let length = u32::try_from(read.length).unwrap_or(u32::MAX);
+        let op = FileOp::Read { path, position: read.position, length };
         self.reads.pending.insert(read_id, read);
         self.emit(FileOpPurpose::Read(read_id), op);
     }
@@ -210,7 +226,7 @@ impl Store {
         let bytes = match result {
             Ok(FileOutcome::Bytes(bytes)) => bytes,
             Ok(_) => return self.end_read(read_id, Err(StorageError::Io)),
-            Err(error) => return self.end_read(read_id, Err(error.into())),
+            Err(error) => return self.on_read_error(read_id, &read, error),
         };
         if read.remote_path.is_some() {
             return self.on_remote_bytes_read(read_id, read, bytes);
@@ -229,8 +245,7 @@ impl Store {
         };
         let available = read.end.saturating_sub(read.position);
         if (bytes.len() as u64) < read.length.min(available) {
-            mark!(ReadCorrupt);
-            return self.end_read(read_id, Err(StorageError::Corrupt));
+            return self.on_corrupt_read(read_id, &read);
         }
         let usable = usize::try_from(available).unwrap_or(usize::MAX).min(bytes.len());
         let is_first = read.position == 0;
@@ -246,12 +261,10 @@ impl Store {
             }
             ExtractOutcome::Found { from, bytes, end } => {
                 let found = log.verified_result(at, from, end, bytes, read.request, &self.config);
+                self.on_successful_read(&read);
                 self.end_read(read_id, Ok(found));
             }
-            ExtractOutcome::Corrupt => {
-                mark!(ReadCorrupt);
-                self.end_read(read_id, Err(StorageError::Corrupt));
-            }
+            ExtractOutcome::Corrupt => self.on_corrupt_read(read_id, &read),
             ExtractOutcome::NeedMore { skipped, size } => {
                 read.position = read.position.saturating_add(skipped);
                 let left = available.saturating_sub(skipped);
@@ -269,8 +282,7 @@ impl Store {
                     read.segment = next.base;
                     read.position = 0;
                 } else if left > 0 && size > left {
-                    mark!(ReadCorrupt);
-                    return self.end_read(read_id, Err(StorageError::Corrupt));
+                    return self.on_corrupt_read(read_id, &read);
                 }
                 read.length = read.length.max(size);
                 self.emit_read(read_id, read);

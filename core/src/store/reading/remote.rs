@@ -38,13 +38,17 @@ impl Store {
             end: file.bytes,
             replaced: log.cleaned.replaced,
             remote_path: Some(file.path.clone()),
+            is_repeated: false,
         };
         self.emit_remote_read(read_id, read);
         ReadOutcome::Pending(read_id)
     }
 
-    fn emit_remote_read(&mut self, read_id: ReadId, read: PendingRead) {
+    fn emit_remote_read(&mut self, read_id: ReadId, mut read: PendingRead) {
         let path = read.remote_path.clone().expect("a remote read has a path");
+        if self.logs.by_id.get(&read.id).is_some_and(|log| !read.avoid_damage(log, &path)) {
+            return self.end_read(read_id, Err(StorageError::Corrupt));
+        }
         let length = u32::try_from(read.length).unwrap_or(u32::MAX);
         self.emit(
             FileOpPurpose::Read(read_id),
@@ -67,6 +71,8 @@ impl Store {
             return self.end_read(read_id, Err(StorageError::UnknownLog));
         };
         let available = read.end.saturating_sub(read.position);
+        let bytes =
+            bytes.slice(..usize::try_from(available).unwrap_or(usize::MAX).min(bytes.len()));
         let is_complete = bytes.len() as u64 == read.length.min(available);
         let order = ContinuityCheck::new(read.segment, read.position == 0, remote.holes_end, end);
         let found = match extract_batches(
@@ -88,10 +94,10 @@ impl Store {
                 return self.emit_remote_read(read_id, read);
             }
             ExtractOutcome::NeedMore { .. } | ExtractOutcome::Corrupt => {
-                mark!(ReadCorrupt);
-                Err(StorageError::Corrupt)
+                return self.on_corrupt_read(read_id, &read);
             }
         };
+        self.on_successful_read(&read);
         self.end_read(read_id, found);
     }
 }

@@ -10,16 +10,20 @@ use alloc::vec::Vec;
 use bytes::{Bytes, BytesMut};
 
 use super::direct_writes::ReferenceChecker;
+use super::journal_damage::{GapDecision, GapHandler};
+use super::journal_files::JournalFiles;
+use super::journal_gaps::JournalGap;
 use super::log::LogRecovery;
 use super::plan::{self, LogOrigin, LogRecoveryPlan};
 use super::resumable_step::{StepInterrupt, StepResults};
 use super::unknown_dirs;
+use crate::damage::{Damage, Impact};
 use crate::io::{FileOp, FilePath};
 use crate::mark;
 use crate::store::config::Durability;
 use crate::store::files;
-use crate::store::files::checkpoint::CheckpointImage;
-use crate::store::journal::frame::{FrameScanResult, FrameScanner, JournalEntry, JournalFrame};
+use crate::store::files::checkpoint::{self, CheckpointImage};
+use crate::store::journal::frame::{JournalEntry, JournalFrame};
 use crate::store::writing::removals::FileRemoval;
 use crate::types::{METADATA_TOPIC, PartitionId, TopicId, TopicPartition};
 
@@ -35,10 +39,16 @@ pub(super) enum RecoveryStep {
     Checkpoint(usize),
     /// Remove the checkpoint file that is corrupt or older than the other.
     OtherCheckpoint,
+    /// Read the journal state, and the rebuilt journal if there is one.
+    JournalState,
     /// Read one of the journal files.
     Journal(usize),
     /// Select the turns to replay.
     Frames,
+    /// Search the segments for the turns that are missing from the journal.
+    Gaps(Box<GapHandler>),
+    /// Write the rebuilt journal and the quarantine files.
+    SaveGaps(Box<GapDecision>),
     /// Check that the batches referenced by those turns exist.
     References,
     /// Sync everything read so far.
@@ -63,19 +73,25 @@ pub(super) enum RecoveryStep {
 pub(crate) struct RecoveryState {
     pub(super) results: StepResults,
     pub(super) step: RecoveryStep,
-    names: Vec<String>,
-    checkpoint: Option<CheckpointImage>,
+    /// The damage found by the last step.
+    pub(super) reports: Vec<Damage>,
+    pub(super) names: Vec<String>,
+    pub(super) checkpoint: Option<CheckpointImage>,
     checkpoint_bytes: BytesMut,
     /// The contents of the first checkpoint file, kept until the second has been read.
     first_checkpoint: Bytes,
     /// Index of the checkpoint file in use.
     checkpoint_file: usize,
-    scan: FrameScanner,
-    scanned: u64,
-    /// The frames of each journal file.
-    frames: [Vec<JournalFrame>; 2],
+    /// Whether the other checkpoint file differs from it.
+    pub(super) has_other_checkpoint: bool,
+    pub(super) journal: JournalFiles,
+    /// The gaps in the journal, until the directories that they may have created are known.
+    pub(super) gaps: Vec<JournalGap>,
     /// The turns after the checkpoint.
-    tail: Vec<JournalFrame>,
+    pub(super) tail: Vec<JournalFrame>,
+    /// Whether those turns come from a rebuilt journal, and (next field) whether its file exists.
+    pub(super) is_rebuilt: bool,
+    pub(super) has_rebuilt_file: bool,
     references: ReferenceChecker,
     /// Highest generation of a journal file.
     pub(super) generation: u64,
@@ -85,7 +101,7 @@ pub(crate) struct RecoveryState {
     pub(super) last: u64,
     unknown: VecDeque<TopicPartition>,
     /// The log of each unknown directory, according to its `partition.metadata`.
-    unknown_ids: Vec<(TopicPartition, Option<PartitionId>)>,
+    pub(super) unknown_ids: Vec<(TopicPartition, Option<PartitionId>)>,
     /// The unknown directories that no journal entry or pending removal accounts for.
     pub(super) unresolved: BTreeMap<String, Option<PartitionId>>,
     /// The logs in unknown directories that are to be recovered.
@@ -121,6 +137,12 @@ impl RecoveryState {
         let bytes = core::mem::take(&mut self.checkpoint_bytes).freeze();
         let image = CheckpointImage::decode(&bytes);
         let is_copy = file > 0;
+        let name_exists = self.names.iter().any(|existing| existing == name);
+
+        if image.is_none() && name_exists {
+            let problem = "is corrupt and will be replaced";
+            self.reports.push(Damage::new(name, problem, Impact::Recovered));
+        }
         if let Some(image) = image {
             // Compare generations too: a recovery may have dropped turns after the same sequence.
             let age = |image: &CheckpointImage| (image.sequence, image.generation);
@@ -135,15 +157,27 @@ impl RecoveryState {
         if is_copy && self.checkpoint.is_none() {
             mark!(RecoveryNoCheckpoint);
         }
-        self.step = if !is_copy {
-            self.first_checkpoint = bytes;
-            RecoveryStep::Checkpoint(1)
-        } else if core::mem::take(&mut self.first_checkpoint) == bytes || self.checkpoint.is_none()
-        {
-            RecoveryStep::Journal(0)
-        } else {
-            RecoveryStep::OtherCheckpoint
-        };
+        if !is_copy {
+            (self.first_checkpoint, self.step) = (bytes, RecoveryStep::Checkpoint(1));
+            return Ok(());
+        }
+        let is_same = core::mem::take(&mut self.first_checkpoint) == bytes;
+        if let Some(version) = checkpoint::unknown_version(&bytes).filter(|_| is_same) {
+            self.reports.clear();
+            return Err(StepInterrupt::Corrupt(format!(
+                "{name} has version {version}, so a newer release of Verdict wrote this directory"
+            )));
+        }
+        self.has_other_checkpoint = !is_same && self.checkpoint.is_some();
+        let other = files::CHECKPOINTS[1 - self.checkpoint_file];
+        if self.has_other_checkpoint && self.names.iter().all(|name| name != other) {
+            self.reports.push(Damage::new(
+                other,
+                "is missing and will be replaced",
+                Impact::Recovered,
+            ));
+        }
+        self.step = RecoveryStep::JournalState;
         Ok(())
     }
 
@@ -153,110 +187,13 @@ impl RecoveryState {
     /// writes both files. Rewriting it here would fail on a full disk.
     pub(super) fn remove_other_checkpoint(&mut self) -> Result<(), StepInterrupt> {
         let path = FilePath::from(files::CHECKPOINTS[1 - self.checkpoint_file]);
-        self.results.run(|steps| {
-            steps.perform(FileOp::Remove { path })?;
-            steps.perform(FileOp::SyncFolder { folder: FilePath::from("") })
-        })?;
-        self.step = RecoveryStep::Journal(0);
-        Ok(())
-    }
-
-    pub(super) fn read_journal(&mut self, file: usize, chunk: u32) -> Result<(), StepInterrupt> {
-        let path = FilePath::from(files::JOURNAL[file]);
-        let position = self.scanned;
-        let part = self.results.run(|steps| steps.read(&path, position, chunk))?;
-        let bytes = part.len() as u64;
-        self.scanned += bytes;
-        self.scan.push(part);
-        let covered = self.checkpoint.as_ref().map_or(0, |image| image.sequence);
-        loop {
-            match self.scan.next() {
-                // Drop the entries of covered turns, which would keep the read buffers in memory.
-                FrameScanResult::JournalFrame(JournalFrame { stamp, .. })
-                    if stamp.sequence <= covered =>
-                {
-                    self.frames[file].push(JournalFrame { stamp, entries: Vec::new() });
-                }
-                FrameScanResult::JournalFrame(frame) => self.frames[file].push(frame),
-                FrameScanResult::More if bytes == u64::from(chunk) => return Ok(()),
-                FrameScanResult::More | FrameScanResult::End => break,
-            }
+        if self.has_other_checkpoint {
+            self.results.run(|steps| {
+                steps.perform(FileOp::Remove { path })?;
+                steps.perform(FileOp::SyncFolder { folder: FilePath::from("") })
+            })?;
         }
-        if self.scan.is_torn() {
-            mark!(JournalTornTail);
-        }
-        self.scan = FrameScanner::default();
-        self.scanned = 0;
-        self.step = if file == 0 { RecoveryStep::Journal(1) } else { RecoveryStep::Frames };
-        Ok(())
-    }
-
-    /// Returns the durability with which the turns after the checkpoint were written. The
-    /// configuration may have changed since, and data that a broker lost because it did not sync
-    /// must not be treated as corruption.
-    pub(super) fn durability(&self, now: Durability) -> Durability {
-        let then = self.checkpoint.as_ref().map(|image| image.durability);
-        if now == Durability::Fsync && then == Some(Durability::Os) {
-            mark!(RecoveryUnsyncedBefore);
-            return Durability::Os;
-        }
-        now
-    }
-
-    /// Selects the turns after the checkpoint from the journal files, in order, and records the
-    /// last one.
-    pub(super) fn take_tail(&mut self, durability: Durability) -> Result<(), StepInterrupt> {
-        let covered = self.checkpoint.as_ref().map_or(0, |image| image.sequence);
-        let begun = self.checkpoint.as_ref().map_or(0, |image| image.generation);
-        let stamps = || self.frames.iter().flatten().map(|frame| frame.stamp);
-        self.generation = stamps().map(|stamp| stamp.generation).fold(begun, u64::max);
-        let highest = stamps().map(|stamp| stamp.sequence).fold(covered, u64::max);
-        self.next_turn = highest.saturating_add(1);
-        let [mut older, mut newer] = core::mem::take(&mut self.frames);
-        // A torn turn that the previous recovery dropped can become valid again, if a later write
-        // put the same bytes over its missing part and the rest of that write was lost.
-        for frames in [&mut older, &mut newer] {
-            frames.retain(|frame| frame.stamp.generation >= begun);
-        }
-        let generation = |frames: &[JournalFrame]| frames.first().map_or(0, |f| f.stamp.generation);
-        if generation(&older) > generation(&newer) {
-            core::mem::swap(&mut older, &mut newer);
-        }
-        let mut last = covered;
-        if let Some(first) = newer.first().map(|frame| frame.stamp) {
-            // Drop the remains of a failed write after the last valid frame.
-            older.retain(|frame| frame.stamp.sequence <= first.previous);
-        }
-        let mut tail = Vec::new();
-        let fresh = self.checkpoint.is_none();
-        for frame in older.into_iter().chain(newer) {
-            let JournalFrame { stamp, .. } = frame;
-            if stamp.sequence <= last {
-                continue;
-            }
-            let follows = match tail.last() {
-                None => fresh || stamp.previous <= last,
-                Some(_) => stamp.previous == last,
-            };
-            if !follows && fresh {
-                // Journal space is reused only after a checkpoint covers it. The turns in between
-                // were overwritten, so the lost checkpoint covered all turns before this one.
-                mark!(RecoveryOlderTurnsCovered);
-                tail.clear();
-            } else if !follows && durability == Durability::Os {
-                mark!(RecoveryHoleEndsJournal);
-                break;
-            } else if !follows {
-                return Err(StepInterrupt::Corrupt(format!(
-                    "the journal is missing turns {} to {}",
-                    last.saturating_add(1),
-                    stamp.previous
-                )));
-            }
-            last = stamp.sequence;
-            tail.push(frame);
-        }
-        (self.tail, self.last) = (tail, last);
+        self.step = RecoveryStep::References;
         Ok(())
     }
 
@@ -308,9 +245,14 @@ impl RecoveryState {
     /// Reads the topic id of the next unknown directory. Its log is recovered if there is no
     /// checkpoint, or if an earlier recovery flagged it as corrupt, since nothing else may
     /// reference such a log.
-    pub(super) fn read_unknown(&mut self) -> Result<(), StepInterrupt> {
+    pub(super) fn read_unknown(&mut self, accepts_loss: bool) -> Result<(), StepInterrupt> {
         let Some(topic) = self.unknown.front().cloned() else {
-            self.step = RecoveryStep::Plan;
+            if self.gaps.is_empty() {
+                self.step = RecoveryStep::Plan;
+            } else {
+                self.found.clear();
+                self.begin_gaps(accepts_loss);
+            }
             return Ok(());
         };
         let dir = topic.to_string();
@@ -342,6 +284,10 @@ impl RecoveryState {
     pub(super) fn plan(&mut self) -> Vec<FileRemoval> {
         if !self.tail.is_empty() {
             mark!(RecoveryReplayed);
+        }
+        if self.checkpoint.is_none() && !self.found.is_empty() {
+            let problem = "and its copy are missing or corrupt, so every log is read in full";
+            self.reports.push(Damage::new(files::CHECKPOINTS[0], problem, Impact::Recovered));
         }
         let mut explained: BTreeSet<String> = created_dirs(&self.tail).collect();
         let image = self.checkpoint.take().unwrap_or_default();

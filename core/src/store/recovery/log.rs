@@ -4,6 +4,7 @@
 //!
 //! Files that no checkpoint describes are validated in [`super::without_checkpoint`].
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -13,21 +14,24 @@ use bytes::Bytes;
 
 use super::direct_writes;
 use super::direct_writes::LogSuffix;
+use super::log_damage::LogFindings;
 use super::plan::{LogOrigin, LogRecoveryPlan};
 use super::recovered::{BatchSummary, RecoveredLog};
 use super::resumable_step::{StepInterrupt, StepResults};
 use super::scan_dir::{GapPolicy, JournalBatches, ScannedLog};
 use super::segments::{finish_interrupted_cleaning, live_segments, load_segment, restore};
 use crate::batch::BatchHeader;
+use crate::damage::Damage;
 use crate::io::{FileOp, FilePath};
 use crate::mark;
 use crate::store::config::StoreConfig;
 use crate::store::files::{self, LogFileKind};
+use crate::store::inspection::SegmentInspection;
 use crate::store::journal::frame::JournalEntry;
 use crate::store::log::block::{BatchDecodeError, LogBatch};
 use crate::store::log::segment::Segment;
 use crate::store::log::{Log, LogDirState};
-use crate::types::Offset;
+use crate::types::{Offset, PartitionId};
 
 pub(super) const REFERENCED_BATCH_MISSING: &str =
     "a batch that the journal references is missing from its segment";
@@ -42,6 +46,7 @@ pub(crate) struct LogRecoveryResult {
     pub(crate) entries: Vec<JournalEntry>,
     /// The corruption that keeps the log offline, if any.
     pub(crate) corruption: Option<String>,
+    pub(crate) reports: Vec<Damage>,
     /// Whether the next checkpoint has to write its files.
     pub(crate) changed: bool,
 }
@@ -50,6 +55,12 @@ pub(crate) struct LogRecoveryResult {
 pub(super) enum LogRecoveryStep {
     Open,
     Segment(usize),
+    /// Inspecting a segment, before the scan or because the scan found an invalid batch.
+    Inspect {
+        inspection: Box<SegmentInspection>,
+        segment: usize,
+        is_scanning: bool,
+    },
     /// Rewriting the journal's batches that precede the referenced batches to their segment.
     RewriteSuffix,
     Snapshot,
@@ -75,8 +86,9 @@ pub(crate) struct LogRecovery {
     /// The required size of each segment. Without a checkpoint, the file lengths.
     pub(super) sizes: Vec<u64>,
     /// Whether the snapshot and the transaction indexes can be trusted.
-    trusted: bool,
-    needs_scan: bool,
+    pub(super) trusted: bool,
+    pub(super) needs_scan: bool,
+    pub(super) findings: LogFindings,
     snapshot: Option<(Offset, Bytes)>,
     pub(super) tail: Vec<BatchSummary>,
     pub(super) corruption: Option<String>,
@@ -90,7 +102,7 @@ pub(crate) struct LogRecovery {
     /// The whole log is in the journal, so its directory is wiped.
     is_wiped: bool,
     /// The batches in the segment files after the end of the image.
-    suffix: LogSuffix,
+    pub(super) suffix: LogSuffix,
     /// The image's log end offset, excluding those batches.
     image_end: Offset,
     /// The file names in the log's directory.
@@ -137,6 +149,7 @@ impl LogRecovery {
             sizes: Vec::new(),
             trusted: plan.origin != LogOrigin::Files && !image.offline,
             needs_scan: false,
+            findings: LogFindings::default(),
             snapshot: None,
             tail: Vec::new(),
             corruption: plan.references.is_corrupt.then(|| String::from(REFERENCED_BATCH_MISSING)),
@@ -164,7 +177,8 @@ impl LogRecovery {
                 self.step = LogRecoveryStep::End;
             }
             LogRecoveryStep::Open => self.open(steps)?,
-            LogRecoveryStep::Segment(at) => self.load_segment(steps, at)?,
+            LogRecoveryStep::Segment(at) => self.load_segment(steps, at, config)?,
+            LogRecoveryStep::Inspect { .. } => self.inspect(steps)?,
             LogRecoveryStep::RewriteSuffix => self.rewrite_suffix(steps)?,
             LogRecoveryStep::Snapshot => self.load_snapshot(steps, config.index_interval_bytes)?,
             LogRecoveryStep::Scan { segment, position, need } => {
@@ -190,7 +204,9 @@ impl LogRecovery {
         let end = if is_from_files { Offset::MAX } else { self.image_end };
         let (dir, journal) = (self.dir.as_str(), self.journal_begins());
         let referred = self.referenced_end();
-        let (names, snapshots, found) = steps.run(|steps| {
+        let last_base = images.last().map_or(Offset::MAX, |image| image.base);
+        let (names, snapshots, found, removed_bytes) = steps.run(|steps| {
+            let mut removed_bytes = 0;
             let mut bases = Vec::new();
             let mut snapshots = Vec::new();
             if origin == LogOrigin::Journal {
@@ -203,6 +219,9 @@ impl LogRecovery {
                     LogFileKind::Snapshot => offset <= end,
                     _ => is_from_files || images.iter().any(|image| image.base == offset),
                 };
+                if !is_known && kind == LogFileKind::Log && offset > last_base {
+                    removed_bytes += steps.length(&kind.path(dir, offset))?.unwrap_or(0);
+                }
                 if !is_known {
                     steps.perform(FileOp::Remove { path: kind.path(dir, offset) })?;
                 } else if kind == LogFileKind::Snapshot {
@@ -214,12 +233,15 @@ impl LogRecovery {
             let found = is_from_files
                 .then(|| ScannedLog::read(steps, dir, bases, start, journal, referred))
                 .transpose()?;
-            Ok((names, snapshots, found))
+            Ok((names, snapshots, found, removed_bytes))
         })?;
+        self.findings.removed_bytes = removed_bytes;
         if names.contains(files::NOT_IMPORTED) {
             let reason = "the log's records are in a directory that was not imported";
             self.corruption.get_or_insert_with(|| String::from(reason));
         }
+        self.findings.lacks_partition_metadata =
+            origin == LogOrigin::Checkpoint && !names.contains(files::PARTITION_METADATA);
         self.names = names;
         self.log.durable.snapshots = snapshots;
         self.log.durable.snapshots.sort_unstable();
@@ -267,7 +289,12 @@ impl LogRecovery {
         moves.fold(self.plan.image.log_start, Offset::max)
     }
 
-    fn load_segment(&mut self, steps: &mut StepResults, at: usize) -> Result<(), StepInterrupt> {
+    fn load_segment(
+        &mut self,
+        steps: &mut StepResults,
+        at: usize,
+        config: &StoreConfig,
+    ) -> Result<(), StepInterrupt> {
         let Some(image) = self.plan.image.segments.get(at).copied() else {
             self.step = LogRecoveryStep::RewriteSuffix;
             return Ok(());
@@ -275,27 +302,30 @@ impl LogRecovery {
         let dir = self.dir.as_str();
         let (names, kept) = (&self.names, self.sizes[at]);
         let loaded = steps.run(|steps| load_segment(steps, dir, names, &image, kept))?;
-        if loaded.length < image.size {
-            self.corruption.get_or_insert_with(|| {
-                format!(
-                    "segment {} is truncated: it has {} of {} durable bytes",
-                    image.base, loaded.length, image.size
-                )
-            });
-        }
-        self.needs_scan |= !loaded.indexed;
+        self.findings.removed_bytes += loaded.length.saturating_sub(kept);
+        self.findings.lacks_indexes = !loaded.indexed;
         self.trusted &= loaded.txn_good;
         self.log.segments.push(loaded.segment);
-        self.step = LogRecoveryStep::Segment(at + 1);
+        if !loaded.txn_good {
+            self.report_rebuilt(&LogFileKind::TxnIndex.path(&self.dir, image.base));
+        }
+        // The metadata log is small and irreplaceable, so it is compared with its copy.
+        if loaded.length < image.size || (self.plan.id == PartitionId::METADATA && image.size > 0) {
+            self.begin_inspection(at, false, config);
+        } else {
+            self.segment_loaded(at);
+        }
         Ok(())
     }
 
     fn rewrite_suffix(&mut self, steps: &mut StepResults) -> Result<(), StepInterrupt> {
-        if self.corruption.is_none() {
-            let (dir, suffix) = (self.dir.as_str(), &self.suffix);
-            let segments = &self.plan.image.segments;
-            steps.run(|steps| suffix.write(steps, dir, segments))?;
-        }
+        steps.run(|steps| {
+            if self.corruption.is_none() {
+                self.suffix.write(steps, &self.dir, &self.plan.image.segments)?;
+            }
+            self.complete_directory(steps)
+        })?;
+        self.report_directory();
         self.step = LogRecoveryStep::Snapshot;
         Ok(())
     }
@@ -338,7 +368,12 @@ impl LogRecovery {
                     self.log.durable.snapshot = Some(image);
                     self.snapshot = Some((image.offset, bytes));
                 }
-                _ => mark!(RecoverySnapshotIgnored),
+                found => {
+                    mark!(RecoverySnapshotIgnored);
+                    if found.is_none() {
+                        self.report_rebuilt(&path);
+                    }
+                }
             }
         }
         self.trusted &= self.snapshot.is_some() || empty;
@@ -353,8 +388,9 @@ impl LogRecovery {
         Ok(())
     }
 
-    fn begin_scan(&mut self) {
+    pub(super) fn begin_scan(&mut self) {
         mark!(RecoveryFullScan);
+        self.tail.clear();
         if !self.trusted {
             self.snapshot = None;
             self.log.durable.snapshot = None;
@@ -390,7 +426,7 @@ impl LogRecovery {
         let mut lowest = end_of(&self.tail).unwrap_or(first);
         // An empty segment has no batch to reveal a gap, so check its base offset.
         if position == 0 && left == 0 && !gaps.admit_empty(segment.base, lowest) {
-            self.bad_batch(at, 0);
+            self.bad_batch(at, 0, config);
             return Ok(());
         }
         if left == 0 {
@@ -443,13 +479,16 @@ impl LogRecovery {
         } else if next == self.sizes[at] {
             self.step = LogRecoveryStep::Scan { segment: at, position: next, need: 0 };
         } else {
-            self.bad_batch(at, next);
+            self.bad_batch(at, next, config);
         }
         Ok(())
     }
 
     /// Handles an invalid batch by truncating the log or marking it corrupt.
-    fn bad_batch(&mut self, at: usize, position: u64) {
+    fn bad_batch(&mut self, at: usize, position: u64, config: &StoreConfig) {
+        if self.plan.origin == LogOrigin::Checkpoint && self.findings.inspected.insert(at) {
+            return self.begin_inspection(at, true, config);
+        }
         self.step = if self.plan.origin == LogOrigin::Files && self.may_truncate(at, position) {
             LogRecoveryStep::Truncate { segment: at, position }
         } else {
@@ -475,6 +514,7 @@ impl LogRecovery {
         if self.corruption.is_some() && !is_from_files {
             restore(&mut log, image, &self.sizes);
         }
+        self.check_journal_batches();
         log.offline = self.corruption.is_some();
         let aborted = log.segments.iter().flat_map(Segment::aborted).collect();
         let mut tail = core::mem::take(&mut self.tail);
@@ -492,10 +532,15 @@ impl LogRecovery {
         let usable = !(is_from_files && self.corruption.is_some());
         let is_new = self.plan.origin == LogOrigin::Journal;
         LogRecoveryResult {
-            changed: is_new || !self.trusted || self.needs_scan || !self.suffix.is_empty(),
+            changed: is_new
+                || self.findings.lacks_partition_metadata
+                || !self.trusted
+                || self.needs_scan
+                || !self.suffix.is_empty(),
             log: usable.then_some(log),
             recovered,
             entries: core::mem::take(&mut self.plan.entries),
+            reports: self.take_reports(),
             corruption: self.corruption.take(),
         }
     }

@@ -8,7 +8,7 @@
 //!
 //! | known from | journal's tail | the log's files | outcome |
 //! |---|---|---|---|
-//! | the checkpoint | anything | lack checkpointed data | offline |
+//! | the checkpoint | anything | lack checkpointed data | restored from the journal if possible; otherwise offline, or only unreadable if a closed segment lacks it |
 //! | the checkpoint | nothing, or batches | have the checkpointed data; the rest is ignored | the batches are appended |
 //! | the checkpoint | references | also have the referenced batches | the batches are appended |
 //! | the checkpoint | references | lack a referenced batch | offline; with `durability=os` the journal ends there |
@@ -23,10 +23,16 @@
 
 mod checkpoint_and_journal;
 mod direct_writes;
+mod journal_damage;
+mod journal_files;
+mod journal_gaps;
+mod journal_tail;
 mod log;
+mod log_damage;
 mod plan;
 pub mod recovered;
 mod resumable_step;
+mod salvage;
 mod scan_dir;
 mod segments;
 pub(crate) mod unknown_dirs;
@@ -44,14 +50,16 @@ use self::log::LogRecoveryResult;
 use self::recovered::BatchSummary;
 use self::resumable_step::{StepInterrupt, StepResults};
 use super::{FileOpPurpose, Store};
+use crate::damage::{Damage, Impact};
 use crate::io::{FileOp, FilePath, FileResult, IoQueue};
 use crate::mark;
 use crate::store::config::Durability;
 use crate::store::events::{StorageError, StoreEvent};
 use crate::store::files;
+use crate::store::journal::end_marker::{JournalState, file_length};
 use crate::store::journal::frame::JournalEntry;
 use crate::time::Timestamp;
-use crate::types::TopicPartition;
+use crate::types::{PartitionId, TopicPartition};
 
 /// The lifecycle phase of the store.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -74,7 +82,9 @@ impl Store {
         while matches!(self.phase, StorePhase::Recovering(_)) {
             let phase = core::mem::replace(&mut self.phase, StorePhase::New);
             let StorePhase::Recovering(mut recovery) = phase else { return };
-            match self.recovery_step(&mut recovery) {
+            let result = self.recovery_step(&mut recovery);
+            recovery.reports.drain(..).for_each(|damage| self.damage.log.report(damage));
+            match result {
                 Ok(true) => {
                     self.phase = StorePhase::Running;
                     self.removals.durable_count = self.removals.queue.len();
@@ -94,7 +104,11 @@ impl Store {
                     return;
                 }
                 Err(StepInterrupt::Failed(op, error)) => {
-                    return self.recovery_failed(format!("{op:.120?} failed: {error}"));
+                    return self.recovery_failed(format!(
+                        "{} of `{}` failed during recovery: {error}",
+                        op.name(),
+                        op.path()
+                    ));
                 }
                 Err(StepInterrupt::Corrupt(reason)) => {
                     mark!(RecoveryDamageFound);
@@ -133,6 +147,7 @@ impl Store {
                 recovery.read_checkpoint(file, self.config.scan_chunk_bytes)?;
             }
             RecoveryStep::OtherCheckpoint => recovery.remove_other_checkpoint()?,
+            RecoveryStep::JournalState => recovery.read_journal_state()?,
             RecoveryStep::Journal(file) => {
                 let file = *file;
                 recovery.read_journal(file, self.config.scan_chunk_bytes)?;
@@ -140,18 +155,23 @@ impl Store {
             RecoveryStep::Frames => {
                 self.unknown_dirs.durability = recovery.durability(self.config.durability);
                 recovery.take_tail(self.unknown_dirs.durability)?;
-                recovery.step = RecoveryStep::References;
             }
+            RecoveryStep::Gaps(_) => {
+                recovery.handle_gaps(&self.config, self.damage.accepts_loss)?
+            }
+            RecoveryStep::SaveGaps(_) => recovery.save_gaps()?,
             RecoveryStep::References => recovery.check_references(self.unknown_dirs.durability)?,
             RecoveryStep::Sync => recovery.sync_what_was_read()?,
             RecoveryStep::FindUnknownDirs => recovery.find_unknown(),
-            RecoveryStep::ReadUnknownDir => recovery.read_unknown()?,
+            RecoveryStep::ReadUnknownDir => recovery.read_unknown(self.damage.accepts_loss)?,
             RecoveryStep::Plan => {
+                self.journal.recovered(recovery.recovered_journal());
+                self.damage.has_rebuilt_journal = recovery.has_rebuilt_file;
                 for removal in recovery.plan() {
                     self.queue_dir_removal(removal);
                 }
                 self.unknown_dirs.unresolved = core::mem::take(&mut recovery.unresolved);
-                self.journal.recovered(recovery.generation, recovery.last, recovery.next_turn);
+
                 recovery.next_log();
             }
             RecoveryStep::AwaitOwnership => {
@@ -176,9 +196,21 @@ impl Store {
         Ok(false)
     }
 
+    fn report_log_damage(&mut self, id: PartitionId, mut damage: Damage) {
+        if self.damage.is_cache && damage.impact.needs_operator() {
+            // A clustered broker replaces its cached logs when it becomes their leader.
+            damage.impact = Impact::Recovered;
+        } else if id == PartitionId::METADATA && damage.impact.needs_operator() {
+            damage.impact = Impact::CannotStart;
+        }
+        self.damage.log.report(damage);
+    }
+
     /// Registers a recovered log, replays its part of the journal's tail and notifies the node.
     fn log_recovered(&mut self, end: LogRecoveryResult) -> Result<(), StepInterrupt> {
-        let LogRecoveryResult { log, mut recovered, entries, corruption: damage, changed } = end;
+        let LogRecoveryResult { log, mut recovered, entries, corruption: damage, changed, reports } =
+            end;
+        reports.into_iter().for_each(|report| self.report_log_damage(recovered.id, report));
         let id = recovered.id;
         if let Some(reason) = &damage {
             mark!(RecoveryDamageFound);
@@ -248,10 +280,21 @@ fn mark_corrupt(topic: &TopicPartition) -> FileOp {
 fn allocate(steps: &mut StepResults, bytes: u64) -> Result<(), StepInterrupt> {
     for name in files::JOURNAL {
         let path = FilePath::from(name);
-        if steps.length(&path)?.is_none_or(|length| length < bytes) {
-            steps.perform(FileOp::Allocate { path: path.clone(), length: bytes })?;
+        let length = steps.length(&path)?.unwrap_or(0);
+        if length < file_length(bytes) {
+            let op = FileOp::Allocate { path: path.clone(), length: file_length(bytes) };
+            // The files of earlier releases lack only the room for the last trailer.
+            if length >= bytes {
+                drop(steps.attempt(op)?);
+            } else {
+                steps.perform(op)?;
+            }
             steps.perform(FileOp::Sync { path })?;
         }
+    }
+    let (path, length) = (FilePath::from(files::JOURNAL_STATE), JournalState::BYTES.into());
+    if steps.length(&path)?.is_none() {
+        drop(steps.attempt(FileOp::Allocate { path, length })?);
     }
     steps.perform(FileOp::SyncFolder { folder: FilePath::from("") })?;
     Ok(())

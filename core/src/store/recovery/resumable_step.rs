@@ -62,6 +62,15 @@ impl StepResults {
         }
     }
 
+    /// Like [`StepResults::perform`], for an operation whose failure does not end recovery.
+    pub(crate) fn attempt(&mut self, op: FileOp) -> Result<FileResult, StepInterrupt> {
+        match self.perform(op) {
+            Ok(outcome) => Ok(Ok(outcome)),
+            Err(StepInterrupt::Failed(_, error)) => Ok(Err(error)),
+            Err(interrupt) => Err(interrupt),
+        }
+    }
+
     /// Lists a directory.
     pub(crate) fn list(&mut self, dir: &str) -> Result<Vec<String>, StepInterrupt> {
         match self.perform(FileOp::List { folder: FilePath::from(dir) })? {

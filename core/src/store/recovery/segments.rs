@@ -55,6 +55,8 @@ pub(super) fn restore(log: &mut Log, image: &LogImage, sizes: &[u64]) {
         })
         .collect();
     log.durable.snapshot = None;
+    // A damaged file may be replaced by its original, so nothing is appended to it.
+    log.limits.roll_next = true;
 }
 
 /// Completes an interrupted cleaning run: renames each `.cleaned` file into place if the checkpoint
@@ -140,8 +142,9 @@ pub(super) fn load_segment(
         first_timestamp: image.first_timestamp,
         cleaned: false,
         uses_cleaned_path: false,
-        index: IndexFile::read(&index.unwrap_or_default()),
-        time: IndexFile::read(&time.unwrap_or_default()),
+        index: index
+            .map_or_else(|| IndexFile::unread(image.index), |bytes| IndexFile::read(&bytes)),
+        time: time.map_or_else(|| IndexFile::unread(image.time), |bytes| IndexFile::read(&bytes)),
         txn: IndexFile::read(&txn.unwrap_or_default()),
         boundaries: SegmentBoundaries::default(),
     };

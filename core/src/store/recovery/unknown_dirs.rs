@@ -11,6 +11,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{FileOpPurpose, Store, StorePhase};
+use crate::damage::{Damage, Impact};
 use crate::io::{FileError, FileOp, FilePath, FileResult};
 use crate::mark;
 use crate::store::config::Durability;
@@ -72,6 +73,14 @@ impl Store {
                         "{dir}: the log is offline because an earlier startup found it corrupt"
                     );
                     self.out.events.push_back(StoreEvent::Fault(reason));
+                    let damage = Damage::new(
+                        &dir,
+                        "was found corrupt by an earlier startup",
+                        Impact::Offline,
+                    );
+                    self.damage
+                        .log
+                        .report(Damage { partition: files::parse_dir_name(&dir), ..damage });
                 }
                 _ => {
                     mark!(StrangerLeft);

@@ -82,6 +82,7 @@ impl LogRecovery {
             Ok(())
         })?;
         mark!(RecoverySegmentCut);
+        self.report_truncation(at, position);
         self.log.segments.truncate(kept);
         self.sizes.truncate(kept);
         if let Some(size) = self.sizes.get_mut(at) {

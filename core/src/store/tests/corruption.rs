@@ -12,7 +12,7 @@ use crate::store::{Durability, StorageError, StoreConfig};
 use crate::types::PartitionId;
 
 /// Builds a stopped store with sixty checkpointed batches in several segments.
-fn stopped(cache_bytes: u64) -> (World, PartitionId) {
+pub(super) fn stopped(cache_bytes: u64) -> (World, PartitionId) {
     let mut world = World::new(StoreConfig { cache_bytes, ..CONFIG });
     let id = world.create(1, "t");
     for _ in 0..60 {
@@ -26,7 +26,7 @@ fn stopped(cache_bytes: u64) -> (World, PartitionId) {
 }
 
 /// Like `stopped`, plus 40 batches after the checkpoint whose segments are not synced.
-fn with_unsynced_batches() -> (World, PartitionId) {
+pub(super) fn with_unsynced_batches() -> (World, PartitionId) {
     let (mut world, id) = stopped(0);
     world.restart();
     world.recover();
@@ -43,7 +43,7 @@ fn find(world: &World, suffix: &str) -> String {
     world.disk.paths().find(|path| path.ends_with(suffix)).unwrap().clone()
 }
 
-fn segments(world: &World) -> Vec<String> {
+pub(super) fn segments(world: &World) -> Vec<String> {
     world.disk.paths().filter(|path| path.ends_with(".log")).cloned().collect()
 }
 
@@ -266,6 +266,7 @@ fn segment_corruption_fails_the_read() {
         let (mut world, id) = stopped(0);
         let path = find(&world, ".log");
         world.disk.corrupt(&path, |bytes| bytes[at] ^= bit);
+        world.lose_journal();
         world.restart();
         world.settle();
         assert_eq!(world.read_all(id), Err(StorageError::Corrupt), "byte {at}");
@@ -273,10 +274,11 @@ fn segment_corruption_fails_the_read() {
 }
 
 #[test]
-fn segment_missing_durable_bytes_takes_log_offline() {
+fn active_segment_missing_durable_bytes_takes_log_offline() {
     let (mut world, id) = stopped(0);
-    let path = find(&world, ".log");
+    let path = segments(&world).pop().unwrap();
     world.disk.corrupt(&path, |bytes| bytes.truncate(200));
+    world.lose_journal();
     for _ in 0..2 {
         world.restart();
         world.settle();
@@ -299,11 +301,11 @@ fn recovery_fails_if_journal_is_missing_earlier_turns() {
     }
     let generations = ["journal-0", "journal-1"].map(|name| world.disk.file(name).unwrap()[19]);
     let older = if generations[0] < generations[1] { "journal-0" } else { "journal-1" };
-    world.disk.corrupt(older, |bytes| bytes[2000] ^= 1);
+    world.disk.corrupt(older, |bytes| bytes.truncate(2000));
     world.restart();
     world.settle();
     assert!(!world.ready);
-    assert!(world.faults[0].contains("the journal is missing turns"), "{:?}", world.faults);
+    assert!(world.faults[0].contains("cannot be rebuilt"), "{:?}", world.faults);
 }
 
 #[test]
@@ -343,7 +345,7 @@ fn log_with_lost_creation_is_not_reported_corrupt_after_repeated_restarts() {
     let journal = JOURNAL.into_iter().find(held).expect("the creation is in a journal file");
     world.disk.corrupt(journal, |bytes| {
         let at = holds(bytes).expect("the topic name is in the file");
-        bytes[at] ^= 1;
+        bytes[at - 60..].fill(0);
     });
     world.config.durability = Durability::Fsync;
     for _ in 0..3 {
@@ -417,7 +419,7 @@ fn without_checkpoint_segment_below_log_start_is_ignored_for_producer_state() {
 
 #[test]
 fn stale_frame_after_lost_frame_does_not_follow_its_replacement() {
-    let mut world = World::new(CONFIG);
+    let mut world = World::new(StoreConfig { durability: Durability::Os, ..CONFIG });
     // Write the turn to the journal and perform no other operation.
     let create = |world: &mut World, number, name| {
         world.create(number, name);

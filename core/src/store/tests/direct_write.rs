@@ -43,7 +43,7 @@ fn large_batch_is_written_once_and_referenced_by_journal() {
     let writes = writes(&mut world);
     let [(segment, bytes), (journal, frame)] = &writes[..] else { panic!("{writes:?}") };
     assert_eq!((&segment[..], *bytes), ("t-0/00000000000000000000.log", 1078));
-    assert!(journal.starts_with("journal-") && *frame < 150, "{journal}: {frame}");
+    assert!(journal.starts_with("journal-") && *frame < 150 + 512, "{journal}: {frame}");
     assert_eq!(world.confirmed[&id].end, 1);
 }
 

@@ -229,6 +229,12 @@ impl World {
             if let Some(event) = self.store.poll_event() {
                 self.event(event);
             } else if let Some((ticket, op)) = self.store.poll_op() {
+                // Tests step through the journal queue one turn at a time.
+                if op.lane() == IoQueue::Journal && op.path() == files::JOURNAL_STATE {
+                    let result = self.disk.perform(&op);
+                    self.store.done(self.now, ticket, result);
+                    continue;
+                }
                 ops += 1;
                 if op.lane() == IoQueue::Sync {
                     self.synced.push(op.clone());
@@ -369,9 +375,9 @@ impl World {
         }
     }
 
-    /// Empties both journal files.
+    /// Empties both journal files and the journal state.
     pub(super) fn lose_journal(&mut self) {
-        for name in files::JOURNAL {
+        for name in files::JOURNAL.into_iter().chain([files::JOURNAL_STATE]) {
             self.disk.corrupt(name, Vec::clear);
         }
     }
@@ -489,7 +495,10 @@ impl World {
             ReadOutcome::Pending(read) => {
                 self.poll();
                 while !self.reads.contains_key(&read) {
-                    assert!(self.step(1, None), "a read in flight has an operation in flight");
+                    assert!(
+                        self.step(1, None) || self.step(2, None),
+                        "a read in flight has an operation in flight"
+                    );
                 }
                 self.reads.remove(&read).unwrap()
             }

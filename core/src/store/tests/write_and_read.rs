@@ -22,7 +22,11 @@ fn empty_data_directory_becomes_ready_with_checkpoint() {
     assert!(world.ready);
     assert_eq!(world.checkpoints, 1);
     let paths: Vec<&String> = world.disk.paths().collect();
-    assert_eq!(paths, ["journal-0", "journal-1", "verdict-checkpoint", "verdict-checkpoint.copy"]);
+    let checkpoints = ["verdict-checkpoint", "verdict-checkpoint.copy"];
+    assert_eq!(
+        paths,
+        [&["journal-0", "journal-1"][..], &checkpoints, &["verdict-journal-state"]].concat()
+    );
 }
 
 #[test]

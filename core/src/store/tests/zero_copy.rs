@@ -126,9 +126,9 @@ fn segment_is_verified_once_after_restart_then_zero_copy() {
 #[test]
 fn corruption_before_restart_is_detected_before_zero_copy() {
     let (mut world, id) = restarted(|bytes| bytes[BATCH as usize + 100] ^= 1);
+    world.lose_journal();
     let mut find = |offset| world.find(id, offset, i64::MAX, u32::MAX).map(|found| found.end);
-    assert_eq!(find(0), Err(StorageError::Corrupt));
-    assert_eq!(find(0), Ok(1), "the batch before the corrupt one was verified");
+    assert_eq!(find(0), Ok(1), "the read stops before the corrupt batch");
     assert_eq!(find(1), Err(StorageError::Corrupt));
 }
 

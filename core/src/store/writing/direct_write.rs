@@ -232,7 +232,10 @@ impl Store {
         if write.switched {
             mark!(JournalSwitched);
         }
-        let JournalWrite { file, position, data, .. } = write;
+        let JournalWrite { file, position, data, state, .. } = write;
+        if let Some((state, sync)) = state {
+            self.emit(FileOpPurpose::Cleanup, state.write_op(sync));
+        }
         let sync = self.config.durability == Durability::Fsync;
         let path = FilePath::from(files::JOURNAL[file]);
         let journal = FileOp::Write { path, position, data, sync, lane: IoQueue::Journal };
@@ -369,7 +372,7 @@ impl Store {
         // A combined write and sync does not report which part failed, so assume that the sync did.
         if error != FileError::NoSpace && self.config.durability == Durability::Fsync {
             self.journal.fail(StorageError::Io);
-            self.fail_fatally(String::from("failed to write and sync the journal"));
+            self.fail_fatally(alloc::format!("failed to write and sync the journal: {error}"));
         } else {
             mark!(StoreWriteFailed);
             if error != FileError::NoSpace {

@@ -51,8 +51,9 @@ impl Store {
             return;
         }
         let dir_exists = matches!(log.dir.state, LogDirState::Present { .. });
-        let is_urgent =
-            self.checkpoints.current.as_ref().is_some_and(|checkpoint| checkpoint.waits_for(id));
+        // The metadata log is written at once, so that the journal never has its only copy.
+        let is_urgent = (id == PartitionId::METADATA && log.recent.unwritten > 0)
+            || self.checkpoints.current.as_ref().is_some_and(|checkpoint| checkpoint.waits_for(id));
         if dir_exists && !is_urgent && log.recent.unwritten_bytes < self.config.write_behind_bytes {
             return;
         }
@@ -80,10 +81,14 @@ impl Store {
 
     /// Emits the writes and removals that can start now.
     pub(crate) fn write_back(&mut self) {
-        if self.retries.at.is_some() || self.faulted {
+        if self.faulted {
             return;
         }
+        // Removals free the space that failed writes are waiting for.
         self.remove_next();
+        if self.retries.at.is_some() {
+            return;
+        }
         for _ in 0..self.writing.queue.len() {
             if self.writing.in_flight >= WRITES_IN_FLIGHT_MAX {
                 return;
@@ -104,6 +109,10 @@ impl Store {
             if let Some(op) = next_op(log) {
                 log.recent.busy = true;
                 self.writing.in_flight += 1;
+                if let Some(copy) = metadata_copy_op(log, &op) {
+                    // If this write fails, the next start brings the copy up to date.
+                    self.emit(FileOpPurpose::Cleanup, copy);
+                }
                 self.emit(FileOpPurpose::Writeback(id), op);
             }
         }
@@ -126,6 +135,7 @@ impl Store {
                 mark!(SegmentWriteRetried);
                 log.recent.in_flight = 0;
                 self.retry_later(now, error);
+                self.discard_deleted_batches(id);
             }
         }
         self.segment_written(id);
@@ -168,6 +178,16 @@ fn next_op(log: &mut Log) -> Option<FileOp> {
     }
     log.recent.in_flight = count;
     let path = LogFileKind::Log.path(&log.dir.name, segment);
+    Some(FileOp::Write { path, position, data, sync: false, lane: IoQueue::Data })
+}
+
+/// Returns the write to the copy of the metadata log that corresponds to a write from [`next_op`].
+fn metadata_copy_op(log: &Log, op: &FileOp) -> Option<FileOp> {
+    let FileOp::Write { data, .. } = op else { return None };
+    let is_segment = log.id == PartitionId::METADATA && log.recent.in_flight > 0;
+    let first = log.first_unwritten().filter(|_| is_segment)?;
+    let position = log.bytes_before(first.segment) + first.position;
+    let (path, data) = (files::METADATA_COPY.into(), data.clone());
     Some(FileOp::Write { path, position, data, sync: false, lane: IoQueue::Data })
 }
 

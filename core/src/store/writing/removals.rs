@@ -25,6 +25,8 @@ pub(crate) struct RemovalQueue {
     pub(crate) dirs: BTreeMap<String, u32>,
     /// The first removal, or the sync before it, is in flight.
     busy: bool,
+    /// The first removal has failed and waits for the retry timer.
+    pub(crate) has_failed: bool,
     /// Number of leading removals whose turns are durable (`durability=os`).
     pub(crate) durable_count: usize,
 }
@@ -64,9 +66,8 @@ impl Store {
 
     /// Emits the next removal, or the sync that must precede it.
     pub(super) fn remove_next(&mut self) {
-        let Some(removal) = self.removals.queue.front().filter(|_| !self.removals.busy) else {
-            return;
-        };
+        let is_ready = !self.removals.busy && !self.removals.has_failed;
+        let Some(removal) = self.removals.queue.front().filter(|_| is_ready) else { return };
         let op = removal.op.clone();
         self.removals.busy = true;
         if self.config.durability == Durability::Os
@@ -104,7 +105,10 @@ impl Store {
                     self.on_dir_removed(&dir);
                 }
             }
-            Err(error) => self.retry_later(now, error),
+            Err(error) => {
+                self.removals.has_failed = true;
+                self.retry_later(now, error);
+            }
         }
     }
 

@@ -92,7 +92,7 @@ pub(crate) enum NodeNotice {
     /// Whether the broker is currently part of the cluster. While it is not, other brokers lead its
     /// partitions.
     InCluster(bool),
-    /// A clustered broker cannot continue, for this reason.
+    /// The broker cannot start, or a clustered broker cannot continue, for this reason.
     Fatal(String),
     /// The node has stopped.
     Stopped,

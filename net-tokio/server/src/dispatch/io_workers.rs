@@ -14,7 +14,7 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use verdict_core::clean::CleanerJob;
-use verdict_core::io::{FileError, FileOp, FileResult, IoQueue, Ticket};
+use verdict_core::io::{FileOp, FileResult, IoQueue, Ticket};
 use verdict_transport::runtime;
 use verdict_transport::runtime::WorkerHandle;
 
@@ -90,9 +90,7 @@ impl IoWorkers {
     ) -> Option<(Ticket, FileResult)> {
         let inline = is_small_unsynced_write(&op) || (starting && op.lane() == IoQueue::Data);
         if inline && self.files.latency(&op).is_none() {
-            let result = perform(&*self.files, &self.metrics, op);
-            log_failure(ticket, &result);
-            return Some((ticket, result));
+            return Some((ticket, perform(&*self.files, &self.metrics, op)));
         }
         let queue = match op.lane() {
             IoQueue::Journal => &self.journal,
@@ -146,12 +144,6 @@ fn perform(files: &dyn FileSystem, metrics: &ServerMetrics, op: FileOp) -> FileR
     result
 }
 
-fn log_failure(ticket: Ticket, result: &FileResult) {
-    if let Err(error @ (FileError::NoSpace | FileError::Io)) = result {
-        tracing::error!(ticket = ticket.0, %error, "file operation failed");
-    }
-}
-
 async fn run<M: StateMachine<Urgent = UrgentInput>>(
     files: Arc<dyn FileSystem>,
     metrics: Arc<ServerMetrics>,
@@ -171,7 +163,7 @@ async fn run<M: StateMachine<Urgent = UrgentInput>>(
         if *phase.borrow() == LifecycleState::Kill {
             return;
         }
-        log_failure(ticket, &result);
+
         if node.submit_urgent(UrgentInput::FileDone { ticket, result }, WORKER_BUDGET).is_err() {
             return;
         }

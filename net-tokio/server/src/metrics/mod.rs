@@ -7,15 +7,18 @@ pub(crate) mod histogram;
 #[cfg(not(madsim))]
 pub mod process;
 pub(crate) mod requests;
+pub(crate) mod storage;
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use self::bucket::BucketMetrics;
 use crate::metrics::client_software::ClientSoftwareCounts;
 use crate::metrics::histogram::Histogram;
 use crate::metrics::requests::RequestMetrics;
+use crate::metrics::storage::StorageHealth;
 
 /// All metrics of one run of the server.
 pub(crate) struct ServerMetrics {
@@ -27,6 +30,8 @@ pub(crate) struct ServerMetrics {
     pub(crate) bucket: BucketMetrics,
     /// Connection counts by client software.
     pub(crate) software: ClientSoftwareCounts,
+    /// The health of the storage as of the last metrics scan.
+    storage: Mutex<StorageHealth>,
     /// The total time spent running the node, in ns.
     busy_ns: AtomicU64,
     /// The connection counters of each listener, in listener order.
@@ -50,9 +55,18 @@ impl ServerMetrics {
             syncs: Histogram::default(),
             bucket: BucketMetrics::default(),
             software: ClientSoftwareCounts::default(),
+            storage: Mutex::default(),
             busy_ns: AtomicU64::new(0),
             listeners: listeners.into_iter().map(listener).collect(),
         }
+    }
+
+    pub(crate) fn set_storage_health(&self, health: StorageHealth) {
+        *self.storage.lock().unwrap_or_else(PoisonError::into_inner) = health;
+    }
+
+    pub(crate) fn storage_health(&self) -> StorageHealth {
+        self.storage.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Adds to the time spent running the node.

@@ -108,7 +108,7 @@ impl DataDir {
     /// [`DataDirError::Locked`] if another process holds the lock.
     pub fn open(root: &Path) -> Result<Self, DataDirError> {
         let unusable = |error| DataDirError::Unusable { path: root.to_owned(), error };
-        fs::create_dir_all(root).map_err(unusable)?;
+        create_dir_durably(root).map_err(unusable)?;
         let lock = OpenOptions::new()
             .create(true)
             .truncate(false)
@@ -408,6 +408,14 @@ fn write_all_vectored_at(file: &File, data: &[Bytes], mut at: u64) -> io::Result
         }
     }
     Ok(at)
+}
+
+/// Creates a directory and its missing ancestors, and syncs the parent of each new one.
+fn create_dir_durably(root: &Path) -> io::Result<()> {
+    let root = std::path::absolute(root)?;
+    let new: Vec<&Path> = root.ancestors().take_while(|dir| !dir.exists()).collect();
+    fs::create_dir_all(&root)?;
+    new.iter().filter_map(|dir| dir.parent()).try_for_each(|parent| File::open(parent)?.sync_all())
 }
 
 fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {

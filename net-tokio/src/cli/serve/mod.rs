@@ -14,7 +14,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use verdict_migrate::bucket::upload;
 use verdict_server::config::{RawProperties, ServerConfig};
-use verdict_server::server::{Env, LifecycleState, serve};
+use verdict_server::server::{Env, LifecycleState, ServeError, serve};
 use verdict_server::storage::{DataDir, DiskFiles};
 use verdict_testkit::fault_injection::SETTINGS;
 use verdict_transport::listeners::{host_and_port, reachable};
@@ -145,12 +145,17 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), CliError
             systemd::notify_ready(address);
         }),
     };
+    let is_standalone = config.bucket().is_none();
     runtime
         .block_on(async {
             tokio::spawn(handle_signals(phase)?);
             Ok::<_, std::io::Error>(serve(config, env).await)
         })
-        .map_err(|error| CliError::new(EXIT_FAILURE, error))??;
+        .map_err(|error| CliError::new(EXIT_FAILURE, error))?
+        .map_err(|error| match error {
+            ServeError::Unusable(reason) if is_standalone => CliError::new(EXIT_DATA_DIR, reason),
+            other => other.into(),
+        })?;
     tracing::info!("stopped");
     Ok(())
 }

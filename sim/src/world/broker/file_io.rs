@@ -2,6 +2,8 @@
 
 use verdict_core::io::{FileOp, IoQueue, Ticket};
 
+use verdict_core::store::export::JOURNAL_STATE_FILE;
+
 use super::Broker;
 use super::crashes::CrashWindow;
 use crate::disk::{DiskFault, op_name, op_path};
@@ -37,7 +39,8 @@ impl Broker {
         if self.ready && is_name && !path.ends_with(".tmp") {
             self.maybe_crash_in_window(env, CrashWindow::DirEntryChanged);
         }
-        if op.lane() == IoQueue::Journal && core::mem::take(&mut self.fails_next_turn) {
+        let is_turn = op.lane() == IoQueue::Journal && path != JOURNAL_STATE_FILE;
+        if is_turn && core::mem::take(&mut self.fails_next_turn) {
             self.disk.pin(ticket, DiskFault::NoSpace);
         }
         let scripted = env.scripted_faults.disk(name, path);

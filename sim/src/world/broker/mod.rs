@@ -75,8 +75,8 @@ pub(super) struct Broker {
     pub(super) fatal_error: Option<String>,
     /// Tracks when turns were created, in worlds with power loss.
     turn_tracker: TurnTracker,
-    /// Whether a journal write failed in this incarnation. The next one may still recover the data
-    /// of that write.
+    /// Whether a journal write or a write during shutdown failed in this incarnation. The next one
+    /// may then find turns after the last checkpoint.
     journal_failed: bool,
     pub(super) inputs: u64,
     config: BrokerConfig,
@@ -440,6 +440,8 @@ impl Broker {
                 self.trace_line(env, text);
             } else {
                 self.trace_notable(env, StepKind::Fault, text);
+                // The node gives up its final checkpoint if writes keep failing.
+                self.journal_failed |= matches!(self.stopping, ShutdownState::Requested);
             }
             self.journal_failed |= lane == IoQueue::Journal && matches!(op, FileOp::Write { .. });
         }

@@ -19,12 +19,48 @@ const OFFLINE_PARTITIONS_MAX: usize = 20;
 pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
     let content = html! {
         h1 { "Broker overview" }
+        (storage_section(context))
         (offline_section(context))
         (blocking_section(context))
         (lag_section(context))
         (load_section(context))
     };
     Some(("Overview".to_owned(), content))
+}
+
+/// Renders a full disk and damaged data, if there is any.
+fn storage_section(context: &PageContext<'_>) -> Markup {
+    let health = context.state.shared.metrics.storage_health();
+    html! {
+        @if health.is_disk_full {
+            section.bad aria-labelledby="full" {
+                h2 id="full" { "The disk is full" }
+                p {
+                    "The broker rejects Produce requests until there is space. Delete topics or \
+                     records, lower their retention, or enlarge the volume."
+                }
+            }
+        }
+        @if !health.reports.is_empty() {
+            section.bad[health.unresolved > 0] aria-labelledby="damage" {
+                @if health.unresolved > 0 {
+                    h2 id="damage" { "Stored data is corrupt or missing" }
+                    p {
+                        "Put the original files back and restart the broker, or run "
+                        code { "verdict check" } " and then " code { "verdict repair" } "."
+                    }
+                } @else {
+                    h2 id="damage" { "Problems that the broker has handled since it started" }
+                }
+                ul {
+                    @for damage in &health.reports { li { (damage) } }
+                    @if health.unresolved > health.reports.len() {
+                        li { "and " (health.unresolved - health.reports.len()) " more" }
+                    }
+                }
+            }
+        }
+    }
 }
 
 /// Renders the offline partitions, if there are any.
@@ -142,6 +178,9 @@ fn load_section(context: &PageContext<'_>) -> Markup {
                 (stat("Topics", &html! { a href="/topics" { (number(topics)) } }))
                 (stat("Partitions", &html! { (number(partitions.count() as u64)) }))
                 (stat("Size on disk", &html! { a href="/topics?sort=size" { (bytes(size)) } }))
+                @if let Some(volume) = server_metrics.storage_health().volume {
+                    (stat("Free disk space", &html! { (bytes(volume.usable_bytes)) }))
+                }
             }
         }
     }

@@ -11,6 +11,7 @@ mod partitions;
 mod process;
 mod requests;
 mod server;
+mod storage;
 mod topics;
 mod transactions;
 
@@ -38,6 +39,7 @@ pub(super) fn render(
     transactions::write(&mut out, &snapshot.broker_metrics, snapshot.wall_ms);
     requests::write(&mut out, &server_metrics.requests);
     server::write(&mut out, server_metrics, rates);
+    storage::write(&mut out, &server_metrics.storage_health());
     process::write(&mut out);
     out.into_text()
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use verdict_core::io::{FileOp, FilePath, IoQueue};
+use verdict_core::store::export::JOURNAL_STATE_FILE;
 use verdict_core::store::{Durability, StoreConfig};
 
 use crate::disk::SimDisk;
@@ -52,6 +53,9 @@ impl IoAudit {
         match op {
             FileOp::Read { path, .. } => self.reads += u32::from(path.as_str().ends_with(".log")),
             FileOp::Write { path, position, data, sync, lane } => {
+                if path.as_str() == JOURNAL_STATE_FILE {
+                    return Ok(());
+                }
                 if *lane == IoQueue::Journal {
                     check_eq(
                         "sync flag of a journal write",
@@ -106,6 +110,8 @@ impl IoAudit {
         data: &[Bytes],
         config: &StoreConfig,
     ) -> CheckResult {
+        // A synced write ends with padding and a trailer, which the limits exclude.
+        let data = &data[..data.len() - 2 * usize::from(config.durability == Durability::Fsync)];
         let bytes: u64 = data.iter().map(|part| part.len() as u64).sum();
         self.journal_bytes += bytes;
         check_that(

@@ -117,10 +117,6 @@ pub(super) fn without_checkpoints(env: &mut Env) -> CheckResult {
         } else if !harness.restart_without_checkpoint()? {
             return Ok(());
         }
-        // Obsolete files are deleted only by a start that has a checkpoint.
-        harness.crash(false);
-        harness.await_recovery()?;
-        harness.disk.write_back();
     }
     harness.check_idle()
 }

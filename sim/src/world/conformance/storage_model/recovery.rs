@@ -2,6 +2,7 @@
 //! down.
 
 use bytes::Bytes;
+use verdict_core::store::export::{JOURNAL_FILES, JOURNAL_STATE_FILE};
 use verdict_core::store::import::CHECKPOINT_FILES;
 use verdict_core::store::{Durability, ReadRequest, RecoveredLog, StorageError};
 use verdict_core::types::{PartitionId, TopicId, TopicPartition};
@@ -193,7 +194,7 @@ impl StoreHarness<'_> {
 
     fn keep_only_log_dirs(&mut self) {
         self.lose_checkpoints();
-        for name in verdict_core::store::export::JOURNAL_FILES {
+        for name in JOURNAL_FILES.into_iter().chain([JOURNAL_STATE_FILE]) {
             self.disk.replace(name, None);
         }
         (self.model, self.acked_turn) = (LogModel::new(self.model.persisted.clone()), None);
@@ -218,10 +219,14 @@ impl StoreHarness<'_> {
         self.disk.replace(&path, Some(Bytes::from(bytes)));
         if only_log_dirs {
             self.keep_only_log_dirs();
+        } else {
+            // The store would restore the batch from the journal.
+            JOURNAL_FILES.into_iter().for_each(|name| self.disk.replace(name, None));
         }
+        let is_active = all.last().is_some_and(|it| it.base == segment.base);
         for _ in 0..2 {
             self.drain()?;
-            let is_noticed = is_truncated || only_log_dirs;
+            let is_noticed = (is_truncated && is_active) || only_log_dirs;
             check_eq(
                 "number of logs reported as damaged",
                 self.incarnation.fatal_errors.len(),

@@ -1,0 +1,241 @@
+//! Verifies one segment, and restores its damaged parts from another copy if there is one.
+//!
+//! The journal keeps turns after a checkpoint covers them, until its files are reused. The metadata
+//! log has a copy of its own, which an inspection also brings up to date.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+
+use bytes::{Bytes, BytesMut};
+
+use super::files;
+use super::journal::search::persisted_batches;
+use super::log::block::LogBatch;
+use super::log::damaged::OtherCopy;
+use super::log::walk::{DamagedRange, SegmentPart, SegmentSpan, SegmentWalk};
+use crate::damage::{Damage, Impact};
+use crate::io::{FileError, FileOp, FileOutcome, FilePath, FileResult, IoQueue};
+use crate::mark;
+use crate::types::{Offset, TopicPartition};
+
+/// The purpose of a queued file operation.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum InspectionOp {
+    ReadSegment,
+    /// Compares the metadata copy with these valid bytes of the segment.
+    CompareCopy(Bytes),
+    ReadCopy,
+    ReadJournal,
+    Restore(DamagedRange),
+    /// The result does not matter.
+    Other,
+}
+
+/// An inspection in progress.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct SegmentInspection {
+    walk: SegmentWalk,
+    other: OtherCopy,
+    chunk_bytes: u32,
+    queue: VecDeque<(InspectionOp, FileOp)>,
+    has_searched: bool,
+    journal: Vec<u8>,
+    copies: BTreeMap<Offset, LogBatch>,
+    /// The ranges that are still damaged.
+    pub(crate) damaged: Vec<DamagedRange>,
+    restored: Vec<DamagedRange>,
+    has_rewritten_copy: bool,
+}
+
+impl SegmentInspection {
+    pub(crate) const fn new(span: SegmentSpan, other: OtherCopy, chunk_bytes: u32) -> Self {
+        Self {
+            walk: SegmentWalk::new(span),
+            other,
+            chunk_bytes,
+            queue: VecDeque::new(),
+            has_searched: false,
+            journal: Vec::new(),
+            copies: BTreeMap::new(),
+            damaged: Vec::new(),
+            restored: Vec::new(),
+            has_rewritten_copy: false,
+        }
+    }
+
+    pub(crate) const fn span(&self) -> &SegmentSpan {
+        &self.walk.span
+    }
+
+    /// Returns the operation whose result is needed next, or `None` if the inspection is complete.
+    pub(crate) fn next_op(&mut self) -> Option<FileOp> {
+        if self.queue.is_empty() {
+            if let Some((position, length)) = self.walk.next_read(self.chunk_bytes) {
+                self.read(InspectionOp::ReadSegment, self.span().path.clone(), position, length);
+            } else if !core::mem::replace(&mut self.has_searched, true) {
+                self.search_copies();
+            }
+        }
+        if self.queue.is_empty() && !self.copies.is_empty() {
+            self.restore();
+        }
+        self.queue.front().map(|(_, op)| op.clone())
+    }
+
+    /// Handles the result of the operation from [`SegmentInspection::next_op`]. Fails only if the
+    /// segment cannot be read.
+    pub(crate) fn on_result(&mut self, result: FileResult) -> Result<(), FileError> {
+        let Some((purpose, op)) = self.queue.pop_front() else { return Ok(()) };
+        let bytes = match &result {
+            Ok(FileOutcome::Bytes(bytes)) => bytes.clone(),
+            Err(FileError::Io) if purpose == InspectionOp::ReadSegment => {
+                return Err(FileError::Io);
+            }
+            _ => Bytes::new(),
+        };
+        match (purpose, op) {
+            (InspectionOp::ReadSegment, FileOp::Read { position, .. }) => {
+                self.walk(position, bytes)
+            }
+            (InspectionOp::CompareCopy(valid), FileOp::Read { path, position, .. })
+                if valid != bytes =>
+            {
+                // A directory of an earlier release has no copy yet, which is not damage.
+                self.has_rewritten_copy |= position > 0 || result != Err(FileError::NotFound);
+                self.queue.push_front((InspectionOp::Other, write(path, position, [valid].into())));
+            }
+            (InspectionOp::ReadCopy, _) => {
+                let mut bytes = bytes;
+                self.add_copies(core::iter::from_fn(|| LogBatch::split_from(&mut bytes).ok()));
+            }
+            (InspectionOp::ReadJournal, FileOp::Read { path, .. }) => {
+                self.read_journal(path, &bytes)
+            }
+            (InspectionOp::Restore(range), _) if result.is_ok() => {
+                mark!(SegmentRestored);
+                self.damaged.retain(|other| *other != range);
+                self.restored.push(range);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn read(&mut self, purpose: InspectionOp, path: FilePath, position: u64, length: u32) {
+        self.queue.push_back((purpose, FileOp::Read { path, position, length }));
+    }
+
+    fn walk(&mut self, mut position: u64, bytes: Bytes) {
+        let mut valid: Vec<(u64, BytesMut)> = Vec::new();
+        let has_copy = matches!(self.other, OtherCopy::Metadata(_));
+        self.walk.feed(bytes, |part| match part {
+            SegmentPart::Batch(batch) if has_copy => {
+                if valid.last().is_none_or(|(at, run)| at + run.len() as u64 != position) {
+                    valid.push((position, BytesMut::new()));
+                }
+                let (_, run) = valid.last_mut().expect("a run was added above");
+                batch.bytes().for_each(|part| run.extend_from_slice(part));
+                position += batch.size();
+            }
+            SegmentPart::Batch(_) => {}
+            SegmentPart::Damaged(range) => {
+                position = range.bytes.end;
+                self.damaged.push(range);
+            }
+        });
+        let OtherCopy::Metadata(start) = self.other else { return };
+        for (position, run) in valid {
+            let length = u32::try_from(run.len()).expect("a run is part of one read");
+            let path = FilePath::from(files::METADATA_COPY);
+            self.read(InspectionOp::CompareCopy(run.freeze()), path, start + position, length);
+        }
+    }
+
+    fn search_copies(&mut self) {
+        // Compaction rewrites batches, so the journal's copies no longer match below that offset.
+        let holes_end = self.span().holes_end;
+        match self.other {
+            OtherCopy::Journal(_)
+                if self.damaged.iter().any(|it| it.offsets.start >= holes_end) =>
+            {
+                self.read(InspectionOp::ReadJournal, files::JOURNAL[0].into(), 0, self.chunk_bytes);
+            }
+            OtherCopy::Metadata(start) => {
+                for DamagedRange { bytes, .. } in self.damaged.clone() {
+                    let length = u32::try_from(bytes.end - bytes.start).unwrap_or(u32::MAX);
+                    let path = FilePath::from(files::METADATA_COPY);
+                    self.read(InspectionOp::ReadCopy, path, start + bytes.start, length);
+                }
+            }
+            OtherCopy::Journal(_) | OtherCopy::None => {}
+        }
+    }
+
+    fn read_journal(&mut self, path: FilePath, bytes: &[u8]) {
+        self.journal.extend_from_slice(bytes);
+        if bytes.len() == self.chunk_bytes as usize {
+            let position = self.journal.len() as u64;
+            return self.read(InspectionOp::ReadJournal, path, position, self.chunk_bytes);
+        }
+        let file = Bytes::from(core::mem::take(&mut self.journal));
+        if let OtherCopy::Journal(id) = self.other {
+            self.add_copies(persisted_batches(&file, id));
+        }
+        if path.as_str() == files::JOURNAL[0] {
+            self.read(InspectionOp::ReadJournal, files::JOURNAL[1].into(), 0, self.chunk_bytes);
+        }
+    }
+
+    fn add_copies(&mut self, batches: impl IntoIterator<Item = LogBatch>) {
+        self.copies.extend(batches.into_iter().map(|batch| (batch.header.base_offset, batch)));
+    }
+
+    /// Queues a write for each damaged range that the copies fill exactly.
+    fn restore(&mut self) {
+        let (copies, path) = (core::mem::take(&mut self.copies), self.span().path.clone());
+        for range in &self.damaged {
+            let (mut next, mut data) = (range.offsets.start, Vec::new());
+            while let Some(batch) = copies.get(&next).filter(|_| next < range.offsets.end) {
+                data.extend(batch.bytes().cloned());
+                next = batch.end();
+            }
+            let size: u64 = data.iter().map(|part| part.len() as u64).sum();
+            if next == range.offsets.end && range.bytes.start + size == range.bytes.end {
+                let dir = FilePath::from(path.parent());
+                self.queue.extend([
+                    (InspectionOp::Other, FileOp::CreateFolder { folder: dir.clone() }),
+                    (
+                        InspectionOp::Restore(range.clone()),
+                        write(path.clone(), range.bytes.start, data),
+                    ),
+                    (InspectionOp::Other, FileOp::SyncFolder { folder: dir }),
+                ]);
+            }
+        }
+    }
+
+    /// Returns what the inspection found. `impact` applies to the ranges that are still damaged.
+    pub(crate) fn reports(&self, partition: &TopicPartition, impact: Impact) -> Vec<Damage> {
+        let file = self.span().path.display_name();
+        let source = match self.other {
+            OtherCopy::Metadata(_) => files::METADATA_COPY,
+            OtherCopy::Journal(_) | OtherCopy::None => "the journal",
+        };
+        let restored = self.restored.iter().map(|range| {
+            let problem = alloc::format!("{} and was restored from {source}", range.problem());
+            Damage::new(file, problem, Impact::Recovered).at_offsets(range.offsets.clone())
+        });
+        let damaged = self.damaged.iter().map(|range| {
+            Damage::new(file, range.problem(), impact).at_offsets(range.offsets.clone())
+        });
+        let copy = self.has_rewritten_copy.then(|| {
+            let problem = "differs from the metadata log and was rewritten";
+            Damage::new(files::METADATA_COPY, problem, Impact::Recovered)
+        });
+        restored.chain(damaged).chain(copy).map(|damage| damage.in_partition(partition)).collect()
+    }
+}
+
+fn write(path: FilePath, position: u64, data: Vec<Bytes>) -> FileOp {
+    FileOp::Write { path, position, data, sync: true, lane: IoQueue::Data }
+}

@@ -1,0 +1,347 @@
+//! Decides what happens to a journal that has gaps.
+//!
+//! | the gaps | outcome |
+//! |---|---|
+//! | can be rebuilt exactly ([`super::salvage`]) | the rebuilt tail replaces the journal |
+//! | cannot, but a crash explains them | the journal ends there; the rest goes to the quarantine |
+//! | cannot, and had been synced | recovery fails and changes nothing, unless the operator accepts the loss |
+//!
+//! The rebuilt tail is made durable before any segment is truncated, because the segments may have
+//! the only copy of its batches.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::journal_gaps::JournalGap;
+use super::resumable_step::{StepInterrupt, StepResults};
+use super::salvage::{self, RebuiltTail, SalvageInput, SalvagedLog};
+use crate::damage::{Damage, Impact};
+use crate::io::{FileOp, FilePath, IoQueue};
+use crate::mark;
+use crate::store::files::checkpoint::CheckpointImage;
+use crate::store::files::{self, LogFileKind};
+use crate::store::journal::frame::{
+    self, FrameScanResult, FrameScanner, FrameStamp, JournalEntry, JournalFrame,
+};
+use crate::store::log::walk::{SegmentPart, SegmentSpan, SegmentWalk};
+use crate::types::{Offset, PartitionId, TopicPartition};
+
+/// A log whose segments must be read from `position` in the segment with base offset `segment`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct UnreadLog {
+    id: PartitionId,
+    segment: Offset,
+    position: u64,
+}
+
+/// The handling of the journal's gaps.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct GapHandler {
+    gaps: Vec<JournalGap>,
+    logs: BTreeMap<PartitionId, SalvagedLog>,
+    unread: VecDeque<UnreadLog>,
+    walks: VecDeque<(PartitionId, SegmentWalk)>,
+}
+
+/// The outcome for the journal.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct GapDecision {
+    /// The frames to replay, if they differ from those before the first gap.
+    pub(super) rebuilt: Option<Vec<JournalFrame>>,
+    pub(super) reports: Vec<Damage>,
+    /// The files to write to the quarantine directory.
+    pub(super) quarantine: Vec<(String, Vec<Bytes>)>,
+}
+
+impl GapHandler {
+    /// Prepares to read the segments of the logs in the checkpoint, the frames and `dirs`.
+    pub(super) fn new(
+        gaps: Vec<JournalGap>,
+        tail: &[JournalFrame],
+        checkpoint: &CheckpointImage,
+        dirs: &[(TopicPartition, Option<PartitionId>)],
+    ) -> Self {
+        let mut handler = Self::default();
+        for log in &checkpoint.logs {
+            let topic = TopicPartition::new(log.topic.clone(), log.id.partition);
+            let last = log.segments.last().map_or((0, 0), |segment| (segment.base, segment.size));
+            handler.add(
+                UnreadLog { id: log.id, segment: last.0, position: last.1 },
+                topic,
+                log.log_end,
+                false,
+            );
+        }
+        let frames = tail.iter().chain(gaps.iter().flat_map(|gap| &gap.frames));
+        for entry in frames.flat_map(|frame| &frame.entries) {
+            if let JournalEntry::Create { id, topic, .. } = entry {
+                let topic = TopicPartition::new(topic.clone(), id.partition);
+                // The directory belongs to the newest log with its name.
+                handler.unread.retain(|log| log.id == *id || handler.logs[&log.id].topic != topic);
+                handler.add(UnreadLog { id: *id, segment: 0, position: 0 }, topic, 0, false);
+            }
+        }
+        for (topic, id) in dirs {
+            let is_removed =
+                |id: &PartitionId| checkpoint.removed.iter().any(|it| it.0 == id.topic_id);
+            if let Some(id) = id.filter(|id| !is_removed(id)) {
+                handler.add(UnreadLog { id, segment: 0, position: 0 }, topic.clone(), 0, true);
+            }
+        }
+        Self { gaps, ..handler }
+    }
+
+    fn add(&mut self, unread: UnreadLog, topic: TopicPartition, end: Offset, is_unknown: bool) {
+        self.logs.entry(unread.id).or_insert_with(|| {
+            self.unread.push_back(unread);
+            SalvagedLog { topic, end, is_unknown, batches: BTreeMap::new() }
+        });
+    }
+
+    /// Skips the segments if the journal references batches in them. Those can amount to gigabytes,
+    /// which only a repair may hold in memory.
+    pub(super) fn ignore_referenced_segments(&mut self, tail: &[JournalFrame]) {
+        let frames = tail.iter().chain(self.gaps.iter().flat_map(|gap| &gap.frames));
+        if frames.flat_map(|it| &it.entries).any(|it| matches!(it, JournalEntry::Refer { .. })) {
+            self.unread.clear();
+        }
+    }
+
+    /// Reads the next part of a segment. Returns whether all have been read.
+    pub(super) fn read(
+        &mut self,
+        steps: &mut StepResults,
+        chunk: u32,
+    ) -> Result<bool, StepInterrupt> {
+        if let Some((id, walk)) = self.walks.front_mut() {
+            let Some((position, length)) = walk.next_read(chunk) else {
+                self.walks.pop_front();
+                return Ok(false);
+            };
+            let bytes = steps.run(|steps| steps.read(&walk.span.path, position, length))?;
+            let log = self.logs.get_mut(id).expect("every walk belongs to a log");
+            walk.feed(bytes, |part| {
+                if let SegmentPart::Batch(batch) = part {
+                    log.batches.insert(batch.header.base_offset, batch);
+                }
+            });
+            return Ok(false);
+        }
+        let Some(unread) = self.unread.front() else { return Ok(true) };
+        let log = &self.logs[&unread.id];
+        let walks = steps.run(|steps| walks_after(steps, log, unread))?;
+        self.walks.extend(walks.into_iter().map(|walk| (unread.id, walk)));
+        self.unread.pop_front();
+        Ok(false)
+    }
+
+    /// Decides the outcome once the segments have been read.
+    pub(super) fn decide(
+        &self,
+        tail: &[JournalFrame],
+        journal_bytes: u64,
+        accepts_loss: bool,
+    ) -> GapDecision {
+        let damaged = self.gaps.iter().rposition(|gap| gap.is_damage).map_or(0, |at| at + 1);
+        let attempt = |count: usize, creates_unknown| {
+            let gaps = &self.gaps[..count];
+            salvage::rebuild(SalvageInput {
+                tail,
+                gaps,
+                logs: &self.logs,
+                creates_unknown,
+                journal_bytes,
+            })
+        };
+        // The gaps after the damaged ones may be a torn write, which no segment can explain.
+        let counts = [self.gaps.len(), damaged].into_iter().filter(|count| *count > 0);
+        let mut attempts = counts.flat_map(|count| [(count, false), (count, true)]);
+        let complete = attempts.find_map(|(count, creates)| {
+            Some((count, attempt(count, creates))).filter(|(_, rebuilt)| rebuilt.is_complete)
+        });
+        let mut decision = GapDecision::default();
+        let kept = match complete {
+            Some((count, rebuilt)) => {
+                mark!(JournalRebuilt);
+                let suffix = "and was rebuilt from the segments";
+                let has_bytes =
+                    |gap: &&JournalGap| gap.bytes.as_ref().is_none_or(|it| !it.is_empty());
+                let gaps = self.gaps[..count].iter().filter(has_bytes);
+                decision.reports.extend(gaps.map(|gap| gap.report(suffix, Impact::Recovered)));
+                decision.rebuilt = Some(rebuilt.frames);
+                count
+            }
+            None if damaged > 0 => {
+                let rebuilt = attempt(self.gaps.len(), true);
+                decision.reports = self.losses(&rebuilt);
+                if !accepts_loss {
+                    return decision;
+                }
+                decision.rebuilt = Some(rebuilt.frames);
+                self.gaps.len()
+            }
+            None => 0,
+        };
+        self.quarantine(tail, kept, &mut decision);
+        decision
+    }
+
+    fn losses(&self, rebuilt: &RebuiltTail) -> Vec<Damage> {
+        let gaps = self.gaps.iter().filter(|gap| gap.is_damage);
+        let suffix = "and cannot be rebuilt from the segments";
+        let mut reports: Vec<Damage> =
+            gaps.map(|gap| gap.report(suffix, Impact::CannotStart)).collect();
+        let file = reports.first().map(|first| first.file.clone()).unwrap_or_default();
+        for (problem, ranges) in [(LOST, &rebuilt.lost), (POSSIBLY_LOST, &rebuilt.possibly_lost)] {
+            reports.extend(ranges.iter().map(|(partition, offsets)| {
+                let damage = Damage::new(&file, problem, Impact::CannotStart);
+                damage.in_partition(partition).at_offsets(offsets.clone())
+            }));
+        }
+        reports
+    }
+
+    /// Preserves the bytes of every gap, and everything after the first `kept` gaps.
+    fn quarantine(&self, tail: &[JournalFrame], kept: usize, decision: &mut GapDecision) {
+        for (at, gap) in self.gaps.iter().enumerate() {
+            let mut data: Vec<Bytes> =
+                gap.bytes.iter().filter(|it| !it.is_empty()).cloned().collect();
+            for JournalFrame { stamp, entries } in gap.frames.iter().filter(|_| at >= kept) {
+                frame::encode(*stamp, entries, &mut data);
+            }
+            if !data.is_empty() {
+                decision
+                    .quarantine
+                    .push((format!("{}-at-{}", files::JOURNAL[gap.file], gap.position), data));
+            }
+        }
+        let Some(first) = self.gaps.get(kept) else { return };
+        mark!(JournalTailDiscarded);
+        let problem = format!(
+            "has an incomplete write at byte {}, as a crash can leave it; the turns after turn {} \
+             were discarded, and their bytes are in the directory `{}`",
+            first.position,
+            first.after,
+            files::QUARANTINE
+        );
+        decision.reports.push(Damage::new(files::JOURNAL[first.file], problem, Impact::Discarded));
+        let frames = decision.rebuilt.as_deref().unwrap_or(tail);
+        for (log, batches) in salvage::batches_not_in(frames, &self.logs) {
+            let (base, end) = (batches[0].header.base_offset, batches[batches.len() - 1].end());
+            let data = batches.iter().flat_map(|batch| batch.bytes().cloned()).collect();
+            decision.quarantine.push((format!("{}-from-{base}", log.topic), data));
+            let problem = "had batches of discarded turns, which were moved to the quarantine";
+            let damage = Damage::new(&log.topic, problem, Impact::Discarded);
+            decision.reports.push(damage.in_partition(&log.topic).at_offsets(base..end));
+        }
+    }
+}
+
+/// The problem of a report that names lost records.
+pub(crate) const LOST: &str = "had the only copy of these records";
+/// The problem of a report that names offsets which lost turns may have assigned.
+pub(crate) const POSSIBLY_LOST: &str = "may have had the only copy of records at these offsets";
+
+impl JournalGap {
+    pub(super) fn report(&self, suffix: &str, impact: Impact) -> Damage {
+        let Self { position, after, through, .. } = *self;
+        let problem = match &self.bytes {
+            Some(bytes) => {
+                let end = position + bytes.len() as u64;
+                format!(
+                    "is corrupt between bytes {position} and {end} (turns {} to {through}) {suffix}",
+                    after + 1
+                )
+            }
+            None => format!(
+                "is truncated, missing or corrupt from byte {position} on (after turn {after}) {suffix}"
+            ),
+        };
+        Damage::new(files::JOURNAL[self.file], problem, impact)
+    }
+}
+
+/// Returns walks over everything in a log's segment files that the checkpoint does not include.
+fn walks_after(
+    steps: &mut StepResults,
+    log: &SalvagedLog,
+    from: &UnreadLog,
+) -> Result<Vec<SegmentWalk>, StepInterrupt> {
+    let (dir, mut walks) = (files::dir_name(&log.topic), Vec::new());
+    for name in steps.list(&dir)? {
+        let Some((LogFileKind::Log, base)) = LogFileKind::parse(&name) else { continue };
+        if base >= from.segment {
+            let path = LogFileKind::Log.path(&dir, base);
+            let size = steps.length(&path)?.unwrap_or(0);
+            let span =
+                SegmentSpan { path, size, offsets: base.max(log.end)..Offset::MAX, holes_end: 0 };
+            walks.push(SegmentWalk::from_position(
+                span,
+                if base == from.segment { from.position } else { 0 },
+            ));
+        }
+    }
+    Ok(walks)
+}
+
+/// Writes files to the quarantine directory. A full disk does not prevent the start.
+pub(super) fn write_quarantine(
+    steps: &mut StepResults,
+    generation: u64,
+    files: &[(String, Vec<Bytes>)],
+) -> Result<(), StepInterrupt> {
+    let dir = FilePath::from(files::QUARANTINE);
+    let writes = files.iter().map(|(name, data)| FileOp::Write {
+        path: files::path_in_dir(files::QUARANTINE, &format!("{name}.{generation}")),
+        position: 0,
+        data: data.clone(),
+        sync: true,
+        lane: IoQueue::Data,
+    });
+    let create = FileOp::CreateFolder { folder: dir.clone() };
+    let sync = FileOp::SyncAll { files: Vec::new(), folders: [dir, FilePath::from("")].into() };
+    for op in [create].into_iter().chain(writes).chain([sync]).filter(|_| !files.is_empty()) {
+        drop(steps.attempt(op)?);
+    }
+    Ok(())
+}
+
+/// Encodes a rebuilt tail as a journal file that belongs to this checkpoint. An empty frame with
+/// the highest sequence marks its end.
+pub(super) fn encode_rebuilt(frames: &[JournalFrame], checkpoint: &CheckpointImage) -> Bytes {
+    let (mut out, mut previous) = (Vec::new(), checkpoint.sequence);
+    let turns = frames.iter().map(|frame| (frame.stamp.sequence, &frame.entries[..]));
+    for (sequence, entries) in
+        turns.filter(|it| it.0 > checkpoint.sequence).chain([(u64::MAX, &[][..])])
+    {
+        let stamp = FrameStamp {
+            generation: checkpoint.generation,
+            sequence,
+            previous,
+            follows_sync: false,
+        };
+        frame::encode(stamp, entries, &mut out);
+        previous = sequence;
+    }
+    out.concat().into()
+}
+
+/// Decodes a rebuilt tail. Returns `None` if it is incomplete or belongs to another checkpoint.
+pub(super) fn decode_rebuilt(
+    bytes: Bytes,
+    checkpoint: &CheckpointImage,
+) -> Option<Vec<JournalFrame>> {
+    let (mut scan, mut frames) = (FrameScanner::default(), Vec::new());
+    scan.push(bytes);
+    while let FrameScanResult::JournalFrame(frame) = scan.next() {
+        frames.push(frame);
+    }
+    let first = frames.first()?.stamp;
+    let is_current =
+        (first.generation, first.previous) == (checkpoint.generation, checkpoint.sequence);
+    frames.pop_if(|last| is_current && last.stamp.sequence == u64::MAX).map(|_| frames)
+}

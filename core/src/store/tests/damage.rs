@@ -1,0 +1,211 @@
+//! Tests that damage is reported, repaired from another copy if there is one, and not made worse.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::corruption::{segments, stopped};
+use super::world::{CONFIG, World};
+use crate::damage::{Damage, Impact};
+use crate::store::{StorageError, StoreConfig, files};
+use crate::types::{Offset, PartitionId};
+
+/// The size of a batch of one record with a 60-byte value.
+const BATCH: usize = 137;
+
+fn reports(world: &World) -> Vec<Damage> {
+    world.store.damage().since(0).cloned().collect()
+}
+
+fn impacts(world: &World) -> Vec<(Impact, Option<core::ops::Range<Offset>>)> {
+    reports(world).into_iter().map(|damage| (damage.impact, damage.offsets)).collect()
+}
+
+fn contents(world: &World) -> BTreeMap<String, Vec<u8>> {
+    world.disk.paths().map(|path| (path.clone(), world.disk.file(path).unwrap().to_vec())).collect()
+}
+
+/// Builds a store with ten turns in `journal-0` and no checkpoint of them. Record `n` has the value
+/// `[n + 1; 60]`.
+fn with_journal(write_behind_bytes: u64) -> (World, PartitionId) {
+    let mut world = World::new(StoreConfig { write_behind_bytes, cache_bytes: 1 << 20, ..CONFIG });
+    let id = world.create(1, "t");
+    world.settle();
+    for value in 1..=10 {
+        world.append(id, 1, &[value; 60]);
+        world.settle();
+    }
+    (world, id)
+}
+
+/// Returns the position of a record's value in `journal-0`.
+fn position_of(world: &World, value: u8) -> usize {
+    world.disk.file("journal-0").unwrap().windows(60).position(|it| it == [value; 60]).unwrap()
+}
+
+#[test]
+fn any_flipped_journal_byte_is_rebuilt_from_the_segment() {
+    let (world, _) = with_journal(0);
+    for at in position_of(&world, 3)..position_of(&world, 4) {
+        let (mut world, _) = with_journal(0);
+        world.disk.corrupt("journal-0", |bytes| bytes[at] ^= 4);
+        world.restart();
+        world.recover();
+        assert_eq!(impacts(&world), [(Impact::Recovered, None)], "byte {at}");
+        assert_eq!(world.disk.file(files::REBUILT_JOURNAL), None);
+    }
+}
+
+#[test]
+fn crash_while_the_journal_is_rebuilt_loses_nothing() {
+    for steps in 0..70 {
+        let (mut world, _) = with_journal(0);
+        let at = position_of(&world, 3);
+        world.disk.corrupt("journal-0", |bytes| bytes[at..at + 400].fill(0));
+        world.disk.corrupt("t-0/00000000000000000000.log", |_| {});
+        world.disk.perform(&crate::io::FileOp::SyncFolder { folder: "t-0".into() }).unwrap();
+        world.restart();
+        for _ in 0..steps {
+            let _ = (0..3).any(|lane| world.step(lane, None));
+        }
+        world.crash(steps);
+        world.recover();
+    }
+}
+
+#[test]
+fn synced_turns_that_cannot_be_rebuilt_prevent_the_start_and_change_nothing() {
+    let corruptions: [fn(&mut Vec<u8>); 3] =
+        [|bytes| bytes[512..1024].fill(0), |bytes| bytes.truncate(900), Vec::clear];
+    for corruption in corruptions {
+        let (mut world, _) = with_journal(u64::MAX);
+        let original = world.disk.file("journal-0").unwrap().to_vec();
+        world.disk.corrupt("journal-0", corruption);
+        let before = contents(&world);
+        world.restart();
+        world.settle();
+        assert!(!world.ready);
+        assert_eq!(
+            (&*reports(&world)[0].file, reports(&world)[0].impact),
+            ("journal-0", Impact::CannotStart)
+        );
+        assert_eq!(contents(&world), before);
+
+        world.disk.corrupt("journal-0", |bytes| *bytes = original);
+        world.restart();
+        world.recover();
+    }
+}
+
+#[test]
+fn corrupt_only_copy_of_a_batch_takes_just_its_log_offline() {
+    let (mut world, id) = with_journal(u64::MAX);
+    let other = world.create(2, "other");
+    world.append(other, 1, &[99; 60]);
+    world.settle();
+    let at = position_of(&world, 3);
+    world.disk.corrupt("journal-0", |bytes| bytes[at] ^= 1);
+    for _ in 0..2 {
+        world.restart();
+        world.settle();
+        assert_eq!(impacts(&world).last(), Some(&(Impact::Offline, Some(2..3))));
+        assert_eq!(world.store.log_range(id), Some((0, 10)));
+        assert_eq!(world.read_all(other).unwrap().len(), 1);
+    }
+}
+
+#[test]
+fn torn_last_write_is_reported_and_kept_in_the_quarantine() {
+    let (mut world, id) = with_journal(u64::MAX);
+    let at = position_of(&world, 10);
+    world.disk.corrupt("journal-0", |bytes| bytes[at + 30..].fill(0));
+    world.restart();
+    world.settle();
+    assert_eq!(world.store.log_range(id), Some((0, 9)));
+    assert_eq!(impacts(&world), [(Impact::Discarded, None)]);
+    let kept = world.disk.paths().find(|path| path.starts_with("quarantine/journal-0")).unwrap();
+    assert!(world.disk.file(kept).unwrap().windows(30).any(|bytes| bytes == [10; 30]));
+}
+
+#[test]
+fn undamaged_restarts_report_nothing() {
+    let (mut world, _) = with_journal(0);
+    for is_clean in [false, true, false] {
+        if is_clean {
+            world.store.stop();
+            world.settle();
+        }
+        world.restart();
+        world.recover();
+        assert_eq!(reports(&world), []);
+    }
+}
+
+#[test]
+fn corrupt_batch_fails_only_its_own_reads() {
+    let (mut world, id) = stopped(0);
+    world.disk.corrupt(&segments(&world)[0], |bytes| bytes[5 * BATCH + 100] ^= 1);
+    world.lose_journal();
+    world.restart();
+    world.settle();
+    for offset in 0..10 {
+        let found = world.find(id, offset, offset + 1, 1000).map(|found| found.end);
+        assert_eq!(found, if offset == 5 { Err(StorageError::Corrupt) } else { Ok(offset + 1) });
+    }
+    assert_eq!(impacts(&world), [(Impact::Unreadable, Some(5..6))]);
+}
+
+#[test]
+fn corrupt_batch_is_restored_from_the_journal() {
+    let (mut world, _) = with_journal(0);
+    world.store.stop();
+    world.settle();
+    world.disk.corrupt(&segments(&world)[0], |bytes| bytes[5 * BATCH + 100] ^= 1);
+    world.restart();
+    world.recover();
+    assert_eq!(impacts(&world), [(Impact::Recovered, Some(5..6))]);
+}
+
+#[test]
+fn log_without_a_closed_segment_is_served_and_accepts_the_file_back() {
+    let (mut world, id) = stopped(0);
+    let path = segments(&world).swap_remove(0);
+    let original = world.disk.file(&path).unwrap().to_vec();
+    world.disk.corrupt(&path, Vec::clear);
+    world.lose_journal();
+    world.restart();
+    world.settle();
+    assert_eq!(impacts(&world), [(Impact::Unreadable, Some(0..14))]);
+    assert_eq!(world.find(id, 14, 15, 1000).map(|found| found.end), Ok(15));
+
+    world.disk.corrupt(&path, |bytes| *bytes = original);
+    world.restart();
+    world.recover();
+}
+
+#[test]
+fn scrubber_finds_corruption_that_no_read_has_touched() {
+    let (mut world, _) = stopped(0);
+    world.disk.corrupt(&segments(&world)[1], |bytes| bytes[100] ^= 1);
+    world.lose_journal();
+    world.restart();
+    world.settle();
+    let mut ticks = 0;
+    while world.store.scrub(1) {
+        world.settle();
+        ticks += 1;
+        assert!(ticks > 1 || world.store.scrubbed_bytes() <= 700, "the rate is limited");
+    }
+    assert_eq!(impacts(&world), [(Impact::Unreadable, Some(14..15))]);
+}
+
+#[test]
+fn checkpoint_of_a_newer_release_prevents_the_start() {
+    let (mut world, _) = stopped(0);
+    files::CHECKPOINTS.into_iter().for_each(|name| world.disk.corrupt(name, |bytes| bytes[5] = 9));
+    let before = contents(&world);
+    world.restart();
+    world.settle();
+    assert!(world.faults[0].contains("a newer release"), "{:?}", world.faults);
+    assert_eq!(contents(&world), before);
+}

@@ -40,7 +40,7 @@ pub struct RepairReport {
     pub lost: Vec<LostRecords>,
     /// The transactions that may have had records or their marker at those offsets.
     pub transactions: Vec<AffectedTransaction>,
-    /// The damage that only a backup can repair. If there is any, the repair changes nothing.
+    /// The damage that only a backup can repair.
     pub unrepairable: Vec<Damage>,
 }
 

@@ -86,7 +86,8 @@ impl Damage {
 }
 
 /// Formats a range of offsets with an inclusive end, as Kafka's tools do.
-pub(crate) struct OffsetRange<'a>(pub(crate) &'a Range<Offset>);
+#[derive(Clone, Copy, Debug)]
+pub struct OffsetRange<'a>(pub &'a Range<Offset>);
 
 impl fmt::Display for OffsetRange<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

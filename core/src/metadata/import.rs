@@ -177,6 +177,16 @@ impl KafkaMetadata {
         })
     }
 
+    /// Returns the record that reserves all producer ids up to `id`, unless they are reserved.
+    pub(crate) fn reservation_including(&self, id: ProducerId) -> Option<Bytes> {
+        /// Producers that have not written yet may hold the rest of a lost block.
+        const MARGIN: ProducerId = 1_000_000;
+        let (broker_id, broker_epoch, next) =
+            (self.node_id, self.broker_epoch, id.checked_add(MARGIN)?);
+        (id >= self.next_producer_id)
+            .then(|| MetadataRecord::ProducerIds { broker_id, broker_epoch, next }.encode())
+    }
+
     /// Returns the topics by id.
     #[must_use]
     pub const fn topics(&self) -> &BTreeMap<TopicId, KafkaTopic> {

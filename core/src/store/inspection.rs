@@ -95,7 +95,7 @@ impl SegmentInspection {
         };
         match (purpose, op) {
             (InspectionOp::ReadSegment, FileOp::Read { position, .. }) => {
-                self.walk(position, bytes)
+                self.walk(position, bytes);
             }
             (InspectionOp::CompareCopy(valid), FileOp::Read { path, position, .. })
                 if valid != bytes =>
@@ -109,7 +109,7 @@ impl SegmentInspection {
                 self.add_copies(core::iter::from_fn(|| LogBatch::split_from(&mut bytes).ok()));
             }
             (InspectionOp::ReadJournal, FileOp::Read { path, .. }) => {
-                self.read_journal(path, &bytes)
+                self.read_journal(path, &bytes);
             }
             (InspectionOp::Restore(range), _) if result.is_ok() => {
                 mark!(SegmentRestored);

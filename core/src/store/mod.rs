@@ -15,6 +15,7 @@
 //! | `segment_cache` | evicts local segments whose batches are in the bucket |
 //! | `backpressure` | load indicators for the request scheduler |
 //! | `recovery` | loads the logs from disk at startup |
+//! | `maintenance` | checks and repairs a data directory |
 //! | `import` | builds a checkpoint from Apache Kafka's files |
 //! | `export` | lists a checkpoint's logs in Apache Kafka's layout |
 //!
@@ -52,6 +53,7 @@ pub mod import;
 mod inspection;
 mod journal;
 mod log;
+pub mod maintenance;
 mod reading;
 mod recovery;
 mod scrub;

@@ -1,6 +1,6 @@
 //! A human-readable summary of the transactional ids in a `__transaction_state` log.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use core::fmt;
 
@@ -8,21 +8,38 @@ use bytes::Bytes;
 
 use super::records::{decode_key, decode_value};
 use super::state::TxnState;
+use crate::types::{ProducerId, TopicPartition};
 
 /// The transactional ids of a log, and whether each has an open transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TxnSummary {
-    ids: BTreeMap<Arc<str>, bool>,
+    ids: BTreeMap<Arc<str>, Option<OpenRecord>>,
+}
+
+/// The part of a record that describes an open transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct OpenRecord {
+    /// The current and the previous producer id.
+    producer_ids: [ProducerId; 2],
+    partitions: BTreeSet<TopicPartition>,
 }
 
 impl TxnSummary {
+    /// Returns whether a producer has an open transaction that includes a partition.
+    pub(crate) fn is_open(&self, producer_id: ProducerId, partition: &TopicPartition) -> bool {
+        let mut open = self.ids.values().flatten();
+        open.any(|it| it.producer_ids.contains(&producer_id) && it.partitions.contains(partition))
+    }
+
     /// Applies the next record. Unreadable records are ignored.
     pub fn replay(&mut self, key: &Bytes, value: Option<&Bytes>) {
         let Ok(id) = decode_key(key) else { return };
         match value.map(decode_value) {
             Some(Ok(metadata)) => {
                 let is_open = metadata.state == TxnState::Ongoing || metadata.state.is_prepared();
-                self.ids.insert(id, is_open);
+                let producer_ids = [metadata.producer_id, metadata.previous_producer_id];
+                let record = OpenRecord { producer_ids, partitions: metadata.partitions };
+                self.ids.insert(id, is_open.then_some(record));
             }
             Some(Err(_)) => {}
             None => drop(self.ids.remove(&id)),
@@ -35,7 +52,7 @@ impl fmt::Display for TxnSummary {
         if self.ids.is_empty() {
             return Ok(());
         }
-        let open = self.ids.values().filter(|is_open| **is_open).count();
+        let open = self.ids.values().flatten().count();
         writeln!(f, "{} transactional ids, {open} with an open transaction", self.ids.len())
     }
 }

@@ -68,7 +68,7 @@ impl CheckpointedLog {
         for segment in &self.image.segments {
             let Some(index) = log.index_of(segment.base) else { continue };
             let live = &log.segments[index];
-            if segment.size > live.durable {
+            if segment.size > live.durable || log.durable.truncated == Some(segment.base) {
                 set.files.push(LogFileKind::Log.path(dir, segment.base));
                 if log.id == PartitionId::METADATA {
                     set.files.push(files::METADATA_COPY.into());
@@ -110,6 +110,7 @@ impl CheckpointedLog {
     pub(crate) fn mark_durable(&self, log: &mut Log) {
         log.dir.state = LogDirState::Present { durable: true };
         log.durable.snapshot = self.image.snapshot;
+        log.durable.truncated = None;
         log.durable.leader_epochs.clone_from(&self.image.leader_epochs);
         log.durable.log_start = self.image.log_start;
         log.durable.end = self.image.log_end;

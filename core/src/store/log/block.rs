@@ -57,7 +57,12 @@ impl LogBatch {
     /// Creates a batch without records that covers `offsets`, or as many of them as a batch can.
     /// Consumers skip it, as they skip the batches that compaction has emptied.
     pub(crate) fn empty(offsets: Range<Offset>) -> Self {
-        let mut header = *BatchBuilder::new(-1).build().header();
+        Self::empty_at(offsets, -1)
+    }
+
+    /// Like [`LogBatch::empty`], with a timestamp in ms.
+    pub(crate) fn empty_at(offsets: Range<Offset>, timestamp_ms: i64) -> Self {
+        let mut header = *BatchBuilder::new(timestamp_ms).build().header();
         let delta = offsets.end.saturating_sub(offsets.start).saturating_sub(1);
         header.base_offset = offsets.start;
         header.last_offset_delta = i32::try_from(delta).unwrap_or(i32::MAX).clamp(0, i32::MAX - 1);
@@ -65,20 +70,30 @@ impl LogBatch {
         Self { header, parts: [Bytes::copy_from_slice(&header.bytes()), Bytes::new()] }
     }
 
+    /// Like [`LogBatch::empty`], but with an invalid CRC, so that the log stays offline until a
+    /// repair has dealt with the markers that may be lost.
+    pub(crate) fn lost(offsets: Range<Offset>) -> Self {
+        let mut header = Self::empty(offsets).header;
+        header.crc = !header.crc;
+        let parts = [Bytes::copy_from_slice(&header.bytes()), Bytes::new()];
+        Self { header: BatchHeader { magic: 0, ..header }, parts }
+    }
+
     /// Wraps the bytes of a corrupt batch, if its header still shows which offsets it had.
     pub(crate) fn damaged(bytes: Bytes) -> Option<Self> {
         let header = BatchHeader::decode(&bytes)?;
         let is_consistent = header.size() == bytes.len()
             && (0..Offset::MAX / 2).contains(&header.base_offset)
-            && header.record_count > 0
-            && header.last_offset_delta == header.record_count - 1;
+            && header.last_offset_delta >= 0
+            && (header.last_offset_delta == header.record_count.wrapping_sub(1)
+                || bytes.len() == BatchHeader::LENGTH);
         is_consistent.then(|| Self {
             header: BatchHeader { magic: 0, ..header },
             parts: [bytes, Bytes::new()],
         })
     }
 
-    /// Returns whether the batch was created by [`LogBatch::damaged`].
+    /// Returns whether the batch is from [`LogBatch::damaged`] or [`LogBatch::lost`].
     pub(crate) const fn is_damaged(&self) -> bool {
         self.header.magic == 0
     }

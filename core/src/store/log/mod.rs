@@ -117,6 +117,8 @@ pub(crate) struct DurableLogState {
     pub(crate) named_base: Option<Offset>,
     /// End offset of the last batch for which the journal has only a reference.
     pub(crate) direct_write_end: Offset,
+    /// The segment that recovery truncated. The removed bytes must not reappear after a power loss.
+    pub(crate) truncated: Option<Offset>,
 }
 
 /// A log's cleaning state.

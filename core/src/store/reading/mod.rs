@@ -64,8 +64,9 @@ impl PendingRead {
             return false;
         };
         self.position = position;
-        self.end = log.readable_until(path, position).map_or(self.end, |until| until.min(self.end));
-        true
+        let until = log.readable_until(path, position).unwrap_or(u64::MAX);
+        self.end = self.end.min(until);
+        position < until
     }
 
     /// Returns whether this is a read of the given log.

@@ -27,6 +27,7 @@ use crate::store::files::{self, LogFileKind};
 use crate::store::journal::frame::{
     self, FrameScanResult, FrameScanner, FrameStamp, JournalEntry, JournalFrame,
 };
+use crate::store::log::block::LogBatch;
 use crate::store::log::walk::{SegmentPart, SegmentSpan, SegmentWalk};
 use crate::types::{Offset, PartitionId, TopicPartition};
 
@@ -131,12 +132,32 @@ impl GapHandler {
             });
             return Ok(false);
         }
-        let Some(unread) = self.unread.front() else { return Ok(true) };
+        let Some(unread) = self.unread.front() else {
+            self.drop_foreign_logs();
+            return Ok(true);
+        };
         let log = &self.logs[&unread.id];
         let walks = steps.run(|steps| walks_after(steps, log, unread))?;
         self.walks.extend(walks.into_iter().map(|walk| (unread.id, walk)));
         self.unread.pop_front();
         Ok(false)
+    }
+
+    /// Leaves out the unknown directories whose topic id is in no new batch of the metadata log.
+    /// The gaps did not create them, so they must stay as they are.
+    fn drop_foreign_logs(&mut self) {
+        let metadata = self
+            .logs
+            .get(&PartitionId::METADATA)
+            .map(|log| log.batches.clone())
+            .unwrap_or_default();
+        let parts = || metadata.values().flat_map(LogBatch::bytes);
+        self.logs.retain(|id, log| {
+            let topic_id = id.topic_id.0.to_be_bytes();
+            !log.is_unknown
+                || *id == PartitionId::METADATA
+                || parts().any(|part| part.windows(16).any(|it| it == topic_id))
+        });
     }
 
     /// Decides the outcome once the segments have been read.
@@ -158,7 +179,11 @@ impl GapHandler {
             })
         };
         // The gaps after the damaged ones may be a torn write, which no segment can explain.
-        let counts = [self.gaps.len(), damaged].into_iter().filter(|count| *count > 0);
+        let covered = self.gaps.iter().take_while(|gap| gap.is_covered).count();
+        let counts = [self.gaps.len(), self.gaps.len() - 1, damaged.max(covered)]
+            .into_iter()
+            .filter(|count| *count >= damaged)
+            .filter(|count| *count > 0);
         let mut attempts = counts.flat_map(|count| [(count, false), (count, true)]);
         let complete = attempts.find_map(|(count, creates)| {
             Some((count, attempt(count, creates))).filter(|(_, rebuilt)| rebuilt.is_complete)
@@ -242,7 +267,7 @@ impl GapHandler {
 }
 
 /// The problem of a report that names lost records.
-pub(crate) const LOST: &str = "had the only copy of these records";
+const LOST: &str = "had the only copy of these records";
 /// The problem of a report that names offsets which lost turns may have assigned.
 pub(crate) const POSSIBLY_LOST: &str = "may have had the only copy of records at these offsets";
 

@@ -26,6 +26,8 @@ pub(super) struct JournalGap {
     pub(super) through: u64,
     /// The bytes in place of the turns, if their extent is known.
     pub(super) bytes: Option<Bytes>,
+    /// Whether the gap has no turn that recovery needs.
+    pub(super) is_covered: bool,
     /// Whether a crash cannot explain the gap.
     pub(super) is_damage: bool,
     pub(super) frames: Vec<JournalFrame>,
@@ -55,14 +57,14 @@ pub(super) struct UnreachedFrames<'a> {
 }
 
 impl UnreachedFrames<'_> {
-    /// Returns the gaps in order. A gap without turns means that only covered turns are damaged.
+    /// Returns the gaps in order.
     pub(super) fn gaps(mut self) -> Vec<JournalGap> {
         let trailers = self.journal.contents.iter().flat_map(|file| &file.later.trailers);
         let trailer = trailers.max_by_key(|it| (it.generation, it.last)).copied();
         let runs = self.runs(trailer);
         let synced = self.synced(&runs, trailer);
         let (mut gaps, mut cursor) = (Vec::new(), self.start());
-        for (file, run) in runs {
+        for (file, mut run) in runs {
             let (Some(first), Some(last)) = (run.frames.first(), run.frames.last()) else {
                 continue;
             };
@@ -76,6 +78,7 @@ impl UnreachedFrames<'_> {
                 generation: first.generation,
                 turn: first.previous,
             };
+            run.frames.retain(|frame| frame.stamp.sequence > self.last);
             gaps.push(JournalGap { frames: run.frames, ..self.gap(cursor, next, synced) });
             cursor = JournalCursor { position: run.end, turn: last.sequence, ..next };
         }
@@ -216,6 +219,7 @@ impl UnreachedFrames<'_> {
             generation: to.generation,
             after: from.turn.min(to.turn),
             through: to.turn,
+            is_covered: to.turn <= self.last.max(from.turn),
             is_damage: to.turn > self.last.max(from.turn) && synced > self.last.max(from.turn),
             ..JournalGap::default()
         };
@@ -223,12 +227,14 @@ impl UnreachedFrames<'_> {
             contents[from.file].later.trailers.iter().find(|it| it.generation == from.generation);
         if from.generation == to.generation {
             gap.bytes = contents[to.file].bytes(from.position, to.position);
+        } else if to.position == 0 && gap.is_covered {
+            gap.bytes = Some(Bytes::new());
         } else if let Some(trailer) = old_end.filter(|it| it.last > from.turn) {
             // The gap is at the end of the older file.
             gap.file = from.file;
             gap.bytes =
                 contents[from.file].bytes(from.position, trailer.end).filter(|_| to.position == 0);
-        } else if to.position == 0 && to.turn > from.turn {
+        } else if to.position == 0 {
             gap.file = 1 - to.file;
         } else {
             (gap.position, gap.bytes) = (0, contents[to.file].bytes(0, to.position));

@@ -516,6 +516,8 @@ impl LogRecovery {
         }
         self.check_journal_batches();
         log.offline = self.corruption.is_some();
+        // A damaged file may be replaced by its original, so nothing is appended to it.
+        log.limits.roll_next = log.offline;
         let aborted = log.segments.iter().flat_map(Segment::aborted).collect();
         let mut tail = core::mem::take(&mut self.tail);
         tail.retain(|batch| !self.trusted || batch.header.base_offset >= self.image_end);
@@ -534,6 +536,7 @@ impl LogRecovery {
         LogRecoveryResult {
             changed: is_new
                 || self.findings.lacks_partition_metadata
+                || self.findings.removed_bytes > 0
                 || !self.trusted
                 || self.needs_scan
                 || !self.suffix.is_empty(),

@@ -64,9 +64,9 @@ impl LogRecovery {
         self.findings.reports.extend(inspection.reports(&self.plan.topic, Impact::Unreadable));
         let Some(first) = inspection.damaged.first() else {
             if is_scanning {
-                self.begin_scan()
+                self.begin_scan();
             } else {
-                self.segment_loaded(at)
+                self.segment_loaded(at);
             }
             return Ok(());
         };
@@ -124,13 +124,13 @@ impl LogRecovery {
         self.findings.removed_bytes.saturating_sub(replayed.sum())
     }
 
-    /// Restores `partition.metadata`, and makes a truncation durable that no later sync covers.
+    /// Restores the directory and `partition.metadata`, if they are missing.
     pub(super) fn complete_directory(&self, steps: &mut StepResults) -> Result<(), StepInterrupt> {
         let dir = FilePath::from(self.dir.as_str());
         if self.findings.lacks_partition_metadata {
             let path = files::path_in_dir(&self.dir, files::PARTITION_METADATA);
             let data = alloc::vec![files::partition_metadata(self.plan.id.topic_id).into()];
-            drop(steps.attempt(FileOp::CreateFolder { folder: dir.clone() })?);
+            drop(steps.attempt(FileOp::CreateFolder { folder: dir })?);
             drop(steps.attempt(FileOp::Write {
                 path,
                 position: 0,
@@ -139,19 +139,17 @@ impl LogRecovery {
                 lane: IoQueue::Data,
             })?);
         }
-        if self.unexplained_bytes() > 0 {
-            let last = LogFileKind::Log.path(&self.dir, self.log.active().base);
-            steps.perform(FileOp::SyncAll { files: [last].into(), folders: [dir].into() })?;
-        }
         Ok(())
     }
 
-    /// Reports what [`LogRecovery::complete_directory`] has handled.
+    /// Records the changes to the directory for the next checkpoint, and reports them.
     pub(super) fn report_directory(&mut self) {
         if self.findings.lacks_partition_metadata {
             self.log.dir.state = LogDirState::Present { durable: false };
             self.report_rebuilt(&files::path_in_dir(&self.dir, files::PARTITION_METADATA));
         }
+        self.log.durable.truncated =
+            (self.findings.removed_bytes > 0).then(|| self.log.active().base);
         if let bytes @ 1.. = self.unexplained_bytes() {
             let end = self.journal.map_or(0, |(_, end)| end).max(self.plan.image.log_end);
             let problem = format!(

@@ -46,6 +46,7 @@ use bytes::Bytes;
 
 pub(crate) use self::checkpoint_and_journal::RecoveryState;
 use self::checkpoint_and_journal::RecoveryStep;
+pub(crate) use self::journal_damage::POSSIBLY_LOST;
 use self::log::LogRecoveryResult;
 use self::recovered::BatchSummary;
 use self::resumable_step::{StepInterrupt, StepResults};
@@ -157,7 +158,7 @@ impl Store {
                 recovery.take_tail(self.unknown_dirs.durability)?;
             }
             RecoveryStep::Gaps(_) => {
-                recovery.handle_gaps(&self.config, self.damage.accepts_loss)?
+                recovery.handle_gaps(&self.config, self.damage.accepts_loss)?;
             }
             RecoveryStep::SaveGaps(_) => recovery.save_gaps()?,
             RecoveryStep::References => recovery.check_references(self.unknown_dirs.durability)?,

@@ -46,7 +46,7 @@ pub(super) struct SalvageInput<'a> {
 /// The journal's tail with its gaps filled as far as possible.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RebuiltTail {
-    /// All frames. Empty batches stand for the offsets in `lost`.
+    /// All frames. Batches without records stand for the offsets in `lost`.
     pub(super) frames: Vec<JournalFrame>,
     /// Whether the frames are known to have everything that the gaps had.
     pub(super) is_complete: bool,
@@ -83,7 +83,7 @@ pub(super) fn rebuild(input: SalvageInput<'_>) -> RebuiltTail {
     let logs = known.map(|(id, log)| (*id, merged(log))).collect();
     let mut builder = TailBuilder { input, logs, explained: 0, result: RebuiltTail::default() };
     let mut gap_bytes = Some(0);
-    for gap in input.gaps {
+    for gap in input.gaps.iter().filter(|gap| !gap.is_covered) {
         let bytes = gap.bytes.as_ref().map(|bytes| bytes.len() as u64);
         gap_bytes = gap_bytes.zip(bytes).map(|(sum, bytes)| sum + bytes);
         builder.explained +=
@@ -181,7 +181,7 @@ impl TailBuilder<'_> {
                     match other {
                         JournalEntry::Delete { .. } => drop(self.logs.remove(&id)),
                         JournalEntry::LogStart { offset, .. } => {
-                            self.fill(id, *offset, &mut entries)
+                            self.fill(id, *offset, &mut entries);
                         }
                         _ => {}
                     }
@@ -209,7 +209,7 @@ impl TailBuilder<'_> {
                     batch.clone()
                 }
                 next => {
-                    let empty = LogBatch::empty(log.end..next.map_or(end, |(base, _)| *base));
+                    let empty = lost_batch(id, log.end..next.map_or(end, |(base, _)| *base));
                     self.result
                         .lost
                         .push((self.input.logs[&id].topic.clone(), log.end..empty.end()));
@@ -226,7 +226,7 @@ impl TailBuilder<'_> {
     fn skip_offsets(&mut self, unexplained: u64) {
         let mut entries = Vec::new();
         for (id, log) in self.logs.iter().filter(|(_, log)| !log.is_continued) {
-            let block = LogBatch::empty(log.end..log.end.saturating_add_unsigned(unexplained));
+            let block = lost_batch(*id, log.end..log.end.saturating_add_unsigned(unexplained));
             self.result
                 .possibly_lost
                 .push((self.input.logs[id].topic.clone(), log.end..block.end()));
@@ -240,6 +240,12 @@ impl TailBuilder<'_> {
             last.entries.extend(entries);
         }
     }
+}
+
+/// Returns the batch that stands for lost offsets. The metadata log has no transactions, and a repair
+/// needs it online.
+fn lost_batch(id: PartitionId, offsets: Range<Offset>) -> LogBatch {
+    if id == PartitionId::METADATA { LogBatch::empty(offsets) } else { LogBatch::lost(offsets) }
 }
 
 /// Returns the appends to known logs whose entry headers are intact in `bytes`.

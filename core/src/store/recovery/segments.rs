@@ -55,8 +55,6 @@ pub(super) fn restore(log: &mut Log, image: &LogImage, sizes: &[u64]) {
         })
         .collect();
     log.durable.snapshot = None;
-    // A damaged file may be replaced by its original, so nothing is appended to it.
-    log.limits.roll_next = true;
 }
 
 /// Completes an interrupted cleaning run: renames each `.cleaned` file into place if the checkpoint

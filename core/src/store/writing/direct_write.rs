@@ -17,7 +17,8 @@
 //! * A direct write includes the log's unwritten batches, so a file never has a hole.
 //! * A log switches to direct writes only if the segment of its journaled batches is unambiguous:
 //!   the last segment of a durable checkpoint, or the first segment of a log that has never rolled.
-//!   Internal topics never switch, because their batches are small.
+//!   Internal topics never switch, because their batches are small. Neither does the metadata log,
+//!   whose copy is written with its segments.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -154,7 +155,8 @@ impl<'a> DirectWritePlanner<'a> {
                 continue;
             }
             let Some(log) = self.logs.get(id) else { continue };
-            let large = block.size() >= self.min_bytes && !log.topic.topic.is_internal();
+            let is_internal = log.topic.topic.is_internal() || *id == PartitionId::METADATA;
+            let large = block.size() >= self.min_bytes && !is_internal;
             let known = allows_direct_writes(log);
             if log.has_direct_writes() || (large && known && !log.recent.busy) {
                 self.runs.insert(*id, LogDirectWrites::begin(log));

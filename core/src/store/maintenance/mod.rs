@@ -1,0 +1,99 @@
+//! Checks and repairs the data directory of a stopped broker.
+//!
+//! Both run the broker's own recovery. A check, and a repair that is not applied, run it on an
+//! [overlay](overlay) that keeps every change in memory.
+
+mod markers;
+mod offline_store;
+mod overlay;
+mod repair;
+mod survey;
+
+use alloc::string::String;
+
+use self::overlay::Overlay;
+use self::survey::Survey;
+use crate::damage::{CheckReport, Progress, RepairReport};
+use crate::io::{FileError, FileOp, FileOutcome, FileResult};
+
+/// Performs a file operation in the data directory.
+pub type PerformFileOp<'a> = dyn FnMut(FileOp) -> FileResult + 'a;
+
+/// An error that ends a check or a repair.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum MaintenanceError {
+    /// The directory has no journal, checkpoint or log.
+    #[error("it is not a Verdict data directory")]
+    NotDataDirectory,
+    /// A file operation failed.
+    #[error("{operation} of `{path}` failed: {error}")]
+    File {
+        /// The name of the operation.
+        operation: &'static str,
+        /// The path in the data directory.
+        path: String,
+        /// The cause.
+        error: FileError,
+    },
+    /// Recovery failed for a reason other than damage.
+    #[error("{0}")]
+    Recovery(String),
+}
+
+/// Performs an operation that must succeed.
+fn perform(files: &mut PerformFileOp<'_>, op: FileOp) -> Result<FileOutcome, MaintenanceError> {
+    let (operation, path) = (op.name(), op.path().into());
+    files(op).map_err(|error| MaintenanceError::File { operation, path, error })
+}
+
+/// Reads from a file. A missing file has no bytes.
+fn read(
+    files: &mut PerformFileOp<'_>,
+    path: &crate::io::FilePath,
+    position: u64,
+    length: u32,
+) -> Result<bytes::Bytes, MaintenanceError> {
+    match perform(files, FileOp::Read { path: path.clone(), position, length }) {
+        Ok(FileOutcome::Bytes(bytes)) => Ok(bytes),
+        Ok(_) | Err(MaintenanceError::File { error: FileError::NotFound, .. }) => {
+            Ok(bytes::Bytes::new())
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Verifies the checkpoints, the journal, every batch, the indexes and snapshots, and that the
+/// transaction coordinator knows every open transaction. Only reads from `files`.
+///
+/// # Errors
+/// Fails if the directory cannot be read. Damage is not an error.
+pub fn check(
+    files: &mut PerformFileOp<'_>,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<CheckReport, MaintenanceError> {
+    let mut overlay = Overlay::default();
+    let survey = Survey::take(&mut |op| overlay.perform(files, op), progress)?;
+    let Survey { damage, partitions, verified_bytes, .. } = survey;
+    Ok(CheckReport { damage, partitions, verified_bytes })
+}
+
+/// Plans the repair of a data directory, and carries it out if `apply` is set. An interrupted repair
+/// can be run again.
+///
+/// # Errors
+/// Fails if the directory cannot be read or written.
+pub fn repair(
+    files: &mut PerformFileOp<'_>,
+    apply: bool,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<RepairReport, MaintenanceError> {
+    let mut overlay = Overlay::default();
+    let survey = Survey::take(&mut |op| overlay.perform(files, op), progress)?;
+    drop(overlay);
+    let plan = repair::RepairPlan::new(survey);
+    if apply {
+        plan.apply(files)?;
+    }
+    Ok(plan.report)
+}

@@ -141,6 +141,12 @@ impl SimDisk {
         Some((ticket, op, result))
     }
 
+    /// Performs an operation at once and without faults, as a tool does while the node is down.
+    pub(crate) fn perform_now(&mut self, op: FileOp) -> FileResult {
+        let (as_of, mut choices) = (self.sync_snapshot(&op), ChoiceSource::all_default());
+        self.perform(u64::MAX, &op, as_of, None, &FaultProfile::no_faults(), &mut choices)
+    }
+
     /// Returns a hash of the disk's contents and queued operations.
     pub(crate) fn state_hash(&self) -> u64 {
         let rest = (&self.cached, &self.durable, &self.changes, &self.queues, self.sync_failed);

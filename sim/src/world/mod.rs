@@ -15,6 +15,7 @@ mod conformance;
 mod file_regions;
 mod plan;
 mod power_loss;
+mod shadow_damage;
 mod shadow_recovery;
 mod stepper;
 

@@ -71,6 +71,26 @@ pub(super) fn recover(
     shadow.read_all(parts)
 }
 
+/// Starts a node on the disk and stops it. Returns the disk, and whether the node became ready.
+pub(super) fn start_and_stop(
+    config: &BrokerConfig,
+    disk: SimDisk,
+    wall_ms: i64,
+) -> (SimDisk, bool) {
+    let mut shadow = ShadowNode::new(Node::new(config.clone()), disk, wall_ms);
+    shadow.handle(Input::Start);
+    // A node reports an offline log as a fatal error, and still serves the others.
+    while !shadow.ready && !shadow.in_flight.is_empty() {
+        shadow.fatal_error = None;
+        shadow.run_until(|shadow| shadow.ready || shadow.in_flight.is_empty());
+    }
+    shadow.fatal_error = None;
+    shadow.handle(Input::Stop);
+    shadow.run_until(|shadow| shadow.in_flight.is_empty());
+    shadow.disk.kill(&mut shadow.choices);
+    (shadow.disk, shadow.ready)
+}
+
 /// Returns what a clustered broker with an empty disk serves after receiving these inputs.
 pub(super) fn lead(
     config: &BrokerConfig,

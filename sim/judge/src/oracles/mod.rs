@@ -31,6 +31,7 @@
 //! | O18 | internal-records | the broker's internal records fit the size limits of its logs |
 //! | O19 | authorization | a read or write is served if and only if the ACLs allow it |
 //! | O20 | conformance | a client with exclusive use of its topics, groups and transactional ids gets exactly the expected responses |
+//! | O21 | damage | damaged data is reported, never served and not made worse; a repair and a backup are complete |
 
 mod authorization;
 mod compaction;
@@ -68,7 +69,7 @@ pub use self::history_index::HistoryIndex;
 use crate::history::History;
 
 /// The names of the oracles, starting with O1.
-const NAMES: [&str; 20] = [
+const NAMES: [&str; 21] = [
     "durability",
     "duplicates",
     "ordering",
@@ -89,6 +90,7 @@ const NAMES: [&str; 20] = [
     "internal-records",
     "authorization",
     "conformance",
+    "damage",
 ];
 
 /// A violated guarantee.

@@ -9,6 +9,11 @@ use crate::env::Env;
 use crate::env::scripted_faults::DiskDamage;
 use crate::history::Event;
 use crate::marks;
+use crate::trace::mix;
+use crate::world::shadow_damage;
+
+/// The maximum number of shadow damage checks per broker.
+const SHADOW_DAMAGES_MAX: u32 = 3;
 
 impl Broker {
     /// Applies scripted and random changes to the disk after the node has stopped.
@@ -63,6 +68,22 @@ impl Broker {
                 env.history.push(env.now_us, 0, Event::Damaged { records: true });
             }
             env.profile.set(Fault::Rot, 0);
+        }
+    }
+
+    /// Checks the rules for damage on a copy of the disk, a few times in each world. The fault is
+    /// derived from the state of the world, so it needs no recorded choices.
+    pub(super) fn run_shadow_damage(&mut self, env: &mut Env) {
+        let seed = mix(env.now_us, self.inputs);
+        let is_due = seed >> 62 == 0 && self.shadow_damages < SHADOW_DAMAGES_MAX;
+        if !is_due || self.is_clustered() || !self.ready || self.disk.has_failed_sync() {
+            return;
+        }
+        self.shadow_damages += 1;
+        if let Err(what) =
+            shadow_damage::check(&self.incarnation_config(), &self.disk, self.wall_ms(env), seed)
+        {
+            env.history.push(env.now_us, 0, Event::Misanswered { what });
         }
     }
 

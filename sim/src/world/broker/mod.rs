@@ -86,6 +86,8 @@ pub(super) struct Broker {
     /// Whether the disk has bit rot. Only set for clustered brokers, whose disk is not the only
     /// copy.
     has_rot: bool,
+    /// The number of shadow damage checks so far.
+    shadow_damages: u32,
     /// `group.max.size` from the second incarnation on.
     restart_group_size: Option<i32>,
     /// Property overrides for every second incarnation.
@@ -134,6 +136,7 @@ impl Broker {
         Self {
             role: mode,
             has_rot: false,
+            shadow_damages: 0,
             index,
             node: None,
             disk: SimDisk::default(),
@@ -521,6 +524,7 @@ impl Broker {
         }
         if env.choices.chance(Label::Shadow, env.profile.rate(Fault::Shadow)) {
             self.run_shadow_recovery(env);
+            self.run_shadow_damage(env);
             self.turn_tracker.ignore_shadow_checkpoints();
         }
         self.next_requests(env);

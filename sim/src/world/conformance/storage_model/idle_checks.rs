@@ -28,7 +28,8 @@ impl StoreHarness<'_> {
             })?;
         }
         if !self.lost_data {
-            check_eq("number of log directories", self.disk.dir_names().count(), logs.len())?;
+            let dirs = self.disk.dir_names().filter(|name| *name != "quarantine");
+            check_eq("number of log directories", dirs.count(), logs.len())?;
         }
         self.incarnation.io_audit = IoAudit::strict();
         Ok(())

@@ -131,7 +131,8 @@ impl StoreHarness<'_> {
                 self.end_turn()?;
             }
             let before = self.incarnation.io_audit.journal_bytes;
-            self.step()?;
+            // The first write to a journal file follows a write of the journal state.
+            while self.incarnation.io_audit.journal_bytes == before && self.step()? {}
             let expected = (config.journal_write_bytes / turn).clamp(1, 3) * turn;
             check_eq(
                 "size of the journal write for three queued turns",

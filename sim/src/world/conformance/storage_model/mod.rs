@@ -118,6 +118,9 @@ pub(super) fn without_checkpoints(env: &mut Env) -> CheckResult {
             return Ok(());
         }
     }
+    // Obsolete files are deleted only by a start that has a checkpoint.
+    harness.crash(false);
+    harness.await_recovery()?;
     harness.check_idle()
 }
 

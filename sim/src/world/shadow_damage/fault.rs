@@ -1,0 +1,96 @@
+//! Damages one random file of a disk.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use crate::choices::{Choices, Label};
+use crate::disk::{BYSTANDER, SimDisk};
+
+const SECTOR: usize = 512;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FaultKind {
+    BitFlip,
+    ZeroedSector,
+    /// A sector is overwritten with another sector of the same file.
+    MisdirectedSector,
+    Truncation,
+    Deletion,
+}
+
+/// The damage to one file.
+#[derive(Clone, Debug)]
+pub(super) struct FileFault {
+    pub(super) path: String,
+    pub(super) kind: FaultKind,
+    pub(super) bytes: Range<usize>,
+    pub(super) original: Bytes,
+}
+
+impl fmt::Display for FileFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} at bytes {:?} of {}", self.kind, self.bytes, self.path)
+    }
+}
+
+impl FileFault {
+    /// Damages a file. The kind of file is chosen first, so that the many indexes do not crowd out
+    /// the journal.
+    pub(super) fn inject(disk: &mut SimDisk, choices: &mut impl Choices) -> Option<Self> {
+        use FaultKind::{BitFlip, Deletion, MisdirectedSector, Truncation, ZeroedSector};
+        let mut pick = |count: usize| choices.below(Label::Damage, count as u32) as usize;
+        let mut by_kind: BTreeMap<(bool, &str), Vec<&str>> = BTreeMap::new();
+        for (path, _) in
+            disk.durable_files().filter(|(path, _)| !path.as_str().starts_with(BYSTANDER))
+        {
+            let kind = path.name().trim_matches(|c: char| c.is_ascii_digit());
+            by_kind
+                .entry((path.as_str().starts_with("__cluster"), kind))
+                .or_default()
+                .push(path.as_str());
+        }
+        // The journal and the segments are the only copy of most data.
+        let weight = |kind: &str| if kind == "journal-" || kind == ".log" { 8 } else { 1 };
+        let kinds: Vec<_> =
+            by_kind.iter().flat_map(|((_, kind), paths)| vec![paths; weight(kind)]).collect();
+        let paths = kinds.get(pick(kinds.len()))?;
+        let path = paths[pick(paths.len())].to_owned();
+        let original = Bytes::copy_from_slice(disk.bytes(&path));
+        let used = original.iter().rposition(|byte| *byte != 0)? + 1;
+        let kind =
+            [BitFlip, BitFlip, ZeroedSector, MisdirectedSector, Truncation, Deletion][pick(6)];
+        let (at, mut changed) = (pick(used), original.to_vec());
+        let sector = at / SECTOR * SECTOR..(at / SECTOR * SECTOR + SECTOR).min(changed.len());
+        let bytes = match kind {
+            BitFlip => at..at + 1,
+            ZeroedSector | MisdirectedSector => sector.clone(),
+            Truncation => at..changed.len(),
+            Deletion => 0..changed.len(),
+        };
+        match kind {
+            BitFlip => changed[at] ^= 1 << pick(8),
+            ZeroedSector => changed[sector].fill(0),
+            MisdirectedSector => {
+                let source = pick(used) / SECTOR * SECTOR;
+                let length = sector.len().min(changed.len() - source);
+                changed.copy_within(source..source + length, sector.start);
+            }
+            Truncation | Deletion => changed.truncate(bytes.start),
+        }
+        let is_changed = changed != original;
+        disk.replace(&path, (kind != Deletion).then(|| changed.into()));
+        is_changed.then_some(Self { path, kind, bytes, original })
+    }
+
+    pub(super) fn is_in_journal(&self) -> bool {
+        self.path.starts_with("journal-")
+    }
+
+    /// Returns whether the file may have had the only copy of a batch.
+    pub(super) fn may_lose_data(&self) -> bool {
+        self.is_in_journal() || (self.path.contains(".log") && !self.path.starts_with("__cluster"))
+    }
+}

@@ -1,0 +1,328 @@
+//! Shadow damage: damages one file in a copy of a broker's disk, and checks the rules for damage.
+//!
+//! The copy is taken at a random moment and crashed first, so damage combines with every state that
+//! a crash can leave. What the undamaged copy recovers is the reference. The rules:
+//!
+//! 1. No batch is served with other contents, and whatever is not served is reported.
+//! 2. Only a synced journal's last write may be discarded, so offsets are not reused.
+//! 3. Damage to a file that has another copy, or can be rebuilt, loses nothing.
+//! 4. A start that fails changes nothing, and putting the file back restores everything.
+//! 5. `check` changes nothing and finds the damage. After `repair` it finds none, the broker starts,
+//!    the report names all that is lost, and no aborted record is visible.
+
+mod fault;
+mod stored_logs;
+
+use verdict_core::config::{BrokerConfig, Durability};
+use verdict_core::damage::{Impact, RepairReport};
+use verdict_core::io::FileOp;
+use verdict_core::store::export::JOURNAL_FILES;
+use verdict_core::store::import::CHECKPOINT_FILES;
+use verdict_core::store::{self, StoreConfig, maintenance};
+use verdict_core::types::{Offset, TopicPartition, TxnDecision};
+
+use self::fault::{FaultKind, FileFault};
+use self::stored_logs::{StoredLog, StoredLogs};
+use super::shadow_recovery;
+use crate::choices::ChoiceSource;
+use crate::disk::SimDisk;
+
+type RuleResult = Result<(), String>;
+
+fn ensure(holds: bool, violation: impl FnOnce() -> String) -> RuleResult {
+    if holds { Ok(()) } else { Err(violation()) }
+}
+
+/// One fault on one disk.
+struct Experiment<'a> {
+    config: &'a BrokerConfig,
+    store_config: StoreConfig,
+    wall_ms: i64,
+    reference: StoredLogs,
+    fault: FileFault,
+    /// Whether the fault may have hit turns for which the journal has no proof of a sync.
+    may_discard: bool,
+    /// Whether the journal proves that it had those turns.
+    must_report: bool,
+    /// Whether compaction may have left offset gaps in the damaged file.
+    is_compacted: bool,
+}
+
+/// Damages a copy of the disk and returns the violated rule, if any.
+pub(super) fn check(config: &BrokerConfig, disk: &SimDisk, wall_ms: i64, seed: u64) -> RuleResult {
+    let (mut disk, is_synced) = (disk.clone(), config.verdict_durability == Durability::Fsync);
+    let crash = if is_synced && seed.is_multiple_of(2) { SimDisk::crash } else { SimDisk::kill };
+    crash(&mut disk, &mut ChoiceSource::all_default());
+    disk.fill_until(0);
+    disk.write_back();
+    let durability = if is_synced { store::Durability::Fsync } else { store::Durability::Os };
+    let store_config = StoreConfig {
+        durability,
+        journal_bytes: config.verdict_journal_bytes,
+        ..StoreConfig::default()
+    };
+    let reference = StoredLogs::read(&disk, store_config);
+    // The rules are for a single fault.
+    let is_whole =
+        reference.is_recovered && reference.damage.is_empty() && !reference.logs.is_empty();
+    if !is_whole || CHECKPOINT_FILES.iter().any(|name| disk.bytes(name).is_empty()) {
+        return Ok(());
+    }
+    let last_write = last_write(&disk, reference.last_turn);
+    let Some(fault) = FileFault::inject(&mut disk, &mut ChoiceSource::seeded(seed)) else {
+        return Ok(());
+    };
+    let hits = |(file, start): (&str, usize)| fault.path == file && fault.bytes.end > start;
+    let may_discard = (fault.is_in_journal() && last_write.is_none_or(hits))
+        || (!is_synced && fault.may_lose_data());
+    let dir = fault.path.split('/').next().unwrap_or_default();
+    let is_compacted = !disk.bytes(&format!("{dir}/verdict-cleaned")).is_empty();
+    let experiment = Experiment {
+        is_compacted,
+        config,
+        store_config,
+        wall_ms,
+        reference,
+        fault,
+        may_discard,
+        must_report: last_write.is_some(),
+    };
+    experiment.run(&disk).map_err(|violation| {
+        format!("damage to a copy of the disk ({}): {violation}", experiment.fault)
+    })
+}
+
+/// Returns the file and position of the write that ends with this turn, if it has a trailer.
+fn last_write(disk: &SimDisk, turn: u64) -> Option<(&'static str, usize)> {
+    JOURNAL_FILES.into_iter().find_map(|name| {
+        let mut trailers =
+            disk.bytes(name).chunks(512).filter(|sector| sector.starts_with(b"VJT2"));
+        let trailer = trailers.find(|it| it.get(20..28) == Some(&turn.to_be_bytes()))?;
+        Some((name, u64::from_be_bytes(trailer.get(28..36)?.try_into().ok()?) as usize))
+    })
+}
+
+impl Experiment<'_> {
+    fn run(&self, disk: &SimDisk) -> RuleResult {
+        let mut recovered = disk.clone();
+        let found = StoredLogs::read_in_place(&mut recovered, self.store_config);
+        let needs_operator = found.damage.iter().any(|it| it.impact.needs_operator());
+        ensure(self.fault.may_lose_data() || !needs_operator, || {
+            format!("nothing is lost, but {:?}", found.damage)
+        })?;
+        if !found.is_recovered {
+            ensure(found.damage.iter().any(|it| it.impact == Impact::CannotStart), || {
+                "recovery failed without a report".into()
+            })?;
+            recovered.write_back();
+            ensure(recovered.durable_files().eq(disk.durable_files()), || {
+                "recovery failed and changed files".into()
+            })?;
+        } else if self.is_undetectable() || self.has_discarded(&found) {
+            return Ok(());
+        } else {
+            self.check_served(&found)?;
+        }
+        // The journal is reused after a start, so only a failed start can be undone.
+        if needs_operator && !(found.is_recovered && self.fault.is_in_journal()) {
+            self.check_file_put_back(disk)?;
+        }
+        self.check_tools(disk, needs_operator)
+    }
+
+    /// Returns whether the fault may have changed a base offset where compaction allows gaps, or a
+    /// leader epoch. Kafka's batch format has no checksum for either.
+    fn is_undetectable(&self) -> bool {
+        let position = self.fault.bytes.start;
+        let mut start = 0;
+        while let Some(header) =
+            self.fault.original.get(start..).and_then(verdict_core::batch::BatchHeader::decode)
+            && start + header.size() <= position
+            && header.size() > 0
+        {
+            start += header.size();
+        }
+        self.fault.path.contains(".log")
+            && self.fault.kind == FaultKind::BitFlip
+            && ((12..16).contains(&(position - start))
+                || (position - start < 8 && self.is_compacted))
+    }
+
+    fn has_discarded(&self, found: &StoredLogs) -> bool {
+        let is_reported = found.damage.iter().any(|it| it.impact == Impact::Discarded);
+        self.may_discard
+            && (is_reported || !self.must_report)
+            && found.last_turn < self.reference.last_turn
+    }
+
+    /// Checks that every batch is served unchanged or named in a report.
+    fn check_served(&self, found: &StoredLogs) -> RuleResult {
+        for (topic, expected) in &self.reference.logs {
+            let reports = found.damage.iter().filter(|it| it.partition.as_ref() == Some(topic));
+            let Some(log) = found.logs.get(topic) else {
+                let is_reported = reports.into_iter().any(|it| it.impact >= Impact::Offline);
+                ensure(is_reported, || format!("{topic} is gone; reports: {:?}", found.damage))?;
+                continue;
+            };
+            ensure((log.start, log.end) == (expected.start, expected.end), || {
+                format!(
+                    "{topic} has offsets {}..{} instead of {}..{}; reports: {:?}",
+                    log.start, log.end, expected.start, expected.end, found.damage
+                )
+            })?;
+            let ranges: Vec<_> = reports
+                .filter(|it| it.impact.needs_operator())
+                .filter_map(|it| it.offsets.clone())
+                .collect();
+            let is_reported = |offset: Offset| ranges.iter().any(|range| range.contains(&offset));
+            check_batches(topic, expected, log, &is_reported)?;
+            // A read at an offset that compaction removed starts at the next batch.
+            let next_batch = |offset: Offset| {
+                expected.batches.range(offset..).next().map_or(offset, |(base, _)| *base)
+            };
+            let unreported = log
+                .unreadable
+                .iter()
+                .find(|offset| !is_reported(**offset) && !is_reported(next_batch(**offset)));
+            ensure(unreported.is_none(), || {
+                format!("offset {unreported:?} of {topic} is unreadable without a report")
+            })?;
+            let lost =
+                expected.batches.keys().filter(|offset| !log.batches.contains_key(offset)).count();
+            ensure(self.fault.kind != FaultKind::BitFlip || lost <= 1, || {
+                format!("one bit made {lost} batches of {topic} unreadable")
+            })?;
+        }
+        Ok(())
+    }
+
+    fn check_file_put_back(&self, disk: &SimDisk) -> RuleResult {
+        let (mut disk, _) =
+            shadow_recovery::start_and_stop(self.config, disk.clone(), self.wall_ms);
+        disk.replace(&self.fault.path, Some(self.fault.original.clone()));
+        let found = StoredLogs::read(&disk, self.store_config);
+        for (topic, expected) in &self.reference.logs {
+            // The broker may have deleted a log whose topic is not in the metadata.
+            let is_offline = found
+                .damage
+                .iter()
+                .any(|it| it.partition.as_ref() == Some(topic) && it.impact >= Impact::Offline);
+            ensure(found.is_recovered && !is_offline, || {
+                format!("with the file put back: {:?}", found.damage)
+            })?;
+            let Some(log) = found.logs.get(topic) else { continue };
+            let was_appended = |offset: Offset| offset >= expected.end;
+            check_batches(topic, expected, log, &was_appended)
+                .map_err(|it| format!("with the file put back: {it}"))?;
+        }
+        Ok(())
+    }
+
+    fn check_tools(&self, disk: &SimDisk, needs_operator: bool) -> RuleResult {
+        let mut disk = disk.clone();
+        let before = read_only(&mut disk, |files| maintenance::check(files, &mut |_| {}))?;
+        ensure(
+            !needs_operator || before.damage.iter().any(|it| it.impact.needs_operator()),
+            || "check found no damage".into(),
+        )?;
+        let plan = read_only(&mut disk, |files| maintenance::repair(files, false, &mut |_| {}))?;
+        if before.damage.is_empty()
+            || plan.unrepairable.iter().any(|it| it.problem.contains("unknown outcome"))
+        {
+            return Ok(());
+        }
+        // The first turn of a new broker may have been the only copy of its metadata.
+        if disk.bytes("__cluster_metadata-0/00000000000000000000.log").is_empty()
+            && self.fault.is_in_journal()
+        {
+            return Ok(());
+        }
+        ensure(plan.unrepairable.is_empty(), || {
+            format!("not repairable: {:?}", plan.unrepairable)
+        })?;
+        let report = maintenance::repair(&mut |op| disk.perform_now(op), true, &mut |_| {})
+            .map_err(|error| format!("repair failed: {error}"))?;
+        ensure(report == plan, || "repair did not follow its plan".into())?;
+        disk.crash(&mut ChoiceSource::all_default());
+        let after = read_only(&mut disk, |files| maintenance::check(files, &mut |_| {}))?;
+        ensure(after.damage.is_empty(), || {
+            format!("after the repair, check finds {:?}", after.damage)
+        })?;
+        let repaired = StoredLogs::read(&disk, self.store_config);
+        for (topic, expected) in &self.reference.logs {
+            if let Some(log) = repaired.logs.get(topic) {
+                check_repaired(topic, expected, log, &report)
+                    .map_err(|it| format!("after the repair: {it}; {report:?}"))?;
+            }
+        }
+        let (_, is_ready) = shadow_recovery::start_and_stop(self.config, disk, self.wall_ms);
+        ensure(is_ready, || "the broker does not start after the repair".into())
+    }
+}
+
+/// Runs a tool that must not change the disk.
+fn read_only<T>(
+    disk: &mut SimDisk,
+    tool: impl FnOnce(&mut maintenance::PerformFileOp<'_>) -> Result<T, maintenance::MaintenanceError>,
+) -> Result<T, String> {
+    let mut change = None;
+    let result = tool(&mut |op| {
+        if !matches!(op, FileOp::Read { .. } | FileOp::Length { .. } | FileOp::List { .. }) {
+            change = Some(format!("a read-only tool performed {} on {}", op.name(), op.path()));
+        }
+        disk.perform_now(op)
+    });
+    change.map_or_else(|| result.map_err(|error| format!("a tool failed: {error}")), Err)
+}
+
+/// Checks that a log has exactly the expected batches, except at the excused offsets.
+fn check_batches(
+    topic: &TopicPartition,
+    expected: &StoredLog,
+    log: &StoredLog,
+    is_excused: &dyn Fn(Offset) -> bool,
+) -> RuleResult {
+    let all = expected.batches.iter().chain(&log.batches);
+    let mut live =
+        all.filter(|(_, batch)| batch.header().last_offset() >= log.start.max(expected.start));
+    let differs = live.find(|(offset, batch)| {
+        let is_excused = is_excused(**offset) || is_excused(batch.header().last_offset());
+        expected.contents(**offset) != log.contents(**offset) && !is_excused
+    });
+    differs.map_or(Ok(()), |(offset, _)| {
+        Err(format!("the batch at offset {offset} of {topic} is missing or differs"))
+    })
+}
+
+fn check_repaired(
+    topic: &TopicPartition,
+    expected: &StoredLog,
+    log: &StoredLog,
+    report: &RepairReport,
+) -> RuleResult {
+    let lost: Vec<_> = report.lost.iter().filter(|it| it.partition == *topic).collect();
+    let is_metadata = topic.topic.as_str().starts_with("__cluster");
+    let is_lost =
+        |offset: Offset| is_metadata || lost.iter().any(|it| it.offsets.contains(&offset));
+    ensure(log.end >= expected.end && log.unreadable.is_empty(), || {
+        format!("{topic} ends at {} instead of {}", log.end, expected.end)
+    })?;
+    check_batches(topic, expected, log, &|offset| offset >= expected.end || is_lost(offset))?;
+    let outcomes = log.outcomes();
+    for (offset, (producer, decision)) in expected.outcomes() {
+        let Some((_, now)) = outcomes.get(&offset).filter(|(_, now)| *now != decision) else {
+            continue;
+        };
+        ensure(*now == TxnDecision::Abort, || {
+            format!("the aborted batch at offset {offset} of {topic} is visible")
+        })?;
+        let is_named = report
+            .transactions
+            .iter()
+            .any(|it| (&it.partition, it.producer_id) == (topic, producer));
+        ensure(is_named, || {
+            format!("the committed batch at offset {offset} of {topic} is hidden without a report")
+        })?;
+    }
+    Ok(())
+}

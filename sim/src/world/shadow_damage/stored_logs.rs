@@ -1,0 +1,143 @@
+//! Reads everything that a store recovers from a disk.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use verdict_core::batch::{self, CheckedBatch};
+use verdict_core::damage::Damage;
+use verdict_core::store::{
+    ReadBatches, ReadOutcome, ReadRequest, RecoveredLog, StorageError, Store, StoreConfig,
+    StoreEvent,
+};
+use verdict_core::time::Now;
+use verdict_core::types::{Offset, ProducerId, TopicPartition, TxnDecision};
+
+use crate::disk::SimDisk;
+
+/// One log that is online.
+#[derive(Clone, Debug, Default)]
+pub(super) struct StoredLog {
+    pub(super) start: Offset,
+    pub(super) end: Offset,
+    /// The readable batches by base offset.
+    pub(super) batches: BTreeMap<Offset, CheckedBatch>,
+    /// The offsets whose reads fail.
+    pub(super) unreadable: Vec<Offset>,
+}
+
+/// The outcome of recovering a disk and reading all of it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct StoredLogs {
+    pub(super) is_recovered: bool,
+    pub(super) last_turn: u64,
+    pub(super) logs: BTreeMap<TopicPartition, StoredLog>,
+    pub(super) damage: Vec<Damage>,
+}
+
+struct Reader<'a> {
+    store: Store,
+    disk: &'a mut SimDisk,
+    recovered: Vec<RecoveredLog>,
+    is_recovered: bool,
+    read: Option<Result<ReadBatches, StorageError>>,
+}
+
+impl StoredLogs {
+    /// Recovers a copy of the disk, without a checkpoint, and reads every log.
+    pub(super) fn read(disk: &SimDisk, config: StoreConfig) -> Self {
+        Self::read_in_place(&mut disk.clone(), config)
+    }
+
+    pub(super) fn read_in_place(disk: &mut SimDisk, config: StoreConfig) -> Self {
+        let mut reader = Reader {
+            store: Store::new(config),
+            disk,
+            recovered: Vec::new(),
+            is_recovered: false,
+            read: None,
+        };
+        reader.store.start();
+        reader.run();
+        let recovered = std::mem::take(&mut reader.recovered);
+        let logs = recovered.iter().map(|log| (log.topic.clone(), reader.read_log(log))).collect();
+        let (damage, last_turn) =
+            (reader.store.damage().since(0).cloned().collect(), reader.store.turns().1.0);
+        Self { is_recovered: reader.is_recovered, last_turn, logs, damage }
+    }
+}
+
+impl Reader<'_> {
+    fn run(&mut self) {
+        loop {
+            match self.store.poll_event() {
+                Some(StoreEvent::LogRecovered(log)) => self.recovered.push(*log),
+                Some(StoreEvent::LogsUnjudged) => self.store.resolve_log_ownership(|_| false),
+                Some(StoreEvent::Recovered) => self.is_recovered = true,
+                Some(StoreEvent::ReadDone { result, .. }) => self.read = Some(result),
+                Some(_) => {}
+                None => match self.store.poll_op() {
+                    Some((ticket, op)) => {
+                        self.store.done(Now::default(), ticket, self.disk.perform_now(op));
+                    }
+                    None => return,
+                },
+            }
+        }
+    }
+
+    fn read_log(&mut self, log: &RecoveredLog) -> StoredLog {
+        let mut stored =
+            StoredLog { start: log.log_start, end: log.log_end, ..StoredLog::default() };
+        let mut offset = log.log_start;
+        while offset < log.log_end {
+            let result =
+                match self.store.read(log.id, ReadRequest::all(offset, log.log_end, 1 << 20)) {
+                    ReadOutcome::Ready(found) => Ok(found),
+                    ReadOutcome::Error(error) => Err(error),
+                    ReadOutcome::Pending(_) => {
+                        self.run();
+                        self.read.take().expect("a read completes once no operation is in flight")
+                    }
+                };
+            match result {
+                // Compaction has removed the rest.
+                Ok(found) if found.parts.is_empty() => break,
+                Ok(found) => {
+                    let batches = batch::batches(batch::join(&found.parts)).flatten();
+                    stored.batches.extend(batches.map(|it| (it.header().base_offset, it)));
+                    offset = found.end.max(offset + 1);
+                }
+                Err(_) => {
+                    stored.unreadable.push(offset);
+                    offset += 1;
+                }
+            }
+        }
+        stored
+    }
+}
+
+impl StoredLog {
+    /// Returns the producer and the outcome of each transactional data batch that has a marker.
+    pub(super) fn outcomes(&self) -> BTreeMap<Offset, (ProducerId, TxnDecision)> {
+        let (mut open, mut outcomes) =
+            (BTreeMap::<ProducerId, Vec<Offset>>::new(), BTreeMap::new());
+        for (offset, batch) in self.batches.iter().filter(|(_, it)| it.header().is_transactional())
+        {
+            let producer = batch.header().producer_id;
+            if !batch.header().is_control() {
+                open.entry(producer).or_default().push(*offset);
+            } else if let (Some(offsets), Some((decision, _))) =
+                (open.remove(&producer), batch::parse_marker(batch))
+            {
+                outcomes.extend(offsets.into_iter().map(|offset| (offset, (producer, decision))));
+            }
+        }
+        outcomes
+    }
+
+    /// Returns the part of a batch that its CRC covers.
+    pub(super) fn contents(&self, offset: Offset) -> Option<Bytes> {
+        self.batches.get(&offset).map(|batch| batch.bytes().slice(batch::BatchHeader::CRC_START..))
+    }
+}

@@ -104,6 +104,11 @@ impl BucketOutcome {
     pub fn into_bytes(self) -> Option<Bytes> {
         if let Self::Bytes(bytes) = self { Some(bytes) } else { None }
     }
+
+    /// Returns the keys that were listed.
+    pub(crate) fn into_keys(self) -> Vec<String> {
+        if let Self::Keys(keys) = self { keys } else { Vec::new() }
+    }
 }
 
 /// The outcome of an operation is unknown. It may have been applied, or may be applied later.

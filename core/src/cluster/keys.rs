@@ -2,16 +2,19 @@
 //!
 //! ```text
 //! metadata/NUMBER                               the metadata chain, written by all brokers
+//! metadata/NUMBER.copy                          a second copy of a metadata object
 //! volumes/NUMBER                                a bundle of consecutive metadata objects
 //! lives/INCARNATION/journal/NUMBER              the journal of one broker incarnation
 //! lives/INCARNATION/checkpoint/NUMBER           a checkpoint of that journal below NUMBER
 //! segments/TOPIC/PARTITION/BASE-EPOCH-NUMBER    a remote segment
 //! segments/TOPIC/PARTITION/known-EPOCH-NUMBER   a log's producers and aborted transactions
+//! quarantine/KEY.CRC                            an object that a repair has replaced
 //! ```
 //!
 //! `INCARNATION` starts with two hex digits of a hash, because object stores partition load by key
 //! prefix.
 
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 
@@ -20,10 +23,42 @@ use crate::paths_and_regions::FilePath;
 use crate::paths_and_regions::OBJECT_PREFIX as OBJECT;
 use crate::types::{Offset, PartitionId, TopicId};
 
+/// The key prefix of all incarnations.
+pub(super) const INCARNATIONS: &str = "lives";
+/// The key prefix of the metadata chain.
+pub(super) const METADATA: &str = "metadata";
+/// The key prefix of the metadata bundles.
+pub(super) const BUNDLES: &str = "volumes";
+/// The key prefix of the objects that a repair has replaced. Brokers do not access them.
+pub(super) const QUARANTINE: &str = "quarantine";
+
 /// Returns the key prefix of an incarnation's objects.
 pub(super) fn incarnation(life: Incarnation) -> String {
     let spread = life.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56;
-    format!("lives/{spread:02x}-{}", life.0)
+    format!("{INCARNATIONS}/{spread:02x}-{}", life.0)
+}
+
+/// Returns the incarnation that an object belongs to.
+pub(super) fn incarnation_of(key: &str) -> Option<Incarnation> {
+    let (_, number) = key.strip_prefix(INCARNATIONS)?.split('/').nth(1)?.split_once('-')?;
+    number.parse().ok().map(Incarnation)
+}
+
+/// Returns the numbers of the journal objects among the keys of an incarnation.
+pub(super) fn journal_numbers(of: Incarnation, keys: &[String]) -> BTreeSet<u64> {
+    numbers(&format!("{}/journal", incarnation(of)), keys)
+}
+
+/// Returns the numbers of the checkpoints among the keys of an incarnation.
+pub(super) fn checkpoint_numbers(of: Incarnation, keys: &[String]) -> BTreeSet<u64> {
+    numbers(&format!("{}/checkpoint", incarnation(of)), keys)
+}
+
+/// Returns the numbers of the keys that have the form `prefix/NUMBER`.
+pub(super) fn numbers(prefix: &str, keys: &[String]) -> BTreeSet<u64> {
+    keys.iter()
+        .filter_map(|key| key.strip_prefix(prefix)?.strip_prefix('/')?.parse().ok())
+        .collect()
 }
 
 /// Returns the key of a journal object.
@@ -39,13 +74,44 @@ pub(super) fn checkpoint(of: Incarnation, number: u64) -> String {
 
 /// Returns the key of a metadata object.
 pub(super) fn metadata(number: u64) -> String {
-    format!("metadata/{number:020}")
+    format!("{METADATA}/{number:020}")
+}
+
+/// Returns the key of the second copy of a metadata object.
+pub(super) fn metadata_copy(number: u64) -> String {
+    format!("{}.copy", metadata(number))
 }
 
 /// Returns the key of a remote segment. `epoch` and `number` are specific to the writer, so no
 /// other broker writes this key.
 pub(super) fn segment(id: PartitionId, base: Offset, epoch: i32, number: u64) -> String {
     format!("{}/{base:020}-{epoch}-{number}", log(id))
+}
+
+/// The parts of a remote segment's key that follow the prefix of its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct SegmentName {
+    pub(super) base: Offset,
+    pub(super) epoch: i32,
+    pub(super) number: u64,
+}
+
+impl SegmentName {
+    /// Parses a key. Returns `None` if it is not that of a remote segment.
+    pub(super) fn parse(key: &str) -> Option<Self> {
+        let (base, rest) = key.rsplit('/').next()?.split_once('-')?;
+        let (epoch, number) = rest.split_once('-')?;
+        Some(Self {
+            base: base.parse().ok()?,
+            epoch: epoch.parse().ok()?,
+            number: number.parse().ok()?,
+        })
+    }
+}
+
+/// Returns the key under which a repair keeps this content of an object.
+pub(super) fn quarantined(key: &str, content: &[u8]) -> String {
+    format!("{QUARANTINE}/{key}.{:08x}", crc32c::crc32c(content))
 }
 
 /// Returns the file path by which readers refer to an object that holds `bytes` bytes of batches.
@@ -81,7 +147,7 @@ pub(super) fn topic(id: TopicId) -> String {
 
 /// Returns the key of a metadata bundle.
 pub(super) fn bundle(number: u64) -> String {
-    format!("volumes/{number:020}")
+    format!("{BUNDLES}/{number:020}")
 }
 
 /// Returns a unique key for probing the bucket.
@@ -107,15 +173,10 @@ impl JournalListing {
 
     /// Parses the keys under an incarnation's prefix, given in ascending order.
     pub(super) fn parse(of: Incarnation, keys: &[String]) -> Self {
-        let prefix = incarnation(of);
-        let number = |key: &str, kind: &str| {
-            let rest = key.strip_prefix(prefix.as_str())?.strip_prefix(kind)?;
-            rest.parse::<u64>().ok()
-        };
-        let checkpoint = keys.iter().filter_map(|key| number(key, "/checkpoint/")).max();
+        let checkpoint = checkpoint_numbers(of, keys).last().copied();
         // The objects that a checkpoint covers existed, but may have been deleted.
         let mut end = checkpoint.unwrap_or(0);
-        for found in keys.iter().filter_map(|key| number(key, "/journal/")) {
+        for found in journal_numbers(of, keys) {
             if found == end {
                 end += 1;
             }

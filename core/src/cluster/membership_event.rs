@@ -10,9 +10,10 @@ use super::{
     PartitionLeader,
 };
 use crate::cluster::Leadership;
+use crate::damage::Damage;
 use crate::partition::AbortedTxn;
 use crate::paths_and_regions::RemoteFile;
-use crate::types::{Offset, PartitionId};
+use crate::types::{Offset, PartitionId, TopicPartition};
 
 /// The id of a proposed metadata change, assigned by the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -80,4 +81,8 @@ pub(crate) enum MembershipEvent {
     Assigned(PartitionId, Vec<NodeId>),
     /// These brokers cannot reach the others and should lead no partitions until they can.
     Isolated(Vec<NodeId>),
+    /// An object in the bucket is corrupt or missing.
+    Damage(Damage),
+    /// A partition that was offline because of damage is readable again, or has another leader.
+    NoLongerOffline(TopicPartition),
 }

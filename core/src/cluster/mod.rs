@@ -12,6 +12,7 @@
 //! | [`logs`] | checkpoints, remote segments, takeovers |
 //! | [`metadata`] | live brokers and partition leaders |
 //! | [`membership`] | the state machine that combines these |
+//! | [`maintenance`] | the check and the repair of a bucket |
 //! | [`migration`] | migration of a data directory into and out of a bucket |
 
 mod bucket;
@@ -19,6 +20,7 @@ mod chain;
 pub mod fuzz;
 mod keys;
 mod logs;
+pub mod maintenance;
 mod membership;
 mod membership_event;
 mod metadata;
@@ -66,6 +68,16 @@ impl Leadership {
 /// the number of the metadata object in which it joined.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation(pub u64);
+
+impl Incarnation {
+    /// The bit that marks the incarnation of an upload. No metadata object number has it.
+    const SYNTHETIC: u64 = 1 << 62;
+
+    /// Returns whether the incarnation holds uploaded logs and never was a broker.
+    const fn is_synthetic(self) -> bool {
+        self.0 & Self::SYNTHETIC != 0
+    }
+}
 
 /// Exponential backoff after consecutive failures.
 #[derive(Clone, Copy, Debug, Default)]

@@ -2,18 +2,19 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
+use core::convert::Infallible;
 
 use bytes::Bytes;
 
 use crate::cluster::chain::envelope;
 use crate::cluster::chain::envelope::BucketObjectKind;
 use crate::cluster::keys::JournalListing;
+use crate::cluster::logs::assembly::AssembledLog;
 use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
 use crate::cluster::metadata::brokers_and_leaders::JournalSpan;
 use crate::cluster::metadata::entry::{self, MetadataEntry};
 use crate::cluster::{BucketOp, BucketOutcome, Incarnation, Leadership, PartitionLeader, keys};
-use crate::time::Timestamp;
 use crate::types::{PartitionId, TopicName};
 
 /// A reader that follows the metadata chain.
@@ -81,12 +82,9 @@ impl MetadataObserver {
                 );
             }
         }
-        let (mut takeover, now) = (Takeover::new(wanted), Timestamp::default());
-        while let Some((part, op)) = takeover.poll_op(now)
-            && takeover.on_result(now, part, perform(op)).is_ok()
-        {}
+        let Ok(outcome) = Takeover::new(wanted).run(|op| Ok::<_, Infallible>(perform(op)));
         let mut names = BTreeSet::new();
-        for (Leadership { partition: id, .. }, mut image) in takeover.take_complete() {
+        for (Leadership { partition: id, .. }, AssembledLog { mut image, .. }) in outcome.logs {
             image.drop_deleted_segments(id);
             names.extend(image.object_keys(id));
         }

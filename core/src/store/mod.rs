@@ -79,6 +79,7 @@ pub use self::config::{Durability, StoreConfig};
 pub use self::events::{LogSnapshot, ReadId, ReadOutcome, StorageError, StoreEvent, TurnId};
 use self::journal::Journal;
 use self::log::registry::LogRegistry;
+pub(crate) use self::log::walk::{SegmentPart, SegmentSpan, SegmentWalk};
 use self::reading::PendingReads;
 use self::reading::damage::DamageState;
 pub use self::reading::request::{ReadBatches, ReadRequest, SegmentRange};

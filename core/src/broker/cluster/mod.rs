@@ -27,6 +27,7 @@ use super::on_persisted::{OnPersisted, PersistFailure};
 use super::{Broker, BrokerEvent, EventSink};
 use crate::cluster::{ClusterInput, ClusterOutput, LogChange, MembershipEvent, SharedChange};
 use crate::config::BrokerConfig;
+use crate::damage::Impact;
 use crate::io::Output;
 use crate::mark;
 use crate::partition::Partition;
@@ -92,6 +93,10 @@ impl<L: EventSink> Broker<L> {
                     self.partitions.keys().chain(imports).copied().collect(),
                 ));
                 self.fail_peer_requests(|_, _| true);
+            }
+            MembershipEvent::Damage(damage) => self.store.damage_mut().report(damage),
+            MembershipEvent::NoLongerOffline(partition) => {
+                self.store.damage_mut().resolve(&partition, |it| it.impact == Impact::Offline);
             }
             MembershipEvent::TurnSequenced(id) => self.on_turn_sequenced(id),
             MembershipEvent::Assigned(id, nodes) => {

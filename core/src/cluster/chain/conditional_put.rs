@@ -45,6 +45,11 @@ impl ConditionalPut {
         Self { key, data, nonce, verify_by_get: false, backoff: Backoff::default() }
     }
 
+    /// Returns the whole object.
+    pub(crate) fn bytes(&self) -> Bytes {
+        crate::batch::join(&self.data)
+    }
+
     /// Returns the operation for the first attempt, or for a retry after a backoff.
     pub(crate) fn op(&self) -> BucketOp {
         let key = self.key.clone();

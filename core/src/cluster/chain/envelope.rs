@@ -4,6 +4,7 @@
 //! A writer recognizes its own object by the nonce. This is needed because the response to a PUT
 //! may be lost, and a retried PUT may report `Exists` for the object that it has just created.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -57,7 +58,19 @@ pub(crate) enum ObjectError {
     Corrupt,
     #[error("invalid object content: {0}")]
     Content(#[from] RecordDecodeError),
+    #[error("the object was written under another key")]
+    Misplaced,
 }
+
+impl ObjectError {
+    /// Describes the error for [`Damage::problem`](crate::damage::Damage::problem).
+    pub(crate) fn problem(self) -> String {
+        alloc::format!("is corrupt ({self})")
+    }
+}
+
+/// The [`Damage::problem`](crate::damage::Damage::problem) of an object that does not exist.
+pub(crate) const MISSING: &str = "is missing";
 
 /// Wraps `content` in a header and a checksum.
 pub(crate) fn pack(header: ObjectHeader, content: Vec<Bytes>) -> Vec<Bytes> {

@@ -7,7 +7,11 @@
 //!
 //! Objects covered by a checkpoint are deleted, so a detector that was paused may write its seal at
 //! such a number. It therefore checks for a newer checkpoint before it treats a seal as valid.
+//!
+//! A missing object is the end of the journal only if no later object shows that it was committed.
+//! Otherwise it is lost, and the seal goes after it.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
@@ -15,6 +19,7 @@ use crate::cluster::chain::conditional_put::{ConditionalPut, PutStep};
 use crate::cluster::chain::envelope::BucketObjectKind;
 use crate::cluster::chain::envelope::ObjectHeader;
 use crate::cluster::chain::envelope::is_seal;
+use crate::cluster::chain::evidence;
 use crate::cluster::keys::{self, JournalListing};
 use crate::cluster::{Backoff, Incarnation};
 use crate::mark;
@@ -37,6 +42,8 @@ enum DetectorStep {
     Probing(u8),
     /// List the incarnation's objects.
     Listing,
+    /// Read the highest object after the first missing one, which shows whether that one is lost.
+    LookingPastGap(u64),
     /// Check whether the last object is already a seal. Its writer may have crashed before
     /// recording it in the metadata, and an incarnation should have only one.
     CheckingLastObject,
@@ -66,6 +73,10 @@ pub(crate) struct FailureDetector {
     /// has been missing.
     end: u64,
     since: Option<Timestamp>,
+    /// All objects below this number have existed, even if they are missing now.
+    written_below: u64,
+    /// The listed objects after `end` that have not been read, in ascending order.
+    past_gap: Vec<u64>,
     /// No seal is attempted before this time. A bucket that failed for this broker may also have
     /// failed for the monitored one, which needs time to retry.
     grace_until: Timestamp,
@@ -87,6 +98,8 @@ impl FailureDetector {
             alive_at: Timestamp::default(),
             end: 0,
             since: None,
+            written_below: 0,
+            past_gap: Vec::new(),
             grace_until: Timestamp::default(),
             step: DetectorStep::Listing,
             is_waiting: false,
@@ -119,6 +132,9 @@ impl FailureDetector {
             }
             DetectorStep::Probing(_) => {
                 BucketOp::look_for(keys::journal(self.incarnation, self.end))
+            }
+            DetectorStep::LookingPastGap(number) => {
+                BucketOp::Get { key: keys::journal(self.incarnation, *number) }
             }
             DetectorStep::CheckingLastObject => {
                 BucketOp::Get { key: keys::journal(self.incarnation, self.end - 1) }
@@ -190,8 +206,11 @@ impl FailureDetector {
             }
             (DetectorStep::Probing(_), _) => self.step = DetectorStep::Listing,
             (DetectorStep::Listing, BucketOutcome::Keys(listed)) => {
-                self.on_listed(now, JournalListing::parse(self.incarnation, &listed).end, writer);
+                self.on_listed(now, &listed, writer);
                 self.missed_at = now;
+            }
+            (&DetectorStep::LookingPastGap(number), outcome) => {
+                self.on_read_past_gap(number, outcome, writer);
             }
             (DetectorStep::CheckingLastObject, BucketOutcome::Bytes(bytes)) if is_seal(&bytes) => {
                 self.end -= 1;
@@ -212,7 +231,12 @@ impl FailureDetector {
         None
     }
 
-    fn on_listed(&mut self, now: Timestamp, end: u64, writer: SealWriter) {
+    fn on_listed(&mut self, now: Timestamp, listed: &[String], writer: SealWriter) {
+        let numbers = keys::journal_numbers(self.incarnation, listed);
+        let mut end = JournalListing::parse(self.incarnation, listed).end.max(self.written_below);
+        while numbers.contains(&end) {
+            end += 1;
+        }
         if self.timeout_ms > 0 {
             let Some(since) = self.since.filter(|_| end == self.end) else {
                 return self.on_journal_grew(now, end);
@@ -222,7 +246,33 @@ impl FailureDetector {
             }
         }
         self.end = end;
-        if end > 0 {
+        self.past_gap = numbers.range(end..).copied().collect();
+        self.prepare_seal(writer);
+    }
+
+    fn on_read_past_gap(&mut self, number: u64, outcome: BucketOutcome, writer: SealWriter) {
+        let object = outcome.into_bytes().and_then(|it| evidence::unpack_journal(&it, number).ok());
+        let header = object.map(|(header, _)| header);
+        self.written_below = self.written_below.max(evidence::written_below(number, header));
+        if self.written_below > self.end {
+            self.step = DetectorStep::Listing;
+            return;
+        }
+        if header.is_some() || self.past_gap.is_empty() {
+            self.past_gap.clear();
+            tracing::warn!(
+                missing = keys::journal(self.incarnation, self.end),
+                "sealing a journal at a missing object; discarding the later objects, which were \
+                 in flight with it"
+            );
+        }
+        self.prepare_seal(writer);
+    }
+
+    fn prepare_seal(&mut self, writer: SealWriter) {
+        if let Some(number) = self.past_gap.pop() {
+            self.step = DetectorStep::LookingPastGap(number);
+        } else if self.end > 0 {
             self.step = DetectorStep::CheckingLastObject;
         } else {
             self.seal(writer);
@@ -231,6 +281,7 @@ impl FailureDetector {
 
     fn seal(&mut self, writer: SealWriter) {
         let SealWriter { incarnation, nonce } = writer;
+        let nonce = evidence::seal_nonce(nonce, self.end);
         let key = keys::journal(self.incarnation, self.end);
         self.step = DetectorStep::Sealing(ConditionalPut::new(
             key,
@@ -242,8 +293,6 @@ impl FailureDetector {
 
 #[cfg(test)]
 mod tests {
-    use alloc::string::String;
-
     use super::*;
     use crate::in_memory::InMemoryBucket;
 

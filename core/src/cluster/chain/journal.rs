@@ -13,14 +13,13 @@ use crate::cluster::chain::changes;
 use crate::cluster::chain::conditional_put::{ConditionalPut, PutStep};
 use crate::cluster::chain::envelope::BucketObjectKind;
 use crate::cluster::chain::envelope::ObjectHeader;
+use crate::cluster::chain::evidence::{JournalEvidence, PartitionFilter, UNCOMMITTED_MAX};
 use crate::cluster::{ConfirmId, Incarnation, SharedChange, keys};
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
 /// The maximum number of PUTs in flight.
 const IN_FLIGHT_MAX: usize = 4;
-/// The maximum number of uncommitted objects, which also bounds the number of objects after a seal.
-pub(crate) const UNCOMMITTED_MAX: usize = 16;
 /// A turn waits for the PUT latency divided by this value, so that concurrent turns can share its
 /// object.
 const BATCHING_DELAY_DIVISOR: u64 = 16;
@@ -71,6 +70,8 @@ pub(crate) struct BucketJournal {
     open: OpenJournalObject,
     uncommitted: BTreeMap<u64, UncommittedObject>,
     next: u64,
+    /// The partitions that the newest object changes.
+    newest_partitions: PartitionFilter,
     /// The start time of the most recent PUT.
     last_put_at: Timestamp,
     /// The start time of the PUT of the newest committed object. No broker seals the journal until
@@ -97,6 +98,7 @@ impl BucketJournal {
             open: OpenJournalObject::default(),
             uncommitted: BTreeMap::new(),
             next: 0,
+            newest_partitions: PartitionFilter::default(),
             last_put_at: Timestamp::default(),
             lease_renewed_at: None,
             lease_invalidated_at: now,
@@ -155,6 +157,12 @@ impl BucketJournal {
         self.open.turns.is_empty()
     }
 
+    /// Returns the nonce of the next object, or of the incarnation's own seal.
+    pub(crate) fn next_nonce(&self) -> u128 {
+        JournalEvidence { committed: self.committed(), previous: self.newest_partitions }
+            .nonce(self.next)
+    }
+
     /// Stops writing. Returns the next object number, where the seal belongs.
     pub(crate) fn close(&mut self) -> u64 {
         self.sealed_at = Some(self.next);
@@ -188,12 +196,7 @@ impl BucketJournal {
 
     /// Returns the next operation that is due, with its object number. An idle journal writes an
     /// empty object every `heartbeat_ms`.
-    pub(crate) fn poll_op(
-        &mut self,
-        now: Timestamp,
-        heartbeat_ms: u64,
-        mut nonce: impl FnMut() -> u128,
-    ) -> Option<(u64, BucketOp)> {
+    pub(crate) fn poll_op(&mut self, now: Timestamp, heartbeat_ms: u64) -> Option<(u64, BucketOp)> {
         if self.sealed_at.is_some() {
             return None;
         }
@@ -212,15 +215,12 @@ impl BucketJournal {
         }
         let OpenJournalObject { turns, changes, bytes, since } = core::mem::take(&mut self.open);
         let waiting = (bytes, if turns.is_empty() { now } else { since });
-        let number = self.next;
+        let (number, nonce) = (self.next, self.next_nonce());
         self.next += 1;
+        self.newest_partitions = PartitionFilter::of(changes.iter().map(|change| change.partition));
         let put = ConditionalPut::new(
             keys::journal(self.incarnation, number),
-            ObjectHeader {
-                kind: BucketObjectKind::Journal,
-                writer: self.incarnation,
-                nonce: nonce(),
-            },
+            ObjectHeader { kind: BucketObjectKind::Journal, writer: self.incarnation, nonce },
             changes::encode(&changes),
         );
         let op = put.op();
@@ -325,7 +325,7 @@ mod tests {
     }
 
     fn begin(journal: &mut BucketJournal, at: u64) -> Option<u64> {
-        journal.poll_op(Timestamp(at), HEARTBEAT_MS, || 1).map(|(number, _)| number)
+        journal.poll_op(Timestamp(at), HEARTBEAT_MS).map(|(number, _)| number)
     }
 
     fn complete_put(journal: &mut BucketJournal, number: u64) -> Vec<u64> {

@@ -4,5 +4,6 @@
 pub(super) mod changes;
 pub(super) mod conditional_put;
 pub(super) mod envelope;
+pub(super) mod evidence;
 pub(super) mod failure_detector;
 pub(super) mod journal;

@@ -1,25 +1,32 @@
 //! Reads the state of an incarnation: its newest checkpoint, then the journal objects after it.
+//!
+//! An object usually is missing because a newer checkpoint has replaced it, so the reader starts
+//! again from the LIST. If it then finds the same checkpoint and fails at the same object, the
+//! object is damaged. The reader records that and continues with an older checkpoint or with the
+//! next journal object.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use bytes::Bytes;
 
 use super::checkpoint_format;
 use super::image::{BucketLogImage, BucketLogImages};
 use crate::cluster::chain::changes;
-use crate::cluster::chain::envelope;
-use crate::cluster::chain::envelope::BucketObjectKind;
-use crate::cluster::chain::envelope::ObjectError;
+use crate::cluster::chain::envelope::{self, BucketObjectKind, MISSING, ObjectError};
+use crate::cluster::chain::evidence::{self, JournalEvidence, PartitionFilter};
 use crate::cluster::keys::{self, JournalListing};
 use crate::cluster::{Backoff, BucketOp, BucketOutcome, Incarnation, Leadership, LogChange};
+use crate::damage::{Damage, Impact};
 use crate::mark;
 use crate::time::Timestamp;
+use crate::types::PartitionId;
 
 /// The maximum number of journal objects that are read concurrently.
 const IN_FLIGHT_MAX: u64 = 32;
-/// A warning is logged after every this many restarts.
-const ROUNDS_TO_WARN: u32 = 16;
 
 /// The target of an operation of a journal reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +44,19 @@ enum JournalReaderStep {
     Request(JournalReadTarget),
     Wait,
     Journal,
+    /// A valid seal was found.
+    Sealed,
+}
+
+/// Consecutive journal objects that are corrupt or missing.
+#[derive(Clone, Debug)]
+pub(crate) struct JournalGap {
+    pub(crate) numbers: Range<u64>,
+    pub(crate) damage: Damage,
+    /// Whether the objects may have been deleted because of a checkpoint that is now unreadable.
+    pub(crate) may_be_checkpointed: bool,
+    /// The partitions that the objects changed, if they are known.
+    partitions: Option<PartitionFilter>,
 }
 
 /// A reader of one incarnation's checkpoint and journal.
@@ -46,14 +66,25 @@ pub(crate) struct JournalReader {
     /// The first object number that is not needed.
     until: u64,
     step: JournalReaderStep,
+    /// The numbers of the listed checkpoints and (next field) journal objects.
+    checkpoints: BTreeSet<u64>,
+    listed: BTreeSet<u64>,
     /// The number of the object to apply next, and (next field) of the first one not yet requested.
     next: u64,
     requested: u64,
     /// Objects that arrived out of order; `None` for an object that does not exist.
     out_of_order: BTreeMap<u64, Option<Bytes>>,
-    images: BucketLogImages,
-    /// The changes to each requested log.
-    changes: BTreeMap<Leadership, Vec<LogChange>>,
+    /// The content of the checkpoint, if one was read.
+    images: Option<BucketLogImages>,
+    /// The changes to each requested log, with the numbers of their objects.
+    changes: BTreeMap<Leadership, Vec<(u64, LogChange)>>,
+    /// The checkpoints that could not be read, newest first.
+    bad_checkpoints: Vec<(u64, Damage)>,
+    gaps: Vec<JournalGap>,
+    /// The objects below this number are known to have been committed.
+    committed: u64,
+    /// The newest checkpoint and the first unreadable object of the previous round.
+    suspected: Option<(Option<u64>, String)>,
     retry_at: Timestamp,
     backoff: Backoff,
     /// The number of restarts. Results from earlier rounds are ignored.
@@ -66,11 +97,17 @@ impl JournalReader {
             incarnation,
             until: 0,
             step: JournalReaderStep::Request(JournalReadTarget::List),
+            checkpoints: BTreeSet::new(),
+            listed: BTreeSet::new(),
             next: 0,
             requested: 0,
             out_of_order: BTreeMap::new(),
-            images: BucketLogImages::new(),
+            images: None,
             changes: BTreeMap::new(),
+            bad_checkpoints: Vec::new(),
+            gaps: Vec::new(),
+            committed: 0,
+            suspected: None,
             retry_at: Timestamp::default(),
             backoff: Backoff::default(),
             round: 0,
@@ -87,23 +124,31 @@ impl JournalReader {
         self.until = self.until.max(end);
     }
 
-    /// Returns whether all needed objects have been read.
-    pub(crate) fn is_read(&self) -> bool {
-        self.step == JournalReaderStep::Journal && self.next >= self.until
+    /// Returns the first object number that is not read. If the last needed object is damaged, the
+    /// one after it is read for its evidence.
+    fn limit(&self) -> u64 {
+        self.until + u64::from(self.gaps.last().is_some_and(|gap| gap.numbers.end == self.until))
     }
 
-    /// Restarts from the LIST. An object has been deleted, which means that there is a newer
-    /// checkpoint.
-    pub(crate) fn restart(&mut self, now: Timestamp) {
+    /// Returns whether all needed objects have been read.
+    pub(crate) fn is_read(&self) -> bool {
+        self.step == JournalReaderStep::Sealed
+            || (self.step == JournalReaderStep::Journal && self.next >= self.limit())
+    }
+
+    /// Discards what has been read and starts again from the LIST at `retry_at`.
+    pub(crate) fn restart_at(&mut self, retry_at: Timestamp) {
         mark!(SourceReadAgain);
-        let (retry_at, round) = (self.backoff.next(now), self.round + 1);
-        if round.is_multiple_of(ROUNDS_TO_WARN) {
-            let prefix = keys::incarnation(self.incarnation);
-            tracing::warn!(%prefix, "partition takeover is stalled: a required object is missing from the bucket");
-        }
         let changes = self.changes.keys().map(|leadership| (*leadership, Vec::new())).collect();
+        let (suspected, round) = (self.suspected.take(), self.round + 1);
         let Self { incarnation, until, backoff, .. } = *self;
-        *self = Self { until, changes, retry_at, backoff, round, ..Self::new(incarnation) };
+        *self =
+            Self { until, changes, suspected, retry_at, backoff, round, ..Self::new(incarnation) };
+    }
+
+    fn restart(&mut self, now: Timestamp) {
+        let retry_at = self.backoff.next(now);
+        self.restart_at(retry_at);
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
@@ -118,7 +163,7 @@ impl JournalReader {
                 what
             }
             JournalReaderStep::Journal
-                if self.requested < self.until.min(self.next.saturating_add(IN_FLIGHT_MAX)) =>
+                if self.requested < self.limit().min(self.next.saturating_add(IN_FLIGHT_MAX)) =>
             {
                 self.requested += 1;
                 JournalReadTarget::Object(self.requested - 1)
@@ -145,130 +190,167 @@ impl JournalReader {
         now: Timestamp,
         what: JournalReadTarget,
         outcome: BucketOutcome,
-    ) -> Result<(), ObjectError> {
+    ) {
         match (what, outcome) {
             (JournalReadTarget::List, BucketOutcome::Keys(listed)) => {
-                let checkpoint = JournalListing::parse(self.incarnation, &listed).checkpoint;
-                self.step = checkpoint.map_or(JournalReaderStep::Journal, |it| {
-                    JournalReaderStep::Request(JournalReadTarget::Checkpoint(it))
-                });
+                self.checkpoints = keys::checkpoint_numbers(self.incarnation, &listed);
+                self.listed = keys::journal_numbers(self.incarnation, &listed);
+                self.read_checkpoint(self.checkpoints.last().copied());
             }
             // Objects after a seal were in flight and were never committed.
             (JournalReadTarget::ValidateSeal, BucketOutcome::Keys(listed))
                 if !JournalListing::parse(self.incarnation, &listed).is_checkpointed(self.next) =>
             {
-                (self.step, self.until) = (JournalReaderStep::Journal, self.next);
+                self.step = JournalReaderStep::Sealed;
             }
-            (JournalReadTarget::Checkpoint(number), BucketOutcome::Bytes(bytes)) => {
-                let (header, content) = envelope::unpack(&bytes)?;
-                self.images = checkpoint_format::decode(header.kind, &content)?;
-                (self.step, self.next, self.requested) =
-                    (JournalReaderStep::Journal, number, number);
+            (JournalReadTarget::Checkpoint(number), outcome) => {
+                self.on_checkpoint(now, number, outcome.into_bytes());
             }
             (JournalReadTarget::Object(number), outcome) => {
                 self.out_of_order.insert(number, outcome.into_bytes());
                 while let Some(bytes) = self.out_of_order.remove(&self.next) {
-                    match bytes {
-                        Some(bytes) => self.apply_object(&bytes)?,
-                        None => self.restart(now),
+                    match bytes.map(|bytes| self.apply_object(&bytes)) {
+                        Some(Ok(())) => {}
+                        _ if self.next >= self.until => self.next += 1,
+                        Some(Err(error)) => self.skip(now, self.next + 1, error.problem()),
+                        None => self.skip_missing(now),
                     }
                 }
             }
             _ => self.restart(now),
         }
-        Ok(())
+    }
+
+    fn read_checkpoint(&mut self, number: Option<u64>) {
+        self.step = number.map_or(JournalReaderStep::Journal, |number| {
+            JournalReaderStep::Request(JournalReadTarget::Checkpoint(number))
+        });
+    }
+
+    fn on_checkpoint(&mut self, now: Timestamp, number: u64, bytes: Option<Bytes>) {
+        let problem = match bytes.map(|bytes| self.decode_checkpoint(&bytes)) {
+            Some(Ok(images)) => {
+                (self.images, self.step) = (Some(images), JournalReaderStep::Journal);
+                (self.next, self.requested) = (number, number);
+                return;
+            }
+            Some(Err(error)) => error.problem(),
+            None => MISSING.into(),
+        };
+        let key = keys::checkpoint(self.incarnation, number);
+        if self.is_damaged_or_restart(now, &key) {
+            self.bad_checkpoints.push((number, Damage::new(key, problem, Impact::Offline)));
+            self.read_checkpoint(self.checkpoints.range(..number).next_back().copied());
+        }
+    }
+
+    fn decode_checkpoint(&self, bytes: &Bytes) -> Result<BucketLogImages, ObjectError> {
+        let (header, content) = envelope::unpack(bytes)?;
+        let kinds = [BucketObjectKind::Checkpoint, BucketObjectKind::CheckpointV1];
+        if header.writer != self.incarnation || !kinds.contains(&header.kind) {
+            return Err(ObjectError::Misplaced);
+        }
+        Ok(checkpoint_format::decode(header.kind, &content)?)
+    }
+
+    /// Returns whether an unreadable object is known to be damaged. If not, restarts the reader.
+    fn is_damaged_or_restart(&mut self, now: Timestamp, key: &str) -> bool {
+        let suspected = Some((self.checkpoints.last().copied(), key.into()));
+        if self.damage().next().is_some() || self.suspected == suspected {
+            return true;
+        }
+        self.suspected = suspected;
+        self.restart(now);
+        false
+    }
+
+    /// Skips all missing objects at once. There are very many if a checkpoint is lost.
+    fn skip_missing(&mut self, now: Timestamp) {
+        let listed = self.listed.range(self.next + 1..).next();
+        let end = listed.map_or(self.until, |number| self.until.min(*number));
+        let problem = match end - self.next - 1 {
+            0 => MISSING.into(),
+            more => format!("and the next {more} objects are missing, or their checkpoint is"),
+        };
+        self.skip(now, end, problem);
+    }
+
+    fn skip(&mut self, now: Timestamp, end: u64, problem: String) {
+        let key = keys::journal(self.incarnation, self.next);
+        if !self.is_damaged_or_restart(now, &key) {
+            return;
+        }
+        // The objects that a damaged checkpoint covers were deleted on purpose.
+        let checkpoint = self.bad_checkpoints.first().filter(|(covers, _)| self.next < *covers);
+        let own = || Damage::new(key, problem, Impact::Offline);
+        self.gaps.push(JournalGap {
+            numbers: self.next..end,
+            damage: checkpoint.map_or_else(own, |(_, damage)| damage.clone()),
+            may_be_checkpointed: checkpoint.is_some() || end > self.next + 1,
+            partitions: None,
+        });
+        (self.next, self.requested) = (end, self.requested.max(end));
     }
 
     fn apply_object(&mut self, bytes: &Bytes) -> Result<(), ObjectError> {
-        let (header, content) = envelope::unpack(bytes)?;
-        if header.kind == BucketObjectKind::Seal {
-            self.step = JournalReaderStep::Request(JournalReadTarget::ValidateSeal);
-            return Ok(());
-        }
-        for change in changes::decode(&content)? {
-            if let Some(changes) =
-                self.changes.get_mut(&Leadership::new(change.partition, change.epoch))
-            {
-                changes.push(change.what);
+        let number = self.next;
+        let (header, content) = evidence::unpack_journal(bytes, number)?;
+        if let Some(evidence) = JournalEvidence::decode(header.nonce, number) {
+            if header.writer != self.incarnation {
+                return Err(ObjectError::Misplaced);
+            }
+            self.committed = self.committed.max(evidence.committed);
+            if let Some(gap) = self.gaps.last_mut().filter(|gap| gap.numbers.start + 1 == number) {
+                gap.partitions = Some(evidence.previous);
             }
         }
-        self.next += 1;
+        if number >= self.until {
+            self.next += 1;
+        } else if header.kind == BucketObjectKind::Seal {
+            self.step = JournalReaderStep::Request(JournalReadTarget::ValidateSeal);
+        } else {
+            for change in changes::decode(&content)? {
+                let leadership = Leadership::new(change.partition, change.epoch);
+                if let Some(changes) = self.changes.get_mut(&leadership) {
+                    changes.push((number, change.what));
+                }
+            }
+            self.next += 1;
+        }
         Ok(())
+    }
+
+    /// Returns whether a checkpoint was read.
+    pub(crate) const fn has_checkpoint(&self) -> bool {
+        self.images.is_some()
     }
 
     /// Returns the image of a log in the checkpoint.
     pub(crate) fn image(&self, leadership: Leadership) -> Option<&BucketLogImage> {
-        self.images.get(&leadership)
+        self.images.as_ref()?.get(&leadership)
     }
 
-    /// Returns the changes to a log in the journal after the checkpoint.
-    pub(crate) fn changes(&self, leadership: Leadership) -> &[LogChange] {
+    /// Returns the changes to a log in the journal after the checkpoint, with their object numbers.
+    pub(crate) fn changes(&self, leadership: Leadership) -> &[(u64, LogChange)] {
         self.changes.get(&leadership).map_or(&[], Vec::as_slice)
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use BucketObjectKind::{Journal, Seal};
-
-    use super::*;
-    use crate::batch::join;
-    use crate::cluster::SharedChange;
-    use crate::cluster::chain::changes::tests::batch;
-    use crate::cluster::chain::envelope::ObjectHeader;
-    use crate::cluster::chain::envelope::pack;
-    use crate::in_memory::InMemoryBucket;
-    use crate::types::{PartitionId, TopicId};
-
-    const INCARNATION: Incarnation = Incarnation(1);
-    const LOG: Leadership = Leadership::new(PartitionId { topic_id: TopicId(1), partition: 0 }, 3);
-
-    fn object(kind: BucketObjectKind, number: u64) -> Bytes {
-        let Leadership { partition, epoch } = LOG;
-        let what = LogChange::Append(batch(number.cast_signed(), b"x"));
-        let change = (kind == Journal).then_some(SharedChange { partition, epoch, what });
-        join(&pack(ObjectHeader { kind, writer: INCARNATION, nonce: 1 }, changes::encode(&change)))
+    /// Returns the gaps that may have held changes to a partition. An object that is not known to
+    /// have been committed may have been a seal, so it affects all partitions.
+    pub(crate) fn gaps_of(&self, id: PartitionId) -> impl Iterator<Item = &JournalGap> {
+        self.gaps.iter().filter(move |gap| {
+            gap.numbers.end > self.committed || gap.partitions.is_none_or(|it| it.may_contain(id))
+        })
     }
 
-    /// Reads a journal, writing `checkpoint` after the first LIST. Returns the numbers of the
-    /// objects that were applied.
-    fn read(journal: &[BucketObjectKind], checkpoint: Option<u64>) -> Vec<i64> {
-        let (mut bucket, mut reader) = (InMemoryBucket::default(), JournalReader::new(INCARNATION));
-        for (number, kind) in (0..).zip(journal) {
-            bucket.objects.insert(keys::journal(INCARNATION, number), object(*kind, number));
-        }
-        reader.request_log(LOG, journal.len() as u64);
-        while !reader.is_read() {
-            let requested: Vec<_> =
-                core::iter::from_fn(|| reader.poll_op(Timestamp(1 << 40))).collect();
-            // Deliver the results in reverse order.
-            for (what, op) in requested.into_iter().rev() {
-                reader.on_result(Timestamp(0), what, bucket.perform(op)).unwrap();
-            }
-            let written =
-                |at| (keys::checkpoint(INCARNATION, at), object(BucketObjectKind::Checkpoint, at));
-            bucket.objects.extend(checkpoint.map(written));
-        }
-        let offset = |change: &LogChange| match change {
-            LogChange::Append(batch) => batch.base_offset(),
-            LogChange::LogStart(offset) => *offset,
-        };
-        reader.changes(LOG).iter().map(offset).collect()
+    /// Returns the damage of the newest checkpoint, if it is unreadable.
+    pub(crate) fn checkpoint_damage(&self) -> Option<&Damage> {
+        self.bad_checkpoints.first().map(|(_, damage)| damage)
     }
 
-    #[test]
-    fn journal_is_read_in_order_up_to_its_seal() {
-        assert!(read(&[Journal; 70], None).into_iter().eq(0..70));
-        assert_eq!(read(&[Journal, Journal, Seal], None), [0, 1]);
-        assert_eq!(
-            read(&[Journal, Seal, Journal], None),
-            [0],
-            "objects after the seal are not committed"
-        );
-    }
-
-    #[test]
-    fn seal_below_a_newer_checkpoint_does_not_end_the_journal() {
-        assert_eq!(read(&[Journal, Seal, Journal, Journal], Some(2)), [2, 3]);
+    /// Returns all damage that was found.
+    pub(crate) fn damage(&self) -> impl Iterator<Item = &Damage> {
+        let checkpoints = self.bad_checkpoints.iter().map(|(_, damage)| damage);
+        checkpoints.chain(self.gaps.iter().map(|gap| &gap.damage))
     }
 }

@@ -1,6 +1,7 @@
 //! Logs in the bucket: flushing batches from a journal to remote segments, and locating and reading
 //! those segments.
 
+pub(super) mod assembly;
 pub(super) mod block_cache;
 pub(super) mod checkpoint;
 pub(super) mod checkpoint_format;

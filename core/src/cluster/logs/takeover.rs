@@ -4,22 +4,31 @@
 //! Partitions that are assigned together form one takeover. Takeovers share no state, because a
 //! checkpoint that was read before the partitions were given up may reference objects that have
 //! since been deleted.
+//!
+//! A damaged log does not complete, and does not delay the others. It is read again periodically,
+//! so that it completes once the damaged object has been restored.
 
 use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::vec::Vec;
 
+use bytes::Bytes;
+
+use super::assembly::AssembledLog;
 use super::image::{BucketLogImage, LogStateRef};
 use super::journal_reader::{JournalReadTarget, JournalReader};
 use super::log_state::LogStateSnapshot;
-use crate::cluster::chain::envelope;
-use crate::cluster::chain::envelope::ObjectError;
+use crate::cluster::chain::envelope::{BucketObjectKind, MISSING, ObjectError};
+use crate::cluster::chain::evidence;
 use crate::cluster::metadata::brokers_and_leaders::JournalSpan;
 use crate::cluster::{BucketOp, BucketOutcome, Incarnation, Leadership};
+use crate::damage::{Damage, Impact};
 use crate::time::Timestamp;
-use crate::types::PartitionId;
 
 /// The maximum number of log state objects that are read concurrently.
 const IN_FLIGHT_MAX: usize = 32;
+/// The delays before a damaged log is read again, in ms. The last one repeats.
+const RETRY_MS: [u64; 7] = [10, 1_000, 2_000, 4_000, 8_000, 15_000, 30_000];
 
 /// The purpose of an operation of a takeover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,10 +46,25 @@ pub(crate) struct Takeover {
     wanted: BTreeMap<Leadership, Vec<JournalSpan>>,
     readers: BTreeMap<Incarnation, JournalReader>,
     /// Logs whose journals have been read.
-    read: BTreeMap<Leadership, (Vec<JournalSpan>, BucketLogImage)>,
+    read: BTreeMap<Leadership, (Vec<JournalSpan>, AssembledLog)>,
     /// Logs whose state object is being read.
-    reading_state: BTreeMap<Leadership, (Vec<JournalSpan>, BucketLogImage)>,
+    reading_state: BTreeMap<Leadership, (Vec<JournalSpan>, AssembledLog)>,
     complete: Vec<(Leadership, BucketLogImage)>,
+    /// The number of failed attempts of each incomplete log.
+    failures: BTreeMap<Leadership, usize>,
+    /// Logs that have failed again since the last call of `take_damaged`.
+    damaged: BTreeMap<Leadership, AssembledLog>,
+    /// Damaged objects that no log needs, each with a log whose journal contains it.
+    harmless: BTreeMap<String, (Leadership, Damage)>,
+}
+
+/// The outcome of [`Takeover::run`].
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TakeoverOutcome {
+    /// Every requested log, whether it is damaged or not.
+    pub(crate) logs: BTreeMap<Leadership, AssembledLog>,
+    /// Damaged objects that no log needs, each with a log whose journal contains it.
+    pub(crate) harmless: Vec<(Leadership, Damage)>,
 }
 
 impl Takeover {
@@ -58,11 +82,47 @@ impl Takeover {
         Self { wanted, readers, ..Self::default() }
     }
 
+    /// Reads all logs, calling `perform` for one operation at a time and retrying without delay.
+    pub(crate) fn run<E>(
+        mut self,
+        mut perform: impl FnMut(BucketOp) -> Result<BucketOutcome, E>,
+    ) -> Result<TakeoverOutcome, E> {
+        let (mut outcome, mut now) = (TakeoverOutcome::default(), Timestamp::default());
+        while !self.is_done() {
+            while let Some((kind, op)) = self.poll_op(now) {
+                self.on_result(now, kind, perform(op)?);
+            }
+            for (leadership, image) in self.take_complete() {
+                outcome.logs.insert(leadership, AssembledLog { image, ..AssembledLog::default() });
+            }
+            outcome.logs.extend(self.take_damaged());
+            self.retain(|leadership| !outcome.logs.contains_key(&leadership));
+            now = self.next_timeout().unwrap_or(now);
+        }
+        for damage in outcome.logs.values().flat_map(|log| &log.damage) {
+            self.harmless.remove(&damage.file);
+        }
+        outcome.harmless = self.take_harmless();
+        Ok(outcome)
+    }
+
     pub(crate) fn is_done(&self) -> bool {
         self.wanted.is_empty()
             && self.read.is_empty()
             && self.reading_state.is_empty()
             && self.complete.is_empty()
+    }
+
+    /// Returns whether a log has been found damaged and has not completed since.
+    pub(crate) fn is_damaged(&self, leadership: Leadership) -> bool {
+        self.failures.get(&leadership).is_some_and(|failures| *failures > 1)
+    }
+
+    /// Returns whether all remaining logs are damaged, so that the takeover may never finish.
+    pub(crate) fn is_blocked(&self) -> bool {
+        let mut remaining =
+            self.wanted.keys().chain(self.read.keys()).chain(self.reading_state.keys());
+        self.complete.is_empty() && remaining.all(|leadership| self.is_damaged(*leadership))
     }
 
     /// Keeps only the logs that this broker is still to lead.
@@ -71,6 +131,7 @@ impl Takeover {
         self.read.retain(|leadership, _| keeps(*leadership));
         self.reading_state.retain(|leadership, _| keeps(*leadership));
         self.complete.retain(|(leadership, _)| keeps(*leadership));
+        self.failures.retain(|leadership, _| keeps(*leadership));
         // An incarnation that is no longer needed gets garbage collected, so reading it might never
         // finish.
         let later = self.read.values().chain(self.reading_state.values()).map(|(spans, _)| spans);
@@ -86,25 +147,66 @@ impl Takeover {
                 return Some((TakeoverOpKind::Journal(*incarnation, reader.round(), target), op));
             }
         }
-        if self.readers.values().all(JournalReader::is_read) {
-            for (leadership, spans) in core::mem::take(&mut self.wanted) {
-                let image = assemble(leadership.partition, &spans, &self.readers);
-                self.read.insert(leadership, (spans, image));
-            }
+        if !self.wanted.is_empty() && self.readers.values().all(JournalReader::is_read) {
+            self.assemble();
         }
         while self.reading_state.len() < IN_FLIGHT_MAX {
-            let (leadership, (spans, image)) = self.read.pop_first()?;
-            if let Some(LogStateRef { key, position, length }) = image.prefix.log_state_ref.clone()
+            let (leadership, (spans, log)) = self.read.pop_first()?;
+            if let Some(LogStateRef { key, position, length }) =
+                log.image.prefix.log_state_ref.clone()
             {
-                self.reading_state.insert(leadership, (spans, image));
+                self.reading_state.insert(leadership, (spans, log));
                 return Some((
                     TakeoverOpKind::LogState(leadership),
                     BucketOp::Read { key, position, length },
                 ));
             }
-            self.complete.push((leadership, image));
+            self.finish(now, leadership, spans, log);
         }
         None
+    }
+
+    fn assemble(&mut self) {
+        for (leadership, spans) in core::mem::take(&mut self.wanted) {
+            let log = AssembledLog::new(leadership.partition, &spans, &self.readers);
+            for damage in spans.iter().flat_map(|span| self.readers[&span.incarnation].damage()) {
+                let recovered = Damage { impact: Impact::Recovered, ..damage.clone() };
+                self.harmless.insert(damage.file.clone(), (leadership, recovered));
+            }
+            self.read.insert(leadership, (spans, log));
+        }
+        for damage in self.read.values().flat_map(|(_, log)| &log.damage) {
+            self.harmless.remove(&damage.file);
+        }
+    }
+
+    /// Completes a log, or schedules another attempt if it is damaged. The first failure is not
+    /// reported, because a LIST that is concurrent with a checkpoint can cause it.
+    fn finish(
+        &mut self,
+        now: Timestamp,
+        leadership: Leadership,
+        spans: Vec<JournalSpan>,
+        log: AssembledLog,
+    ) {
+        if log.damage.is_empty() {
+            self.failures.remove(&leadership);
+            return self.complete.push((leadership, log.image));
+        }
+        let failures = self.failures.entry(leadership).or_default();
+        let retry_at = now.after_ms(RETRY_MS[(*failures).min(RETRY_MS.len() - 1)]);
+        *failures += 1;
+        for span in &spans {
+            // Another damaged log may already have restarted the reader.
+            if let Some(reader) = self.readers.get_mut(&span.incarnation).filter(|it| it.is_read())
+            {
+                reader.restart_at(retry_at);
+            }
+        }
+        self.wanted.insert(leadership, spans);
+        if self.is_damaged(leadership) {
+            self.damaged.insert(leadership, log);
+        }
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
@@ -117,60 +219,56 @@ impl Takeover {
         now: Timestamp,
         kind: TakeoverOpKind,
         outcome: BucketOutcome,
-    ) -> Result<(), ObjectError> {
-        let leadership = match kind {
+    ) {
+        match kind {
             TakeoverOpKind::Journal(incarnation, round, target) => {
-                let reader =
-                    self.readers.get_mut(&incarnation).filter(|reader| reader.round() == round);
-                return reader.map_or(Ok(()), |reader| reader.on_result(now, target, outcome));
+                let reader = self.readers.get_mut(&incarnation);
+                if let Some(reader) = reader.filter(|reader| reader.round() == round) {
+                    reader.on_result(now, target, outcome);
+                }
             }
-            TakeoverOpKind::LogState(leadership) => leadership,
-        };
-        let Some((spans, mut image)) = self.reading_state.remove(&leadership) else {
-            return Ok(());
-        };
-        if let BucketOutcome::Bytes(bytes) = outcome {
-            // In format 1 the log state is appended to a segment without an envelope. Drop the
-            // reference, because it would be deleted with that segment.
-            let is_bare = image
-                .prefix
-                .log_state_ref
-                .take_if(|log_state_ref| log_state_ref.position > 0)
-                .is_some();
-            let content = if is_bare { bytes } else { envelope::unpack(&bytes)?.1 };
-            image.prefix.log_state = LogStateSnapshot::decode(&content)?;
-            self.complete.push((leadership, image));
-        } else {
-            self.wanted.insert(leadership, spans);
-            self.readers.values_mut().for_each(|reader| reader.restart(now));
+            TakeoverOpKind::LogState(leadership) => {
+                if let Some((spans, mut log)) = self.reading_state.remove(&leadership) {
+                    load_log_state(&mut log, outcome.into_bytes());
+                    self.finish(now, leadership, spans, log);
+                }
+            }
         }
-        Ok(())
     }
 
     /// Removes and returns the logs that are complete.
     pub(crate) fn take_complete(&mut self) -> Vec<(Leadership, BucketLogImage)> {
         core::mem::take(&mut self.complete)
     }
+
+    /// Returns the logs whose latest attempt found damage. They remain part of the takeover.
+    pub(crate) fn take_damaged(&mut self) -> BTreeMap<Leadership, AssembledLog> {
+        core::mem::take(&mut self.damaged)
+    }
+
+    /// Removes and returns the damage that affects no log.
+    pub(crate) fn take_harmless(&mut self) -> Vec<(Leadership, Damage)> {
+        core::mem::take(&mut self.harmless).into_values().collect()
+    }
 }
 
-/// Builds a log's image from the newest checkpoint that contains it and all later changes.
-fn assemble(
-    id: PartitionId,
-    spans: &[JournalSpan],
-    readers: &BTreeMap<Incarnation, JournalReader>,
-) -> BucketLogImage {
-    let found = spans.iter().enumerate().rev().find_map(|(at, span)| {
-        let image = readers.get(&span.incarnation)?.image(Leadership::new(id, span.epoch))?;
-        Some((at, image.clone()))
-    });
-    let (first, mut image) = found.unwrap_or_default();
-    for span in &spans[first..] {
-        let reader = readers.get(&span.incarnation);
-        for change in
-            reader.map_or(&[][..], |reader| reader.changes(Leadership::new(id, span.epoch)))
-        {
-            image.apply(change);
-        }
-    }
-    image
+/// Sets the log state of a log from the object that its image references.
+fn load_log_state(log: &mut AssembledLog, bytes: Option<Bytes>) {
+    let prefix = &mut log.image.prefix;
+    let Some(LogStateRef { key, position, .. }) = prefix.log_state_ref.clone() else { return };
+    // In format 1 the log state is appended to a segment without an envelope. Drop the reference,
+    // because it would be deleted with that segment.
+    let is_bare = prefix.log_state_ref.take_if(|_| position > 0).is_some();
+    let decode = |bytes: Bytes| -> Result<LogStateSnapshot, ObjectError> {
+        let unpack = || evidence::unpack_at(&bytes, 0, &[BucketObjectKind::LogState]);
+        let content = if is_bare { bytes.clone() } else { unpack()?.1 };
+        Ok(LogStateSnapshot::decode(&content)?)
+    };
+    let problem = match bytes.map(decode) {
+        Some(Ok(log_state)) => return prefix.log_state = log_state,
+        Some(Err(error)) => error.problem(),
+        None => MISSING.into(),
+    };
+    log.damage.push(Damage::new(key, problem, Impact::Offline));
+    log.is_state_lost = true;
 }

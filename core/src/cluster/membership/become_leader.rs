@@ -60,13 +60,14 @@ impl Membership {
     /// Advances the takeovers in progress.
     pub(super) fn advance_takeovers(&mut self, now: Timestamp) {
         let mut taken = Vec::new();
-        self.takeovers.retain(|number, takeover| {
+        for (number, takeover) in &mut self.takeovers {
             while let Some((kind, op)) = takeover.poll_op(now) {
                 self.retries.push(RetriedOpKind::Takeover(*number, kind), op);
             }
             taken.extend(takeover.take_complete());
-            !takeover.is_done()
-        });
+        }
+        self.report_damage(now);
+        self.takeovers.retain(|_, takeover| !takeover.is_done());
         for (leadership, image) in taken {
             // By then, any PUTs that the previous leader had in flight have completed.
             self.checkpointer

@@ -192,13 +192,19 @@ impl Membership {
     }
 
     /// Handles the LIST of a log's prefix. An object of an earlier leader that this leader does not
-    /// reference is an orphan, and is scheduled for deletion.
+    /// reference is an orphan, and is scheduled for deletion. If a referenced object is missing,
+    /// nothing is deleted, because an orphan may hold its records.
     pub(super) fn on_log_prefix_listed(&mut self, leadership: Leadership, outcome: BucketOutcome) {
         self.checkpointer.is_listing = false;
         let (Some(image), BucketOutcome::Keys(found)) = (self.logs.get_mut(&leadership), outcome)
         else {
             return;
         };
+        let is_inherited = |key: &String| keys::epoch_of(key) < Some(leadership.epoch);
+        let is_missing = |key: String| is_inherited(&key) && found.binary_search(&key).is_err();
+        if image.object_keys(leadership.partition).any(is_missing) {
+            return;
+        }
         let referenced: BTreeSet<String> = image.object_keys(leadership.partition).collect();
         for key in found {
             if keys::epoch_of(&key).is_some_and(|epoch| epoch < leadership.epoch)

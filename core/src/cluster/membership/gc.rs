@@ -10,8 +10,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{Membership, RetriedOpKind};
-use crate::cluster::chain::envelope::is_seal;
-use crate::cluster::chain::journal::UNCOMMITTED_MAX;
+use crate::cluster::chain::envelope::{self, BucketObjectKind};
+use crate::cluster::chain::evidence::UNCOMMITTED_MAX;
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::{BucketOp, BucketOutcome, keys};
 use crate::time::Timestamp;
@@ -101,8 +101,15 @@ impl Membership {
                     BucketOp::Delete { key }
                 }
             })),
-            BucketOutcome::Bytes(bytes) if !is_seal(&bytes) => ops.push(BucketOp::Delete { key }),
+            BucketOutcome::Bytes(bytes) if !may_be_seal(&bytes) => {
+                ops.push(BucketOp::Delete { key });
+            }
             _ => {}
         }
     }
+}
+
+/// Returns whether an object is a seal, or is corrupt and may have been one.
+fn may_be_seal(bytes: &bytes::Bytes) -> bool {
+    envelope::unpack(bytes).ok().is_none_or(|(header, _)| header.kind == BucketObjectKind::Seal)
 }

@@ -78,7 +78,8 @@ impl Membership {
     /// this broker.
     pub(super) fn balance_at(&self) -> Option<Timestamp> {
         let Handover { to, balance_at, load_check_at: weigh_at, .. } = &self.handover;
-        let is_stable = to.is_empty() && self.takeovers.is_empty() && self.metadata.is_idle();
+        let is_taking_over = self.takeovers.values().any(|takeover| !takeover.is_blocked());
+        let is_stable = to.is_empty() && !is_taking_over && self.metadata.is_idle();
         (is_stable && matches!(self.phase, super::MembershipPhase::Joined))
             .then(|| balance_at.map_or(*weigh_at, |at| at.min(*weigh_at)))
     }

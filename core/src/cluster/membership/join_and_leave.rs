@@ -53,13 +53,12 @@ impl MembershipPhase {
 impl Membership {
     /// Performs the next step of the current phase, if it is due.
     pub(super) fn advance(&mut self, now: Timestamp) {
+        let has_metadata = self.metadata.is_current() && self.integrity.is_end_verified();
         match &mut self.phase {
             MembershipPhase::Probing { nonce: None, .. } if self.retry_at <= now => {
                 self.start_probe();
             }
-            MembershipPhase::ReadingMetadata
-                if self.metadata.is_current() && self.state.next() == 0 =>
-            {
+            MembershipPhase::ReadingMetadata if has_metadata && self.state.next() == 0 => {
                 let records = self.config.bootstrap_records.clone();
                 self.metadata.submit(MetadataEntry::Bootstrap { format: FORMAT });
                 self.metadata.submit(MetadataEntry::Records { proposal: u64::MAX, records });
@@ -70,7 +69,7 @@ impl Membership {
                 self.metadata.retain(|_| false);
                 self.phase = MembershipPhase::ReadingMetadata;
             }
-            MembershipPhase::ReadingMetadata if self.metadata.is_current() => {
+            MembershipPhase::ReadingMetadata if has_metadata => {
                 self.join_or_seal_predecessor();
             }
             MembershipPhase::SealingPredecessor(incarnation, _)
@@ -233,12 +232,11 @@ impl Membership {
     /// Advances a graceful leave: waits until all turns are committed, then seals the journal. The
     /// seal is recorded in the metadata afterwards.
     fn continue_leaving(&mut self, now: Timestamp) {
-        let nonce = self.nonce();
         let Some(journal) = &mut self.journal else { return };
         let incarnation = journal.incarnation();
         let MembershipPhase::Leaving(seal) = &mut self.phase else { return };
         if seal.is_none() && journal.is_idle() && journal.sealed_at().is_none() {
-            let end = journal.close();
+            let (nonce, end) = (journal.next_nonce(), journal.close());
             let own = self.config.member.id;
             let led = self.state.partitions().iter().filter(|(_, it)| it.leader == Some(own));
             let lost = led.map(|(id, _)| *id).collect();

@@ -7,8 +7,10 @@ use bytes::Bytes;
 
 use super::{Membership, RetriedOpKind};
 use crate::cluster::metadata::bundle;
+use crate::cluster::metadata::lookup::VerifiedObject;
 use crate::cluster::metadata::writer::MetadataObject;
-use crate::cluster::{BucketOp, BucketOutcome, keys};
+use crate::cluster::{BucketOp, BucketOutcome, MembershipEvent, keys};
+use crate::damage::{Damage, Impact};
 use crate::time::Timestamp;
 
 /// The maximum number of objects that are read ahead.
@@ -55,21 +57,35 @@ impl Membership {
         while let Some(bytes) = self.prefetch.out_of_order.remove(&self.prefetch.next) {
             self.prefetch.next += 1;
             match (self.prefetch.stage, bytes) {
-                // Treat a corrupt bundle as missing, since the chain has the same entries.
-                (PrefetchStage::Bundles, bytes) => {
-                    match bytes.and_then(|it| bundle::decode(&it).ok()) {
-                        Some(objects) => {
-                            for (writer, entries) in objects {
-                                self.apply_entries(now, writer, &entries, false);
-                            }
-                        }
-                        None => self.start_prefetch_stage(PrefetchStage::Objects),
+                (PrefetchStage::Bundles, bytes) => self.apply_bundle(now, bytes),
+                // A missing or corrupt object is left to the chain, which also reads its copy.
+                (_, bytes) => match bytes.map(|it| VerifiedObject::new(it, self.state.next())) {
+                    Some(Ok(object)) => {
+                        self.apply_metadata_object(now, MetadataObject::Fetched(object, None));
                     }
-                }
-                (_, Some(bytes)) => self.apply_metadata_object(now, MetadataObject::Fetched(bytes)),
-                (_, None) => self.start_prefetch_stage(PrefetchStage::Done),
+                    _ => self.start_prefetch_stage(PrefetchStage::Done),
+                },
             }
         }
+    }
+
+    /// Applies the next bundle. If it is missing or corrupt, the chain has the same entries.
+    fn apply_bundle(&mut self, now: Timestamp, bytes: Option<Bytes>) {
+        let number = self.state.next() / bundle::OBJECTS;
+        match bytes.map(|bytes| bundle::decode(&bytes, number)) {
+            Some(Ok(objects)) => {
+                for (writer, entries) in objects {
+                    self.apply_entries(now, writer, &entries, false);
+                }
+                return;
+            }
+            Some(Err(error)) => {
+                let damage = Damage::new(keys::bundle(number), error.problem(), Impact::Recovered);
+                self.notify_broker(MembershipEvent::Damage(damage));
+            }
+            None => {}
+        }
+        self.start_prefetch_stage(PrefetchStage::Objects);
     }
 
     fn start_prefetch_stage(&mut self, stage: PrefetchStage) {

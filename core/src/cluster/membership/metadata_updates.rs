@@ -7,15 +7,15 @@ use bytes::Bytes;
 
 use super::metadata_prefetch::PrefetchStage;
 use super::{MONITORED_MAX, Membership, MembershipOutput, RetriedOpKind};
-use crate::cluster::chain::envelope;
-use crate::cluster::chain::envelope::BucketObjectKind;
 use crate::cluster::chain::failure_detector::FailureDetector;
 use crate::cluster::metadata::brokers_and_leaders::MetadataDelta;
 use crate::cluster::metadata::conflicts;
 use crate::cluster::metadata::entry::{self, MetadataEntry};
+use crate::cluster::metadata::lookup::VerifiedObject;
 use crate::cluster::metadata::writer::MetadataObject;
 use crate::cluster::{
-    BrokerEndpoint, ClusterInput, Incarnation, MembershipEvent, NodeId, PartitionLeader, ProposalId,
+    BrokerEndpoint, ClusterInput, Incarnation, MembershipEvent, NodeId, PartitionLeader,
+    ProposalId, keys,
 };
 use crate::mark;
 use crate::time::Timestamp;
@@ -27,17 +27,34 @@ const METADATA_OBJECTS_PER_LEASE: u64 = 60;
 impl Membership {
     /// Applies the next object of the metadata chain.
     pub(super) fn apply_metadata_object(&mut self, now: Timestamp, object: MetadataObject) {
+        let number = self.state.next();
         match object {
-            MetadataObject::Own(writer, entries) => {
+            MetadataObject::Own(bytes, writer, entries) => {
+                self.write_metadata_copy(keys::metadata_copy(number), bytes);
                 self.apply_entries(now, writer, &entry::encode(&entries), true);
             }
-            MetadataObject::Fetched(bytes) => match envelope::unpack(&bytes) {
-                Ok((header, content)) if header.kind == BucketObjectKind::Metadata => {
-                    self.apply_entries(now, header.writer, &content, false);
+            MetadataObject::Fetched(VerifiedObject { bytes, writer, content }, damage) => {
+                if let Some(damage) = damage {
+                    // This restores a missing object. A corrupt one stays in place, because another
+                    // broker could take its number while it is being replaced.
+                    self.write_metadata_copy(keys::metadata(number), bytes);
+                    self.notify_broker(MembershipEvent::Damage(damage));
+                } else if self.joined_as.is_none() {
+                    self.integrity.check_copy_later(number, bytes);
                 }
-                Ok(_) => self.fail_on_bad_metadata("unexpected object kind"),
-                Err(error) => self.fail_on_bad_metadata(&error.to_string()),
-            },
+                self.apply_entries(now, writer, &content, false);
+            }
+            MetadataObject::Lost(damage) => {
+                self.phase = super::MembershipPhase::BucketUnusable;
+                let reason = alloc::format!(
+                    "the cluster metadata in the bucket is damaged: {} {}; restore the object, \
+                     or restore the cluster from a backup",
+                    damage.file,
+                    damage.problem
+                );
+                self.notify_broker(MembershipEvent::Damage(damage));
+                self.outputs.push_back(MembershipOutput::Error(reason));
+            }
         }
     }
 
@@ -93,9 +110,8 @@ impl Membership {
 
     fn fail_on_bad_metadata(&mut self, why: &str) {
         self.phase = super::MembershipPhase::BucketUnusable;
-        let number = self.state.next();
-        let reason =
-            alloc::format!("failed to apply metadata object {number} from the bucket: {why}");
+        let key = keys::metadata(self.state.next());
+        let reason = alloc::format!("failed to apply metadata object {key} from the bucket: {why}");
         self.outputs.push_back(MembershipOutput::Error(reason));
     }
 

@@ -16,10 +16,12 @@ mod become_leader;
 mod checkpointing;
 mod compaction;
 mod config;
+mod damage_reports;
 mod gc;
 mod handover;
 mod join_and_leave;
 mod lease;
+mod metadata_integrity;
 mod metadata_prefetch;
 mod metadata_updates;
 mod op_kind;
@@ -35,9 +37,11 @@ use bytes::Bytes;
 use self::checkpointing::{BucketCheckpointer, OpenPartitionMap};
 use self::compaction::RewriteScheduler;
 pub(crate) use self::config::MembershipConfig;
+use self::damage_reports::DamageReports;
 use self::gc::GarbageCollector;
 use self::handover::Handover;
 use self::join_and_leave::MembershipPhase;
+use self::metadata_integrity::MetadataIntegrity;
 use self::metadata_prefetch::MetadataPrefetch;
 use self::op_kind::{BucketOpKind, RetriedOpKind};
 use self::reachability::Reachability;
@@ -107,6 +111,7 @@ pub(crate) struct Membership {
     brokers: Vec<BrokerRegistration>,
     metadata: MetadataChain,
     prefetch: MetadataPrefetch,
+    integrity: MetadataIntegrity,
     bundle: MetadataBundle,
     /// The journal of the current incarnation, if there is one.
     journal: Option<BucketJournal>,
@@ -114,6 +119,7 @@ pub(crate) struct Membership {
     checkpointer: BucketCheckpointer,
     rewriter: RewriteScheduler,
     takeovers: BTreeMap<u64, Takeover>,
+    damage_reports: DamageReports,
     reads: RemoteBlockCache,
     gc: GarbageCollector,
     detectors: BTreeMap<Incarnation, FailureDetector>,
@@ -144,6 +150,7 @@ impl Membership {
             state: ClusterMetadata::default(),
             brokers: Vec::new(),
             metadata: MetadataChain::default(),
+            integrity: MetadataIntegrity::default(),
             prefetch: MetadataPrefetch::default(),
             journal: None,
             logs: BucketLogImages::new(),
@@ -151,6 +158,7 @@ impl Membership {
             checkpointer: BucketCheckpointer::default(),
             rewriter: RewriteScheduler::default(),
             takeovers: BTreeMap::new(),
+            damage_reports: DamageReports::default(),
             reads: RemoteBlockCache::new(config.policy.checkpoint_bytes),
             gc: GarbageCollector::default(),
             detectors: BTreeMap::new(),
@@ -274,6 +282,7 @@ impl Membership {
         self.phase.is_leaving()
             && self.journal.is_none()
             && self.metadata.is_idle()
+            && !self.integrity.is_writing()
             && self.has_propagated(u64::MAX)
     }
 

@@ -2,6 +2,8 @@
 
 use alloc::string::String;
 
+use bytes::Bytes;
+
 use crate::cluster::logs::block_cache::BlockId;
 use crate::cluster::logs::{rewrite, takeover};
 use crate::cluster::{Incarnation, Leadership};
@@ -25,6 +27,11 @@ pub(super) enum BucketOpKind {
 pub(super) enum RetriedOpKind {
     /// A read of a metadata object or bundle at startup.
     Prefetch(u64),
+    /// A read that looks for evidence that the metadata object with this number has existed.
+    ProbePastEnd(u64),
+    /// A read of the copy of this metadata object.
+    CheckCopy(u64, Bytes),
+    WriteCopy,
     Bundle,
     Read(BlockId),
     Gc(String),
@@ -38,6 +45,15 @@ pub(super) enum RetriedOpKind {
 impl RetriedOpKind {
     /// Returns whether the operation is cancelled when the incarnation that started it ends.
     pub(super) const fn ends_with_incarnation(&self) -> bool {
-        !matches!(self, Self::Prefetch(_) | Self::Bundle | Self::Read(_) | Self::Gc(_))
+        !matches!(
+            self,
+            Self::Prefetch(_)
+                | Self::ProbePastEnd(_)
+                | Self::CheckCopy(..)
+                | Self::WriteCopy
+                | Self::Bundle
+                | Self::Read(_)
+                | Self::Gc(_)
+        )
     }
 }

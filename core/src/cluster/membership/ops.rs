@@ -37,6 +37,7 @@ impl Membership {
         if !is_probing && self.prefetch.stage != PrefetchStage::Done {
             self.prefetch_metadata();
         } else if !is_probing {
+            self.check_metadata_integrity();
             let (writer, nonce) = (self.writer(), self.nonce());
             if let Some(op) = self.metadata.poll_op(now, self.state.next(), writer, || nonce) {
                 self.emit(BucketOpKind::Metadata, op);
@@ -90,9 +91,8 @@ impl Membership {
     fn write_journal(&mut self, now: Timestamp) {
         let heartbeat_ms = self.heartbeat_ms();
         loop {
-            let ids = &mut self.ids;
             let Some(journal) = &mut self.journal else { return };
-            let Some((number, op)) = journal.poll_op(now, heartbeat_ms, || ids.next_id().0) else {
+            let Some((number, op)) = journal.poll_op(now, heartbeat_ms) else {
                 return;
             };
             let incarnation = journal.incarnation();
@@ -144,7 +144,8 @@ impl Membership {
         let Some(kind) = self.in_flight.remove(&ticket) else { return };
         let next = match kind.clone() {
             BucketOpKind::Metadata => {
-                let (next, object) = self.metadata.on_result(now, self.config.poll_ms, result);
+                let (next, object) =
+                    self.metadata.on_result(now, self.state.next(), self.config.poll_ms, result);
                 if let Some(object) = object {
                     self.apply_metadata_object(now, object);
                 }
@@ -212,17 +213,15 @@ impl Membership {
     ) {
         match retried {
             RetriedOpKind::Prefetch(number) => self.on_prefetched(now, number, outcome),
+            RetriedOpKind::ProbePastEnd(end) => self.on_probed_past_end(end, &outcome),
+            RetriedOpKind::CheckCopy(number, bytes) => self.on_copy_checked(number, bytes, outcome),
+            RetriedOpKind::WriteCopy => self.on_copy_written(),
             RetriedOpKind::Bundle => {}
             RetriedOpKind::Read(block) => self.reads.on_result(&block, outcome),
             RetriedOpKind::Gc(key) => self.on_gc_result(key, outcome),
             RetriedOpKind::Takeover(number, part) => {
-                let Some(takeover) = self.takeovers.get_mut(&number) else { return };
-                if let Err(fault) = takeover.on_result(now, part, outcome) {
-                    let reason = alloc::format!(
-                        "failed to decode an object of a previous leader during takeover: \
-                             {fault} ({part:?})"
-                    );
-                    self.outputs.push_back(MembershipOutput::Error(reason));
+                if let Some(takeover) = self.takeovers.get_mut(&number) {
+                    takeover.on_result(now, part, outcome);
                 }
             }
             RetriedOpKind::Checkpoint => self.on_checkpoint_put_done(now),

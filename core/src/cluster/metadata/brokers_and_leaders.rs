@@ -21,7 +21,7 @@ use crate::cluster::{BrokerRegistration, Incarnation, Leadership, NodeId, Partit
 use crate::metadata::assignment;
 use crate::metadata::assignment::PARTITION_CHANGE;
 use crate::metadata::records::MetadataRecord;
-use crate::types::{Offset, PartitionId, ProducerId, TopicId, TopicName};
+use crate::types::{Offset, PartitionId, ProducerId, TopicId, TopicName, TopicPartition};
 
 /// A cap on a broker's load. It is above any real load, and low enough that the sum over all
 /// brokers cannot overflow.
@@ -131,6 +131,11 @@ impl ClusterMetadata {
     /// Returns the name of a topic.
     pub(crate) fn topic(&self, id: TopicId) -> Option<&TopicName> {
         self.topics.get(&id).map(|(name, _)| name)
+    }
+
+    /// Returns the topic name and index of a partition.
+    pub(crate) fn topic_partition(&self, id: PartitionId) -> Option<TopicPartition> {
+        Some(TopicPartition::new(self.topic(id.topic_id)?.clone(), id.partition))
     }
 
     pub(crate) const fn removed(&self) -> &BTreeSet<TopicId> {

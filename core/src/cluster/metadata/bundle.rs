@@ -2,7 +2,7 @@
 //! reads.
 //!
 //! A bundle holds nothing that the chain does not. Any broker that has read its objects may write
-//! it, and all brokers write the same bytes. Each object is encoded as:
+//! it, and all brokers write the same content. Each object is encoded as:
 //!
 //! ```text
 //! writer u64, length i32, entries
@@ -16,6 +16,7 @@ use crate::cluster::chain::envelope;
 use crate::cluster::chain::envelope::BucketObjectKind;
 use crate::cluster::chain::envelope::ObjectError;
 use crate::cluster::chain::envelope::ObjectHeader;
+use crate::cluster::chain::evidence;
 use crate::cluster::{BucketOp, Incarnation, keys};
 use crate::codec::RecordReader;
 
@@ -40,8 +41,9 @@ impl MetadataBundle {
         self.content.put_u32(u32::try_from(entries.len()).unwrap_or(u32::MAX));
         self.content.put_slice(entries);
         (number % OBJECTS == OBJECTS - 1).then(|| {
+            let nonce = evidence::with_number(0, number / OBJECTS);
             let header =
-                ObjectHeader { kind: BucketObjectKind::Bundle, writer: Incarnation(0), nonce: 0 };
+                ObjectHeader { kind: BucketObjectKind::Bundle, writer: Incarnation(0), nonce };
             let content = core::mem::take(&mut self.content).freeze();
             let data = envelope::pack(header, alloc::vec![content]);
             BucketOp::Create { key: keys::bundle(number / OBJECTS), data }
@@ -50,11 +52,8 @@ impl MetadataBundle {
 }
 
 /// Decodes a bundle into the writer and the entries of each object.
-pub(crate) fn decode(bytes: &Bytes) -> Result<Vec<(Incarnation, Bytes)>, ObjectError> {
-    let (header, content) = envelope::unpack(bytes)?;
-    if header.kind != BucketObjectKind::Bundle {
-        return Err(ObjectError::Unknown);
-    }
+pub(crate) fn decode(bytes: &Bytes, number: u64) -> Result<Vec<(Incarnation, Bytes)>, ObjectError> {
+    let (_, content) = evidence::unpack_at(bytes, number, &[BucketObjectKind::Bundle])?;
     let mut reader = RecordReader::new(&content);
     let take = |_| {
         let writer = Incarnation(reader.i64()?.cast_unsigned());

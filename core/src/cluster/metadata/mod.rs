@@ -5,6 +5,8 @@ pub(super) mod brokers_and_leaders;
 pub(super) mod bundle;
 pub(super) mod conflicts;
 pub(super) mod entry;
+pub(super) mod lookup;
+pub(super) mod scan;
 #[cfg(test)]
 mod tests;
 pub(super) mod writer;

@@ -2,6 +2,9 @@
 //!
 //! A broker that loses the race for an object number reads the winning object, applies it and tries
 //! the next number. No controller election is needed.
+//!
+//! Before each PUT the broker reads the copy of that object. If the object was written and then
+//! lost, the PUT would succeed and create a second history.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -11,9 +14,12 @@ use bytes::Bytes;
 use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
 use crate::cluster::chain::conditional_put::{ConditionalPut, PutStep};
 use crate::cluster::chain::envelope::BucketObjectKind;
-use crate::cluster::chain::envelope::ObjectHeader;
+use crate::cluster::chain::envelope::{MISSING, ObjectHeader};
+use crate::cluster::chain::evidence;
 use crate::cluster::metadata::entry::{self, MetadataEntry};
+use crate::cluster::metadata::lookup::{self, LookupResult, LookupStep, VerifiedObject};
 use crate::cluster::{Backoff, Incarnation, keys};
+use crate::damage::Damage;
 use crate::time::Timestamp;
 
 /// The maximum number of entries in one object.
@@ -26,6 +32,13 @@ pub(crate) struct MetadataChain {
     /// is the writer.
     pending: VecDeque<(Option<Incarnation>, MetadataEntry)>,
     writing: Option<MetadataPut>,
+    reading: Option<MetadataRead>,
+    /// Whether the next object was just found to have no copy, so that it may be written.
+    may_write: bool,
+    /// The objects below this number are known to have existed.
+    expected_end: u64,
+    /// A time at which the chain had no objects other than those that have been read.
+    read_to_end_at: Timestamp,
     /// Whether an operation is in flight.
     is_busy: bool,
     /// The time of the next poll or retry.
@@ -44,19 +57,43 @@ struct MetadataPut {
     entries: usize,
 }
 
+/// A lookup of the next object.
+#[derive(Clone, Debug)]
+struct MetadataRead {
+    step: LookupStep,
+    started_at: Timestamp,
+    /// Whether the object was known to have existed when the lookup started.
+    is_expected: bool,
+    /// Whether the lookup precedes a PUT.
+    is_for_write: bool,
+}
+
 /// The next object of the chain.
 #[derive(Clone, Debug)]
 pub(crate) enum MetadataObject {
-    /// An object that this broker wrote.
-    Own(Incarnation, Vec<MetadataEntry>),
-    /// An object that was read from the bucket.
-    Fetched(Bytes),
+    /// An object that this broker wrote, with its writer and entries.
+    Own(Bytes, Incarnation, Vec<MetadataEntry>),
+    /// An object that was read from the bucket. If the damage is set, its copy was read.
+    Fetched(VerifiedObject, Option<Damage>),
+    /// The object has existed but cannot be read.
+    Lost(Damage),
 }
 
 impl MetadataChain {
     /// Returns whether the chain has been read to its end at least once.
     pub(crate) const fn is_current(&self) -> bool {
         self.is_current
+    }
+
+    /// Returns a time at which the chain had no objects other than those that have been read.
+    pub(crate) const fn read_to_end_at(&self) -> Timestamp {
+        self.read_to_end_at
+    }
+
+    /// Records that an object is known to have existed, and reads the chain to its end again.
+    pub(crate) fn expect_object(&mut self, number: u64) {
+        (self.expected_end, self.is_current) = (self.expected_end.max(number + 1), false);
+        self.poll_now();
     }
 
     /// Returns whether there are no entries to write.
@@ -67,7 +104,7 @@ impl MetadataChain {
     /// Polls without delay, because another broker has announced a new object.
     pub(crate) fn poll_now(&mut self) {
         self.is_announced = true;
-        if self.writing.is_none() {
+        if self.writing.is_none() && self.reading.is_none() {
             self.next_at = Timestamp::default();
         }
     }
@@ -104,34 +141,41 @@ impl MetadataChain {
         if self.is_busy {
             return None;
         }
-        if let Some(writing) = &self.writing {
-            if self.next_at > now {
-                return None;
-            }
-            self.is_busy = true;
-            return Some(writing.put.op());
+        let retry = self.writing.as_ref().map(|writing| writing.put.op());
+        if let Some(op) = retry.or_else(|| Some(self.reading.as_ref()?.step.op(number))) {
+            self.is_busy = self.next_at <= now;
+            return self.is_busy.then_some(op);
         }
         self.pending
             .retain(|(incarnation, _)| incarnation.is_none_or(|incarnation| incarnation == writer));
-        if self.is_current && !self.pending.is_empty() {
+        let is_for_write = self.is_current && !self.pending.is_empty();
+        if core::mem::take(&mut self.may_write) && is_for_write {
             let entries = self.pending.len().min(ENTRIES_MAX);
             let content = entry::encode(self.pending.iter().take(entries).map(|(_, entry)| entry));
-            let header = ObjectHeader { kind: BucketObjectKind::Metadata, writer, nonce: nonce() };
+            let nonce = evidence::with_number(nonce(), number);
+            let header = ObjectHeader { kind: BucketObjectKind::Metadata, writer, nonce };
             let put = ConditionalPut::new(keys::metadata(number), header, alloc::vec![content]);
             let op = put.op();
             self.writing = Some(MetadataPut { put, writer, entries });
             self.is_busy = true;
             return Some(op);
         }
-        if self.next_at > now {
-            return None;
-        }
-        (self.is_busy, self.is_announced) = (true, false);
-        Some(BucketOp::Get { key: keys::metadata(number) })
+        let step = match (is_for_write, self.is_current && !self.is_announced) {
+            (true, _) => LookupStep::Copy(None),
+            _ if self.next_at > now => return None,
+            (false, true) => LookupStep::Object,
+            (false, false) => LookupStep::ObjectOrCopy,
+        };
+        let (op, is_expected) = (step.op(number), number < self.expected_end);
+        self.reading = Some(MetadataRead { step, started_at: now, is_expected, is_for_write });
+        self.is_announced &= is_for_write;
+        self.is_busy = true;
+        Some(op)
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
-        let waits = self.writing.is_none() && self.is_current && !self.pending.is_empty();
+        let is_retrying = self.writing.is_some() || self.reading.is_some();
+        let waits = !is_retrying && self.is_current && !self.pending.is_empty();
         (!self.is_busy).then(|| if waits { Timestamp::default() } else { self.next_at })
     }
 
@@ -140,12 +184,18 @@ impl MetadataChain {
     pub(crate) fn on_result(
         &mut self,
         now: Timestamp,
+        number: u64,
         poll_ms: u64,
         result: BucketResult,
     ) -> (Option<BucketOp>, Option<MetadataObject>) {
         self.is_busy = false;
         let Some(writing) = &mut self.writing else {
-            return (None, self.on_poll_result(now, poll_ms, result));
+            let Ok(outcome) = result else {
+                self.next_at = self.backoff.next(now);
+                return (None, None);
+            };
+            self.backoff = Backoff::default();
+            return (None, self.on_read(now, number, poll_ms, outcome));
         };
         let object = match writing.put.on_result(now, result) {
             PutStep::Op(op) => {
@@ -158,69 +208,110 @@ impl MetadataChain {
             }
             PutStep::Won => {
                 let entries = self.pending.drain(..writing.entries).map(|(_, entry)| entry);
-                MetadataObject::Own(writing.writer, entries.collect())
+                Some(MetadataObject::Own(writing.put.bytes(), writing.writer, entries.collect()))
             }
-            PutStep::Lost(bytes) => MetadataObject::Fetched(bytes),
+            PutStep::Lost(bytes) => {
+                let (step, started_at) = (LookupStep::Object, now);
+                self.reading =
+                    Some(MetadataRead { step, started_at, is_expected: true, is_for_write: false });
+                self.on_read(now, number, poll_ms, BucketOutcome::Bytes(bytes))
+            }
         };
         self.writing = None;
         self.next_at = now;
-        (None, Some(object))
+        (None, object)
     }
 
-    fn on_poll_result(
+    fn on_read(
         &mut self,
         now: Timestamp,
+        number: u64,
         poll_ms: u64,
-        result: BucketResult,
+        outcome: BucketOutcome,
     ) -> Option<MetadataObject> {
-        match result {
-            Ok(BucketOutcome::Bytes(bytes)) => {
-                self.next_at = now;
-                self.backoff = Backoff::default();
-                Some(MetadataObject::Fetched(bytes))
+        let read = self.reading.take()?;
+        self.next_at = now;
+        match read.step.on_read(number, outcome.into_bytes()) {
+            LookupResult::Continue(step) => self.reading = Some(MetadataRead { step, ..read }),
+            LookupResult::Found(object, damage) => {
+                return Some(MetadataObject::Fetched(object, damage));
             }
-            Ok(_) => {
-                self.is_current = true;
+            LookupResult::Lost(damage) => return Some(MetadataObject::Lost(damage)),
+            LookupResult::Absent if read.is_expected => {
+                return Some(MetadataObject::Lost(lookup::lost(number, MISSING)));
+            }
+            LookupResult::Absent if number < self.expected_end => {}
+            LookupResult::Absent if read.is_for_write => self.may_write = true,
+            LookupResult::Absent => {
+                (self.is_current, self.read_to_end_at) = (true, read.started_at);
                 self.next_at = if self.is_announced { now } else { now.after_ms(poll_ms) };
-                self.backoff = Backoff::default();
-                None
-            }
-            Err(_) => {
-                self.next_at = self.backoff.next(now);
-                None
             }
         }
+        None
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::metadata::scan::repack;
+    use crate::in_memory::InMemoryBucket;
 
     const POLL_MS: u64 = 100;
+    const ENTRY: MetadataEntry = MetadataEntry::ProducerIds { count: 5 };
+
+    /// Performs the operations that are due for one object. `rival` runs before each PUT.
+    fn run(
+        chain: &mut MetadataChain,
+        bucket: &mut InMemoryBucket,
+        number: u64,
+        rival: impl Fn(&mut InMemoryBucket),
+    ) -> Option<MetadataObject> {
+        let (at, mut next) = (Timestamp(1), None);
+        loop {
+            let op = next.or_else(|| chain.poll_op(at, number, Incarnation(2), || 7))?;
+            if matches!(op, BucketOp::Create { .. }) {
+                rival(bucket);
+            }
+            match chain.on_result(at, number, POLL_MS, Ok(bucket.perform(op))) {
+                (op, None) => next = op,
+                (_, object) => return object,
+            }
+        }
+    }
+
+    fn chain_with_pending_entry(bucket: &mut InMemoryBucket) -> MetadataChain {
+        let mut chain = MetadataChain::default();
+        assert!(run(&mut chain, bucket, 0, |_| {}).is_none());
+        chain.submit(ENTRY);
+        chain
+    }
 
     #[test]
     fn writer_that_loses_a_race_reads_the_winner_and_retries() {
-        let mut chain = MetadataChain::default();
-        let at = Timestamp(1);
-        let op = |chain: &mut MetadataChain, number| {
-            chain.poll_op(at, number, Incarnation(2), || 7).unwrap()
-        };
-        assert_eq!(op(&mut chain, 0), BucketOp::Get { key: keys::metadata(0) });
-        chain.on_result(at, POLL_MS, Ok(BucketOutcome::Absent));
-        chain.submit(MetadataEntry::ProducerIds { count: 5 });
-        assert_eq!(op(&mut chain, 0).key(), keys::metadata(0));
-        let (get, _) = chain.on_result(at, POLL_MS, Ok(BucketOutcome::Exists));
-        assert_eq!(get, Some(BucketOp::Get { key: keys::metadata(0) }));
-        let others = Bytes::from_static(b"another's");
-        let (_, object) = chain.on_result(at, POLL_MS, Ok(BucketOutcome::Bytes(others)));
-        assert!(matches!(object, Some(MetadataObject::Fetched(_))));
-        assert_eq!(op(&mut chain, 1).key(), keys::metadata(1));
-        let (_, object) = chain.on_result(at, POLL_MS, Ok(BucketOutcome::Done));
-        let Some(MetadataObject::Own(Incarnation(2), entries)) = object else {
+        let mut bucket = InMemoryBucket::default();
+        let mut chain = chain_with_pending_entry(&mut bucket);
+        let object = run(&mut chain, &mut bucket, 0, |bucket| {
+            bucket
+                .objects
+                .insert(keys::metadata(0), repack(0, Incarnation(1), &Bytes::new()).bytes);
+        });
+        assert!(matches!(object, Some(MetadataObject::Fetched(_, None))));
+        let object = run(&mut chain, &mut bucket, 1, |_| {});
+        let Some(MetadataObject::Own(_, Incarnation(2), entries)) = object else {
             panic!("{object:?}")
         };
-        assert_eq!(entries, [MetadataEntry::ProducerIds { count: 5 }]);
+        assert_eq!(entries, [ENTRY]);
         assert!(chain.is_idle());
+    }
+
+    #[test]
+    fn writer_does_not_take_the_number_of_a_lost_object() {
+        let mut bucket = InMemoryBucket::default();
+        let mut chain = chain_with_pending_entry(&mut bucket);
+        let copy = repack(0, Incarnation(1), &Bytes::new()).bytes;
+        bucket.objects.insert(keys::metadata_copy(0), copy);
+        let object = run(&mut chain, &mut bucket, 0, |_| panic!("the number is taken"));
+        assert!(matches!(object, Some(MetadataObject::Fetched(_, Some(_)))));
     }
 }

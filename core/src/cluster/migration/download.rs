@@ -7,16 +7,18 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::batch::StoredBatch;
-use crate::cluster::chain::envelope;
+use crate::cluster::logs::assembly::AssembledLog;
 use crate::cluster::logs::image::BucketLogImage;
 use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
 use crate::cluster::metadata::brokers_and_leaders::MetadataDelta;
-use crate::cluster::metadata::{bundle, entry};
+use crate::cluster::metadata::entry;
+use crate::cluster::metadata::lookup::VerifiedObject;
+use crate::cluster::metadata::scan::MetadataScan;
 use crate::cluster::{BucketOp, BucketOutcome, Leadership, NodeId, keys};
+use crate::damage::Damage;
 use crate::metadata::import::KafkaMetadata;
 use crate::metadata::records::MetadataRecord;
-use crate::time::Timestamp;
 use crate::types::{Offset, PartitionId, TopicPartition};
 
 /// The reason why the logs of a bucket cannot be downloaded.
@@ -44,6 +46,10 @@ pub enum BucketDownloadError {
 
 fn unreadable<E: ToString>(key: &str) -> impl Fn(E) -> BucketDownloadError {
     move |reason| BucketDownloadError::Unreadable { key: key.into(), reason: reason.to_string() }
+}
+
+fn damaged(damage: &Damage) -> BucketDownloadError {
+    unreadable(&damage.file)(alloc::format!("the object {}", damage.problem))
 }
 
 /// A log in a bucket.
@@ -95,21 +101,16 @@ impl BucketDownload {
             );
         }
         let all = state.partitions().iter();
-        let mut takeover = Takeover::new(
+        let takeover = Takeover::new(
             all.map(|(id, it)| (Leadership::new(*id, it.epoch), it.previous_spans.clone()))
                 .collect(),
         );
-        // The clock never advances, so nothing is retried. No newer checkpoint can appear.
-        let now = Timestamp::default();
-        while let Some((kind, op)) = takeover.poll_op(now) {
-            let key = String::from(op.key());
-            takeover.on_result(now, kind, perform(op)?).map_err(unreadable(&key))?;
-            if takeover.next_timeout() > Some(now) {
-                return Err(unreadable(&key)("the object does not exist").into());
-            }
+        let logs = takeover.run(perform)?.logs;
+        if let Some(damage) = logs.values().find_map(|log| log.damage.first()) {
+            return Err(damaged(damage).into());
         }
-        let logs = takeover.take_complete().into_iter().map(
-            |(Leadership { partition: id, .. }, image)| {
+        let logs = logs.into_iter().map(
+            |(Leadership { partition: id, .. }, AssembledLog { image, .. })| {
                 let name = state.topic(id.topic_id).expect("every partition belongs to a topic");
                 let BucketLogImage { log_start, prefix, tail, .. } = image;
                 let pieces = prefix.segments.iter().filter(|segment| segment.end > log_start);
@@ -140,25 +141,19 @@ fn read_metadata<E: From<BucketDownloadError>>(
     perform: &mut impl FnMut(BucketOp) -> Result<BucketOutcome, E>,
 ) -> Result<(ClusterMetadata, KafkaMetadata), E> {
     let (mut state, mut metadata) = (ClusterMetadata::default(), KafkaMetadata::default());
-    let mut get = |key| perform(BucketOp::Get { key }).map(BucketOutcome::into_bytes);
-    loop {
-        let (next, key) = (state.next(), keys::metadata(state.next()));
-        let is_first = next.is_multiple_of(bundle::OBJECTS);
-        let found = if is_first { get(keys::bundle(next / bundle::OBJECTS))? } else { None };
-        let mut objects = found.and_then(|bytes| bundle::decode(&bytes).ok()).unwrap_or_default();
-        if objects.is_empty() {
-            let Some(bytes) = get(key.clone())? else { return Ok((state, metadata)) };
-            let (header, content) = envelope::unpack(&bytes).map_err(unreadable(&key))?;
-            objects.push((header.writer, content));
-        }
-        for (writer, content) in objects {
-            let entries = entry::decode(&content).map_err(unreadable(&key))?;
-            let deltas = state.apply(writer, entries).map_err(unreadable(&key))?;
-            for record in deltas.into_iter().flat_map(records_of) {
-                metadata.apply(&record).map_err(unreadable(&key))?;
-            }
+    let scan = MetadataScan::read(perform)?;
+    if let Some(damage) = scan.lost() {
+        return Err(damaged(damage).into());
+    }
+    for VerifiedObject { writer, content, .. } in scan.objects {
+        let key = keys::metadata(state.next());
+        let entries = entry::decode(&content).map_err(unreadable(&key))?;
+        let deltas = state.apply(writer, entries).map_err(unreadable(&key))?;
+        for record in deltas.into_iter().flat_map(records_of) {
+            metadata.apply(&record).map_err(unreadable(&key))?;
         }
     }
+    Ok((state, metadata))
 }
 
 /// Converts a metadata change into the records that a standalone broker needs.

@@ -70,7 +70,8 @@ impl BucketUpload {
     /// Creates an upload with a unique `nonce`, for logs whose leader epochs are at most `epoch`.
     #[must_use]
     pub fn new(nonce: u128, epoch: i32) -> Self {
-        let incarnation = Incarnation(1 << 62 | u64::try_from(nonce >> 66).unwrap_or(0));
+        let incarnation =
+            Incarnation(Incarnation::SYNTHETIC | u64::try_from(nonce >> 66).unwrap_or(0));
         Self { nonce, incarnation, epoch: epoch.max(0), encoder: CheckpointEncoder::default() }
     }
 

@@ -18,13 +18,15 @@ fn start_incarnation(number: u128) -> TestNode {
     TestNode::in_bucket(1, number << 64, now, |config| config.verdict_journal_bytes = 1 << 20)
 }
 
-/// Runs the broker for five seconds. If `reads` is false, ranged GETs stay pending.
+/// Runs the broker for five seconds. If `reads` is false, reads of segments stay pending.
 fn run(broker: &mut TestNode, bucket: &mut InMemoryBucket, reads: bool) {
     let mut held = Vec::new();
     for _ in 0..500 {
         for output in core::mem::take(&mut broker.cluster_outputs) {
             match output {
-                ClusterOutput::Bucket { op: BucketOp::Read { .. }, .. } if !reads => {
+                ClusterOutput::Bucket { op: BucketOp::Read { ref key, .. }, .. }
+                    if !reads && key.starts_with("segments/") =>
+                {
                     held.push(output);
                 }
                 ClusterOutput::Bucket { ticket, op } => {

@@ -5,6 +5,7 @@
 //! restarted.
 
 mod download;
+pub mod maintenance;
 mod upload;
 
 use std::time::Duration;

@@ -217,11 +217,9 @@ impl BucketClient {
                 read => read,
             },
             BucketOp::Read { key, position, length } => {
-                let range = position..position.saturating_add(length.into());
-                match self.with_timeout(self.store.get_range(&Path::from(key), range)).await {
-                    Ok(bytes) => Ok(BucketOutcome::Bytes(bytes)),
+                match self.read(&Path::from(key), position, length).await {
                     Err(BucketError::Store(Error::NotFound { .. })) => Ok(BucketOutcome::Absent),
-                    Err(trouble) => Err(trouble),
+                    read => read.map(BucketOutcome::Bytes),
                 }
             }
             BucketOp::List { folder: dir } => {
@@ -241,6 +239,26 @@ impl BucketClient {
                     Err(trouble) => Err(trouble),
                 }
             }
+        }
+    }
+
+    /// Reads a range, which may lie beyond the end of a truncated object. Object stores reject such
+    /// a range with an error that differs between providers, so the size is requested separately.
+    async fn read(
+        &self,
+        key: &Path,
+        position: u64,
+        length: u32,
+    ) -> std::result::Result<bytes::Bytes, BucketError> {
+        let range = position..position.saturating_add(length.into());
+        match self.with_timeout(self.store.get_range(key, range)).await {
+            Err(BucketError::Store(error)) if !matches!(error, Error::NotFound { .. }) => {
+                match self.with_timeout(self.store.head(key)).await {
+                    Ok(object) if object.size <= position => Ok(bytes::Bytes::new()),
+                    _ => Err(BucketError::Store(error)),
+                }
+            }
+            read => read,
         }
     }
 
@@ -303,6 +321,22 @@ mod tests {
         ] {
             let done = bucket.perform(op.clone()).await;
             assert_eq!(done.ok().as_ref(), Some(&outcome), "{op:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn read_past_the_end_of_an_object_is_short() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let name = dir.path().display().to_string();
+        let bucket = BucketClient::open(&name, Duration::from_secs(10)).expect("open the bucket");
+        for (key, data) in [("empty", &b""[..]), ("short", b"abc")] {
+            bucket.perform(create(key, data)).await.expect("create the object");
+        }
+        for (key, position, rest) in
+            [("empty", 0, ""), ("short", 1, "bc"), ("short", 3, ""), ("short", 9, "")]
+        {
+            let read = BucketOp::Read { key: key.to_owned(), position, length: 8 };
+            assert_eq!(bucket.perform(read).await.ok(), Some(BucketOutcome::Bytes(rest.into())));
         }
     }
 

@@ -37,8 +37,8 @@ impl fmt::Display for FileFault {
 }
 
 impl FileFault {
-    /// Damages a file. The kind of file is chosen first, so that the many indexes do not crowd out
-    /// the journal.
+    /// Damages a file. The kind of file is chosen first, so that the journal is hit as often as the
+    /// many indexes.
     pub(super) fn inject(disk: &mut SimDisk, choices: &mut impl Choices) -> Option<Self> {
         use FaultKind::{BitFlip, Deletion, MisdirectedSector, Truncation, ZeroedSector};
         let mut pick = |count: usize| choices.below(Label::Damage, count as u32) as usize;

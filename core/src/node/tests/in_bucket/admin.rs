@@ -83,7 +83,11 @@ fn topic_created_concurrently_by_all_brokers_is_created_once() {
         broker.send(4, find_coordinator("a", 1));
     }
     cluster.pass_ms(2_000);
-    assert_eq!(cluster.bucket.with_prefix("metadata").count(), before + 1);
+    assert_eq!(
+        cluster.bucket.with_prefix("metadata").count(),
+        before + 2,
+        "one object and its copy"
+    );
 }
 
 #[test]

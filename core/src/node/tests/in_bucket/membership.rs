@@ -211,7 +211,7 @@ fn startup_reads_few_objects_regardless_of_metadata_history() {
     for number in 0..400 {
         cluster.call(1, 7, create_topics(&format!("t{number}"), 1, &[]));
     }
-    for (node, reads_max) in [(2, 60), (3, 400), (4, 60)] {
+    for (node, reads_max) in [(2, 80), (3, 400), (4, 80)] {
         // A broker that finds a bundle missing writes it.
         cluster.bucket.objects.retain(|key, _| node != 3 || *key != format!("volumes/{:020}", 1));
         cluster.bucket_ops.clear();

@@ -2,7 +2,9 @@
 
 mod admin;
 mod commits;
+mod damage;
 mod logs;
+mod maintenance;
 mod membership;
 mod scale;
 mod test_cluster;

@@ -1,0 +1,149 @@
+//! The bucket operations of a check or a repair, and their errors.
+
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::vec;
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use bytes::Bytes;
+
+use super::PerformOp;
+use crate::batch::{StoredBatch, batches, join};
+use crate::cluster::logs::remote_segment::RemoteSegment;
+use crate::cluster::{BucketOp, BucketOutcome, NodeId, keys};
+use crate::damage::{Damage, Impact, Progress};
+use crate::store::{SegmentPart, SegmentSpan, SegmentWalk};
+use crate::types::{Offset, PartitionId};
+
+/// The reason why a bucket could not be checked or repaired.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum MaintenanceError {
+    /// A bucket operation failed.
+    #[error("{0}")]
+    Bucket(String),
+    /// No cluster has been created in the bucket.
+    #[error("no cluster metadata found in the bucket")]
+    NoCluster,
+    /// A metadata object has a valid checksum but cannot be applied.
+    #[error("failed to apply {key}, which a later release may have written: {reason}")]
+    Unsupported {
+        /// The object key.
+        key: String,
+        /// The cause.
+        reason: String,
+    },
+    /// Brokers are still in the cluster.
+    #[error(
+        "brokers {0:?} have not left the cluster: stop them with SIGTERM; if a broker was killed, \
+         start it and stop it again"
+    )]
+    Running(Vec<NodeId>),
+    /// Another process wrote this object, or changed it, during the repair.
+    #[error("{0} changed during the repair; stop all brokers and run the repair again")]
+    Conflict(String),
+    /// Every pass of a check found other objects missing.
+    #[error("the bucket changes faster than it can be verified; run the check again")]
+    KeepsChanging,
+}
+
+/// The content of a segment object.
+#[derive(Debug, Default)]
+pub(super) struct SegmentContent {
+    /// The valid batches, each with the offsets that it accounts for. These include a gap before
+    /// the batch that compaction has left.
+    pub(super) batches: Vec<(Range<Offset>, StoredBatch)>,
+    pub(super) damage: Vec<Damage>,
+}
+
+impl SegmentContent {
+    /// Finds the valid batches and the damaged ranges of an object.
+    pub(super) fn parse(key: &str, bytes: &Bytes, span: SegmentSpan) -> Self {
+        let (mut content, mut next) = (Self::default(), span.offsets.start);
+        let mut walk = SegmentWalk::new(span);
+        while let Some((position, length)) = walk.next_read(u32::MAX) {
+            let from = usize::try_from(position).unwrap_or(usize::MAX).min(bytes.len());
+            let read = bytes.slice(from..bytes.len().min(from.saturating_add(length as usize)));
+            walk.feed(read, |part| match part {
+                SegmentPart::Batch(batch) => {
+                    let parts: Vec<Bytes> = batch.bytes().cloned().collect();
+                    let stored = batches(join(&parts)).next().and_then(Result::ok);
+                    content.batches.extend(stored.map(|it| (next..batch.end(), it.into())));
+                    next = batch.end();
+                }
+                SegmentPart::Damaged(range) => {
+                    next = range.offsets.end;
+                    let damage = Damage::new(key, range.problem(), Impact::Unreadable);
+                    content.damage.push(damage.at_offsets(range.offsets));
+                }
+            });
+        }
+        content
+    }
+}
+
+/// A bucket, and the progress of reading its segments.
+pub(super) struct BucketAccess<'a, 'b> {
+    perform: &'a mut PerformOp<'b>,
+    on_progress: &'a mut dyn FnMut(Progress),
+    progress: Progress,
+    /// The keys of the segments that have been found intact.
+    pub(super) intact: BTreeSet<String>,
+}
+
+impl<'a, 'b> BucketAccess<'a, 'b> {
+    pub(super) fn new(
+        perform: &'a mut PerformOp<'b>,
+        on_progress: &'a mut dyn FnMut(Progress),
+    ) -> Self {
+        Self { perform, on_progress, progress: Progress::default(), intact: BTreeSet::new() }
+    }
+
+    pub(super) fn perform(&mut self, op: BucketOp) -> Result<BucketOutcome, MaintenanceError> {
+        (self.perform)(op).map_err(MaintenanceError::Bucket)
+    }
+
+    pub(super) fn get(&mut self, key: &str) -> Result<Option<Bytes>, MaintenanceError> {
+        self.perform(BucketOp::Get { key: key.into() }).map(BucketOutcome::into_bytes)
+    }
+
+    pub(super) fn list(&mut self, prefix: &str) -> Result<Vec<String>, MaintenanceError> {
+        self.perform(BucketOp::List { folder: prefix.into() }).map(BucketOutcome::into_keys)
+    }
+
+    /// Creates an object. Fails if the key holds other bytes.
+    pub(super) fn create(&mut self, key: &str, bytes: &Bytes) -> Result<(), MaintenanceError> {
+        let put = BucketOp::Create { key: key.into(), data: vec![bytes.clone()] };
+        if self.perform(put)? == BucketOutcome::Done || self.get(key)?.as_ref() == Some(bytes) {
+            return Ok(());
+        }
+        Err(MaintenanceError::Conflict(key.into()))
+    }
+
+    /// Announces that this many more bytes of segments will be read.
+    pub(super) fn expect_bytes(&mut self, bytes: u64) {
+        self.progress.total_bytes = self.progress.total_bytes.max(self.progress.done_bytes + bytes);
+        (self.on_progress)(self.progress);
+    }
+
+    /// Reads and verifies a segment. Compaction may have left gaps below `holes_end`.
+    pub(super) fn read_segment(
+        &mut self,
+        id: PartitionId,
+        segment: &RemoteSegment,
+        holes_end: Offset,
+    ) -> Result<SegmentContent, MaintenanceError> {
+        let (key, size) = (segment.key(id), segment.bytes);
+        let (path, offsets) = (keys::path(&key, size), segment.base..segment.end);
+        let bytes = self.get(&key)?.unwrap_or_default();
+        let content =
+            SegmentContent::parse(&key, &bytes, SegmentSpan { path, size, offsets, holes_end });
+        if content.damage.is_empty() {
+            self.intact.insert(key);
+        }
+        self.progress.done_bytes += size;
+        self.expect_bytes(0);
+        Ok(content)
+    }
+}

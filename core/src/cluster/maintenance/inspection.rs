@@ -1,0 +1,156 @@
+//! One pass over everything in a bucket that the cluster needs.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::ToString;
+use alloc::vec::Vec;
+
+use super::access::{BucketAccess, MaintenanceError};
+use crate::cluster::chain::evidence;
+use crate::cluster::keys::{self, JournalListing};
+use crate::cluster::logs::assembly::AssembledLog;
+use crate::cluster::logs::takeover::Takeover;
+use crate::cluster::metadata::brokers_and_leaders::{ClusterMetadata, JournalSpan};
+use crate::cluster::metadata::entry::{self, MetadataEntry};
+use crate::cluster::metadata::scan::{MetadataDamage, MetadataScan};
+use crate::cluster::{Incarnation, Leadership, NodeId};
+use crate::damage::{CheckReport, Damage};
+use crate::types::{PartitionId, TopicPartition};
+
+/// The node id and host with which a repair joins the cluster. No broker can advertise that host.
+pub(super) const REPAIR_NODE: NodeId = NodeId::MAX;
+pub(super) const REPAIR_HOST: &str = "verdict repair";
+
+/// The metadata and logs of a bucket, and their damage.
+#[derive(Debug, Default)]
+pub(super) struct Inspection {
+    pub(super) state: ClusterMetadata,
+    pub(super) metadata_damage: Vec<MetadataDamage>,
+    /// Every log at its current epoch. Empty if metadata is lost.
+    pub(super) logs: BTreeMap<Leadership, AssembledLog>,
+    /// The damaged checkpoints and journal objects that no log needs.
+    pub(super) harmless: Vec<Damage>,
+    /// The incarnations of repairs that did not finish.
+    pub(super) interrupted: BTreeSet<Incarnation>,
+}
+
+impl Inspection {
+    pub(super) fn read(bucket: &mut BucketAccess<'_, '_>) -> Result<Self, MaintenanceError> {
+        let scan = MetadataScan::read(&mut |op| bucket.perform(op))?;
+        let mut inspection = Self { metadata_damage: scan.damage.clone(), ..Self::default() };
+        if scan.lost().is_some() {
+            return Ok(inspection);
+        }
+        if scan.objects.is_empty() {
+            return Err(MaintenanceError::NoCluster);
+        }
+        inspection.apply_metadata(&scan)?;
+        let takeover = Takeover::new(inspection.spans(bucket)?);
+        let outcome = takeover.run(|op| bucket.perform(op))?;
+        inspection.logs = outcome.logs;
+        inspection.harmless = outcome.harmless.into_iter().map(|(_, damage)| damage).collect();
+        inspection.verify_segments(bucket)?;
+        Ok(inspection)
+    }
+
+    fn apply_metadata(&mut self, scan: &MetadataScan) -> Result<(), MaintenanceError> {
+        for object in &scan.objects {
+            let number = self.state.next();
+            let unsupported =
+                |reason| MaintenanceError::Unsupported { key: keys::metadata(number), reason };
+            let entries =
+                entry::decode(&object.content).map_err(|it| unsupported(it.to_string()))?;
+            for entry in &entries {
+                match entry {
+                    MetadataEntry::Join { member } if member.host == REPAIR_HOST => {
+                        self.interrupted.insert(Incarnation(number));
+                    }
+                    MetadataEntry::Checkpointed { .. } => {
+                        self.interrupted.remove(&object.writer);
+                    }
+                    _ => {}
+                }
+            }
+            self.state.apply(object.writer, entries).map_err(|it| unsupported(it.to_string()))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the journal spans of every log, including that of its current leader.
+    fn spans(
+        &self,
+        bucket: &mut BucketAccess<'_, '_>,
+    ) -> Result<BTreeMap<Leadership, Vec<JournalSpan>>, MaintenanceError> {
+        let mut ends = BTreeMap::new();
+        for (node, broker) in self.state.members() {
+            ends.insert(*node, (broker.incarnation, journal_end(bucket, broker.incarnation)?));
+        }
+        let spans = self.state.partitions().iter().map(|(id, placement)| {
+            let (epoch, leader) = (placement.epoch, placement.leader.and_then(|it| ends.get(&it)));
+            let own = leader.map(|&(incarnation, end)| JournalSpan { incarnation, epoch, end });
+            let spans = placement.previous_spans.iter().copied().chain(own).collect();
+            (Leadership::new(*id, epoch), spans)
+        });
+        Ok(spans.collect())
+    }
+
+    fn verify_segments(
+        &mut self,
+        bucket: &mut BucketAccess<'_, '_>,
+    ) -> Result<(), MaintenanceError> {
+        let mut unverified = Vec::new();
+        for (leadership, log) in &mut self.logs {
+            log.image.drop_deleted_segments(leadership.partition);
+            let segments = log.image.prefix.segments.iter();
+            let new = segments.filter(|it| !bucket.intact.contains(&it.key(leadership.partition)));
+            unverified.extend(new.map(|segment| (*leadership, *segment)));
+        }
+        bucket.expect_bytes(unverified.iter().map(|(_, segment)| segment.bytes).sum());
+        for (leadership, segment) in unverified {
+            let log = self.logs.get_mut(&leadership).expect("the segment belongs to a log");
+            let holes_end = log.image.prefix.holes_end;
+            log.damage
+                .extend(bucket.read_segment(leadership.partition, &segment, holes_end)?.damage);
+        }
+        Ok(())
+    }
+
+    pub(super) fn name(&self, id: PartitionId) -> TopicPartition {
+        self.state.topic_partition(id).expect("every partition belongs to a topic")
+    }
+
+    pub(super) fn report(&self) -> CheckReport {
+        let mut report = CheckReport::default();
+        report.damage.extend(self.metadata_damage.iter().map(|it| it.damage.clone()));
+        report.damage.extend(self.harmless.iter().cloned());
+        for (leadership, AssembledLog { image, damage, .. }) in &self.logs {
+            let partition = self.name(leadership.partition);
+            report.damage.extend(damage.iter().map(|it| it.clone().in_partition(&partition)));
+            report.partitions += 1;
+            report.verified_bytes += image.tail_bytes();
+            report.verified_bytes += image.prefix.segments.iter().map(|it| it.bytes).sum::<u64>();
+        }
+        report
+    }
+}
+
+/// Returns the first object number of a live incarnation's journal that may be uncommitted.
+fn journal_end(
+    bucket: &mut BucketAccess<'_, '_>,
+    incarnation: Incarnation,
+) -> Result<u64, MaintenanceError> {
+    let listed = bucket.list(&keys::incarnation(incarnation))?;
+    let numbers = keys::journal_numbers(incarnation, &listed);
+    let mut end = JournalListing::parse(incarnation, &listed).end;
+    for &number in numbers.range(end..).rev() {
+        let bytes = bucket.get(&keys::journal(incarnation, number))?;
+        let object = bytes.and_then(|bytes| evidence::unpack_journal(&bytes, number).ok());
+        end = end.max(evidence::written_below(number, object.as_ref().map(|(header, _)| *header)));
+        if object.is_some() {
+            break;
+        }
+    }
+    while numbers.contains(&end) {
+        end += 1;
+    }
+    Ok(end)
+}

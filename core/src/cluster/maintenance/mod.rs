@@ -1,0 +1,72 @@
+//! `verdict check` and `verdict repair` for a bucket.
+//!
+//! Both perform one bucket operation at a time through a callback, which must retry an operation
+//! until its outcome is known.
+
+mod access;
+mod inspection;
+mod pieces;
+mod rebuild;
+mod repair;
+mod transactions;
+
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+
+use self::access::BucketAccess;
+pub use self::access::MaintenanceError;
+use self::inspection::Inspection;
+use self::repair::RepairPlan;
+use super::{BucketOp, BucketOutcome};
+use crate::damage::{CheckReport, Damage, Progress, RepairReport};
+
+/// The maximum number of times that a check reads a bucket that keeps changing.
+const PASSES_MAX: usize = 8;
+
+/// Performs a bucket operation, or returns the reason why it failed.
+pub type PerformOp<'a> = dyn FnMut(BucketOp) -> Result<BucketOutcome, String> + 'a;
+
+/// Verifies the metadata, and every checkpoint, journal object and segment that a log needs.
+/// Changes nothing.
+///
+/// Brokers may be running. They delete an object only after nothing references it, so damage is
+/// reported only if a second pass still finds a reference to the object.
+///
+/// # Errors
+/// Fails if the bucket cannot be read or holds no cluster. Damage is not an error.
+pub fn check(
+    perform: &mut PerformOp<'_>,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<CheckReport, MaintenanceError> {
+    let mut bucket = BucketAccess::new(perform, progress);
+    let mut suspected = BTreeSet::new();
+    for _ in 0..PASSES_MAX {
+        let report = Inspection::read(&mut bucket)?.report();
+        let key = |damage: &Damage| (damage.file.clone(), damage.partition.clone());
+        let found: BTreeSet<_> = report.damage.iter().map(key).collect();
+        if found.is_subset(&suspected) {
+            return Ok(report);
+        }
+        suspected = found;
+    }
+    Err(MaintenanceError::KeepsChanging)
+}
+
+/// Plans the repair of all damage that [`check`] finds, and performs it if `apply` is set.
+///
+/// # Errors
+/// Fails if the bucket cannot be read or written, or if brokers have not left the cluster. An
+/// interrupted repair can be run again.
+pub fn repair(
+    perform: &mut PerformOp<'_>,
+    apply: bool,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<RepairReport, MaintenanceError> {
+    let mut bucket = BucketAccess::new(perform, progress);
+    let inspection = Inspection::read(&mut bucket)?;
+    let plan = RepairPlan::new(&mut bucket, inspection)?;
+    if apply {
+        plan.apply(&mut bucket)?;
+    }
+    Ok(plan.report)
+}

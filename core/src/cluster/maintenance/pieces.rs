@@ -1,0 +1,142 @@
+//! Collects what remains of a damaged log: its tail, its segments, and segments that no readable
+//! checkpoint references.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+use core::ops::Range;
+
+use super::access::{BucketAccess, MaintenanceError, SegmentContent};
+use crate::batch::StoredBatch;
+use crate::cluster::keys::{self, SegmentName};
+use crate::cluster::logs::assembly::AssembledLog;
+use crate::cluster::logs::remote_segment::{RemoteSegment, RemoteSegmentBuilder};
+use crate::cluster::{Incarnation, Leadership};
+use crate::store::SegmentSpan;
+use crate::types::{Offset, PartitionId};
+
+/// The bit that marks the object number of a segment written by a repair. The other bits are the
+/// incarnation of the repair.
+pub(super) const REPAIR_NUMBER: u64 = 1 << 61;
+
+/// A readable part of a log.
+#[derive(Clone, Debug)]
+pub(super) enum Piece {
+    /// An intact segment, which can stay in place.
+    Segment(RemoteSegment),
+    Batch(StoredBatch),
+}
+
+impl Piece {
+    pub(super) const fn end(&self) -> Offset {
+        match self {
+            Self::Segment(segment) => segment.end,
+            Self::Batch(batch) => batch.last_offset() + 1,
+        }
+    }
+}
+
+/// The readable parts of a log. The offsets between them are lost.
+#[derive(Debug, Default)]
+pub(super) struct LogPieces {
+    /// The pieces by their first offset. They do not overlap.
+    pub(super) by_start: BTreeMap<Offset, Piece>,
+    /// The unreferenced objects that were considered.
+    pub(super) unreferenced: Vec<String>,
+}
+
+impl LogPieces {
+    /// Collects the pieces of a log. Segments of the `interrupted` repairs are ignored, because
+    /// their filler batches would hide a loss.
+    pub(super) fn collect(
+        bucket: &mut BucketAccess<'_, '_>,
+        id: PartitionId,
+        log: &AssembledLog,
+        interrupted: &BTreeSet<Incarnation>,
+    ) -> Result<Self, MaintenanceError> {
+        let (mut pieces, prefix) = (Self::default(), &log.image.prefix);
+        for batch in &log.image.tail {
+            pieces.add_batch(batch.base_offset(), batch.clone());
+        }
+        let mut damaged_epoch = None;
+        for segment in &prefix.segments {
+            if bucket.intact.contains(&segment.key(id)) && pieces.is_free(segment.base..segment.end)
+            {
+                pieces.by_start.insert(segment.base, Piece::Segment(*segment));
+                continue;
+            }
+            damaged_epoch = damaged_epoch.max(Some(segment.epoch));
+            for (offsets, batch) in bucket.read_segment(id, segment, prefix.holes_end)?.batches {
+                pieces.add_batch(offsets.start, batch);
+            }
+        }
+        // An unreferenced segment can end in batches that were never committed, and whose offsets
+        // a later leader assigned again. It is used only where that is impossible, or where the
+        // checkpoint that may have referenced it is lost.
+        let (min_epoch, end) = match damaged_epoch {
+            _ if log.is_checkpoint_lost => (0, Offset::MAX),
+            Some(epoch) => (epoch, prefix.end),
+            None => return Ok(pieces),
+        };
+        let referenced: BTreeSet<String> = log.image.object_keys(id).collect();
+        let listed = bucket.list(&keys::log(id))?;
+        let unreferenced = listed.iter().filter(|key| !referenced.contains(*key));
+        let mut names: Vec<_> = unreferenced.filter_map(|key| SegmentName::parse(key)).collect();
+        names.retain(|name| {
+            name.epoch >= min_epoch
+                && !interrupted.contains(&Incarnation(name.number ^ REPAIR_NUMBER))
+        });
+        names.sort_by_key(|name| Reverse((name.epoch, name.number)));
+        for name in names {
+            pieces.add_unreferenced(bucket, id, name, end)?;
+        }
+        Ok(pieces)
+    }
+
+    fn add_unreferenced(
+        &mut self,
+        bucket: &mut BucketAccess<'_, '_>,
+        id: PartitionId,
+        name: SegmentName,
+        end: Offset,
+    ) -> Result<(), MaintenanceError> {
+        let SegmentName { base, epoch, number } = name;
+        let key = keys::segment(id, base, epoch, number);
+        let Some(bytes) = bucket.get(&key)? else { return Ok(()) };
+        let size = bytes.len() as u64;
+        let (path, offsets) = (keys::path(&key, size), base..end);
+        let span = SegmentSpan { path, size, offsets, holes_end: Offset::MAX };
+        let batches = SegmentContent::parse(&key, &bytes, span).batches;
+        self.unreferenced.push(key);
+        let mut builder = RemoteSegmentBuilder::new(Leadership::new(id, epoch), number, base);
+        batches.iter().for_each(|(_, batch)| builder.add(batch));
+        match builder.roll() {
+            Some((segment, _)) if segment.bytes == size && self.is_free(base..segment.end) => {
+                self.by_start.insert(base, Piece::Segment(segment));
+            }
+            _ => batches.into_iter().for_each(|(offsets, it)| self.add_batch(offsets.start, it)),
+        }
+        Ok(())
+    }
+
+    fn is_free(&self, offsets: Range<Offset>) -> bool {
+        let last = self.by_start.range(..offsets.end).next_back();
+        last.is_none_or(|(_, piece)| piece.end() <= offsets.start)
+    }
+
+    /// Adds a batch that accounts for the offsets from `start` on, unless another piece has them.
+    pub(super) fn add_batch(&mut self, start: Offset, batch: StoredBatch) {
+        let end = batch.last_offset() + 1;
+        if let Some(start) =
+            [start, batch.base_offset()].into_iter().find(|at| self.is_free(*at..end))
+        {
+            self.by_start.insert(start, Piece::Batch(batch));
+        }
+    }
+
+    /// Returns the offset after the last piece.
+    pub(super) fn end(&self) -> Offset {
+        self.by_start.values().next_back().map_or(0, Piece::end)
+    }
+}

@@ -1,0 +1,228 @@
+//! Plans and applies a repair.
+//!
+//! Damaged metadata objects are replaced from their copies. To repair logs, the repair acts as a
+//! broker: it joins the cluster and thereby leads every partition, writes one checkpoint of all
+//! logs, and leaves. Every step leaves a bucket that brokers of any release can use, and the
+//! conditional PUTs of the metadata detect a broker that starts in the meantime. Brokers later
+//! delete the objects that the checkpoint has replaced.
+
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::access::{BucketAccess, MaintenanceError};
+use super::inspection::{Inspection, REPAIR_HOST, REPAIR_NODE};
+use super::pieces::{LogPieces, REPAIR_NUMBER};
+use super::rebuild::LogRebuilder;
+use super::transactions::open_transactions;
+use crate::batch::{StoredBatch, join};
+use crate::cluster::chain::envelope::{self, BucketObjectKind, ObjectHeader};
+use crate::cluster::logs::assembly::AssembledLog;
+use crate::cluster::logs::checkpoint_format::CheckpointEncoder;
+use crate::cluster::logs::image::BucketLogImage;
+use crate::cluster::metadata::entry::{self, MetadataEntry};
+use crate::cluster::metadata::scan::{MetadataDamage, repack};
+use crate::cluster::{BrokerRegistration, BucketOp, Incarnation, Leadership, keys};
+use crate::damage::{AffectedTransaction, RepairReport};
+use crate::types::TRANSACTION_STATE_TOPIC;
+
+/// A change to the bucket.
+#[derive(Clone, Debug)]
+enum RepairStep {
+    Create(String, Bytes),
+    Delete(String),
+    /// Seals the journal of a repair, unless a broker has already done so.
+    Seal(Incarnation),
+}
+
+/// The changes of a repair, in the order in which they are applied.
+#[derive(Debug, Default)]
+pub(super) struct RepairPlan {
+    pub(super) report: RepairReport,
+    /// The objects that are copied to the quarantine before any other change.
+    quarantined: BTreeSet<String>,
+    steps: Vec<RepairStep>,
+}
+
+impl RepairPlan {
+    pub(super) fn new(
+        bucket: &mut BucketAccess<'_, '_>,
+        inspection: Inspection,
+    ) -> Result<Self, MaintenanceError> {
+        let mut plan = Self::default();
+        plan.report.damage = inspection.report().damage;
+        let lost = inspection.metadata_damage.iter().filter(|it| it.replacement.is_none());
+        plan.report.unrepairable = lost.map(|it| it.damage.clone()).collect();
+        if !plan.report.unrepairable.is_empty() {
+            return Ok(plan);
+        }
+        let members = inspection.state.members();
+        let brokers = members.iter().filter(|(_, it)| it.registration.host != REPAIR_HOST);
+        let brokers: Vec<_> = brokers.map(|(node, _)| *node).collect();
+        if !brokers.is_empty() {
+            return Err(MaintenanceError::Running(brokers));
+        }
+        for damage in plan.report.damage.clone() {
+            plan.quarantine(bucket, damage.file)?;
+        }
+        for MetadataDamage { damage, replacement } in inspection.metadata_damage.clone() {
+            plan.report.actions.push(format!("restore {} from another copy", damage.file));
+            plan.steps.push(RepairStep::Delete(damage.file.clone()));
+            plan.steps.extend(replacement.map(|bytes| RepairStep::Create(damage.file, bytes)));
+        }
+        let has_damaged_log = inspection.logs.values().any(|log| !log.damage.is_empty());
+        if has_damaged_log || !inspection.harmless.is_empty() || !members.is_empty() {
+            plan.rewrite_logs(bucket, &inspection)?;
+        }
+        Ok(plan)
+    }
+
+    fn quarantine(
+        &mut self,
+        bucket: &mut BucketAccess<'_, '_>,
+        key: String,
+    ) -> Result<(), MaintenanceError> {
+        // The report of a missing checkpoint names only its prefix.
+        if !key.ends_with('/')
+            && !self.quarantined.contains(&key)
+            && bucket.perform(BucketOp::look_for(key.clone()))?.into_bytes().is_some()
+        {
+            self.report.actions.push(format!("copy {key} to {}/", keys::QUARANTINE));
+            self.quarantined.insert(key);
+        }
+        Ok(())
+    }
+
+    fn rewrite_logs(
+        &mut self,
+        bucket: &mut BucketAccess<'_, '_>,
+        inspection: &Inspection,
+    ) -> Result<(), MaintenanceError> {
+        let incarnation = Incarnation(inspection.state.next());
+        let mut entries = Vec::new();
+        if let Some(interrupted) = inspection.state.members().get(&REPAIR_NODE) {
+            self.steps.push(RepairStep::Seal(interrupted.incarnation));
+            entries.push(MetadataEntry::End { incarnation: interrupted.incarnation, end: 0 });
+        }
+        let (host, listeners) = (REPAIR_HOST.into(), String::new());
+        let member = BrokerRegistration { id: REPAIR_NODE, host, port: 0, listeners };
+        entries.push(MetadataEntry::Join { member });
+        self.append_metadata(incarnation.0, Incarnation(0), &entries);
+        let (mut encoder, mut open) = (CheckpointEncoder::default(), Vec::new());
+        for (current, log) in &inspection.logs {
+            let leadership = Leadership::new(current.partition, current.epoch.saturating_add(1));
+            let image = if log.damage.is_empty() {
+                log.image.clone()
+            } else {
+                self.rebuild_log(bucket, inspection, leadership, log)?
+            };
+            encoder.put(leadership, image.log_start, &image.prefix, &image.tail);
+            open.extend(unfinished_transactions(inspection, leadership, &image));
+        }
+        // The coordinator may have lost the outcome of these, or their very existence.
+        if self.report.lost.iter().any(|it| it.partition.topic.as_str() == TRANSACTION_STATE_TOPIC)
+        {
+            self.report.transactions.extend(open);
+        }
+        let key = keys::checkpoint(incarnation, 0);
+        self.report.actions.push(format!("write {key}, which replaces all journals"));
+        let header =
+            ObjectHeader { kind: BucketObjectKind::Checkpoint, writer: incarnation, nonce: 0 };
+        self.steps.push(RepairStep::Create(key, join(&envelope::pack(header, encoder.finish()))));
+        self.steps.push(RepairStep::Seal(incarnation));
+        let through = incarnation.0 + 1;
+        let entries =
+            [MetadataEntry::Checkpointed { through }, MetadataEntry::End { incarnation, end: 0 }];
+        self.append_metadata(through, incarnation, &entries);
+        Ok(())
+    }
+
+    fn append_metadata(&mut self, number: u64, writer: Incarnation, entries: &[MetadataEntry]) {
+        let bytes = repack(number, writer, &entry::encode(entries)).bytes;
+        self.steps.push(RepairStep::Create(keys::metadata(number), bytes.clone()));
+        self.steps.push(RepairStep::Create(keys::metadata_copy(number), bytes));
+    }
+
+    fn rebuild_log(
+        &mut self,
+        bucket: &mut BucketAccess<'_, '_>,
+        inspection: &Inspection,
+        leadership: Leadership,
+        log: &AssembledLog,
+    ) -> Result<BucketLogImage, MaintenanceError> {
+        let Leadership { partition: id, epoch } = leadership;
+        let (partition, number) = (inspection.name(id), REPAIR_NUMBER | inspection.state.next());
+        let pieces = LogPieces::collect(bucket, id, log, &inspection.interrupted)?;
+        let before: Vec<_> = log.image.object_keys(id).chain(pieces.unreferenced.clone()).collect();
+        let rebuilt = LogRebuilder::new(id, partition.clone(), log)
+            .run(bucket, log, pieces, epoch, number)?;
+        let kept: BTreeSet<String> = rebuilt.image.object_keys(id).collect();
+        for key in before.into_iter().filter(|key| !kept.contains(key)) {
+            self.quarantine(bucket, key)?;
+        }
+        if !rebuilt.removed.is_empty() {
+            let parts: Vec<_> = rebuilt.removed.iter().flat_map(StoredBatch::parts).collect();
+            let bytes = join(&parts);
+            let key = keys::quarantined(&format!("{}/removed", keys::log(id)), &bytes);
+            self.report.actions.push(format!(
+                "move the batches of {partition} whose transaction has an unknown outcome to {key}"
+            ));
+            self.steps.push(RepairStep::Create(key, bytes));
+        }
+        for put in rebuilt.puts {
+            if let BucketOp::Create { key, data } = put {
+                self.steps.push(RepairStep::Create(key, join(&data)));
+            }
+        }
+        let (start, end) = (rebuilt.image.log_start, rebuilt.image.end());
+        self.report.actions.push(format!(
+            "rebuild {partition} with log start offset {start} and log end offset {end}"
+        ));
+        self.report.lost.extend(rebuilt.lost);
+        self.report.transactions.extend(rebuilt.transactions);
+        Ok(rebuilt.image)
+    }
+
+    pub(super) fn apply(&self, bucket: &mut BucketAccess<'_, '_>) -> Result<(), MaintenanceError> {
+        for key in &self.quarantined {
+            let bytes = bucket.get(key)?.ok_or_else(|| MaintenanceError::Conflict(key.clone()))?;
+            bucket.create(&keys::quarantined(key, &bytes), &bytes)?;
+        }
+        for step in &self.steps {
+            match step {
+                RepairStep::Create(key, bytes) => bucket.create(key, bytes)?,
+                RepairStep::Delete(key) => {
+                    bucket.perform(BucketOp::Delete { key: key.clone() })?;
+                }
+                &RepairStep::Seal(writer) => {
+                    let key = keys::journal(writer, 0);
+                    let header = ObjectHeader { kind: BucketObjectKind::Seal, writer, nonce: 0 };
+                    if bucket.get(&key)?.is_none() {
+                        bucket.create(&key, &join(&envelope::pack(header, Vec::new())))?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the transactions that are open at the end of a log.
+fn unfinished_transactions(
+    inspection: &Inspection,
+    leadership: Leadership,
+    image: &BucketLogImage,
+) -> impl Iterator<Item = AffectedTransaction> + use<> {
+    let (id, prefix, end) = (leadership.partition, &image.prefix, image.end());
+    let state = prefix.log_state.after(id, image.log_start, prefix.end, &image.tail, 0, i64::MAX);
+    let partition = inspection.name(id);
+    open_transactions(&state).into_iter().map(move |open| AffectedTransaction {
+        partition: partition.clone(),
+        producer_id: open.producer_id,
+        offsets: open.first_offset..end,
+        is_visible: false,
+    })
+}

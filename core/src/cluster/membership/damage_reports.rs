@@ -1,0 +1,78 @@
+//! Reports the damage that takeovers find.
+//!
+//! A broker with outdated metadata can find objects missing that were deleted on purpose. A report
+//! therefore waits until the metadata has been read to its end, and is dropped if the partition no
+//! longer belongs to this broker.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use super::Membership;
+use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
+use crate::cluster::{Leadership, MembershipEvent, NodeId, keys};
+use crate::damage::{Damage, Impact};
+use crate::time::Timestamp;
+use crate::types::TopicPartition;
+
+/// The reports that are waiting for current metadata, and the partitions that are reported offline.
+#[derive(Clone, Debug, Default)]
+pub(super) struct DamageReports {
+    pending: Vec<(Leadership, Damage)>,
+    /// The time at which the newest pending damage was found.
+    found_at: Timestamp,
+    offline: BTreeMap<Leadership, TopicPartition>,
+}
+
+impl Membership {
+    /// Collects new damage from the takeovers, and passes confirmed and resolved damage on.
+    pub(super) fn report_damage(&mut self, now: Timestamp) {
+        let reports = &mut self.damage_reports;
+        let known = reports.pending.len();
+        for takeover in self.takeovers.values_mut() {
+            reports.pending.extend(takeover.take_harmless());
+            for (leadership, log) in takeover.take_damaged() {
+                reports.pending.extend(log.damage.into_iter().map(|damage| (leadership, damage)));
+            }
+        }
+        if reports.pending.len() > known {
+            reports.found_at = now;
+            self.metadata.poll_now();
+        }
+        let is_damaged = |leadership| self.takeovers.values().any(|it| it.is_damaged(leadership));
+        let resolved = reports.offline.extract_if(.., |leadership, _| !is_damaged(*leadership));
+        let mut events: Vec<_> =
+            resolved.map(|(_, partition)| MembershipEvent::NoLongerOffline(partition)).collect();
+        if self.metadata.read_to_end_at() >= reports.found_at {
+            for (leadership, damage) in reports.pending.drain(..) {
+                let partition = self.state.topic_partition(leadership.partition);
+                match partition.filter(|_| self.state.is_current(leadership)) {
+                    Some(_) if damage.impact == Impact::Recovered => {
+                        if !is_shared(&self.state, self.config.member.id, &damage) {
+                            events.push(MembershipEvent::Damage(damage));
+                            continue;
+                        }
+                        tracing::warn!(
+                            object = damage.file,
+                            problem = damage.problem,
+                            "the partitions of this broker do not need a damaged object, but \
+                             those of other brokers may; run `verdict check`"
+                        );
+                    }
+                    Some(partition) if is_damaged(leadership) => {
+                        events.push(MembershipEvent::Damage(damage.in_partition(&partition)));
+                        reports.offline.insert(leadership, partition);
+                    }
+                    _ => {}
+                }
+            }
+        }
+        events.into_iter().for_each(|event| self.notify_broker(event));
+    }
+}
+
+/// Returns whether a partition of another broker depends on the journal with a damaged object.
+fn is_shared(state: &ClusterMetadata, own: NodeId, damage: &Damage) -> bool {
+    let incarnation = keys::incarnation_of(&damage.file);
+    let others = state.partitions().values().filter(|placement| placement.leader != Some(own));
+    others.flat_map(|it| &it.previous_spans).any(|span| Some(span.incarnation) == incarnation)
+}

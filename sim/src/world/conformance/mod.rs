@@ -10,6 +10,7 @@
 //!
 //! The checks of the [`storage_model`] engine and of [`imports`] do not need a broker.
 
+mod bucket_damage;
 mod classic_group;
 mod classic_rebalances;
 mod consumer_churn;
@@ -85,12 +86,13 @@ type ComponentCheck = fn(&mut Env) -> CheckResult;
 const FIRST_COMPONENT_CHECK: u32 = 1_000;
 
 /// All component checks, with their weights for random selection.
-const COMPONENT_CHECKS: [(&str, ComponentCheck, usize); 5] = [
+const COMPONENT_CHECKS: [(&str, ComponentCheck, usize); 6] = [
     ("storage model without faults", storage_model::without_faults, 5),
     ("storage model with faults", storage_model::with_faults, 3),
     ("storage recovery without checkpoints", storage_model::without_checkpoints, 3),
     ("storage recovery with lost journal frames", storage_model::lost_frames, 1),
     ("import of an Apache Kafka log", imports::import_log, 4),
+    ("damage in a bucket", bucket_damage::damage_one_object, 1),
 ];
 
 /// The broker's configuration during checks: low limits, and expiration times of up to a day.

@@ -418,6 +418,8 @@ marks! {
     MarkerFencedByCoordinatorEpoch = "cluster.markers.coordinator_fenced",
     /// A broker joined the cluster.
     MemberJoined = "cluster.broker.joined" | "cluster.member.joined",
+    /// A broker paused its journal for a backup.
+    JournalPaused = "cluster.journal.paused",
     /// A broker found that its journal was sealed.
     MemberSealed = "cluster.broker.sealed" | "cluster.member.sealed",
     /// A broker wrote to its journal before another broker could seal it.

@@ -87,6 +87,8 @@ pub(crate) struct BucketJournal {
     put_latency_us: u64,
     /// Whether the broker has closed turns that it has yet to add.
     pub(crate) expects_more: bool,
+    /// Until this time, an object is started only if the lease needs it.
+    pub(crate) paused_until: Timestamp,
     sealed_at: Option<u64>,
 }
 
@@ -106,6 +108,7 @@ impl BucketJournal {
             last_commit_at: now,
             put_latency_us: 0,
             expects_more: false,
+            paused_until: Timestamp::default(),
             sealed_at: None,
         }
     }
@@ -243,10 +246,13 @@ impl BucketJournal {
         if in_flight >= IN_FLIGHT_MAX || self.uncommitted.len() >= UNCOMMITTED_MAX {
             return None;
         }
-        if self.needs_lease_renewal || self.open.bytes >= OBJECT_BYTES {
+        if self.needs_lease_renewal {
             return Some(Timestamp::default());
         }
         let heartbeat_at = self.last_put_at.after_ms(heartbeat_ms);
+        if self.open.bytes >= OBJECT_BYTES {
+            return Some(self.paused_until.min(heartbeat_at));
+        }
         if self.open.turns.is_empty() {
             return Some(heartbeat_at);
         }
@@ -260,6 +266,7 @@ impl BucketJournal {
             self.last_put_at
                 .after_ms(spacing_ms.max(self.linger_ms))
                 .max(batched_at)
+                .max(self.paused_until)
                 .min(heartbeat_at),
         )
     }
@@ -353,6 +360,18 @@ mod tests {
         complete_put(&mut journal, 0);
         add(&mut journal, 10, 1);
         assert_eq!(journal.next_timeout(HEARTBEAT_MS), Some(Timestamp(50_000)));
+    }
+
+    #[test]
+    fn pause_delays_turns_but_not_heartbeats() {
+        let mut journal = journal();
+        assert_eq!(begin(&mut journal, 0), Some(0));
+        journal.paused_until = Timestamp(0).after_ms(HEARTBEAT_MS + 500);
+        add(&mut journal, 1, 1);
+        assert_eq!(begin(&mut journal, 999_000), None);
+        assert_eq!(begin(&mut journal, 1_000_000), Some(1));
+        add(&mut journal, 1_000_001, 2);
+        assert_eq!(journal.next_timeout(HEARTBEAT_MS), Some(journal.paused_until));
     }
 
     #[test]

@@ -83,10 +83,12 @@ impl Membership {
         let outdated = if is_own { Vec::new() } else { self.withdraw_conflicting(&entries) };
         let members: Vec<_> = self.incarnations().collect();
         let is_urgent = is_own && entries.iter().any(MetadataEntry::is_urgent);
+        let pause_ms = super::pause::requested_pause_ms(&entries);
         let deltas = match self.state.apply(writer, entries) {
             Ok(deltas) => deltas,
             Err(other) => return self.fail_on_bad_metadata(&other.to_string()),
         };
+        self.pause_journal(now, pause_ms);
         if is_urgent {
             self.propagate_metadata(now);
         }

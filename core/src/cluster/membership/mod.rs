@@ -26,6 +26,7 @@ mod metadata_prefetch;
 mod metadata_updates;
 mod op_kind;
 mod ops;
+mod pause;
 mod reachability;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};

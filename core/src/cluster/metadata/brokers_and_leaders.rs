@@ -179,7 +179,8 @@ impl ClusterMetadata {
         let mut deltas = Vec::new();
         for entry in entries {
             match entry {
-                MetadataEntry::Bootstrap { format: 1..=FORMAT } => {}
+                MetadataEntry::Bootstrap { format: 1..=FORMAT }
+                | MetadataEntry::PauseJournals { .. } => {}
                 MetadataEntry::Bootstrap { format } => return Err(UnsupportedBucketFormat(format)),
                 MetadataEntry::Join { member } => self.join(member, &mut deltas),
                 MetadataEntry::End { incarnation, end } => self.end(incarnation, end, &mut deltas),

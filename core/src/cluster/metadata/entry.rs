@@ -17,6 +17,9 @@ use crate::types::{PartitionId, TopicId};
 /// The format of a new bucket. A bucket created in an older format continues in this one.
 pub(crate) const FORMAT: i16 = 2;
 
+/// A node id that no broker has.
+const NO_NODE: NodeId = -1;
+
 /// An entry of the metadata chain. "The writer" is the incarnation that wrote the enclosing object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum MetadataEntry {
@@ -49,6 +52,9 @@ pub(crate) enum MetadataEntry {
     Imported { incarnation: Incarnation, epoch: i32 },
     /// Allocates `count` producer ids to the writer.
     ProducerIds { count: i64 },
+    /// A backup asks all brokers to delay their journal objects for this time. It is encoded as a
+    /// `Load` entry of [`NO_NODE`], which earlier releases ignore.
+    PauseJournals { ms: u32 },
 }
 
 impl MetadataEntry {
@@ -70,7 +76,7 @@ impl MetadataEntry {
             Self::IncarnationCollected { .. } => 8,
             Self::TopicCollected { .. } => 9,
             Self::Isolated { .. } => 10,
-            Self::Load { .. } => 11,
+            Self::Load { .. } | Self::PauseJournals { .. } => 11,
             Self::Imported { .. } => 12,
         }
     }
@@ -117,6 +123,10 @@ impl MetadataEntry {
                 out.put_i32(*node);
                 out.put_i64(*change);
             }
+            Self::PauseJournals { ms } => {
+                out.put_i32(NO_NODE);
+                out.put_i64((*ms).into());
+            }
             Self::TopicCollected { id } => out.put_u128(id.0),
         }
     }
@@ -159,7 +169,10 @@ impl MetadataEntry {
             8 => Self::IncarnationCollected { incarnation: Incarnation(u64(reader)?) },
             9 => Self::TopicCollected { id: TopicId(reader.uuid()?) },
             10 => Self::Isolated { is_isolated: reader.bool()? },
-            11 => Self::Load { node: reader.i32()?, change: reader.i64()? },
+            11 => match (reader.i32()?, reader.i64()?) {
+                (NO_NODE, ms) => Self::PauseJournals { ms: u32::try_from(ms).unwrap_or(0) },
+                (node, change) => Self::Load { node, change },
+            },
             12 => Self::Imported { incarnation: Incarnation(u64(reader)?), epoch: reader.i32()? },
             kind => return Err(RecordDecodeError::UnknownVersion(kind.cast_signed())),
         })

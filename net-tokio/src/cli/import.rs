@@ -26,10 +26,13 @@ pub(super) struct Options {
     /// Create partitions that are in no source directory as empty, instead of leaving them offline
     #[arg(long)]
     allow_missing: bool,
+    /// Succeed although partitions that are in no source directory stay offline
+    #[arg(long, conflicts_with_all = ["bucket", "allow_missing"])]
+    allow_offline: bool,
 }
 
 pub(super) fn run(args: Options) -> Result<(), CliError> {
-    let Options { sources, bucket, data, check, allow_missing } = args;
+    let Options { sources, bucket, data, check, allow_missing, allow_offline } = args;
     let report = match bucket {
         Some(bucket) => download(&bucket, &data)?,
         None => Importer { sources, target: data, allows_missing: allow_missing, check }.run()?,
@@ -40,6 +43,17 @@ pub(super) fn run(args: Options) -> Result<(), CliError> {
         return Err(CliError::new(
             EXIT_FAILURE,
             "check failed: the data directory does not match the source",
+        ));
+    }
+    let offline = report.offline_partitions();
+    if offline > 0 && !allow_offline {
+        return Err(CliError::new(
+            EXIT_FAILURE,
+            format_args!(
+                "the import is incomplete: {offline} of the partitions are in no source directory \
+                 and stay offline; remove the data directory and import again with all log \
+                 directories, with --allow-missing to create them empty, or with --allow-offline"
+            ),
         ));
     }
     Ok(())

@@ -98,6 +98,8 @@ pub struct MigrationReport {
     notes: Vec<String>,
     /// Differences that a comparison found.
     differences: Vec<String>,
+    /// The number of partitions that are in no source directory and stay offline.
+    offline_partitions: usize,
 }
 
 impl MigrationReport {
@@ -161,7 +163,8 @@ impl MigrationReport {
                 ));
             }
         }
-        Self { notes, ..Self::default() }
+        let offline_partitions = missing.iter().filter(|missing| missing.is_lost).count();
+        Self { notes, offline_partitions, ..Self::default() }
     }
 
     /// Adds a note for partitions whose last leader is not among the source directories.
@@ -226,6 +229,12 @@ impl MigrationReport {
         let count = self.topics.entry(topic.topic.as_str().to_owned()).or_default();
         *count.matching.get_or_insert(0) += same;
         self.differences.extend(difference.map(|difference| format!("{topic}: {difference}")));
+    }
+
+    /// Returns the number of partitions that are in no source directory and stay offline.
+    #[must_use]
+    pub const fn offline_partitions(&self) -> usize {
+        self.offline_partitions
     }
 
     /// Whether a comparison found a difference.

@@ -34,6 +34,7 @@ extern crate std;
 
 pub mod access;
 pub mod api;
+pub mod backup;
 pub mod batch;
 mod broker;
 pub mod clean;

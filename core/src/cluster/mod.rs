@@ -15,6 +15,7 @@
 //! | [`maintenance`] | the check and the repair of a bucket |
 //! | [`migration`] | migration of a data directory into and out of a bucket |
 
+pub(crate) mod backup;
 mod bucket;
 mod chain;
 pub mod fuzz;

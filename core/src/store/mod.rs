@@ -41,6 +41,7 @@
 //! * Corruption below the checkpoint is reported and never served (as in KAFKA-10614).
 
 mod backpressure;
+pub(crate) mod backup;
 mod checkpoint;
 mod cleaning;
 mod config;

@@ -1,7 +1,8 @@
 //! Moves data between Apache Kafka and Verdict: [`import`] from a stopped broker's log directories,
 //! [`mirror`] from a running cluster, [`export`] back to Kafka's layout, and [`bucket`] between a data
-//! directory and an object store.
+//! directory and an object store. [`backup`] takes and restores backups.
 
+pub mod backup;
 pub mod bucket;
 pub mod export;
 pub mod import;

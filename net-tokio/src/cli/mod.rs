@@ -1,11 +1,14 @@
 //! Command-line parsing and exit codes. Each subcommand has its own module.
 
+mod backup;
 mod bench;
 mod export;
 mod import;
 mod man_pages;
 mod mirror;
+mod progress_bar;
 mod rehearse;
+mod restore;
 mod serve;
 mod systemd;
 mod torture;
@@ -83,6 +86,8 @@ subcommands! {
     Import(import): "Create a data directory from the log directories of a stopped Kafka cluster",
     Mirror(mirror): "Copy a running Kafka cluster into a data directory, preserving offsets and groups",
     Export(export): "Convert a data directory into an Apache Kafka log directory",
+    Backup(backup): "Take a consistent, incremental backup of a running broker or cluster",
+    Restore(restore): "Restore, verify or list backups",
     Rehearse(rehearse): "Run your test repeatedly, injecting a fault at a different point in each run",
     Torture(torture): "Kill a broker repeatedly under transactional load and check the client history",
     Bench(bench): "Benchmark a broker, or compare two brokers",

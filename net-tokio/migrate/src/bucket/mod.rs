@@ -11,6 +11,7 @@ mod upload;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::runtime::Runtime;
 use verdict_core::cluster::migration::BucketDownloadError;
 use verdict_core::cluster::{BucketOp, BucketOutcome};
@@ -27,6 +28,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// each attempt.
 const MAX_ATTEMPTS: u32 = 8;
 const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
+/// The maximum number of concurrent requests.
+const IN_FLIGHT_MAX: usize = 32;
 
 /// An error from uploading to or downloading from a bucket.
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +49,7 @@ pub enum MigrationError {
 }
 
 /// A blocking bucket client that retries failed operations.
-struct RetryingBucket {
+pub(crate) struct RetryingBucket {
     bucket: BucketClient,
     runtime: Runtime,
 }
@@ -56,7 +59,7 @@ struct RetryingBucket {
     reason = "a migration runs before the server starts, so it may block its thread"
 )]
 impl RetryingBucket {
-    fn open(name: &str) -> Result<Self, MigrationError> {
+    pub(crate) fn open(name: &str) -> Result<Self, MigrationError> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| MigrationError::Bucket(error.to_string()))?;
         Ok(Self {
@@ -71,14 +74,27 @@ impl RetryingBucket {
     }
 
     fn perform(&self, op: &BucketOp) -> Result<BucketOutcome, MigrationError> {
+        self.runtime.block_on(self.perform_with_retries(op.clone()))
+    }
+
+    /// Performs operations concurrently and returns their outcomes in order.
+    pub(crate) fn perform_all(
+        &self,
+        ops: Vec<BucketOp>,
+    ) -> Result<Vec<BucketOutcome>, MigrationError> {
+        let requests = stream::iter(ops).map(|op| self.perform_with_retries(op));
+        self.runtime.block_on(requests.buffered(IN_FLIGHT_MAX).try_collect())
+    }
+
+    async fn perform_with_retries(&self, op: BucketOp) -> Result<BucketOutcome, MigrationError> {
         let mut failures = 0;
         loop {
-            match self.runtime.block_on(self.bucket.perform(op.clone())) {
+            match self.bucket.perform(op.clone()).await {
                 Ok(outcome) => return Ok(outcome),
                 Err(trouble) if trouble.is_permanent(op.name()) || failures + 1 == MAX_ATTEMPTS => {
                     return Err(self.error(format_args!("request failed: {trouble}")));
                 }
-                Err(_) => std::thread::sleep(INITIAL_BACKOFF * (1 << failures)),
+                Err(_) => tokio::time::sleep(INITIAL_BACKOFF * (1 << failures)).await,
             }
             failures += 1;
         }

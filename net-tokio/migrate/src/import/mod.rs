@@ -40,7 +40,7 @@ pub(crate) use self::partition_dir::DiskPartitionDir;
 pub use self::report::MigrationReport;
 pub(crate) use self::report::ProgressReporter;
 use self::source::KafkaLogDir;
-pub(crate) use self::target::{TargetDir, ensure_outside};
+pub(crate) use self::target::{TargetDir, ensure_outside, is_inside};
 pub(crate) use self::transfer::{TransferMethod, transfer_file};
 
 /// The parameters of an import.

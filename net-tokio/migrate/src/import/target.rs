@@ -62,6 +62,13 @@ impl TargetDir {
         Self::claim(create_dir(root)?, &import_marker_text(bucket), false)
     }
 
+    /// Creates the destination of a restore, or clears one that an interrupted restore left behind.
+    pub(crate) fn begin_restore(root: &Path, source: &str) -> Result<Self, ImportFailure> {
+        let text =
+            format!("the restore from {source} did not finish: run `verdict restore` again\n");
+        Self::claim(create_dir(root)?, &text, false)
+    }
+
     /// Creates the target directory of a mirror, or resumes an unfinished mirror of the same
     /// cluster.
     pub(crate) fn mirror(root: &Path, cluster_id: &str) -> Result<Self, ImportFailure> {
@@ -163,6 +170,11 @@ impl TargetDir {
             write_synced(&self.root.join(name), &bytes)?;
         }
         sync_file_system(&self.root)?;
+        self.commit()
+    }
+
+    /// Removes the marker file. All other files must be durable.
+    pub(crate) fn commit(self) -> Result<(), ImportFailure> {
         let marker = self.root.join(UNFINISHED_IMPORT);
         fs::remove_file(&marker).map_err(ImportFailure::io(&marker))?;
         sync_dir(&self.root)
@@ -186,7 +198,7 @@ pub(crate) fn ensure_outside(root: &Path, other: &Path) -> Result<(), ImportFail
 }
 
 /// Returns whether `root`, which may not exist yet, is `other` or is inside it.
-fn is_inside(root: &Path, other: &Path) -> Result<bool, ImportFailure> {
+pub(crate) fn is_inside(root: &Path, other: &Path) -> Result<bool, ImportFailure> {
     let other = other.canonicalize().map_err(ImportFailure::io(other))?;
     let absolute_root = std::path::absolute(root).map_err(ImportFailure::io(root))?;
     let known = absolute_root.ancestors().find_map(|ancestor| ancestor.canonicalize().ok());

@@ -1,6 +1,7 @@
 //! Tests of clustered brokers that share only a bucket and inter-broker requests.
 
 mod admin;
+mod backup;
 mod commits;
 mod damage;
 mod logs;

@@ -1,0 +1,165 @@
+//! The callbacks through which backup and restore perform I/O.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::error::BackupError;
+use crate::cluster::{BucketOp, BucketOutcome};
+use crate::damage::Progress;
+use crate::io::{FileError, FileOp, FileOutcome, FilePath, FileResult};
+
+/// The number of times that a conditional PUT is sent if it is rejected although the object does
+/// not exist.
+const PUT_ATTEMPTS: u32 = 8;
+
+/// Performs an operation on a data directory.
+pub type FileIo<'a> = dyn FnMut(FileOp) -> FileResult + 'a;
+
+/// Performs independent operations on a bucket, preferably concurrently, and returns their outcomes
+/// in order. It retries transient failures itself.
+pub type BucketIo<'a> = dyn FnMut(Vec<BucketOp>) -> Result<Vec<BucketOutcome>, String> + 'a;
+
+/// The source of a backup or the destination of a restore.
+pub enum Storage<'a> {
+    /// The data directory of a standalone broker.
+    Directory(&'a mut FileIo<'a>),
+    /// The bucket of a cluster.
+    Bucket(&'a mut BucketIo<'a>),
+}
+
+impl core::fmt::Debug for Storage<'_> {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.write_str(match self {
+            Self::Directory(_) => "Directory",
+            Self::Bucket(_) => "Bucket",
+        })
+    }
+}
+
+/// Receives progress reports and provides the clock.
+pub trait Observer {
+    /// Reports the progress of the current attempt.
+    fn progress(&mut self, progress: Progress);
+
+    /// Returns the time on a monotonic clock.
+    fn now_ms(&mut self) -> u64;
+
+    /// Returns after the given time.
+    fn sleep_ms(&mut self, ms: u64);
+}
+
+pub(crate) fn perform_all(
+    bucket: &mut BucketIo<'_>,
+    ops: impl IntoIterator<Item = BucketOp>,
+) -> Result<Vec<BucketOutcome>, BackupError> {
+    let ops: Vec<_> = ops.into_iter().collect();
+    if ops.is_empty() { Ok(Vec::new()) } else { bucket(ops).map_err(BackupError::Bucket) }
+}
+
+/// Reads whole objects. A missing object yields `None`.
+pub(crate) fn get_all(
+    bucket: &mut BucketIo<'_>,
+    keys: impl IntoIterator<Item = String>,
+) -> Result<Vec<Option<Bytes>>, BackupError> {
+    let outcomes = perform_all(bucket, keys.into_iter().map(|key| BucketOp::Get { key }))?;
+    Ok(outcomes.into_iter().map(BucketOutcome::into_bytes).collect())
+}
+
+pub(crate) fn get(bucket: &mut BucketIo<'_>, key: &str) -> Result<Option<Bytes>, BackupError> {
+    Ok(get_all(bucket, [key.into()])?.pop().flatten())
+}
+
+pub(crate) fn keys_of(outcome: BucketOutcome) -> Vec<String> {
+    if let BucketOutcome::Keys(keys) = outcome { keys } else { Vec::new() }
+}
+
+pub(crate) fn list_keys(
+    bucket: &mut BucketIo<'_>,
+    prefix: &str,
+) -> Result<Vec<String>, BackupError> {
+    let outcomes = perform_all(bucket, [BucketOp::List { folder: prefix.into() }])?;
+    Ok(outcomes.into_iter().flat_map(keys_of).collect())
+}
+
+/// An object to create.
+#[derive(Clone, Debug)]
+pub(crate) struct NewObject {
+    pub(crate) key: String,
+    pub(crate) data: Vec<Bytes>,
+}
+
+/// Creates objects. Returns those whose keys already exist with different contents.
+pub(crate) fn create_all(
+    bucket: &mut BucketIo<'_>,
+    mut objects: Vec<NewObject>,
+) -> Result<Vec<NewObject>, BackupError> {
+    let mut conflicts = Vec::new();
+    for _ in 0..PUT_ATTEMPTS {
+        let puts = objects.iter().cloned();
+        let puts = puts.map(|NewObject { key, data }| BucketOp::Create { key, data });
+        let outcomes = perform_all(bucket, puts)?;
+        let rejected = objects.into_iter().zip(outcomes);
+        let rejected: Vec<_> =
+            rejected.filter(|(_, it)| *it != BucketOutcome::Done).map(|(it, _)| it).collect();
+        let existing = get_all(bucket, rejected.iter().map(|object| object.key.clone()))?;
+        objects = Vec::new();
+        for (object, existing) in rejected.into_iter().zip(existing) {
+            match existing {
+                None => objects.push(object),
+                Some(bytes) if bytes != object.data.concat() => conflicts.push(object),
+                Some(_) => {}
+            }
+        }
+    }
+    match objects.first() {
+        None => Ok(conflicts),
+        Some(NewObject { key, .. }) => Err(BackupError::Bucket(format!(
+            "failed to create {key}: the conditional PUT was rejected, but the object does not exist"
+        ))),
+    }
+}
+
+pub(crate) fn perform_file_op(
+    files: &mut FileIo<'_>,
+    op: FileOp,
+) -> Result<FileOutcome, BackupError> {
+    let path = String::from(op.path());
+    files(op).map_err(|error| BackupError::File { path, error })
+}
+
+/// Reads from a file. Returns `None` if it does not exist.
+pub(crate) fn read_file(
+    files: &mut FileIo<'_>,
+    path: &FilePath,
+    position: u64,
+    length: u64,
+) -> Result<Option<Bytes>, BackupError> {
+    let length = u32::try_from(length).unwrap_or(u32::MAX);
+    match perform_file_op(files, FileOp::Read { path: path.clone(), position, length }) {
+        Ok(FileOutcome::Bytes(bytes)) => Ok(Some(bytes)),
+        Ok(_) | Err(BackupError::File { error: FileError::NotFound, .. }) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Reads a whole file. Returns `None` if it does not exist.
+pub(crate) fn read_whole_file(
+    files: &mut FileIo<'_>,
+    path: &FilePath,
+) -> Result<Option<Bytes>, BackupError> {
+    match perform_file_op(files, FileOp::Length { path: path.clone() })? {
+        FileOutcome::Length(Some(length)) => read_file(files, path, 0, length),
+        _ => Ok(None),
+    }
+}
+
+/// Lists the top level of a data directory.
+pub(crate) fn list_root(files: &mut FileIo<'_>) -> Result<Vec<String>, BackupError> {
+    match perform_file_op(files, FileOp::List { folder: FilePath::from("") })? {
+        FileOutcome::Names(names) => Ok(names),
+        _ => Ok(Vec::new()),
+    }
+}

@@ -1,0 +1,184 @@
+//! Restores or verifies a backup. Each piece is read once, and each chunk is checked against its
+//! digest before it is written.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::catalog::read_manifest;
+use super::error::BackupError;
+use super::io::{
+    BucketIo, FileIo, NewObject, Observer, Storage, create_all, get, get_all, list_keys,
+    perform_all, perform_file_op,
+};
+use super::manifest::{Chunk, Manifest, Piece, StorageKind, digest, total_bytes};
+use crate::cluster::BucketOp;
+use crate::cluster::backup::starts_metadata;
+use crate::cluster::migration::founding_key;
+use crate::damage::Progress;
+use crate::io::{FileOp, FilePath, IoQueue};
+
+/// The number of pieces that are downloaded together.
+const DOWNLOADS_MAX: usize = 4;
+
+/// Verified bytes of a file.
+struct FilePart<'a> {
+    path: &'a str,
+    position: u64,
+    bytes: Bytes,
+}
+
+/// Reads a whole backup and checks every digest.
+///
+/// # Errors
+/// Fails at the first piece that is corrupt or missing.
+pub fn verify(
+    backups: &mut BucketIo<'_>,
+    number: u64,
+    observer: &mut dyn Observer,
+) -> Result<(), BackupError> {
+    let manifest = read_manifest(backups, number)?;
+    read_parts(backups, &manifest, observer, |_| Ok(()))
+}
+
+/// Restores a backup.
+///
+/// A directory must be empty, and the caller must keep brokers from starting on it until the call
+/// has succeeded. A bucket must be empty or hold an interrupted restore of the same backup; no
+/// broker starts on it until the restore is complete.
+///
+/// # Errors
+/// Fails if the backup is damaged, the destination is unsuitable or an operation fails.
+pub fn restore(
+    backups: &mut BucketIo<'_>,
+    number: u64,
+    destination: Storage<'_>,
+    observer: &mut dyn Observer,
+) -> Result<(), BackupError> {
+    let manifest = read_manifest(backups, number)?;
+    match (manifest.kind, destination) {
+        (StorageKind::Directory, Storage::Directory(files)) => {
+            restore_directory(backups, &manifest, files, observer)
+        }
+        (StorageKind::Bucket, Storage::Bucket(bucket)) => {
+            restore_bucket(backups, &manifest, bucket, observer)
+        }
+        (kind, _) => Err(BackupError::WrongKind(kind)),
+    }
+}
+
+fn restore_directory(
+    backups: &mut BucketIo<'_>,
+    manifest: &Manifest,
+    files: &mut FileIo<'_>,
+    observer: &mut dyn Observer,
+) -> Result<(), BackupError> {
+    let paths: Vec<FilePath> =
+        manifest.files.iter().map(|file| file.path.as_str().into()).collect();
+    let dirs: BTreeSet<FilePath> = paths.iter().map(|path| path.parent().into()).collect();
+    for dir in &dirs {
+        perform_file_op(files, FileOp::CreateFolder { folder: dir.clone() })?;
+    }
+    let mut write = |FilePart { path, position, bytes }: FilePart<'_>| {
+        let (path, data) = (path.into(), Vec::from([bytes]));
+        let op = FileOp::Write { path, position, data, sync: false, lane: IoQueue::Data };
+        perform_file_op(files, op).map(drop)
+    };
+    for file in manifest.files.iter().filter(|file| file.chunks.is_empty()) {
+        write(FilePart { path: &file.path, position: 0, bytes: Bytes::new() })?;
+    }
+    read_parts(backups, manifest, observer, |parts| parts.into_iter().try_for_each(&mut write))?;
+    let sync = FileOp::SyncAll { files: paths, folders: dirs.into_iter().collect() };
+    perform_file_op(files, sync).map(drop)
+}
+
+/// Until everything else is restored, the first metadata object is a placeholder that brokers
+/// reject. Without it, a broker would create a new cluster in the bucket.
+fn restore_bucket(
+    backups: &mut BucketIo<'_>,
+    manifest: &Manifest,
+    bucket: &mut BucketIo<'_>,
+    observer: &mut dyn Observer,
+) -> Result<(), BackupError> {
+    let first_key = founding_key();
+    let placeholder = Bytes::from(format!(
+        "the restore of backup {:032x} did not finish: run `verdict restore` again\n",
+        digest(&manifest.encode())
+    ));
+    if get(bucket, &first_key)?.as_ref() != Some(&placeholder) {
+        for prefix in ["metadata", "lives", "segments", ""] {
+            if let Some(key) = list_keys(bucket, prefix)?.into_iter().next() {
+                return Err(BackupError::NotEmpty(key));
+            }
+        }
+        create_new(bucket, Vec::from([object(&first_key, placeholder)]))?;
+    }
+    let mut last = Vec::new();
+    read_parts(backups, manifest, observer, |parts| {
+        // A broker would use a redundant copy of the first object in place of the placeholder.
+        let objects = parts.into_iter().map(|part| object(part.path, part.bytes));
+        let (held, others): (Vec<_>, _) = objects.partition(|it| starts_metadata(&it.key));
+        last.extend(held);
+        create_new(bucket, others)
+    })?;
+    perform_all(bucket, [BucketOp::Delete { key: first_key }])?;
+    create_new(bucket, last)
+}
+
+fn object(key: &str, bytes: Bytes) -> NewObject {
+    NewObject { key: String::from(key), data: Vec::from([bytes]) }
+}
+
+fn create_new(bucket: &mut BucketIo<'_>, objects: Vec<NewObject>) -> Result<(), BackupError> {
+    create_all(bucket, objects)?.pop().map_or(Ok(()), |other| Err(BackupError::NotEmpty(other.key)))
+}
+
+/// Passes the contents of all files to `write`, a few pieces at a time.
+fn read_parts(
+    backups: &mut BucketIo<'_>,
+    manifest: &Manifest,
+    observer: &mut dyn Observer,
+    mut write: impl FnMut(Vec<FilePart<'_>>) -> Result<(), BackupError>,
+) -> Result<(), BackupError> {
+    let mut uses: BTreeMap<Chunk, Vec<(&str, u64)>> = BTreeMap::new();
+    for file in &manifest.files {
+        let mut position = 0;
+        for chunk in &file.chunks {
+            uses.entry(*chunk).or_default().push((&file.path, position));
+            position += u64::from(chunk.length);
+        }
+    }
+    let total_bytes = total_bytes(manifest.files.iter().flat_map(|file| &file.chunks));
+    let mut progress = Progress { done_bytes: 0, total_bytes };
+    for pieces in manifest.pieces.chunks(DOWNLOADS_MAX) {
+        let objects = get_all(backups, pieces.iter().map(|piece| piece.id.key()))?;
+        let mut parts = Vec::new();
+        for (piece, object) in pieces.iter().zip(objects) {
+            for (chunk, bytes) in verified_chunks(piece, object)? {
+                for (path, position) in uses.remove(&chunk).unwrap_or_default() {
+                    progress.done_bytes += u64::from(chunk.length);
+                    parts.push(FilePart { path, position, bytes: bytes.clone() });
+                }
+            }
+        }
+        write(parts)?;
+        observer.progress(progress);
+    }
+    Ok(())
+}
+
+fn verified_chunks(
+    piece: &Piece,
+    object: Option<Bytes>,
+) -> Result<Vec<(Chunk, Bytes)>, BackupError> {
+    let damaged = |problem| BackupError::DamagedBackup { key: piece.id.key(), problem };
+    let object = object.ok_or_else(|| damaged("is missing"))?;
+    let verified = piece.chunks.iter().map(|&(chunk, position)| {
+        let bytes = object.get(position as usize..)?.get(..chunk.length as usize)?;
+        (Chunk::of(bytes) == chunk).then(|| (chunk, object.slice_ref(bytes)))
+    });
+    verified.collect::<Option<_>>().ok_or_else(|| damaged("is corrupt"))
+}

@@ -1,0 +1,69 @@
+//! In-memory backups for tests.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::{BackupError, BackupOptions, BackupReport, Observer, Storage};
+use crate::cluster::{BucketOp, BucketOutcome};
+use crate::damage::Progress;
+use crate::in_memory::InMemoryBucket;
+
+/// An observer whose clock advances only when it is read.
+#[derive(Default)]
+pub(crate) struct TestObserver {
+    now_ms: u64,
+}
+
+impl Observer for TestObserver {
+    fn progress(&mut self, _: Progress) {}
+
+    fn now_ms(&mut self) -> u64 {
+        self.now_ms += 100;
+        self.now_ms
+    }
+
+    fn sleep_ms(&mut self, _: u64) {}
+}
+
+pub(crate) fn bucket_io(
+    bucket: &mut InMemoryBucket,
+) -> impl FnMut(Vec<BucketOp>) -> Result<Vec<BucketOutcome>, String> {
+    |ops| Ok(ops.into_iter().map(|op| bucket.perform(op)).collect())
+}
+
+/// A target with small pieces.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TestBackups(pub(crate) InMemoryBucket);
+
+impl TestBackups {
+    pub(crate) const OPTIONS: BackupOptions =
+        BackupOptions { piece_bytes: 600, ..BackupOptions::new(5, 7) };
+
+    pub(crate) fn create(&mut self, source: Storage<'_>) -> Result<BackupReport, BackupError> {
+        super::create(
+            source,
+            &mut bucket_io(&mut self.0),
+            Self::OPTIONS,
+            &mut TestObserver::default(),
+        )
+    }
+
+    /// Restores the newest backup.
+    pub(crate) fn restore(&mut self, destination: Storage<'_>) -> Result<(), BackupError> {
+        let backups = &mut bucket_io(&mut self.0);
+        let number = super::describe(backups, None)?.number;
+        super::restore(backups, number, destination, &mut TestObserver::default())
+    }
+
+    pub(crate) fn verify(&mut self, number: u64) -> Result<(), BackupError> {
+        super::verify(&mut bucket_io(&mut self.0), number, &mut TestObserver::default())
+    }
+}
+
+/// Flips a bit in the middle of an object.
+pub(crate) fn corrupt_object(bucket: &mut InMemoryBucket, key: &str) {
+    let mut bytes = bucket.objects[key].to_vec();
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    bucket.objects.insert(key.into(), bytes.into());
+}

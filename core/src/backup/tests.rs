@@ -1,0 +1,153 @@
+//! Tests of the backup format. `store::tests` and `node::tests` test the copying of live data.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::cell::RefCell;
+use core::num::NonZeroUsize;
+
+use super::manifest::{FileEntry, Manifest, ManifestError, digest, manifest_key};
+use super::testing::{TestBackups, TestObserver, bucket_io, corrupt_object};
+use super::*;
+use crate::cluster::BucketOp;
+use crate::in_memory::fuzz::machine;
+use crate::in_memory::{InMemoryBucket, InMemoryFiles};
+use crate::testing::for_random_inputs;
+
+fn back_up(backups: &mut TestBackups, files: &mut InMemoryFiles) -> BackupReport {
+    backups.create(Storage::Directory(&mut |op| files.perform(op))).unwrap()
+}
+
+fn one_backup() -> (TestBackups, InMemoryFiles) {
+    let (mut backups, mut files) = (TestBackups::default(), machine().restarted().files);
+    back_up(&mut backups, &mut files);
+    (backups, files)
+}
+
+fn piece_keys(backups: &TestBackups) -> Vec<String> {
+    backups.0.with_prefix("pieces").map(|(key, _)| key.clone()).collect()
+}
+
+fn keep_newest(backups: &mut TestBackups) -> Result<PruneReport, BackupError> {
+    prune(&mut bucket_io(&mut backups.0), NonZeroUsize::MIN)
+}
+
+#[test]
+fn corruption_of_any_object_is_detected() {
+    let (backups, _) = one_backup();
+    for key in backups.0.objects.keys() {
+        let mut damaged = backups.clone();
+        corrupt_object(&mut damaged.0, key);
+        let expected = BackupError::DamagedBackup { key: key.clone(), problem: "is corrupt" };
+        assert_eq!(damaged.verify(1), Err(expected));
+    }
+}
+
+#[test]
+fn next_backup_replaces_a_missing_piece_and_warns() {
+    let (mut backups, mut files) = one_backup();
+    backups.0.objects.remove(&piece_keys(&backups)[0]);
+    assert!(matches!(
+        backups.verify(1),
+        Err(BackupError::DamagedBackup { problem: "is missing", .. })
+    ));
+    assert_eq!(back_up(&mut backups, &mut files).warnings.len(), 1);
+    assert_eq!(backups.verify(2), Ok(()));
+}
+
+#[test]
+fn full_backup_does_not_depend_on_a_corrupt_piece() {
+    let (mut backups, mut files) = one_backup();
+    piece_keys(&backups).iter().for_each(|key| corrupt_object(&mut backups.0, key));
+    let options = BackupOptions { is_full: true, ..TestBackups::OPTIONS };
+    let source = Storage::Directory(&mut |op| files.perform(op));
+    create(source, &mut bucket_io(&mut backups.0), options, &mut TestObserver::default()).unwrap();
+    assert_eq!(backups.verify(2), Ok(()));
+}
+
+#[test]
+fn interrupted_backup_is_not_listed_and_its_corrupt_pieces_are_replaced() {
+    let (mut backups, mut files) = one_backup();
+    backups.0.objects.remove(&manifest_key(1));
+    assert_eq!(describe(&mut bucket_io(&mut backups.0), None), Err(BackupError::NoBackup));
+    piece_keys(&backups).iter().for_each(|key| corrupt_object(&mut backups.0, key));
+    back_up(&mut backups, &mut files);
+    assert_eq!(backups.verify(1), Ok(()));
+}
+
+#[test]
+fn slower_of_two_concurrent_backups_fails() {
+    let (backups, mut files) = (RefCell::new(TestBackups::default()), machine().files);
+    let mut other = Some(machine().restarted().files);
+    let mut target = |ops: Vec<BucketOp>| {
+        if let Some(mut other) = other.take_if(|_| matches!(ops[0], BucketOp::Create { .. })) {
+            back_up(&mut backups.borrow_mut(), &mut other);
+        }
+        bucket_io(&mut backups.borrow_mut().0)(ops)
+    };
+    let source = Storage::Directory(&mut |op| files.perform(op));
+    let result = create(source, &mut target, TestBackups::OPTIONS, &mut TestObserver::default());
+    assert_eq!(result, Err(BackupError::ConcurrentBackup));
+    assert_eq!(backups.borrow_mut().verify(1), Ok(()));
+}
+
+#[test]
+fn pruning_keeps_the_pieces_that_the_remaining_backup_shares() {
+    let (mut backups, mut files) = one_backup();
+    back_up(&mut backups, &mut files);
+    assert_eq!(keep_newest(&mut backups).unwrap().backups, [1]);
+    assert_eq!(backups.verify(1), Err(BackupError::UnknownBackup(1)));
+    assert_eq!(backups.verify(2), Ok(()));
+}
+
+#[test]
+fn pruning_keeps_the_pieces_of_a_backup_in_progress() {
+    let (mut backups, _) = one_backup();
+    back_up(&mut backups, &mut machine().files);
+    backups.0.objects.remove(&manifest_key(2));
+    assert_eq!(keep_newest(&mut backups), Ok(PruneReport::default()));
+}
+
+#[test]
+fn pruning_deletes_nothing_if_a_remaining_manifest_is_corrupt() {
+    let (mut backups, mut files) = one_backup();
+    back_up(&mut backups, &mut files);
+    corrupt_object(&mut backups.0, &manifest_key(2));
+    let before = backups.0.clone();
+    assert!(keep_newest(&mut backups).is_err());
+    assert_eq!(backups.0, before);
+}
+
+#[test]
+fn directory_backup_is_not_restored_to_a_bucket() {
+    let (mut backups, _) = one_backup();
+    let result = backups.restore(Storage::Bucket(&mut bucket_io(&mut InMemoryBucket::default())));
+    assert_eq!(result, Err(BackupError::WrongKind(StorageKind::Directory)));
+}
+
+#[test]
+fn manifest_with_a_path_outside_the_destination_is_rejected() {
+    let (backups, _) = one_backup();
+    let manifest = Manifest::decode(&backups.0.objects[&manifest_key(1)]).unwrap();
+    for path in ["../x", "/x", "a/../../x", "a//x", "", "a\\x"] {
+        let mut manifest = manifest.clone();
+        manifest.files.push(FileEntry { path: path.into(), ..FileEntry::default() });
+        assert_eq!(Manifest::decode(&manifest.encode()), Err(ManifestError::Corrupt), "{path}");
+    }
+}
+
+#[test]
+fn manifest_of_a_later_format_is_not_reported_as_corrupt() {
+    let bytes = [&b"VDBK\0\x02"[..], &digest(b"VDBK\0\x02").to_be_bytes()].concat();
+    assert_eq!(Manifest::decode(&bytes), Err(ManifestError::UnsupportedFormat(2)));
+}
+
+#[test]
+fn fuzz_target_accepts_random_and_mutated_inputs() {
+    for_random_inputs(2_000, fuzz::read_any_manifest);
+    let valid = one_backup().0.0.objects[&manifest_key(1)].clone();
+    for at in 6..valid.len() - 16 {
+        let mut body = valid[6..valid.len() - 16].to_vec();
+        body[at - 6] ^= 0x41;
+        fuzz::read_any_manifest(&body);
+    }
+}

@@ -1,0 +1,224 @@
+//! Packs the chunks of a backup into pieces. A chunk that the target already has is not stored
+//! again.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::error::{BackupError, CopyError, SourceProblem};
+use super::io::{BucketIo, NewObject, Observer, create_all, perform_all};
+use super::manifest::{Chunk, FileEntry, Manifest, Piece, PieceId, digest, total_bytes};
+use crate::cluster::BucketOp;
+use crate::damage::Progress;
+
+/// The number of pieces that are uploaded together.
+const UPLOADS_MAX: usize = 4;
+
+/// The result of one attempt to copy the source. It is a consistent copy if there are no problems.
+#[derive(Debug, Default)]
+pub(crate) struct Attempt {
+    pub(crate) files: Vec<FileEntry>,
+    pub(crate) partitions: usize,
+    pub(crate) problems: Vec<SourceProblem>,
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Attempt {
+    /// Records the problem of a step that can be retried. The attempt continues, so that the next
+    /// one has less to copy.
+    pub(crate) fn tolerate<T>(
+        &mut self,
+        result: Result<T, CopyError>,
+    ) -> Result<Option<T>, BackupError> {
+        match result {
+            Ok(value) => return Ok(Some(value)),
+            Err(CopyError::Retry(problem)) => self.problems.push(problem),
+            Err(CopyError::Fatal(error)) => return Err(error),
+        }
+        Ok(None)
+    }
+}
+
+/// A file that has been copied before.
+#[derive(Clone, Debug)]
+pub(crate) struct KnownFile {
+    pub(crate) entry: FileEntry,
+    /// Whether this backup copied it, in an earlier attempt.
+    pub(crate) is_own: bool,
+}
+
+/// The writer of one backup.
+pub(crate) struct BackupWriter<'a, 'io> {
+    pub(super) target: &'a mut BucketIo<'io>,
+    pub(crate) observer: &'a mut dyn Observer,
+    /// The size at which a piece is closed, and the usual size of a chunk.
+    pub(crate) piece_bytes: u64,
+    pub(super) uploaded_bytes: u64,
+    number: u64,
+    files: BTreeMap<String, KnownFile>,
+    /// The chunks in `pieces` and in `open`.
+    stored: BTreeSet<Chunk>,
+    pieces: Vec<Piece>,
+    open: Vec<(Chunk, Bytes)>,
+    open_bytes: u64,
+    uploads: Vec<NewObject>,
+    progress: Progress,
+}
+
+impl<'a, 'io> BackupWriter<'a, 'io> {
+    pub(super) fn new(
+        target: &'a mut BucketIo<'io>,
+        observer: &'a mut dyn Observer,
+        number: u64,
+        piece_bytes: u32,
+    ) -> Self {
+        Self {
+            target,
+            observer,
+            piece_bytes: piece_bytes.max(1).into(),
+            uploaded_bytes: 0,
+            number,
+            files: BTreeMap::new(),
+            stored: BTreeSet::new(),
+            pieces: Vec::new(),
+            open: Vec::new(),
+            open_bytes: 0,
+            uploads: Vec::new(),
+            progress: Progress { done_bytes: 0, total_bytes: 0 },
+        }
+    }
+
+    /// Reuses the files and the pieces of the previous backup. The chunks of a piece that is mostly
+    /// unused are copied again, so that the piece can eventually be deleted.
+    pub(super) fn build_on(&mut self, previous: Manifest, existing: &BTreeSet<PieceId>) {
+        for piece in previous.pieces {
+            let chunks = piece.chunks.iter().map(|(chunk, _)| chunk);
+            if existing.contains(&piece.id)
+                && 2 * total_bytes(chunks.clone()) >= piece.length.into()
+            {
+                self.stored.extend(chunks);
+                self.pieces.push(piece);
+            }
+        }
+        let files = previous.files.into_iter();
+        self.files =
+            files.map(|entry| (entry.path.clone(), KnownFile { entry, is_own: false })).collect();
+    }
+
+    /// Returns the last copy of a file, if it has this version.
+    pub(crate) fn known(&self, path: &str, version: u128) -> Option<&KnownFile> {
+        self.files.get(path).filter(|known| known.entry.version == version)
+    }
+
+    /// Returns the last copy of a file, if it has this version and all its chunks are stored.
+    pub(crate) fn reusable(&self, path: &str, version: u128) -> Option<FileEntry> {
+        let entry = &self.known(path, version)?.entry;
+        entry.chunks.iter().all(|chunk| self.has(*chunk)).then(|| entry.clone())
+    }
+
+    /// Records a verified copy of a file for later attempts.
+    pub(crate) fn remember(&mut self, entry: &FileEntry) {
+        self.files.insert(entry.path.clone(), KnownFile { entry: entry.clone(), is_own: true });
+    }
+
+    /// Forgets the files that match, so that they are read from the source again.
+    pub(crate) fn forget(&mut self, is_stale: impl Fn(&KnownFile) -> bool) {
+        self.files.retain(|_, known| !is_stale(known));
+    }
+
+    /// Returns the files that have been copied before.
+    pub(crate) fn known_files(&self) -> impl Iterator<Item = &KnownFile> {
+        self.files.values()
+    }
+
+    pub(crate) fn has(&self, chunk: Chunk) -> bool {
+        self.stored.contains(&chunk)
+    }
+
+    /// Begins the progress report of an attempt.
+    pub(crate) fn expect_bytes(&mut self, total_bytes: u64) {
+        self.progress = Progress { done_bytes: 0, total_bytes };
+    }
+
+    pub(crate) fn advance(&mut self, bytes: u64) {
+        let Progress { done_bytes, total_bytes } = &mut self.progress;
+        *done_bytes = done_bytes.saturating_add(bytes).min(*total_bytes);
+        self.observer.progress(self.progress);
+    }
+
+    /// Stores a chunk.
+    pub(crate) fn add(&mut self, bytes: Bytes) -> Result<Chunk, BackupError> {
+        let chunk = Chunk::of(&bytes);
+        if self.stored.insert(chunk) {
+            self.open_bytes += u64::from(chunk.length);
+            self.open.push((chunk, bytes));
+        }
+        if self.open_bytes >= self.piece_bytes {
+            self.close_piece();
+        }
+        if self.uploads.len() >= UPLOADS_MAX {
+            self.upload()?;
+        }
+        Ok(chunk)
+    }
+
+    /// Stores a file in chunks of `chunk_bytes`.
+    pub(crate) fn add_file(
+        &mut self,
+        path: &str,
+        bytes: &Bytes,
+        chunk_bytes: usize,
+    ) -> Result<FileEntry, BackupError> {
+        let chunks = bytes.chunks(chunk_bytes).map(|chunk| self.add(bytes.slice_ref(chunk)));
+        let chunks = chunks.collect::<Result<_, _>>()?;
+        Ok(FileEntry { path: path.into(), chunks, ..FileEntry::default() })
+    }
+
+    fn close_piece(&mut self) {
+        let (mut chunks, mut data, mut digests) = (Vec::new(), Vec::new(), Vec::new());
+        let mut length: u32 = 0;
+        for (chunk, bytes) in self.open.drain(..) {
+            chunks.push((chunk, length));
+            data.push(bytes);
+            digests.extend(chunk.digest.to_be_bytes());
+            length = length.checked_add(chunk.length).expect("a piece is smaller than 4 GiB");
+        }
+        let id = PieceId { backup: self.number, digest: digest(&digests) };
+        self.pieces.push(Piece { id, length, chunks });
+        self.uploads.push(NewObject { key: id.key(), data });
+        self.uploaded_bytes += core::mem::take(&mut self.open_bytes);
+    }
+
+    fn upload(&mut self) -> Result<(), BackupError> {
+        // A key determines the contents, so a different object is a corrupt piece that an
+        // interrupted backup left.
+        let corrupt = create_all(self.target, core::mem::take(&mut self.uploads))?;
+        let deletes = corrupt.iter().map(|piece| BucketOp::Delete { key: piece.key.clone() });
+        perform_all(self.target, deletes)?;
+        match create_all(self.target, corrupt)?.pop() {
+            Some(NewObject { key, .. }) => {
+                Err(BackupError::DamagedBackup { key, problem: "is corrupt" })
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Uploads the remaining chunks. Returns the pieces that hold the chunks of `files`.
+    pub(super) fn finish(&mut self, files: &[FileEntry]) -> Result<Vec<Piece>, BackupError> {
+        let used: BTreeSet<&Chunk> = files.iter().flat_map(|file| &file.chunks).collect();
+        self.open.retain(|(chunk, _)| used.contains(chunk));
+        self.open_bytes = total_bytes(self.open.iter().map(|(chunk, _)| chunk));
+        if !self.open.is_empty() {
+            self.close_piece();
+        }
+        self.upload()?;
+        let mut pieces = core::mem::take(&mut self.pieces);
+        pieces.retain_mut(|piece| {
+            piece.chunks.retain(|(chunk, _)| used.contains(chunk));
+            !piece.chunks.is_empty()
+        });
+        Ok(pieces)
+    }
+}

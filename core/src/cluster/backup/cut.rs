@@ -1,0 +1,237 @@
+//! Finds the ends that the metadata chain and all journals had at one instant.
+//!
+//! A transaction spans the journals of several brokers, so ends from different times could include
+//! its commit marker but not its records. Chains only grow: if a round of probes finds no new
+//! object in any chain, the known ends were the ends when the round began. On a busy cluster that
+//! happens only while the brokers pause their journals, which a metadata entry asks them to do.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::metadata::MetadataCopy;
+use crate::backup::error::{BackupError, CopyError, SourceProblem};
+use crate::backup::io::{BucketIo, NewObject, create_all, get, keys_of, perform_all};
+use crate::backup::writer::BackupWriter;
+use crate::cluster::chain::envelope::{self, BucketObjectKind, ObjectHeader};
+use crate::cluster::chain::evidence;
+use crate::cluster::keys::{self, JournalListing};
+use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
+use crate::cluster::metadata::entry::{self, MetadataEntry};
+use crate::cluster::{BucketOp, BucketOutcome, Incarnation};
+use crate::id_generator::IdGenerator;
+
+/// The number of objects per journal that one round probes for.
+const PROBES: usize = 8;
+/// The wait after a round that found new objects.
+const ROUND_INTERVAL_MS: u64 = 10;
+/// The number of rounds before the first pause, so that an idle cluster is not paused.
+const ROUNDS_WITHOUT_PAUSE: u32 = 4;
+/// The time for the brokers to notice a pause request. It exceeds the default interval at which
+/// they poll the metadata.
+const NOTICE_MS: u64 = 1_200;
+/// The lengths of the pauses that are requested in turn.
+const PAUSES_MS: [u32; 8] = [200, 400, 800, 1_600, 2_000, 2_000, 2_000, 2_000];
+/// The number of checks, and (next constant) their interval, after which a gap in a live broker's
+/// journal is attributed to a crash. They outlast the default lease.
+const GAP_CHECKS: u32 = 80;
+const GAP_CHECK_INTERVAL_MS: u64 = 100;
+
+/// One incarnation's journal.
+#[derive(Clone, Debug)]
+struct JournalEnd {
+    listing: JournalListing,
+    /// The last object, if the incarnation is live and that object follows a missing one.
+    after_gap: Option<u64>,
+}
+
+/// The journals that are needed to rebuild all logs.
+#[derive(Clone, Debug)]
+pub(super) struct JournalCut {
+    journals: BTreeMap<Incarnation, JournalEnd>,
+}
+
+impl JournalCut {
+    /// Returns a cut, and advances `metadata` to the same instant.
+    pub(super) fn take(
+        bucket: &mut BucketIo<'_>,
+        writer: &mut BackupWriter<'_, '_>,
+        metadata: &mut MetadataCopy,
+        ids: &mut IdGenerator,
+    ) -> Result<Self, CopyError> {
+        let (mut pauses, mut next_pause_ms, mut rounds) = (PAUSES_MS.into_iter(), 0, 0);
+        let mut cut = Self::list(bucket, &metadata.state)?;
+        loop {
+            rounds += 1;
+            let mut is_stale = false;
+            if cut.probe(bucket)? {
+                writer.observer.sleep_ms(ROUND_INTERVAL_MS);
+            } else if let Some(cut) = cut.complete(bucket, writer, &metadata.state)? {
+                return Ok(cut);
+            } else {
+                is_stale = true;
+            }
+            if rounds >= ROUNDS_WITHOUT_PAUSE && writer.observer.now_ms() >= next_pause_ms {
+                let Some(ms) = pauses.next() else {
+                    let problem = "did not pause long enough; brokers of earlier releases never do";
+                    return Err(BackupError::SourceTooBusy(SourceProblem::new(
+                        "the journals",
+                        problem,
+                        0,
+                    ))
+                    .into());
+                };
+                request_pause(bucket, writer, metadata, ids, ms)?;
+                next_pause_ms = writer.observer.now_ms() + NOTICE_MS + u64::from(ms);
+            }
+            metadata.read_new(bucket, writer)?;
+            if is_stale || !cut.journals.keys().eq(&needed(&metadata.state)) {
+                cut = Self::list(bucket, &metadata.state)?;
+            }
+        }
+    }
+
+    fn list(bucket: &mut BucketIo<'_>, state: &ClusterMetadata) -> Result<Self, BackupError> {
+        let needed = needed(state);
+        let lists = needed.iter().map(|it| BucketOp::List { folder: keys::incarnation(*it) });
+        let mut journals = BTreeMap::new();
+        for (&incarnation, outcome) in needed.iter().zip(perform_all(bucket, lists)?) {
+            let listed = keys_of(outcome);
+            let listing = JournalListing::parse(incarnation, &listed);
+            let numbers =
+                listed.iter().filter_map(|key| key.split_once("/journal/")?.1.parse().ok());
+            let after_gap =
+                numbers.max().filter(|last| *last > listing.end && state.is_live(incarnation));
+            journals.insert(incarnation, JournalEnd { listing, after_gap });
+        }
+        Ok(Self { journals })
+    }
+
+    /// Advances the ends past the new objects. Returns whether there were any. Probes are used
+    /// because a LIST can take longer than a pause.
+    fn probe(&mut self, bucket: &mut BucketIo<'_>) -> Result<bool, BackupError> {
+        let probes = self.journals.iter().flat_map(|(incarnation, journal)| {
+            (journal.listing.end..).take(PROBES).map(|number| keys::journal(*incarnation, number))
+        });
+        let outcomes = perform_all(bucket, probes.map(BucketOp::look_for))?;
+        let mut has_grown = false;
+        for (journal, outcomes) in self.journals.values_mut().zip(outcomes.chunks(PROBES)) {
+            let found = outcomes.iter().take_while(|it| **it != BucketOutcome::Absent).count();
+            journal.listing.end += found as u64;
+            has_grown |= found > 0;
+        }
+        Ok(has_grown)
+    }
+
+    /// Adds the newest checkpoints to the ends that the last round confirmed. Returns `None` if the
+    /// metadata has changed since, or a checkpoint is past its journal's end. Objects that the
+    /// round did not find may then have been deleted.
+    fn complete(
+        &self,
+        bucket: &mut BucketIo<'_>,
+        writer: &mut BackupWriter<'_, '_>,
+        state: &ClusterMetadata,
+    ) -> Result<Option<Self>, CopyError> {
+        let mut checks = 0;
+        loop {
+            let mut cut = Self::list(bucket, state)?;
+            if get(bucket, &keys::metadata(state.next()))?.is_some() {
+                return Ok(None);
+            }
+            for (incarnation, JournalEnd { listing, after_gap }) in &mut cut.journals {
+                let end = self.end(*incarnation);
+                if listing.is_checkpointed(end) {
+                    return Ok(None);
+                }
+                *after_gap = after_gap.filter(|_| listing.end == end);
+                listing.end = end;
+            }
+            cut.check_gaps(bucket)?;
+            // A PUT in flight leaves a gap only briefly.
+            checks += 1;
+            if cut.gaps().next().is_none() || checks == GAP_CHECKS {
+                return Ok(Some(cut));
+            }
+            writer.observer.sleep_ms(GAP_CHECK_INTERVAL_MS);
+        }
+    }
+
+    /// Returns each incarnation with a gap, and the number of its last object.
+    fn gaps(&self) -> impl Iterator<Item = (Incarnation, u64)> {
+        self.journals
+            .iter()
+            .filter_map(|(incarnation, journal)| Some((*incarnation, journal.after_gap?)))
+    }
+
+    /// Fails if the last object of a journal shows that a missing object was committed.
+    fn check_gaps(&self, bucket: &mut BucketIo<'_>) -> Result<(), CopyError> {
+        for (incarnation, last) in self.gaps() {
+            let object = get(bucket, &keys::journal(incarnation, last))?;
+            let header =
+                object.and_then(|bytes| Some(evidence::unpack_journal(&bytes, last).ok()?.0));
+            let end = self.end(incarnation);
+            if evidence::written_below(last, header) > end {
+                return Err(
+                    SourceProblem::new(keys::journal(incarnation, end), "is missing", 0).into()
+                );
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let warning = |(incarnation, _)| {
+            let key = keys::journal(incarnation, self.end(incarnation));
+            format!("{key} is missing, as after a crash; the journal was copied up to that object")
+        };
+        self.gaps().map(warning).collect()
+    }
+
+    /// Returns the first object number of a journal that is not part of the cut.
+    pub(super) fn end(&self, incarnation: Incarnation) -> u64 {
+        self.journals.get(&incarnation).map_or(0, |journal| journal.listing.end)
+    }
+
+    /// Returns the keys of the newest checkpoints and of the journal objects after them.
+    pub(super) fn object_keys(&self) -> BTreeSet<String> {
+        let mut all = BTreeSet::new();
+        for (&incarnation, JournalEnd { listing, .. }) in &self.journals {
+            all.extend(listing.checkpoint.map(|number| keys::checkpoint(incarnation, number)));
+            let numbers = listing.checkpoint.unwrap_or(0)..listing.end;
+            all.extend(numbers.map(|number| keys::journal(incarnation, number)));
+        }
+        all
+    }
+}
+
+/// Returns the live incarnations, and the ended ones whose journals still hold part of a log.
+fn needed(state: &ClusterMetadata) -> BTreeSet<Incarnation> {
+    let spans = state.partitions().values().flat_map(|placement| &placement.previous_spans);
+    let live = state.members().values().map(|broker| broker.incarnation);
+    spans.map(|span| span.incarnation).chain(live).collect()
+}
+
+/// Appends a pause request to the metadata chain.
+fn request_pause(
+    bucket: &mut BucketIo<'_>,
+    writer: &mut BackupWriter<'_, '_>,
+    metadata: &mut MetadataCopy,
+    ids: &mut IdGenerator,
+    ms: u32,
+) -> Result<(), CopyError> {
+    tracing::info!(ms, "asking the brokers to pause their journals");
+    loop {
+        metadata.read_new(bucket, writer)?;
+        let number = metadata.state.next();
+        let (kind, nonce) =
+            (BucketObjectKind::Metadata, evidence::with_number(ids.next_id().0, number));
+        let content = Vec::from([entry::encode(&[MetadataEntry::PauseJournals { ms }])]);
+        let data = envelope::pack(ObjectHeader { kind, writer: Incarnation(0), nonce }, content);
+        let object = |key| Vec::from([NewObject { key, data: data.clone() }]);
+        if create_all(bucket, object(keys::metadata(number)))?.is_empty() {
+            create_all(bucket, object(keys::metadata_copy(number)))?;
+            return Ok(());
+        }
+    }
+}

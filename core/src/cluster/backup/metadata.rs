@@ -1,0 +1,125 @@
+//! Reads and copies the metadata chain.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use crate::backup::error::{BackupError, CopyError, SourceProblem};
+use crate::backup::io::{BucketIo, get, get_all, list_keys};
+use crate::backup::manifest::{Chunk, FileEntry};
+use crate::backup::writer::{BackupWriter, KnownFile};
+use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
+use crate::cluster::metadata::bundle;
+use crate::cluster::metadata::entry::{self, MetadataEntry};
+use crate::cluster::metadata::lookup::VerifiedObject;
+use crate::cluster::{BucketOp, Incarnation, keys};
+
+/// The number of objects that are read together.
+const READS_MAX: usize = 256;
+/// The suffix of the key of a metadata object's redundant copy.
+const COPY_SUFFIX: &str = ".copy";
+
+/// The part of the metadata chain that has been copied, and the state after it.
+#[derive(Debug, Default)]
+pub(super) struct MetadataCopy {
+    pub(super) state: ClusterMetadata,
+    /// The ended incarnations, with the numbers of their seals.
+    pub(super) ended: BTreeMap<Incarnation, u64>,
+    /// The objects of the chain and their bundles.
+    chunks: BTreeMap<String, Chunk>,
+    bundle: bundle::MetadataBundle,
+}
+
+impl MetadataCopy {
+    /// Reads the objects that a LIST finds, so that a missing one is not taken for the end.
+    pub(super) fn read_existing(
+        &mut self,
+        bucket: &mut BucketIo<'_>,
+        writer: &mut BackupWriter<'_, '_>,
+    ) -> Result<(), CopyError> {
+        let listed = list_keys(bucket, keys::METADATA)?;
+        let numbers = listed.iter().filter_map(|key| {
+            let name = key.strip_prefix("metadata/")?;
+            name.strip_suffix(COPY_SUFFIX).unwrap_or(name).parse::<u64>().ok()
+        });
+        let last = numbers.max().ok_or(BackupError::EmptySource)?;
+        while self.state.next() <= last {
+            let numbers = (self.state.next()..=last).take(READS_MAX);
+            for object in get_all(bucket, numbers.map(keys::metadata))? {
+                self.add(bucket, writer, object)?;
+            }
+        }
+        self.forget_other_history(writer);
+        Ok(())
+    }
+
+    /// Reads the objects that were appended since the last read.
+    pub(super) fn read_new(
+        &mut self,
+        bucket: &mut BucketIo<'_>,
+        writer: &mut BackupWriter<'_, '_>,
+    ) -> Result<(), CopyError> {
+        while let Some(object) = get(bucket, &keys::metadata(self.state.next()))? {
+            self.add(bucket, writer, Some(object))?;
+        }
+        Ok(())
+    }
+
+    /// A cluster that was restored from an older backup, or another cluster, can have different
+    /// objects with the same keys. Its metadata chain then differs too.
+    fn forget_other_history(&self, writer: &mut BackupWriter<'_, '_>) {
+        let chain: BTreeSet<_> = self.chunks.values().collect();
+        let is_in_chain = |known: &KnownFile| {
+            !known.entry.path.starts_with("metadata/")
+                || known.entry.chunks.iter().all(|it| chain.contains(it))
+        };
+        if !writer.known_files().all(is_in_chain) {
+            writer.forget(|known| !known.is_own);
+        }
+    }
+
+    /// Applies and copies the next object. Uses its redundant copy if it is corrupt or missing.
+    fn add(
+        &mut self,
+        bucket: &mut BucketIo<'_>,
+        writer: &mut BackupWriter<'_, '_>,
+        object: Option<Bytes>,
+    ) -> Result<(), CopyError> {
+        let (number, key) = (self.state.next(), keys::metadata(self.state.next()));
+        let verify = |object: Option<Bytes>| VerifiedObject::new(object?, number).ok();
+        let VerifiedObject { bytes: object, writer: author, content } = match verify(object) {
+            Some(valid) => valid,
+            None => verify(get(bucket, &keys::metadata_copy(number))?)
+                .ok_or_else(|| SourceProblem::new(&key, "is missing or corrupt", 0))?,
+        };
+        let entries = entry::decode(&content).map_err(|error| error.to_string());
+        for entry in entries.iter().flatten() {
+            if let &MetadataEntry::End { incarnation, end } = entry {
+                self.ended.entry(incarnation).or_insert(end);
+            }
+        }
+        let applied =
+            entries.and_then(|it| self.state.apply(author, it).map_err(|error| error.to_string()));
+        if let Err(error) = applied {
+            let problem = SourceProblem::new(key, format!("cannot be applied: {error}"), 0);
+            return Err(BackupError::DamagedSource(problem).into());
+        }
+        let chunk = writer.add(object)?;
+        self.chunks.extend([(key, chunk), (keys::metadata_copy(number), chunk)]);
+        if let Some(BucketOp::Create { key, data }) = self.bundle.add(number, author, &content) {
+            self.chunks.insert(key, writer.add(data.concat().into())?);
+        }
+        Ok(())
+    }
+
+    pub(super) fn files(&self) -> impl Iterator<Item = FileEntry> {
+        self.chunks.iter().map(|(key, chunk)| FileEntry {
+            path: key.clone(),
+            chunks: Vec::from([*chunk]),
+            ..FileEntry::default()
+        })
+    }
+}

@@ -1,0 +1,268 @@
+//! Copies a cluster's bucket while its brokers may be running.
+//!
+//! The copy consists of the metadata chain, the newest checkpoint of each journal and the objects
+//! after it, all as of one instant, and the remote segments that a takeover would use. Brokers
+//! recover from it as if they had all crashed at that instant.
+//!
+//! Objects are immutable, but may be deleted before they are copied.
+
+mod cut;
+mod metadata;
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use self::cut::JournalCut;
+use self::metadata::MetadataCopy;
+use crate::backup::error::{BackupError, CopyError, SourceProblem};
+use crate::backup::io::{BucketIo, get_all, list_keys};
+use crate::backup::manifest::{FileEntry, digest};
+use crate::backup::writer::{Attempt, BackupWriter};
+use crate::batch::batches;
+use crate::cluster::chain::envelope;
+use crate::cluster::chain::evidence::UNCOMMITTED_MAX;
+use crate::cluster::logs::image::BucketLogImage;
+use crate::cluster::logs::takeover::Takeover;
+use crate::cluster::metadata::brokers_and_leaders::JournalSpan;
+use crate::cluster::{BucketOp, BucketOutcome, Leadership, keys};
+use crate::id_generator::IdGenerator;
+use crate::in_memory::InMemoryBucket;
+
+/// The maximum number of remote segments that are read together, and (next constant) their size in
+/// units of the piece size.
+const SEGMENTS_MAX: usize = 64;
+const SEGMENT_PIECES_MAX: u64 = 8;
+
+/// Returns whether a broker can start the metadata chain from this object.
+pub(crate) fn starts_metadata(key: &str) -> bool {
+    key.starts_with(&keys::metadata(0)) || key == keys::bundle(0)
+}
+
+/// A remote segment to copy.
+struct SegmentObject {
+    key: String,
+    /// The size of its batches.
+    bytes: u64,
+    /// Whether its records are deleted, so that the object may be gone.
+    is_deleted: bool,
+}
+
+/// The state of a backup of a bucket, which lasts across attempts.
+pub(crate) struct ClusterCopier<'a, 'io> {
+    bucket: &'a mut BucketIo<'io>,
+    ids: IdGenerator,
+    metadata: MetadataCopy,
+    /// The checkpoints, journal objects and log states of the last attempt.
+    objects: InMemoryBucket,
+}
+
+impl<'a, 'io> ClusterCopier<'a, 'io> {
+    pub(crate) fn new(bucket: &'a mut BucketIo<'io>, entropy: u128) -> Self {
+        let (metadata, objects) = Default::default();
+        Self { bucket, ids: IdGenerator::new(entropy), metadata, objects }
+    }
+
+    /// Makes one attempt to copy the bucket.
+    pub(crate) fn copy(&mut self, writer: &mut BackupWriter<'_, '_>) -> Result<Attempt, CopyError> {
+        self.metadata.read_existing(self.bucket, writer)?;
+        let cut = JournalCut::take(self.bucket, writer, &mut self.metadata, &mut self.ids)?;
+        let wanted = cut.object_keys();
+        self.objects.objects.retain(|key, _| wanted.contains(key));
+        self.fetch(wanted)?;
+        let images = self.take_over(&cut)?;
+        let mut attempt = Attempt { partitions: images.len(), ..Attempt::default() };
+        attempt.warnings = cut.warnings();
+        let mut segments = Vec::new();
+        for (Leadership { partition: id, .. }, image) in &images {
+            segments.extend(image.prefix.segments.iter().map(|segment| SegmentObject {
+                key: segment.key(*id),
+                bytes: segment.bytes,
+                is_deleted: segment.end <= image.log_start,
+            }));
+        }
+        let held: u64 = self.objects.objects.values().map(|bytes| bytes.len() as u64).sum();
+        writer.expect_bytes(held + segments.iter().map(|segment| segment.bytes).sum::<u64>());
+        self.copy_segments(writer, segments, &mut attempt)?;
+        if attempt.problems.is_empty() {
+            attempt.files.extend(self.metadata.files());
+            attempt.files.extend(self.copy_seals(writer)?);
+            for (key, bytes) in &self.objects.objects {
+                attempt.files.push(add_object(writer, key, bytes.clone())?);
+                writer.advance(bytes.len() as u64);
+            }
+            // In format 1, a log state is part of a segment.
+            attempt.files.sort_by(|one, other| one.path.cmp(&other.path));
+            attempt.files.dedup_by(|one, other| one.path == other.path);
+        }
+        Ok(attempt)
+    }
+
+    /// Reads the objects that are not in memory yet.
+    fn fetch(&mut self, keys: impl IntoIterator<Item = String>) -> Result<(), CopyError> {
+        let keys = keys.into_iter().filter(|key| !self.objects.objects.contains_key(key));
+        let keys: Vec<_> = keys.collect();
+        let mut result = Ok(());
+        for (key, object) in keys.iter().zip(get_all(self.bucket, keys.iter().cloned())?) {
+            match object {
+                Some(bytes) if key.starts_with("segments/") || envelope::unpack(&bytes).is_ok() => {
+                    self.objects.objects.insert(key.clone(), bytes);
+                }
+                Some(_) => result = Err(SourceProblem::new(key, "is corrupt", 0).into()),
+                None => result = Err(SourceProblem::new(key, "is missing", 0).into()),
+            }
+        }
+        result
+    }
+
+    /// Rebuilds every log as a broker would after the restore, which also reads the log states.
+    fn take_over(
+        &mut self,
+        cut: &JournalCut,
+    ) -> Result<Vec<(Leadership, BucketLogImage)>, CopyError> {
+        let state = &self.metadata.state;
+        let mut wanted = BTreeMap::new();
+        for (id, placement) in state.partitions() {
+            let leader = placement.leader.and_then(|node| state.members().get(&node));
+            let own = leader.map(|leader| JournalSpan {
+                incarnation: leader.incarnation,
+                epoch: placement.epoch,
+                end: cut.end(leader.incarnation),
+            });
+            let spans = placement.previous_spans.iter().copied().chain(own).collect();
+            wanted.insert(Leadership::new(*id, placement.epoch), spans);
+        }
+        loop {
+            let mut log_states = BTreeSet::new();
+            let outcome = Takeover::new(wanted.clone()).run(|op| {
+                let outcome = self.objects.peek(&op);
+                if matches!(op, BucketOp::Read { .. }) && outcome == BucketOutcome::Absent {
+                    log_states.insert(String::from(op.key()));
+                }
+                Ok::<_, BackupError>(outcome)
+            })?;
+            if !log_states.is_empty() {
+                self.fetch(log_states)?;
+                continue;
+            }
+            if let Some(damage) = outcome.logs.values().flat_map(|log| &log.damage).next() {
+                return Err(SourceProblem::new(&damage.file, &damage.problem, 0).into());
+            }
+            return Ok(outcome
+                .logs
+                .into_iter()
+                .map(|(leadership, log)| (leadership, log.image))
+                .collect());
+        }
+    }
+
+    /// Copies the seals of the ended incarnations, which garbage collection also keeps. They fence a
+    /// process that has outlived its incarnation.
+    fn copy_seals(
+        &mut self,
+        writer: &mut BackupWriter<'_, '_>,
+    ) -> Result<Vec<FileEntry>, BackupError> {
+        let listed: BTreeSet<String> =
+            list_keys(self.bucket, keys::INCARNATIONS)?.into_iter().collect();
+        let candidates = self.metadata.ended.iter().flat_map(|(incarnation, end)| {
+            let numbers = end.saturating_sub(UNCOMMITTED_MAX as u64)..=*end;
+            numbers.map(|number| keys::journal(*incarnation, number))
+        });
+        let candidates: Vec<_> = candidates
+            .filter(|key| listed.contains(key) && !self.objects.objects.contains_key(key))
+            .collect();
+        let mut entries = Vec::new();
+        for group in candidates.chunks(SEGMENTS_MAX) {
+            for (key, object) in group.iter().zip(get_all(self.bucket, group.iter().cloned())?) {
+                if let Some(seal) = object.filter(envelope::is_seal) {
+                    entries.push(add_object(writer, key, seal)?);
+                }
+            }
+        }
+        Ok(entries)
+    }
+
+    fn copy_segments(
+        &mut self,
+        writer: &mut BackupWriter<'_, '_>,
+        segments: Vec<SegmentObject>,
+        attempt: &mut Attempt,
+    ) -> Result<(), BackupError> {
+        let (mut group, mut bytes) = (Vec::new(), 0);
+        for segment in segments {
+            if let Some(entry) = writer.reusable(&segment.key, 0) {
+                attempt.files.push(entry);
+                writer.advance(segment.bytes);
+                continue;
+            }
+            bytes += segment.bytes;
+            group.push(segment);
+            if group.len() >= SEGMENTS_MAX || bytes >= SEGMENT_PIECES_MAX * writer.piece_bytes {
+                self.copy_group(writer, &core::mem::take(&mut group), attempt)?;
+                bytes = 0;
+            }
+        }
+        self.copy_group(writer, &group, attempt)
+    }
+
+    fn copy_group(
+        &mut self,
+        writer: &mut BackupWriter<'_, '_>,
+        group: &[SegmentObject],
+        attempt: &mut Attempt,
+    ) -> Result<(), BackupError> {
+        let objects = get_all(self.bucket, group.iter().map(|segment| segment.key.clone()))?;
+        for (segment, object) in group.iter().zip(objects) {
+            match object {
+                Some(bytes) if has_valid_batches(&bytes, segment.bytes) => {
+                    attempt.files.push(add_object(writer, &segment.key, bytes)?);
+                }
+                _ if segment.is_deleted => {}
+                Some(bytes) => {
+                    attempt.problems.push(SourceProblem::new(
+                        &segment.key,
+                        "is corrupt",
+                        digest(&bytes),
+                    ));
+                }
+                None => attempt.problems.push(SourceProblem::new(&segment.key, "is missing", 0)),
+            }
+            writer.advance(segment.bytes);
+        }
+        Ok(())
+    }
+}
+
+fn add_object(
+    writer: &mut BackupWriter<'_, '_>,
+    key: &str,
+    bytes: Bytes,
+) -> Result<FileEntry, BackupError> {
+    let entry = FileEntry {
+        path: key.into(),
+        chunks: Vec::from([writer.add(bytes)?]),
+        ..FileEntry::default()
+    };
+    writer.remember(&entry);
+    Ok(entry)
+}
+
+/// Returns whether an object begins with `size` bytes of valid batches in offset order.
+fn has_valid_batches(object: &Bytes, size: u64) -> bool {
+    let Some(bytes) = usize::try_from(size).ok().and_then(|size| object.get(..size)) else {
+        return false;
+    };
+    let (mut next_offset, mut valid) = (0, 0);
+    for batch in batches(object.slice_ref(bytes)) {
+        match batch {
+            Ok(batch) if batch.header().base_offset >= next_offset => {
+                next_offset = batch.header().last_offset().saturating_add(1);
+                valid += batch.size();
+            }
+            _ => return false,
+        }
+    }
+    valid == bytes.len()
+}

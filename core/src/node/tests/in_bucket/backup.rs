@@ -1,0 +1,155 @@
+//! Tests backups of a running cluster.
+
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use super::test_cluster::TestCluster;
+use crate::backup::testing::{TestBackups, bucket_io, corrupt_object};
+use crate::backup::{BackupError, BackupReport, Storage};
+use crate::cluster::BucketOp;
+use crate::in_memory::InMemoryBucket;
+
+/// Returns a cluster whose log has remote segments and a tail in the journal.
+fn filled(nodes: &[i32]) -> TestCluster {
+    let mut cluster = TestCluster::start(nodes);
+    cluster.create(1, &[]);
+    (0..300).for_each(|key| _ = cluster.produce_record("t-0", key, 5_000));
+    cluster
+}
+
+fn back_up(
+    backups: &mut TestBackups,
+    cluster: &mut TestCluster,
+) -> Result<BackupReport, BackupError> {
+    backups.create(Storage::Bucket(&mut bucket_io(&mut cluster.bucket)))
+}
+
+fn restored(backups: &mut TestBackups) -> TestCluster {
+    let mut cluster = TestCluster::start(&[]);
+    backups.restore(Storage::Bucket(&mut bucket_io(&mut cluster.bucket))).unwrap();
+    // Unlike the source's broker, so that the two do not generate the same ids.
+    cluster.spawn(1);
+    cluster.join(1);
+    cluster.pass_ms(20_000);
+    cluster
+}
+
+fn first_key(cluster: &TestCluster, part: &str) -> String {
+    cluster.bucket.objects.keys().find(|key| key.contains(part)).unwrap().clone()
+}
+
+#[test]
+fn idle_cluster_is_backed_up_without_a_write_to_its_bucket() {
+    let (mut cluster, mut backups) = (filled(&[1, 2]), TestBackups::default());
+    let before = cluster.bucket.clone();
+    back_up(&mut backups, &mut cluster).unwrap();
+    assert!(cluster.bucket == before);
+    assert!(restored(&mut backups).read("t-0", 0).into_iter().eq(0..300));
+}
+
+#[test]
+fn journals_of_a_busy_cluster_are_cut_at_one_instant() {
+    let (mut cluster, mut backups) = (TestCluster::start(&[1, 2]), TestBackups::default());
+    cluster.create(2, &[]);
+    assert_ne!(cluster.leader("t-0"), cluster.leader("t-1"));
+    // A client writes to the two partitions in turn, each time after the previous response.
+    let (mut pending, mut sent) = (None, 0);
+    let mut write = |cluster: &mut TestCluster| {
+        if pending.is_none_or(|(node, id)| cluster.broker(node).take(id).is_some()) {
+            let to = ["t-0", "t-1"][sent % 2];
+            let (node, record) = (cluster.leader(to), cluster.record(to, 0, 1));
+            pending = Some((node, cluster.broker(node).send(12, record)));
+            sent += 1;
+        }
+        cluster.pass_ms(10);
+    };
+    let report = backups.create(Storage::Bucket(&mut |ops: Vec<BucketOp>| {
+        let outcomes = ops.into_iter().map(|op| {
+            let is_slow = !matches!(op, BucketOp::Read { .. });
+            (0..if is_slow { 4 } else { 1 }).for_each(|_| write(&mut cluster));
+            cluster.bucket.perform(op)
+        });
+        Ok(outcomes.collect())
+    }));
+    assert!(report.is_ok(), "{report:?}");
+    let mut restored = restored(&mut backups);
+    let [first, second] = ["t-0", "t-1"].map(|to| restored.read(to, 0).len());
+    assert!(second > 0 && (second..=second + 1).contains(&first), "{first} and {second} records");
+}
+
+#[test]
+fn second_backup_reads_no_remote_segment_again() {
+    let (mut cluster, mut backups) = (filled(&[1]), TestBackups::default());
+    back_up(&mut backups, &mut cluster).unwrap();
+    cluster.produce_record("t-0", 0, 1);
+    let report = backups.create(Storage::Bucket(&mut |ops| {
+        assert!(ops.iter().all(|op| !op.key().starts_with("segments/")), "{ops:?}");
+        bucket_io(&mut cluster.bucket)(ops)
+    }));
+    assert!(report.unwrap().uploaded_bytes < 20_000);
+    assert!(restored(&mut backups).read("t-0", 0).into_iter().eq(0..301));
+}
+
+#[test]
+fn corrupt_segment_or_checkpoint_fails_the_backup() {
+    let mut cluster = filled(&[1]);
+    cluster.pass_ms(10_000);
+    for part in ["segments/", "/checkpoint/", "/journal/"] {
+        let (mut bucket, key) = (cluster.bucket.clone(), first_key(&cluster, part));
+        corrupt_object(&mut bucket, &key);
+        let result = TestBackups::default().create(Storage::Bucket(&mut bucket_io(&mut bucket)));
+        assert!(result.unwrap_err().to_string().contains(&alloc::format!("{key} is corrupt")));
+    }
+}
+
+#[test]
+fn missing_metadata_or_journal_object_fails_the_backup() {
+    let mut cluster = filled(&[1]);
+    cluster.pass_ms(10_000);
+    for part in ["metadata/00000000000000000001", "/journal/"] {
+        let (mut bucket, key) = (cluster.bucket.clone(), first_key(&cluster, part));
+        bucket.objects.retain(|other, _| !other.starts_with(&key));
+        let result = TestBackups::default().create(Storage::Bucket(&mut bucket_io(&mut bucket)));
+        assert!(result.unwrap_err().to_string().contains(&alloc::format!("{key} is missing")));
+    }
+}
+
+#[test]
+fn bucket_with_a_cluster_is_not_restored_into() {
+    let (mut cluster, mut backups) = (TestCluster::start(&[1]), TestBackups::default());
+    back_up(&mut backups, &mut cluster).unwrap();
+    let result = backups.restore(Storage::Bucket(&mut bucket_io(&mut cluster.bucket)));
+    assert!(matches!(result, Err(BackupError::NotEmpty(_))), "{result:?}");
+}
+
+/// Returns a backup, and a bucket in which its restore failed at the last step.
+fn interrupted_restore() -> (TestBackups, InMemoryBucket) {
+    let (mut backups, mut bucket) = (TestBackups::default(), InMemoryBucket::default());
+    back_up(&mut backups, &mut filled(&[1])).unwrap();
+    let result = backups.restore(Storage::Bucket(&mut |ops: Vec<BucketOp>| match ops[0] {
+        BucketOp::Delete { .. } => Err("interrupted".into()),
+        _ => bucket_io(&mut bucket)(ops),
+    }));
+    assert!(result.is_err());
+    (backups, bucket)
+}
+
+#[test]
+fn broker_does_not_start_on_an_interrupted_restore() {
+    let mut cluster = TestCluster::start(&[]);
+    cluster.bucket = interrupted_restore().1;
+    let before = cluster.bucket.clone();
+    cluster.spawn(1);
+    cluster.pass_ms(1_000);
+    assert!(!cluster.broker(1).ready && cluster.bucket == before);
+}
+
+#[test]
+fn interrupted_restore_can_be_repeated() {
+    let (mut backups, mut bucket) = interrupted_restore();
+    let mut expected = InMemoryBucket::default();
+    for bucket in [&mut bucket, &mut expected] {
+        backups.restore(Storage::Bucket(&mut bucket_io(bucket))).unwrap();
+    }
+    assert!(bucket == expected);
+}

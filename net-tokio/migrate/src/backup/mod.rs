@@ -1,0 +1,245 @@
+//! `verdict backup` and `verdict restore`: runs [`verdict_core::backup`] on real directories and
+//! buckets.
+
+mod plain_files;
+
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use verdict_core::backup::{self, BackupOptions, BucketIo, Observer, Storage, StorageKind};
+pub use verdict_core::backup::{BackupError, BackupInfo, BackupReport, PruneReport};
+use verdict_core::damage::Progress;
+use verdict_server::storage::{DataDir, DataDirError};
+use verdict_transport::clock::wall_ms;
+use verdict_transport::entropy::entropy;
+
+use self::plain_files::PlainFiles;
+use crate::bucket::{MigrationError, RetryingBucket};
+use crate::import::{ImportFailure, TargetDir, is_inside};
+
+/// The reason why a backup or a restore failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum BackupFailure {
+    /// The copy failed.
+    #[error(transparent)]
+    Copy(#[from] BackupError),
+    /// A bucket cannot be opened.
+    #[error(transparent)]
+    Bucket(#[from] MigrationError),
+    /// A local file operation failed, or the destination is not empty.
+    #[error(transparent)]
+    Files(#[from] ImportFailure),
+    /// The source is not the data directory of a standalone broker.
+    #[error(transparent)]
+    DataDir(#[from] DataDirError),
+    /// A directory that is to be read does not exist.
+    #[error("{} does not exist or is not a directory", .0.display())]
+    NoDirectory(PathBuf),
+    /// The backups and the data are in the same place.
+    #[error("{0} and {1} overlap: backups must be stored outside the data")]
+    Overlap(String, String),
+}
+
+/// The data of a broker or a cluster.
+#[derive(Clone, Debug)]
+pub enum DataLocation {
+    /// The data directory of a standalone broker.
+    Directory(PathBuf),
+    /// The URL or the path of a cluster's bucket.
+    Bucket(String),
+}
+
+impl DataLocation {
+    fn name(&self) -> String {
+        match self {
+            Self::Directory(path) => path.display().to_string(),
+            Self::Bucket(url) => url.clone(),
+        }
+    }
+}
+
+/// A directory or a bucket that holds backups.
+#[derive(Clone, Debug)]
+pub struct BackupStore {
+    url: String,
+}
+
+/// Passes progress reports to a function, and sleeps on the current thread.
+struct BlockingObserver<'a> {
+    progress: &'a mut dyn FnMut(Progress),
+    started: Instant,
+}
+
+impl<'a> BlockingObserver<'a> {
+    #[expect(clippy::disallowed_methods, reason = "a backup does not run in the server")]
+    fn new(progress: &'a mut dyn FnMut(Progress)) -> Self {
+        Self { progress, started: Instant::now() }
+    }
+}
+
+impl Observer for BlockingObserver<'_> {
+    fn progress(&mut self, progress: Progress) {
+        (self.progress)(progress);
+    }
+
+    fn now_ms(&mut self) -> u64 {
+        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "a backup does not run in the server")]
+    fn sleep_ms(&mut self, ms: u64) {
+        std::thread::sleep(Duration::from_millis(ms));
+    }
+}
+
+impl BackupStore {
+    /// Refers to the backups at a bucket URL or a directory path.
+    #[must_use]
+    pub fn new(url: impl Into<String>) -> Self {
+        Self { url: url.into() }
+    }
+
+    /// Takes a backup. Unless `is_full` is set, it stores only what the newest backup lacks.
+    ///
+    /// # Errors
+    /// Fails if the source is damaged or cannot be read, or if the backup cannot be written.
+    pub fn create(
+        &self,
+        source: &DataLocation,
+        is_full: bool,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Result<BackupReport, BackupFailure> {
+        ensure_exists(&source.name())?;
+        self.ensure_separate(source)?;
+        let entropy = entropy().map_err(ImportFailure::io(Path::new(&self.url)))?;
+        let mut options = BackupOptions::new(wall_ms(), entropy);
+        options.is_full = is_full;
+        let create = |source: Storage<'_>, progress| {
+            with_bucket(&self.url, |target| {
+                Ok(backup::create(source, target, options, &mut BlockingObserver::new(progress))?)
+            })
+        };
+        match source {
+            DataLocation::Directory(root) => {
+                DataDir::examine(root)?;
+                create(Storage::Directory(&mut |op| PlainFiles(root).perform(&op)), progress)
+            }
+            DataLocation::Bucket(url) => {
+                with_bucket(url, |bucket| create(Storage::Bucket(&mut |ops| bucket(ops)), progress))
+            }
+        }
+    }
+
+    /// Returns every backup in ascending order, or the reason why its manifest is unreadable.
+    ///
+    /// # Errors
+    /// Fails if the backups cannot be listed.
+    pub fn list(&self) -> Result<Vec<Result<BackupInfo, BackupError>>, BackupFailure> {
+        self.read(|backups| {
+            let numbers = backup::list(backups)?.into_iter();
+            Ok(numbers.map(|number| backup::describe(backups, Some(number))).collect())
+        })
+    }
+
+    /// Deletes all but the newest `keep` backups.
+    ///
+    /// # Errors
+    /// Fails if a remaining backup is unreadable or an operation fails.
+    pub fn prune(&self, keep: NonZeroUsize) -> Result<PruneReport, BackupFailure> {
+        self.read(|backups| Ok(backup::prune(backups, keep)?))
+    }
+
+    /// Reads the backup with this number, or else the newest, and checks all its checksums.
+    ///
+    /// # Errors
+    /// Fails if the backup is missing or damaged.
+    pub fn verify(
+        &self,
+        number: Option<u64>,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Result<BackupInfo, BackupFailure> {
+        self.read(|backups| {
+            let info = backup::describe(backups, number)?;
+            backup::verify(backups, info.number, &mut BlockingObserver::new(progress))?;
+            Ok(info)
+        })
+    }
+
+    /// Restores the backup with this number, or else the newest. After a failure, no broker starts
+    /// on the destination, and the restore can be repeated.
+    ///
+    /// # Errors
+    /// Fails if the backup is missing or damaged, or if the destination is not empty.
+    pub fn restore(
+        &self,
+        number: Option<u64>,
+        destination: &DataLocation,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Result<BackupInfo, BackupFailure> {
+        self.read(|backups| {
+            self.ensure_separate(destination)?;
+            let info = backup::describe(backups, number)?;
+            let mut restore = |storage: Storage<'_>| {
+                backup::restore(backups, info.number, storage, &mut BlockingObserver::new(progress))
+            };
+            match (destination, info.kind) {
+                (DataLocation::Directory(root), StorageKind::Directory) => {
+                    let target = TargetDir::begin_restore(root, &self.url)?;
+                    restore(Storage::Directory(&mut |op| PlainFiles(target.root()).perform(&op)))?;
+                    target.commit()?;
+                }
+                (DataLocation::Bucket(url), StorageKind::Bucket) => {
+                    with_bucket(url, |bucket| {
+                        Ok(restore(Storage::Bucket(&mut |ops| bucket(ops)))?)
+                    })?;
+                }
+                (_, kind) => return Err(BackupError::WrongKind(kind).into()),
+            }
+            Ok(info)
+        })
+    }
+
+    fn read<T>(
+        &self,
+        work: impl FnOnce(&mut BucketIo<'_>) -> Result<T, BackupFailure>,
+    ) -> Result<T, BackupFailure> {
+        ensure_exists(&self.url)?;
+        with_bucket(&self.url, work)
+    }
+
+    fn ensure_separate(&self, data: &DataLocation) -> Result<(), BackupFailure> {
+        let name = data.name();
+        let contains = |outer: &str, inner: &str| match (local_path(outer), local_path(inner)) {
+            (Some(outer), Some(inner)) => Ok(outer.exists() && is_inside(inner, outer)?),
+            _ => Ok::<_, ImportFailure>(Path::new(inner).starts_with(outer)),
+        };
+        if contains(&name, &self.url)? || contains(&self.url, &name)? {
+            return Err(BackupFailure::Overlap(self.url.clone(), name));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the directory that a bucket URL refers to, if it is local.
+fn local_path(url: &str) -> Option<&Path> {
+    let (scheme, path) = url.split_once("://").unwrap_or(("file", url));
+    (scheme == "file").then(|| Path::new(path))
+}
+
+/// Checks a directory before it is opened as a bucket, which would create it.
+fn ensure_exists(url: &str) -> Result<(), BackupFailure> {
+    match local_path(url) {
+        Some(path) if !path.is_dir() => Err(BackupFailure::NoDirectory(path.to_owned())),
+        _ => Ok(()),
+    }
+}
+
+fn with_bucket<T>(
+    url: &str,
+    work: impl FnOnce(&mut BucketIo<'_>) -> Result<T, BackupFailure>,
+) -> Result<T, BackupFailure> {
+    let client = RetryingBucket::open(url)?;
+    work(&mut |ops| client.perform_all(ops).map_err(|error| error.to_string()))
+}

@@ -1,0 +1,64 @@
+//! File access for backup and restore. It takes no lock and caches no file handle, because a broker
+//! may be renaming files in the directory.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::path::Path;
+
+use verdict_core::io::{FileError, FileOp, FileOutcome, FileResult};
+
+/// The files under a directory.
+pub(super) struct PlainFiles<'a>(pub(super) &'a Path);
+
+impl PlainFiles<'_> {
+    pub(super) fn perform(&self, op: &FileOp) -> FileResult {
+        let path = self.0.join(op.path());
+        perform_at(&path, op).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => FileError::NotFound,
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => FileError::NoSpace,
+            _ => {
+                // `FileError` cannot carry the cause.
+                tracing::error!(path = %path.display(), %error, "file operation failed");
+                FileError::Io
+            }
+        })
+    }
+}
+
+fn perform_at(path: &Path, op: &FileOp) -> io::Result<FileOutcome> {
+    match op {
+        FileOp::List { .. } => {
+            let names = fs::read_dir(path)?
+                .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+            let mut names = names.collect::<io::Result<Vec<_>>>()?;
+            names.sort_unstable();
+            return Ok(FileOutcome::Names(names));
+        }
+        FileOp::Length { .. } => {
+            return match fs::metadata(path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    Ok(FileOutcome::Length(None))
+                }
+                metadata => Ok(FileOutcome::Length(Some(metadata?.len()))),
+            };
+        }
+        FileOp::Read { position, length, .. } => {
+            let (mut file, mut bytes) = (File::open(path)?, Vec::with_capacity(*length as usize));
+            file.seek(SeekFrom::Start(*position))?;
+            file.take((*length).into()).read_to_end(&mut bytes)?;
+            return Ok(FileOutcome::Bytes(bytes.into()));
+        }
+        FileOp::Write { position, data, .. } => {
+            let mut file =
+                OpenOptions::new().create(true).truncate(false).write(true).open(path)?;
+            file.seek(SeekFrom::Start(*position))?;
+            data.iter().try_for_each(|part| file.write_all(part))?;
+        }
+        FileOp::CreateFolder { .. } => fs::create_dir_all(path)?,
+        FileOp::SyncAll { .. } => {
+            crate::import::sync_file_system(path).map_err(io::Error::other)?;
+        }
+        _ => return Err(io::ErrorKind::Unsupported.into()),
+    }
+    Ok(FileOutcome::Done)
+}

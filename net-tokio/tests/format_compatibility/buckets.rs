@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use super::{FixtureBroker, SETTINGS, assert_fixture_data, contents, open, unpack};
+use super::{FixtureBroker, SETTINGS, assert_fixture_data, contents, open, restore, unpack};
 
 /// A clustered broker that uses the subdirectories `bucket` and `data` of its root directory.
 struct ClusteredBroker {
@@ -96,6 +96,22 @@ async fn format_1_bucket_is_read_completely() {
     let root = with_fixture("bucket", "bucket");
     let broker = ClusteredBroker::start(root.path());
     assert_fixture_data(broker, "bucket", 12).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn format_2_bucket_is_read_completely() {
+    let root = tempfile::tempdir().expect("a temporary directory");
+    std::fs::create_dir(root.path().join("bucket")).expect("created");
+    unpack("format-2/bucket", &root.path().join("bucket"));
+    assert_fixture_data(ClusteredBroker::start(root.path()), "format-2/bucket", 12).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_backup_format_is_restored_completely() {
+    let root = tempfile::tempdir().expect("a temporary directory");
+    unpack("format-3/backups", root.path());
+    restore(root.path(), "cluster", "--bucket", &root.path().join("bucket"));
+    assert_fixture_data(ClusteredBroker::start(root.path()), "format-2/bucket", 12).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,7 +2,9 @@
 //! Apache Kafka 4.4.0 with two `log.dirs` and a metadata log that starts at a snapshot. Each exists
 //! once after a clean shutdown and once after a kill. All contain open, committed and aborted
 //! transactions, a compacted topic, deleted records, and a group of each protocol.
-//! `format-1/make.py` generated them.
+//! `format-1/make.py` generated them, and also the fixtures of later formats: `format-2` with
+//! release 1a65ad1, and `format-3` with the release after it. `format-3/backups.tgz` holds what
+//! `verdict backup` made of `format-3/killed.tgz` and of `format-2/bucket.tgz`.
 #![cfg(not(madsim))]
 
 mod buckets;
@@ -56,6 +58,13 @@ fn unpack(name: &str, target: &Path) {
     let archive = format!("{}/tests/{name}.tgz", env!("CARGO_MANIFEST_DIR"));
     let unpacked = Command::new("tar").arg("-xzf").arg(&archive).arg("-C").arg(target).status();
     assert!(unpacked.expect("tar runs").success(), "{archive}");
+}
+
+/// Restores the newest backup in `root/name`.
+fn restore(root: &Path, name: &str, flag: &str, destination: &Path) {
+    let mut restore = Command::new(env!("CARGO_BIN_EXE_verdict"));
+    let output = restore.arg("restore").arg(root.join(name)).arg(flag).arg(destination).output();
+    assert!(output.as_ref().is_ok_and(|output| output.status.success()), "{output:?}");
 }
 
 /// Starts a broker on a data directory that `fill` populates.
@@ -143,6 +152,35 @@ async fn first_release_directory_is_read_completely() {
     for name in ["stopped", "killed"] {
         let broker = open(|data| unpack(&format!("format-1/{name}"), data));
         assert_fixture_data(broker, name, 12).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn later_directory_formats_are_read_completely() {
+    for name in ["format-2/stopped", "format-2/killed", "format-3/stopped", "format-3/killed"] {
+        assert_fixture_data(open(|data| unpack(name, data)), name, 12).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_backup_format_is_restored_completely() {
+    let root = tempfile::tempdir().expect("a temporary directory");
+    unpack("format-3/backups", root.path());
+    let broker = open(|data| restore(root.path(), "directory", "--data", data));
+    assert_fixture_data(broker, "restored", 12).await;
+}
+
+#[test]
+fn import_with_missing_partitions_fails_unless_a_flag_accepts_it() {
+    let root = tempfile::tempdir().expect("a temporary directory");
+    unpack("kafka-dirs/stopped", root.path());
+    for (data, flag, code) in
+        [("a", None, 1), ("b", Some("--allow-offline"), 0), ("c", Some("--allow-missing"), 0)]
+    {
+        let mut import = Command::new(env!("CARGO_BIN_EXE_verdict"));
+        import.current_dir(root.path()).args(["import", "disk-1", "--data", data]).args(flag);
+        let output = import.output().expect("it runs");
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
     }
 }
 
@@ -278,7 +316,11 @@ async fn assert_fixture_data(mut broker: impl FixtureBroker, name: &str, deleted
         let newest = (0..10).filter(|account| *account != 3);
         let newest = newest.map(|it| format!("{} account {it}: round 3", 30 + it));
         let later = ["40 account 3: -", "41 account 9: last"].map(String::from);
-        let balances: Vec<String> = newest.chain(later).collect();
+        let mut balances: Vec<String> = newest.chain(later).collect();
+        if name == "format-2/bucket" {
+            // Its release also compacted the last record's segment.
+            balances.retain(|record| record != "39 account 9: round 3");
+        }
         let mut found = read(&broker, "balances", 0, "read_committed");
         if name == "bucket" {
             assert_eq!(found.len(), 42, "its release had not compacted so small a log");

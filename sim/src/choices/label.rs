@@ -203,6 +203,8 @@ labels! {
     DeathSoon: Detail = "crash.soon",
     /// Whether conformance checks run at the end, which ones, and their parameters.
     Exam: Workload = "exam",
+    /// Whether backups are taken, when, and how far the world advances between their operations.
+    Backup: Workload = "backup",
 }
 
 impl Label {

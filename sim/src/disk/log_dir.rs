@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
-use verdict_core::io::FilePath;
+use verdict_core::io::{FileError, FileOp, FileOutcome, FilePath, FileResult};
 use verdict_core::store::import::{FileChange, LogFolder};
 
 use super::SimDisk;
@@ -77,6 +77,22 @@ impl SimDisk {
             Some((name, Bytes::copy_from_slice(self.inodes.get(&inode.0)?.read(0, usize::MAX))))
         });
         LogDirCopy(files.collect())
+    }
+
+    /// Performs a read-only operation as another process would, immediately and without faults.
+    pub(crate) fn peek(&self, op: &FileOp) -> FileResult {
+        match op {
+            FileOp::List { folder } => Ok(FileOutcome::Names(self.list(folder))),
+            FileOp::Length { path } => {
+                Ok(FileOutcome::Length(self.as_read(path, 0, u64::MAX).map(|all| all.len() as u64)))
+            }
+            FileOp::Read { path, position, length } => {
+                let bytes =
+                    self.as_read(path, *position, (*length).into()).ok_or(FileError::NotFound)?;
+                Ok(FileOutcome::Bytes(Bytes::copy_from_slice(bytes)))
+            }
+            _ => panic!("{op:?} is not read-only"),
+        }
     }
 
     /// Returns the names of all directories.

@@ -10,6 +10,7 @@
 //!
 //! Some worlds then run conformance checks ([`conformance`]). Finally the oracles check the history.
 
+mod backup;
 mod broker;
 mod conformance;
 mod file_regions;
@@ -197,6 +198,7 @@ impl World {
     /// Runs the world to completion.
     pub fn run(&mut self) {
         self.start();
+        self.run_with_backups();
         while self.step() {}
         self.run_conformance_checks();
         self.check_unknown_dirs();

@@ -35,6 +35,11 @@ pub(crate) struct SimBucket {
 }
 
 impl SimBucket {
+    /// Creates a bucket with existing objects.
+    pub(crate) fn with_objects(memory: in_memory::InMemoryBucket) -> Self {
+        Self { invariants: BucketInvariants::of_existing(&memory), memory, ..Self::default() }
+    }
+
     /// Performs an operation.
     pub(crate) fn perform(&mut self, op: BucketOp) -> BucketOutcome {
         if let BucketOp::Delete { key } = &op {
@@ -187,6 +192,16 @@ impl Env {
             let at = self.now_us + self.choices.between(Label::Latency, 200, 5_000);
             self.schedule_bucket_result(sender, at, ticket, Ok(outcome));
         }
+    }
+
+    /// Performs an operation of an administrative tool, immediately and without faults.
+    pub(crate) fn perform_bucket_op(&mut self, op: BucketOp) -> BucketOutcome {
+        let bucket = self.bucket_mut().expect("only worlds with a bucket use it");
+        let outcome = bucket.perform(op);
+        if bucket.invariants.observe(&bucket.memory) {
+            self.on_new_metadata();
+        }
+        outcome
     }
 
     /// Updates the leaders after new metadata was written to the bucket.

@@ -38,6 +38,17 @@ impl BucketInvariants {
         is_new
     }
 
+    /// Returns the state of a bucket whose history was not observed. Garbage collection may have
+    /// left only the seal of a journal.
+    pub(super) fn of_existing(bucket: &InMemoryBucket) -> Self {
+        let mut observer = MetadataObserver::default();
+        while bucket.objects.get(&observer.next_key()).is_some_and(|object| observer.take(object)) {
+        }
+        let ended = std::iter::from_fn(|| observer.next_ended(|op| bucket.peek(&op)));
+        let seals = ended.filter_map(|(_, seal)| seal).collect();
+        Self { observer, seals }
+    }
+
     /// Asserts that an object is safe to delete.
     pub(super) fn assert_deletable(&mut self, bucket: &InMemoryBucket, key: &str) {
         self.observe(bucket);

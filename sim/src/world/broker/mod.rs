@@ -186,6 +186,15 @@ impl Broker {
         self
     }
 
+    pub(super) const fn config(&self) -> &BrokerConfig {
+        &self.config
+    }
+
+    /// Returns whether the node has recovered and none of its journal writes has failed since.
+    pub(super) const fn is_healthy(&self) -> bool {
+        self.ready && self.fatal_error.is_none() && !self.journal_failed
+    }
+
     fn is_clustered(&self) -> bool {
         self.role != BrokerMode::Standalone
     }

@@ -1,0 +1,238 @@
+//! Takes backups at random moments of a run. The world keeps running between the operations of a
+//! backup, with all its faults.
+//!
+//! A node then starts from the restored copy. O12 requires it to serve everything that clients had
+//! seen before the backup began, and no transaction may be committed in part.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroUsize;
+
+use verdict_core::backup::{self, BackupError, BackupOptions, Observer, Storage};
+use verdict_core::cluster::{BucketOp, BucketOutcome};
+use verdict_core::damage::Progress;
+use verdict_core::in_memory::{InMemoryBucket, InMemoryFiles};
+use verdict_core::io::{FileOp, FileResult};
+
+use super::{RunPhase, World, shadow_recovery};
+use crate::choices::{Choices, Label};
+use crate::disk::SimDisk;
+use crate::env::cluster::bucket::SimBucket;
+use crate::history::{BatchKind, Event, HistoryEntry, ObservedBatch, OpOutcome, TxnNumber};
+use crate::marks;
+
+/// One in this many worlds takes backups.
+const WORLDS_PER_BACKUP: u32 = 4;
+const BACKUPS_MAX: u32 = 3;
+/// The maximum number of events before each backup.
+const EVENTS_BEFORE_MAX: u32 = 1_500;
+
+/// Gives a backup access to the world, which runs for a random number of events before each
+/// operation.
+#[derive(Clone, Copy)]
+struct LiveWorld<'a, 'w> {
+    world: &'a RefCell<&'w mut World>,
+    events_per_op_max: u32,
+}
+
+impl LiveWorld<'_, '_> {
+    fn run_events(self) {
+        let mut world = self.world.borrow_mut();
+        let events = world.env.choices.below(Label::Backup, self.events_per_op_max + 1);
+        world.run_events(events);
+    }
+
+    fn file_op(self, op: &FileOp) -> FileResult {
+        self.run_events();
+        self.world.borrow().brokers[0].disk.peek(op)
+    }
+
+    fn bucket_op(self, op: BucketOp) -> BucketOutcome {
+        self.run_events();
+        self.world.borrow_mut().env.perform_bucket_op(op)
+    }
+}
+
+impl Observer for LiveWorld<'_, '_> {
+    fn progress(&mut self, _: Progress) {}
+
+    fn now_ms(&mut self) -> u64 {
+        self.world.borrow().env.now_us / 1_000
+    }
+
+    fn sleep_ms(&mut self, ms: u64) {
+        let mut world = self.world.borrow_mut();
+        let until_us = world.env.now_us + ms * 1_000;
+        while world.env.now_us < until_us && world.step() {}
+    }
+}
+
+fn bucket_io(
+    bucket: &mut InMemoryBucket,
+) -> impl FnMut(Vec<BucketOp>) -> Result<Vec<BucketOutcome>, String> {
+    |ops| Ok(ops.into_iter().map(|op| bucket.perform(op)).collect())
+}
+
+impl World {
+    /// Runs the first part of the world with backups, if it is to have any.
+    pub(super) fn run_with_backups(&mut self) {
+        // A power loss rolls back the history, and a cluster without a bucket has nothing to copy.
+        let is_supported =
+            !self.env.loses_power && (self.env.cluster.is_none() || self.env.has_bucket());
+        if !is_supported || self.env.choices.below(Label::Backup, WORLDS_PER_BACKUP) != 1 {
+            return;
+        }
+        while self.phase == RunPhase::Create && self.step() {}
+        let mut target = InMemoryBucket::default();
+        for _ in 0..BACKUPS_MAX {
+            let events = self.env.choices.below(Label::Backup, EVENTS_BEFORE_MAX);
+            self.run_events(events);
+            if self.phase != RunPhase::Over {
+                self.check_backup(&mut target);
+            }
+        }
+    }
+
+    fn run_events(&mut self, events: u32) {
+        for _ in 0..events {
+            self.step();
+        }
+    }
+
+    fn check_backup(&mut self, target: &mut InMemoryBucket) {
+        let (began_at, at_us) = (self.env.history.entries.len(), self.env.now_us);
+        let (incarnation, was_healthy) =
+            (self.brokers[0].incarnation, self.brokers[0].is_healthy());
+        self.env.trace_line(0, || "a backup begins".to_owned());
+        let result = self.take_backup(target);
+        self.env.trace_line(0, || format!("the backup ends: {result:?}"));
+        let stayed_healthy = was_healthy
+            && self.brokers[0].is_healthy()
+            && self.brokers[0].incarnation == incarnation;
+        let events = match result
+            .and_then(|number| marks::without_counting(|| self.restore(target, number)))
+        {
+            Ok(events) => events,
+            // Until recovery has run, a directory can have the torn writes and damage of a crash.
+            Err(BackupError::DamagedSource(_)) if !self.env.has_bucket() && !stayed_healthy => {
+                return;
+            }
+            Err(error) => vec![Event::Unrecovered { reason: format!("backup: {error}") }],
+        };
+        let partial = find_partial_transaction(&self.env.history.entries, &events);
+        let events = events.into_iter().chain(partial.map(|reason| Event::Unrecovered { reason }));
+        let entries = events.map(|event| HistoryEntry { at_us, client: 0, event });
+        self.env.history.entries.splice(began_at..began_at, entries);
+    }
+
+    /// Takes a backup, deletes the older ones, and returns its number.
+    fn take_backup(&mut self, target: &mut InMemoryBucket) -> Result<u64, BackupError> {
+        let mut options = BackupOptions::new(0, self.env.now_us.into());
+        options.piece_bytes = 128 << self.env.choices.below(Label::Backup, 8);
+        let events_per_op_max = 1 << self.env.choices.below(Label::Backup, 6);
+        let has_bucket = self.env.has_bucket();
+        let world = RefCell::new(self);
+        let live = LiveWorld { world: &world, events_per_op_max };
+        let mut files = |op| live.file_op(&op);
+        let mut bucket =
+            |ops: Vec<BucketOp>| Ok(ops.into_iter().map(|op| live.bucket_op(op)).collect());
+        let source =
+            if has_bucket { Storage::Bucket(&mut bucket) } else { Storage::Directory(&mut files) };
+        let report = backup::create(source, &mut bucket_io(target), options, &mut { live })?;
+        backup::prune(&mut bucket_io(target), NonZeroUsize::MIN)?;
+        Ok(report.backup.number)
+    }
+
+    /// Restores a backup and returns what a node serves from the copy.
+    fn restore(
+        &mut self,
+        target: &mut InMemoryBucket,
+        number: u64,
+    ) -> Result<Vec<Event>, BackupError> {
+        let (config, wall_ms) =
+            (self.brokers[0].config().clone(), self.brokers[0].wall_ms(&self.env));
+        let (parts, has_bucket) = (self.env.parts, self.env.has_bucket());
+        let world = RefCell::new(self);
+        let (backups, observer) =
+            (&mut bucket_io(target), &mut LiveWorld { world: &world, events_per_op_max: 0 });
+        if has_bucket {
+            let mut bucket = InMemoryBucket::default();
+            backup::restore(
+                backups,
+                number,
+                Storage::Bucket(&mut bucket_io(&mut bucket)),
+                observer,
+            )?;
+            return Ok(shadow_recovery::take_over(
+                &config,
+                SimBucket::with_objects(bucket),
+                wall_ms,
+                parts,
+            ));
+        }
+        let (mut files, mut disk) = (InMemoryFiles::default(), SimDisk::default());
+        backup::restore(
+            backups,
+            number,
+            Storage::Directory(&mut |op| files.perform(op)),
+            observer,
+        )?;
+        files.change(|path, bytes| {
+            disk.replace(path, Some(std::mem::take(bytes).into()));
+            true
+        });
+        Ok(shadow_recovery::recover(&config, &disk, wall_ms, parts))
+    }
+}
+
+/// Returns the records of a log that a commit marker follows.
+fn committed_records(batches: &[ObservedBatch]) -> Vec<u64> {
+    let (mut open, mut committed) = (BTreeMap::<i64, Vec<u64>>::new(), Vec::new());
+    for batch in batches {
+        match batch.kind {
+            BatchKind::Transactional => open.entry(batch.pid).or_default().extend(&batch.apps),
+            BatchKind::CommitMarker => {
+                committed.extend(open.remove(&batch.pid).unwrap_or_default());
+            }
+            BatchKind::AbortMarker => drop(open.remove(&batch.pid)),
+            BatchKind::Plain => {}
+        }
+    }
+    committed
+}
+
+/// Describes a transaction that is committed in one of the restored logs, although another lacks a
+/// record of it.
+fn find_partial_transaction(history: &[HistoryEntry], restored: &[Event]) -> Option<String> {
+    let (mut committed, mut present, mut starts) =
+        (BTreeSet::new(), BTreeSet::<u64>::new(), BTreeMap::new());
+    for event in restored {
+        if let Event::Recovered { part, log_start, batches } = event {
+            committed.extend(committed_records(batches));
+            present.extend(batches.iter().flat_map(|batch| &batch.apps));
+            starts.insert(*part, *log_start);
+        }
+    }
+    let (mut sent, mut missing) = (BTreeMap::new(), BTreeMap::<TxnNumber, u64>::new());
+    for entry in history {
+        match entry.event {
+            Event::Compacts { .. } | Event::Damaged { .. } => return None,
+            Event::Sent { app, part, txn: Some(txn), .. } => drop(sent.insert(app, (txn, part))),
+            Event::SendEnded { app, outcome: OpOutcome::Ok, offset: Some(offset) }
+                if !present.contains(&app) =>
+            {
+                let retained =
+                    |(_, part): &&_| starts.get(part).is_some_and(|start| offset >= *start);
+                missing.extend(sent.get(&app).filter(retained).map(|(txn, _)| (*txn, app)));
+            }
+            _ => {}
+        }
+    }
+    committed.iter().find_map(|app| {
+        let (txn, _) = sent.get(app)?;
+        let lost = missing.get(txn)?;
+        Some(format!(
+            "the backup has record {app} of transaction {txn} committed, but lacks record {lost}"
+        ))
+    })
+}

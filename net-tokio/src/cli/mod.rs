@@ -2,12 +2,14 @@
 
 mod backup;
 mod bench;
+mod check;
 mod export;
 mod import;
 mod man_pages;
 mod mirror;
 mod progress_bar;
 mod rehearse;
+mod repair;
 mod restore;
 mod serve;
 mod systemd;
@@ -37,6 +39,8 @@ pub const EXIT_ADDRESS: u8 = 3;
 pub const EXIT_DATA_DIR: u8 = 4;
 /// Exit code when `torture` finds a violated guarantee.
 pub const EXIT_VIOLATION: u8 = 5;
+/// Exit code when `check` finds damage, or `repair` finds damage that it cannot repair.
+pub const EXIT_DAMAGE: u8 = 6;
 /// Exit code when a second signal forces an immediate exit.
 pub const EXIT_SECOND_SIGNAL: u8 = 130;
 
@@ -46,7 +50,8 @@ pub const EXIT_SECOND_SIGNAL: u8 = 130;
 #[command(
     after_help = "Exit codes: 0 success or clean shutdown, 1 failure, 2 invalid command line or \
      configuration, 3 address in use, 4 data directory in use or unusable, 5 torture found a \
-     violation, 127 to 129 rehearse found a failure, 130 forced exit after a second signal."
+     violation, 6 check or repair found damage, 127 to 129 rehearse found a failure, 130 forced \
+     exit after a second signal."
 )]
 struct Cli {
     #[command(subcommand)]
@@ -86,6 +91,8 @@ subcommands! {
     Import(import): "Create a data directory from the log directories of a stopped Kafka cluster",
     Mirror(mirror): "Copy a running Kafka cluster into a data directory, preserving offsets and groups",
     Export(export): "Convert a data directory into an Apache Kafka log directory",
+    Check(check): "Verify a data directory or a bucket without changing it",
+    Repair(repair): "Show, and with --apply carry out, the repair of a damaged data directory or bucket",
     Backup(backup): "Take a consistent, incremental backup of a running broker or cluster",
     Restore(restore): "Restore, verify or list backups",
     Rehearse(rehearse): "Run your test repeatedly, injecting a fault at a different point in each run",

@@ -5,7 +5,7 @@
 //! restarted.
 
 mod download;
-pub mod maintenance;
+
 mod upload;
 
 use std::time::Duration;
@@ -73,7 +73,7 @@ impl RetryingBucket {
         MigrationError::Bucket(format!("bucket {}: {reason}", self.bucket.name()))
     }
 
-    fn perform(&self, op: &BucketOp) -> Result<BucketOutcome, MigrationError> {
+    pub(crate) fn perform(&self, op: &BucketOp) -> Result<BucketOutcome, MigrationError> {
         self.runtime.block_on(self.perform_with_retries(op.clone()))
     }
 

@@ -43,6 +43,10 @@ impl StorageHealth {
 pub(crate) fn log_damage(damage: &Damage, location: &str) {
     match damage.impact {
         Impact::Recovered | Impact::Discarded => tracing::warn!("{damage}"),
+        // A running broker locks its data directory.
+        Impact::Unreadable | Impact::Offline if location.starts_with("--data") => {
+            tracing::error!("{damage}; next, stop the broker and run `verdict check {location}`");
+        }
         _ => tracing::error!("{damage}; next, run `verdict check {location}`"),
     }
 }

@@ -39,7 +39,10 @@ pub enum BackupError {
     #[error("backup {0} does not exist")]
     UnknownBackup(u64),
     /// A manifest or a piece is corrupt or missing.
-    #[error("the backup is damaged: {key} {problem}")]
+    #[error(
+        "the backup is damaged: {key} {problem}; select another one with --backup, and take a new \
+         one with `verdict backup --full`"
+    )]
     DamagedBackup {
         /// The object key.
         key: String,

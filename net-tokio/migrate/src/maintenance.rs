@@ -17,6 +17,9 @@ pub enum MaintenanceFailure {
     /// The directory is in use, or a standalone broker could not use it.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
+    /// The directory does not exist.
+    #[error("{} does not exist or is not a directory", .0.display())]
+    NoDirectory(PathBuf),
     /// The directory could not be read or written.
     #[error("{}: {error}", path.display())]
     Failed {
@@ -72,6 +75,9 @@ fn with_files<T>(
     work: impl FnOnce(&mut PerformFileOp<'_>) -> Result<T, MaintenanceError>,
 ) -> Result<T, MaintenanceFailure> {
     let failed = |error| MaintenanceFailure::Failed { path: root.to_owned(), error };
+    if !root.is_dir() {
+        return Err(MaintenanceFailure::NoDirectory(root.to_owned()));
+    }
     DataDir::examine(root)?;
     // Opening would create the directory and its lock file.
     if !is_verdict_dir(root) {

@@ -77,12 +77,12 @@ pub(super) fn run(Options { storage, output }: Options) -> Result<(), CliError> 
         return Ok(());
     }
     let option = command_option(&storage);
-    Err(CliError::new(
-        EXIT_DAMAGE,
-        format_args!(
-            "found damage; put the original files back, or run `verdict repair {option}` to see what a repair would do"
-        ),
-    ))
+    let advice = if damage.iter().any(|it| it.impact.needs_operator()) {
+        format!("put the original files back, or run `verdict repair {option}` to see its plan")
+    } else {
+        format!("no data is lost, and `verdict repair {option} --apply` rebuilds it")
+    };
+    Err(CliError::new(EXIT_DAMAGE, format_args!("found damage; {advice}")))
 }
 
 /// Appends a heading and its items, unless there are none.

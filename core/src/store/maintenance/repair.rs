@@ -123,9 +123,9 @@ impl RepairPlan {
                 let (producer_id, is_hanging) = (run.producer_id, survey.is_hanging(log, run));
                 let is_visible = run.decision != Some(TxnDecision::Abort) && !is_hanging;
                 if is_hanging || run.marker_in.is_some() {
-                    let verb = if is_visible { "restore the commit marker of" } else { "abort" };
+                    let action = if is_visible { "restore the commit marker of" } else { "abort" };
                     report.actions.push(format!(
-                        "{verb} the transaction of producer {producer_id} in {partition}"
+                        "{action} the transaction of producer {producer_id} in {partition}"
                     ));
                 }
                 if is_hanging || run.is_affected || survey.has_damaged_coordinator {

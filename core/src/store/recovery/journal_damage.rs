@@ -227,6 +227,8 @@ impl GapHandler {
                 damage.in_partition(partition).at_offsets(offsets.clone())
             }));
         }
+        // The many partitions of the internal topics would hide the others.
+        reports.sort_by_key(|it| it.partition.as_ref().is_some_and(|it| it.topic.is_internal()));
         reports
     }
 
@@ -277,10 +279,11 @@ impl JournalGap {
         let problem = match &self.bytes {
             Some(bytes) => {
                 let end = position + bytes.len() as u64;
-                format!(
-                    "is corrupt between bytes {position} and {end} (turns {} to {through}) {suffix}",
-                    after + 1
-                )
+                let turns = match after + 1 {
+                    first if first < through => format!("turns {first} to {through}"),
+                    _ => format!("turn {through}"),
+                };
+                format!("is corrupt between bytes {position} and {end} ({turns}) {suffix}")
             }
             None => format!(
                 "is truncated, missing or corrupt from byte {position} on (after turn {after}) {suffix}"

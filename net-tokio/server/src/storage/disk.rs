@@ -5,6 +5,7 @@ use std::io::{self, IoSlice, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use rustix::buffer::spare_capacity;
@@ -140,6 +141,8 @@ pub struct DiskFiles {
     write_back: Option<WriteBack>,
     /// Each [`OpenRegion`] holds a clone.
     open_regions: Arc<()>,
+    /// A full disk fails every retry, and the store reports it, so only the first failure is logged.
+    has_logged_no_space: AtomicBool,
 }
 
 impl DiskFiles {
@@ -148,7 +151,13 @@ impl DiskFiles {
     pub fn new(dir: DataDir) -> Self {
         let start = || WriteBack::start(dir.root.clone(), write_out(Arc::clone(&dir.lock)));
         let write_back = (!dir.is_cache).then(start);
-        Self { dir, handles: HandleCache::default(), write_back, open_regions: Arc::new(()) }
+        Self {
+            dir,
+            handles: HandleCache::default(),
+            write_back,
+            open_regions: Arc::new(()),
+            has_logged_no_space: AtomicBool::new(false),
+        }
     }
 
     /// Resolves a path against the data directory. Rejects a path that would escape it. This is
@@ -335,7 +344,9 @@ impl FileSystem for DiskFiles {
     fn perform(&self, op: FileOp) -> FileResult {
         self.try_perform(&op).map_err(|error| {
             let kind = file_error(&error);
-            if kind != FileError::NotFound {
+            let is_repeated = kind == FileError::NoSpace
+                && self.has_logged_no_space.swap(true, Ordering::Relaxed);
+            if kind != FileError::NotFound && !is_repeated {
                 tracing::error!(op = describe(&op), %error, "file operation failed");
             }
             kind

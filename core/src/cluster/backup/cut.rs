@@ -224,6 +224,12 @@ fn request_pause(
     loop {
         metadata.read_new(bucket, writer)?;
         let number = metadata.state.next();
+        // The object may have been lost, and its number must not be taken again.
+        if get(bucket, &keys::metadata_copy(number))?.is_some() {
+            let object = get(bucket, &keys::metadata(number))?;
+            metadata.add(bucket, writer, object)?;
+            continue;
+        }
         let (kind, nonce) =
             (BucketObjectKind::Metadata, evidence::with_number(ids.next_id().0, number));
         let content = Vec::from([entry::encode(&[MetadataEntry::PauseJournals { ms }])]);

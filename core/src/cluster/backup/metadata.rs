@@ -82,7 +82,7 @@ impl MetadataCopy {
     }
 
     /// Applies and copies the next object. Uses its redundant copy if it is corrupt or missing.
-    fn add(
+    pub(super) fn add(
         &mut self,
         bucket: &mut BucketIo<'_>,
         writer: &mut BackupWriter<'_, '_>,

@@ -124,7 +124,9 @@ impl Experiment<'_> {
             self.check_served(&found)?;
         }
         // The journal is reused after a start, so only a failed start can be undone.
-        if needs_operator && !(found.is_recovered && self.fault.is_in_journal()) {
+        // A start also renames the output of a compaction.
+        let is_changed = self.fault.is_in_journal() || self.fault.path.ends_with(".cleaned");
+        if needs_operator && !(found.is_recovered && is_changed) {
             self.check_file_put_back(disk)?;
         }
         self.check_tools(disk, needs_operator)
@@ -199,7 +201,11 @@ impl Experiment<'_> {
     fn check_file_put_back(&self, disk: &SimDisk) -> RuleResult {
         let (mut disk, _) =
             shadow_recovery::start_and_stop(self.config, disk.clone(), self.wall_ms);
-        disk.replace(&self.fault.path, Some(self.fault.original.clone()));
+        // The broker appends to a segment until a read finds the damage.
+        let FileFault { path, original, .. } = &self.fault;
+        let appended = disk.bytes(path).get(original.len()..).unwrap_or_default();
+        let contents = [&original[..], appended].concat();
+        disk.replace(path, Some(contents.into()));
         let found = StoredLogs::read(&disk, self.store_config);
         for (topic, expected) in &self.reference.logs {
             // The broker may have deleted a log whose topic is not in the metadata.

@@ -177,7 +177,12 @@ impl StoreHarness<'_> {
         let clean = segments[1..=count].partition_point(|next| next.base <= first_dirty);
         let (clean, dirty) = segments[..count].split_at(clean);
         let expected = CleanableRange {
-            start: segments[0].base,
+            // Without a checkpoint, recovery may keep an empty first segment.
+            start: if self.lost_data {
+                actual.start.min(segments[0].base)
+            } else {
+                segments[0].base
+            },
             holes_end: actual.holes_end.clamp(cleaned.at_least, cleaned.at_most),
             first_dirty,
             end,

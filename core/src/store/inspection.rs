@@ -113,7 +113,9 @@ impl SegmentInspection {
             }
             (InspectionOp::Restore(range), _) if result.is_ok() => {
                 mark!(SegmentRestored);
-                self.damaged.retain(|other| *other != range);
+                self.damaged.retain(|other| {
+                    other.bytes.start < range.bytes.start || other.bytes.end > range.bytes.end
+                });
                 self.restored.push(range);
             }
             _ => {}
@@ -125,29 +127,23 @@ impl SegmentInspection {
         self.queue.push_back((purpose, FileOp::Read { path, position, length }));
     }
 
-    fn walk(&mut self, mut position: u64, bytes: Bytes) {
-        let mut valid: Vec<(u64, BytesMut)> = Vec::new();
+    fn walk(&mut self, position: u64, bytes: Bytes) {
+        let mut valid = BytesMut::new();
         let has_copy = matches!(self.other, OtherCopy::Metadata(_));
         self.walk.feed(bytes, |part| match part {
-            SegmentPart::Batch(batch) if has_copy => {
-                if valid.last().is_none_or(|(at, run)| at + run.len() as u64 != position) {
-                    valid.push((position, BytesMut::new()));
-                }
-                let (_, run) = valid.last_mut().expect("a run was added above");
-                batch.bytes().for_each(|part| run.extend_from_slice(part));
-                position += batch.size();
+            // After damage, a valid batch may be a misdirected one, which must not reach the copy.
+            SegmentPart::Batch(batch) if has_copy && self.damaged.is_empty() => {
+                batch.bytes().for_each(|part| valid.extend_from_slice(part));
             }
             SegmentPart::Batch(_) => {}
-            SegmentPart::Damaged(range) => {
-                position = range.bytes.end;
-                self.damaged.push(range);
-            }
+            SegmentPart::Damaged(range) => self.damaged.push(range),
         });
-        let OtherCopy::Metadata(start) = self.other else { return };
-        for (position, run) in valid {
-            let length = u32::try_from(run.len()).expect("a run is part of one read");
+        if let OtherCopy::Metadata(start) = self.other
+            && !valid.is_empty()
+        {
+            let length = u32::try_from(valid.len()).expect("the batches are part of one read");
             let path = FilePath::from(files::METADATA_COPY);
-            self.read(InspectionOp::CompareCopy(run.freeze()), path, start + position, length);
+            self.read(InspectionOp::CompareCopy(valid.freeze()), path, start + position, length);
         }
     }
 
@@ -161,7 +157,9 @@ impl SegmentInspection {
                 self.read(InspectionOp::ReadJournal, files::JOURNAL[0].into(), 0, self.chunk_bytes);
             }
             OtherCopy::Metadata(start) => {
-                for DamagedRange { bytes, .. } in self.damaged.clone() {
+                for DamagedRange { bytes, .. } in
+                    self.enclosing_range().into_iter().chain(self.damaged.clone())
+                {
                     let length = u32::try_from(bytes.end - bytes.start).unwrap_or(u32::MAX);
                     let path = FilePath::from(files::METADATA_COPY);
                     self.read(InspectionOp::ReadCopy, path, start + bytes.start, length);
@@ -190,27 +188,42 @@ impl SegmentInspection {
         self.copies.extend(batches.into_iter().map(|batch| (batch.header.base_offset, batch)));
     }
 
-    /// Queues a write for each damaged range that the copies fill exactly.
+    /// Returns the range from the first damaged byte to the last, if there are several ranges. The
+    /// batches between them may be misdirected, and then no single range has the right offsets.
+    fn enclosing_range(&self) -> Option<DamagedRange> {
+        let [first, .., last] = &self.damaged[..] else { return None };
+        Some(DamagedRange {
+            bytes: first.bytes.start..last.bytes.end,
+            offsets: first.offsets.start..last.offsets.end,
+            file_length: last.file_length,
+        })
+    }
+
+    /// Queues a write for all the damage, or else for each range, that the copies fill exactly.
     fn restore(&mut self) {
         let (copies, path) = (core::mem::take(&mut self.copies), self.span().path.clone());
-        for range in &self.damaged {
+        let fill = |range: DamagedRange| {
             let (mut next, mut data) = (range.offsets.start, Vec::new());
             while let Some(batch) = copies.get(&next).filter(|_| next < range.offsets.end) {
                 data.extend(batch.bytes().cloned());
                 next = batch.end();
             }
             let size: u64 = data.iter().map(|part| part.len() as u64).sum();
-            if next == range.offsets.end && range.bytes.start + size == range.bytes.end {
-                let dir = FilePath::from(path.parent());
-                self.queue.extend([
-                    (InspectionOp::Other, FileOp::CreateFolder { folder: dir.clone() }),
-                    (
-                        InspectionOp::Restore(range.clone()),
-                        write(path.clone(), range.bytes.start, data),
-                    ),
-                    (InspectionOp::Other, FileOp::SyncFolder { folder: dir }),
-                ]);
-            }
+            (next == range.offsets.end && range.bytes.start + size == range.bytes.end)
+                .then_some((range, data))
+        };
+        let filled: Vec<_> = match self.enclosing_range().and_then(fill) {
+            Some(all) => [all].into(),
+            None => self.damaged.iter().cloned().filter_map(fill).collect(),
+        };
+        for (range, data) in filled {
+            let (dir, write) =
+                (FilePath::from(path.parent()), write(path.clone(), range.bytes.start, data));
+            self.queue.extend([
+                (InspectionOp::Other, FileOp::CreateFolder { folder: dir.clone() }),
+                (InspectionOp::Restore(range), write),
+                (InspectionOp::Other, FileOp::SyncFolder { folder: dir }),
+            ]);
         }
     }
 

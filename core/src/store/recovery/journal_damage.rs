@@ -192,11 +192,21 @@ impl GapHandler {
         let kept = match complete {
             Some((count, rebuilt)) => {
                 mark!(JournalRebuilt);
-                let suffix = "and was rebuilt from the segments";
+                let mut entries = rebuilt.frames.iter().flat_map(|frame| &frame.entries);
+                let (suffix, impact) = if entries.any(
+                    |it| matches!(it, JournalEntry::Append { block, .. } if block.is_damaged()),
+                ) {
+                    (
+                        "and was rebuilt, except for the batches that have no other copy",
+                        Impact::Discarded,
+                    )
+                } else {
+                    ("and was rebuilt from the segments", Impact::Recovered)
+                };
                 let has_bytes =
                     |gap: &&JournalGap| gap.bytes.as_ref().is_none_or(|it| !it.is_empty());
                 let gaps = self.gaps[..count].iter().filter(has_bytes);
-                decision.reports.extend(gaps.map(|gap| gap.report(suffix, Impact::Recovered)));
+                decision.reports.extend(gaps.map(|gap| gap.report(suffix, impact)));
                 decision.rebuilt = Some(rebuilt.frames);
                 count
             }

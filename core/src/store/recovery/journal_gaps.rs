@@ -30,6 +30,10 @@ pub(super) struct JournalGap {
     pub(super) is_covered: bool,
     /// Whether a crash cannot explain the gap.
     pub(super) is_damage: bool,
+    /// Whether `bytes` ends before the gap does.
+    pub(super) is_cut_short: bool,
+    /// Whether the segments may have batches of later turns that the journal has no trace of.
+    pub(super) may_precede_lost_turns: bool,
     pub(super) frames: Vec<JournalFrame>,
 }
 
@@ -109,6 +113,7 @@ impl UnreachedFrames<'_> {
         } else {
             gaps.extend(self.torn_frame(cursor, after));
         }
+        gaps.iter_mut().for_each(|gap| gap.may_precede_lost_turns = !self.was_synced);
         gaps
     }
 
@@ -120,8 +125,8 @@ impl UnreachedFrames<'_> {
             let read_end = contents.end + contents.rest.len() as u64;
             let rest = contents.bytes(position, read_end)?;
             let FrameStamp { generation, sequence, previous, .. } = FrameScanner::peek(&rest)?;
-            let bytes = contents
-                .bytes(position, read_end.min(position + FrameScanner::stated_size(&rest)?));
+            let stated_end = position + FrameScanner::stated_size(&rest)?;
+            let bytes = contents.bytes(position, read_end.min(stated_end));
             let is_next = generation >= self.begun.max(cursor.generation)
                 && previous == after
                 && sequence > after;
@@ -132,6 +137,7 @@ impl UnreachedFrames<'_> {
                 after,
                 through: sequence,
                 bytes,
+                is_cut_short: read_end < stated_end,
                 ..JournalGap::default()
             })
         })

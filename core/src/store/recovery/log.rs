@@ -187,7 +187,10 @@ impl LogRecovery {
             LogRecoveryStep::Truncate { segment, position } => {
                 self.truncate(steps, segment, position)?;
             }
-            LogRecoveryStep::End => return Ok(Some(self.end())),
+            LogRecoveryStep::End => {
+                self.remove_empty_later_segments(steps)?;
+                return Ok(Some(self.end()));
+            }
         }
         Ok(None)
     }

@@ -69,6 +69,10 @@ struct TailBuilder<'a> {
     logs: BTreeMap<PartitionId, MergedLog>,
     /// The bytes of the gaps that are accounted for.
     explained: u64,
+    /// The log and base offset of each append whose entry header survives in a gap.
+    named: BTreeSet<(PartitionId, Offset)>,
+    /// Whether a batch may be from a later turn, and only have the size of one that is lost.
+    is_ambiguous: bool,
     result: RebuiltTail,
 }
 
@@ -81,10 +85,18 @@ pub(super) fn rebuild(input: SalvageInput<'_>) -> RebuiltTail {
         is_continued: false,
     };
     let logs = known.map(|(id, log)| (*id, merged(log))).collect();
-    let mut builder = TailBuilder { input, logs, explained: 0, result: RebuiltTail::default() };
+    let mut builder = TailBuilder {
+        input,
+        logs,
+        explained: 0,
+        named: BTreeSet::new(),
+        is_ambiguous: false,
+        result: RebuiltTail::default(),
+    };
     let mut gap_bytes = Some(0);
     for gap in input.gaps.iter().filter(|gap| !gap.is_covered) {
-        let bytes = gap.bytes.as_ref().map(|bytes| bytes.len() as u64);
+        let bytes =
+            gap.bytes.as_ref().filter(|_| !gap.is_cut_short).map(|bytes| bytes.len() as u64);
         gap_bytes = gap_bytes.zip(bytes).map(|(sum, bytes)| sum + bytes);
         builder.explained +=
             HEADER_BYTES.saturating_mul(gap.through - gap.after).min(bytes.unwrap_or(0));
@@ -92,7 +104,8 @@ pub(super) fn rebuild(input: SalvageInput<'_>) -> RebuiltTail {
     }
     builder.merge_frames();
     let unexplained = gap_bytes.map(|bytes| bytes.abs_diff(builder.explained));
-    builder.result.is_complete = unexplained == Some(0) && builder.result.lost.is_empty();
+    builder.result.is_complete =
+        unexplained == Some(0) && builder.result.lost.is_empty() && !builder.is_ambiguous;
     if !builder.result.is_complete {
         builder.skip_offsets(unexplained.unwrap_or(input.journal_bytes).max(HEADER_BYTES));
     }
@@ -118,6 +131,7 @@ impl TailBuilder<'_> {
             );
         for (id, batch) in found {
             let Some(log) = self.logs.get_mut(&id) else { continue };
+            self.named.insert((id, batch.header.base_offset));
             if batch.end() <= log.end {
                 self.explained += JournalEntry::append_size(&batch);
             } else if gap.is_damage && !is_suspect {
@@ -145,6 +159,10 @@ impl TailBuilder<'_> {
             let end = log.spare.last_key_value().map_or(log.end, |(_, batch)| batch.end());
             self.fill(id, end, &mut rest);
         }
+        // No later frame shows that these batches precede it.
+        let is_unnamed = |entry: &JournalEntry| matches!(entry, JournalEntry::Append { id, block } if !self.named.contains(&(*id, block.header.base_offset)));
+        self.is_ambiguous =
+            gaps.iter().any(|gap| gap.may_precede_lost_turns) && rest.iter().any(is_unnamed);
         self.append_to_last_frame(rest);
     }
 

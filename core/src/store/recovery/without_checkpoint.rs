@@ -6,6 +6,7 @@ use alloc::format;
 use alloc::string::String;
 
 use super::log::{LogRecovery, LogRecoveryStep, REFERENCED_BATCH_MISSING, end_of};
+use super::plan::LogOrigin;
 use super::resumable_step::{StepInterrupt, StepResults};
 use super::scan_dir::{ScannedLog, reconcile_leader_epochs};
 use crate::batch::BatchHeader;
@@ -90,6 +91,26 @@ impl LogRecovery {
         }
         self.step = LogRecoveryStep::Scan { segment: at, position, need: 0 };
         Ok(())
+    }
+
+    /// Removes the empty segments that follow the offset at which the journal restarts the log. If
+    /// the checkpoint were lost again, they would appear to end the segment that is written there.
+    pub(super) fn remove_empty_later_segments(
+        &self,
+        steps: &mut StepResults,
+    ) -> Result<(), StepInterrupt> {
+        if self.plan.origin != LogOrigin::Files || !self.tail.is_empty() {
+            return Ok(());
+        }
+        let start = self.log.durable.log_start.max(self.start_offset());
+        let Some(restart) = self.end_by_journal(self.log.log_end, start) else { return Ok(()) };
+        let segments = self.log.segments.iter().zip(&self.sizes);
+        let later = segments.filter(|(segment, size)| segment.base > restart && **size == 0);
+        let mut paths = later
+            .flat_map(|(segment, _)| SEGMENT_KINDS.map(|kind| kind.path(&self.dir, segment.base)));
+        steps.run(|steps| {
+            paths.try_for_each(|path| steps.perform(FileOp::Remove { path }).map(drop))
+        })
     }
 
     /// Builds a checkpoint entry from what was scanned.

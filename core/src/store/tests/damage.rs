@@ -5,10 +5,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::corruption::{segments, stopped};
-use super::world::{CONFIG, World};
+use super::world::{CONFIG, ModelChange, World};
 use crate::damage::{Damage, Impact};
-use crate::store::{StorageError, StoreConfig, files};
-use crate::types::{Offset, PartitionId};
+use crate::io::{FileOp, IoQueue};
+use crate::store::{Durability, StorageError, StoreConfig, files};
+use crate::types::{METADATA_TOPIC, Offset, PartitionId, TopicPartition};
 
 /// The size of a batch of one record with a 60-byte value.
 const BATCH: usize = 137;
@@ -63,7 +64,7 @@ fn crash_while_the_journal_is_rebuilt_loses_nothing() {
         let at = position_of(&world, 3);
         world.disk.corrupt("journal-0", |bytes| bytes[at..at + 400].fill(0));
         world.disk.corrupt("t-0/00000000000000000000.log", |_| {});
-        world.disk.perform(&crate::io::FileOp::SyncFolder { folder: "t-0".into() }).unwrap();
+        world.disk.perform(&FileOp::SyncFolder { folder: "t-0".into() }).unwrap();
         world.restart();
         for _ in 0..steps {
             let _ = (0..3).any(|lane| world.step(lane, None));
@@ -109,6 +110,7 @@ fn corrupt_only_copy_of_a_batch_takes_just_its_log_offline() {
         world.restart();
         world.settle();
         assert_eq!(impacts(&world).last(), Some(&(Impact::Offline, Some(2..3))));
+        assert!(reports(&world).iter().all(|it| it.impact != Impact::Recovered), "data is lost");
         assert_eq!(world.store.log_range(id), Some((0, 10)));
         assert_eq!(world.read_all(other).unwrap().len(), 1);
     }
@@ -208,4 +210,73 @@ fn checkpoint_of_a_newer_release_prevents_the_start() {
     world.settle();
     assert!(world.faults[0].contains("a newer release"), "{:?}", world.faults);
     assert_eq!(contents(&world), before);
+}
+
+#[test]
+fn batch_of_a_later_turn_does_not_stand_in_for_a_lost_one_of_the_same_size() {
+    let mut world =
+        World::new(StoreConfig { durability: Durability::Os, write_behind_bytes: 0, ..CONFIG });
+    let (first, second) = (world.create(1, "a"), world.create(2, "b"));
+    for (id, value) in [(first, 1), (second, 2)] {
+        world.append(id, 1, &[value; 60]);
+        world.settle();
+    }
+    let at = position_of(&world, 1);
+    world.disk.corrupt("journal-0", |bytes| bytes[at..].fill(0));
+    world.disk.corrupt("a-0/00000000000000000000.log", Vec::clear);
+    world.restart();
+    world.settle();
+    assert_eq!([first, second].map(|id| world.store.log_range(id)), [Some((0, 0)); 2]);
+}
+
+#[test]
+fn misdirected_batches_in_the_metadata_log_are_replaced_from_its_copy() {
+    let (mut world, id) = (World::new(CONFIG), PartitionId::METADATA);
+    world.turn([ModelChange::Create(id, TopicPartition::new(METADATA_TOPIC, 0))].into());
+    for value in 1..=8 {
+        world.append(id, 1, &[value; 60]);
+        world.settle();
+    }
+    world.store.stop();
+    world.settle();
+    let path = "__cluster_metadata-0/00000000000000000000.log";
+    let original = world.disk.file(path).unwrap().to_vec();
+    world.disk.corrupt(path, |bytes| bytes.copy_within(5 * BATCH..6 * BATCH, BATCH + 50));
+    world.restart();
+    world.settle();
+    assert_eq!(impacts(&world), [(Impact::Recovered, Some(1..6))]);
+    assert_eq!(
+        [path, files::METADATA_COPY].map(|it| world.disk.file(it)),
+        [Some(&original[..]); 2]
+    );
+}
+
+#[test]
+fn log_that_restarts_from_the_journal_keeps_no_empty_later_segment() {
+    let (mut world, id) = stopped(0);
+    world.restart();
+    world.recover();
+    for _ in 0..10 {
+        world.append(id, 1, &[1; 60]);
+        world.settle();
+    }
+    world.turn([ModelChange::MoveStart(id, 67)].into());
+    world.settle();
+    for path in segments(&world) {
+        world.disk.perform(&FileOp::Remove { path: path.as_str().into() }).unwrap();
+    }
+    let empty = "t-0/00000000000000000067.log";
+    let create = FileOp::Write {
+        path: empty.into(),
+        position: 0,
+        data: Vec::new(),
+        sync: true,
+        lane: IoQueue::Data,
+    };
+    world.disk.perform(&create).unwrap();
+    world.lose_checkpoints();
+    world.restart();
+    world.recover();
+    assert_eq!(world.store.log_range(id), Some((67, 70)));
+    assert_eq!(world.disk.file(empty), None);
 }

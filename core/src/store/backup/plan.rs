@@ -173,7 +173,7 @@ fn plan_segments(changes: &LogChanges<'_>, dir: &str) -> Vec<SegmentPlan> {
         references.iter().map(|it| it.location.segment).fold(changes.log_start, Offset::min);
     let ends = image.segments.iter().skip(1).map(|next| next.base).chain([image.log_end]);
     for (segment, end) in image.segments.iter().zip(ends) {
-        let is_active = end == image.log_end && (segment.size == 0 || !references.is_empty());
+        let is_active = end == image.log_end && segment.size == 0;
         if (end > start || is_active) && (!is_new || !references.is_empty()) {
             segments.insert(segment.base, SegmentPlan::new(image, dir, segment, end));
         }

@@ -211,3 +211,22 @@ fn truncated_journal_fails_the_backup() {
     let (name, position) = uncovered_turn();
     assert_damage_is_reported(name, |bytes| bytes.truncate(position));
 }
+
+#[test]
+fn segment_deleted_since_the_checkpoint_is_not_needed_for_later_direct_writes() {
+    let config = StoreConfig { place_bytes_min: 200, journal_bytes: 1 << 16, ..CONFIG };
+    let (mut world, mut backups) = (World::new(config), TestBackups::default());
+    let id = world.create(1, "a");
+    fill(&mut world, id, 1, 1);
+    checkpoint(&mut world);
+    for _ in 0..40 {
+        world.append(id, 1, &[2; 60]);
+        world.settle();
+    }
+    fill(&mut world, id, 1, 3);
+    world.turn([ModelChange::MoveStart(id, 41)].into());
+    world.settle();
+    assert_eq!(world.disk.file(FIRST_SEGMENT), None);
+    back_up(&mut backups, &mut world).unwrap();
+    assert_eq!(restored_state(&mut backups, config), world.confirmed);
+}

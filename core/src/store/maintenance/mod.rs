@@ -1,7 +1,7 @@
 //! Checks and repairs the data directory of a stopped broker.
 //!
 //! Both run the broker's own recovery. A check, and a repair that is not applied, run it on an
-//! [overlay](overlay) that keeps every change in memory.
+//! [`overlay`] that keeps every change in memory.
 
 mod markers;
 mod offline_store;

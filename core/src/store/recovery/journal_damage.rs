@@ -219,6 +219,16 @@ impl GapHandler {
                 decision.rebuilt = Some(rebuilt.frames);
                 self.gaps.len()
             }
+            None if covered > 0 => {
+                // The checkpoint has these turns, so the frames after them are replayed as they are.
+                let gaps = &self.gaps[..covered];
+                decision.reports.extend(
+                    gaps.iter().map(|gap| gap.report("and is not needed", Impact::Recovered)),
+                );
+                let later = gaps.iter().flat_map(|gap| &gap.frames);
+                decision.rebuilt = Some(tail.iter().chain(later).cloned().collect());
+                covered
+            }
             None => 0,
         };
         self.quarantine(tail, kept, &mut decision);

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::journal_files::JournalFiles;
 use crate::store::journal::end_marker::WriteTrailer;
-use crate::store::journal::frame::{FrameScanner, FrameStamp, JournalFrame};
+use crate::store::journal::frame::{FrameScanner, FrameStamp, HEADER_BYTES, JournalFrame};
 use crate::store::journal::search::FrameRun;
 
 /// Consecutive missing turns, and the valid frames that follow them.
@@ -137,7 +137,8 @@ impl UnreachedFrames<'_> {
                 after,
                 through: sequence,
                 bytes,
-                is_cut_short: read_end < stated_end,
+                // A torn header can state a length of zero.
+                is_cut_short: read_end < stated_end || stated_end == position + HEADER_BYTES,
                 ..JournalGap::default()
             })
         })

@@ -133,7 +133,10 @@ impl TailBuilder<'_> {
             let Some(log) = self.logs.get_mut(&id) else { continue };
             self.named.insert((id, batch.header.base_offset));
             if batch.end() <= log.end {
-                self.explained += JournalEntry::append_size(&batch);
+                // In a torn last frame, an old batch is left from an earlier use of the file.
+                if gap.is_damage || !gap.frames.is_empty() {
+                    self.explained += JournalEntry::append_size(&batch);
+                }
             } else if gap.is_damage && !is_suspect {
                 log.spare.entry(batch.header.base_offset).or_insert(batch);
             }

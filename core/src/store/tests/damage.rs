@@ -280,3 +280,28 @@ fn log_that_restarts_from_the_journal_keeps_no_empty_later_segment() {
     assert_eq!(world.store.log_range(id), Some((67, 70)));
     assert_eq!(world.disk.file(empty), None);
 }
+
+#[test]
+fn damage_to_a_checkpointed_turn_does_not_discard_later_direct_writes() {
+    let mut world =
+        World::new(StoreConfig { place_bytes_min: 200, journal_bytes: 1 << 16, ..CONFIG });
+    let id = world.create(1, "t");
+    for value in 1..=3 {
+        world.append(id, 1, &[value; 60]);
+        world.settle();
+    }
+    world.advance_time(2 * CONFIG.checkpoint_interval_ms);
+    // A turn during the checkpoint keeps the journal in the same file.
+    world.append(id, 1, &[4; 60]);
+    world.settle();
+    for _ in 0..2 {
+        world.append(id, 1, &[9; 200]);
+        world.settle();
+    }
+    let at = position_of(&world, 2);
+    world.disk.corrupt("journal-0", |bytes| bytes[at] ^= 1);
+    world.restart();
+    world.recover();
+    assert_eq!(world.store.log_range(id), Some((0, 6)));
+    assert_eq!(impacts(&world), [(Impact::Recovered, None)]);
+}

@@ -168,8 +168,14 @@ impl Experiment<'_> {
             };
             ensure((log.start, log.end) == (expected.start, expected.end), || {
                 format!(
-                    "{topic} has offsets {}..{} instead of {}..{}; reports: {:?}",
-                    log.start, log.end, expected.start, expected.end, found.damage
+                    "{topic} has offsets {}..{} after turn {} instead of {}..{} after turn {}; reports: {:?}",
+                    log.start,
+                    log.end,
+                    found.last_turn,
+                    expected.start,
+                    expected.end,
+                    self.reference.last_turn,
+                    found.damage
                 )
             })?;
             let ranges: Vec<_> = reports

@@ -51,7 +51,7 @@ fn produces(driver: &mut TestDriver, partitions: i32) -> f64 {
 
 #[test]
 fn single_batch_produce_is_within_the_allocation_limit() {
-    assert_at_most("produce", produces(&mut TestDriver::start(), 1), 17.5);
+    assert_at_most("produce", produces(&mut TestDriver::start(), 1), 17.0);
 }
 
 #[test]

@@ -279,7 +279,9 @@ impl Journal {
             None => self.next_group(active.end, max_bytes),
         };
         refer(&mut turns);
-        let (mut data, mut end) = (Vec::new(), active.end);
+        // Usually a header per turn, two parts per entry, and the padding and the trailer.
+        let parts = turns.iter().map(|turn| 1 + 2 * turn.entries.len()).sum::<usize>() + 2;
+        let (mut data, mut end) = (Vec::with_capacity(parts), active.end);
         for turn in &turns {
             let generation = active.generation;
             let follows_sync = self.syncs && end == active.end;

@@ -9,7 +9,7 @@
 //! The rebuilt tail is made durable before any segment is truncated, because the segments may have
 //! the only copy of its batches.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -20,7 +20,7 @@ use super::journal_gaps::JournalGap;
 use super::resumable_step::{StepInterrupt, StepResults};
 use super::salvage::{self, RebuiltTail, SalvageInput, SalvagedLog};
 use crate::damage::{Damage, Impact};
-use crate::io::{FileOp, FilePath, IoQueue};
+use crate::io::{FileError, FileOp, FilePath, IoQueue};
 use crate::mark;
 use crate::store::files::checkpoint::CheckpointImage;
 use crate::store::files::{self, LogFileKind};
@@ -29,7 +29,9 @@ use crate::store::journal::frame::{
 };
 use crate::store::log::block::LogBatch;
 use crate::store::log::walk::{SegmentPart, SegmentSpan, SegmentWalk};
-use crate::types::{Offset, PartitionId, TopicPartition};
+use crate::types::{Offset, PartitionId, TopicId, TopicPartition};
+
+const METADATA: PartitionId = PartitionId::METADATA;
 
 /// A log whose segments must be read from `position` in the segment with base offset `segment`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -37,6 +39,14 @@ struct UnreadLog {
     id: PartitionId,
     segment: Offset,
     position: u64,
+    /// The first offset there.
+    offset: Offset,
+}
+
+impl UnreadLog {
+    const fn from_start(id: PartitionId) -> Self {
+        Self { id, segment: 0, position: 0, offset: 0 }
+    }
 }
 
 /// The handling of the journal's gaps.
@@ -46,6 +56,8 @@ pub(super) struct GapHandler {
     logs: BTreeMap<PartitionId, SalvagedLog>,
     unread: VecDeque<UnreadLog>,
     walks: VecDeque<(PartitionId, SegmentWalk)>,
+    /// The topics of unknown directories that have not been seen in the metadata log.
+    foreign: BTreeSet<TopicId>,
 }
 
 /// The outcome for the journal.
@@ -71,29 +83,48 @@ impl GapHandler {
             let topic = TopicPartition::new(log.topic.clone(), log.id.partition);
             let last = log.segments.last().map_or((0, 0), |segment| (segment.base, segment.size));
             handler.add(
-                UnreadLog { id: log.id, segment: last.0, position: last.1 },
+                UnreadLog { id: log.id, segment: last.0, position: last.1, offset: log.log_end },
                 topic,
                 log.log_end,
                 false,
             );
         }
         let frames = tail.iter().chain(gaps.iter().flat_map(|gap| &gap.frames));
-        for entry in frames.flat_map(|frame| &frame.entries) {
+        let entries = frames.flat_map(|frame| &frame.entries);
+        for entry in entries.clone() {
             if let JournalEntry::Create { id, topic, .. } = entry {
                 let topic = TopicPartition::new(topic.clone(), id.partition);
                 // The directory belongs to the newest log with its name.
                 handler.unread.retain(|log| log.id == *id || handler.logs[&log.id].topic != topic);
-                handler.add(UnreadLog { id: *id, segment: 0, position: 0 }, topic, 0, false);
+                handler.add(UnreadLog::from_start(*id), topic, 0, false);
             }
         }
         for (topic, id) in dirs {
             let is_removed =
                 |id: &PartitionId| checkpoint.removed.iter().any(|it| it.0 == id.topic_id);
             if let Some(id) = id.filter(|id| !is_removed(id)) {
-                handler.add(UnreadLog { id, segment: 0, position: 0 }, topic.clone(), 0, true);
+                handler.add(UnreadLog::from_start(id), topic.clone(), 0, true);
             }
         }
+        handler.look_for_unknown_topics(entries);
         Self { gaps, ..handler }
+    }
+
+    /// Prepares the search of the metadata log for the topics of the unknown directories. A topic
+    /// can be older than the checkpoint although the gaps created its logs.
+    fn look_for_unknown_topics<'a>(&mut self, entries: impl Iterator<Item = &'a JournalEntry>) {
+        let unknown = self.logs.iter().filter(|(id, it)| it.is_unknown && **id != METADATA);
+        self.foreign = unknown.map(|(id, _)| id.topic_id).collect();
+        for entry in entries {
+            if let JournalEntry::Append { id: METADATA, block } = entry {
+                remove_topics_in(block, &mut self.foreign);
+            }
+        }
+        if let Some(unread) = self.unread.iter_mut().find(|log| log.id == METADATA)
+            && !self.foreign.is_empty()
+        {
+            *unread = UnreadLog::from_start(METADATA);
+        }
     }
 
     fn add(&mut self, unread: UnreadLog, topic: TopicPartition, end: Offset, is_unknown: bool) {
@@ -127,13 +158,19 @@ impl GapHandler {
             let log = self.logs.get_mut(id).expect("every walk belongs to a log");
             walk.feed(bytes, |part| {
                 if let SegmentPart::Batch(batch) = part {
-                    log.batches.insert(batch.header.base_offset, batch);
+                    if *id == METADATA {
+                        remove_topics_in(&batch, &mut self.foreign);
+                    }
+                    if batch.header.base_offset >= log.end {
+                        log.batches.insert(batch.header.base_offset, batch);
+                    }
                 }
             });
             return Ok(false);
         }
         let Some(unread) = self.unread.front() else {
-            self.drop_foreign_logs();
+            // The gaps did not create these directories, so they must stay as they are.
+            self.logs.retain(|id, log| !(log.is_unknown && self.foreign.contains(&id.topic_id)));
             return Ok(true);
         };
         let log = &self.logs[&unread.id];
@@ -141,23 +178,6 @@ impl GapHandler {
         self.walks.extend(walks.into_iter().map(|walk| (unread.id, walk)));
         self.unread.pop_front();
         Ok(false)
-    }
-
-    /// Leaves out the unknown directories whose topic id is in no new batch of the metadata log.
-    /// The gaps did not create them, so they must stay as they are.
-    fn drop_foreign_logs(&mut self) {
-        let metadata = self
-            .logs
-            .get(&PartitionId::METADATA)
-            .map(|log| log.batches.clone())
-            .unwrap_or_default();
-        let parts = || metadata.values().flat_map(LogBatch::bytes);
-        self.logs.retain(|id, log| {
-            let topic_id = id.topic_id.0.to_be_bytes();
-            !log.is_unknown
-                || *id == PartitionId::METADATA
-                || parts().any(|part| part.windows(16).any(|it| it == topic_id))
-        });
     }
 
     /// Decides the outcome once the segments have been read.
@@ -188,6 +208,7 @@ impl GapHandler {
         let complete = attempts.find_map(|(count, creates)| {
             Some((count, attempt(count, creates))).filter(|(_, rebuilt)| rebuilt.is_complete)
         });
+        let has_bytes = |gap: &&JournalGap| gap.bytes.as_ref().is_none_or(|it| !it.is_empty());
         let mut decision = GapDecision::default();
         let kept = match complete {
             Some((count, rebuilt)) => {
@@ -203,8 +224,7 @@ impl GapHandler {
                 } else {
                     ("and was rebuilt from the segments", Impact::Recovered)
                 };
-                let has_bytes =
-                    |gap: &&JournalGap| gap.bytes.as_ref().is_none_or(|it| !it.is_empty());
+
                 let gaps = self.gaps[..count].iter().filter(has_bytes);
                 decision.reports.extend(gaps.map(|gap| gap.report(suffix, impact)));
                 decision.rebuilt = Some(rebuilt.frames);
@@ -223,7 +243,9 @@ impl GapHandler {
                 // The checkpoint has these turns, so the frames after them are replayed as they are.
                 let gaps = &self.gaps[..covered];
                 decision.reports.extend(
-                    gaps.iter().map(|gap| gap.report("and is not needed", Impact::Recovered)),
+                    gaps.iter()
+                        .filter(has_bytes)
+                        .map(|gap| gap.report("and is not needed", Impact::Recovered)),
                 );
                 let later = gaps.iter().flat_map(|gap| &gap.frames);
                 decision.rebuilt = Some(tail.iter().chain(later).cloned().collect());
@@ -288,6 +310,15 @@ impl GapHandler {
     }
 }
 
+/// Removes the topics whose id occurs in a batch of the metadata log.
+fn remove_topics_in(batch: &LogBatch, topics: &mut BTreeSet<TopicId>) {
+    if !topics.is_empty() {
+        for id in batch.bytes().flat_map(|part| part.array_windows()) {
+            topics.remove(&TopicId(u128::from_be_bytes(*id)));
+        }
+    }
+}
+
 /// The problem of a report that names lost records.
 const LOST: &str = "had the only copy of these records";
 /// The problem of a report that names offsets which lost turns may have assigned.
@@ -325,8 +356,12 @@ fn walks_after(
         if base >= from.segment {
             let path = LogFileKind::Log.path(&dir, base);
             let size = steps.length(&path)?.unwrap_or(0);
-            let span =
-                SegmentSpan { path, size, offsets: base.max(log.end)..Offset::MAX, holes_end: 0 };
+            let span = SegmentSpan {
+                path,
+                size,
+                offsets: base.max(from.offset)..Offset::MAX,
+                holes_end: 0,
+            };
             walks.push(SegmentWalk::from_position(
                 span,
                 if base == from.segment { from.position } else { 0 },
@@ -336,12 +371,13 @@ fn walks_after(
     Ok(walks)
 }
 
-/// Writes files to the quarantine directory. A full disk does not prevent the start.
+/// Writes files to the quarantine directory. A full disk does not prevent the start, so it results
+/// in a report. Any other error fails recovery before it has discarded anything.
 pub(super) fn write_quarantine(
     steps: &mut StepResults,
     generation: u64,
     files: &[(String, Vec<Bytes>)],
-) -> Result<(), StepInterrupt> {
+) -> Result<Option<Damage>, StepInterrupt> {
     let dir = FilePath::from(files::QUARANTINE);
     let writes = files.iter().map(|(name, data)| FileOp::Write {
         path: files::path_in_dir(files::QUARANTINE, &format!("{name}.{generation}")),
@@ -353,9 +389,16 @@ pub(super) fn write_quarantine(
     let create = FileOp::CreateFolder { folder: dir.clone() };
     let sync = FileOp::SyncAll { files: Vec::new(), folders: [dir, FilePath::from("")].into() };
     for op in [create].into_iter().chain(writes).chain([sync]).filter(|_| !files.is_empty()) {
-        drop(steps.attempt(op)?);
+        match steps.perform(op) {
+            Err(StepInterrupt::Failed(_, FileError::NoSpace)) => {
+                let problem = "could not be written because the disk is full, so it does not have \
+                               the bytes that this recovery discarded";
+                return Ok(Some(Damage::new(files::QUARANTINE, problem, Impact::Discarded)));
+            }
+            result => drop(result?),
+        }
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Encodes a rebuilt tail as a journal file that belongs to this checkpoint. An empty frame with

@@ -30,6 +30,8 @@ pub(super) struct JournalGap {
     pub(super) is_covered: bool,
     /// Whether a crash cannot explain the gap.
     pub(super) is_damage: bool,
+    /// Whether the gap is one invalid frame. Otherwise each turn number in it stands for a frame.
+    pub(super) is_single_frame: bool,
     /// Whether `bytes` ends before the gap does.
     pub(super) is_cut_short: bool,
     /// Whether the segments may have batches of later turns that the journal has no trace of.
@@ -137,6 +139,7 @@ impl UnreachedFrames<'_> {
                 after,
                 through: sequence,
                 bytes,
+                is_single_frame: true,
                 // A torn header can state a length of zero.
                 is_cut_short: read_end < stated_end || stated_end == position + HEADER_BYTES,
                 ..JournalGap::default()
@@ -192,6 +195,9 @@ impl UnreachedFrames<'_> {
                 contents.later.runs.iter().filter(is_in_journal).map(|run| (file, run.clone())),
             );
         }
+        // A misdirected write can put a copy of later frames into the gap before them.
+        let all = runs.clone();
+        runs.retain(|(file, run)| !all.iter().any(|it| it.0 == *file && is_copy_of(run, &it.1)));
         runs.sort_by_key(|(_, run)| run.frames.first().map(|frame| frame.stamp.sequence));
         // A failed write can be left at the end of the older file.
         let mut bound = u64::MAX;
@@ -248,4 +254,12 @@ impl UnreachedFrames<'_> {
         }
         gap
     }
+}
+
+/// Returns whether a later run has every frame of `run`.
+fn is_copy_of(run: &FrameRun, later: &FrameRun) -> bool {
+    let has = |frame: Option<&JournalFrame>| {
+        frame.is_some_and(|frame| later.frames.iter().any(|it| it.stamp == frame.stamp))
+    };
+    later.start > run.start && has(run.frames.first()) && has(run.frames.last())
 }

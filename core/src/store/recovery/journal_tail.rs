@@ -213,7 +213,9 @@ impl RecoveryState {
     pub(super) fn save_gaps(&mut self) -> Result<(), StepInterrupt> {
         let RecoveryStep::SaveGaps(decision) = &mut self.step else { return Ok(()) };
         let checkpoint = self.checkpoint.as_ref().expect("gaps are only kept with a checkpoint");
-        self.results.run(|steps| {
+        let unsaved = self.results.run(|steps| {
+            // Once the rebuilt journal exists, a later recovery would not see the gaps again.
+            let unsaved = write_quarantine(steps, self.generation, &decision.quarantine)?;
             if let Some(frames) = &decision.rebuilt {
                 let (path, bytes) =
                     (files::REBUILT_JOURNAL.into(), encode_rebuilt(frames, checkpoint));
@@ -222,8 +224,9 @@ impl RecoveryState {
                 }
                 steps.perform(FileOp::SyncFolder { folder: FilePath::from("") })?;
             }
-            write_quarantine(steps, self.generation, &decision.quarantine)
+            Ok(unsaved)
         })?;
+        self.reports.extend(unsaved);
         if let Some(frames) = decision.rebuilt.take() {
             (self.tail, self.is_rebuilt, self.has_rebuilt_file) = (frames, true, true);
         }

@@ -98,8 +98,8 @@ pub(super) fn rebuild(input: SalvageInput<'_>) -> RebuiltTail {
         let bytes =
             gap.bytes.as_ref().filter(|_| !gap.is_cut_short).map(|bytes| bytes.len() as u64);
         gap_bytes = gap_bytes.zip(bytes).map(|(sum, bytes)| sum + bytes);
-        builder.explained +=
-            HEADER_BYTES.saturating_mul(gap.through - gap.after).min(bytes.unwrap_or(0));
+        let frames = if gap.is_single_frame { 1 } else { gap.through - gap.after };
+        builder.explained += HEADER_BYTES * frames.min(input.journal_bytes);
         builder.take_batches_in(gap);
     }
     builder.merge_frames();

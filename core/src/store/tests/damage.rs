@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use super::corruption::{segments, stopped};
 use super::world::{CONFIG, ModelChange, World};
 use crate::damage::{Damage, Impact};
-use crate::io::{FileOp, IoQueue};
+use crate::io::{FileError, FileOp, IoQueue};
 use crate::store::{Durability, StorageError, StoreConfig, files};
 use crate::types::{METADATA_TOPIC, Offset, PartitionId, TopicPartition};
 
@@ -127,6 +127,62 @@ fn torn_last_write_is_reported_and_kept_in_the_quarantine() {
     assert_eq!(impacts(&world), [(Impact::Discarded, None)]);
     let kept = world.disk.paths().find(|path| path.starts_with("quarantine/journal-0")).unwrap();
     assert!(world.disk.file(kept).unwrap().windows(30).any(|bytes| bytes == [10; 30]));
+}
+
+/// Tears the last write and restarts. Every write to the quarantine fails with `error`.
+fn with_failing_quarantine(error: FileError) -> World {
+    let (mut world, _) = with_journal(u64::MAX);
+    let at = position_of(&world, 10);
+    world.disk.corrupt("journal-0", |bytes| bytes[at + 30..].fill(0));
+    world.restart();
+    while let Some(lane) = (0..3).find(|lane| world.next_op(*lane).is_some()) {
+        let fails = world.next_op(lane).unwrap().path().starts_with("quarantine/");
+        world.step(lane, fails.then_some(error));
+    }
+    world
+}
+
+#[test]
+fn full_disk_that_prevents_the_quarantine_is_reported() {
+    let world = with_failing_quarantine(FileError::NoSpace);
+    assert!(world.ready);
+    let report = reports(&world).pop().unwrap();
+    assert!(report.file == "quarantine" && report.problem.contains("disk is full"), "{report}");
+}
+
+#[test]
+fn io_error_in_the_quarantine_prevents_the_start_and_keeps_the_journal() {
+    let world = with_failing_quarantine(FileError::Io);
+    assert!(!world.ready);
+    assert!(world.disk.file("journal-0").unwrap().windows(30).any(|bytes| bytes == [10; 30]));
+}
+
+#[test]
+fn misdirected_copy_of_later_frames_does_not_hide_the_turns_after_them() {
+    for source in (1024..1800).step_by(16) {
+        let (mut world, id) = with_journal(0);
+        world.disk.corrupt("journal-0", |bytes| bytes.copy_within(source..source + 512, 512));
+        world.restart();
+        world.recover();
+        assert_eq!(world.store.log_range(id), Some((0, 10)), "from byte {source}");
+        assert_eq!(impacts(&world), [(Impact::Recovered, None)], "from byte {source}");
+    }
+}
+
+#[test]
+fn torn_frame_after_unused_turn_numbers_is_not_taken_for_rebuilt() {
+    let (mut world, _) = with_journal(u64::MAX);
+    let journal = world.disk.file("journal-0").unwrap();
+    let frame = journal.windows(4).rposition(|magic| magic == b"VJS2").unwrap();
+    let at = position_of(&world, 10);
+    world.disk.corrupt("journal-0", |bytes| {
+        // The last byte of the frame's turn number.
+        bytes[frame + 27] += 20;
+        bytes[at + 30..].fill(0);
+    });
+    world.restart();
+    world.settle();
+    assert_eq!(impacts(&world), [(Impact::Discarded, None)]);
 }
 
 #[test]

@@ -176,13 +176,13 @@ impl StoreHarness<'_> {
         let first_dirty = actual.first_dirty.clamp(min, max);
         let clean = segments[1..=count].partition_point(|next| next.base <= first_dirty);
         let (clean, dirty) = segments[..count].split_at(clean);
+        // Recovery without a checkpoint takes every file for a segment, including an empty one.
+        let dir = self.disk.copy_dir(&log.dir_name());
+        let has_file = dir.0.contains_key(&files::file_name(actual.start, "log"));
+        let is_empty_segment = self.lost_data && has_file && actual.start < segments[0].base;
+        let start = if is_empty_segment { actual.start } else { segments[0].base };
         let expected = CleanableRange {
-            // Without a checkpoint, recovery may keep an empty first segment.
-            start: if self.lost_data {
-                actual.start.min(segments[0].base)
-            } else {
-                segments[0].base
-            },
+            start,
             holes_end: actual.holes_end.clamp(cleaned.at_least, cleaned.at_most),
             first_dirty,
             end,

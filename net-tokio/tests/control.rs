@@ -105,6 +105,18 @@ fn invalid_requests_are_rejected_with_a_reason() {
     }
 }
 
+#[test]
+fn start_that_a_disk_fault_fails_is_reported_and_can_be_repeated() {
+    let broker = ControlledBroker::start();
+    for path in ["/crash", "/restart"] {
+        broker.call("POST", "/faults", r#"{"at":{"disk":"List"},"do":"io"}"#);
+        let (status, response) = broker.call("POST", "/crash", "");
+        assert_eq!(status, 503);
+        assert!(response["error"].as_str().unwrap().contains("during recovery"), "{response}");
+        assert_eq!(broker.call("POST", path, "").0, 200, "{path}");
+    }
+}
+
 /// Returns a random control request. Most are valid.
 fn random_request(random: &mut Rng) -> (&'static str, Value) {
     let places = [

@@ -180,9 +180,7 @@ async fn wait_until_ready(state: ControlState, down: Duration) -> Result<Respons
                 "the broker is held at {at} by an injected fault; POST /continue to resume it"
             ),
         ),
-        None => {
-            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "the broker did not become ready again")
-        }
+        None => ApiError::new(StatusCode::SERVICE_UNAVAILABLE, injector.not_ready_reason()),
     })
 }
 

@@ -100,7 +100,8 @@ impl FaultyBroker {
     fn wait_until_ready(&self) {
         assert!(
             block_on(self.injector.serves(READY_TIMEOUT)),
-            "the broker did not become ready again"
+            "{}",
+            self.injector.not_ready_reason()
         );
     }
 

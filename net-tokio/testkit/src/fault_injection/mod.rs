@@ -180,7 +180,7 @@ impl FaultInjector {
     pub async fn serves(&self, max_wait: Duration) -> bool {
         let is_settled = || {
             let state = self.state();
-            state.is_ready || state.held.is_some()
+            state.is_ready || state.held.is_some() || state.start_error.is_some()
         };
         self.wait(max_wait, is_settled).await;
         self.state().is_ready
@@ -190,6 +190,13 @@ impl FaultInjector {
     #[must_use]
     pub fn events(&self, from: u64) -> (Vec<TimedEvent>, u64) {
         self.state().events.since(from)
+    }
+
+    /// Explains why the broker is not ready after a restart.
+    pub(crate) fn not_ready_reason(&self) -> String {
+        let reason = self.state().start_error.clone();
+        let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
+        format!("the broker did not become ready again{reason}")
     }
 
     /// Returns the point at which the broker is held, if any.
@@ -268,6 +275,7 @@ impl FaultInjector {
             state.phase.clone().filter(|phase_sender| *phase_sender.borrow() < phase)
         {
             state.after_stop = next;
+            state.start_error = None;
             state.is_ready = false;
             if phase == LifecycleState::Kill {
                 state.events.add(Event::Crashed);

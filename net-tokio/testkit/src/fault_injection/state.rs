@@ -38,6 +38,8 @@ pub(super) struct InjectorState {
     /// The number of open client connections.
     pub(super) connections: usize,
     pub(super) is_ready: bool,
+    /// The reason why the last start failed, until the next restart is requested.
+    pub(super) start_error: Option<String>,
     /// The last stable offset and log end offset of each partition.
     pub(super) offsets: BTreeMap<TopicPartition, (Offset, Offset)>,
     /// The clock offset up to which the broker has handled all expired timers.
@@ -60,6 +62,7 @@ impl InjectorState {
             has_failed_disk: false,
             connections: 0,
             is_ready: false,
+            start_error: None,
             offsets: BTreeMap::new(),
             caught_up: Duration::ZERO,
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tokio::net::{TcpSocket, lookup_host};
 use tokio::sync::watch;
 use verdict_server::config::ServerConfig;
-use verdict_server::lifecycle::LifecycleState;
+use verdict_server::lifecycle::{LifecycleState, reached};
 use verdict_server::server::{Env, ServeError, serve_with_hooks};
 use verdict_transport::entropy::entropy;
 
@@ -26,7 +26,7 @@ pub async fn supervise(
     settings.listen = place.local_addr().map_err(listen_error)?.to_string();
     let mut on_ready = Some(on_ready);
     loop {
-        let (phase_sender, phase) = watch::channel(LifecycleState::Run);
+        let (phase_sender, mut phase) = watch::channel(LifecycleState::Run);
         {
             let mut state = injector.state();
             if state.is_stopped {
@@ -37,10 +37,11 @@ pub async fn supervise(
         let files =
             FaultyFileSystem { files: injector.disk.boot(|| 0), injector: Arc::clone(&injector) };
         let (first, shared_injector) = (on_ready.take(), Arc::clone(&injector));
+        let is_first = first.is_some();
         let env = Env {
             files: Arc::new(files),
             entropy: entropy().map_err(ServeError::Thread)?,
-            phase,
+            phase: phase.clone(),
             on_ready: Box::new(move |address| {
                 if let Some(first) = first {
                     first(address);
@@ -48,8 +49,15 @@ pub async fn supervise(
                 shared_injector.on_ready();
             }),
         };
-        serve_with_hooks(settings.clone(), env, Some(Arc::<FaultInjector>::clone(&injector)))
-            .await?;
+        let hooks = Arc::<FaultInjector>::clone(&injector);
+        match serve_with_hooks(settings.clone(), env, Some(hooks)).await {
+            // An injected disk fault can fail the start. The test decides when to try again.
+            Err(ServeError::Unusable(reason)) if !is_first => {
+                injector.on_failed_start(reason);
+                reached(&mut phase, LifecycleState::Stop).await;
+            }
+            result => result?,
+        }
         let next = {
             let mut state = injector.state();
             state.phase = None;
@@ -74,6 +82,16 @@ async fn reserve_port(address: &str) -> std::io::Result<TcpSocket> {
 }
 
 impl FaultInjector {
+    fn on_failed_start(&self, reason: String) {
+        let mut state = self.state();
+        // The broker may already have been told to restart.
+        if state.phase.as_ref().is_some_and(|phase| *phase.borrow() == LifecycleState::Run) {
+            state.start_error = Some(reason);
+        }
+        drop(state);
+        self.wake();
+    }
+
     fn on_ready(&self) {
         let mut state = self.state();
         // The broker may already have been stopped or killed.

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, VecDeque};
 use verdict_core::io::ConnId;
 use verdict_core::wire::Request;
 
+use crate::client_requests::RequestKey;
 use crate::env::Env;
+use crate::env::observations::OpKey;
 use crate::history::ClientId;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +32,8 @@ pub(super) struct ClientCall<K> {
     /// Whether the request may have been applied, or may still be, because an attempt got no
     /// response or was duplicated.
     pub(super) maybe_applied: bool,
+    /// The named operation of a scenario that made the call.
+    op: Option<OpKey>,
 }
 
 /// A client's timeouts and retry backoff, in microseconds.
@@ -139,6 +143,7 @@ impl<K> ClientSession<K> {
             deadline_us: env.now_us + delivery_us,
             is_retry: false,
             maybe_applied: false,
+            op: env.observations.current_op(),
         });
         self.send_ready(env);
     }
@@ -279,6 +284,7 @@ impl<K> ClientSession<K> {
             let corr = self.next_corr;
             self.next_corr += 1;
             call.state = CallState::InFlight { conn, corr, since_us: env.now_us };
+            env.observations.on_request(call.op, RequestKey { conn, corr });
             // A duplicate may be applied even if the original was rejected.
             call.maybe_applied |= env.send(conn, corr, call.version, call.request.clone());
             env.wake(self.client, env.now_us + self.timeouts.request_us);

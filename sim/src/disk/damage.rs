@@ -121,18 +121,23 @@ impl SimDisk {
     }
 
     /// Deletes the nth oldest segment of a partition. The node must be down.
-    pub(crate) fn lose_segment(&mut self, part: PartitionNumber, nth: usize) {
+    /// Returns whether the segment existed.
+    pub(crate) fn lose_segment(&mut self, part: PartitionNumber, nth: usize) -> bool {
         self.write_back();
-        self.lose(self.segments_of(part).get(nth..=nth).unwrap_or_default());
+        self.segments_of(part).get(nth..=nth).map(|segment| self.lose(segment)).is_some()
     }
 
     /// Flips a bit in the oldest segment of a partition. The node must be down.
-    pub(crate) fn rot_segment(&mut self, part: PartitionNumber, choices: &mut ChoiceSource) {
+    /// Returns whether the segment existed.
+    pub(crate) fn rot_segment(
+        &mut self,
+        part: PartitionNumber,
+        choices: &mut ChoiceSource,
+    ) -> bool {
         self.write_back();
         let inode = self.segments_of(part).first().and_then(|path| self.durable.files.get(path));
-        if let Some(contents) = inode.and_then(|inode| self.inodes.get_mut(&inode.0)) {
-            contents.flip_bit(choices);
-        }
+        let contents = inode.and_then(|inode| self.inodes.get_mut(&inode.0));
+        contents.map(|contents| contents.flip_bit(choices)).is_some()
     }
 
     /// Returns the segments of a partition of the workload topic, oldest first.

@@ -8,7 +8,6 @@ use verdict_core::cluster::{BucketOp, BucketTicket, ClusterInput, ConfirmId, Sha
 use verdict_core::io::{ConnId, IoQueue, Ticket};
 use verdict_core::wire::{Request, Response};
 
-use super::scripted_faults::FaultAction;
 use crate::history::ClientId;
 
 /// The simulated outcome of a bucket operation.
@@ -74,7 +73,7 @@ pub(crate) enum ScheduledEvent {
     /// An inter-broker request times out.
     PeerTimeout { conn: ConnId },
     /// A scripted fault is due.
-    ScriptedFault { act: FaultAction },
+    ScriptedFault,
 }
 
 /// The time (64 bits), insertion order (32 bits) and slot (32 bits) of an event, packed into one

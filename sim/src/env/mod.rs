@@ -3,6 +3,7 @@
 pub(crate) mod cluster;
 pub(crate) mod event_queue;
 pub(crate) mod external_database;
+pub(crate) mod observations;
 pub mod scripted_faults;
 pub(crate) mod txn_requests;
 
@@ -10,12 +11,13 @@ use std::collections::BTreeMap;
 
 use verdict_core::access::Principal;
 use verdict_core::io::ConnId;
-use verdict_core::wire::{ProduceRequest, Request, Response};
+use verdict_core::wire::{ProduceRequest, Request, Response, code_of};
 use verdict_page::StepKind;
 
 use self::cluster::SimCluster;
 use self::event_queue::{EventQueue, ScheduledEvent};
 use self::external_database::ExternalDatabases;
+use self::observations::Observations;
 use self::scripted_faults::{FaultAction, ScriptedFaults};
 use self::txn_requests::TxnRequests;
 use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};
@@ -56,6 +58,7 @@ pub struct Env {
     pub trace: Trace,
     pub(crate) queue: EventQueue,
     pub(crate) scripted_faults: ScriptedFaults,
+    pub(crate) observations: Observations,
     /// The cluster environment, or `None` for a standalone broker.
     pub(crate) cluster: Option<SimCluster>,
     /// The broker whose response is being delivered to a client.
@@ -129,6 +132,7 @@ impl Env {
             trace,
             queue: EventQueue::default(),
             scripted_faults,
+            observations: Observations::default(),
             cluster: None,
             responding_broker: 0,
             response_is_stale: false,
@@ -368,12 +372,8 @@ impl Env {
             return false;
         }
         let mut latency_us = self.choices.of(client).between(Label::Latency, 50, 1_000);
-        match scripted {
-            Some(FaultAction::Delay(us)) => latency_us += us,
-            Some(action) => {
-                self.queue.push(self.now_us, ScheduledEvent::ScriptedFault { act: action });
-            }
-            None => {}
+        if let Some(FaultAction::Delay(us)) = scripted {
+            latency_us += us;
         }
         if self.fires(client, Label::RequestDelayed, Fault::RequestDelayed) {
             latency_us += self.choices.of(client).between(Label::LongDelay, 500_000, 9_000_000);
@@ -445,6 +445,7 @@ impl Env {
         if let Some(link) = self.links.get_mut(&conn) {
             link.to_broker_us = self.now_us + delay_us;
         }
+        self.observations.on_request(self.observations.current_op(), RequestKey { conn, corr: 0 });
         self.send(conn, 0, version, request);
     }
 
@@ -475,6 +476,7 @@ impl Env {
         if self.respond_to_peer(conn, api, &response) {
             return;
         }
+        self.observations.on_response_sent(RequestKey { conn, corr }, || code_of(&response));
         let of_old = self.is_stale_response(conn, corr);
         let Some(link) = self.links.get(&conn) else { return };
         let client = link.client;
@@ -490,12 +492,8 @@ impl Env {
             return self.break_link(conn);
         }
         let mut latency_us = self.choices.of(client).between(Label::Latency, 50, 1_000);
-        match scripted {
-            Some(FaultAction::Delay(us)) => latency_us += us,
-            Some(action) => {
-                self.queue.push(self.now_us, ScheduledEvent::ScriptedFault { act: action });
-            }
-            None => {}
+        if let Some(FaultAction::Delay(us)) = scripted {
+            latency_us += us;
         }
         if self.fires(client, Label::ResponseDelayed, Fault::ResponseDelayed) {
             latency_us += self.choices.of(client).between(Label::LongDelay, 500_000, 9_000_000);
@@ -543,6 +541,7 @@ impl Env {
             Event::Assigned { .. } | Event::Held { .. } if self.response_is_stale => return,
             _ => {}
         }
+        self.observations.on_event(&event);
         let numbers = match &event {
             &Event::Sent { app, epoch, sequence, .. } => {
                 [1, app, epoch.cast_unsigned().into(), sequence.cast_unsigned().into()]

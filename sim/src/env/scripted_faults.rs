@@ -1,8 +1,11 @@
 //! Faults that a scenario injects at named points. All other choices take their default.
 
+use std::collections::VecDeque;
+
 use verdict_core::marks::Mark;
 
 use crate::history::{ClientId, PartitionNumber};
+use crate::marks;
 
 /// The point at which a scripted fault fires.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,15 +129,31 @@ pub struct ScriptedFault {
     pub act: FaultAction,
     /// If set, occurrences are counted only after this coverage mark has been hit.
     after: Option<Mark>,
+    /// The broker to which the action applies, if the scenario names one.
+    broker: Option<usize>,
+    /// The description of the fault in messages.
+    label: String,
+    /// The number of counted occurrences. For a mark, the number of hits that do not count.
     seen: u64,
-    fired: bool,
+    progress: FaultProgress,
+}
+
+/// Whether a scripted fault has had its effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum FaultProgress {
+    Waiting,
+    Fired,
+    /// The fault fired, but had no effect for this reason.
+    Ineffective(&'static str),
 }
 
 impl ScriptedFault {
     /// Creates a fault that fires on the `nth` occurrence of a trigger.
     #[must_use]
     pub const fn new(at: FaultTrigger, nth: u64, act: FaultAction) -> Self {
-        Self { at, nth, act, after: None, seen: 0, fired: false }
+        let label = String::new();
+        let progress = FaultProgress::Waiting;
+        Self { at, nth, act, after: None, broker: None, label, seen: 0, progress }
     }
 
     /// Counts occurrences only after the first hit of `mark`.
@@ -143,69 +162,152 @@ impl ScriptedFault {
         self.after = mark;
         self
     }
+
+    pub(crate) const fn on_broker(mut self, broker: Option<usize>) -> Self {
+        self.broker = broker;
+        self
+    }
+
+    pub(crate) fn with_label(self, label: String) -> Self {
+        Self { label, ..self }
+    }
+
+    /// Returns whether the code at the trigger applies the action. The world applies all others
+    /// after the current event.
+    const fn is_applied_at_trigger(&self) -> bool {
+        use FaultAction::{ClockJump, Crash, Harm, Move, PauseClient};
+        use FaultTrigger::{Disk, Mark, Ready};
+        match self.act {
+            Crash(_) => self.broker.is_none() && matches!(self.at, Mark(_) | Disk { .. } | Ready),
+            PauseClient(..) | ClockJump(_) | Move(..) | Harm(_) => false,
+            _ => true,
+        }
+    }
+}
+
+/// A fault that has fired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FiredFault {
+    /// Its position among the scripted faults.
+    pub(crate) index: usize,
+    pub(crate) action: FaultAction,
+    pub(crate) broker: usize,
 }
 
 /// The scripted faults of a world.
 #[derive(Clone, Debug, Default)]
-pub struct ScriptedFaults(Vec<ScriptedFault>);
+pub struct ScriptedFaults {
+    faults: Vec<ScriptedFault>,
+    /// The faults that the world must apply after the current event.
+    due: VecDeque<FiredFault>,
+}
 
 impl ScriptedFaults {
     /// Creates a set of scripted faults.
     #[must_use]
     pub const fn new(faults: Vec<ScriptedFault>) -> Self {
-        Self(faults)
+        Self { faults, due: VecDeque::new() }
     }
 
     /// Returns whether there are no scripted faults.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.faults.is_empty()
     }
 
-    /// Returns the triggers of the faults that never fired.
+    /// Returns the triggers of the faults that never fired or had no effect.
     pub fn unused(&self) -> impl Iterator<Item = &FaultTrigger> {
-        self.0.iter().filter(|fault| !fault.fired).map(|fault| &fault.at)
+        let unused = self.faults.iter().filter(|fault| fault.progress != FaultProgress::Fired);
+        unused.map(|fault| &fault.at)
     }
 
-    /// Returns the faults that fire at a fixed time.
-    pub(crate) fn times(&self) -> impl Iterator<Item = (u64, FaultAction)> {
-        self.0.iter().filter_map(|fault| match fault.at {
-            FaultTrigger::Time(at) => Some((at, fault.act)),
+    /// Describes each fault that never fired or had no effect.
+    pub(crate) fn problems(&self) -> impl Iterator<Item = String> {
+        self.faults.iter().filter_map(|fault| {
+            let ScriptedFault { at, label, seen, nth, .. } = fault;
+            let label = if label.is_empty() { format!("at {at:?}") } else { label.clone() };
+            let waits = fault.after.filter(|mark| marks::count(*mark) == 0);
+            let count =
+                if let FaultTrigger::Mark(mark) = at { marks::count(*mark) - seen } else { *seen };
+            let problem = match (fault.progress, waits) {
+                (FaultProgress::Fired, _) => return None,
+                (FaultProgress::Ineffective(reason), _) => format!("had no effect: {reason}"),
+                (_, Some(mark)) => format!("never fired: the mark {} was not hit", mark.name()),
+                _ if matches!(at, FaultTrigger::Time(_)) => {
+                    "never fired: the run ended earlier".into()
+                }
+                _ if count >= *nth => "never fired: another fault has the same trigger".into(),
+                _ => format!("never fired: its trigger occurred {count} times, and nth is {nth}"),
+            };
+            Some(format!("the fault {label} {problem}"))
+        })
+    }
+
+    /// Records whether a fault has had its effect, or why it has not.
+    pub(crate) fn set_effect(&mut self, fired: FiredFault, effect: Result<(), &'static str>) {
+        self.faults[fired.index].progress =
+            effect.map_or_else(FaultProgress::Ineffective, |()| FaultProgress::Fired);
+    }
+
+    /// Returns the times of the faults that fire at a fixed time.
+    pub(crate) fn times(&self) -> impl Iterator<Item = u64> {
+        self.faults.iter().filter_map(|fault| match fault.at {
+            FaultTrigger::Time(at) => Some(at),
             _ => None,
         })
     }
 
-    fn hit(&mut self, is_match: impl Fn(&FaultTrigger) -> bool) -> Option<FaultAction> {
+    /// Returns the next fault that the world must apply.
+    pub(crate) fn next_due(&mut self) -> Option<FiredFault> {
+        self.due.pop_front()
+    }
+
+    /// Fires the waiting faults for which `is_due` returns true. Returns the first of those that
+    /// the caller must apply.
+    fn fire(&mut self, mut is_due: impl FnMut(&mut ScriptedFault) -> bool) -> Option<FiredFault> {
         let mut found = None;
-        for fault in &mut self.0 {
-            let waits = fault.after.is_some_and(|mark| crate::marks::count(mark) == 0);
-            if fault.fired || waits || !is_match(&fault.at) {
+        for (index, fault) in self.faults.iter_mut().enumerate() {
+            if fault.progress != FaultProgress::Waiting || !is_due(fault) {
                 continue;
             }
-            fault.seen += 1;
-            if fault.seen == fault.nth && found.is_none() {
-                fault.fired = true;
-                found = Some(fault.act);
+            let fired = FiredFault { index, action: fault.act, broker: fault.broker.unwrap_or(0) };
+            if !fault.is_applied_at_trigger() {
+                self.due.push_back(fired);
+            } else if found.is_none() {
+                found = Some(fired);
+            } else {
+                continue;
             }
+            fault.progress = FaultProgress::Fired;
         }
         found
     }
 
+    fn hit(&mut self, is_match: impl Fn(&FaultTrigger) -> bool) -> Option<FiredFault> {
+        self.fire(|fault| {
+            let counts = is_match(&fault.at) && fault.after.is_none_or(|it| marks::count(it) > 0);
+            fault.seen += u64::from(counts);
+            counts && fault.seen == fault.nth
+        })
+    }
+
     pub(crate) fn request(&mut self, api: &str, client: ClientId) -> Option<FaultAction> {
-        self.hit(|at| {
+        let fired = self.hit(|at| {
             matches!(at, FaultTrigger::Request { api: name, client: of }
                 if name == api && of.is_none_or(|of| of == client))
-        })
+        });
+        fired.map(|fired| fired.action)
     }
 
     pub(crate) fn response(&mut self, api: &str, client: ClientId) -> Option<FaultAction> {
-        self.hit(|at| {
+        let fired = self.hit(|at| {
             matches!(at, FaultTrigger::Response { api: name, client: of }
                 if name == api && of.is_none_or(|of| of == client))
-        })
+        });
+        fired.map(|fired| fired.action)
     }
 
-    pub(crate) fn disk(&mut self, op: &str, path: &str) -> Option<FaultAction> {
+    pub(crate) fn disk(&mut self, op: &str, path: &str) -> Option<FiredFault> {
         self.hit(|at| {
             matches!(at, FaultTrigger::Disk { op: name, path: prefix }
                 if name == op && path.starts_with(prefix.as_str()))
@@ -213,30 +315,30 @@ impl ScriptedFaults {
     }
 
     pub(crate) fn bucket(&mut self, op: &str, key: &str, broker: usize) -> Option<FaultAction> {
-        self.hit(|at| {
+        let fired = self.hit(|at| {
             matches!(at, FaultTrigger::Bucket { op: name, path: part, member }
                 if name == op && key.contains(part.as_str()) && member.is_none_or(|of| of == broker))
-        })
+        });
+        fired.map(|fired| fired.action)
     }
 
     pub(crate) fn ready(&mut self) -> Option<FaultAction> {
-        self.hit(|at| matches!(at, FaultTrigger::Ready))
+        self.hit(|at| matches!(at, FaultTrigger::Ready)).map(|fired| fired.action)
     }
 
     pub(crate) fn time(&mut self, now_us: u64) {
-        for fault in &mut self.0 {
-            fault.fired |= matches!(fault.at, FaultTrigger::Time(at) if at <= now_us);
-        }
+        self.fire(|fault| matches!(fault.at, FaultTrigger::Time(at) if at <= now_us));
     }
 
-    /// Fires the first fault whose coverage mark has been hit often enough. `count` returns the
-    /// total hits of a mark.
-    pub(crate) fn marks(&mut self, count: impl Fn(Mark) -> u64) -> Option<FaultAction> {
-        let fault = self
-            .0
-            .iter_mut()
-            .find(|fault| matches!(fault.at, FaultTrigger::Mark(mark) if !fault.fired && count(mark) >= fault.nth))?;
-        fault.fired = true;
-        Some(fault.act)
+    /// Fires the faults whose coverage mark has been hit often enough.
+    pub(crate) fn marks(&mut self) -> Option<FaultAction> {
+        let fired = self.fire(|fault| {
+            let FaultTrigger::Mark(mark) = fault.at else { return false };
+            if fault.after.is_some_and(|after| marks::count(after) == 0) {
+                fault.seen = marks::count(mark);
+            }
+            marks::count(mark) - fault.seen >= fault.nth
+        });
+        fired.map(|fired| fired.action)
     }
 }

@@ -3,8 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use super::ScenarioError;
-use super::format::{ClientEntry, ClusterEntry};
+use super::clients::op_error;
+use super::cluster::ClusterSettings;
+use super::format::{ClientEntry, Text};
+use super::source::{MS_MAX, ParseResult, resolve};
 use crate::clients::{Client, Member, MemberPlan, MemberScript, MemberTimeouts, ProducerKind};
 use crate::history::{ClientId, GroupProtocol};
 
@@ -35,20 +37,15 @@ pub(super) fn member(
     client: ClientId,
     nth: u32,
     entry: &ClientEntry,
-    cluster: &ClusterEntry,
-) -> Result<Client, ScenarioError> {
-    let unknown = |what: &str| ScenarioError::Client(format!("{KIND} with {what}"));
-    let protocol = match entry.protocol.as_deref() {
-        None | Some("classic") => GroupProtocol::Classic,
-        Some("consumer") => GroupProtocol::Consumer,
-        Some(other) => return Err(unknown(other)),
-    };
-    let kind = match entry.producer.as_deref() {
-        None | Some("v2") => ProducerKind::V2,
-        Some("classic") => ProducerKind::Classic,
-        Some(other) => return Err(unknown(other)),
-    };
-    let id = entry.id.clone().unwrap_or_else(|| format!("member-{nth}"));
+    cluster: ClusterSettings,
+) -> ParseResult<Client> {
+    let protocols = [("classic", GroupProtocol::Classic), ("consumer", GroupProtocol::Consumer)];
+    let protocol = entry.protocol.as_ref().map(|it| resolve("group protocol", it, protocols));
+    let protocol = protocol.transpose()?.unwrap_or(GroupProtocol::Classic);
+    let kinds = [("v2", ProducerKind::V2), ("classic", ProducerKind::Classic)];
+    let kind = entry.producer.as_ref().map(|it| resolve("producer kind", it, kinds));
+    let kind = kind.transpose()?.unwrap_or(ProducerKind::V2);
+    let id = entry.id.as_ref().map_or_else(|| format!("member-{nth}"), |id| id.get_ref().clone());
     let rebalance_ms = 2 * cluster.session_ms;
     let plan = MemberPlan {
         group: cluster.groups,
@@ -57,7 +54,7 @@ pub(super) fn member(
         kind,
         id: (id, FIRST_ID + nth),
         timeout_ms: cluster.timeout_ms,
-        instance: entry.instance,
+        instance: entry.instance.as_ref().map(|it| *it.get_ref()),
         protocol,
         switches: false,
         heartbeat_version: 1,
@@ -66,7 +63,21 @@ pub(super) fn member(
         join_version: 9,
         request_us: u64::try_from(rebalance_ms).unwrap_or(0) * 1_000 + 2_000_000,
         survives: nth == 0,
-        script: Some(MemberScript::parse(&entry.ops)?),
+        script: Some(script(&entry.ops)?),
     };
     Ok(Client::Member(Box::new(Member::new(client, plan))))
+}
+
+fn script(ops: &[Text]) -> ParseResult<MemberScript> {
+    const EXPECTED: &str =
+        "a member alternates between \"from MS\" and \"leave MS\" or \"crash MS\"";
+    let (mut lines, mut script) = (Vec::new(), MemberScript::parse(&[]).unwrap_or_default());
+    // Each prefix is parsed, to find the position of an error.
+    for op in ops {
+        lines.push(op.get_ref().clone());
+        let ms = op.get_ref().split(' ').nth(1).and_then(|ms| ms.parse::<u64>().ok());
+        let parsed = ms.filter(|ms| *ms <= MS_MAX).and_then(|_| MemberScript::parse(&lines).ok());
+        script = parsed.ok_or_else(|| op_error(op, EXPECTED))?;
+    }
+    Ok(script)
 }

@@ -2,66 +2,78 @@
 //! choices.
 //!
 //! A scenario lists the coverage marks that it must hit. If it no longer hits them, or a scripted
-//! fault no longer fires, it is *stale* and fails. Otherwise it would keep passing without testing
-//! the behaviour that it is named after.
+//! fault has no effect, it is *stale* and fails. Otherwise it would keep passing without testing
+//! the behaviour that it is named after. Its checks state the outcome.
 
+mod checks;
+mod clients;
+mod cluster;
+mod faults;
 mod format;
 mod members;
+mod outcome;
 pub mod recorded_run;
+mod source;
+#[cfg(test)]
+mod tests;
 
-use core::fmt;
 use std::path::Path;
 
 use verdict_core::marks::Mark;
 
+use self::checks::Check;
+use self::clients::ScenarioClients;
+use self::cluster::ClusterSettings;
 pub use self::format::RecordedFailure;
-use self::format::ScenarioFile;
+use self::format::{ScenarioFile, Text};
+use self::outcome::ScenarioOutcome;
+use self::source::{ParseError, ParseResult};
 use crate::choices::ChoiceSource;
 use crate::clients::OpError;
 #[deprecated]
 #[doc(hidden)]
 pub use crate::compat::scenario::*;
+use crate::env::observations::Observations;
 use crate::env::scripted_faults::{ScriptedFault, ScriptedFaults};
-use crate::explore::{RunFailure, RunResult, run_seed, run_world};
+use crate::explore::{RunFailure, RunResult, drive_world, run_seed};
+use crate::oracles::Violation;
 use crate::scenario::recorded_run::RecordedRun;
 use crate::trace::Trace;
-use crate::world::{BrokerPlan, Plan, Seed, World, WorldOverrides, WorldSize, base_properties};
+use crate::world::{Plan, Seed, World, WorldOverrides, WorldSize};
 
-/// An error in loading a scenario.
+/// The number of the oracle that reports failed checks.
+const CHECKS_ORACLE: u8 = 22;
+
+/// An error in loading a scenario. Each variant holds the whole message, which begins with the line
+/// and the column if they are known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ScenarioError {
-    /// The file cannot be read or parsed.
+    /// The file cannot be read or parsed, or has an error for which there is no other variant.
     File(String),
     /// An unknown coverage mark.
     Mark(String),
     /// An unknown world size.
     Size(String),
-    /// An unknown kind of client.
+    /// An invalid client.
     Client(String),
     /// An invalid fault.
     Fault(String),
     /// An invalid client operation.
     Op(OpError),
-    /// `expect` is neither `pass` nor `violates On`.
+    /// An invalid check, or `expect` is neither `pass` nor `violates On`.
     Expect(String),
 }
 
-impl fmt::Display for ScenarioError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File(why) => write!(f, "{why}"),
-            Self::Mark(name) => write!(f, "unknown coverage mark \"{name}\""),
-            Self::Size(name) => {
-                write!(f, "unknown world size \"{name}\": expected small, medium or large")
-            }
-            Self::Client(kind) => write!(f, "unknown client kind \"{kind}\""),
-            Self::Fault(text) => write!(f, "invalid fault: {text}"),
-            Self::Op(error) => write!(f, "{error}"),
-            Self::Expect(text) => write!(
-                f,
-                "invalid expect value \"{text}\": expected \"pass\" or \"violates O<number>\""
-            ),
-        }
+impl core::fmt::Display for ScenarioError {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        let (Self::File(message)
+        | Self::Mark(message)
+        | Self::Size(message)
+        | Self::Client(message)
+        | Self::Fault(message)
+        | Self::Op(OpError(message))
+        | Self::Expect(message)) = self;
+        f.write_str(message)
     }
 }
 
@@ -96,7 +108,10 @@ pub struct Scenario {
     /// The recorded run, if the file contains one.
     pub recorded: Option<RecordedRun>,
     file: ScenarioFile,
+    plan: Plan,
     scripted_faults: Vec<ScriptedFault>,
+    checks: Vec<Check>,
+    observations: Observations,
 }
 
 impl Scenario {
@@ -106,34 +121,30 @@ impl Scenario {
     ///
     /// Fails if the text is not a valid scenario.
     pub fn parse(text: &str) -> Result<Self, ScenarioError> {
-        let file: ScenarioFile =
-            toml::from_str(text).map_err(|error| ScenarioError::File(error.to_string()))?;
-        let expect = match file.expect.as_str() {
-            "pass" => ExpectedResult::Pass,
-            other => ExpectedResult::Violates(
-                other
-                    .strip_prefix("violates O")
-                    .and_then(|number| number.parse().ok())
-                    .ok_or_else(|| ScenarioError::Expect(other.to_owned()))?,
-            ),
-        };
-        if let Some(size) = file.size.as_deref().filter(|size| WorldSize::from_name(size).is_none())
-        {
-            return Err(ScenarioError::Size(size.to_owned()));
-        }
-        file.make_clients()?;
-        let (pins, marks) = (file.make_scripted_faults()?, file.make_marks()?);
-        let counts = file.make_counts()?;
+        let file = toml::from_str(text).map_err(|error| ParseError::from_toml(&error));
+        file.and_then(|file| Self::from_file(file, text)).map_err(|error| error.locate(text))
+    }
+
+    fn from_file(file: ScenarioFile, text: &str) -> ParseResult<Self> {
+        check_kind_of_file(&file)?;
+        let cluster = ClusterSettings::parse(&file)?;
+        let clients = ScenarioClients::parse(&file.clients, cluster)?;
+        let scripted_faults = faults::parse(&file.faults, cluster, &clients, text)?;
+        let checks = checks::parse(&file.checks, cluster, &clients, text)?;
+        let points: Vec<_> = checks.iter().map(|check| check.point).collect();
+        let counts = file.counts.iter().map(|(name, count)| Ok((source::mark(name)?, *count)));
         let recorded = file.recorded.as_ref().map(RecordedRun::from_table).transpose();
-        let recorded = recorded.map_err(ScenarioError::File)?;
         Ok(Self {
-            title: file.title.clone(),
-            expect,
-            marks,
-            counts,
-            recorded,
+            title: file.title.get_ref().clone(),
+            expect: file.expect.as_ref().map_or(Ok(ExpectedResult::Pass), expected_result)?,
+            marks: file.marks.iter().map(source::mark).collect::<ParseResult<_>>()?,
+            counts: counts.collect::<ParseResult<_>>()?,
+            recorded: recorded.map_err(|message| ParseError::at(&file.title, message))?,
+            observations: Observations::new(clients.ops.values().map(|op| op.key), &points),
+            plan: cluster.plan(&file.cluster, clients.clients)?,
+            scripted_faults,
+            checks,
             file,
-            scripted_faults: pins,
         })
     }
 
@@ -144,7 +155,7 @@ impl Scenario {
     /// Fails if the file cannot be read or is not a valid scenario.
     pub fn load(path: &Path) -> Result<Self, ScenarioError> {
         let text = std::fs::read_to_string(path)
-            .map_err(|error| ScenarioError::File(format!("{}: {error}", path.display())))?;
+            .map_err(|error| ScenarioError::File(format!("cannot read the file: {error}")))?;
         Self::parse(&text)
     }
 
@@ -157,43 +168,47 @@ impl Scenario {
         if self.file.explored {
             return run_seed(self.seed().unwrap_or(Seed::from(0)), trace);
         }
-        run_world(|| {
-            let choices =
-                self.file.seed.map_or_else(ChoiceSource::all_default, ChoiceSource::seeded);
-            let cluster = &self.file.cluster;
-            let mut properties = base_properties();
-            let pipeline = self.file.has_members();
-            if pipeline {
-                properties.extend(members::properties(cluster.session_ms));
+        self.run_with(trace, World::run)
+    }
+
+    /// Builds the world of a scenario that lists its clients.
+    pub(crate) fn world(&self, trace: Trace) -> Result<World, String> {
+        let choices = self.file.seed.map_or_else(ChoiceSource::all_default, ChoiceSource::seeded);
+        let faults = ScriptedFaults::new(self.scripted_faults.clone());
+        let world = World::new(self.plan.clone(), choices, trace, faults)?;
+        Ok(world.with_observations(self.observations.clone()))
+    }
+
+    /// Runs the scenario's world to its end with `drive`, and evaluates the checks.
+    pub(crate) fn run_with(&self, trace: Trace, drive: impl FnOnce(&mut World)) -> RunResult {
+        let (mut failed, mut is_cut_short) = (Vec::new(), false);
+        let mut run = drive_world(
+            || self.world(trace),
+            |world| {
+                drive(world);
+                failed = ScenarioOutcome::of(world).failures(&self.checks);
+                is_cut_short = world.observations().is_cut_short;
+            },
+        );
+        if is_cut_short {
+            let problem = "the clients did not finish their operations within cluster.work_ms";
+            run.unused_pins.push(problem.to_owned());
+        }
+        for what in failed {
+            let failure = run.failure.get_or_insert_with(|| RunFailure::Violations(Vec::new()));
+            if let RunFailure::Violations(found) = failure {
+                found.push(Violation { oracle: CHECKS_ORACLE, what });
             }
-            properties.extend(cluster.properties.clone());
-            let plan = Plan {
-                properties,
-                parts: self.file.parts(),
-                groups: cluster.groups + u16::from(pipeline),
-                clients: self.file.make_clients().map_err(|error| error.to_string())?,
-                work_us: cluster.work_ms * 1_000,
-                pipeline,
-                late_groups: cluster.late_groups,
-                timeout_ms: cluster.timeout_ms,
-                brokers: BrokerPlan {
-                    count: cluster.brokers,
-                    of_old: cluster.legacy_brokers.clone(),
-                    first_leader: 0,
-                    asked: cluster.discover_leaders || cluster.bucket,
-                    bucket: cluster.bucket,
-                },
-                ..Plan::dull()
-            };
-            World::new(plan, choices, trace, ScriptedFaults::new(self.scripted_faults.clone()))
-        })
+        }
+        run
     }
 
     /// Returns the file's seed, with the world overrides from the file.
     #[must_use]
     pub fn seed(&self) -> Option<Seed> {
-        let size = self.file.size.as_deref().and_then(WorldSize::from_name);
-        let (os, bucket) = (Some(self.file.os), Some(self.file.bucket));
+        let size = self.file.size.as_ref().and_then(|size| WorldSize::from_name(size.get_ref()));
+        let [os, bucket] = [&self.file.os, &self.file.bucket]
+            .map(|flag| Some(flag.as_ref().is_some_and(|flag| *flag.get_ref())));
         self.file.seed.map(|number| Seed { number, given: WorldOverrides { size, os, bucket } })
     }
 
@@ -249,7 +264,13 @@ impl Scenario {
         match (self.expect, &run.failure) {
             (ExpectedResult::Pass, Some(failure)) => return Some(failure.to_string()),
             (ExpectedResult::Violates(oracle), Some(RunFailure::Violations(found)))
-                if found.iter().any(|violation| violation.oracle == oracle) => {}
+                if found.iter().any(|violation| violation.oracle == oracle) =>
+            {
+                let failed = found.iter().find(|violation| violation.oracle == CHECKS_ORACLE);
+                if let Some(failed) = failed.filter(|_| oracle != CHECKS_ORACLE) {
+                    return Some(failed.to_string());
+                }
+            }
             (ExpectedResult::Violates(oracle), found) => {
                 return Some(format!(
                     "expected a violation of O{oracle}, found: {}",
@@ -258,8 +279,8 @@ impl Scenario {
             }
             (ExpectedResult::Pass, None) => {}
         }
-        if let Some(pin) = run.unused_pins.first() {
-            return Some(format!("stale: the fault at {pin} never fired"));
+        if let Some(problem) = run.unused_pins.first() {
+            return Some(format!("stale: {problem}"));
         }
         let hits = |mark: Mark| run.marks.get(mark as usize).copied().unwrap_or(0);
         if let Some(&(mark, count)) = self.counts.iter().find(|&&(mark, count)| hits(mark) != count)
@@ -277,4 +298,42 @@ impl Scenario {
         }
         self.missed(run).next().map(|mark| format!("stale: the mark {} was not hit", mark.name()))
     }
+}
+
+fn expected_result(text: &Text) -> ParseResult<ExpectedResult> {
+    let oracle = text.get_ref().strip_prefix("violates O").and_then(|number| number.parse().ok());
+    match oracle {
+        Some(oracle @ 1..=CHECKS_ORACLE) => Ok(ExpectedResult::Violates(oracle)),
+        _ if text.get_ref() == "pass" => Ok(ExpectedResult::Pass),
+        _ => {
+            let message =
+                format!("expected \"pass\", or \"violates O1\" to \"violates O{CHECKS_ORACLE}\"");
+            Err(ParseError::at(text, message).of_kind(ScenarioError::Expect))
+        }
+    }
+}
+
+/// Rejects the keys that a run of this file would ignore. A file either describes its world, or has
+/// a seed or recorded choices that generate it.
+fn check_kind_of_file(file: &ScenarioFile) -> ParseResult<()> {
+    const GENERATED: &str = "an explored seed or a recorded run has no clients, faults or checks";
+    const EXPLORED: &str = "this key applies only with explored = true";
+    let sizes = ["small", "medium", "large"].map(|name| (name, ()));
+    let size = file.size.as_ref().map(|size| source::resolve("world size", size, sizes));
+    size.transpose().map_err(|error| error.of_kind(ScenarioError::Size))?;
+    let error = if file.explored || file.recorded.is_some() {
+        let clients = file.clients.iter().map(|it| ParseError::at(&it.kind, GENERATED));
+        let faults = file.faults.iter().map(|it| ParseError::at(&it.at, GENERATED));
+        clients
+            .chain(faults)
+            .chain(file.checks.iter().map(|it| ParseError::at(it, GENERATED)))
+            .next()
+    } else if file.clients.is_empty() {
+        Some(ParseError::at(&file.title, "the scenario has no [[client]] table"))
+    } else {
+        let flags = [&file.os, &file.bucket].into_iter().flatten().filter(|flag| *flag.get_ref());
+        let size = file.size.iter().map(|it| ParseError::at(it, EXPLORED));
+        size.chain(flags.map(|it| ParseError::at(it, EXPLORED))).next()
+    };
+    error.map_or(Ok(()), Err)
 }

@@ -18,6 +18,7 @@ mod plan;
 mod power_loss;
 mod shadow_damage;
 mod shadow_recovery;
+pub(crate) mod snapshot;
 mod stepper;
 
 use verdict_core::marks::Mark;
@@ -39,7 +40,7 @@ use crate::disk::SimDisk;
 pub use crate::env::Env;
 use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::ScheduledEvent;
-use crate::env::scripted_faults::{FaultAction, ScriptedFaults};
+use crate::env::scripted_faults::{FaultAction, FiredFault, ScriptedFaults};
 use crate::history::{ClientId, Event, History};
 use crate::marks;
 use crate::trace::{Trace, TraceEventKind};
@@ -90,7 +91,7 @@ pub struct RunOutcome {
     pub simulated_us: u64,
     /// The number of node starts, summed over all brokers.
     pub lives: u64,
-    /// Descriptions of the scripted faults that never fired.
+    /// Descriptions of the scripted faults that never fired or had no effect.
     pub unused_pins: Vec<String>,
 }
 
@@ -214,8 +215,8 @@ impl World {
         for broker in &mut self.brokers {
             broker.start(&mut self.env);
         }
-        for (at_us, action) in self.env.scripted_faults.times().collect::<Vec<_>>() {
-            self.env.queue.push(at_us, ScheduledEvent::ScriptedFault { act: action });
+        for at_us in self.env.scripted_faults.times().collect::<Vec<_>>() {
+            self.env.queue.push(at_us, ScheduledEvent::ScriptedFault);
         }
         self.clients[0].start(&mut self.env);
     }
@@ -259,7 +260,7 @@ impl World {
             lives: self.brokers.iter().map(|broker| u64::from(broker.incarnation)).sum(),
             operations: self.env.operations(),
             simulated_us: self.env.now_us,
-            unused_pins: self.env.scripted_faults.unused().map(|at| format!("{at:?}")).collect(),
+            unused_pins: self.env.scripted_faults.problems().collect(),
             history: self.env.history,
             trace: self.env.trace,
             choices: self.env.choices,
@@ -281,6 +282,7 @@ impl World {
     }
 
     fn dispatch(&mut self, event: ScheduledEvent) {
+        self.observe_points();
         if let Some(until_us) = self.deferred_until(&event) {
             return self.env.queue.push(until_us, event);
         }
@@ -335,7 +337,11 @@ impl World {
             ScheduledEvent::PeerTimeout { conn } => {
                 env.break_peer(conn);
             }
-            ScheduledEvent::ScriptedFault { act: action } => self.apply_scripted_fault(action),
+            ScheduledEvent::ScriptedFault => env.scripted_faults.time(env.now_us),
+        }
+        while let Some(fired) = self.env.scripted_faults.next_due() {
+            let effect = self.apply_scripted_fault(fired);
+            self.env.scripted_faults.set_effect(fired, effect);
         }
     }
 
@@ -371,31 +377,38 @@ impl World {
         env.trace.event(env.now_us, TraceEventKind::Net, [client.into(), conn.0, corr.into(), 0]);
         env.trace_line(client, || format!("< {api} code {}", crate::clients::code_of(&response)));
         env.note_response(client, conn, corr, &response);
+        env.observations.on_response_received(key, || crate::clients::code_of(&response));
         self.clients[usize::from(client)].on_response(env, conn, corr, response);
         env.response_is_stale = false;
     }
 
-    fn apply_scripted_fault(&mut self, action: FaultAction) {
+    /// Applies a fault. Returns the reason if it has no effect.
+    fn apply_scripted_fault(&mut self, fired: FiredFault) -> Result<(), &'static str> {
         let env = &mut self.env;
-        env.scripted_faults.time(env.now_us);
-        match action {
-            FaultAction::Crash(back_us) => self.brokers[0].crash(env, back_us),
-            FaultAction::PauseClient(client, us) => env.pause(client, env.now_us + us),
-            FaultAction::ClockJump(by_ms) => self.brokers[0].jump(env, by_ms),
-            FaultAction::Move(topic, partition, to, late_us) => {
-                env.move_leader_by_name(topic.name(), partition, to, late_us);
+        let broker = self.brokers.get_mut(fired.broker).ok_or("the broker does not exist")?;
+        match fired.action {
+            FaultAction::Crash(_) if broker.node.is_none() => return Err("the broker was down"),
+            FaultAction::Crash(back_us) => broker.crash(env, back_us),
+            FaultAction::PauseClient(client, us) => {
+                match self.clients.get(usize::from(client)).ok_or("the client does not exist")? {
+                    Client::Producer(producer) if producer.has_finished_ops() => {
+                        return Err("the client had finished its operations");
+                    }
+                    _ => env.pause(client, env.now_us + us),
+                }
             }
-            FaultAction::Harm(damage) => self.brokers[0].pending_damage.push(damage),
-            FaultAction::Tear(..)
-            | FaultAction::Drop
-            | FaultAction::Delay(_)
-            | FaultAction::DiskIo
-            | FaultAction::DiskNoSpace
-            | FaultAction::Unheard(_)
-            | FaultAction::Repeated
-            | FaultAction::Conflict
-            | FaultAction::Cut(_) => {}
+            FaultAction::ClockJump(by_ms) => broker.jump(env, by_ms),
+            FaultAction::Move(topic, partition, to, late_us) => {
+                env.move_leader_by_name(topic.name(), partition, to, late_us)?;
+            }
+            FaultAction::Harm(_) => {
+                broker.pending_damage.push(fired);
+                // The broker replaces this result when it applies the damage.
+                return Err("the broker did not restart afterwards");
+            }
+            _ => return Err("the action does not apply to this trigger"),
         }
+        Ok(())
     }
 
     /// Returns the time until which an event is deferred because its client or broker is paused.
@@ -443,9 +456,11 @@ impl World {
             }
             RunPhase::Work if now_us > self.work_us || self.producers_done() => self.wind_down(),
             RunPhase::WindDown if self.producers_done() => {
-                self.enter(RunPhase::Prove);
-                self.proving = 0;
-                self.prove_next();
+                if self.observe_end() {
+                    self.enter(RunPhase::Prove);
+                    self.proving = 0;
+                    self.prove_next();
+                }
             }
             RunPhase::Prove if self.clients[self.proving].is_done() => self.prove_next(),
             RunPhase::Audit if self.clients[0].is_done() => self.follow(),
@@ -488,6 +503,8 @@ impl World {
     }
 
     fn wind_down(&mut self) {
+        let is_cut_short = !self.producers_done();
+        self.env.observations.stop_following_ops(is_cut_short);
         self.enter(RunPhase::WindDown);
         // Pauses are not cut short: a client or broker that resumed early would receive the
         // deferred events out of order.

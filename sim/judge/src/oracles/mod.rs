@@ -32,6 +32,7 @@
 //! | O19 | authorization | a read or write is served if and only if the ACLs allow it |
 //! | O20 | conformance | a client with exclusive use of its topics, groups and transactional ids gets exactly the expected responses |
 //! | O21 | damage | damaged data is reported, never served and not made worse; a repair and a backup are complete |
+//! | O22 | expectations | a scenario has the outcome that its checks state (the simulator evaluates these) |
 
 mod authorization;
 mod compaction;
@@ -69,7 +70,7 @@ pub use self::history_index::HistoryIndex;
 use crate::history::History;
 
 /// The names of the oracles, starting with O1.
-const NAMES: [&str; 21] = [
+const NAMES: [&str; 22] = [
     "durability",
     "duplicates",
     "ordering",
@@ -91,6 +92,7 @@ const NAMES: [&str; 21] = [
     "authorization",
     "conformance",
     "damage",
+    "expectations",
 ];
 
 /// A violated guarantee.

@@ -309,6 +309,11 @@ impl Producer {
         self.done && !matches!(self.liveness, LivenessCheck::Waiting | LivenessCheck::Running)
     }
 
+    /// Returns whether the producer has run all its operations and received all responses.
+    pub(crate) const fn has_finished_ops(&self) -> bool {
+        self.done
+    }
+
     pub(super) fn waits_for(&self) -> String {
         let what = self.session.calls().next().map_or_else(
             || format!("{:?}", self.ops.front()),

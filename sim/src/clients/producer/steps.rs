@@ -8,6 +8,7 @@ use crate::clients::SIDE_TOPIC;
 use crate::clients::producer_ops::ClientOp;
 use crate::clients::records::{BatchProducer, batch, validated};
 use crate::env::Env;
+use crate::env::observations::OpKey;
 use crate::history::{Event, PartitionNumber};
 
 /// Longer than the producer ID expiration in worlds where producers expire during a run.
@@ -22,10 +23,16 @@ enum OpProgress {
 
 impl Producer {
     pub(super) fn step(&mut self, env: &mut Env) {
+        self.run_ops(env);
+        env.observations.leave_op();
+    }
+
+    fn run_ops(&mut self, env: &mut Env) {
         loop {
             if env.now_us < self.asleep_until_us || self.blocked() {
                 return;
             }
+            env.observations.enter_op(OpKey { client: self.client, remaining: self.ops.len() });
             let Some(op) = self.ops.front().cloned() else {
                 if !self.session.is_idle() || !self.advance_liveness_check(env) {
                     return;

@@ -93,10 +93,7 @@ impl Env {
                 self.cut_off(broker, us);
                 fate = BucketOpFate::RequestLost;
             }
-            Some(action) => {
-                self.queue.push(self.now_us, ScheduledEvent::ScriptedFault { act: action });
-            }
-            None => {}
+            _ => {}
         }
         if fate == BucketOpFate::ResponseLost && self.choices.below(Label::BucketFate, 3) == 2 {
             // An operation that timed out can still take effect much later.

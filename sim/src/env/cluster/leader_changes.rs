@@ -135,15 +135,16 @@ impl Env {
         partition: i32,
         to: usize,
         late_us: u64,
-    ) {
-        let Some(cluster) = &mut self.cluster else { return };
-        let Some(id) = cluster.partition_named(topic, partition) else { return };
+    ) -> Result<(), &'static str> {
+        let cluster = self.cluster.as_mut().ok_or("the broker is not clustered")?;
+        let id = cluster.partition_named(topic, partition).ok_or("the partition did not exist")?;
         let until = self.now_us + late_us;
         for other in (0..cluster.size).filter(|other| late_us > 0 && *other != to) {
             cluster.hidden_until_us.insert((other, id), until);
             self.queue.push(until, ScheduledEvent::LeaderUpdate { broker: other });
         }
         self.move_leader(id, to);
+        Ok(())
     }
 
     /// Handles a broker becoming ready: each partition that it led gets a new leader epoch, and

@@ -6,7 +6,7 @@ use verdict_page::StepKind;
 use super::{Broker, ShutdownState};
 use crate::choices::{Choices, Fault, Label};
 use crate::env::Env;
-use crate::env::scripted_faults::DiskDamage;
+use crate::env::scripted_faults::{DiskDamage, FaultAction};
 use crate::history::Event;
 use crate::marks;
 use crate::trace::mix;
@@ -18,8 +18,11 @@ const SHADOW_DAMAGES_MAX: u32 = 3;
 impl Broker {
     /// Applies scripted and random changes to the disk after the node has stopped.
     pub(super) fn damage_disk(&mut self, env: &mut Env) {
-        for damage in core::mem::take(&mut self.pending_damage) {
-            self.apply_damage(env, damage);
+        for fired in core::mem::take(&mut self.pending_damage) {
+            if let FaultAction::Harm(damage) = fired.action {
+                let effect = self.apply_damage(env, damage).then_some(());
+                env.scripted_faults.set_effect(fired, effect.ok_or("the segment did not exist"));
+            }
         }
         let deleted = env.records_deleted || marks::count(Mark::RetentionMovedLogStart) > 0;
         if core::mem::take(&mut self.crash_after_compaction) {
@@ -87,18 +90,20 @@ impl Broker {
         }
     }
 
-    fn apply_damage(&mut self, env: &mut Env, damage: DiskDamage) {
+    /// Returns whether the file to damage existed.
+    fn apply_damage(&mut self, env: &mut Env, damage: DiskDamage) -> bool {
         self.trace_notable(env, StepKind::Fault, || format!("scripted disk fault: {damage:?}"));
         match damage {
             DiskDamage::LoseCheckpoints => {
                 self.disk.lose_both_checkpoints();
                 env.history.push(env.now_us, 0, Event::Damaged { records: false });
+                true
             }
             // Unsynced segments can be lost in any order. The journal still has their data.
             DiskDamage::LoseSegment(part, nth) => self.disk.lose_segment(part, nth),
             DiskDamage::Rot(part) => {
-                self.disk.rot_segment(part, &mut env.choices);
                 env.history.push(env.now_us, 0, Event::Damaged { records: true });
+                self.disk.rot_segment(part, &mut env.choices)
             }
         }
     }

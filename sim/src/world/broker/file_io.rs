@@ -43,11 +43,14 @@ impl Broker {
         if is_turn && core::mem::take(&mut self.fails_next_turn) {
             self.disk.pin(ticket, DiskFault::NoSpace);
         }
-        let scripted = env.scripted_faults.disk(name, path);
-        match scripted {
-            Some(FaultAction::DiskIo) => self.disk.pin(ticket, DiskFault::Io),
-            Some(FaultAction::Tear(frames, _)) => tear(&mut op, frames),
-            Some(FaultAction::DiskNoSpace) => self.disk.pin(ticket, DiskFault::NoSpace),
+        let fired = env.scripted_faults.disk(name, path);
+        let scripted = fired.map(|fired| fired.action);
+        match scripted.zip(fired) {
+            Some((FaultAction::DiskIo, _)) => self.disk.pin(ticket, DiskFault::Io),
+            Some((FaultAction::Tear(frames, _), fired)) => {
+                env.scripted_faults.set_effect(fired, tear(&mut op, frames));
+            }
+            Some((FaultAction::DiskNoSpace, _)) => self.disk.pin(ticket, DiskFault::NoSpace),
             _ => {}
         }
         let (lane, end_us) =
@@ -64,13 +67,18 @@ impl Broker {
 
 /// Truncates a journal write to its first `frames` frames. The length of a frame is at byte 4 and
 /// excludes the 36-byte header.
-fn tear(op: &mut FileOp, frames: u64) {
-    let FileOp::Write { data, .. } = op else { return };
+fn tear(op: &mut FileOp, frames: u64) -> Result<(), &'static str> {
+    let FileOp::Write { data, .. } = op else { return Err("the operation was not a write") };
     let all: Vec<u8> = data.iter().flat_map(|part| part.iter().copied()).collect();
-    let mut end = 0;
-    for _ in 0..frames {
-        let Some(&[a, b, c, d]) = all.get(end + 4..end + 8) else { break };
-        end += 36 + u32::from_be_bytes([a, b, c, d]) as usize;
-    }
-    *data = vec![all[..end.min(all.len())].to_vec().into()];
+    let next_frame = |start: usize| match *all.get(start..start + 8)? {
+        [b'V', b'J', b'F' | b'S', _, a, b, c, d] => {
+            Some(start + 36 + u32::from_be_bytes([a, b, c, d]) as usize)
+        }
+        _ => None,
+    };
+    let end = (0..frames).try_fold(0, |start, _| next_frame(start));
+    let end = end.filter(|end| next_frame(*end).is_some());
+    let end = end.ok_or("the write did not have more turns than the fault keeps")?;
+    *data = vec![all[..end].to_vec().into()];
+    Ok(())
 }

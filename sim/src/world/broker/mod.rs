@@ -21,13 +21,14 @@ use verdict_page::StepKind;
 use self::crashes::CrashWindow;
 use super::plan::set_property;
 use super::power_loss::TurnTracker;
+use super::snapshot::Snapshot;
 use super::{file_regions, shadow_recovery};
 use crate::choices::{Choices, Fault, Label};
 use crate::client_requests::RequestKey;
 use crate::client_requests::is_safe_when_late;
 use crate::disk::{SimDisk, op_name, op_path};
 use crate::env::event_queue::ScheduledEvent;
-use crate::env::scripted_faults::{DiskDamage, FaultAction};
+use crate::env::scripted_faults::{FaultAction, FiredFault};
 use crate::env::{EPOCH_MS, Env};
 use crate::history::Event;
 use crate::marks;
@@ -118,7 +119,7 @@ pub(super) struct Broker {
     crash_when_done: Option<(Ticket, u64)>,
     stopping: ShutdownState,
     /// Disk damage that a scenario applies before the next start.
-    pub(super) pending_damage: Vec<DiskDamage>,
+    pub(super) pending_damage: Vec<FiredFault>,
     /// Set by a conformance check to fail the next journal write with a disk-full error.
     pub(super) fails_next_turn: bool,
 }
@@ -499,12 +500,8 @@ impl Broker {
             self.maybe_crash_on_epoch_exhaustion(env);
         }
         loop {
-            match self.scripted_fault_at_mark(env) {
-                Some(FaultAction::Crash(restart_us)) => return self.crash(env, restart_us),
-                Some(action) => {
-                    env.queue.push(env.now_us, ScheduledEvent::ScriptedFault { act: action });
-                }
-                None => {}
+            if let Some(FaultAction::Crash(restart_us)) = self.scripted_fault_at_mark(env) {
+                return self.crash(env, restart_us);
             }
             if let Some(left) = &mut outputs_until_crash {
                 if *left == 0 {
@@ -590,11 +587,14 @@ impl Broker {
     }
 
     fn scripted_fault_at_mark(&mut self, env: &mut Env) -> Option<FaultAction> {
-        if env.scripted_faults.is_empty() || self.marks_seen == marks::total() {
+        let is_scripted = !env.scripted_faults.is_empty() || !env.observations.points.is_empty();
+        if !is_scripted || self.marks_seen == marks::total() {
             return None;
         }
         self.marks_seen = marks::total();
-        env.scripted_faults.marks(|mark: Mark| marks::count(mark))
+        let state = || Snapshot::of_broker(self.node.as_ref().map(Node::view));
+        env.observations.on_marks(self.index, state);
+        env.scripted_faults.marks()
     }
 
     fn clock_faults(&mut self, env: &mut Env) {

@@ -1,0 +1,170 @@
+//! The observations that a scenario's checks need: the requests and responses of named operations,
+//! and the state of the brokers at named points. A world without checks records nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use verdict_core::io::ConnId;
+use verdict_core::marks::Mark;
+
+use crate::client_requests::RequestKey;
+use crate::history::{ClientId, Event};
+use crate::marks;
+use crate::world::snapshot::Snapshot;
+
+/// Identifies an operation of a producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct OpKey {
+    pub(crate) client: ClientId,
+    /// The length of the producer's queue while this operation is at its front.
+    pub(crate) remaining: usize,
+}
+
+/// The requests and responses of one operation.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ObservedOp {
+    /// The last request that the operation sent.
+    pub(crate) last_request: Option<(ConnId, u32)>,
+    /// The error code of the response to that request, if the client received it.
+    pub(crate) result: Option<i16>,
+    /// The error codes of all responses, including those that did not reach the client.
+    pub(crate) codes: BTreeSet<i16>,
+    /// The application ids of the records that it sent.
+    pub(crate) records: Vec<u64>,
+    /// The group offset that it committed.
+    pub(crate) offset: Option<i64>,
+    /// Whether it requested an abort.
+    pub(crate) aborts: bool,
+}
+
+/// The moment at which a check looks at the brokers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CheckPoint {
+    /// The clients have finished their operations, and no transaction is open.
+    End,
+    Mark {
+        mark: Mark,
+        nth: u64,
+    },
+    Time {
+        us: u64,
+    },
+    /// The producer has moved on from this operation.
+    AfterOp(OpKey),
+}
+
+/// A point, and the state at that point once it has been reached.
+#[derive(Clone, Debug)]
+pub(crate) struct ObservedPoint {
+    pub(crate) point: CheckPoint,
+    /// The broker that hit the mark and its state then, because a fault may crash it at that mark.
+    pub(crate) at_mark: Option<(usize, Snapshot)>,
+    pub(crate) snapshot: Option<Snapshot>,
+}
+
+/// The observations of a run.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Observations {
+    pub(crate) ops: BTreeMap<OpKey, ObservedOp>,
+    pub(crate) points: Vec<ObservedPoint>,
+    /// The operation that is being executed.
+    current: Option<OpKey>,
+    /// The length of each producer's queue when it last looked for an operation.
+    progress: BTreeMap<ClientId, usize>,
+    requests: BTreeMap<(ConnId, u32), OpKey>,
+    /// Whether the producers' queues still hold the scenario's operations.
+    follows_ops: bool,
+    /// Whether the workload ended before the clients had run all their operations.
+    pub(crate) is_cut_short: bool,
+}
+
+impl Observations {
+    pub(crate) fn new(ops: impl Iterator<Item = OpKey>, points: &[CheckPoint]) -> Self {
+        let pending = |&point| ObservedPoint { point, at_mark: None, snapshot: None };
+        Self {
+            ops: ops.map(|op| (op, ObservedOp::default())).collect(),
+            points: points.iter().map(pending).collect(),
+            follows_ops: true,
+            ..Self::default()
+        }
+    }
+
+    /// Attributes the following requests and events to this operation, if it has a name.
+    pub(crate) fn enter_op(&mut self, op: OpKey) {
+        if self.follows_ops {
+            self.progress.insert(op.client, op.remaining);
+            self.current = Some(op).filter(|op| self.ops.contains_key(op));
+        }
+    }
+
+    pub(crate) const fn leave_op(&mut self) {
+        self.current = None;
+    }
+
+    /// Ends the attribution, because the simulator replaces the producers' operations.
+    pub(crate) const fn stop_following_ops(&mut self, is_cut_short: bool) {
+        (self.follows_ops, self.is_cut_short) = (false, is_cut_short);
+    }
+
+    pub(crate) const fn current_op(&self) -> Option<OpKey> {
+        self.current
+    }
+
+    pub(crate) fn on_request(&mut self, op: Option<OpKey>, key: RequestKey) {
+        if let Some((op, observed)) = op.and_then(|op| Some((op, self.ops.get_mut(&op)?))) {
+            self.requests.insert((key.conn, key.corr), op);
+            (observed.last_request, observed.result) = (Some((key.conn, key.corr)), None);
+        }
+    }
+
+    fn op_of(&mut self, key: RequestKey) -> Option<&mut ObservedOp> {
+        self.ops.get_mut(self.requests.get(&(key.conn, key.corr))?)
+    }
+
+    pub(crate) fn on_response_sent(&mut self, key: RequestKey, code: impl FnOnce() -> i16) {
+        if let Some(op) = self.op_of(key) {
+            op.codes.insert(code());
+        }
+    }
+
+    pub(crate) fn on_response_received(&mut self, key: RequestKey, code: impl FnOnce() -> i16) {
+        if let Some(op) = self.op_of(key).filter(|op| op.last_request == Some((key.conn, key.corr)))
+        {
+            op.result = Some(code());
+        }
+    }
+
+    pub(crate) fn on_event(&mut self, event: &Event) {
+        let Some(op) = self.current.and_then(|op| self.ops.get_mut(&op)) else { return };
+        match *event {
+            Event::Sent { app, .. } => op.records.push(app),
+            Event::OffsetAsked { offset, .. } => op.offset = Some(offset),
+            Event::EndAsked { commit, .. } => op.aborts = !commit,
+            _ => {}
+        }
+    }
+
+    /// Keeps the state of a broker that has just hit marks, for the points at those marks.
+    pub(crate) fn on_marks(&mut self, broker: usize, state: impl Fn() -> Snapshot) {
+        for pending in self.points.iter_mut().filter(|it| it.at_mark.is_none()) {
+            if matches!(pending.point, CheckPoint::Mark { mark, nth } if marks::count(mark) >= nth)
+            {
+                pending.at_mark = Some((broker, state()));
+            }
+        }
+    }
+
+    /// Returns the index of a point before the end that has been reached and has no snapshot yet.
+    pub(crate) fn next_due(&self, now_us: u64) -> Option<usize> {
+        self.points.iter().position(|pending| {
+            pending.snapshot.is_none()
+                && match pending.point {
+                    CheckPoint::End => false,
+                    CheckPoint::Mark { .. } => pending.at_mark.is_some(),
+                    CheckPoint::Time { us } => now_us > us,
+                    CheckPoint::AfterOp(op) => {
+                        self.progress.get(&op.client).is_some_and(|left| *left < op.remaining)
+                    }
+                }
+        })
+    }
+}

@@ -1,0 +1,271 @@
+//! Builds the clients of a scenario, and resolves the names of clients and operations.
+
+use std::collections::BTreeMap;
+
+use super::cluster::ClusterSettings;
+use super::format::{ClientEntry, Text};
+use super::source::{MS_MAX, ParseError, ParseResult, invalid_form, look_up, resolve};
+use super::{ScenarioError, members};
+use crate::clients::{
+    Client, ClientOp, OpError, Producer, ProducerKind, SimpleConsumer, TwoPhaseClient, parse_op,
+};
+use crate::env::observations::OpKey;
+use crate::history::ClientId;
+
+const OP_FORMS: [&str; 20] = [
+    "begin",
+    "commit",
+    "abort",
+    "send pN",
+    "send pN COUNT",
+    "flush",
+    "offsets gN pN",
+    "init",
+    "crash",
+    "sleep MS",
+    "until MS",
+    "describe",
+    "straggler pN US",
+    "marker pN commit|abort +DELTA vVERSION",
+    "late-marker pN MS",
+    "bump",
+    "plain pN",
+    "contradict",
+    "add-bad pN",
+    "side pN",
+];
+
+const RECORDS_MAX: u32 = 10_000;
+const CLIENTS_MAX: usize = 1_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ClientKind {
+    Producer(ProducerKind),
+    TwoPhase,
+    Member,
+}
+
+const KINDS: [(&str, ClientKind); 5] = [
+    ("v2", ClientKind::Producer(ProducerKind::V2)),
+    ("classic", ClientKind::Producer(ProducerKind::Classic)),
+    ("idempotent", ClientKind::Producer(ProducerKind::Idempotent)),
+    ("two-phase", ClientKind::TwoPhase),
+    (members::KIND, ClientKind::Member),
+];
+
+/// An operation that was given a name with `as NAME`.
+#[derive(Clone, Debug)]
+pub(super) struct NamedOp {
+    pub(super) key: OpKey,
+    pub(super) op: ClientOp,
+}
+
+/// The clients of a scenario.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ScenarioClients {
+    /// The file's clients, and then one reader for each isolation level.
+    pub(super) clients: Vec<Client>,
+    names: BTreeMap<String, ClientId>,
+    pub(super) ops: BTreeMap<String, NamedOp>,
+    /// The producers' transactional IDs. The history numbers them from 1 in this order.
+    producer_ids: Vec<String>,
+}
+
+impl ScenarioClients {
+    pub(super) fn parse(entries: &[ClientEntry], cluster: ClusterSettings) -> ParseResult<Self> {
+        if let Some(entry) = entries.get(CLIENTS_MAX) {
+            return Err(ParseError::at(&entry.kind, format!("the limit is {CLIENTS_MAX} clients")));
+        }
+        let mut all = Self::default();
+        for entry in entries {
+            all.add(entry, cluster).map_err(|error| error.of_kind(ScenarioError::Client))?;
+        }
+        for committed in [true, false] {
+            let reader =
+                SimpleConsumer::new(all.next_id(), committed, cluster.all_partitions(), 20);
+            all.clients.push(Client::Reader(reader));
+        }
+        Ok(all)
+    }
+
+    fn next_id(&self) -> ClientId {
+        self.clients.len() as ClientId + 1
+    }
+
+    /// Returns the client with this name or number. Client 0 is the auditor.
+    pub(super) fn find(&self, word: &str) -> Result<ClientId, String> {
+        match word.parse::<i64>() {
+            Ok(number) => {
+                ClientId::try_from(number).ok().filter(|it| *it < self.next_id()).ok_or_else(|| {
+                    let last = self.clients.len() - 2;
+                    format!("unknown client {number}; the file's clients are numbered 1 to {last}")
+                })
+            }
+            Err(_) => {
+                look_up("client name", word, self.names.iter().map(|(name, id)| (&**name, *id)))
+            }
+        }
+    }
+
+    pub(super) fn find_op(&self, name: &Text) -> ParseResult<&NamedOp> {
+        resolve("operation name", name, self.ops.iter().map(|(name, op)| (&**name, op)))
+    }
+
+    pub(super) fn transactional_ids(&self) -> Vec<String> {
+        self.clients.iter().filter_map(Client::transactional_id).map(|(id, _)| id).collect()
+    }
+
+    fn add(&mut self, entry: &ClientEntry, cluster: ClusterSettings) -> ParseResult<()> {
+        let (kind, id) = (resolve("client kind", &entry.kind, KINDS)?, self.next_id());
+        check_keys(entry, kind)?;
+        if let Some(name) = &entry.name {
+            check_name(name.get_ref()).map_err(|message| ParseError::at(name, message))?;
+            if self.names.insert(name.get_ref().clone(), id).is_some() {
+                return Err(ParseError::at(name, "another client has the same name"));
+            }
+        }
+        let client = match kind {
+            ClientKind::Producer(kind) => self.producer(kind, entry, cluster)?,
+            ClientKind::TwoPhase => two_phase(id, entry, cluster)?,
+            ClientKind::Member => {
+                let before = self.clients.iter().filter(|it| matches!(it, Client::Member(_)));
+                members::member(id, before.count() as u32, entry, cluster)?
+            }
+        };
+        self.clients.push(client);
+        Ok(())
+    }
+
+    fn producer(
+        &mut self,
+        kind: ProducerKind,
+        entry: &ClientEntry,
+        cluster: ClusterSettings,
+    ) -> ParseResult<Client> {
+        let (client, mut ops) = (self.next_id(), Vec::new());
+        for text in &entry.ops {
+            let (op_text, name) = match text.get_ref().split_once(" as ") {
+                Some((op, name)) => (op, Some(name.trim())),
+                None => (text.get_ref().as_str(), None),
+            };
+            let op = checked_op(op_text, cluster).map_err(|message| op_error(text, message))?;
+            if let Some(name) = name {
+                check_name(name).map_err(|message| op_error(text, message))?;
+                let key = OpKey { client, remaining: entry.ops.len() - ops.len() };
+                if self.ops.insert(name.to_owned(), NamedOp { key, op: op.clone() }).is_some() {
+                    return Err(op_error(text, format!("another operation is named {name:?}")));
+                }
+            }
+            ops.push(op);
+        }
+        let id = entry.id.as_ref().map(|id| (id.get_ref().clone(), self.number_of(id.get_ref())));
+        let mut producer = Producer::new(client, kind, id, cluster.timeout_ms, ops);
+        if entry.late.as_ref().is_some_and(|late| *late.get_ref()) {
+            producer = producer.with_late_arrivals();
+        }
+        Ok(Client::Producer(Box::new(producer)))
+    }
+
+    fn number_of(&mut self, id: &str) -> u32 {
+        let at = self.producer_ids.iter().position(|known| known == id).unwrap_or_else(|| {
+            self.producer_ids.push(id.to_owned());
+            self.producer_ids.len() - 1
+        });
+        at as u32 + 1
+    }
+}
+
+pub(super) fn op_error(op: &Text, message: impl Into<String>) -> ParseError {
+    ParseError::at(op, message).of_kind(|message| ScenarioError::Op(OpError(message)))
+}
+
+fn check_name(name: &str) -> Result<(), String> {
+    let is_valid = name.starts_with(char::is_alphabetic)
+        && name.chars().all(|it| it.is_alphanumeric() || matches!(it, '-' | '_'));
+    let rule = "a name begins with a letter, and has only letters, digits, \"-\" and \"_\"";
+    if is_valid { Ok(()) } else { Err(format!("invalid name {name:?}; {rule}")) }
+}
+
+/// Rejects the keys that a kind of client would ignore, and requires a transactional ID.
+fn check_keys(entry: &ClientEntry, kind: ClientKind) -> ParseResult<()> {
+    const FOR_MEMBERS: &str = "this key applies only to kind = \"member\"";
+    let is_idempotent = kind == ClientKind::Producer(ProducerKind::Idempotent);
+    let for_members = [&entry.protocol, &entry.producer].into_iter().flatten();
+    let error = for_members
+        .map(|key| ParseError::at(key, FOR_MEMBERS))
+        .chain(entry.instance.iter().map(|key| ParseError::at(key, FOR_MEMBERS)))
+        .find(|_| kind != ClientKind::Member);
+    let error = error.or_else(|| match (&entry.id, &entry.late) {
+        (Some(id), _) if is_idempotent => {
+            Some(ParseError::at(id, "an idempotent producer has no transactional ID"))
+        }
+        (Some(id), _) if id.get_ref().is_empty() => Some(ParseError::at(id, "the ID is empty")),
+        (None, _) if !is_idempotent && kind != ClientKind::Member => Some(ParseError::at(
+            &entry.kind,
+            "this client needs a transactional ID, such as id = \"t1\"",
+        )),
+        (_, Some(late)) if !matches!(kind, ClientKind::Producer(_)) => Some(ParseError::at(
+            late,
+            "this key applies only to a v2, classic or idempotent producer",
+        )),
+        _ => None,
+    });
+    error.map_or(Ok(()), Err)
+}
+
+/// Parses an operation, and checks that what it refers to exists.
+fn checked_op(text: &str, cluster: ClusterSettings) -> Result<ClientOp, String> {
+    let op = parse_op(text).map_err(|_| invalid_form("operation", text, &OP_FORMS))?;
+    let (part, group) = match op {
+        ClientOp::Send { count, .. } if !(1..=RECORDS_MAX).contains(&count) => {
+            return Err(format!("a batch has 1 to {RECORDS_MAX} records"));
+        }
+        ClientOp::Sleep { ms }
+        | ClientOp::Until { ms }
+        | ClientOp::LateMarker { ms, .. }
+        | ClientOp::Straggler { us: ms, .. }
+            if ms > MS_MAX =>
+        {
+            return Err(format!("the time must be at most {MS_MAX}"));
+        }
+        ClientOp::Offsets { group, part } => (Some(part), Some(group)),
+        ClientOp::Send { part, .. }
+        | ClientOp::Plain { part }
+        | ClientOp::AddBad { part }
+        | ClientOp::Straggler { part, .. }
+        | ClientOp::LateMarker { part, .. }
+        | ClientOp::Marker { part, .. } => (Some(part), None),
+        _ => (None, None),
+    };
+    part.map(|part| cluster.partition(&format!("p{part}"))).transpose()?;
+    group.map(|group| cluster.group(&format!("g{group}"))).transpose()?;
+    Ok(op)
+}
+
+/// Builds a two-phase commit client. Each `commit` or `abort` is one transaction with that
+/// decision, and a leading `until` sets the start time. All such clients in a file share one
+/// database.
+fn two_phase(
+    client: ClientId,
+    entry: &ClientEntry,
+    cluster: ClusterSettings,
+) -> ParseResult<Client> {
+    let (mut planned_commits, mut from_us) = (Vec::new(), 0);
+    for text in &entry.ops {
+        match checked_op(text.get_ref(), cluster) {
+            Ok(ClientOp::Commit) => planned_commits.push(true),
+            Ok(ClientOp::Abort) => planned_commits.push(false),
+            Ok(ClientOp::Until { ms }) if planned_commits.is_empty() => from_us = ms * 1_000,
+            _ => {
+                let expected = "an optional \"until MS\", and then \"commit\" and \"abort\"";
+                return Err(op_error(
+                    text,
+                    format!("the operations of this client are {expected}"),
+                ));
+            }
+        }
+    }
+    let id = (entry.id.as_ref().map(|id| id.get_ref().clone()).unwrap_or_default(), 2_000);
+    let client = TwoPhaseClient::new(client, id, cluster.partitions, planned_commits);
+    Ok(Client::TwoPhase(Box::new(client.starting_at(from_us))))
+}

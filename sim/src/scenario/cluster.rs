@@ -1,0 +1,103 @@
+//! Validates the `[cluster]` table of a scenario, and builds the plan of its world.
+
+use std::collections::BTreeMap;
+
+use super::format::{ClusterEntry, ScenarioFile};
+use super::members;
+use super::source::{MS_MAX, ParseError, ParseResult, number, numbered};
+use crate::clients::Client;
+use crate::history::PartitionNumber;
+use crate::world::{BrokerPlan, Plan, base_properties, broker_config};
+
+const PARTITIONS_MAX: u16 = 1_000;
+const GROUPS_MAX: u16 = 100;
+const BROKERS_MAX: u16 = 16;
+
+/// The validated `[cluster]` table.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ClusterSettings {
+    /// The number of partitions and (next field) groups, without those of the group members.
+    pub(super) partitions: PartitionNumber,
+    pub(super) groups: u16,
+    pub(super) brokers: u16,
+    pub(super) timeout_ms: i32,
+    pub(super) session_ms: i32,
+    pub(super) has_bucket: bool,
+    pub(super) has_members: bool,
+    work_ms: u64,
+}
+
+impl ClusterSettings {
+    pub(super) fn parse(file: &ScenarioFile) -> ParseResult<Self> {
+        let entry = &file.cluster;
+        Ok(Self {
+            partitions: number(entry.partitions.as_ref(), 2, 1..=PARTITIONS_MAX)?,
+            groups: number(entry.groups.as_ref(), 1, 0..=GROUPS_MAX)?,
+            brokers: number(entry.brokers.as_ref(), 1, 1..=BROKERS_MAX)?,
+            timeout_ms: number(entry.timeout_ms.as_ref(), 3_000, 1..=i32::MAX)?,
+            session_ms: number(entry.session_ms.as_ref(), 1_000, 100..=60_000)?,
+            work_ms: number(entry.work_ms.as_ref(), 60_000, 1..=MS_MAX)?,
+            has_bucket: entry.bucket,
+            has_members: file.clients.iter().any(|client| client.kind.get_ref() == members::KIND),
+        })
+    }
+
+    /// Returns the number of partitions, including the output partition of the group members.
+    pub(super) fn all_partitions(self) -> PartitionNumber {
+        self.partitions + u16::from(self.has_members)
+    }
+
+    /// Returns the number of groups, including that of the group members.
+    pub(super) fn all_groups(self) -> u16 {
+        self.groups + u16::from(self.has_members)
+    }
+
+    pub(super) const fn is_clustered(self) -> bool {
+        self.has_bucket || self.brokers > 1
+    }
+
+    pub(super) fn partition(self, name: &str) -> Result<PartitionNumber, String> {
+        numbered("partition", 'p', name, self.all_partitions())
+    }
+
+    pub(super) fn group(self, name: &str) -> Result<u16, String> {
+        numbered("group", 'g', name, self.all_groups())
+    }
+
+    pub(super) fn plan(self, entry: &ClusterEntry, clients: Vec<Client>) -> ParseResult<Plan> {
+        let mut properties = base_properties();
+        if self.has_members {
+            properties.extend(members::properties(self.session_ms));
+        }
+        properties.extend(checked_properties(entry)?);
+        let legacy = entry.legacy_brokers.iter();
+        let legacy = legacy.map(|it| number(Some(it), 0, 0..=self.brokers - 1).map(usize::from));
+        Ok(Plan {
+            properties,
+            parts: self.all_partitions(),
+            groups: self.all_groups(),
+            clients,
+            work_us: self.work_ms * 1_000,
+            pipeline: self.has_members,
+            late_groups: entry.late_groups,
+            timeout_ms: self.timeout_ms,
+            brokers: BrokerPlan {
+                count: self.brokers.into(),
+                of_old: legacy.collect::<ParseResult<_>>()?,
+                first_leader: 0,
+                asked: entry.discover_leaders || self.has_bucket,
+                bucket: self.has_bucket,
+            },
+            ..Plan::dull()
+        })
+    }
+}
+
+fn checked_properties(entry: &ClusterEntry) -> ParseResult<BTreeMap<String, String>> {
+    let checked = entry.properties.iter().map(|(key, value)| {
+        let property = (key.get_ref().clone(), value.clone());
+        broker_config(core::slice::from_ref(&property)).map_err(|it| ParseError::at(key, it))?;
+        Ok(property)
+    });
+    checked.collect()
+}

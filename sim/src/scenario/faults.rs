@@ -1,0 +1,308 @@
+//! Parses the `[[fault]]` tables of a scenario, and rejects a fault that cannot apply at its trigger.
+
+use verdict_core::wire::APIS;
+
+use super::ScenarioError;
+use super::clients::ScenarioClients;
+use super::cluster::ClusterSettings;
+use super::format::{FaultEntry, NumberOrName, Text, TriggerEntry};
+use super::source::{
+    MS_MAX, ParseError, ParseResult, invalid_form, line_of, look_up, mark, number, numbered,
+    resolve, unknown,
+};
+use crate::env::scripted_faults::{
+    DiskDamage, FaultAction, FaultTrigger, MovedTopic, ScriptedFault,
+};
+use crate::history::ClientId;
+
+const ACTION_FORMS: [&str; 16] = [
+    "crash [bN] [MS]",
+    "tear TURNS",
+    "drop",
+    "delay MS",
+    "io",
+    "no-space",
+    "lose-response [MS]",
+    "repeated",
+    "conflict",
+    "cut MS",
+    "pause CLIENT MS",
+    "jump [bN] MS",
+    "move records|transactions|offsets PARTITION BROKER [late MS]",
+    "lose checkpoints",
+    "lose segment PARTITION INDEX",
+    "corrupt PARTITION",
+];
+
+const FILE_OPS: [&str; 14] = [
+    "List",
+    "Length",
+    "Read",
+    "Write",
+    "WriteSync",
+    "Sync",
+    "SyncFolder",
+    "SyncAll",
+    "Truncate",
+    "Allocate",
+    "Rename",
+    "Remove",
+    "CreateFolder",
+    "RemoveFolder",
+];
+
+/// The core's name for a conditional PUT, which scenarios call `put`.
+const PUT: &str = "create";
+/// The prefix of an API name that selects the requests between brokers.
+const PEER: &str = "peer ";
+const RESTART_US: u64 = 50_000;
+
+/// Parses the faults. `text` is the whole file.
+pub(super) fn parse(
+    entries: &[FaultEntry],
+    cluster: ClusterSettings,
+    clients: &ScenarioClients,
+    text: &str,
+) -> ParseResult<Vec<ScriptedFault>> {
+    let parser = FaultParser { cluster, clients };
+    let faults = entries.iter().map(|entry| {
+        let fault = parser.fault(entry).map_err(|error| error.of_kind(ScenarioError::Fault))?;
+        let line = line_of(text, &entry.action.span());
+        Ok(fault.with_label(format!("{:?} in line {line}", entry.action.get_ref())))
+    });
+    faults.collect()
+}
+
+struct FaultParser<'a> {
+    cluster: ClusterSettings,
+    clients: &'a ScenarioClients,
+}
+
+impl FaultParser<'_> {
+    fn fault(&self, entry: &FaultEntry) -> ParseResult<ScriptedFault> {
+        let trigger = self.trigger(entry)?;
+        check_filters(entry, &trigger)?;
+        let mut words: Vec<&str> = entry.action.get_ref().split_whitespace().collect();
+        let at_action = |message| ParseError::at(&entry.action, message);
+        let broker = match words[..] {
+            ["crash" | "jump", word, ..] if word.starts_with('b') => Some(
+                numbered("broker", 'b', words.remove(1), self.cluster.brokers)
+                    .map_err(at_action)?,
+            ),
+            _ => None,
+        };
+        let invalid = || invalid_form("action", entry.action.get_ref(), &ACTION_FORMS);
+        let action = self.action(&words).map_err(|it| at_action(it.unwrap_or_else(invalid)))?;
+        if let Some(needed) = self.unmet_requirement(action, &trigger) {
+            return Err(at_action(format!("{:?} cannot apply here; it needs {needed}", words[0])));
+        }
+        let nth = number(entry.nth.as_ref(), 1, 1..=u64::from(u32::MAX))?;
+        let after = entry.at.get_ref().after.as_ref().map(mark).transpose()?;
+        Ok(ScriptedFault::new(trigger, nth, action).after(after).on_broker(broker.map(usize::from)))
+    }
+
+    fn trigger(&self, entry: &FaultEntry) -> ParseResult<FaultTrigger> {
+        let at = entry.at.get_ref();
+        let path = at.path.as_ref().map(|path| path.get_ref().clone()).unwrap_or_default();
+        let mut found = Vec::new();
+        if let Some(name) = &at.mark {
+            found.push(FaultTrigger::Mark(mark(name)?));
+        }
+        if let Some(api) = &at.request {
+            found
+                .push(FaultTrigger::Request { api: self.api(api)?, client: self.sender(at, api)? });
+        }
+        if let Some(api) = &at.response {
+            found.push(FaultTrigger::Response {
+                api: self.api(api)?,
+                client: self.sender(at, api)?,
+            });
+        }
+        if let Some(op) = &at.disk {
+            let op = resolve("file operation", op, FILE_OPS.map(|op| (op, op)))?.to_owned();
+            found.push(FaultTrigger::Disk { op, path: path.clone() });
+        }
+        if let Some(op) = &at.bucket {
+            let member = self.broker(at)?.map(usize::from);
+            found.push(FaultTrigger::Bucket { op: self.bucket_op(op)?.to_owned(), path, member });
+        }
+        if let Some(ms) = &at.ms {
+            found.push(FaultTrigger::Time(number(Some(ms), 0, 0..=MS_MAX)? * 1_000));
+        }
+        found.extend(at.ready.then_some(FaultTrigger::Ready));
+        let keys = "mark, request, response, disk, bucket, ready and ms";
+        let only = found.pop().filter(|_| found.is_empty());
+        only.ok_or_else(|| {
+            ParseError::at(&entry.at, format!("a trigger has exactly one of {keys}"))
+        })
+    }
+
+    fn api(&self, text: &Text) -> ParseResult<String> {
+        let peer_api = text.get_ref().strip_prefix(PEER);
+        let (name, known) = (peer_api.unwrap_or(text.get_ref()), APIS.iter().map(|api| api.name));
+        if !known.clone().any(|known| known == name) {
+            return Err(ParseError::at(text, unknown("API", name, known)));
+        }
+        if peer_api.is_some() && !self.cluster.is_clustered() {
+            return Err(ParseError::at(text, "a single broker has no peer; set cluster.brokers"));
+        }
+        Ok(text.get_ref().clone())
+    }
+
+    fn bucket_op(&self, name: &Text) -> ParseResult<&'static str> {
+        if !self.cluster.has_bucket {
+            return Err(ParseError::at(
+                name,
+                "the scenario has no bucket; set cluster.bucket = true",
+            ));
+        }
+        if name.get_ref() == PUT {
+            return Ok(PUT);
+        }
+        let others = ["get", "read", "list", "delete"].map(|op| (op, op));
+        resolve("bucket operation", name, [("put", PUT)].into_iter().chain(others))
+    }
+
+    fn broker(&self, at: &TriggerEntry) -> ParseResult<Option<u16>> {
+        at.broker.as_ref().map(|it| number(Some(it), 0, 0..=self.cluster.brokers - 1)).transpose()
+    }
+
+    /// Returns the client or the broker to which a trigger is restricted.
+    fn sender(&self, at: &TriggerEntry, api: &Text) -> ParseResult<Option<ClientId>> {
+        let Some(client) = &at.client else { return self.broker(at) };
+        let word = match client.get_ref() {
+            NumberOrName::Number(number) => number.to_string(),
+            NumberOrName::Name(name) => name.clone(),
+        };
+        // Released files name the sender of a request between brokers with `client`.
+        let found = match api.get_ref().starts_with(PEER) {
+            true => numbered("broker", 'b', &format!("b{word}"), self.cluster.brokers),
+            false => self.clients.find(&word),
+        };
+        found.map(Some).map_err(|message| ParseError::at(client, message))
+    }
+
+    /// Parses an action. The error has no message if the words have none of the valid forms.
+    fn action(&self, words: &[&str]) -> Result<FaultAction, Option<String>> {
+        let count = |word: &str| word.parse::<u64>().ok().filter(|it| *it <= MS_MAX).ok_or(None);
+        let us = |word: &str| count(word).map(|ms| ms * 1_000);
+        let partition =
+            |word: &str| self.cluster.partition(&format!("p{}", word.trim_start_matches('p')));
+        Ok(match *words {
+            ["crash"] => FaultAction::Crash(RESTART_US),
+            ["crash", ms] => FaultAction::Crash(us(ms)?),
+            ["tear", frames] => FaultAction::Tear(count(frames)?, RESTART_US),
+            ["drop"] => FaultAction::Drop,
+            ["delay", ms] => FaultAction::Delay(us(ms)?),
+            ["io"] => FaultAction::DiskIo,
+            ["no-space"] => FaultAction::DiskNoSpace,
+            ["lose-response" | "unheard"] => FaultAction::Unheard(0),
+            ["lose-response" | "unheard", ms] => FaultAction::Unheard(us(ms)?),
+            ["repeated"] => FaultAction::Repeated,
+            ["conflict"] => FaultAction::Conflict,
+            ["cut", ms] => FaultAction::Cut(us(ms)?),
+            ["pause", client, ms] => FaultAction::PauseClient(self.clients.find(client)?, us(ms)?),
+            ["move", topic, index, to, ref rest @ ..] => {
+                let late_us = match *rest {
+                    [] => 0,
+                    ["late", ms] => us(ms)?,
+                    _ => return Err(None),
+                };
+                let topics = [
+                    ("records", MovedTopic::Records),
+                    ("transactions", MovedTopic::Transactions),
+                    ("offsets", MovedTopic::Offsets),
+                ];
+                let (topic, index) = match look_up("topic", topic, topics)? {
+                    MovedTopic::Records => (MovedTopic::Records, partition(index)?),
+                    internal => (internal, index.parse().map_err(|_| None)?),
+                };
+                let to = format!("b{}", to.trim_start_matches('b'));
+                let to = numbered("broker", 'b', &to, self.cluster.brokers)?;
+                FaultAction::Move(topic, index.into(), to.into(), late_us)
+            }
+            ["lose", "checkpoints"] => FaultAction::Harm(DiskDamage::LoseCheckpoints),
+            ["lose", "segment", part, nth] => {
+                FaultAction::Harm(DiskDamage::LoseSegment(partition(part)?, count(nth)? as usize))
+            }
+            ["corrupt" | "rot", part] => FaultAction::Harm(DiskDamage::Rot(partition(part)?)),
+            ["jump", ms] => {
+                let ms = ms.parse::<i64>().ok().filter(|ms| ms.unsigned_abs() <= MS_MAX);
+                FaultAction::ClockJump(ms.ok_or(None)?)
+            }
+            _ => return Err(None),
+        })
+    }
+
+    /// Returns what an action needs, if the trigger or the cluster does not provide it.
+    fn unmet_requirement(
+        &self,
+        action: FaultAction,
+        trigger: &FaultTrigger,
+    ) -> Option<&'static str> {
+        use FaultTrigger::{Bucket, Disk, Request, Response};
+        let (is_met, needed) = match action {
+            FaultAction::Crash(_) | FaultAction::PauseClient(..) | FaultAction::ClockJump(_) => {
+                return None;
+            }
+            FaultAction::Drop | FaultAction::Delay(_) => (
+                matches!(trigger, Request { .. } | Response { .. } | Bucket { .. }),
+                "a request, response or bucket trigger, such as at = { response = \"EndTxn\" }",
+            ),
+            FaultAction::DiskIo | FaultAction::DiskNoSpace => (
+                matches!(trigger, Disk { .. }),
+                "a disk trigger, such as at = { disk = \"WriteSync\" }",
+            ),
+            FaultAction::Tear(..) => (
+                matches!(trigger, Disk { op, path } if op.starts_with("Write") && path.starts_with("journal")),
+                "a journal write, such as at = { disk = \"WriteSync\", path = \"journal\" }",
+            ),
+            FaultAction::Unheard(_) | FaultAction::Cut(_) => (
+                matches!(trigger, Bucket { .. }),
+                "a bucket trigger, such as at = { bucket = \"put\" }",
+            ),
+            FaultAction::Repeated | FaultAction::Conflict => (
+                matches!(trigger, Bucket { op, .. } if op == PUT),
+                "the trigger at = { bucket = \"put\" }",
+            ),
+            FaultAction::Move(.., late_us) if late_us > 0 && self.cluster.has_bucket => (
+                false,
+                "a cluster without a bucket for \"late\", because brokers read the leaders from the bucket",
+            ),
+            FaultAction::Move(..) => {
+                (self.cluster.brokers > 1, "several brokers; set cluster.brokers")
+            }
+            FaultAction::Harm(_) => {
+                (!self.cluster.is_clustered(), "a single broker without a bucket")
+            }
+        };
+        (!is_met).then_some(needed)
+    }
+}
+
+/// Rejects the keys that the trigger would ignore.
+fn check_filters(entry: &FaultEntry, trigger: &FaultTrigger) -> ParseResult<()> {
+    use FaultTrigger::{Bucket, Disk, Request, Response, Time};
+    fn reject<T>(key: Option<&toml::Spanned<T>>, applies: bool, message: &str) -> ParseResult<()> {
+        key.filter(|_| !applies).map_or(Ok(()), |key| Err(ParseError::at(key, message)))
+    }
+    let at = entry.at.get_ref();
+    let api =
+        if let Request { api, .. } | Response { api, .. } = trigger { Some(api) } else { None };
+    let is_peer = api.is_some_and(|api| api.starts_with(PEER)) && at.client.is_none();
+    let (is_bucket, counts) = (matches!(trigger, Bucket { .. }), !matches!(trigger, Time(_)));
+    let has_path = is_bucket || matches!(trigger, Disk { .. });
+    reject(
+        at.client.as_ref(),
+        api.is_some(),
+        "client applies only to a request or response trigger",
+    )?;
+    reject(at.path.as_ref(), has_path, "path applies only to a disk or bucket trigger")?;
+    reject(
+        at.broker.as_ref(),
+        is_bucket || is_peer,
+        "broker applies only to a bucket or peer trigger",
+    )?;
+    reject(at.after.as_ref(), counts, "after does not apply to an ms trigger")?;
+    reject(entry.nth.as_ref(), counts, "nth does not apply to an ms trigger")
+}

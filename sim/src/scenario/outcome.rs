@@ -1,0 +1,229 @@
+//! Compares a finished run with the checks of its scenario.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use verdict_core::wire::code_name;
+
+use super::checks::{
+    ABORTED, Check, Expectation, Expected, ExpectedOffset, NO_RESPONSE, NOT_SENT, OK, Visibility,
+};
+use crate::env::observations::{CheckPoint, Observations, ObservedOp, OpKey};
+use crate::history::{BatchKind, Event, ObservedFetch, PartitionNumber, deliver};
+use crate::world::World;
+use crate::world::snapshot::{PartitionSnapshot, Snapshot};
+
+/// A record that was sent.
+#[derive(Clone, Debug, Default)]
+struct SentRecord {
+    part: PartitionNumber,
+    /// Its offset, if a response or a fetch showed one.
+    offset: Option<i64>,
+    /// Its producer id, if it belongs to a transaction.
+    txn_producer: Option<i64>,
+    /// How often the final read delivered it with read_committed.
+    committed_reads: usize,
+    is_in_final_log: bool,
+    /// The records that group members produced from it.
+    outputs: Vec<u64>,
+}
+
+/// The records, responses and snapshots of a finished run.
+pub(super) struct ScenarioOutcome<'w> {
+    observations: &'w Observations,
+    /// The records, by application id.
+    records: BTreeMap<u64, SentRecord>,
+    /// The partitions that the final read has read with both isolation levels.
+    read: BTreeSet<(PartitionNumber, bool)>,
+}
+
+impl<'w> ScenarioOutcome<'w> {
+    pub(super) fn of(world: &'w World) -> Self {
+        let observations = world.observations();
+        let mut outcome = Self { observations, records: BTreeMap::new(), read: BTreeSet::new() };
+        for entry in &world.observed_history().entries {
+            match entry.event {
+                Event::Sent { app, part, .. } => outcome.record(app).part = part,
+                Event::Derived { app, from, .. } => outcome.record(from).outputs.push(app),
+                Event::Fetched(ref fetch) => outcome.add_fetch(fetch),
+                _ => {}
+            }
+        }
+        outcome
+    }
+
+    fn record(&mut self, app: u64) -> &mut SentRecord {
+        self.records.entry(app).or_default()
+    }
+
+    fn add_fetch(&mut self, fetch: &ObservedFetch) {
+        for batch in fetch.batches.iter().filter(|batch| !batch.kind.is_marker()) {
+            for (offset, app) in batch.records() {
+                let record = self.record(app);
+                record.offset = Some(offset);
+                record.txn_producer = (batch.kind == BatchKind::Transactional).then_some(batch.pid);
+                record.is_in_final_log |= fetch.is_final;
+            }
+        }
+        if fetch.is_final {
+            self.read.insert((fetch.part, fetch.committed));
+            for delivered in deliver(fetch).into_iter().filter(|_| fetch.committed) {
+                self.record(delivered.app).committed_reads += 1;
+            }
+        }
+    }
+
+    /// Returns a message for each expectation that does not hold.
+    pub(super) fn failures(&self, checks: &[Check]) -> Vec<String> {
+        let mut failures = Vec::new();
+        for (check, observed) in checks.iter().zip(&self.observations.points) {
+            for expectation in &check.expectations {
+                let result = match &observed.snapshot {
+                    Some(snapshot) => self.compare(expectation, check.point, snapshot),
+                    None => Err("the run did not reach this point".to_owned()),
+                };
+                if let Err(problem) = result {
+                    failures.push(format!(
+                        "line {}, {}: {problem}",
+                        expectation.line, check.point_text
+                    ));
+                }
+            }
+        }
+        failures.dedup();
+        failures
+    }
+
+    fn compare(
+        &self,
+        expectation: &Expectation,
+        point: CheckPoint,
+        at: &Snapshot,
+    ) -> Result<(), String> {
+        let subject = &expectation.subject;
+        let equal = |what: &str, expected: &dyn ToString, observed: &dyn ToString| {
+            let (expected, observed) = (expected.to_string(), observed.to_string());
+            let problem = format!("{what} {subject}: expected {expected}, observed {observed}");
+            if expected == observed { Ok(()) } else { Err(problem) }
+        };
+        match &expectation.expected {
+            Expected::Result { op, is_commit, result } => {
+                equal("the result of", result, &result_of(self.op(*op), *is_commit))
+            }
+            Expected::Rejected { op, code } => {
+                let codes: Vec<String> =
+                    self.op(*op).codes.iter().map(|it| code_name(*it)).collect();
+                let observed = if codes.contains(code) {
+                    code.clone()
+                } else {
+                    format!("[{}]", codes.join(", "))
+                };
+                equal("a response to", code, &observed)
+            }
+            Expected::Records(op, expected) => self.sent_by(*op, subject)?.try_for_each(|record| {
+                let observed = match point {
+                    CheckPoint::End => self.final_visibility(record)?,
+                    _ => visibility_at(record, partition(at, record.part)?),
+                };
+                equal("a record of", &expected.description(), &observed.description())
+            }),
+            Expected::ProcessedOnce(op) => self.sent_by(*op, subject)?.try_for_each(|record| {
+                let outputs = record.outputs.iter().map(|app| self.records.get(app));
+                let visible: usize = outputs.flatten().map(|output| output.committed_reads).sum();
+                equal("the number of committed outputs for a record of", &1, &visible)
+            }),
+            Expected::Transaction(state) => {
+                let observed = at
+                    .transactions
+                    .get(subject)
+                    .map_or("no state on any running coordinator", |it| it.state.name());
+                equal("the transaction of", &state.name(), &observed)
+            }
+            Expected::LastStableOffset(part, offset) => {
+                equal("the last stable offset of", offset, &partition(at, *part)?.last_stable)
+            }
+            Expected::HighWatermark(part, offset) => {
+                equal("the high watermark of", offset, &partition(at, *part)?.high_watermark)
+            }
+            Expected::GroupOffset(key, expected) => {
+                let expected = match *expected {
+                    ExpectedOffset::Number(offset) => offset,
+                    ExpectedOffset::OfOp(op) => {
+                        self.op(op).offset.ok_or("the operation committed no offset")?
+                    }
+                };
+                let observed =
+                    at.group_offsets.get(key).copied().or((!at.is_partial).then_some(-1));
+                let observed = observed.ok_or("the group coordinator may be down")?;
+                equal(&format!("the offset of {} for", key.group), &expected, &observed)
+            }
+            Expected::Offline(part) => {
+                let observed = if at.partitions.contains_key(part) { "online" } else { "offline" };
+                equal("the state of", &"offline", &observed)
+            }
+        }
+    }
+
+    fn op(&self, key: OpKey) -> &ObservedOp {
+        self.observations.ops.get(&key).expect("every named operation is observed")
+    }
+
+    /// Returns the records of an operation. A check on none would hold for no reason, so that fails.
+    fn sent_by(&self, op: OpKey, name: &str) -> Result<impl Iterator<Item = &SentRecord>, String> {
+        let apps = &self.op(op).records;
+        if apps.is_empty() {
+            return Err(format!("the producer did not send the records of {name}"));
+        }
+        Ok(apps.iter().filter_map(|app| self.records.get(app)))
+    }
+
+    fn final_visibility(&self, record: &SentRecord) -> Result<Visibility, String> {
+        if [true, false].iter().any(|committed| !self.read.contains(&(record.part, *committed))) {
+            return Err(format!("the final read did not reach p{}", record.part));
+        }
+        Ok(match (record.committed_reads, record.is_in_final_log) {
+            (0, false) => Visibility::Absent,
+            (0, true) => Visibility::Hidden,
+            _ => Visibility::Visible,
+        })
+    }
+}
+
+impl Visibility {
+    const fn description(self) -> &'static str {
+        match self {
+            Self::Visible => "visible to read_committed",
+            Self::Hidden => "in the log but hidden from read_committed",
+            Self::Absent => "absent from the log",
+        }
+    }
+}
+
+fn partition(at: &Snapshot, part: PartitionNumber) -> Result<&PartitionSnapshot, String> {
+    at.partitions.get(&part).ok_or_else(|| format!("no broker serves p{part}"))
+}
+
+/// Returns whether a consumer would have received a record when the partition had this state.
+fn visibility_at(record: &SentRecord, partition: &PartitionSnapshot) -> Visibility {
+    let Some(offset) = record.offset.filter(|offset| *offset < partition.high_watermark) else {
+        return Visibility::Absent;
+    };
+    let is_aborted = partition.aborted.iter().any(|txn| {
+        Some(txn.producer_id) == record.txn_producer
+            && (txn.first_offset..=txn.last_offset).contains(&offset)
+    });
+    if is_aborted || offset >= partition.last_stable {
+        Visibility::Hidden
+    } else {
+        Visibility::Visible
+    }
+}
+
+fn result_of(op: &ObservedOp, is_commit: bool) -> String {
+    match (op.last_request, op.result) {
+        (None, _) => NOT_SENT.to_owned(),
+        (_, None) => NO_RESPONSE.to_owned(),
+        (_, Some(0)) if is_commit && op.aborts => ABORTED.to_owned(),
+        (_, Some(0)) => OK.to_owned(),
+        (_, Some(code)) => code_name(code),
+    }
+}

@@ -1,0 +1,314 @@
+//! Tests that a scenario cannot pass without doing what it says.
+
+use std::collections::BTreeSet;
+
+use super::{Scenario, ScenarioError};
+use crate::trace::Trace;
+
+/// Six lines, so that what follows begins in line 7.
+const HEAD: &str = r#"title = "t"
+[[client]]
+name = "writer"
+kind = "v2"
+id = "t1"
+ops = ["begin", "send p0 2 as kept", "offsets g0 p1 as offset", "flush as open", "commit as first", "begin", "send p0 as dropped", "abort as second"]
+"#;
+
+fn error(text: &str) -> String {
+    Scenario::parse(text).expect_err("the scenario is invalid").to_string()
+}
+
+fn fault(at: &str, action: &str) -> String {
+    format!("{HEAD}[[fault]]\nat = {{ {at} }}\ndo = \"{action}\"\n")
+}
+
+fn check(body: &str) -> String {
+    format!("{HEAD}[[check]]\n{body}\n")
+}
+
+fn complaint(text: &str) -> Option<String> {
+    let scenario = Scenario::parse(text).unwrap_or_else(|error| panic!("{error}"));
+    scenario.complaint(&scenario.run(Trace::quiet()))
+}
+
+#[track_caller]
+fn assert_contains(text: &str, part: &str) {
+    assert!(text.contains(part), "{text:?} does not contain {part:?}");
+}
+
+#[test]
+fn action_that_cannot_apply_at_its_trigger_is_a_parse_error() {
+    for (at, action, needed) in [
+        (r#"mark = "txn.prepare.persisted""#, "cut 100", "a bucket trigger"),
+        (r#"mark = "txn.prepare.persisted""#, "drop", "a request, response or bucket trigger"),
+        (r#"request = "EndTxn""#, "no-space", "a disk trigger"),
+        (r#"disk = "WriteSync""#, "delay 5", "a request, response or bucket trigger"),
+        (r#"disk = "Rename", path = "journal""#, "tear 1", "a journal write"),
+        ("ms = 5", "move records 0 0", "several brokers"),
+    ] {
+        let error = error(&fault(at, action));
+        assert!(error.starts_with("line 9, column 6: "), "{error}");
+        assert_contains(&error, &format!("it needs {needed}"));
+    }
+}
+
+#[test]
+fn misspelt_name_is_reported_with_its_position_and_a_suggestion() {
+    let at_time = |action| fault("ms = 1", action);
+    for (text, position, suggestion) in [
+        (fault(r#"request = "EndTx""#, "drop"), "line 8, column 18", "EndTxn"),
+        (
+            fault(r#"mark = "txn.prepare.persist""#, "crash"),
+            "line 8, column 15",
+            "txn.prepare.persisted",
+        ),
+        (fault(r#"reqest = "EndTxn""#, "drop"), "line 8, column 8", "request"),
+        (fault(r#"disk = "writesync""#, "io"), "line 8, column 15", "WriteSync"),
+        (at_time("pause writr 5"), "line 9, column 6", "writer"),
+        (at_time("crahs"), "line 9, column 6", "crash"),
+        (
+            HEAD.replace("\"begin\", \"send p0 2", "\"begn\", \"send p0 2"),
+            "line 6, column 8",
+            "begin",
+        ),
+        (check(r#"visible = ["kep"]"#), "line 8, column 12", "kept"),
+        (
+            check(r#"results = { first = "PRODUCER_FENCE" }"#),
+            "line 8, column 21",
+            "PRODUCER_FENCED",
+        ),
+        (
+            check(r#"transactions = { t1 = "CompleteComit" }"#),
+            "line 8, column 23",
+            "CompleteCommit",
+        ),
+    ] {
+        let error = error(&text);
+        assert!(error.starts_with(position), "{error}");
+        assert!(error.ends_with(&format!("did you mean {suggestion:?}?")), "{error}");
+    }
+}
+
+#[test]
+fn reference_to_something_that_does_not_exist_is_a_parse_error() {
+    for (text, part) in [
+        (fault("ms = 1", "pause 9 100"), "numbered 1 to 1"),
+        (fault(r#"request = "EndTxn", client = 9"#, "drop"), "unknown client 9"),
+        (fault("ms = 1", "crash b1"), "only has b0"),
+        (fault("ms = 1", "corrupt 2"), "has p0 to p1"),
+        (fault(r#"bucket = "put""#, "drop"), "has no bucket"),
+        (fault(r#"request = "peer WriteTxnMarkers""#, "drop"), "has no peer"),
+        (HEAD.replace("send p0 2", "send p7 2"), "has p0 to p1"),
+        (HEAD.replace("g0", "g3"), "only has g0"),
+        (format!("{HEAD}[cluster.properties]\n\"no.such\" = \"1\""), "line 8, column 1"),
+    ] {
+        assert_contains(&error(&text), part);
+    }
+}
+
+#[test]
+fn key_that_would_be_ignored_is_a_parse_error() {
+    for (text, part) in [
+        (fault(r#"ms = 1, request = "EndTxn""#, "crash"), "exactly one of"),
+        (fault(r#"ms = 1, after = "txn.complete.commit""#, "crash"), "after does not apply"),
+        (fault(r#"mark = "txn.complete.commit", client = 1"#, "crash"), "client applies only"),
+        (fault(r#"request = "EndTxn", path = "x""#, "drop"), "path applies only"),
+        (format!("{HEAD}protocol = \"consumer\""), "only to kind = \"member\""),
+        (format!("explored = true\n{HEAD}"), "has no clients"),
+        (format!("os = true\n{HEAD}"), "only with explored"),
+        ("title = \"t\"".to_owned(), "no [[client]]"),
+        (check(""), "expects nothing"),
+        (check("at = { ms = 1 }\nresults = { first = \"ok\" }"), "known only at the end"),
+    ] {
+        assert_contains(&error(&text), part);
+    }
+}
+
+#[test]
+fn number_that_would_overflow_or_exhaust_memory_is_a_parse_error() {
+    for text in [
+        fault("ms = 9223372036854775807", "crash"),
+        fault("ms = 1", "crash 18446744073709551615"),
+        fault("ms = 1", "jump -9223372036854775808"),
+        HEAD.replace("send p0 2", "send p0 4000000000"),
+        HEAD.replace("flush", "sleep 18446744073709551615"),
+        format!("{HEAD}[cluster]\npartitions = 65535"),
+        format!("{HEAD}[cluster]\nbrokers = 0"),
+        format!("{HEAD}[[client]]\nkind = \"member\"\nops = [\"from 18446744073709551615\"]"),
+    ] {
+        assert!(error(&text).starts_with("line "), "{text}");
+    }
+}
+
+#[test]
+fn parse_errors_keep_their_released_variants() {
+    let parse = |text: &str| Scenario::parse(text).expect_err("the scenario is invalid");
+    assert!(matches!(parse(&fault("mark = \"x\"", "crash")), ScenarioError::Mark(_)));
+    assert!(matches!(parse(&fault("ms = 1", "x")), ScenarioError::Fault(_)));
+    assert!(matches!(parse(&HEAD.replace("v2", "v9")), ScenarioError::Client(_)));
+    assert!(matches!(parse(&HEAD.replace("flush", "x")), ScenarioError::Op(_)));
+    assert!(matches!(parse(&format!("expect = \"x\"\n{HEAD}")), ScenarioError::Expect(_)));
+}
+
+#[test]
+fn fault_without_an_effect_makes_the_scenario_stale() {
+    let second = |text: String, rest| format!("{text}[[fault]]\n{rest}");
+    for (text, part) in [
+        (
+            fault(r#"request = "JoinGroup""#, "drop"),
+            "\"drop\" in line 9 never fired: its trigger occurred 0 times",
+        ),
+        (fault("ms = 999999", "crash"), "the run ended earlier"),
+        (fault("ms = 1", "lose checkpoints"), "did not restart afterwards"),
+        (
+            fault(
+                r#"disk = "WriteSync", path = "journal", after = "txn.complete.commit""#,
+                "tear 50",
+            ),
+            "did not have more turns",
+        ),
+        (
+            second(fault("ms = 5", "crash 500"), "at = { ms = 6 }\ndo = \"crash\""),
+            "the broker was down",
+        ),
+        (
+            second(fault("ms = 5", "lose segment 0 7"), "at = { ms = 6 }\ndo = \"crash\""),
+            "segment did not exist",
+        ),
+        (
+            second(
+                fault(r#"request = "EndTxn""#, "drop"),
+                "at = { request = \"EndTxn\" }\ndo = \"delay 5\"",
+            ),
+            "another fault has the same trigger",
+        ),
+        (
+            fault(r#"mark = "txn.complete.commit", after = "txn.timeout.abort""#, "crash"),
+            "txn.timeout.abort was not hit",
+        ),
+    ] {
+        let complaint = complaint(&text).unwrap_or_else(|| panic!("it passed: {text}"));
+        assert!(complaint.starts_with("stale: "), "{complaint}");
+        assert_contains(&complaint, part);
+    }
+}
+
+#[test]
+fn operations_that_the_workload_has_no_time_for_make_the_scenario_stale() {
+    let text = format!("{}[cluster]\nwork_ms = 500", HEAD.replace("flush", "sleep 1000"));
+    assert_contains(&complaint(&text).unwrap(), "did not finish their operations");
+}
+
+#[test]
+fn pause_takes_effect_at_every_kind_of_trigger() {
+    for at in ["ready = true", r#"disk = "WriteSync""#, r#"request = "Produce""#, "ms = 1"] {
+        let text = fault(at, "pause writer 2000")
+            + "[[check]]\nat = { ms = 1900 }\nabsent = [\"dropped\"]";
+        assert_eq!(complaint(&text), None, "{at}");
+    }
+}
+
+#[test]
+fn crash_applies_to_the_named_broker() {
+    let offline = |broker: &str, partition: &str| {
+        let check = format!("[[check]]\nat = {{ ms = 1001 }}\noffline = [\"{partition}\"]");
+        let text =
+            fault("ms = 1000", &format!("crash {broker} 500")).replace("flush", "until 2000");
+        complaint(&format!("{text}{check}\n[cluster]\nbrokers = 2")).is_none()
+    };
+    assert_ne!(offline("b0", "p0"), offline("b1", "p0"));
+}
+
+/// Each row has a check that holds for `HEAD`, and a change that makes it false.
+const CHECKS: [(&str, &str, &str); 13] = [
+    (r#"results = { first = "ok", second = "ok" }"#, "first = \"ok", "first = \"PRODUCER_FENCED"),
+    (r#"visible = ["kept"]"#, "visible", "hidden"),
+    (r#"hidden = ["dropped"]"#, "hidden", "absent"),
+    (r#"hidden = ["dropped"]"#, "hidden", "visible"),
+    (r#"transactions = { t1 = "CompleteAbort" }"#, "Abort", "Commit"),
+    ("last_stable_offsets = { p0 = 5, p1 = 0 }", "5", "4"),
+    (r#"group_offsets.g0 = { p0 = -1, p1 = "offset" }"#, "\"offset\"", "-1"),
+    ("at = { op = \"open\" }\nhidden = [\"kept\"]\nabsent = [\"dropped\"]", "hidden", "visible"),
+    ("at = { op = \"open\" }\nlast_stable_offsets.p0 = 0\nhigh_watermarks.p0 = 2", "= 2", "= 3"),
+    ("at = { op = \"open\" }\ngroup_offsets.g0.p1 = -1", "-1", "\"offset\""),
+    (
+        "at = { mark = \"txn.prepare.persisted\" }\nnth = 2\ntransactions.t1 = \"PrepareAbort\"",
+        "nth = 2",
+        "",
+    ),
+    (
+        "at = { mark = \"txn.complete.abort\" }\nvisible = [\"kept\"]\nhidden = [\"dropped\"]",
+        "hidden",
+        "absent",
+    ),
+    ("at = { ms = 0 }\noffline = [\"p0\"]", "{ ms = 0 }", "{ op = \"open\" }"),
+];
+
+#[test]
+fn check_passes_only_if_it_is_true() {
+    for (body, true_part, false_part) in CHECKS {
+        assert_eq!(complaint(&check(body)), None, "{body}");
+        let complaint = complaint(&check(&body.replace(true_part, false_part)));
+        let complaint = complaint.unwrap_or_else(|| panic!("{body} with {false_part} passed"));
+        assert!(
+            complaint.contains("O22: [expectations] line ") && complaint.contains("observed"),
+            "{complaint}"
+        );
+    }
+}
+
+#[test]
+fn check_at_a_mark_sees_the_state_before_a_crash_at_that_mark() {
+    let at = r#"mark = "txn.prepare.persisted""#;
+    let text = format!(
+        "{}[[check]]\nat = {{ {at} }}\ntransactions.t1 = \"PrepareCommit\"",
+        fault(at, "crash")
+    );
+    assert_eq!(complaint(&text), None);
+}
+
+#[test]
+fn check_at_a_point_that_is_never_reached_fails() {
+    let text = check("at = { mark = \"txn.timeout.abort\" }\nabsent = [\"kept\"]");
+    assert_contains(&complaint(&text).unwrap(), "did not reach this point");
+}
+
+#[test]
+fn check_on_records_that_were_never_sent_fails() {
+    let text = check("absent = [\"dropped\"]").replace(
+        "\"send p0 as dropped\"",
+        "\"send p1\", \"sleep 6000\", \"send p1\", \"flush\", \"send p0 as dropped\"",
+    );
+    assert_contains(&complaint(&text).unwrap(), "did not send the records of dropped");
+}
+
+#[test]
+fn expected_violation_does_not_hide_a_failed_check() {
+    let text =
+        include_str!("../../../scenarios/classic-end-txn-arrives-in-the-next-transaction.toml");
+    let complaint = complaint(&format!("{text}\n[[check]]\nhigh_watermarks.p0 = 99")).unwrap();
+    assert!(complaint.starts_with("O22: "), "{complaint}");
+}
+
+#[test]
+fn schema_has_exactly_the_keys_that_the_parser_accepts() {
+    const FORMER_KEYS: [&str; 2] = ["of_old", "asked"];
+    let schema: serde_json::Value =
+        serde_json::from_str(include_str!("../../../scenarios/schema.json")).unwrap();
+    for (table, pointer) in [
+        ("", ""),
+        ("[cluster]", "/properties/cluster"),
+        ("[[client]]", "/properties/client/items"),
+        ("[[fault]]", "/properties/fault/items"),
+        ("[[fault]]\n[fault.at]", "/properties/fault/items/properties/at"),
+        ("[[check]]", "/properties/check/items"),
+        ("[[check]]\n[check.at]", "/properties/check/items/properties/at"),
+    ] {
+        let error =
+            toml::from_str::<super::ScenarioFile>(&format!("{table}\nunknown = 1")).unwrap_err();
+        let accepted = error.message().split('`').skip(3).step_by(2);
+        let accepted: BTreeSet<&str> = accepted.filter(|key| !FORMER_KEYS.contains(key)).collect();
+        let described = schema.pointer(pointer).unwrap()["properties"].as_object().unwrap();
+        assert_eq!(accepted, described.keys().map(String::as_str).collect(), "{table}");
+    }
+}

@@ -5,8 +5,15 @@
 
 use std::collections::BTreeMap;
 
-use super::{HistoryIndex, Violations};
+use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::{Event, OpOutcome};
+
+const ACLS_DECIDE: Invariant =
+    Invariant::new(19, "A read or write is served if and only if the ACLs allow it.");
+const REVOKED_READS_NOTHING: Invariant = Invariant::new(
+    19,
+    "A client whose read permission was revoked receives no record that was sent afterwards.",
+);
 
 /// The known state of the restricted client's read or write permission.
 #[derive(Clone, Copy, Debug)]
@@ -41,11 +48,15 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                         "was served although the permission was not granted"
                     };
                     let since_us = permission.since_us;
-                    violations.add(19, || {
-                        format!(
+                    violations.add(ACLS_DECIDE, || {
+                        Report::new(format!(
                             "a {verb} {told} (unchanged since {since_us} us), at {} us",
                             entry.at_us
-                        )
+                        ))
+                        .expected(outcome(!refused))
+                        .observed(outcome(refused))
+                        .events(2, entry.at_us, changes(write))
+                        .entry(entry)
                     });
                 }
             }
@@ -55,11 +66,32 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 let later =
                     apps.filter(|app| sent.get(app).is_some_and(|at| *at > permission.since_us));
                 if permission.is_granted == Some(false) && later.count() > 0 {
-                    violations.add(19, || format!("the read permission has been revoked since {} us, but a fetch at {} us \
-                         returned records that were sent after that", permission.since_us, entry.at_us));
+                    violations.add(REVOKED_READS_NOTHING, || {
+                        Report::new(format!(
+                            "the read permission has been revoked since {} us, but a fetch at {} \
+                             us returned records that were sent after that",
+                            permission.since_us, entry.at_us
+                        ))
+                        .expected("TOPIC_AUTHORIZATION_FAILED")
+                        .observed("new records were returned")
+                        .events(2, entry.at_us, changes(false))
+                        .entry(entry)
+                    });
                 }
             }
             _ => {}
         }
+    }
+}
+
+const fn outcome(is_denied: bool) -> &'static str {
+    if is_denied { "an authorization error" } else { "the request is served" }
+}
+
+/// Returns a filter for the changes to the write permission, or else to the read permission.
+fn changes(of_write: bool) -> impl Fn(&Event) -> bool {
+    move |event| match *event {
+        Event::RightAsked { write, .. } | Event::RightEnded { write, .. } => write == of_write,
+        _ => false,
     }
 }

@@ -3,7 +3,17 @@
 
 use std::collections::BTreeMap;
 
-use super::{HistoryIndex, Violations};
+use super::{HistoryIndex, Invariant, Report, Violations};
+use crate::history::{Event, ObservedBatch};
+
+const RECORD_IS_STORED_ONCE: Invariant =
+    Invariant::new(2, "A record is stored once, however often its producer retries.");
+const SEQUENCE_IS_STORED_ONCE: Invariant =
+    Invariant::new(2, "A partition stores each sequence number of a producer epoch once.");
+const RECORD_IS_DELIVERED_ONCE: Invariant =
+    Invariant::new(2, "A read_committed consumer receives each record once.");
+const RECORD_HAS_ONE_OFFSET: Invariant =
+    Invariant::new(2, "Every fetch returns a record at the same offset.");
 
 pub(super) fn check(facts: &HistoryIndex<'_>, violations: &mut Violations) {
     let mut locations: BTreeMap<u64, (u16, i64)> = BTreeMap::new();
@@ -13,11 +23,15 @@ pub(super) fn check(facts: &HistoryIndex<'_>, violations: &mut Violations) {
             for (at, app) in batch.records() {
                 let delta = at - batch.base;
                 if let Some((other, before)) = locations.insert(app, (part, at)) {
-                    violations.add(2, || {
-                        format!(
+                    violations.add(RECORD_IS_STORED_ONCE, || {
+                        Report::new(format!(
                             "record {app} is in the log twice, at {other}-{before} and \
-                                 {part}-{at}"
-                        )
+                             {part}-{at}"
+                        ))
+                        .expected("one copy")
+                        .observed(format!("copies at offsets {before} and {at}"))
+                        .records([app])
+                        .final_read(part)
                     });
                 }
                 if batch.pid < 0 || batch.sequence < 0 {
@@ -26,12 +40,17 @@ pub(super) fn check(facts: &HistoryIndex<'_>, violations: &mut Violations) {
                 let sequence = (i64::from(batch.sequence) + delta) & i64::from(i32::MAX);
                 let key = (batch.pid, batch.epoch, sequence);
                 if let Some(before) = sequences.insert(key, at) {
-                    violations.add(2, || {
-                        format!(
+                    violations.add(SEQUENCE_IS_STORED_ONCE, || {
+                        Report::new(format!(
                             "producer {} epoch {} sequence {sequence} is in partition \
-                                 {part} twice, at offsets {before} and {at}",
+                             {part} twice, at offsets {before} and {at}",
                             batch.pid, batch.epoch
-                        )
+                        ))
+                        .expected(format!("one record with sequence {sequence}"))
+                        .observed(format!("records at offsets {before} and {at}"))
+                        .offset(part, before)
+                        .records([app])
+                        .final_read(part)
                     });
                 }
             }
@@ -42,11 +61,15 @@ pub(super) fn check(facts: &HistoryIndex<'_>, violations: &mut Violations) {
     for (part, log) in &facts.logs {
         for &(offset, app) in &log.visible {
             if let Some(before) = seen.insert(app, offset) {
-                violations.add(2, || {
-                    format!(
+                violations.add(RECORD_IS_DELIVERED_ONCE, || {
+                    Report::new(format!(
                         "read_committed returned record {app} twice, at offset {before} and at \
                          {part}-{offset}"
-                    )
+                    ))
+                    .expected("one delivery")
+                    .observed(format!("deliveries at offsets {before} and {offset}"))
+                    .records([app])
+                    .final_read(*part)
                 });
             }
         }
@@ -60,18 +83,29 @@ fn check_fetches(index: &HistoryIndex<'_>, violations: &mut Violations) {
         return;
     }
     let mut locations: BTreeMap<u64, (u16, i64)> = BTreeMap::new();
-    for (_, fetch) in index.fetches() {
-        for (at, app) in fetch.batches.iter().flat_map(crate::history::ObservedBatch::records) {
+    for (at_us, fetch) in index.fetches() {
+        for (at, app) in fetch.batches.iter().flat_map(ObservedBatch::records) {
             let location = (fetch.part, at);
             let (part, before) = *locations.entry(app).or_insert(location);
             if (part, before) != location {
-                violations.add(2, || {
-                    format!(
+                violations.add(RECORD_HAS_ONE_OFFSET, || {
+                    Report::new(format!(
                         "record {app} was fetched at both {part}-{before} and {}-{at}",
                         fetch.part
-                    )
+                    ))
+                    .expected(format!("offset {before}"))
+                    .observed(format!("offset {at}"))
+                    .records([app])
+                    .events(1, at_us, move |event| returns(event, before, app))
+                    .fetch(at_us, fetch)
                 });
             }
         }
     }
+}
+
+/// Returns whether the event is a fetch that returned this record at this offset.
+fn returns(event: &Event, offset: i64, app: u64) -> bool {
+    let Event::Fetched(fetch) = event else { return false };
+    fetch.batches.iter().flat_map(ObservedBatch::records).any(|record| record == (offset, app))
 }

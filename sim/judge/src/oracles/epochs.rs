@@ -2,8 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use super::{HistoryIndex, Violations};
+use super::explanation::batch_text;
+use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::BatchKind;
+
+const PRODUCER_EPOCH_NEVER_DECREASES: Invariant =
+    Invariant::new(9, "A producer's epoch never decreases within a partition.");
+const COORDINATOR_EPOCH_NEVER_DECREASES: Invariant = Invariant::new(
+    9,
+    "The coordinator epoch of a producer's markers never decreases within a partition.",
+);
+const EPOCH_HAS_ONE_DECISION: Invariant = Invariant::new(
+    9,
+    "If every transaction has its own epoch, all markers with one epoch carry the same decision.",
+);
 
 #[derive(Clone, Copy)]
 struct ProducerEpochs {
@@ -28,12 +40,16 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 marker: None,
             });
             if batch.epoch < seen.epoch {
-                violations.add(9, || {
-                    format!(
+                violations.add(PRODUCER_EPOCH_NEVER_DECREASES, || {
+                    Report::new(format!(
                         "partition {part} offset {}: the epoch of producer {} decreased \
-                             from {} to {}",
+                         from {} to {}",
                         batch.base, batch.pid, seen.epoch, batch.epoch
-                    )
+                    ))
+                    .expected(format!("at least epoch {}", seen.epoch))
+                    .observed(batch_text(Some(batch)))
+                    .offset(*part, batch.base)
+                    .final_read(*part)
                 });
             }
             seen.epoch = seen.epoch.max(batch.epoch);
@@ -43,12 +59,16 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 continue;
             }
             if batch.coordinator_epoch < seen.coordinator_epoch {
-                violations.add(9, || {
-                    format!(
+                violations.add(COORDINATOR_EPOCH_NEVER_DECREASES, || {
+                    Report::new(format!(
                         "partition {part} offset {}: the coordinator epoch decreased from \
-                             {} to {}",
+                         {} to {}",
                         batch.base, seen.coordinator_epoch, batch.coordinator_epoch
-                    )
+                    ))
+                    .expected(format!("at least {}", seen.coordinator_epoch))
+                    .observed(batch.coordinator_epoch.to_string())
+                    .offset(*part, batch.base)
+                    .final_read(*part)
                 });
             }
             seen.coordinator_epoch = seen.coordinator_epoch.max(batch.coordinator_epoch);
@@ -58,12 +78,16 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 && epoch == batch.epoch
                 && kind != batch.kind
             {
-                violations.add(9, || {
-                    format!(
+                violations.add(EPOCH_HAS_ONE_DECISION, || {
+                    Report::new(format!(
                         "partition {part} offset {}: producer {} epoch {epoch} has both a \
-                             COMMIT and an ABORT marker",
+                         COMMIT and an ABORT marker",
                         batch.base, batch.pid
-                    )
+                    ))
+                    .expected("the decision of the previous marker")
+                    .observed(batch_text(Some(batch)))
+                    .offset(*part, batch.base)
+                    .final_read(*part)
                 });
             }
             let own_epoch = batch.epoch > seen.data_epoch && seen.data_epoch >= 0;

@@ -2,8 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::{HistoryIndex, Violations};
+use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::{Event, OpOutcome};
+
+const FENCED_CANNOT_WRITE: Invariant = Invariant::new(
+    10,
+    "Once a new epoch is acknowledged, no write from an older epoch of that producer is accepted.",
+);
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     let mut fences: BTreeMap<i64, Vec<(u64, i16)>> = BTreeMap::new();
@@ -19,13 +24,22 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
         let fence = fences.get(&known.pid).and_then(|fences| {
             fences.iter().find(|&&(at, epoch)| at < known.sent_us && epoch > known.epoch)
         });
-        if let Some((at, epoch)) = fence {
-            violations.add(10, || {
-                format!(
-                    "record {app} from producer {} epoch {} was sent at {} us and accepted, \
-                         but epoch {epoch} had fenced that producer at {at} us",
-                    known.pid, known.epoch, known.sent_us
-                )
+        if let Some(&(at, epoch)) = fence {
+            let producer = known.pid;
+            let is_init = move |event: &Event| match *event {
+                Event::Initialized { pid, .. } => pid == producer,
+                _ => false,
+            };
+            violations.add(FENCED_CANNOT_WRITE, || {
+                Report::new(format!(
+                    "record {app} from producer {producer} epoch {} was sent at {} us and \
+                     accepted, but epoch {epoch} had fenced that producer at {at} us",
+                    known.epoch, known.sent_us
+                ))
+                .expected("INVALID_PRODUCER_EPOCH or PRODUCER_FENCED")
+                .observed(format!("record {app} was acknowledged"))
+                .records([*app])
+                .events(1, at, is_init)
             });
         }
     }

@@ -1,12 +1,17 @@
 //! O16: a file region in a response contains complete batches.
 
-use super::{HistoryIndex, Violations};
+use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::Event;
+
+const REGION_HAS_ITS_BATCHES: Invariant =
+    Invariant::new(16, "A file region in a response contains complete batches.");
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     for entry in &index.history.entries {
         if let Event::Misnamed { what } = &entry.event {
-            violations.add(16, || format!("at {} us: {what}", entry.at_us));
+            violations.add(REGION_HAS_ITS_BATCHES, || {
+                Report::new(format!("at {} us: {what}", entry.at_us)).entry(entry)
+            });
         }
     }
 }

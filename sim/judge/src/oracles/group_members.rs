@@ -3,8 +3,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{HistoryIndex, Violations};
+use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::{Event, GroupProtocol, PartitionNumber};
+
+const ONE_OWNER_PER_GENERATION: Invariant =
+    Invariant::new(11, "A generation assigns each partition to one member.");
+const GENERATION_NEVER_DECREASES: Invariant =
+    Invariant::new(11, "The generation of a group never decreases.");
+const OFFSET_NEVER_DECREASES: Invariant = Invariant::new(
+    11,
+    "The committed offset of a group whose members only move forward never decreases.",
+);
+const ONE_OUTPUT_PER_INPUT: Invariant = Invariant::new(
+    2,
+    "A consume-transform-produce loop commits at most one output record for each input record.",
+);
+const INPUT_WAS_COMMITTED: Invariant =
+    Invariant::new(4, "A visible output record is derived from a visible input record.");
+const OUTPUTS_MATCH_OFFSET: Invariant = Invariant::new(
+    11,
+    "An input record has a visible output record if and only if it is below the group's committed \
+     offset.",
+);
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     if index.damaged {
@@ -34,11 +54,14 @@ fn check_owners(index: &HistoryIndex<'_>, violations: &mut Violations) -> BTreeS
         for part in parts {
             let first = *owned.entry((*group, *generation, *part)).or_insert(*owner);
             if first != *owner {
-                violations.add(11, || {
-                    format!(
+                violations.add(ONE_OWNER_PER_GENERATION, || {
+                    Report::new(format!(
                         "group {group} generation {generation}: partition {part} is assigned to \
                          both member {first} and member {owner}"
-                    )
+                    ))
+                    .expected(format!("only member {first}"))
+                    .observed(format!("also member {owner}"))
+                    .events(3, entry.at_us, assignments(*group, *generation))
                 });
             }
         }
@@ -46,11 +69,15 @@ fn check_owners(index: &HistoryIndex<'_>, violations: &mut Violations) -> BTreeS
         let known = before.partition_point(|&(at, _)| at <= *asked_us);
         let highest = known.checked_sub(1).map_or(0, |at| before[at].1);
         if *generation < highest {
-            violations.add(11, || {
-                format!(
+            violations.add(GENERATION_NEVER_DECREASES, || {
+                Report::new(format!(
                     "group {group}: generation {generation} was returned after generation \
                      {highest}"
-                )
+                ))
+                .expected(format!("at least generation {highest}"))
+                .observed(format!("generation {generation}"))
+                .events(1, *asked_us, assignments(*group, highest))
+                .entry(entry)
             });
         }
         let highest = before.last().map_or(0, |&(_, one)| one);
@@ -83,12 +110,16 @@ fn check_offsets_monotonic(
         let known = before.partition_point(|&(at, _)| at <= asked_us);
         let highest = known.checked_sub(1).map_or(-1, |at| before[at].1);
         if offset < highest {
-            violations.add(11, || {
-                format!(
+            violations.add(OFFSET_NEVER_DECREASES, || {
+                Report::new(format!(
                     "group {group} partition {part}: the committed offset decreased from \
                      {highest} to {offset} at {} us",
                     entry.at_us
-                )
+                ))
+                .expected(format!("at least offset {highest}"))
+                .observed(format!("offset {offset}"))
+                .events(1, asked_us, offset_reads(group, part, highest))
+                .entry(entry)
             });
         }
         let highest = before.last().map_or(-1, |&(_, one)| one);
@@ -127,27 +158,7 @@ fn check_exactly_once(index: &HistoryIndex<'_>, violations: &mut Violations) {
         }
     }
     for (group, outputs) in &outputs {
-        for (from, apps) in outputs {
-            if apps.len() > 1 {
-                violations.add(2, || {
-                    format!(
-                        "group {group}: input record {from} has the visible output records \
-                         {apps:?}, expected at most one"
-                    )
-                });
-            }
-            let Some(part) = index.apps.get(from).map(|known| known.part) else { continue };
-            let Some(log) = index.logs.get(&part) else { continue };
-            let gone = log.start > 0 || index.may_be_compacted(*from, None, &index.latest_offsets);
-            if !gone && !apps.is_empty() && !visible.contains_key(from) {
-                violations.add(4, || {
-                    format!(
-                        "group {group}: input record {from} is not visible, but has the visible \
-                         output records {apps:?}"
-                    )
-                });
-            }
-        }
+        check_outputs(index, *group, outputs, &visible, violations);
         for (&(_, part), &end) in ends.iter().filter(|((of, _), _)| of == group) {
             let none = Vec::new();
             for &(at, app) in index.logs.get(&part).map_or(&none, |log| &log.visible) {
@@ -163,15 +174,89 @@ fn check_exactly_once(index: &HistoryIndex<'_>, violations: &mut Violations) {
                     count == 0
                 };
                 if !fits {
-                    violations.add(11, || {
-                        format!(
+                    violations.add(OUTPUTS_MATCH_OFFSET, || {
+                        Report::new(format!(
                             "group {group}: input record {app} at {part}-{at} has {count} \
                              output records, expected one below the committed offset {end} and \
                              none from there on"
+                        ))
+                        .expected(if at < end { "one output record" } else { "no output record" })
+                        .observed(format!("{count} output records"))
+                        .records(last_output(index, *group, app).into_iter().chain([app]))
+                        .events(
+                            1,
+                            u64::MAX,
+                            offset_reads(*group, part, end),
                         )
                     });
                 }
             }
         }
+    }
+}
+
+/// Checks that each input record has at most one visible output record, and none unless it is
+/// visible itself.
+fn check_outputs(
+    index: &HistoryIndex<'_>,
+    group: u16,
+    outputs: &BTreeMap<u64, Vec<u64>>,
+    visible: &BTreeMap<u64, (PartitionNumber, i64)>,
+    violations: &mut Violations,
+) {
+    for (from, apps) in outputs {
+        if apps.len() > 1 {
+            violations.add(ONE_OUTPUT_PER_INPUT, || {
+                Report::new(format!(
+                    "group {group}: input record {from} has the visible output records \
+                     {apps:?}, expected at most one"
+                ))
+                .expected("at most one output record")
+                .observed(format!("records {apps:?}"))
+                .records(apps.iter().copied())
+            });
+        }
+        let Some(part) = index.apps.get(from).map(|known| known.part) else { continue };
+        let Some(log) = index.logs.get(&part) else { continue };
+        let gone = log.start > 0 || index.may_be_compacted(*from, None, &index.latest_offsets);
+        if !gone && !apps.is_empty() && !visible.contains_key(from) {
+            violations.add(INPUT_WAS_COMMITTED, || {
+                Report::new(format!(
+                    "group {group}: input record {from} is not visible, but has the visible \
+                     output records {apps:?}"
+                ))
+                .expected(format!("no output of record {from}"))
+                .observed(format!("records {apps:?}"))
+                .records([*from, apps[0]])
+            });
+        }
+    }
+}
+
+/// Returns the last record that the group derived from `input`.
+fn last_output(index: &HistoryIndex<'_>, of_group: u16, input: u64) -> Option<u64> {
+    index.history.entries.iter().rev().find_map(|entry| match entry.event {
+        Event::Derived { app, group, from } if (group, from) == (of_group, input) => Some(app),
+        _ => None,
+    })
+}
+
+/// Returns a filter for the assignments of one generation.
+fn assignments(of_group: u16, of_generation: i32) -> impl Fn(&Event) -> bool {
+    move |event| match *event {
+        Event::Assigned { group, generation, .. } => {
+            (group, generation) == (of_group, of_generation)
+        }
+        _ => false,
+    }
+}
+
+/// Returns a filter for the OffsetFetch responses that returned `value`.
+fn offset_reads(of_group: u16, of_part: PartitionNumber, value: i64) -> impl Fn(&Event) -> bool {
+    move |event| match *event {
+        Event::OffsetSeen { group, part, offset, .. } => {
+            (group, part, offset) == (of_group, of_part, value)
+        }
+        _ => false,
     }
 }

@@ -2,8 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use super::{HistoryIndex, Violations};
-use crate::history::{ClientId, Event, OpOutcome, PartitionNumber, TxnNumber};
+use super::{HistoryIndex, Invariant, Report, Violations};
+use crate::history::{ClientId, Event, HistoryEntry, OpOutcome, PartitionNumber, TxnNumber};
+
+const OFFSET_WAS_COMMITTED: Invariant =
+    Invariant::new(11, "OffsetFetch returns only an offset that a client committed.");
+const OFFSET_COMMIT_SUCCEEDED: Invariant = Invariant::new(
+    11,
+    "OffsetFetch returns no offset whose commit was rejected or whose transaction has not \
+     committed.",
+);
+const LATEST_OFFSET_IS_KEPT: Invariant =
+    Invariant::new(11, "A group's final offset is that of its latest acknowledged commit.");
 
 #[derive(Clone, Copy)]
 struct OffsetCommit {
@@ -13,6 +23,31 @@ struct OffsetCommit {
     ended_us: u64,
     outcome: OpOutcome,
     txn: Option<TxnNumber>,
+}
+
+/// An OffsetFetch response.
+struct OffsetRead<'h> {
+    group: u16,
+    part: PartitionNumber,
+    offset: i64,
+    asked_us: u64,
+    entry: &'h HistoryEntry,
+}
+
+impl OffsetRead<'_> {
+    /// Reports this response together with the commit that contradicts it, if there is one.
+    fn report(&self, problem: &str, commit: Option<&OffsetCommit>) -> Report {
+        let Self { group, part, offset, entry, .. } = *self;
+        let summary = format!("group {group} partition {part} at {} us: {problem}", entry.at_us);
+        let report = Report::new(summary).observed(format!("offset {offset}")).entry(entry);
+        let Some(commit) = commit else { return report };
+        let key = (group, part, commit.offset);
+        report.txn(commit.txn).events(2, commit.ended_us, move |event| match *event {
+            Event::OffsetAsked { group, part, offset, .. }
+            | Event::OffsetEnded { group, part, offset, .. } => (group, part, offset) == key,
+            _ => false,
+        })
+    }
 }
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
@@ -46,10 +81,10 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
             }
             Event::OffsetSeen { group, part, offset, asked_us, is_final } => {
                 let of = commits.get(&(group, part)).map_or(&[][..], Vec::as_slice);
-                let name = || format!("group {group} partition {part} at {} us", entry.at_us);
-                check_fetched_offset(index, of, offset, entry.at_us, &name, violations);
+                let read = OffsetRead { group, part, offset, asked_us, entry };
+                check_fetched_offset(index, of, &read, violations);
                 if is_final && !index.damaged {
-                    check_final_offset(index, of, &txn_ends, offset, asked_us, &name, violations);
+                    check_final_offset(index, of, &txn_ends, &read, violations);
                 }
             }
             _ => {}
@@ -62,33 +97,30 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
 fn check_fetched_offset(
     index: &HistoryIndex<'_>,
     commits: &[OffsetCommit],
-    offset: i64,
-    at_us: u64,
-    name: &dyn Fn() -> String,
+    read: &OffsetRead<'_>,
     violations: &mut Violations,
 ) {
+    let (offset, at_us) = (read.offset, read.entry.at_us);
     if offset < 0 {
         return;
     }
     let mut candidates = commits.iter().filter(|commit| commit.offset == offset).peekable();
     let Some(&&first) = candidates.peek() else {
-        return violations.add(11, || {
-            format!("{}: offset {offset} was returned, but no client committed it", name())
+        return violations.add(OFFSET_WAS_COMMITTED, || {
+            read.report(&format!("offset {offset} was returned, but no client committed it"), None)
+                .expected("an offset that was committed, or none")
         });
     };
     if candidates.any(|commit| may_be_visible(index, commit, at_us)) {
         return;
     }
-    violations.add(11, || match (first.outcome, first.txn) {
-        (OpOutcome::Failed, _) => {
-            format!("{}: offset {offset} was returned, but its commit was rejected", name())
-        }
-        (_, txn) => {
-            format!(
-                "{}: offset {offset} was returned, but its transaction {txn:?} had not committed",
-                name()
-            )
-        }
+    violations.add(OFFSET_COMMIT_SUCCEEDED, || {
+        let reason = match (first.outcome, first.txn) {
+            (OpOutcome::Failed, _) | (_, None) => "its commit was rejected".to_owned(),
+            (_, Some(txn)) => format!("its transaction {txn} had not committed"),
+        };
+        read.report(&format!("offset {offset} was returned, but {reason}"), Some(&first))
+            .expected("the offset of a successful commit, or none")
     });
 }
 
@@ -107,11 +139,10 @@ fn check_final_offset(
     index: &HistoryIndex<'_>,
     commits: &[OffsetCommit],
     txn_ends: &BTreeMap<TxnNumber, u64>,
-    offset: i64,
-    asked_us: u64,
-    name: &dyn Fn() -> String,
+    read: &OffsetRead<'_>,
     violations: &mut Violations,
 ) {
+    let OffsetRead { offset, asked_us, .. } = *read;
     let end_of = |commit: &OffsetCommit| match commit.txn {
         None => commit.ended_us,
         Some(txn) => txn_ends.get(&txn).copied().unwrap_or(u64::MAX),
@@ -128,12 +159,10 @@ fn check_final_offset(
         // were concurrent.
         let is_newer = end_of(commit) < asked_us && seen_ended < commit.requested_us;
         if commit.outcome == OpOutcome::Ok && committed && is_newer {
-            return violations.add(11, || {
-                format!(
-                    "{}: expected the last committed offset {}, got {offset}",
-                    name(),
-                    commit.offset
-                )
+            return violations.add(LATEST_OFFSET_IS_KEPT, || {
+                let last = commit.offset;
+                let problem = format!("expected the last committed offset {last}, got {offset}");
+                read.report(&problem, Some(commit)).expected(format!("offset {last}"))
             });
         }
     }

@@ -10,8 +10,20 @@
 
 use std::collections::BTreeMap;
 
-use super::{HistoryIndex, Violations};
+use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::{ClientId, Event, GroupProtocol, OpOutcome, PartitionNumber};
+
+const MEMBER_EPOCH_NEVER_DECREASES: Invariant =
+    Invariant::new(11, "The epoch of a group member never decreases.");
+const PARTITION_HAS_ONE_OWNER: Invariant = Invariant::new(
+    11,
+    "A partition is assigned to a member only after its previous owner has released it or timed \
+     out.",
+);
+const ONLY_THE_OWNER_COMMITS: Invariant = Invariant::new(
+    11,
+    "The coordinator rejects an offset commit for a partition that another member owns.",
+);
 
 /// The last assignment that a member received.
 struct MemberAssignment {
@@ -30,6 +42,18 @@ struct InFlightCommit {
     offset: i64,
     owner: u32,
     requested_us: u64,
+}
+
+impl InFlightCommit {
+    /// Returns a filter for the request and the response of this commit.
+    fn events(&self) -> impl Fn(&Event) -> bool + use<> {
+        let key = (self.group, self.part, self.offset);
+        move |event| match *event {
+            Event::OffsetAsked { group, part, offset, .. }
+            | Event::OffsetEnded { group, part, offset, .. } => (group, part, offset) == key,
+            _ => false,
+        }
+    }
 }
 
 /// The time of the response that first assigned each partition.
@@ -67,12 +91,15 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 let before =
                     assignments.remove(&(group, owner)).filter(|old| old.client == entry.client);
                 if let Some(before) = before.as_ref().filter(|before| before.epoch > epoch) {
-                    violations.add(11, || {
-                        format!(
+                    violations.add(MEMBER_EPOCH_NEVER_DECREASES, || {
+                        Report::new(format!(
                             "group {group}: the epoch of member {owner} decreased from {} \
-                                 to {epoch}",
+                             to {epoch}",
                             before.epoch
-                        )
+                        ))
+                        .expected(format!("at least epoch {}", before.epoch))
+                        .observed(format!("epoch {epoch}"))
+                        .events(3, to_us, ownership(group, owner))
                     });
                 }
                 let other_client = joining
@@ -119,11 +146,15 @@ fn check_assignment(
 ) {
     for part in parts {
         if let Some(other) = definite_owner(assignments, group, *part, owner, from_us, to_us) {
-            violations.add(11, || {
-                format!(
+            violations.add(PARTITION_HAS_ONE_OWNER, || {
+                Report::new(format!(
                     "group {group}: partition {part} was assigned to member {owner} at {to_us} us, \
                      while member {other} still owned it"
-                )
+                ))
+                .expected(format!("only member {other} owns partition {part}"))
+                .observed(format!("member {owner} owns it too"))
+                .events(2, to_us, ownership(group, other))
+                .events(2, to_us, ownership(group, owner))
             });
         }
     }
@@ -138,12 +169,27 @@ fn check_commit(
 ) {
     let &InFlightCommit { group, part, offset, owner, requested_us, .. } = commit;
     if let Some(other) = definite_owner(assignments, group, part, owner, requested_us, to_us) {
-        violations.add(11, || {
-            format!(
+        violations.add(ONLY_THE_OWNER_COMMITS, || {
+            Report::new(format!(
                 "group {group}: member {owner} committed offset {offset} for partition {part}, \
                  while member {other} owned it"
-            )
+            ))
+            .expected("ILLEGAL_GENERATION, UNKNOWN_MEMBER_ID or STALE_MEMBER_EPOCH")
+            .observed("the commit was acknowledged")
+            .events(1, to_us, ownership(group, other))
+            .events(1, to_us, ownership(group, owner))
+            .events(2, to_us, commit.events())
         });
+    }
+}
+
+/// Returns a filter for the events that confirm or release a member's partitions.
+fn ownership(of_group: u16, member: u32) -> impl Fn(&Event) -> bool {
+    move |event| match *event {
+        Event::Held { group, owner, .. } | Event::LetGo { group, owner, .. } => {
+            (group, owner) == (of_group, member)
+        }
+        _ => false,
     }
 }
 

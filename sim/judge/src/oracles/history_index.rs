@@ -152,6 +152,21 @@ impl<'h> HistoryIndex<'h> {
         self.first_sequences.get(&(pid, epoch, part)).copied().unwrap_or(0)
     }
 
+    /// Returns the record that the producer of `batch` sent to a partition with this sequence.
+    pub(super) fn record_with_sequence(
+        &self,
+        partition: PartitionNumber,
+        batch: &ObservedBatch,
+        wanted: i32,
+    ) -> Option<u64> {
+        self.history.entries.iter().find_map(|entry| match entry.event {
+            Event::Sent { app, part, pid, epoch, sequence, .. } => ((part, pid, epoch, sequence)
+                == (partition, batch.pid, batch.epoch, wanted))
+                .then_some(app),
+            _ => None,
+        })
+    }
+
     /// Returns whether recovery may have truncated a log. Without a checkpoint or a snapshot that
     /// proves otherwise, corruption in the last segment is indistinguishable from a torn write
     /// (`docs/manual/known-limits.md`).

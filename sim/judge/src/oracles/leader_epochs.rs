@@ -5,42 +5,44 @@
 //! is too low, the consumer concludes that records it has read were truncated. If it is too high,
 //! the consumer misses a divergence.
 
-use super::history_index::FinalLog;
-use super::{HistoryIndex, Violations};
-use crate::history::{Event, PartitionNumber};
+use super::{HistoryIndex, Invariant, Report, Violations};
+use crate::history::{Event, HistoryEntry};
+
+const LEADER_EPOCH_NEVER_DECREASES: Invariant =
+    Invariant::new(9, "Leader epochs never decrease within a log.");
+const EPOCH_ENDS_AT_THE_NEXT: Invariant = Invariant::new(
+    9,
+    "OffsetForLeaderEpoch returns the offset at which the requested epoch ends in the log.",
+);
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     for (part, log) in &index.logs {
         let pairs = log.batches.iter().zip(log.batches.iter().skip(1));
         for (before, after) in pairs.filter(|(a, b)| b.leader_epoch < a.leader_epoch) {
-            violations.add(9, || {
-                format!(
+            violations.add(LEADER_EPOCH_NEVER_DECREASES, || {
+                Report::new(format!(
                     "partition {part}: the batch at offset {} has leader epoch {}, but \
-                         follows a batch with leader epoch {}",
+                     follows a batch with leader epoch {}",
                     after.base, after.leader_epoch, before.leader_epoch
-                )
+                ))
+                .expected(format!("at least leader epoch {}", before.leader_epoch))
+                .observed(format!("leader epoch {}", after.leader_epoch))
+                .offset(*part, before.base)
+                .offset(*part, after.base)
+                .final_read(*part)
             });
         }
     }
     for entry in &index.history.entries {
-        let &Event::LeaderEpochEnded { part, asked, epoch, end, log_start } = &entry.event else {
-            continue;
-        };
-        if let Some(log) = index.logs.get(&part) {
-            check_end_offset(part, log, asked, epoch, end, log_start, violations);
-        }
+        check_end_offset(index, entry, violations);
     }
 }
 
-fn check_end_offset(
-    part: PartitionNumber,
-    log: &FinalLog,
-    asked: i32,
-    epoch: i32,
-    end: i64,
-    log_start: i64,
-    violations: &mut Violations,
-) {
+fn check_end_offset(index: &HistoryIndex<'_>, entry: &HistoryEntry, violations: &mut Violations) {
+    let Event::LeaderEpochEnded { part, asked, epoch, end, log_start } = entry.event else {
+        return;
+    };
+    let Some(log) = index.logs.get(&part) else { return };
     let next_index = log.batches.partition_point(|batch| batch.leader_epoch <= asked);
     let Some(last) = next_index.checked_sub(1).and_then(|at| log.batches.get(at)) else { return };
     if last.leader_epoch != asked {
@@ -51,13 +53,18 @@ fn check_end_offset(
     let next = log.batches.get(next_index).map_or(i64::MAX, |batch| batch.base);
     // An epoch that is no longer in the log ends at the log start offset.
     if epoch != asked || end <= last.last || end > next.max(log_start) {
-        violations.add(9, || {
-            format!(
+        violations.add(EPOCH_ENDS_AT_THE_NEXT, || {
+            Report::new(format!(
                 "partition {part}: OffsetForLeaderEpoch for epoch {asked} returned end \
-                     offset {end} and epoch {epoch}, but the epoch's last record is at offset {} \
-                     and the next epoch starts at {next}",
+                 offset {end} and epoch {epoch}, but the epoch's last record is at offset {} \
+                 and the next epoch starts at {next}",
                 last.last
-            )
+            ))
+            .expected(format!("epoch {asked}, end offset {}", last.last + 1))
+            .observed(format!("epoch {epoch}, end offset {end}"))
+            .offset(part, last.base)
+            .final_read(part)
+            .entry(entry)
         });
     }
 }

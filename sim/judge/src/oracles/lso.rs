@@ -3,8 +3,35 @@
 use std::collections::BTreeMap;
 
 use super::history_index::FinalLog;
-use super::{HistoryIndex, Violations};
-use crate::history::{Event, ObservedFetch, PartitionNumber};
+use super::{HistoryIndex, Invariant, Report, Violations};
+use crate::history::{Event, HistoryEntry, ObservedFetch, PartitionNumber};
+
+const LSO_NEVER_DECREASES: Invariant = Invariant::new(
+    6,
+    "The last stable offset that a broker reports for a partition never decreases.",
+);
+const WATERMARK_NEVER_DECREASES: Invariant =
+    Invariant::new(6, "The high watermark that a broker reports for a partition never decreases.");
+const LISTED_LSO_IS_STABLE: Invariant = Invariant::new(
+    6,
+    "ListOffsets with read_committed does not pass the first offset of an open transaction.",
+);
+const LISTED_END_IS_CURRENT: Invariant = Invariant::new(
+    1,
+    "The end offset that ListOffsets returns includes every acknowledged record.",
+);
+const LSO_IS_BELOW_WATERMARK: Invariant =
+    Invariant::new(6, "The last stable offset is never greater than the high watermark.");
+const FETCH_STOPS_AT_BOUND: Invariant = Invariant::new(
+    6,
+    "A fetch returns only records below the high watermark or, with read_committed, below the \
+     last stable offset.",
+);
+const LSO_IS_OLDEST_OPEN: Invariant = Invariant::new(
+    6,
+    "The last stable offset is the first offset of the oldest open transaction, or else the high \
+     watermark.",
+);
 
 /// The time of a response, and the highest last stable offset and high watermark up to that time.
 type HighestOffsets = (u64, i64, i64);
@@ -21,20 +48,32 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
         let (_, stable, watermark) = known.checked_sub(1).map_or((0, -1, -1), |i| before[i]);
         let is_intact = !index.may_be_truncated();
         if is_intact && fetch.last_stable < stable {
-            violations.add(6, || {
-                format!(
+            violations.add(LSO_NEVER_DECREASES, || {
+                Report::new(format!(
                     "partition {}: the LSO decreased from {stable} to {} at {at_us} us",
                     fetch.part, fetch.last_stable
-                )
+                ))
+                .expected(format!("at least {stable}"))
+                .observed(fetch.last_stable.to_string())
+                .events(1, fetch.asked_us, earlier_fetch(fetch, move |it| it.last_stable == stable))
+                .fetch(at_us, fetch)
             });
         }
         if is_intact && fetch.high_watermark < watermark {
-            violations.add(6, || {
-                format!(
+            violations.add(WATERMARK_NEVER_DECREASES, || {
+                Report::new(format!(
                     "partition {}: the high watermark decreased from {watermark} to {} at \
-                         {at_us} us",
+                     {at_us} us",
                     fetch.part, fetch.high_watermark
+                ))
+                .expected(format!("at least {watermark}"))
+                .observed(fetch.high_watermark.to_string())
+                .events(
+                    1,
+                    fetch.asked_us,
+                    earlier_fetch(fetch, move |it| it.high_watermark == watermark),
                 )
+                .fetch(at_us, fetch)
             });
         }
         let (_, stable, watermark) = before.last().copied().unwrap_or((0, -1, -1));
@@ -44,20 +83,28 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
         }
     }
     for entry in &index.history.entries {
-        check_list_offsets(index, entry.at_us, &entry.event, violations);
+        check_list_offsets(index, entry, violations);
+    }
+}
+
+/// Returns a filter for the fetches from the same partition and broker that `reported` accepts.
+fn earlier_fetch<F: Fn(&ObservedFetch) -> bool>(
+    fetch: &ObservedFetch,
+    reported: F,
+) -> impl Fn(&Event) -> bool + use<F> {
+    let source = (fetch.part, fetch.broker);
+    move |event| match event {
+        Event::Fetched(it) => (it.part, it.broker) == source && reported(it),
+        _ => false,
     }
 }
 
 /// Checks a ListOffsets result for the latest offset. With read_committed it must not pass a
 /// transaction whose commit has not been requested yet. Otherwise it must include all acknowledged
 /// records.
-fn check_list_offsets(
-    index: &HistoryIndex<'_>,
-    at_us: u64,
-    event: &Event,
-    violations: &mut Violations,
-) {
-    let &Event::Listed { part, committed, offset, asked_us } = event else { return };
+fn check_list_offsets(index: &HistoryIndex<'_>, entry: &HistoryEntry, violations: &mut Violations) {
+    let Event::Listed { part, committed, offset, asked_us } = entry.event else { return };
+    let at_us = entry.at_us;
     let Some(log) = index.logs.get(&part) else { return };
     let open = log.spans.iter().find(|span| {
         let app = span.batches.first().and_then(|&at| log.batches[at].apps.first());
@@ -70,42 +117,57 @@ fn check_list_offsets(
             && asked.is_some_and(|asked_us| asked_us > at_us)
     });
     if let Some(span) = open.filter(|_| committed) {
-        violations.add(6, || {
-            format!(
+        violations.add(LISTED_LSO_IS_STABLE, || {
+            Report::new(format!(
                 "partition {part}: ListOffsets with read_committed returned {offset} at \
-                     {at_us} us, but the transaction starting at offset {} was still open",
+                 {at_us} us, but the transaction starting at offset {} was still open",
                 span.first
-            )
+            ))
+            .expected(format!("at most {}", span.first))
+            .observed(offset.to_string())
+            .offset(part, span.first)
+            .entry(entry)
         });
     }
     let known = index.acknowledged_end_offset(part, asked_us);
     if !committed && offset < known {
-        violations.add(1, || {
-            format!(
+        violations.add(LISTED_END_IS_CURRENT, || {
+            Report::new(format!(
                 "partition {part}: ListOffsets returned end offset {offset} at {at_us} us, \
                  expected at least the acknowledged end offset {known}"
-            )
+            ))
+            .expected(format!("at least {known}"))
+            .observed(offset.to_string())
+            .offset(part, known - 1)
+            .entry(entry)
         });
     }
 }
 
 fn check_bounds(at_us: u64, fetch: &ObservedFetch, violations: &mut Violations) {
     if fetch.last_stable > fetch.high_watermark {
-        violations.add(6, || {
-            format!(
+        violations.add(LSO_IS_BELOW_WATERMARK, || {
+            Report::new(format!(
                 "partition {}: LSO {} is greater than the high watermark {} at {at_us} us",
                 fetch.part, fetch.last_stable, fetch.high_watermark
-            )
+            ))
+            .expected(format!("at most {}", fetch.high_watermark))
+            .observed(fetch.last_stable.to_string())
+            .fetch(at_us, fetch)
         });
     }
     let bound = if fetch.committed { fetch.last_stable } else { fetch.high_watermark };
-    if fetch.batches.last().is_some_and(|batch| batch.last >= bound) {
-        violations.add(6, || {
-            format!(
+    if let Some(last) = fetch.batches.last().filter(|batch| batch.last >= bound) {
+        violations.add(FETCH_STOPS_AT_BOUND, || {
+            Report::new(format!(
                 "partition {}: a fetch at {at_us} us returned records at or past its LSO or \
                  high watermark {bound}",
                 fetch.part
-            )
+            ))
+            .expected(format!("offsets below {bound}"))
+            .observed(format!("offsets up to {}", last.last))
+            .offset(fetch.part, last.base)
+            .fetch(at_us, fetch)
         });
     }
 }
@@ -150,12 +212,17 @@ fn check_against_log(
     let has_advanced = index.bounds_first && may_reach(log, watermark, fetch.last_stable);
     let may_lag = (deleted || pending) && fetch.last_stable < expected;
     if fetch.last_stable != expected && !may_lag && !has_advanced {
-        violations.add(6, || {
-            format!(
+        violations.add(LSO_IS_OLDEST_OPEN, || {
+            Report::new(format!(
                 "partition {}: the LSO was {} at {at_us} us, expected {expected} from the \
-                     final log (high watermark {watermark})",
+                 final log (high watermark {watermark})",
                 fetch.part, fetch.last_stable
-            )
+            ))
+            .expected(expected.to_string())
+            .observed(fetch.last_stable.to_string())
+            .offset(fetch.part, expected.min(fetch.last_stable))
+            .fetch(at_us, fetch)
+            .final_read(fetch.part)
         });
     }
 }

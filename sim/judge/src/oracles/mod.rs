@@ -42,6 +42,7 @@ mod decision;
 mod duplicates;
 mod durability;
 mod epochs;
+mod explanation;
 mod fence;
 mod file_regions;
 mod group_members;
@@ -66,6 +67,7 @@ mod visibility;
 
 use core::fmt;
 
+use self::explanation::{INVARIANT_LABEL, Invariant, OBSERVED_LABEL, Report};
 pub use self::history_index::HistoryIndex;
 use crate::history::History;
 
@@ -100,7 +102,8 @@ const NAMES: [&str; 22] = [
 pub struct Violation {
     /// The oracle's number: 5 for O5.
     pub oracle: u8,
-    /// A description of what was observed.
+    /// A description of what was observed. From [`explain_history`], an explanation follows on
+    /// indented lines.
     pub what: String,
 }
 
@@ -110,6 +113,28 @@ impl Violation {
     pub fn oracle_name(&self) -> &'static str {
         let index = usize::from(self.oracle).checked_sub(1);
         index.and_then(|index| NAMES.get(index)).unwrap_or(&"unknown")
+    }
+
+    /// Returns the first line of the description.
+    #[must_use]
+    pub fn summary(&self) -> &str {
+        self.what.lines().next().unwrap_or_default()
+    }
+
+    /// Returns a text that two violations share if the same check of the same oracle reported them,
+    /// whichever records, offsets and times they concern. Both must be from [`explain_history`].
+    #[must_use]
+    pub fn kind(&self) -> String {
+        let line = |label| self.what.lines().find_map(|line| line.strip_prefix(label));
+        let mut kind = format!("O{}: {}", self.oracle, line(INVARIANT_LABEL).unwrap_or_default());
+        if line(OBSERVED_LABEL).is_none() {
+            // The harness made this check and wrote the message. Its first clause names the check,
+            // and the values follow.
+            let clause = self.summary().split([';', ',', '{', '[', '(']).next().unwrap_or_default();
+            let words = clause.split_whitespace().filter(|word| !word.contains(char::is_numeric));
+            kind.extend(words.flat_map(|word| [" ", word]));
+        }
+        kind
     }
 
     /// Returns whether this is a liveness violation rather than a safety violation.
@@ -127,21 +152,35 @@ impl fmt::Display for Violation {
 }
 
 /// Collects the violations that the oracles report.
-#[derive(Debug, Default)]
-pub(crate) struct Violations(Vec<Violation>);
+#[derive(Default)]
+struct Violations(Vec<(Invariant, Report)>);
 
 impl Violations {
     /// Adds a violation. Only the first three of each oracle are kept.
-    fn add(&mut self, oracle: u8, what: impl FnOnce() -> String) {
-        if self.0.iter().filter(|found| found.oracle == oracle).count() < 3 {
-            self.0.push(Violation { oracle, what: what() });
+    fn add(&mut self, invariant: Invariant, report: impl FnOnce() -> Report) {
+        if self.0.iter().filter(|(found, _)| found.oracle == invariant.oracle).count() < 3 {
+            self.0.push((invariant, report()));
         }
     }
 }
 
-/// Checks a history with all oracles and returns the violations, if any.
+/// Checks a history with all oracles and returns the violations, each described in one line.
 #[must_use]
 pub fn check_history(history: &History) -> Vec<Violation> {
+    run_oracles(history, |_, report, _| report.summary)
+}
+
+/// Like [`check_history`], but each description continues with the invariant, the expected and
+/// observed values, the clients and records concerned, and the events that led to the violation.
+#[must_use]
+pub fn explain_history(history: &History) -> Vec<Violation> {
+    run_oracles(history, |invariant, report, index| report.explain(invariant, index))
+}
+
+fn run_oracles(
+    history: &History,
+    describe: fn(Invariant, Report, &HistoryIndex<'_>) -> String,
+) -> Vec<Violation> {
     let without_losses = history.without_losses();
     let index = HistoryIndex::of(without_losses.as_ref().unwrap_or(history));
     let mut violations = Violations::default();
@@ -167,5 +206,9 @@ pub fn check_history(history: &History) -> Vec<Violation> {
     conformance::check(&index, &mut violations);
     coordinator::check(&index, &mut violations);
     liveness::check(&index, &mut violations);
-    violations.0
+    let to_violation = |(invariant, report): (Invariant, Report)| Violation {
+        oracle: invariant.oracle,
+        what: describe(invariant, report, &index),
+    };
+    violations.0.into_iter().map(to_violation).collect()
 }

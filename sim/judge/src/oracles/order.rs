@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{HistoryIndex, Violations};
+use super::{HistoryIndex, Invariant, Report, Violations};
+
+const SEQUENCES_ARE_CONSECUTIVE: Invariant =
+    Invariant::new(3, "A producer's records appear in each partition in send order, without gaps.");
 
 /// The idle time, in microseconds, after which some worlds expire a producer. The broker then
 /// accepts any sequence as the first, including the second of several in-flight batches if writing
@@ -35,12 +38,17 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
             let may_have_gap = index.compacted || idle_us > PRODUCER_EXPIRY_US;
             let fits = ahead == 0 || (may_have_gap && ahead < i32::MAX / 2);
             if !fits {
-                violations.add(3, || {
-                    format!(
+                violations.add(SEQUENCES_ARE_CONSECUTIVE, || {
+                    Report::new(format!(
                         "partition {part} offset {}: producer {} epoch {} has sequence {}, \
-                             expected {expected}",
+                         expected {expected}",
                         batch.base, batch.pid, batch.epoch, batch.sequence
-                    )
+                    ))
+                    .expected(format!("sequence {expected}"))
+                    .observed(format!("sequence {}", batch.sequence))
+                    .records(index.record_with_sequence(*part, batch, expected))
+                    .offset(*part, batch.base)
+                    .final_read(*part)
                 });
             }
             let count = i32::try_from(batch.last - batch.base + 1).unwrap_or(i32::MAX);

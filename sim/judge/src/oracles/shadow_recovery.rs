@@ -4,8 +4,16 @@
 use std::collections::BTreeMap;
 
 use super::compaction::{LatestOffsets, match_after_compaction};
-use super::{HistoryIndex, Violations};
-use crate::history::{Event, ObservedBatch, OpOutcome, PartitionNumber};
+use super::explanation::batch_text;
+use super::{HistoryIndex, Invariant, Report, Violations};
+use crate::history::{Event, HistoryEntry, ObservedBatch, OpOutcome, PartitionNumber};
+
+const FETCHED_IS_DURABLE: Invariant =
+    Invariant::new(12, "A batch is durable before a consumer can fetch it.");
+const ACKNOWLEDGED_IS_DURABLE: Invariant =
+    Invariant::new(12, "A record is durable before it is acknowledged.");
+const RECOVERY_SUCCEEDS: Invariant =
+    Invariant::new(12, "A node that starts from only the durable data serves every partition.");
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     if index.damaged {
@@ -33,15 +41,8 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                     !is_recovered(index, batch, recovered.get(base), &newest)
                 });
                 for (base, batch) in differs {
-                    violations.add(12, || {
-                        format!(
-                            "at {} us the recovered log of partition {part} lacks the batch \
-                                 at offset {base}: a consumer had fetched records {:?}, but \
-                                 recovery found {:?}",
-                            entry.at_us,
-                            batch.apps,
-                            recovered.get(base).map(|known| &known.apps)
-                        )
+                    violations.add(FETCHED_IS_DURABLE, || {
+                        lost_batch(entry, *part, batch, recovered.get(base).copied())
                     });
                 }
                 let acked = acknowledged.entry(*part).or_default().range(log_start..);
@@ -50,21 +51,58 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                     found => found != Some(app),
                 });
                 for (&offset, &app) in lost {
-                    violations.add(12, || {
-                        format!(
-                            "at {} us the recovered log of partition {part} has {:?} at \
-                                 offset {offset}, expected the acknowledged record {app}",
-                            entry.at_us,
-                            record_at(&recovered, offset)
-                        )
+                    violations.add(ACKNOWLEDGED_IS_DURABLE, || {
+                        let found = record_at(&recovered, offset)
+                            .map_or_else(|| "no record".to_owned(), |app| format!("record {app}"));
+                        Report::new(format!(
+                            "at {} us the recovered log of partition {part} has {found} at offset \
+                             {offset}, expected the acknowledged record {app}",
+                            entry.at_us
+                        ))
+                        .expected(format!("record {app} at offset {offset}"))
+                        .observed(found)
+                        .records([app])
+                        .entry(entry)
                     });
                 }
             }
             Event::Unrecovered { reason } => {
-                violations.add(12, || format!("at {} us recovery failed: {reason}", entry.at_us));
+                violations.add(RECOVERY_SUCCEEDS, || {
+                    Report::new(format!("at {} us recovery failed: {reason}", entry.at_us))
+                        .entry(entry)
+                });
             }
             _ => {}
         }
+    }
+}
+
+fn lost_batch(
+    entry: &HistoryEntry,
+    part: PartitionNumber,
+    batch: &ObservedBatch,
+    found: Option<&ObservedBatch>,
+) -> Report {
+    let base = batch.base;
+    Report::new(format!(
+        "at {} us the recovered log of partition {part} lacks the batch at \
+         offset {base}: a consumer had fetched {}, but recovery found {}",
+        entry.at_us,
+        batch_text(Some(batch)),
+        batch_text(found)
+    ))
+    .expected(batch_text(Some(batch)))
+    .observed(batch_text(found))
+    .records(batch.apps.first().copied())
+    .events(1, entry.at_us, fetch_of(part, base))
+    .entry(entry)
+}
+
+/// Returns a filter for the fetches that returned the batch at `base`.
+fn fetch_of(part: PartitionNumber, base: i64) -> impl Fn(&Event) -> bool {
+    move |event| {
+        let Event::Fetched(fetch) = event else { return false };
+        fetch.part == part && fetch.batches.iter().any(|batch| batch.base == base)
     }
 }
 

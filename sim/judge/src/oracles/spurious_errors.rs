@@ -13,8 +13,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{HistoryIndex, Violations};
+use super::explanation::error_name;
+use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
+
+const ID_MAPS_TO_ITS_PRODUCER: Invariant = Invariant::new(
+    13,
+    "A transactional id that one client uses maps to the producer id that the client last \
+     received.",
+);
+const NEXT_SEQUENCE_IS_ACCEPTED: Invariant = Invariant::new(
+    13,
+    "A batch whose predecessors were all acknowledged is not rejected for its sequence number.",
+);
 
 /// INVALID_PRODUCER_ID_MAPPING.
 const INVALID_PRODUCER_ID_MAPPING: i16 = 49;
@@ -61,28 +72,53 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 && !tracker.near_exhaustion.contains(&(id, pid))
                 && tracker.users.get(&id).is_none_or(|users| users.len() <= 1) =>
             {
-                violations.add(13, || {
-                    format!(
+                violations.add(ID_MAPS_TO_ITS_PRODUCER, || {
+                    Report::new(format!(
                         "at {} us producer {pid} epoch {epoch} got INVALID_PRODUCER_ID_MAPPING, \
                          but no other client uses transactional id {id}",
                         entry.at_us
-                    )
+                    ))
+                    .expected(format!("the coordinator accepts producer {pid}"))
+                    .observed("INVALID_PRODUCER_ID_MAPPING")
+                    .events(3, entry.at_us, move |event| uses_id(event, id))
+                    .entry(entry)
                 });
             }
-            Event::Refused { code: 45 | 46 | 59, pid, epoch, batch: Some((app, part)), .. } => {
+            Event::Refused {
+                code: code @ (45 | 46 | 59),
+                pid,
+                epoch,
+                batch: Some((app, part)),
+                ..
+            } => {
                 let before = tracker.unacknowledged.get(&(pid, epoch, part));
                 if before.and_then(BTreeSet::first).is_none_or(|&first| first >= app) {
-                    violations.add(13, || {
-                        format!(
-                            "at {} us record {app} from producer {pid} epoch {epoch} to \
-                             partition {part} was rejected with a sequence error, but all \
-                             earlier records were acknowledged",
-                            entry.at_us
-                        )
+                    violations.add(NEXT_SEQUENCE_IS_ACCEPTED, || {
+                        let sent_us = index.apps.get(&app).map_or(0, |known| known.sent_us);
+                        Report::new(format!(
+                            "at {} us record {app} from producer {pid} epoch {epoch} to partition \
+                             {part} was rejected with {}, but all earlier records were \
+                             acknowledged",
+                            entry.at_us,
+                            error_name(code)
+                        ))
+                        .expected(format!("record {app} is acknowledged"))
+                        .observed(error_name(code))
+                        .events(2, sent_us, move |event| is_send(event, pid, part))
+                        .records([app])
+                        .entry(entry)
                     });
                 }
             }
             _ => {}
         }
     }
+}
+
+fn uses_id(event: &Event, wanted: u32) -> bool {
+    matches!(*event, Event::Initialized { id, .. } | Event::TxnAsked { id, .. } if id == wanted)
+}
+
+fn is_send(event: &Event, producer: i64, partition: PartitionNumber) -> bool {
+    matches!(*event, Event::Sent { pid, part, .. } if (pid, part) == (producer, partition))
 }

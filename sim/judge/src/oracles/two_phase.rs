@@ -9,8 +9,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{HistoryIndex, Violations};
+use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::{Event, OpOutcome, TxnNumber};
+
+const KEPT_IS_OPEN: Invariant =
+    Invariant::new(15, "InitProducerId keeps only a transaction that has begun and not ended.");
+const DECIDED_COMMIT_IS_VISIBLE: Invariant =
+    Invariant::new(15, "A transaction that the external database committed is visible in full.");
+const UNCOMMITTED_IS_HIDDEN: Invariant =
+    Invariant::new(15, "A transaction that the external database did not commit is not visible.");
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     if index.damaged {
@@ -30,12 +37,16 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 let before = |txn| ended.get(&txn).is_some_and(|&at_us| at_us < asked_us);
                 if txn.is_none_or(before) {
                     let what = if txn.is_none() { "was never begun" } else { "had already ended" };
-                    violations.add(15, || {
-                        format!(
+                    violations.add(KEPT_IS_OPEN, || {
+                        Report::new(format!(
                             "at {} us InitProducerId kept a transaction of producer {pid} \
-                                 epoch {epoch} that {what}",
+                             epoch {epoch} that {what}",
                             entry.at_us
-                        )
+                        ))
+                        .expected("no transaction is kept")
+                        .observed(format!("a transaction that {what}"))
+                        .txn(txn)
+                        .entry(entry)
                     });
                 }
             }
@@ -69,20 +80,28 @@ fn check_final_logs(
                     && !index.may_be_compacted(app, None, &index.latest_offsets)
             });
             if let Some(app) = missing {
-                violations.add(15, || {
-                    format!(
+                violations.add(DECIDED_COMMIT_IS_VISIBLE, || {
+                    Report::new(format!(
                         "the external database committed transaction {txn}, but its record \
                          {app} is not visible"
-                    )
+                    ))
+                    .expected(format!("read_committed returns record {app}"))
+                    .observed("the final read does not return it")
+                    .records([*app])
+                    .final_read(index.apps[app].part)
                 });
             }
         } else if let Some(app) = known.apps.iter().find(|app| visible.contains(app)) {
             let decision = if decided.contains_key(txn) { "aborted" } else { "never decided" };
-            violations.add(15, || {
-                format!(
+            violations.add(UNCOMMITTED_IS_HIDDEN, || {
+                Report::new(format!(
                     "the external database {decision} transaction {txn}, but its record {app} is \
                      visible"
-                )
+                ))
+                .expected(format!("read_committed does not return record {app}"))
+                .observed("the final read returns it")
+                .records([*app])
+                .final_read(index.apps[app].part)
             });
         }
     }

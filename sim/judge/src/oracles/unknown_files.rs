@@ -1,12 +1,17 @@
 //! O17: the broker does not change files in its data directory that are not its own.
 
-use super::{HistoryIndex, Violations};
+use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::Event;
+
+const UNKNOWN_FILES_ARE_KEPT: Invariant = Invariant::new(
+    17,
+    "The broker does not change files in its data directory that are not its own.",
+);
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     for entry in &index.history.entries {
         if let Event::Trespassed { what } = &entry.event {
-            violations.add(17, || what.clone());
+            violations.add(UNKNOWN_FILES_ARE_KEPT, || Report::new(what.clone()).entry(entry));
         }
     }
 }

@@ -2,9 +2,43 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::history_index::FinalLog;
-use super::{HistoryIndex, Violations};
-use crate::history::{BatchKind, ObservedBatch, ObservedFetch, OpOutcome, TxnNumber, deliver};
+use super::explanation::batch_text;
+use super::history_index::{FinalLog, TxnSpan};
+use super::{HistoryIndex, Invariant, Report, Violations};
+use crate::history::{
+    BatchKind, Event, ObservedBatch, ObservedFetch, OpOutcome, TxnNumber, deliver,
+};
+
+const ABORTED_IS_HIDDEN: Invariant =
+    Invariant::new(4, "A read_committed consumer receives no record of an aborted transaction.");
+const ABORTED_IS_LISTED: Invariant = Invariant::new(
+    7,
+    "A read_committed Fetch response lists every aborted transaction whose records it contains.",
+);
+const FETCHED_WAS_SENT: Invariant =
+    Invariant::new(4, "A fetch returns only records that a client sent.");
+const VISIBLE_AFTER_COMMIT_REQUEST: Invariant = Invariant::new(
+    4,
+    "read_committed returns a transactional record only after its producer has requested the \
+     commit.",
+);
+const OPEN_IS_HIDDEN: Invariant = Invariant::new(
+    4,
+    "read_committed returns no record of a transaction whose marker is not below the high \
+     watermark.",
+);
+const COMMITTED_IS_NOT_LISTED: Invariant = Invariant::new(
+    7,
+    "The list of aborted transactions in a Fetch response hides no committed record.",
+);
+const PLAIN_IS_VISIBLE: Invariant =
+    Invariant::new(7, "read_committed hides no non-transactional record.");
+const ALL_OR_NOTHING: Invariant = Invariant::new(
+    5,
+    "read_committed consumers see either all acknowledged records of a transaction or none.",
+);
+const MARKERS_AGREE: Invariant =
+    Invariant::new(5, "All markers of a transaction carry the same decision.");
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     for (at_us, fetch) in index.fetches().filter(|(_, fetch)| fetch.committed) {
@@ -26,25 +60,40 @@ fn check_against_requests(
 ) {
     for seen in deliver(fetch) {
         let Some(known) = index.apps.get(&seen.app) else {
-            violations.add(4, || {
-                format!(
+            violations.add(FETCHED_WAS_SENT, || {
+                Report::new(format!(
                     "partition {} offset {}: a fetch returned record {}, which no client sent",
                     fetch.part, seen.offset, seen.app
-                )
+                ))
+                .expected("only records that were sent")
+                .observed(format!("record {}", seen.app))
+                .fetch(at_us, fetch)
             });
             continue;
         };
-        let Some(txn) = known.txn.and_then(|txn| index.txns.get(&txn)) else { continue };
+        let Some((number, txn)) = known.txn.and_then(|txn| index.txns.get_key_value(&txn)) else {
+            continue;
+        };
+        let pid = known.pid;
         if txn.commit_asked_us.is_none_or(|asked| asked > at_us) {
-            violations.add(4, || {
-                format!(
+            violations.add(VISIBLE_AFTER_COMMIT_REQUEST, || {
+                Report::new(format!(
                     "read_committed returned record {} at {}-{}, but the commit of its \
-                         transaction {:?} had not been requested",
-                    seen.app, fetch.part, seen.offset, known.txn
-                )
+                     transaction {number} had not been requested",
+                    seen.app, fetch.part, seen.offset
+                ))
+                .expected(format!("record {} is not returned", seen.app))
+                .observed(format!("it is returned at offset {}", seen.offset))
+                .records([seen.app])
+                .fetch(at_us, fetch)
+                .events(1, at_us, move |event| is_marker_for(event, pid))
             });
         }
     }
+}
+
+fn is_marker_for(event: &Event, producer: i64) -> bool {
+    matches!(*event, Event::MarkerAsked { pid, .. } if pid == producer)
 }
 
 /// Checks O4 and O7 against the final log: the client's filter drops exactly the aborted
@@ -65,7 +114,7 @@ fn check_against_log(
         if span.first > last.last {
             break;
         }
-        let closed_before_watermark =
+        let marker =
             span.marker.filter(|&(offset, _)| offset < fetch.high_watermark || facts.bounds_first);
         for batch in span.batches.iter().filter_map(|&batch_index| log.batches.get(batch_index)) {
             if batch.last < first.base || batch.base > last.last || batch.last < fetch.from {
@@ -79,40 +128,7 @@ fn check_against_log(
                 continue;
             }
             let is_delivered = wanted.any(|(at, _)| delivered.contains(&at));
-            match closed_before_watermark {
-                None if is_delivered => violations.add(4, || {
-                    format!(
-                        "at {at_us} us read_committed returned {}-{}, which belongs to an \
-                             open transaction of producer {}",
-                        fetch.part, batch.base, span.pid
-                    )
-                }),
-                Some((_, false)) if is_delivered => {
-                    let named = fetch.aborted.contains(&(span.pid, span.first));
-                    let oracle = if named { 4 } else { 7 };
-                    violations.add(oracle, || {
-                        format!(
-                            "at {at_us} us read_committed returned {}-{}, which belongs to \
-                                 the aborted transaction of producer {} starting at offset {}; \
-                                 the response's list of aborted transactions {} it",
-                            fetch.part,
-                            batch.base,
-                            span.pid,
-                            span.first,
-                            if named { "includes" } else { "omits" }
-                        )
-                    });
-                }
-                Some((_, true)) if !is_delivered => violations.add(7, || {
-                    format!(
-                        "at {at_us} us the response's list of aborted transactions hid \
-                             {}-{}, which belongs to the committed transaction of producer {} \
-                             starting at offset {}",
-                        fetch.part, batch.base, span.pid, span.first
-                    )
-                }),
-                _ => {}
-            }
+            FetchedBatch { at_us, fetch, span, batch, marker, is_delivered }.check(violations);
         }
     }
     let hidden = fetch.batches.iter().find(|batch| {
@@ -120,12 +136,81 @@ fn check_against_log(
             && batch.records().any(|(at, _)| at >= fetch.from && !delivered.contains(&at))
     });
     if let Some(batch) = hidden {
-        violations.add(7, || {
-            format!(
+        violations.add(PLAIN_IS_VISIBLE, || {
+            Report::new(format!(
                 "at {at_us} us read_committed hid the non-transactional batch at {}-{}",
                 fetch.part, batch.base
-            )
+            ))
+            .expected(format!("the consumer receives {}", batch_text(Some(batch))))
+            .observed("it drops them")
+            .offset(fetch.part, batch.base)
+            .fetch(at_us, fetch)
         });
+    }
+}
+
+/// A transactional batch in a read_committed Fetch response.
+struct FetchedBatch<'h> {
+    at_us: u64,
+    fetch: &'h ObservedFetch,
+    span: &'h TxnSpan,
+    batch: &'h ObservedBatch,
+    /// The transaction's marker, if it is below the high watermark: its offset and whether it is a
+    /// commit.
+    marker: Option<(i64, bool)>,
+    /// Whether the consumer's filter lets the batch through.
+    is_delivered: bool,
+}
+
+impl FetchedBatch<'_> {
+    fn check(&self, violations: &mut Violations) {
+        let Self { at_us, fetch, span, batch, marker, is_delivered } = *self;
+        match marker {
+            None if is_delivered => violations.add(OPEN_IS_HIDDEN, || {
+                Report::new(format!(
+                    "at {at_us} us read_committed returned {}-{}, which belongs to an \
+                     open transaction of producer {}",
+                    fetch.part, batch.base, span.pid
+                ))
+                .expected(format!("no records from offset {} on", span.first))
+                .observed(batch_text(Some(batch)))
+                .offset(fetch.part, batch.base)
+                .fetch(at_us, fetch)
+            }),
+            Some((_, false)) if is_delivered => {
+                let named = fetch.aborted.contains(&(span.pid, span.first));
+                let invariant = if named { ABORTED_IS_HIDDEN } else { ABORTED_IS_LISTED };
+                violations.add(invariant, || {
+                    Report::new(format!(
+                        "at {at_us} us read_committed returned {}-{}, which belongs to \
+                         the aborted transaction of producer {} starting at offset {}; \
+                         the response's list of aborted transactions {} it",
+                        fetch.part,
+                        batch.base,
+                        span.pid,
+                        span.first,
+                        if named { "includes" } else { "omits" }
+                    ))
+                    .expected(format!("the consumer drops offset {}", batch.base))
+                    .observed(format!("it receives {}", batch_text(Some(batch))))
+                    .offset(fetch.part, batch.base)
+                    .fetch(at_us, fetch)
+                });
+            }
+            Some((_, true)) if !is_delivered => violations.add(COMMITTED_IS_NOT_LISTED, || {
+                Report::new(format!(
+                    "at {at_us} us the response's list of aborted transactions hid \
+                     {}-{}, which belongs to the committed transaction of producer {} \
+                     starting at offset {}",
+                    fetch.part, batch.base, span.pid, span.first
+                ))
+                .expected(format!("the consumer receives {}", batch_text(Some(batch))))
+                .observed("it drops them as aborted")
+                .offset(fetch.part, batch.base)
+                .fetch(at_us, fetch)
+            }),
+            _ => {}
+        }
     }
 }
 
@@ -148,16 +233,20 @@ fn check_atomicity(facts: &HistoryIndex<'_>, violations: &mut Violations) {
                 })
         });
         if let (Some(present), Some(missing)) = (present, missing) {
-            violations.add(5, || {
-                format!(
+            violations.add(ALL_OR_NOTHING, || {
+                Report::new(format!(
                     "transaction {txn} is not atomic: record {present} is visible, but record \
                      {missing} is not"
-                )
+                ))
+                .expected(format!("both record {present} and record {missing}, or neither"))
+                .observed(format!("only record {present}"))
+                .records([*present, *missing])
+                .final_read(facts.apps[missing].part)
             });
         }
     }
     let mut decisions: BTreeMap<TxnNumber, (bool, i64)> = BTreeMap::new();
-    for log in facts.logs.values() {
+    for (&part, log) in &facts.logs {
         for span in &log.spans {
             let Some((offset, commit)) = span.marker else { continue };
             let apps = span.batches.iter().filter_map(|&batch_index| log.batches.get(batch_index));
@@ -168,11 +257,16 @@ fn check_atomicity(facts: &HistoryIndex<'_>, violations: &mut Violations) {
             for txn in txns {
                 let (other, at) = *decisions.entry(txn).or_insert((commit, offset));
                 if other != commit {
-                    violations.add(5, || {
-                        format!(
+                    violations.add(MARKERS_AGREE, || {
+                        Report::new(format!(
                             "transaction {txn} has both a COMMIT and an ABORT marker, at \
                              offsets {at} and {offset}"
-                        )
+                        ))
+                        .expected("only COMMIT markers or only ABORT markers")
+                        .observed("one of each")
+                        .txn(txn)
+                        .offset(part, span.first)
+                        .final_read(part)
                     });
                 }
             }

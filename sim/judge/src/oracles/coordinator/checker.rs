@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::id_history::{IdEvent, IdHistory};
+use super::report::UnexplainedResponse;
 use super::request::{RequestEffect, TrackedRequest};
 use super::state::{CoordinatorState, TxnPhase, TxnReply, TxnVersionLevels};
 use crate::history::TxnRequestKind;
+use crate::oracles::Report;
 
 /// The maximum number of possible states to track.
 const MAX_STATES: usize = 300;
@@ -64,7 +66,7 @@ impl<'c> LinearizabilityChecker<'c> {
     }
 
     /// Returns a description of the first response that no possible state explains.
-    pub(super) fn first_violation(mut self) -> Option<String> {
+    pub(super) fn first_violation(mut self) -> Option<Report> {
         for &(at_us, step) in &self.history.steps {
             match step {
                 IdEvent::RequestSent(position) => {
@@ -99,7 +101,7 @@ impl<'c> LinearizabilityChecker<'c> {
         None
     }
 
-    fn on_response(&mut self, at_us: u64, position: usize) -> Option<String> {
+    fn on_response(&mut self, at_us: u64, position: usize) -> Option<Report> {
         let request = &self.history.requests[position];
         let (_, reply) = request.response?;
         self.expand_states(at_us);
@@ -115,20 +117,11 @@ impl<'c> LinearizabilityChecker<'c> {
             };
             let after = earliest(known.into_iter().filter_map(fits));
             if after.is_empty() {
-                return Some(format!(
-                    "at {at_us} us client {} got error code {} (producer {} epoch {}) for \
-                         {:?}, sent as producer {} epoch {} at {} us, but no sequential \
-                         coordinator could have returned that; possible states include \
-                         {before:?}",
-                    request.client,
-                    reply.code,
-                    reply.pid,
-                    reply.epoch,
-                    request.params.kind,
-                    request.params.pid,
-                    request.params.epoch,
-                    request.sent_us
-                ));
+                let states = before;
+                let (history, levels) = (self.history, self.levels);
+                return Some(
+                    UnexplainedResponse { history, request, at_us, reply, states, levels }.report(),
+                );
             }
             self.states = Some(after);
         } else if succeeded && matches!(request.params.kind, TxnRequestKind::Init { .. }) {

@@ -59,6 +59,7 @@ pub(super) fn split_by_id(index: &HistoryIndex<'_>) -> BTreeMap<u32, IdHistory> 
                 let (asked_us, given_up_us, answered) = (at_us, u64::MAX, None);
                 let client = entry.client;
                 id_history.requests.push(TrackedRequest {
+                    number: request,
                     params,
                     client,
                     sent_us: asked_us,

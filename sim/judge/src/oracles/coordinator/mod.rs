@@ -25,6 +25,7 @@
 
 mod checker;
 mod id_history;
+mod report;
 mod request;
 mod small_set;
 mod state;
@@ -34,8 +35,14 @@ mod tests;
 use self::checker::LinearizabilityChecker;
 use self::id_history::split_by_id;
 use self::state::TxnVersionLevels;
-use super::{HistoryIndex, Violations};
+use super::{HistoryIndex, Invariant, Violations};
 use crate::history::Event;
+
+const RESPONSES_ARE_LINEARIZABLE: Invariant = Invariant::new(
+    13,
+    "A coordinator that handles one request at a time could have returned every response for a \
+     transactional id.",
+);
 
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     if index.damaged {
@@ -44,10 +51,10 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     let levels = levels(index);
     let is_clustered = index.history.entries.iter().any(|entry| entry.event == Event::Members);
     for (id, id_history) in split_by_id(index) {
-        if let Some(what) =
-            LinearizabilityChecker::new(&id_history, levels, is_clustered).first_violation()
-        {
-            violations.add(13, || format!("transactional id {id}: {what}"));
+        let checker = LinearizabilityChecker::new(&id_history, levels, is_clustered);
+        if let Some(mut report) = checker.first_violation() {
+            report.summary = format!("transactional id {id}: {}", report.summary);
+            violations.add(RESPONSES_ARE_LINEARIZABLE, || report);
         }
     }
 }

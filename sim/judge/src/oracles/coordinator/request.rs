@@ -6,6 +6,8 @@ use crate::history::{ClientId, TxnRequestKind};
 /// A request and its outcome.
 #[derive(Clone, Debug)]
 pub(super) struct TrackedRequest {
+    /// The number of the attempt in the history.
+    pub(super) number: u64,
     pub(super) params: RequestParams,
     pub(super) client: ClientId,
     pub(super) sent_us: u64,

@@ -7,6 +7,7 @@ use crate::history::{
 };
 
 mod compaction;
+mod explanations;
 mod leader_epochs;
 mod two_phase;
 
@@ -130,6 +131,7 @@ impl HistoryBuilder {
             "expected a violation of O{oracle}, got {:?}",
             check_history(&self.history)
         );
+        explanations::assert_explained(&self.history);
     }
 }
 

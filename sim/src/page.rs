@@ -26,7 +26,7 @@ pub fn write(
             for violation in found {
                 story.add_violation(
                     format!("O{}", violation.oracle),
-                    format!("[{}] {}", violation.oracle_name(), violation.what),
+                    format!("[{}] {}", violation.oracle_name(), violation.summary()),
                 );
             }
         }

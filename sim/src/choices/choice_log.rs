@@ -8,12 +8,41 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use super::source::ChoiceStream;
-use super::{Choice, Label};
+use super::{Choice, DrawPoint, Label};
 
 /// The choices made in a run.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, Eq)]
 pub struct ChoiceLog {
     lanes: BTreeMap<ChoiceStream, Vec<Choice>>,
+    /// Empty unless a run has just recorded this log. The points do not affect a replay, so they
+    /// are neither saved nor compared.
+    pub(crate) points: DrawPoints,
+}
+
+impl PartialEq for ChoiceLog {
+    fn eq(&self, other: &Self) -> bool {
+        self.lanes == other.lanes
+    }
+}
+
+/// The point at which each choice of a run was drawn.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct DrawPoints(BTreeMap<ChoiceStream, Vec<DrawPoint>>);
+
+impl DrawPoints {
+    pub(super) fn push(&mut self, stream: ChoiceStream, point: DrawPoint) {
+        self.0.entry(stream).or_default().push(point);
+    }
+
+    /// Returns the points of a stream's choices, in the same order.
+    pub(crate) fn of(&self, stream: ChoiceStream) -> &[DrawPoint] {
+        self.0.get(&stream).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the number of the last event that drew a choice.
+    pub(crate) fn last_event(&self) -> u64 {
+        self.0.values().filter_map(|points| Some(points.last()?.event)).max().unwrap_or(0)
+    }
 }
 
 /// An error from parsing a choice log. It contains the invalid stream name or word.
@@ -76,7 +105,8 @@ impl ChoiceLog {
             choices[..end].to_vec()
         };
         let streams = self.lanes.iter().map(|(&stream, choices)| (stream, trim(choices)));
-        Self { lanes: streams.filter(|(_, choices)| !choices.is_empty()).collect() }
+        let lanes = streams.filter(|(_, choices)| !choices.is_empty()).collect();
+        Self { lanes, points: DrawPoints::default() }
     }
 
     /// Returns the text of each stream, without trailing default choices.

@@ -31,6 +31,13 @@ macro_rules! labels {
                 match self { $(Self::$name => $text,)* }
             }
 
+            /// Returns whether this label decides a parameter of a fault that has fired.
+            pub(crate) const fn is_fault_parameter(self) -> bool {
+                let category = match self { $(Self::$name => LabelCategory::$kind,)* };
+                matches!(self, Self::RestartDelay)
+                    || (matches!(category, LabelCategory::Detail) && !self.is_trigger())
+            }
+
             /// Returns whether this label decides if a fault fires.
             #[must_use]
             pub const fn is_fault(self) -> bool {
@@ -208,6 +215,11 @@ labels! {
 }
 
 impl Label {
+    /// Returns whether this label decides if a fault or a shadow recovery happens now.
+    pub(crate) const fn is_trigger(self) -> bool {
+        self.is_fault() || matches!(self, Self::Shadow)
+    }
+
     /// Returns the label with this name in choice logs.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {

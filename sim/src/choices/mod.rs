@@ -9,11 +9,14 @@ mod choice_log;
 mod label;
 mod profile;
 mod source;
+mod timed_faults;
 
+pub(crate) use self::choice_log::DrawPoints;
 pub use self::choice_log::{ChoiceLog, ChoiceLogError};
 pub use self::label::Label;
 pub use self::profile::{Fault, FaultProfile};
 pub use self::source::{Choice, ChoiceSource, ChoiceStream, OwnerChoices};
+pub(crate) use self::timed_faults::{DrawPoint, Situation, TimedFault};
 #[deprecated]
 #[doc(hidden)]
 pub use crate::compat::choices::*;

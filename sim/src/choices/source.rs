@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use rand::rngs::{ChaCha8Rng, Xoshiro256PlusPlus};
 use rand::{RngExt, SeedableRng};
 
-use super::{ChoiceLog, Choices, Label};
+use super::{ChoiceLog, Choices, DrawPoint, Label, Situation, TimedFault, timed_faults};
 
 /// The number of owners that have their own generators. Further owners share them.
 const OWNERS: usize = 16;
@@ -46,6 +46,9 @@ pub struct ChoiceSource {
     engine: ChoiceEngine,
     recording: Option<ChoiceLog>,
     clamped: u64,
+    now: DrawPoint,
+    /// If set, the faults that have yet to fire. The engine then decides only the other choices.
+    timed_faults: Option<Vec<TimedFault>>,
 }
 
 fn index(label: Label, owner: u16) -> usize {
@@ -79,7 +82,20 @@ impl ChoiceSource {
     }
 
     fn of_engine(engine: ChoiceEngine) -> Self {
-        Self { engine, recording: None, clamped: 0 }
+        Self { engine, recording: None, clamped: 0, now: DrawPoint::default(), timed_faults: None }
+    }
+
+    /// Fires exactly these faults, which must be ordered by time.
+    pub(crate) fn with_timed_faults(mut self, faults: Vec<TimedFault>) -> Self {
+        self.timed_faults = Some(faults);
+        self
+    }
+
+    /// Notes that the world begins to process an event. If the event is not a write request,
+    /// `last_write` is `None` and the previous one is kept.
+    pub(crate) fn enter_event(&mut self, at_us: u64, mut situation: Situation) {
+        situation.last_write = situation.last_write.or(self.now.situation.last_write);
+        self.now = DrawPoint { event: self.now.event + 1, at_us, situation };
     }
 
     /// Starts recording every choice.
@@ -132,6 +148,7 @@ impl ChoiceSource {
     fn record_pick(&mut self, stream: ChoiceStream, n: u32, picked: u32) -> u32 {
         if let Some(recording) = &mut self.recording {
             recording.push(stream, Choice { n, picked });
+            recording.points.push(stream, self.now);
         }
         picked
     }
@@ -150,7 +167,9 @@ impl ChoiceSource {
         if rate == 0 {
             return false;
         }
-        let fired = if matches!(self.engine, ChoiceEngine::Seeded(_)) {
+        let fired = if let Some(pending) = &mut self.timed_faults {
+            timed_faults::fire(pending, stream, self.now)
+        } else if matches!(self.engine, ChoiceEngine::Seeded(_)) {
             self.draw(stream, 10_000) >= 10_000 - rate.min(10_000)
         } else {
             self.draw(stream, 2) == 1

@@ -78,7 +78,7 @@ pub(super) enum Command {
         #[arg(long, value_name = "FILE")]
         page: Option<PathBuf>,
     },
-    /// Minimizes a recorded run while the same oracle still reports a violation.
+    /// Minimizes a recorded run while it still fails in the same way.
     Shrink {
         /// Recorded run, as written by `explore --save`, or a saved seed.
         file: PathBuf,

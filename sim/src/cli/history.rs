@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use verdict_sim::explore::{RunFailure, history_of};
 use verdict_sim::history::History;
-use verdict_sim::oracles::check_history;
+use verdict_sim::oracles::explain_history;
 use verdict_sim::world::Seed;
 use verdict_sim::{say, stdout};
 
@@ -27,7 +27,7 @@ pub(super) fn print_history(seed: Seed) -> ExitCode {
     }
 }
 
-/// Checks a history file and prints one line per violation.
+/// Checks a history file and explains its violations.
 pub(super) fn check_history_file(file: &Path) -> ExitCode {
     let read = std::fs::read_to_string(file).map_err(|error| error.to_string());
     let history =
@@ -38,10 +38,10 @@ pub(super) fn check_history_file(file: &Path) -> ExitCode {
             ExitCode::FAILURE
         }
         Ok(history) => {
-            let found = check_history(&history);
+            let found = explain_history(&history);
             let failure = (!found.is_empty()).then(|| RunFailure::Violations(found.clone()));
-            stdout::found(failure.map_or(0, |failure| failure.exit_code()));
-            found.iter().for_each(|violation| say!("{violation}"));
+            stdout::found(failure.as_ref().map_or(0, RunFailure::exit_code));
+            failure.iter().for_each(|failure| say!("{failure}"));
             say!("{} events, {} violations", history.entries.len(), found.len());
             if found.is_empty() {
                 ExitCode::SUCCESS

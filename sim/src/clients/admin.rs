@@ -112,7 +112,9 @@ impl AdminClient {
     }
 
     pub(super) fn waits_for(&self) -> String {
-        format!("its last request, or the return to transaction.version {:?}", self.initial_level)
+        self.session
+            .waits_for()
+            .unwrap_or_else(|| "has not restored transaction.version".to_owned())
     }
 
     pub(super) fn heal(&mut self, env: &mut Env) {

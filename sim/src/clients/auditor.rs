@@ -6,7 +6,7 @@
 //! oracles check all other fetches.
 
 use verdict_core::io::ConnId;
-use verdict_core::wire::Response;
+use verdict_core::wire::{Response, code_name};
 
 use super::admin::list_offsets;
 use super::connections::ClientSession;
@@ -137,7 +137,20 @@ impl Auditor {
     }
 
     pub(super) fn waits_for(&self) -> String {
-        format!("{:?}: {}", self.stage, self.status)
+        let task = match self.stage {
+            AuditStage::Create => "create the topic".to_owned(),
+            AuditStage::Find { group }
+            | AuditStage::CommitFirstOffset { group }
+            | AuditStage::Offsets { group, .. } => format!("access the offsets of group g{group}"),
+            AuditStage::Earliest { part, .. }
+            | AuditStage::Read { part, .. }
+            | AuditStage::Epochs { part }
+            | AuditStage::Start { part } => format!("read partition {part}"),
+            AuditStage::Idle | AuditStage::Done => return "is idle".to_owned(),
+        };
+        let request = self.session.waits_for().map(|request| format!(" and {request}"));
+        let status = if self.status.is_empty() { "no error" } else { &self.status };
+        format!("cannot {task}{} (last result: {status})", request.unwrap_or_default())
     }
 
     /// Resends the current request after a power loss. Setup starts over, because the topic may
@@ -207,7 +220,7 @@ impl Auditor {
         }
         let exists = matches!(code, TOPIC_ALREADY_EXISTS | NOT_CONTROLLER);
         if code != NONE && !(call.kind == AuditStage::Create && exists) {
-            self.status = format!("error code {code}");
+            self.status = code_name(code);
             return self.session.retry(env, index, call);
         }
         match call.kind {
@@ -285,8 +298,9 @@ impl Auditor {
         };
         let (stable, watermark) = (fetched.last_stable, fetched.high_watermark);
         if stable < watermark {
-            self.status =
-                format!("partition {part} has LSO {stable} below high watermark {watermark}");
+            self.status = format!(
+                "partition {part} has an open transaction: LSO {stable}, high watermark {watermark}"
+            );
             self.next_us = env.now_us + 250_000;
             return env.wake(self.client, self.next_us);
         }

@@ -120,6 +120,14 @@ impl<K> ClientSession<K> {
         self.calls.iter()
     }
 
+    /// Describes the oldest outstanding request, for the report of a stuck run.
+    pub(super) fn waits_for(&self) -> Option<String> {
+        let call = self.calls.front()?;
+        let action = if call.is_retry { "is retrying" } else { "is waiting for the response to" };
+        let api = call.request.api_key();
+        Some(format!("{action} {api:?}, first sent at {} us", call.asked_us))
+    }
+
     /// Queues a request and sends it as soon as possible.
     pub(super) fn call(&mut self, env: &mut Env, kind: K, version: i16, request: Request) {
         self.call_within(env, kind, version, request, self.timeouts.delivery_us);

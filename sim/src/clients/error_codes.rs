@@ -1,6 +1,8 @@
 //! Names Kafka's error codes and maps them to client reactions, following the Java producer
 //! (`docs/protocol.md` §12).
 
+use verdict_core::wire::code_name;
+
 use crate::env::Env;
 
 /// `ErrorCode::None`.
@@ -131,6 +133,15 @@ pub(super) const fn is_outcome_unknown(env: &Env, code: i16) -> bool {
                 | NOT_ENOUGH_REPLICAS_AFTER_APPEND
                 | KAFKA_STORAGE_ERROR
         )
+}
+
+/// Describes the error code of a client's last response, for the report of a stuck run.
+pub(super) fn last_response(code: i16) -> String {
+    if code == NONE {
+        "its last response had no error".to_owned()
+    } else {
+        format!("its last response was {}", code_name(code))
+    }
 }
 
 /// The type of request that returned the error code.

@@ -119,7 +119,12 @@ impl FetchSessionConsumer {
                 format!("partition {part} at offset {} of {end}", self.partitions[part].next)
             })
             .collect();
-        format!("session {} at epoch {}: {}", self.id, self.epoch, behind.join(", "))
+        format!(
+            "has not caught up in fetch session {} (epoch {}): {}",
+            self.id,
+            self.epoch,
+            behind.join(", ")
+        )
     }
 
     /// Simulates a crash. The consumer restarts from the beginning of each log in a new session.

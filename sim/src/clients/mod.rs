@@ -12,11 +12,14 @@ mod fetching;
 mod leader_epochs;
 mod member;
 mod offsets;
+mod op_sequences;
 mod producer;
 mod producer_ops;
 mod reader;
 pub(crate) mod records;
 mod restricted_client;
+#[cfg(test)]
+mod tests;
 mod timeline_labels;
 mod two_phase;
 
@@ -33,6 +36,7 @@ pub use self::fetch_session_consumer::FetchSessionConsumer;
 pub(crate) use self::fetching::{fetch, read_fetch};
 pub use self::member::{Member, MemberPlan, MemberScript, MemberTimeouts};
 pub use self::offsets::OffsetClient;
+pub use self::op_sequences::{InvalidOp, InvalidOpReason, check_ops};
 pub use self::producer::{Producer, ProducerKind};
 pub use self::producer_ops::ClientOp;
 pub use self::producer_ops::OpError;
@@ -206,20 +210,21 @@ impl Client {
         }
     }
 
-    /// Describes what the client is waiting for, for the report of a stuck run.
+    /// Describes what the client is waiting for, as a clause without its subject, for the report of
+    /// a stuck run.
     #[must_use]
     pub fn waits_for(&self) -> String {
         match self {
             Self::Producer(client) => client.waits_for(),
             Self::Follower(client) => client.waits_for(),
-            Self::Reader(_) => "its last fetch".to_owned(),
-            Self::Offsets(_) => "its last offset request".to_owned(),
-            Self::Guest(_) | Self::Guard(_) => "its last request".to_owned(),
+            Self::Reader(_) => "is waiting for its last fetch".to_owned(),
+            Self::Offsets(_) => "is waiting for its last offset request".to_owned(),
+            Self::Guest(_) | Self::Guard(_) => "is waiting for its last request".to_owned(),
             Self::Admin(client) => client.waits_for(),
             Self::Auditor(client) => client.waits_for(),
             Self::Member(client) => client.waits_for(),
             Self::TwoPhase(client) => client.waits_for(),
-            Self::Examiner(_) | Self::Gone => "nothing".to_owned(),
+            Self::Examiner(_) | Self::Gone => "is idle".to_owned(),
         }
     }
 }

@@ -132,12 +132,9 @@ impl TwoPhaseClient {
     }
 
     pub(super) fn waits_for(&self) -> String {
-        let stage = self.stage;
-        format!(
-            "two-phase client in stage {stage:?} with producer ID and epoch {:?}; the last \
-                 error code was {}",
-            self.identity, self.last_code
-        )
+        let request = self.session.waits_for().unwrap_or_else(|| "has no request in flight".into());
+        let response = super::error_codes::last_response(self.last_code);
+        format!("{request} in stage {:?}, and {response}", self.stage)
     }
 
     /// Called when fault injection ends. The client ends its open transaction and starts no new

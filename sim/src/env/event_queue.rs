@@ -4,10 +4,13 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use verdict_core::clean::CleanerJobResult;
-use verdict_core::cluster::{BucketOp, BucketTicket, ClusterInput, ConfirmId, SharedChange};
+use verdict_core::cluster::{
+    BucketOp, BucketOutcome, BucketTicket, ClusterInput, ConfirmId, SharedChange,
+};
 use verdict_core::io::{ConnId, IoQueue, Ticket};
 use verdict_core::wire::{Request, Response};
 
+use crate::choices::Situation;
 use crate::history::ClientId;
 
 /// The simulated outcome of a bucket operation.
@@ -74,6 +77,41 @@ pub(crate) enum ScheduledEvent {
     PeerTimeout { conn: ConnId },
     /// A scripted fault is due.
     ScriptedFault,
+}
+
+impl ScheduledEvent {
+    /// Classifies the event, so that the shrinker can fire a fault at a similar event of another
+    /// run. Polls differ from writes, because polls are frequent and rarely matter to a failure.
+    pub(crate) fn situation(&self) -> Situation {
+        let last_write = match self {
+            Self::RequestArrives { request, .. } => matches!(
+                **request,
+                Request::Produce(_)
+                    | Request::InitProducerId(_)
+                    | Request::AddPartitionsToTxn(_)
+                    | Request::AddOffsetsToTxn(_)
+                    | Request::TxnOffsetCommit(_)
+                    | Request::EndTxn(_)
+                    | Request::WriteTxnMarkers(_)
+            )
+            .then(|| request.api_key() as i16),
+            _ => None,
+        };
+        let event_kind = match self {
+            Self::RequestArrives { .. } if last_write.is_some() => 1,
+            Self::RequestArrives { .. } => 2,
+            Self::Wake { .. } | Self::ResponseArrives { .. } => 3,
+            Self::Tick { .. } => 4,
+            Self::FileDone { .. } => 5,
+            Self::ClusterInput { input, .. } => match **input {
+                ClusterInput::Bucket { result: Ok(BucketOutcome::Done), .. } => 6,
+                ClusterInput::Bucket { .. } => 7,
+                _ => 8,
+            },
+            _ => 0,
+        };
+        Situation { event_kind, last_write }
+    }
 }
 
 /// The time (64 bits), insertion order (32 bits) and slot (32 bits) of an event, packed into one

@@ -1,5 +1,6 @@
 //! Runs many seeds in parallel.
 
+mod panic_site;
 mod run;
 
 use std::sync::Mutex;

@@ -6,13 +6,17 @@ use std::time::Duration;
 
 use verdict_page::Timeline;
 
+use super::panic_site;
 use crate::choices::{ChoiceLog, ChoiceSource};
 use crate::env::scripted_faults::ScriptedFaults;
 use crate::history::History;
 use crate::marks;
-use crate::oracles::{Violation, check_history};
+use crate::oracles::{Violation, explain_history};
 use crate::trace::{Trace, hash_bytes};
 use crate::world::{Plan, PlanRemovals, RunOutcome, Seed, World, WorldOverrides};
+
+/// The text between the message of a panic and its source location.
+const PANIC_SITE_LABEL: &str = "\n  panicked at ";
 
 /// The reason why a run failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +51,20 @@ impl RunFailure {
         }
     }
 
+    /// Returns a text that two failures share if the same check of the same oracle reported their
+    /// first violation, or if they are panics at the same source location.
+    #[must_use]
+    pub fn kind(&self) -> String {
+        match self {
+            Self::Violations(found) => found.first().map(Violation::kind).unwrap_or_default(),
+            Self::Panic(what) | Self::Setup(what) => match what.rsplit_once(PANIC_SITE_LABEL) {
+                Some((_, site)) => format!("panic at {site}"),
+                None => format!("{}: {}", self.found_by(), what.replace(char::is_numeric, "")),
+            },
+            Self::Nondeterminism { .. } => self.found_by(),
+        }
+    }
+
     /// Returns the process exit code for this kind of failure.
     #[must_use]
     pub fn exit_code(&self) -> u8 {
@@ -72,7 +90,13 @@ impl core::fmt::Display for RunFailure {
                     if index > 0 {
                         writeln!(f)?;
                     }
-                    write!(f, "{violation}")?;
+                    // Further violations of an oracle usually have the same cause as its first.
+                    if found[..index].iter().any(|earlier| earlier.oracle == violation.oracle) {
+                        let what = violation.summary().to_owned();
+                        write!(f, "{}", Violation { oracle: violation.oracle, what })?;
+                    } else {
+                        write!(f, "{violation}")?;
+                    }
                 }
                 Ok(())
             }
@@ -187,6 +211,7 @@ pub(crate) fn drive_world(
 ) -> RunResult {
     marks::install();
     let _ = marks::take();
+    panic_site::record();
     let mut world = match catch_unwind(AssertUnwindSafe(make)) {
         Ok(Ok(world)) => world,
         Ok(Err(why)) => return failed(RunFailure::Setup(why), marks::take()),
@@ -202,16 +227,19 @@ pub(crate) fn drive_world(
     run
 }
 
+/// Returns the message of a panic that this thread has just caught, and its location if known.
 pub(crate) fn panic_message(panic: &(dyn core::any::Any + Send)) -> String {
-    panic
+    let site = panic_site::take().map(|site| format!("{PANIC_SITE_LABEL}{site}"));
+    let message = panic
         .downcast_ref::<String>()
         .cloned()
         .or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()))
-        .unwrap_or_else(|| "panic with a non-string payload".to_owned())
+        .unwrap_or_else(|| "panic with a non-string payload".to_owned());
+    message + &site.unwrap_or_default()
 }
 
 fn finished(mut outcome: RunOutcome, marks: Vec<u64>) -> RunResult {
-    let violations = check_history(&outcome.history);
+    let violations = explain_history(&outcome.history);
     RunResult {
         failure: (!violations.is_empty()).then_some(RunFailure::Violations(violations)),
         hash: outcome.trace.hash(),
@@ -240,5 +268,26 @@ fn failed(failure: RunFailure, marks: Vec<u64>) -> RunResult {
         lines: Vec::new(),
         story: None,
         recording: None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn panic_kind(make: impl FnOnce() -> Result<World, String>) -> String {
+        run_world(make).failure.expect("a panic should fail the run").kind()
+    }
+
+    #[test]
+    fn panics_at_one_site_have_the_same_kind() {
+        let kind = |name: &str| panic_kind(|| panic!("no topic {name}"));
+        assert_eq!(kind("orders"), kind("receipts"));
+    }
+
+    #[test]
+    fn panics_at_different_sites_have_different_kinds() {
+        let first = panic_kind(|| panic!("no topic"));
+        assert_ne!(first, panic_kind(|| panic!("no topic")));
     }
 }

@@ -1,163 +1,126 @@
-//! Shrinking passes on the choice log: they reset choices, move faults earlier and lower values.
+//! Shrinking passes on the choices other than faults: they reset choices and lower values.
+
+use std::collections::BTreeSet;
 
 use super::Shrinker;
-use crate::choices::{Choice, ChoiceStream, Label};
+use crate::choices::{Choice, ChoiceStream, DrawPoint, Label};
 use crate::scenario::recorded_run::RecordedRun;
+
+/// The labels that determine the number of brokers and partitions, and the broker's timeouts.
+const CLUSTER_LABELS: [Label; 3] = [Label::Bucket, Label::Brokers, Label::Size];
+
+/// The number of non-default choices in a stream above which they are not changed one by one.
+const MAX_SINGLE_CHOICES: usize = 32;
 
 impl Shrinker<'_> {
     fn streams(&self, wanted: impl Fn(Label) -> bool) -> Vec<ChoiceStream> {
-        self.best
-            .choices
-            .lanes()
-            .map(|(stream, _)| stream)
-            .filter(|stream| wanted(stream.0))
-            .collect()
+        let streams = self.best.choices.lanes().map(|(stream, _)| stream);
+        streams.filter(|stream| wanted(stream.0)).collect()
     }
 
-    fn non_default_indexes(&self, stream: ChoiceStream) -> Vec<usize> {
+    pub(super) fn non_default_indexes(&self, stream: ChoiceStream) -> Vec<usize> {
         let choices = self.best.choices.lane(stream).iter().enumerate();
         choices.filter(|(_, choice)| choice.picked > 0).map(|(at, _)| at).collect()
     }
 
-    fn with_stream(
-        &self,
-        stream: ChoiceStream,
-        change: impl FnOnce(&mut Vec<Choice>),
-    ) -> RecordedRun {
+    /// Returns the best run with the choices at `indexes` of a stream set to `picked`.
+    fn with_picks(&self, stream: ChoiceStream, indexes: &[usize], picked: u32) -> RecordedRun {
         let mut candidate = self.best.clone();
         let mut choices = candidate.choices.lane(stream).to_vec();
-        change(&mut choices);
+        indexes.iter().for_each(|&at| choices[at].picked = picked);
         candidate.choices.set_lane(stream, choices);
         candidate
     }
 
-    /// Tries to disable each kind of fault.
-    pub(super) fn drop_fault_kinds(&mut self) {
-        let stream = (Label::FaultOn, 0);
-        for at in self.non_default_indexes(stream) {
-            let candidate = self.with_stream(stream, |choices| {
-                if let Some(choice) = choices.get_mut(at) {
-                    choice.picked = 0;
-                }
+    /// Returns the best run with the default for every choice that `is_reset` accepts.
+    fn with_defaults(&self, is_reset: impl Fn(Label, &DrawPoint) -> bool) -> RecordedRun {
+        let mut candidate = self.best.clone();
+        for (stream, choices) in self.best.choices.lanes() {
+            let drawn = choices.iter().zip(self.points.of(stream));
+            let reset = drawn.map(|(&choice, point)| {
+                if is_reset(stream.0, point) { Choice { picked: 0, ..choice } } else { choice }
             });
-            self.attempt(candidate);
+            candidate.choices.set_lane(stream, reset.collect());
+        }
+        candidate
+    }
+
+    /// Tries to leave out the conformance checks and the backups, which make every attempt slower.
+    pub(super) fn drop_extra_checks(&mut self) {
+        for label in [Label::Exam, Label::Backup] {
+            self.attempt_with_retries(self.with_defaults(|it, _| it == label));
         }
     }
 
-    /// Tries to remove ranges of faults, down to single faults.
-    pub(super) fn reset_faults(&mut self) {
-        for stream in self.streams(Label::is_fault) {
-            self.reset_stream(stream, 1);
+    /// Searches for the earliest event after which no fault or delay is needed. The run is
+    /// unchanged up to that event, so this succeeds however sensitive the failure is to timing.
+    pub(super) fn reset_after_cause(&mut self) {
+        let (mut low, mut high) = (0, self.points.last_event());
+        let precision = (high / 64).max(1);
+        while high - low > precision {
+            let middle = low + (high - low) / 2;
+            // Conformance checks run last, and may be what fails.
+            let candidate =
+                self.with_defaults(|label, point| point.event > middle && label != Label::Exam);
+            if candidate == self.best || self.attempt(candidate) {
+                high = middle;
+            } else {
+                low = middle;
+            }
         }
     }
 
-    /// Tries to reset all other choices to their default: a whole stream first, then ranges, down
-    /// to single choices if the stream has few.
+    /// Tries to reset latencies, think times and other choices that are drawn during the run: all
+    /// at once, then label by label.
+    pub(super) fn reset_timing(&mut self) {
+        let is_timing = |label: Label| !label.is_trigger() && !label.is_fault_parameter();
+        self.attempt_with_retries(self.with_defaults(|it, point| is_timing(it) && point.event > 0));
+        let labels: BTreeSet<Label> = self.streams(is_timing).iter().map(|it| it.0).collect();
+        for label in labels {
+            self.attempt_with_retries(self.with_defaults(|it, at| it == label && at.event > 0));
+        }
+    }
+
+    /// Tries fewer brokers, partitions and groups, and the default timeouts.
+    pub(super) fn shrink_cluster(&mut self) {
+        for stream in CLUSTER_LABELS.map(|label| (label, 0)) {
+            for at in self.non_default_indexes(stream).into_iter().rev() {
+                // An accepted candidate may have drawn fewer choices.
+                let Some(&Choice { picked, .. }) = self.best.choices.lane(stream).get(at) else {
+                    continue;
+                };
+                if picked > 0
+                    && !self.attempt_with_retries(self.with_picks(stream, &[at], 0))
+                    && picked == 2
+                {
+                    self.attempt_with_retries(self.with_picks(stream, &[at], 1));
+                }
+            }
+        }
+    }
+
+    /// Tries to reset the remaining choices: a whole stream first, then ranges of it.
     pub(super) fn reset_streams(&mut self) {
-        for stream in self.streams(|label| !label.is_fault()) {
-            let least = if self.non_default_indexes(stream).len() > 64 { 16 } else { 1 };
-            self.reset_stream(stream, least);
+        for stream in self.streams(|label| !label.is_trigger()) {
+            let count = self.non_default_indexes(stream).len();
+            let least = if count > MAX_SINGLE_CHOICES { count / 4 } else { 1 };
+            self.remove_ranges(
+                least,
+                |this| this.non_default_indexes(stream),
+                |this, indexes| this.attempt(this.with_picks(stream, indexes, 0)),
+            );
         }
     }
 
-    fn reset_stream(&mut self, stream: ChoiceStream, least: usize) {
-        let non_default = self.non_default_indexes(stream);
-        self.spans(non_default.len(), |this, from, to| {
-            if to - from < least {
-                return;
-            }
-            let candidate = this.with_stream(stream, |choices| {
-                for &at in &non_default[from..to] {
-                    if let Some(choice) = choices.get_mut(at) {
-                        choice.picked = 0;
-                    }
-                }
-            });
-            this.attempt(candidate);
-        });
-    }
-
-    /// Deletes default choices that precede a fault, so that it fires earlier in the run.
-    pub(super) fn fire_earlier(&mut self) {
-        for stream in self.streams(Label::is_fault) {
-            let mut size = self.best.choices.lane(stream).len();
-            while size > 0 && !(self.time_is_up)() {
-                let mut from = 0;
-                while from < self.best.choices.lane(stream).len() {
-                    let span = self.best.choices.lane(stream).iter().skip(from).take(size);
-                    let defaults = span.take_while(|choice| choice.picked == 0).count();
-                    if defaults == size {
-                        let candidate = self.with_stream(stream, |choices| {
-                            choices.drain(from..from + size);
-                        });
-                        if self.attempt(candidate) {
-                            continue;
-                        }
-                    }
-                    from += size.max(1);
-                }
-                size /= 2;
-            }
-        }
-    }
-
-    /// Lowers the values of choices by binary search.
+    /// Tries to halve durations, such as that of an outage, for as long as the run gets shorter.
     pub(super) fn lower_numbers(&mut self) {
-        for stream in self.streams(|label| !label.is_fault()) {
-            let non_default = self.non_default_indexes(stream);
-            if non_default.len() > 48 {
-                continue;
-            }
-            for at in non_default {
-                let mut low = 0;
-                while !(self.time_is_up)() {
-                    let Some(&choice) = self.best.choices.lane(stream).get(at) else { break };
-                    let middle = low + choice.picked.saturating_sub(low) / 2;
-                    if choice.picked <= low + 1 || middle == choice.picked {
-                        break;
-                    }
-                    let lower = self.with_stream(stream, |choices| choices[at].picked = middle);
-                    if !self.attempt_lower(lower) {
-                        low = middle;
-                    }
-                }
+        for stream in self.streams(Label::is_fault_parameter) {
+            for at in self.non_default_indexes(stream).into_iter().take(MAX_SINGLE_CHOICES) {
+                while let Some(&Choice { picked: picked @ 2.., .. }) =
+                    self.best.choices.lane(stream).get(at)
+                    && self.attempt(self.with_picks(stream, &[at], picked / 2))
+                {}
             }
         }
-    }
-
-    /// Tries a candidate with a lower value. The cost ignores values, so an equal cost is accepted.
-    fn attempt_lower(&mut self, candidate: RecordedRun) -> bool {
-        let cost = self.cost;
-        self.cost.2 += 1;
-        let taken = self.attempt(candidate);
-        if !taken {
-            self.cost = cost;
-        }
-        taken
-    }
-
-    /// Returns the candidate with each fault moved to a random position. Earlier positions are more
-    /// likely, because a smaller run has fewer of them.
-    pub(super) fn with_faults_moved(&mut self, candidate: &RecordedRun) -> RecordedRun {
-        let mut moved = candidate.clone();
-        let streams: Vec<(ChoiceStream, Vec<Choice>)> = candidate
-            .choices
-            .lanes()
-            .filter(|((label, _), choices)| {
-                label.is_fault() && choices.iter().any(|choice| choice.picked > 0)
-            })
-            .map(|(stream, choices)| (stream, choices.clone()))
-            .collect();
-        for (stream, choices) in streams {
-            let fired = choices.iter().filter(|choice| choice.picked > 0).count();
-            let most = 1 + self.below(choices.len());
-            let mut at_new = vec![Choice { n: 2, picked: 0 }; most.max(fired)];
-            for _ in 0..fired {
-                let at = self.below(most);
-                at_new[at].picked = 1;
-            }
-            moved.choices.set_lane(stream, at_new);
-        }
-        moved
     }
 }

@@ -1,13 +1,18 @@
-//! Minimizes a recorded run while it still fails the same oracle or, for a passing run, still hits
-//! the required marks.
+//! Minimizes a recorded run while it still has the same kind of failure ([`RunFailure::kind`]) or,
+//! for a passing run, still hits the required marks.
 //!
-//! Coarse passes come first: they remove whole clients, kinds of faults and transactions, then
-//! single operations and faults. Later passes reset choices to their default, delete default
-//! choices before a fault so that it fires earlier, and lower values. A removal makes later inputs
-//! arrive earlier, so an unsuccessful one is retried with the remaining faults at other positions.
-//! The passes repeat until none makes progress or the time limit is reached.
+//! A change to the early part of a run shifts everything after it, which often makes the failure
+//! disappear. The order of the passes follows from that:
+//!
+//! 1. Remove the faults and operations after the cause of the failure. This shifts nothing.
+//! 2. Remove kinds of faults, clients, delays, brokers, transactions, single faults and single
+//!    operations. If the failure disappears, retry with the remaining faults at their original time
+//!    and in the same situation ([`TimedFault`]), and then at earlier times.
+//! 3. When that makes no more progress, reset the remaining choices, and start again with more
+//!    retries. Retries come last because they are cheap once the run is short.
 
 mod choices;
+mod faults;
 mod plan;
 #[deprecated]
 #[doc(hidden)]
@@ -17,13 +22,16 @@ mod tests;
 
 use std::time::Duration;
 
+use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
-use rand::{RngExt, SeedableRng};
 use verdict_core::marks::Mark;
 
-use crate::explore::{RunFailure, RunResult};
+use crate::choices::{ChoiceSource, DrawPoints, TimedFault};
+use crate::env::scripted_faults::ScriptedFaults;
+use crate::explore::{RunFailure, RunResult, run_world};
 use crate::scenario::recorded_run::RecordedRun;
 use crate::trace::Trace;
+use crate::world::{Plan, World, WorldOverrides};
 
 /// The result of shrinking.
 #[derive(Clone, Debug)]
@@ -36,16 +44,38 @@ pub struct ShrinkResult {
     pub finished: bool,
 }
 
-/// The size of a run, compared in order: steps, non-default choices, total choices.
-type RunCost = (usize, usize, usize);
+/// The number of retries per removal in each stage of the search.
+const RETRIES: [u32; 3] = [1, 4, 16];
+
+/// The size of a run. The fields are compared in order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct RunCost {
+    steps: usize,
+    /// The brokers' inputs, which determine the length of the trace, plus the non-default choices.
+    length: u64,
+}
+
+impl RunCost {
+    fn of(run: &RecordedRun, inputs: u64) -> Self {
+        Self { steps: run.steps(), length: inputs + run.choices.non_default_count() as u64 }
+    }
+
+    /// Returns whether the gain over `before` justifies repeating the passes.
+    const fn is_well_below(self, before: Self) -> bool {
+        self.steps < before.steps || self.length * 10 < before.length * 9
+    }
+}
 
 pub(crate) struct Shrinker<'c> {
     best: RecordedRun,
+    /// The points at which the choices of `best` were drawn.
+    points: DrawPoints,
     cost: RunCost,
     /// Returns whether a run still reproduces the original result.
     reproduces: &'c dyn Fn(&RunResult) -> bool,
     tries: u64,
-    random: Xoshiro256PlusPlus,
+    /// The number of times that a removal is retried with the faults at other points.
+    retries: u32,
     time_is_up: &'c dyn Fn() -> bool,
 }
 
@@ -93,9 +123,9 @@ pub(crate) fn shrink_until(
     time_is_up: &dyn Fn() -> bool,
 ) -> Option<ShrinkResult> {
     let first = run.run(Trace::quiet());
-    let found_by = first.failure.as_ref().map(RunFailure::found_by)?;
+    let kind = first.failure.as_ref().map(RunFailure::kind)?;
     let reproduces =
-        |run: &RunResult| run.failure.as_ref().is_some_and(|found| found.found_by() == found_by);
+        |run: &RunResult| run.failure.as_ref().is_some_and(|found| found.kind() == kind);
     Some(shrink_while(run, first, &reproduces, time_is_up))
 }
 
@@ -105,86 +135,123 @@ fn shrink_while(
     reproduces: &dyn Fn(&RunResult) -> bool,
     time_is_up: &dyn Fn() -> bool,
 ) -> ShrinkResult {
-    let mut best = run.clone();
-    if let Some(recording) = first.recording {
-        best.choices = recording.trimmed();
+    let recording = first.recording.unwrap_or_else(|| run.choices.clone());
+    let best = RecordedRun { choices: recording.trimmed(), cuts: run.cuts.clone() };
+    let (points, cost) = (recording.points, RunCost::of(&best, first.inputs));
+    let mut shrinker =
+        Shrinker { best, points, cost, reproduces, tries: 1, retries: 0, time_is_up };
+    for retries in RETRIES {
+        shrinker.retries = retries;
+        while shrinker.gains_from(Shrinker::remove_steps) || shrinker.gains_from(Shrinker::simplify)
+        {
+        }
     }
-    let cost = cost(&best);
-    let random = Xoshiro256PlusPlus::seed_from_u64(1);
-    let mut shrinker = Shrinker { best, cost, reproduces, tries: 1, random, time_is_up };
-    let mut finished = false;
-    while !time_is_up() && !finished {
-        let before = shrinker.cost;
-        shrinker.drop_clients();
-        shrinker.drop_fault_kinds();
-        shrinker.drop_transactions();
-        shrinker.drop_steps();
-        shrinker.reset_faults();
-        shrinker.reset_streams();
-        shrinker.fire_earlier();
-        shrinker.lower_numbers();
-        finished = shrinker.cost == before;
-    }
-    let finished = finished && !time_is_up();
-    ShrinkResult { run: shrinker.best, tries: shrinker.tries, finished }
-}
-
-fn cost(run: &RecordedRun) -> RunCost {
-    let length = run.choices.lanes().map(|(_, choices)| choices.len()).sum();
-    (run.steps(), run.choices.non_default_count(), length)
+    ShrinkResult { run: shrinker.best, tries: shrinker.tries, finished: !time_is_up() }
 }
 
 impl Shrinker<'_> {
-    /// Accepts a candidate if it is smaller and reproduces the original result.
-    fn attempt(&mut self, candidate: RecordedRun) -> bool {
-        if (self.time_is_up)() || candidate == self.best {
-            return false;
+    fn gains_from(&mut self, passes: fn(&mut Self)) -> bool {
+        let before = self.cost;
+        if !(self.time_is_up)() {
+            passes(self);
         }
-        self.tries += 1;
-        let run = candidate.run(Trace::quiet());
-        if !(self.reproduces)(&run) {
-            return false;
-        }
-        // The new choice log omits the choices that the run did not draw.
-        let choices = run.recording.map_or(candidate.choices, |recording| recording.trimmed());
-        let normal = RecordedRun { choices, cuts: candidate.cuts };
-        let cost = cost(&normal);
-        if cost >= self.cost {
-            return false;
-        }
-        (self.best, self.cost) = (normal, cost);
-        true
+        self.cost.is_well_below(before)
     }
 
-    /// Like [`Self::attempt`], but retries up to `times` times with the faults at other positions.
-    fn attempt_moved(&mut self, candidate: RecordedRun, times: u32) -> bool {
+    fn remove_steps(&mut self) {
+        self.drop_extra_checks();
+        self.reset_after_cause();
+        self.drop_last_operations();
+        self.drop_fault_kinds();
+        self.drop_clients();
+        self.reset_timing();
+        self.shrink_cluster();
+        self.fire_earlier();
+        self.drop_operations(true);
+        self.drop_faults();
+        self.drop_operations(false);
+    }
+
+    fn simplify(&mut self) {
+        self.reset_streams();
+        self.lower_numbers();
+    }
+
+    /// Accepts a candidate if it is smaller and reproduces the original result.
+    fn attempt(&mut self, candidate: RecordedRun) -> bool {
+        self.attempt_timed(candidate, None)
+    }
+
+    /// Like [`Self::attempt`], but retries with the faults at their original times, then earlier.
+    fn attempt_with_retries(&mut self, candidate: RecordedRun) -> bool {
+        if candidate.cuts == self.best.cuts && candidate.choices.trimmed() == self.best.choices {
+            return false;
+        }
         if self.attempt(candidate.clone()) {
             return true;
         }
-        if candidate.choices.faults() == 0 {
-            return false;
-        }
-        (0..times).any(|_| {
-            let moved = self.with_faults_moved(&candidate);
-            self.attempt(moved)
+        (0..self.retries).any(|retry| {
+            let faults = self.timed_faults(&candidate, retry > 0);
+            !faults.is_empty() && self.attempt_timed(candidate.clone(), Some(faults))
         })
     }
 
-    /// Returns a random number below `n`. It affects only the search, not the runs.
-    fn below(&mut self, n: usize) -> usize {
-        self.random.random_range(0..n.max(1))
+    /// Like [`Self::attempt`]. If `faults` is set, they replace the faults of the candidate.
+    fn attempt_timed(&mut self, candidate: RecordedRun, faults: Option<Vec<TimedFault>>) -> bool {
+        if (faults.is_none() && candidate == self.best) || (self.time_is_up)() {
+            return false;
+        }
+        let RecordedRun { choices, cuts } = plan::without_invalid_operations(candidate);
+        self.tries += 1;
+        let run = run_world(|| {
+            let mut source = ChoiceSource::recorded(&choices);
+            if let Some(faults) = faults {
+                source = source.with_timed_faults(faults);
+            }
+            source.record();
+            let plan = Plan::draw(&mut source, WorldOverrides::default()).without(&cuts);
+            World::new(plan, source, Trace::quiet(), ScriptedFaults::default())
+        });
+        if !(self.reproduces)(&run) {
+            return false;
+        }
+        // The new log has the faults where they fired, so it replays without their times.
+        let Some(recording) = run.recording else { return false };
+        let smaller = RecordedRun { choices: recording.trimmed(), cuts };
+        let cost = RunCost::of(&smaller, run.inputs);
+        if cost >= self.cost {
+            return false;
+        }
+        (self.best, self.points, self.cost) = (smaller, recording.points, cost);
+        true
     }
 
-    /// Calls `smaller` with ranges of `0..count`: first the whole range, then halves, and so on.
-    fn spans(&mut self, count: usize, mut smaller: impl FnMut(&mut Self, usize, usize)) {
-        let mut size = count;
-        while size > 0 && !(self.time_is_up)() {
-            let mut from = 0;
-            while from < count {
-                smaller(self, from, (from + size).min(count));
-                from += size;
+    /// Returns a generator that differs for each attempt. It affects only the search, not the runs.
+    fn random(&self) -> Xoshiro256PlusPlus {
+        Xoshiro256PlusPlus::seed_from_u64(self.tries)
+    }
+
+    /// Tries to remove all items, then halves, and so on down to ranges of `least` items. Later
+    /// ranges come first, because their removal shifts less. The items are listed again after each
+    /// removal.
+    fn remove_ranges<T>(
+        &mut self,
+        least: usize,
+        list: impl Fn(&Self) -> Vec<T>,
+        remove: impl Fn(&mut Self, &[T]) -> bool,
+    ) {
+        let mut items = list(self);
+        let mut size = items.len();
+        while size >= least.max(1) && !(self.time_is_up)() {
+            let mut end = items.len();
+            while end > 0 {
+                let start = end.saturating_sub(size);
+                if remove(self, &items[start..end]) {
+                    items = list(self);
+                }
+                end = start.min(items.len());
             }
-            size /= 2;
+            size = if size == 1 { 0 } else { size.div_ceil(2).min(items.len()) };
         }
     }
 }

@@ -9,67 +9,75 @@ use crate::history::ClientId;
 use crate::scenario::recorded_run::RecordedRun;
 use crate::world::PlanRemovals;
 
-/// The number of times a removal is retried with the faults at other positions.
-const MOVES: u32 = 12;
-
 impl Shrinker<'_> {
     pub(super) fn drop_clients(&mut self) {
         let clients =
             plan_of(&self.best.choices, &PlanRemovals::default()).clients.len() as ClientId;
         for client in (1..=clients).rev() {
-            if !self.best.cuts.clients.contains(&client) {
-                let mut candidate = self.best.clone();
-                candidate.cuts.clients.insert(client);
-                self.attempt_moved(candidate, MOVES);
+            let mut candidate = self.best.clone();
+            candidate.cuts.clients.insert(client);
+            self.attempt_with_retries(candidate);
+        }
+    }
+
+    /// Searches for the first transaction from which on each producer's operations are not needed.
+    pub(super) fn drop_last_operations(&mut self) {
+        for client in self.producers() {
+            let units = self.units(client, true);
+            let (mut low, mut high) = (0, units.len());
+            while low < high {
+                let middle = low + (high - low) / 2;
+                if self.attempt(self.without_units(client, &units[middle..])) {
+                    high = middle;
+                } else {
+                    low = middle + 1;
+                }
             }
         }
     }
 
-    /// Tries to remove ranges of whole transactions and of operations outside transactions.
-    pub(super) fn drop_transactions(&mut self) {
-        for (client, units) in self.units(true) {
-            self.spans(units.len(), |this, from, to| {
-                this.try_remove(client, units[from..to].iter().flatten());
-            });
+    /// Tries to remove ranges of transactions if `whole` is set, or else of single operations.
+    pub(super) fn drop_operations(&mut self, whole: bool) {
+        for client in self.producers() {
+            self.remove_ranges(
+                1,
+                |this| this.units(client, whole),
+                |this, units| this.attempt_with_retries(this.without_units(client, units)),
+            );
         }
     }
 
-    /// Tries to remove ranges of single operations, including those within transactions.
-    pub(super) fn drop_steps(&mut self) {
-        for (client, units) in self.units(false) {
-            self.spans(units.len(), |this, from, to| {
-                this.try_remove(client, units[from..to].iter().flatten());
-            });
-        }
+    fn producers(&self) -> Vec<ClientId> {
+        plan_of(&self.best.choices, &self.best.cuts).steps().map(|(client, _)| client).collect()
     }
 
-    fn try_remove<'p>(&mut self, client: ClientId, indexes: impl Iterator<Item = &'p u32>) {
-        let mut candidate: RecordedRun = self.best.clone();
-        let removed = candidate.cuts.steps.entry(client).or_default();
-        let before = removed.len();
-        removed.extend(indexes);
-        if removed.len() == before {
-            return;
-        }
-        self.attempt_moved(candidate, MOVES);
+    fn without_units(&self, client: ClientId, units: &[Vec<u32>]) -> RecordedRun {
+        let mut candidate = self.best.clone();
+        candidate.cuts.steps.entry(client).or_default().extend(units.iter().flatten());
+        candidate
     }
 
-    /// Groups each producer's remaining operations into removable units. If `whole` is set, a
+    /// Groups a producer's remaining operations into removable units. If `whole` is set, a
     /// transaction is one unit; otherwise each operation within it is. The begin and the end of a
-    /// transaction are only removed together, because no client has one without the other.
-    fn units(&self, whole: bool) -> Vec<(ClientId, Vec<Vec<u32>>)> {
-        let gone =
-            PlanRemovals { clients: self.best.cuts.clients.clone(), ..PlanRemovals::default() };
-        let plan = plan_of(&self.best.choices, &gone);
-        let cut = |client: ClientId| self.best.cuts.steps.get(&client);
-        plan.steps()
-            .map(|(client, ops)| {
-                let none = BTreeSet::new();
-                let cut = cut(client).unwrap_or(&none);
-                (client, units_of(&ops, cut, whole))
-            })
-            .collect()
+    /// transaction are only removed together.
+    fn units(&self, client: ClientId, whole: bool) -> Vec<Vec<u32>> {
+        let plan = plan_of(&self.best.choices, &PlanRemovals::default());
+        let ops = plan.steps().find(|(of, _)| *of == client).map(|(_, ops)| ops);
+        let none = BTreeSet::new();
+        let cut = self.best.cuts.steps.get(&client).unwrap_or(&none);
+        units_of(&ops.unwrap_or_default(), cut, whole)
     }
+}
+
+/// Also removes the operations that a producer can no longer execute. Removals are indexes into the
+/// generated operations, so after a change to the choices they may remove a `begin` alone.
+pub(super) fn without_invalid_operations(mut run: RecordedRun) -> RecordedRun {
+    while let Some((client, invalid)) = plan_of(&run.choices, &run.cuts).invalid_op() {
+        let removed = run.cuts.steps.entry(client).or_default();
+        let generated = (0..).filter(|index| !removed.contains(index)).nth(invalid.index);
+        removed.extend(generated);
+    }
+    run
 }
 
 pub(super) fn units_of(ops: &[&ClientOp], cut: &BTreeSet<u32>, whole: bool) -> Vec<Vec<u32>> {
@@ -91,5 +99,6 @@ pub(super) fn units_of(ops: &[&ClientOp], cut: &BTreeSet<u32>, whole: bool) -> V
             },
         }
     }
+    units.extend(open.filter(|_| whole));
     units
 }

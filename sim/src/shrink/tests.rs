@@ -3,10 +3,11 @@
 use std::cell::Cell;
 use std::collections::BTreeSet;
 
-use super::plan::units_of;
+use super::plan::{units_of, without_invalid_operations};
 use super::*;
 use crate::canary::failing_run;
 use crate::clients::{ClientOp, parse_op};
+use crate::explore::plan_of;
 
 fn ops(texts: &[&str]) -> Vec<ClientOp> {
     texts.iter().map(|text| parse_op(text).expect("the operation should parse")).collect()
@@ -23,9 +24,9 @@ fn begin_and_end_of_transaction_are_removed_together() {
 }
 
 #[test]
-fn shrunk_run_is_smaller_and_fails_same_oracle() {
+fn shrunk_run_is_smaller_and_has_the_same_kind_of_failure() {
     let (recorded, run) = failing_run();
-    let by = run.failure.as_ref().map(RunFailure::found_by);
+    let kind = run.failure.as_ref().map(RunFailure::kind);
     let tries = Cell::new(0);
     let enough = || {
         tries.set(tries.get() + 1);
@@ -34,7 +35,7 @@ fn shrunk_run_is_smaller_and_fails_same_oracle() {
     let shrunk = shrink_until(&recorded, &enough).expect("the canary run should fail");
     assert!(shrunk.run.steps() * 2 < recorded.steps(), "{} steps are left", shrunk.run.steps());
     let again = shrunk.run.run(Trace::quiet());
-    assert_eq!(again.failure.as_ref().map(RunFailure::found_by), by);
+    assert_eq!(again.failure.as_ref().map(RunFailure::kind), kind);
 }
 
 #[test]
@@ -65,4 +66,17 @@ fn passing_run_is_shrunk_to_its_required_marks() {
         .find(|mark| !is_hit(mark))
         .expect("the run should miss at least one mark");
     assert!(shrink_to_marks_until(&recorded, &[missed], &|| true).is_none());
+}
+
+#[test]
+fn operations_of_a_transaction_without_its_begin_are_removed() {
+    let (mut run, _) = RecordedRun::of_seed(0);
+    let plan = plan_of(&run.choices, &run.cuts);
+    let mut producers = plan.steps().filter(|(_, ops)| ops.first() == Some(&&ClientOp::Begin));
+    let (client, ops) = producers.next().expect("seed 0 should have a transactional producer");
+    let first_transaction = units_of(&ops, &BTreeSet::new(), true).swap_remove(0);
+    run.cuts.steps.insert(client, BTreeSet::from([0]));
+    let run = without_invalid_operations(run);
+    assert_eq!(plan_of(&run.choices, &run.cuts).invalid_op(), None);
+    assert!(first_transaction.last().is_some_and(|end| run.cuts.steps[&client].contains(end)));
 }

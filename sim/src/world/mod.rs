@@ -236,6 +236,9 @@ impl World {
             return false;
         }
         self.env.now_us = self.env.now_us.max(at_us);
+        if self.env.choices.recording().is_some() {
+            self.env.choices.enter_event(self.env.now_us, event.situation());
+        }
         self.dispatch(event);
         self.spread_power_loss();
         self.advance();
@@ -446,8 +449,7 @@ impl World {
                 }
             }
             RunPhase::Create if now_us > self.work_us + SLACK_US => {
-                let reason = self.clients[0].waits_for();
-                self.report_stuck(&format!("failed to create the topic: {reason}"));
+                self.report_stuck("failed to create the topic");
             }
             // Every crash adds to what the next start must read from the bucket, so brokers might
             // never become ready. Stop injecting faults.
@@ -470,8 +472,10 @@ impl World {
             RunPhase::WindDown | RunPhase::Prove | RunPhase::Audit | RunPhase::Follow => {
                 let timeout_us = u64::try_from(self.timeout_ms).unwrap_or(0) * 1_000;
                 if now_us > self.phase_began_us + timeout_us + SWEEP_MS * 1_000 + SLACK_US {
-                    let reason = self.stuck_reason();
-                    self.report_stuck(&reason);
+                    let seconds = (now_us - self.phase_began_us) / 1_000_000;
+                    self.report_stuck(&format!(
+                        "the clients did not finish within {seconds} s although faults had stopped"
+                    ));
                 }
             }
             RunPhase::Create | RunPhase::Work | RunPhase::Conformance | RunPhase::Over => {}
@@ -493,13 +497,16 @@ impl World {
     }
 
     fn producers_done(&self) -> bool {
-        let healed = self.phase > RunPhase::Work;
-        let produces = |client: &Client| match client {
+        self.clients.iter().all(|client| !self.holds_up_wind_down(client) || client.is_done())
+    }
+
+    /// Returns whether the liveness check has to wait until this client is done.
+    fn holds_up_wind_down(&self, client: &Client) -> bool {
+        match client {
             Client::Producer(_) | Client::TwoPhase(_) => true,
-            Client::Admin(admin) => healed && admin.changes_txn_version(),
+            Client::Admin(admin) => self.phase > RunPhase::Work && admin.changes_txn_version(),
             _ => false,
-        };
-        self.clients.iter().all(|client| !produces(client) || client.is_done())
+        }
     }
 
     fn wind_down(&mut self) {
@@ -557,7 +564,8 @@ impl World {
         }
     }
 
-    fn stuck_reason(&self) -> String {
+    /// Describes the clients that the current phase waits for, and the state of each broker.
+    fn describe_waiting(&self) -> String {
         let node = self.brokers.iter().map(|broker| {
             let state = match (&broker.node, &broker.fatal_error, broker.ready) {
                 (None, ..) => "down".to_owned(),
@@ -568,17 +576,26 @@ impl World {
             format!("b{} is {state}", broker.index)
         });
         let waiting = self.clients.iter().enumerate().filter(|(at, client)| {
-            !client.is_done() && (*at == 0) == (self.phase == RunPhase::Audit)
+            let is_awaited = match self.phase {
+                RunPhase::Create | RunPhase::Audit => *at == 0,
+                RunPhase::Prove => *at == self.proving,
+                RunPhase::WindDown => self.holds_up_wind_down(client),
+                _ => *at > 0,
+            };
+            is_awaited && !client.is_done()
         });
-        let waiting = waiting.map(|(at, client)| format!("c{at}: {}", client.waits_for()));
-        let all: Vec<String> = node.chain(waiting).collect();
-        format!("phase {:?} did not complete after faults stopped; {}", self.phase, all.join("; "))
+        let waiting = waiting.map(|(at, client)| {
+            format!("c{at} ({}) {}", client.role().description, client.waits_for())
+        });
+        let all: Vec<String> = waiting.chain(node).collect();
+        format!("in phase {:?}, {}", self.phase, all.join("; "))
     }
 
     fn report_stuck(&mut self, reason: &str) {
         let client: ClientId = 0;
         self.is_stuck = true;
-        self.env.note(client, Event::Stuck { reason: reason.to_owned() });
+        let reason = format!("{reason}; {}", self.describe_waiting());
+        self.env.note(client, Event::Stuck { reason });
         self.enter(RunPhase::Over);
     }
 }

@@ -192,22 +192,24 @@ impl Member {
     }
 
     pub(super) fn waits_for(&self) -> String {
+        let requests = [self.coordinator.waits_for(), self.work.waits_for()];
+        let requests: String = requests.iter().flatten().flat_map(|text| [text, ", "]).collect();
+        let stage = match self.stage {
+            JoinStage::Unjoined => "has not joined",
+            JoinStage::Joined => "has no assignment yet in",
+            JoinStage::Member => "is a member of",
+        };
         format!(
-            "member of g{} ({:?}, {:?}, generation {}, partitions {:?} of {}, positions \
-                 {:?}, drained {:?}, liveness check started: {}) is waiting for {:?}, {:?}; the \
-                 last error code was {}",
+            "{requests}{stage} group g{} ({:?} protocol, generation {}), owns partitions {:?} of \
+             {}, is at offsets {:?}, has read {:?} to the end, and {}",
             self.plan.group,
             self.protocol,
-            self.stage,
             self.membership.generation,
             self.parts,
             self.plan.inputs,
             self.positions,
             self.drained,
-            self.checking_liveness,
-            self.coordinator.calls().next().map(|call| &call.kind),
-            self.work.calls().next().map(|call| &call.kind),
-            self.last_code
+            super::error_codes::last_response(self.last_code)
         )
     }
 

@@ -19,7 +19,7 @@ use super::connections::ClientCall;
 use super::connections::ClientSession;
 use super::error_codes::{
     DUPLICATE_SEQUENCE_NUMBER, ErrorReaction, NONE, OUT_OF_ORDER_SEQUENCE_NUMBER, ProducerApi,
-    is_outcome_unknown, react,
+    is_outcome_unknown, last_response, react,
 };
 use super::producer_ops::ClientOp;
 use crate::choices::{Choices, Label};
@@ -161,6 +161,8 @@ pub struct Producer {
     last_txn: Option<(TxnNumber, bool)>,
     asleep_until_us: u64,
     slept: bool,
+    /// The time that the producer may still sleep, once fault injection has ended.
+    sleep_budget_us: Option<u64>,
     restarts: u32,
     done: bool,
     liveness: LivenessCheck,
@@ -179,6 +181,10 @@ enum LivenessCheck {
 
 /// The maximum number of restarts of a producer.
 const MAX_RESTARTS: u32 = 6;
+
+/// The total time that a producer sleeps after fault injection has ended. It is well below the time
+/// after which the run counts as stuck, and above the sleeps of a generated transaction.
+const WIND_DOWN_SLEEP_US: u64 = 20_000_000;
 
 impl Producer {
     /// Creates a producer that runs the given operations.
@@ -218,6 +224,7 @@ impl Producer {
             last_txn: None,
             asleep_until_us: 0,
             slept: false,
+            sleep_budget_us: None,
             restarts: 0,
             done: false,
             liveness: LivenessCheck::NotRequested,
@@ -297,7 +304,7 @@ impl Producer {
         self
     }
 
-    pub(super) const fn kind(&self) -> ProducerKind {
+    pub(crate) const fn kind(&self) -> ProducerKind {
         self.kind
     }
 
@@ -315,14 +322,11 @@ impl Producer {
     }
 
     pub(super) fn waits_for(&self) -> String {
-        let what = self.session.calls().next().map_or_else(
-            || format!("{:?}", self.ops.front()),
-            |call| format!("{:?} since {} us", call.kind, call.asked_us),
-        );
-        format!(
-            "{:?} producer is waiting for {what}; the last error code was {}",
-            self.kind, self.last_code
-        )
+        let state = self.session.waits_for().unwrap_or_else(|| match self.ops.front() {
+            Some(op) => format!("has not started the operation {op:?}"),
+            None => format!("gave up after {} restarts without completing a write", self.restarts),
+        });
+        format!("{state}, and {}", last_response(self.last_code))
     }
 
     /// Called when fault injection ends. The producer finishes its current transaction and starts
@@ -334,6 +338,7 @@ impl Producer {
         let keep = if self.open.is_some() || self.skip { cut } else { 0 };
         self.ops.truncate(keep);
         self.asleep_until_us = self.asleep_until_us.min(env.now_us);
+        self.sleep_budget_us = Some(WIND_DOWN_SLEEP_US);
         self.done = false;
         env.wake(self.client, env.now_us);
     }

@@ -5,6 +5,7 @@ use super::{LivenessCheck, MAX_RESTARTS, OpenTransaction, Producer, ProducerCall
 use crate::client_requests as ask;
 use crate::client_requests::ProducerIdAndEpoch;
 use crate::clients::SIDE_TOPIC;
+use crate::clients::op_sequences::MAX_BATCH_RECORDS;
 use crate::clients::producer_ops::ClientOp;
 use crate::clients::records::{BatchProducer, batch, validated};
 use crate::env::Env;
@@ -13,6 +14,11 @@ use crate::history::{Event, PartitionNumber};
 
 /// Longer than the producer ID expiration in worlds where producers expire during a run.
 const LONG_SLEEP_US: u64 = 16_000_000;
+
+/// Converts a delay to microseconds. It is limited to a century, so that times do not overflow.
+fn delay_us(ms: u64) -> u64 {
+    ms.min(100 * 365 * 86_400_000) * 1_000
+}
 
 /// The result of executing an operation.
 enum OpProgress {
@@ -76,6 +82,11 @@ impl Producer {
             LivenessCheck::Waiting if self.restarts > MAX_RESTARTS + 2 => false,
             LivenessCheck::Waiting => {
                 self.liveness = LivenessCheck::Running;
+                if self.open.is_some() {
+                    // The operations left a transaction open. A new instance aborts it, whereas
+                    // the commit below would include its records.
+                    self.ops.push_back(ClientOp::Init);
+                }
                 let send = ClientOp::Send { part: 0, count: 1 };
                 if self.kind == ProducerKind::Idempotent {
                     self.ops.extend([send, ClientOp::Flush]);
@@ -89,8 +100,8 @@ impl Producer {
 
     fn execute(&mut self, env: &mut Env, op: &ClientOp) -> OpProgress {
         match *op {
-            ClientOp::Sleep { ms } => return self.sleep(env, env.now_us + ms * 1_000),
-            ClientOp::Until { ms } => return self.sleep(env, ms * 1_000),
+            ClientOp::Sleep { ms } => return self.sleep(env, env.now_us + delay_us(ms)),
+            ClientOp::Until { ms } => return self.sleep(env, delay_us(ms)),
             ClientOp::Die => {
                 self.ops.pop_front();
                 self.crash(env);
@@ -117,6 +128,10 @@ impl Producer {
         }
         let failed = self.open.as_ref().is_some_and(|open| open.failed);
         match *op {
+            _ if !self.allows(op) => {
+                env.trace_line(self.client, || format!("skips {op:?}, which is invalid here"));
+                OpProgress::Next
+            }
             ClientOp::Begin => self.begin_transaction(env),
             ClientOp::Send { .. } | ClientOp::Offsets { .. } | ClientOp::Straggler { .. }
                 if failed =>
@@ -147,7 +162,24 @@ impl Producer {
         }
     }
 
-    fn sleep(&mut self, env: &mut Env, until_us: u64) -> OpProgress {
+    /// Returns `false` for an operation that a Kafka producer rejects without sending a request.
+    /// Executing it would make the history disagree with what the broker was asked to do.
+    fn allows(&self, op: &ClientOp) -> bool {
+        let is_transactional = self.kind != ProducerKind::Idempotent && self.id.is_some();
+        match op {
+            ClientOp::Begin | ClientOp::Contradict => is_transactional && self.open.is_none(),
+            ClientOp::Send { count, .. } => {
+                (1..=MAX_BATCH_RECORDS).contains(count) && is_transactional == self.open.is_some()
+            }
+            _ => true,
+        }
+    }
+
+    fn sleep(&mut self, env: &mut Env, mut until_us: u64) -> OpProgress {
+        if let (Some(left_us), false) = (&mut self.sleep_budget_us, self.slept) {
+            until_us = until_us.min(env.now_us + *left_us);
+            *left_us -= until_us.saturating_sub(env.now_us);
+        }
         if core::mem::take(&mut self.slept) || until_us <= env.now_us {
             if env.forgets_producers() && until_us > env.now_us + LONG_SLEEP_US {
                 // The producer has expired, so the logs accept any first sequence number again.
@@ -268,7 +300,7 @@ impl Producer {
         let version = self.kind.produce_version();
         let records = validated(batch(writer, env.wall_ms(), &[app]), version);
         let request = ask::produce(Some(id), part, records, self.produce_timeout_ms);
-        env.send_detached(self.client, version, request, us);
+        env.send_detached(self.client, version, request, us.min(delay_us(u64::MAX)));
         OpProgress::Next
     }
 
@@ -391,7 +423,7 @@ impl Producer {
         let coordinator_epoch = (coordinator_epoch - older).max(0);
         env.note(self.client, Event::MarkerAsked { part, pid });
         let request = ask::write_marker(identity, commit, coordinator_epoch, 2, part);
-        env.send_detached(self.client, 2, request, ms * 1_000);
+        env.send_detached(self.client, 2, request, delay_us(ms));
         OpProgress::Next
     }
 

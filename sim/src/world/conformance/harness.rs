@@ -334,7 +334,10 @@ impl<'w> BrokerHarness<'w> {
             return Ok(());
         }
         Err(CheckFailure(abbreviate(&format!(
-            "expected error code {expected}, got {response:?} for {request:?}"
+            "expected {} for {:?}, got {}; the response was {response:?} for {request:?}",
+            verdict_core::wire::code_name(expected),
+            request.api_key(),
+            verdict_core::wire::code_name(code_of(&response))
         ))))
     }
 }

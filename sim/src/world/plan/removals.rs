@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::clients::{Client, ClientOp};
+use crate::clients::{Client, ClientOp, InvalidOp, check_ops};
 use crate::history::ClientId;
 use crate::world::Plan;
 
@@ -100,6 +100,15 @@ impl Plan {
         (1..).zip(&self.clients).filter_map(|(client, at)| match at {
             Client::Producer(producer) => Some((client, producer.ops().collect())),
             _ => None,
+        })
+    }
+
+    /// Returns the first producer with an operation that it cannot execute, and that operation.
+    pub(crate) fn invalid_op(&self) -> Option<(ClientId, InvalidOp)> {
+        (1..).zip(&self.clients).find_map(|(client, at)| {
+            let Client::Producer(producer) = at else { return None };
+            let ops: Vec<ClientOp> = producer.ops().cloned().collect();
+            Some((client, check_ops(producer.kind(), &ops).err()?))
         })
     }
 

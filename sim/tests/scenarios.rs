@@ -38,6 +38,14 @@ fn every_scenario_has_its_expected_result() {
 }
 
 #[test]
+fn every_scenario_states_its_outcome() {
+    for path in files("scenarios") {
+        let text = std::fs::read_to_string(&path).expect("the scenario is readable");
+        assert!(text.contains("\n[[check]]\n"), "{} has no check", path.display());
+    }
+}
+
+#[test]
 fn every_saved_seed_has_its_expected_result() {
     replay_all("seeds");
 }

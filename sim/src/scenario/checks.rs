@@ -201,7 +201,7 @@ impl CheckParser<'_> {
     }
 
     fn add_states(&mut self, entry: &CheckEntry) -> ParseResult<()> {
-        let ids = self.clients.transactional_ids();
+        let ids = &self.clients.transactional_ids;
         for (id, state) in &entry.transactions {
             resolve("transactional ID", id, ids.iter().map(|id| (id.as_str(), ())))?;
             let state =

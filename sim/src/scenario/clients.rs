@@ -1,6 +1,6 @@
 //! Builds the clients of a scenario, and resolves the names of clients and operations.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::cluster::ClusterSettings;
 use super::format::{ClientEntry, Text};
@@ -69,6 +69,8 @@ pub(super) struct ScenarioClients {
     pub(super) ops: BTreeMap<String, NamedOp>,
     /// The producers' transactional IDs. The history numbers them from 1 in this order.
     producer_ids: Vec<String>,
+    /// The transactional IDs of all clients.
+    pub(super) transactional_ids: BTreeSet<String>,
 }
 
 impl ScenarioClients {
@@ -111,10 +113,6 @@ impl ScenarioClients {
         resolve("operation name", name, self.ops.iter().map(|(name, op)| (&**name, op)))
     }
 
-    pub(super) fn transactional_ids(&self) -> Vec<String> {
-        self.clients.iter().filter_map(Client::transactional_id).map(|(id, _)| id).collect()
-    }
-
     fn add(&mut self, entry: &ClientEntry, cluster: ClusterSettings) -> ParseResult<()> {
         let (kind, id) = (resolve("client kind", &entry.kind, KINDS)?, self.next_id());
         check_keys(entry, kind)?;
@@ -132,6 +130,8 @@ impl ScenarioClients {
                 members::member(id, before.count() as u32, entry, cluster)?
             }
         };
+        self.transactional_ids.extend(entry.id.as_ref().map(|id| id.get_ref().clone()));
+        self.transactional_ids.extend(client.transactional_id().map(|(id, _)| id));
         self.clients.push(client);
         Ok(())
     }

@@ -9,6 +9,7 @@
 //! * [`scenario`]: scripted runs that inject faults at named points.
 //! * [`explore`]: runs many seeds in parallel; [`nightly`]: does so for hours.
 //! * [`exhaust`]: tries every schedule of a small world.
+//! * [`play`]: drives a world by hand from a local web page.
 //! * [`crate::scenario::recorded_run`] and [`shrink`]: save a failing run to a file and minimize it.
 //! * [`stdout`]: writes to standard output and handles a closed pipe.
 //! * [`timeline`]: builds the timeline of a run; [`page`]: writes it as HTML using `verdict-page`.
@@ -32,6 +33,7 @@ pub mod explore;
 pub mod marks;
 pub mod nightly;
 pub mod page;
+pub mod play;
 pub mod report;
 pub mod save;
 pub mod scenario;

@@ -102,6 +102,11 @@ impl Trace {
         }
     }
 
+    /// Returns the timeline builder, if there is one.
+    pub(crate) fn timeline(&self) -> Option<&TimelineBuilder> {
+        self.timeline.as_deref()
+    }
+
     /// Takes the timeline, if one was built.
     pub fn take_story(&mut self) -> Option<Timeline> {
         self.timeline.take().map(|builder| builder.end())

@@ -82,3 +82,16 @@ fn violation_page_links_to_the_lost_record() {
     assert!(text.contains("\"by\":\"O1\"") && text.contains("a disk ignores syncs"));
     assert!(!text.contains("\"began\":null"), "every violation must link to a step");
 }
+
+#[test]
+fn timeline_shows_requests_to_the_bucket() {
+    let timeline = replayed("bucket-put-applied-after-seal.toml");
+    let bucket = timeline.lanes.iter().position(|lane| lane.name == "bucket");
+    let is_lost =
+        |step: &TimelineStep| step.trip.is_some_and(|trip| trip.fate == DeliveryStatus::Lost);
+    let lost = find_step(&timeline, |step| Some(step.lane) == bucket && is_lost(step));
+    let put = &timeline.steps[timeline.steps[lost].answer_to.expect("the response has a request")];
+    assert!(put.text.starts_with("PUT ") && put.text.contains("/journal/"), "{}", put.text);
+    let trip = put.trip.expect("the request is a message");
+    assert!(Some(trip.to) == bucket && matches!(trip.fate, DeliveryStatus::Late(_)), "{trip:?}");
+}

@@ -9,6 +9,10 @@ pub type LaneId = usize;
 /// An index into [`Timeline::steps`].
 pub type StepId = usize;
 
+/// The name that distinguishes the bucket's lane from those of the brokers. `story.js` matches it.
+/// [`LaneKind`] is exhaustive, so a new variant would break programs that match on it.
+const BUCKET_LANE_NAME: &str = "bucket";
+
 /// The timeline of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Timeline {
@@ -154,6 +158,11 @@ impl Timeline {
     pub fn lane(&mut self, kind: LaneKind, name: impl Into<String>, about: &str) -> LaneId {
         self.lanes.push(Lane { kind, name: name.into(), about: about.to_owned() });
         self.lanes.len() - 1
+    }
+
+    /// Adds the lane of the bucket that the brokers share. The page shows it after the brokers.
+    pub fn bucket_lane(&mut self, about: &str) -> LaneId {
+        self.lane(LaneKind::Broker, BUCKET_LANE_NAME, about)
     }
 
     /// Adds a local event to one lane.

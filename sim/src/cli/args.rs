@@ -138,6 +138,14 @@ pub(super) enum Command {
         #[arg(long, value_name = "FILE", requires = "schedule")]
         page: Option<PathBuf>,
     },
+    /// Serves a local page on which you choose what happens next in a simulated world.
+    Play {
+        /// Scenario file to start from. The default is a small world with one producer.
+        scenario: Option<PathBuf>,
+        /// Loopback address to listen on. Port 0 selects a free port.
+        #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:0")]
+        listen: std::net::SocketAddr,
+    },
     /// Runs scenario files, saved seeds and recorded runs.
     Replay {
         /// Files to run.

@@ -4,6 +4,7 @@ mod args;
 mod exhaust;
 mod explore;
 mod history;
+mod play;
 mod run;
 mod shrink;
 
@@ -91,6 +92,7 @@ pub(crate) fn main() -> ExitCode {
             std::panic::set_hook(Box::new(|_| {}));
             exhaust_and_report(Duration::from_secs(time_limit_s), late.unwrap_or(u32::MAX))
         }
+        Command::Play { scenario, listen } => play::play(scenario.as_deref(), listen),
         Command::Canary { save } => run_canary(save.as_deref()),
         Command::Hash { seeds, jobs, from } => {
             let plan = Exploration { from, seeds, jobs, ..Exploration::default() };

@@ -165,6 +165,14 @@ impl<K> ClientSession<K> {
         self.calls.remove(index).map(|call| (index, call))
     }
 
+    /// Notes that a request in flight was duplicated, so that it may be applied even if it is
+    /// rejected.
+    pub(super) fn note_duplicate(&mut self, conn: ConnId, corr: u32) {
+        if let Some((index, call)) = self.take(conn, corr) {
+            self.calls.insert(index, ClientCall { maybe_applied: true, ..call });
+        }
+    }
+
     /// Reinserts a call at its index, to be retried after the backoff.
     pub(super) fn retry(&mut self, env: &mut Env, index: usize, mut call: ClientCall<K>) {
         // The leader may have changed.

@@ -37,6 +37,7 @@ pub(crate) use self::fetching::{fetch, read_fetch};
 pub use self::member::{Member, MemberPlan, MemberScript, MemberTimeouts};
 pub use self::offsets::OffsetClient;
 pub use self::op_sequences::{InvalidOp, InvalidOpReason, check_ops};
+pub(crate) use self::producer::ProducerView;
 pub use self::producer::{Producer, ProducerKind};
 pub use self::producer_ops::ClientOp;
 pub use self::producer_ops::OpError;

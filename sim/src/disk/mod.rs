@@ -141,6 +141,11 @@ impl SimDisk {
         Some((ticket, op, result))
     }
 
+    /// Returns the operations in an I/O queue, oldest first.
+    pub(crate) fn queued(&self, lane: IoQueue) -> impl DoubleEndedIterator<Item = &FileOp> {
+        self.queues[queue_index(lane)].iter().map(|queued| &queued.op)
+    }
+
     /// Performs an operation at once and without faults, as a tool does while the node is down.
     pub(crate) fn perform_now(&mut self, op: FileOp) -> FileResult {
         let (as_of, mut choices) = (self.sync_snapshot(&op), ChoiceSource::all_default());

@@ -128,9 +128,22 @@ impl HeapKey {
         (self.0 >> 64) as u64
     }
 
+    const fn ordinal(self) -> u32 {
+        (self.0 >> 32) as u32
+    }
+
     const fn slot(self) -> usize {
         (self.0 & u32::MAX as u128) as usize
     }
+}
+
+/// The position of an event in the queue. Positions sort in the default order of delivery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct QueuePosition {
+    pub(crate) at_us: u64,
+    /// The insertion order, which identifies the event for the whole run.
+    pub(crate) ordinal: u32,
+    pub(crate) slot: usize,
 }
 
 /// A priority queue of scheduled events.
@@ -162,6 +175,34 @@ impl EventQueue {
             let event = self.slots[planned.slot()].as_ref()?;
             Some((planned.slot(), planned.at_us(), event))
         })
+    }
+
+    /// Returns all scheduled events, in no particular order.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (QueuePosition, &ScheduledEvent)> {
+        self.heap.iter().filter_map(|&Reverse(key)| {
+            let position =
+                QueuePosition { at_us: key.at_us(), ordinal: key.ordinal(), slot: key.slot() };
+            Some((position, self.slots[position.slot].as_ref()?))
+        })
+    }
+
+    /// Returns the ordinal that the next event will get.
+    pub(crate) const fn next_ordinal(&self) -> u32 {
+        self.next_ordinal
+    }
+
+    pub(crate) fn get(&self, slot: usize) -> &ScheduledEvent {
+        self.slots[slot].as_ref().expect("a slot is occupied until its event is removed")
+    }
+
+    pub(crate) fn get_mut(&mut self, slot: usize) -> &mut ScheduledEvent {
+        self.slots[slot].as_mut().expect("a slot is occupied until its event is removed")
+    }
+
+    /// Moves an event to another time. It keeps its ordinal.
+    pub(crate) fn reschedule(&mut self, position: QueuePosition, at_us: u64) {
+        self.heap.retain(|Reverse(planned)| planned.slot() != position.slot);
+        self.heap.push(Reverse(HeapKey::new(at_us, position.ordinal, position.slot as u32)));
     }
 
     /// Removes the event in a slot, regardless of its position in the queue.

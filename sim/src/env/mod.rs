@@ -294,6 +294,11 @@ impl Env {
         }
     }
 
+    /// Returns the client that opened a connection.
+    pub(crate) fn client_of(&self, conn: ConnId) -> Option<ClientId> {
+        self.links.get(&conn).map(|link| link.client)
+    }
+
     /// Returns the broker at the other end of a connection.
     pub(crate) fn broker_of(&self, conn: ConnId) -> usize {
         let of_client = self.links.get(&conn).map(|link| link.broker);
@@ -401,17 +406,35 @@ impl Env {
         request: &Request,
         latency_us: u64,
     ) -> bool {
-        let repeats = match request {
+        if !self.is_repeatable(client, version, request)
+            || !self.fires(client, Label::RequestRepeated, Fault::RequestRepeated)
+        {
+            return false;
+        }
+        let delay_us = latency_us + self.choices.of(client).between(Label::LongDelay, 1, 2_000_000);
+        self.send_duplicate(client, version, request, delay_us);
+        true
+    }
+
+    /// Returns whether the protocol makes a request safe to repeat.
+    pub(crate) fn is_repeatable(&self, client: ClientId, version: i16, request: &Request) -> bool {
+        match request {
             // Without a producer id, a duplicate would be appended again.
             Request::Produce(_) if self.restricted_client == Some(client) => false,
             Request::Produce(produce) => !self.forgets_producers && !self.is_private(produce),
             Request::EndTxn(_) | Request::TxnOffsetCommit(_) => is_safe_when_late(request, version),
             _ => false,
-        };
-        if !repeats || !self.fires(client, Label::RequestRepeated, Fault::RequestRepeated) {
-            return false;
         }
-        let delay_us = latency_us + self.choices.of(client).between(Label::LongDelay, 1, 2_000_000);
+    }
+
+    /// Sends a duplicate of a request on a new connection.
+    pub(crate) fn send_duplicate(
+        &mut self,
+        client: ClientId,
+        version: i16,
+        request: &Request,
+        delay_us: u64,
+    ) {
         let api = api_name(request);
         self.trace_line(client, || {
             format!("  {api} is duplicated, the copy arrives in {delay_us} us")
@@ -428,7 +451,6 @@ impl Env {
         let request = Box::new(request.clone());
         let again = ScheduledEvent::RequestArrives { conn, corr: 0, version, request };
         self.queue.push(self.now_us + delay_us, again);
-        true
     }
 
     /// Sends a request on a new connection after a delay and ignores the response. This models a

@@ -51,6 +51,8 @@ pub(super) struct ScenarioFile {
     pub(super) faults: Vec<FaultEntry>,
     #[serde(default, rename = "check")]
     pub(super) checks: Vec<Spanned<CheckEntry>>,
+    /// The steps of a run that was played by hand.
+    pub(super) steps: Option<Spanned<Vec<Text>>>,
 }
 
 /// The original failure of a saved seed.

@@ -37,6 +37,7 @@ use crate::env::observations::Observations;
 use crate::env::scripted_faults::{ScriptedFault, ScriptedFaults};
 use crate::explore::{RunFailure, RunResult, drive_world, run_seed};
 use crate::oracles::Violation;
+use crate::play::step::{self, Step};
 use crate::scenario::recorded_run::RecordedRun;
 use crate::trace::Trace;
 use crate::world::{Plan, Seed, World, WorldOverrides, WorldSize};
@@ -112,6 +113,7 @@ pub struct Scenario {
     scripted_faults: Vec<ScriptedFault>,
     checks: Vec<Check>,
     observations: Observations,
+    steps: Option<Vec<Step>>,
 }
 
 impl Scenario {
@@ -134,6 +136,10 @@ impl Scenario {
         let points: Vec<_> = checks.iter().map(|check| check.point).collect();
         let counts = file.counts.iter().map(|(name, count)| Ok((source::mark(name)?, *count)));
         let recorded = file.recorded.as_ref().map(RecordedRun::from_table).transpose();
+        let step = |text: &Text| {
+            text.get_ref().parse::<Step>().map_err(|error| ParseError::at(text, error.to_string()))
+        };
+        let steps = file.steps.as_ref().map(|steps| steps.get_ref().iter().map(step).collect());
         Ok(Self {
             title: file.title.get_ref().clone(),
             expect: file.expect.as_ref().map_or(Ok(ExpectedResult::Pass), expected_result)?,
@@ -144,6 +150,7 @@ impl Scenario {
             plan: cluster.plan(&file.cluster, clients.clients)?,
             scripted_faults,
             checks,
+            steps: steps.transpose()?,
             file,
         })
     }
@@ -168,7 +175,20 @@ impl Scenario {
         if self.file.explored {
             return run_seed(self.seed().unwrap_or(Seed::from(0)), trace);
         }
-        self.run_with(trace, World::run)
+        match &self.steps {
+            Some(steps) => step::run_scenario(self, steps, trace),
+            None => self.run_with(trace, World::run),
+        }
+    }
+
+    /// Returns the steps of a run that was played by hand.
+    pub(crate) fn steps(&self) -> &[Step] {
+        self.steps.as_deref().unwrap_or_default()
+    }
+
+    /// Returns the `name` of each `[[client]]` table.
+    pub(crate) fn client_names(&self) -> impl Iterator<Item = Option<&str>> {
+        self.file.clients.iter().map(|client| Some(client.name.as_ref()?.get_ref().as_str()))
     }
 
     /// Builds the world of a scenario that lists its clients.
@@ -326,6 +346,9 @@ fn check_kind_of_file(file: &ScenarioFile) -> ParseResult<()> {
         let faults = file.faults.iter().map(|it| ParseError::at(&it.at, GENERATED));
         clients
             .chain(faults)
+            .chain(file.steps.iter().map(|it| {
+                ParseError::at(it, "steps need [[client]] tables, not a seed or a recorded run")
+            }))
             .chain(file.checks.iter().map(|it| ParseError::at(it, GENERATED)))
             .next()
     } else if file.clients.is_empty() {

@@ -11,14 +11,14 @@ use crate::timeline::display::{api_name, request_text, response_text};
 
 /// The label of a message.
 pub(crate) struct MessageLabel {
-    pub(super) kind: StepKind,
-    pub(super) text: String,
-    pub(super) detail: String,
+    pub(crate) kind: StepKind,
+    pub(crate) text: String,
+    pub(crate) detail: String,
     pub(super) is_minor: bool,
 }
 
 /// Returns whether an API is routine traffic, which the timeline marks as minor.
-fn is_minor(api: &str) -> bool {
+pub(crate) fn is_minor(api: &str) -> bool {
     matches!(
         api,
         "ApiVersions"
@@ -76,6 +76,11 @@ pub(crate) fn request_label(
     let text = if summary.is_empty() { api.to_owned() } else { format!("{api}: {summary}") };
     let detail = request_text(request).trim_start_matches(": ").to_owned();
     MessageLabel { kind: StepKind::Request, text, detail, is_minor: is_minor(api) }
+}
+
+/// Returns the label of a request without transaction numbers.
+pub(crate) fn plain_request_label(request: &Request) -> MessageLabel {
+    request_label(request, &TransactionIndex::default(), ClientId::MAX)
 }
 
 fn produce_label(produce: &ProduceRequest, txn_index: &TransactionIndex) -> String {

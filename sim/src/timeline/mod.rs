@@ -4,9 +4,10 @@
 //! The world feeds it at the same points as the trace. It is opt-in: without a [`TimelineBuilder`] it costs
 //! nothing, and with one the run is unchanged.
 
+pub(crate) mod bucket;
 pub(crate) mod display;
 mod events;
-mod labels;
+pub(crate) mod labels;
 mod nodes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +16,7 @@ use verdict_core::io::ConnId;
 use verdict_core::wire::{Request, Response};
 use verdict_page::{DeliveryStatus, LaneId, LaneKind, StepId, StepKind, Timeline};
 
+use self::bucket::BucketLane;
 use self::events::TransactionIndex;
 use self::nodes::ObservedBrokers;
 use crate::client_requests::RequestKey;
@@ -25,7 +27,7 @@ use crate::history::{ClientId, PartitionNumber};
 const LATE_US: u64 = 100_000;
 
 /// Identifies a message by its connection, its correlation ID and whether it is a response.
-type MessageKey = (ConnId, u32, bool);
+pub(crate) type MessageKey = (ConnId, u32, bool);
 
 /// A response and the name of its API.
 #[derive(Clone, Copy, Debug)]
@@ -49,6 +51,7 @@ pub struct TimelineBuilder {
     crashed: BTreeSet<ClientId>,
     txn_index: TransactionIndex,
     observed: ObservedBrokers,
+    bucket: BucketLane,
 }
 
 /// The name and description of a client.
@@ -79,6 +82,16 @@ impl TimelineBuilder {
             .collect();
         self.brokers = lanes;
         self.observed = ObservedBrokers::new(&mut self.timeline, brokers, parts);
+    }
+
+    /// Adds the swimlane of a client that joins during the run.
+    pub(crate) fn add_client(&mut self, name: &str, description: &str) {
+        let description = format!("{description}; c{} in the trace", self.clients.len());
+        self.clients.push(self.timeline.lane(LaneKind::Client, name, &description));
+    }
+
+    pub(crate) fn rename_client(&mut self, client: usize, name: &str) {
+        name.clone_into(&mut self.timeline.lanes[self.clients[client]].name);
     }
 
     /// Adds the heading of a new phase of the run.
@@ -211,7 +224,12 @@ impl TimelineBuilder {
 
     /// Sets the arrival time of a message, which a pause may have delayed.
     pub(crate) fn mark_arrived(&mut self, now_us: u64, message: MessageKey) {
-        let Some(&step) = self.messages.get(&message) else { return };
+        if let Some(&step) = self.messages.get(&message) {
+            self.mark_step_arrived(now_us, step);
+        }
+    }
+
+    fn mark_step_arrived(&mut self, now_us: u64, step: StepId) {
         if now_us > self.timeline.steps[step].at_us + LATE_US {
             self.timeline.arrive_late(step, now_us);
         } else {
@@ -222,13 +240,48 @@ impl TimelineBuilder {
     /// Marks a message as lost. If the sender repeats it to the same unreachable recipient, the
     /// repeats are marked as minor.
     pub(crate) fn mark_lost(&mut self, message: MessageKey) {
-        let Some(&at) = self.messages.get(&message) else { return };
+        if let Some(&step) = self.messages.get(&message) {
+            self.mark_step_lost(step);
+        }
+    }
+
+    fn mark_step_lost(&mut self, at: StepId) {
         let step = &mut self.timeline.steps[at];
         let Some(trip) = &mut step.trip else { return };
         trip.fate = DeliveryStatus::Lost;
         let (lane, label) = (step.lane, (trip.to, step.text.clone()));
         let is_repeat = self.lost.insert(lane, label.clone()).is_some_and(|before| before == label);
         self.timeline.steps[at].is_minor |= is_repeat;
+    }
+
+    /// Returns the timeline so far. The given messages are labelled as in flight.
+    pub(crate) fn snapshot(
+        &self,
+        now_us: u64,
+        in_flight: impl Iterator<Item = MessageKey>,
+    ) -> Timeline {
+        let mut timeline = self.timeline.clone();
+        for &step in in_flight.filter_map(|message| self.messages.get(&message)) {
+            timeline.steps[step].text.push_str(" (in flight)");
+            // The arrow ends below the last row.
+            timeline.arrive(step, now_us + 1);
+        }
+        timeline
+    }
+
+    /// Removes the routine steps and the steps of the given clients from a snapshot.
+    pub(crate) fn condense(&self, timeline: &mut Timeline, clients: &[ClientId]) {
+        let is_hidden = |lane| clients.iter().any(|&at| self.clients[usize::from(at)] == lane);
+        let mut new_ids = BTreeMap::new();
+        for (id, mut step) in core::mem::take(&mut timeline.steps).into_iter().enumerate() {
+            let has_hidden_lane =
+                is_hidden(step.lane) || step.trip.is_some_and(|it| is_hidden(it.to));
+            if !step.is_minor && !has_hidden_lane {
+                step.answer_to = step.answer_to.and_then(|request| new_ids.get(&request).copied());
+                new_ids.insert(id, timeline.steps.len());
+                timeline.steps.push(step);
+            }
+        }
     }
 
     /// Returns the finished timeline.

@@ -14,6 +14,7 @@ mod backup;
 mod broker;
 mod conformance;
 mod file_regions;
+pub(crate) mod manual;
 mod plan;
 mod power_loss;
 mod shadow_damage;
@@ -107,6 +108,8 @@ pub struct World {
     events_processed: u64,
     /// The channels that the exhaustive search is delaying.
     delayed_channels: Vec<stepper::EventChannel>,
+    /// The state of a run that is driven by hand.
+    manual: manual::ManualState,
     proving: usize,
     work_us: u64,
     intensity: u32,
@@ -188,6 +191,7 @@ impl World {
             phase_began_us: 0,
             events_processed: 0,
             delayed_channels: Vec::new(),
+            manual: manual::ManualState::default(),
             proving: 0,
             work_us: plan.work_us,
             intensity: plan.intensity,
@@ -200,6 +204,10 @@ impl World {
     pub fn run(&mut self) {
         self.start();
         self.run_with_backups();
+        self.run_to_end();
+    }
+
+    fn run_to_end(&mut self) {
         while self.step() {}
         self.run_conformance_checks();
         self.check_unknown_dirs();

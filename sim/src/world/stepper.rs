@@ -20,6 +20,8 @@ pub(super) enum EventChannel {
     ToBroker(u64),
     ToClient(u64),
     Disk(usize, IoQueue),
+    /// The commit requests of a clustered broker without a bucket.
+    Store(usize),
     Job(usize, u64),
     Client(u16),
     Timer(usize),
@@ -37,7 +39,7 @@ pub(crate) struct EnabledEvent {
     pub(crate) is_broker_input: bool,
 }
 
-fn channel(event: &ScheduledEvent, is_due: bool) -> EventChannel {
+pub(super) fn channel(event: &ScheduledEvent, is_due: bool) -> EventChannel {
     match event {
         ScheduledEvent::RequestArrives { conn, .. } | ScheduledEvent::ConnClosed { conn } => {
             EventChannel::ToBroker(conn.0)
@@ -45,6 +47,7 @@ fn channel(event: &ScheduledEvent, is_due: bool) -> EventChannel {
         ScheduledEvent::ResponseArrives { conn, .. }
         | ScheduledEvent::ClientDisconnected { conn, .. } => EventChannel::ToClient(conn.0),
         ScheduledEvent::FileDone { broker, lane, .. } => EventChannel::Disk(*broker, *lane),
+        ScheduledEvent::Confirm { broker, .. } => EventChannel::Store(*broker),
         ScheduledEvent::JobDone { broker, ticket, .. } => EventChannel::Job(*broker, ticket.0),
         ScheduledEvent::Wake { client } if is_due => EventChannel::Client(*client),
         ScheduledEvent::Tick { broker, .. } if is_due => EventChannel::Timer(*broker),

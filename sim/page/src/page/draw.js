@@ -156,7 +156,9 @@ const drawMoves = (lane, first, last, x) => {
   }
 };
 
-const kindNames = { client: "client", broker: "broker", coordinator: "coordinator", partition: "partition" };
+const kindNames = {
+  client: "client", broker: "broker", bucket: "store", coordinator: "coordinator", partition: "partition",
+};
 const drawHeads = () => {
   pen.fillStyle = colour.raised;
   pen.fillRect(0, 0, place.width + scroll.scrollLeft, place.head);

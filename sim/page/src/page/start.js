@@ -91,8 +91,12 @@ addEventListener("hashchange", followAddress);
 const minor = steps.filter((step) => step.minor).length;
 document.getElementById("all-text").textContent = `show ${minor} routine steps`;
 document.getElementById("all-label").hidden = minor === 0;
+// A page that embeds the timeline of a run in progress has its own header and shows the latest rows.
+const isEmbedded = location.search === "?embedded";
+document.body.classList.toggle("embedded", isEmbedded);
 readColours();
 fillHead();
 refresh();
 followAddress();
+if (isEmbedded) scroll.scrollTop = scroll.scrollHeight;
 draw();

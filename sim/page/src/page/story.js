@@ -2,6 +2,8 @@
 
 const story = JSON.parse(document.getElementById("story").textContent);
 const { lanes, steps, offsets } = story;
+// See `Timeline::bucket_lane`.
+for (const lane of lanes) if (lane.kind === "broker" && lane.name === "bucket") lane.kind = "bucket";
 
 const seconds = (us) => (us / 1e6).toFixed(6);
 const isLost = (step) => step.to !== undefined && step.arrived === undefined;

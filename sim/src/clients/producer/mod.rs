@@ -6,6 +6,7 @@
 //! application would. The number of restarts is limited, because two producers with the same
 //! transactional ID would otherwise fence each other forever.
 
+mod manual;
 mod responses;
 mod steps;
 
@@ -14,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use verdict_core::io::ConnId;
 use verdict_core::wire::Response;
 
+pub(crate) use self::manual::ProducerView;
 use super::code_of;
 use super::connections::ClientCall;
 use super::connections::ClientSession;

@@ -21,7 +21,7 @@ use crate::env::scripted_faults::FaultAction;
 use crate::history::Event;
 
 /// The maximum time that a broker waits for a lost response, in microseconds.
-const TIMEOUT_US: u64 = 1_000_000;
+pub(crate) const TIMEOUT_US: u64 = 1_000_000;
 /// The maximum delay after which such an operation can still take effect, in microseconds.
 const MAX_LATE_APPLY_US: u64 = 40_000_000;
 
@@ -102,6 +102,10 @@ impl Env {
         if self.choices.chance(Label::ConfirmDelayed, self.profile.rate(Fault::ConfirmDelayed)) {
             at += self.choices.between(Label::ConfirmFate, 10_000, 900_000);
         }
+        let arrives_us = (fate != BucketOpFate::RequestLost).then_some(at);
+        self.trace.update_timeline(|timeline| {
+            timeline.bucket_request(self.now_us, sender, ticket, &op, arrives_us);
+        });
         if matches!(fate, BucketOpFate::ResponseLost | BucketOpFate::RequestLost) {
             let until = self.now_us + self.choices.between(Label::BucketFate, 10_000, TIMEOUT_US);
             self.schedule_bucket_result(sender, until, ticket, Err(UnknownOutcome));
@@ -153,7 +157,7 @@ impl Env {
         self.cluster.as_mut()?.bucket.as_mut()
     }
 
-    fn schedule_bucket_result(
+    pub(crate) fn schedule_bucket_result(
         &mut self,
         sender: BrokerIncarnation,
         at: u64,
@@ -185,8 +189,12 @@ impl Env {
         if bucket.invariants.observe(&bucket.memory) {
             self.on_new_metadata();
         }
-        if fate != BucketOpFate::ResponseLost {
-            let at = self.now_us + self.choices.between(Label::Latency, 200, 5_000);
+        let arrives_us = (fate != BucketOpFate::ResponseLost)
+            .then(|| self.now_us + self.choices.between(Label::Latency, 200, 5_000));
+        self.trace.update_timeline(|timeline| {
+            timeline.bucket_response(self.now_us, sender, ticket, &outcome, arrives_us);
+        });
+        if let Some(at) = arrives_us {
             self.schedule_bucket_result(sender, at, ticket, Ok(outcome));
         }
     }

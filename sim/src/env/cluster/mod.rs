@@ -52,7 +52,7 @@ const GROUP: i8 = 0;
 const TRANSACTIONAL_ID: i8 = 1;
 
 /// One incarnation of a broker.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BrokerIncarnation {
     /// The index of the broker.
     pub(crate) broker: usize,

@@ -99,6 +99,11 @@ impl Env {
         self.cluster.as_ref()?.peers.get(&conn).map(|peer| peer.to)
     }
 
+    /// Returns the broker that opened an inter-broker connection.
+    pub(crate) fn peer_sender(&self, conn: ConnId) -> Option<usize> {
+        self.cluster.as_ref()?.peers.get(&conn).map(|peer| peer.from)
+    }
+
     /// Returns whether the sender of an inter-broker request has stopped waiting, or `None` for a
     /// client connection.
     pub(crate) fn peer_gave_up(&self, conn: ConnId) -> Option<bool> {

@@ -4,6 +4,7 @@ mod cluster_io;
 mod crashes;
 mod disk_damage;
 mod file_io;
+mod log_reader;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -34,6 +35,9 @@ use crate::history::Event;
 use crate::marks;
 use crate::timeline::display::{api_name, response_hash_inputs};
 use crate::trace::{TraceEventKind, hash_bytes};
+
+/// The restart delay of a broker that stays down until it is restarted by hand.
+pub(super) const NO_RESTART: u64 = u64::MAX;
 
 /// A queued request (correlation id, version, body). A connection passes one request at a time to
 /// the node.
@@ -334,8 +338,9 @@ impl Broker {
         if self.node.take().is_none() {
             return;
         }
-        self.trace_heading(env, StepKind::Crash, || {
-            format!("crashes, restarts in {restart_after_us} us")
+        self.trace_heading(env, StepKind::Crash, || match restart_after_us {
+            NO_RESTART => "crashes".to_owned(),
+            _ => format!("crashes, restarts in {restart_after_us} us"),
         });
         env.trace.event(
             env.now_us,
@@ -353,7 +358,9 @@ impl Broker {
             env.break_link(conn);
         }
         let restart = ScheduledEvent::Restart { broker: self.index, incarnation: self.incarnation };
-        env.queue.push(env.now_us + restart_after_us.max(1), restart);
+        if restart_after_us != NO_RESTART {
+            env.queue.push(env.now_us + restart_after_us.max(1), restart);
+        }
     }
 
     pub(super) fn arrive(

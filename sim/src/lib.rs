@@ -8,9 +8,11 @@
 //!   the crate `verdict-judge`, which does not depend on the simulator).
 //! * [`scenario`]: scripted runs that inject faults at named points.
 //! * [`explore`]: runs many seeds in parallel; [`nightly`]: does so for hours.
+//! * [`coverage`]: the coverage marks that random worlds are not expected to hit.
 //! * [`exhaust`]: tries every schedule of a small world.
 //! * [`play`]: drives a world by hand from a local web page.
 //! * [`crate::scenario::recorded_run`] and [`shrink`]: save a failing run to a file and minimize it.
+//! * [`emit`]: converts a recorded run to a scenario.
 //! * [`stdout`]: writes to standard output and handles a closed pipe.
 //! * [`timeline`]: builds the timeline of a run; [`page`]: writes it as HTML using `verdict-page`.
 //! * [`canary`]: runs with a deliberate defect that the oracles must detect.
@@ -26,7 +28,9 @@ pub mod choices;
 mod client_requests;
 pub mod clients;
 mod compat;
+pub mod coverage;
 pub mod disk;
+mod emit;
 pub mod env;
 pub mod exhaust;
 pub mod explore;

@@ -1,8 +1,8 @@
 //! The nightly run: checks the canary, then explores seeds for hours.
 //!
 //! It fails if the canary is not detected, a seed fails, a mark is not hit within [`SEEDS_TO_HIT`]
-//! seeds, or a second process computes a different hash. Ctrl-C has the same effect as the time
-//! limit: the run stops and reports its results.
+//! seeds, or a second process computes a different hash. After Ctrl-C it reports the results so
+//! far and fails as incomplete.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 pub use crate::compat::nightly::*;
 use crate::explore::{Exploration, ExplorationSummary, RunFailure, explore, explore_until};
 use crate::report::{SEEDS_TO_HIT, averages, marks_due, progress, speed};
-use crate::save::{commit, save_seed, save_shrunk, shrunk_name};
+use crate::save::{commit, save_page, save_scenario, save_seed, save_shrunk, shrunk_name};
 use crate::scenario::recorded_run::RecordedRun;
 pub use crate::stdout::worst;
 use crate::{canary, say, stdout};
@@ -79,6 +79,7 @@ impl NightlyConfig {
             let saved = save_seed(&self.save, seed.into(), &commit);
             stdout::found(failure.exit_code());
             say!("seed {seed}: {failure}");
+            say!("  verdict-sim run --seed {seed} --trace");
             match saved {
                 Ok(path) => say!("  saved: {}", path.display()),
                 Err(error) => say!("  failed to save the seed: {error}"),
@@ -96,6 +97,7 @@ impl NightlyConfig {
             }
         });
         let took = began.elapsed();
+        complaints.extend(incompleteness(summary.seeds, took, self.time));
         self.shrink_all(&summary, &commit);
         let codes = summary.failures.iter().map(|(_, failure)| failure.exit_code());
         let mut codes: Vec<u8> = codes.collect();
@@ -120,7 +122,8 @@ impl NightlyConfig {
         NightlyResult { summary, complaints, exit_code: worst(codes.into_iter()) }
     }
 
-    /// Shrinks the first failure of each oracle. Later ones usually have the same cause.
+    /// Shrinks the first failure of each oracle and writes its timeline. Later ones usually have
+    /// the same cause.
     fn shrink_all(&self, summary: &ExplorationSummary, commit: &str) {
         let mut seen = Vec::new();
         for (seed, failure) in &summary.failures {
@@ -131,12 +134,18 @@ impl NightlyConfig {
             let (recorded, _) = RecordedRun::of_seed(*seed);
             let target = shrunk_name(&self.save.join(format!("seed-{seed}.toml")));
             match save_shrunk(&target, &recorded, Some(*seed), commit, self.shrink) {
-                Ok(Some((shrunk, _))) => say!(
-                    "seed {seed}: {} steps, shrunk to {}: {}",
-                    recorded.steps(),
-                    shrunk.run.steps(),
-                    target.display()
-                ),
+                Ok(Some((shrunk, _))) => {
+                    let (before, after) = (recorded.steps(), shrunk.run.steps());
+                    say!("seed {seed}: {before} steps, shrunk to {after}: {}", target.display());
+                    match save_scenario(&target, self.shrink) {
+                        Ok(scenario) => say!("seed {seed}: scenario: {}", scenario.display()),
+                        Err(reason) => say!("seed {seed}: no scenario was written: {reason}"),
+                    }
+                    match save_page(&target, commit) {
+                        Ok(page) => say!("seed {seed}: timeline: {}", page.display()),
+                        Err(error) => say!("seed {seed}: failed to write the timeline: {error}"),
+                    }
+                }
                 Ok(None) => say!("seed {seed}: the failure did not reproduce"),
                 Err(error) => say!("seed {seed}: failed to save the shrunk run: {error}"),
             }
@@ -177,7 +186,7 @@ impl NightlyConfig {
             "== nightly summary".to_owned(),
             speed(summary, took, self.jobs),
             averages(summary),
-            format!("seeds {} to {}", self.from, self.from + summary.seeds),
+            format!("seeds {} to {}", self.from, self.from.saturating_add(summary.seeds)),
             format!("hash {:016x}{}", summary.hash, if agrees { &*sample } else { "" }),
             format!("{} coverage marks never hit", marks_due(summary).len()),
             format!("{} failing seeds, saved in {}", summary.failures.len(), self.save.display()),
@@ -191,9 +200,26 @@ impl NightlyConfig {
     }
 }
 
+/// Returns a complaint if the exploration did not run for its whole `time`.
+fn incompleteness(seeds: u64, took: Duration, time: Duration) -> Option<String> {
+    if seeds == 0 {
+        return Some("incomplete: no seed ran".to_owned());
+    }
+    (took < time)
+        .then(|| format!("incomplete: stopped after {} of {} s", took.as_secs(), time.as_secs()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn run_is_complete_only_if_seeds_ran_for_the_whole_time() {
+        let (short, time) = (Duration::from_secs(59), Duration::from_secs(60));
+        assert_eq!(incompleteness(1, time, time), None);
+        assert!(incompleteness(0, time, time).is_some());
+        assert!(incompleteness(1, short, time).is_some());
+    }
 
     #[test]
     fn worst_exit_code_prefers_broken_invariant_then_safety() {

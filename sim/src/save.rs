@@ -1,8 +1,9 @@
-//! Saves failing seeds as recorded runs, and saves shrunk runs.
+//! Saves failing seeds as recorded runs, and shrunk runs as recorded runs and as scenarios.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::emit::{Goal, scenario_text};
 use crate::explore::RunFailure;
 use crate::scenario::Scenario;
 use crate::scenario::recorded_run::RecordedRun;
@@ -79,6 +80,42 @@ pub fn save_shrunk_to_marks(
     let text = shrunk.run.to_kept_file(original, &run).map_err(std::io::Error::other)?;
     std::fs::write(target, text)?;
     Ok(Some(shrunk))
+}
+
+/// Converts the recorded run in `file` to a scenario with the same failure or, if the run passes,
+/// with the same required marks. Saves it as `x.scenario.toml` for `x.toml` or `x.shrunk.toml`.
+///
+/// # Errors
+///
+/// Fails if no scenario with the same result is found within `limit`, or if a file cannot be read
+/// or written.
+#[allow(clippy::disallowed_methods, reason = "the time limit bounds a search, not a run")]
+pub fn save_scenario(file: &Path, limit: Duration) -> std::io::Result<PathBuf> {
+    let began = std::time::Instant::now();
+    let saved = Scenario::load(file).map_err(std::io::Error::other)?;
+    let recorded = saved.recorded.as_ref().ok_or(std::io::Error::other("not a recorded run"))?;
+    let failure = recorded.run(Trace::quiet()).failure;
+    let goal = failure.as_ref().map_or(Goal::Marks(&saved.marks), Goal::Failure);
+    let text = scenario_text(recorded, goal, &saved.title, &|| began.elapsed() >= limit);
+    let mut path = file.with_extension("");
+    if path.extension().is_some_and(|extension| extension == "shrunk") {
+        path.set_extension("");
+    }
+    path.add_extension("scenario.toml");
+    std::fs::write(&path, text.map_err(std::io::Error::other)?)?;
+    Ok(path)
+}
+
+/// Replays a saved run and writes its timeline next to it, as `x.html` for `x.toml`.
+pub(crate) fn save_page(file: &Path, commit: &str) -> std::io::Result<PathBuf> {
+    let scenario = Scenario::load(file).map_err(std::io::Error::other)?;
+    let mut run = scenario.run(Trace::quiet().with_timeline());
+    let name = file.file_name().unwrap_or_default().display();
+    let facts =
+        [("to reproduce:", format!("verdict-sim replay {name}")), ("commit", commit.into())];
+    let path = file.with_extension("html");
+    crate::page::write(&path, &scenario.title, &facts, &mut run)?;
+    Ok(path)
 }
 
 /// Returns the default path of a shrunk run: `x.shrunk.toml` for `x.toml`.

@@ -7,9 +7,11 @@ use verdict_core::marks::Mark;
 use verdict_sim::exhaust::Schedule;
 use verdict_sim::world::WorldSize;
 
+use super::results::ResultFiles;
+
 /// Deterministic simulator for Verdict's core.
 ///
-/// Exit codes: 127 broken invariant, 128 liveness violation, 129 safety violation, 130
+/// Exit codes: 1 incomplete run or other error, 127 broken invariant, 128 liveness violation, 129 safety violation, 130
 /// nondeterminism.
 #[derive(Parser)]
 #[command(version, about)]
@@ -21,41 +23,7 @@ pub(super) struct Cli {
 #[derive(Subcommand)]
 pub(super) enum Command {
     /// Runs many seeds and checks each run for violations.
-    Explore {
-        /// Number of seeds.
-        #[arg(long, default_value_t = 1_000)]
-        seeds: u64,
-        /// Number of threads.
-        #[arg(long, default_value_t = 2)]
-        jobs: usize,
-        /// First seed.
-        #[arg(long, default_value_t = 0)]
-        from: u64,
-        /// Generate only worlds of this size: small, medium or large.
-        #[arg(long, value_parser = parse_size)]
-        size: Option<WorldSize>,
-        /// Run only the seeds that generate a cluster, about one in eight.
-        #[arg(long, conflicts_with = "os")]
-        clusters: bool,
-        /// Run only single-broker worlds, all with durability=os.
-        #[arg(long, conflicts_with = "bucket")]
-        os: bool,
-        /// Generate only worlds with one to three brokers that store their logs in a bucket.
-        #[arg(long, conflicts_with = "clusters")]
-        bucket: bool,
-        /// Stop after this many failing seeds.
-        #[arg(long, default_value_t = 10)]
-        failures: usize,
-        /// Run every Nth seed twice to check determinism (0 disables).
-        #[arg(long, default_value_t = 50)]
-        check_every: u64,
-        /// Save each failing seed to this directory as `seed-N.toml`.
-        #[arg(long)]
-        save: Option<PathBuf>,
-        /// Print the seeds that hit this coverage mark.
-        #[arg(long, value_parser = parse_mark)]
-        reaches: Option<Mark>,
-    },
+    Explore(ExploreArgs),
     /// Runs a single seed.
     Run {
         /// Seed to run.
@@ -79,10 +47,12 @@ pub(super) enum Command {
         page: Option<PathBuf>,
     },
     /// Minimizes a recorded run while it still fails in the same way.
+    ///
+    /// If a scenario can reproduce the result, it is also written, as `x.scenario.toml`.
     Shrink {
         /// Recorded run, as written by `explore --save`, or a saved seed.
         file: PathBuf,
-        /// Stop after this many seconds.
+        /// Stop shrinking after this many seconds. The search for a scenario has the same limit.
         #[arg(long, default_value_t = 60)]
         time_limit_s: u64,
         /// Output file. The default for `x.toml` is `x.shrunk.toml`.
@@ -90,26 +60,7 @@ pub(super) enum Command {
         to: Option<PathBuf>,
     },
     /// Explores seeds for hours, checks the canary and determinism, and saves and shrinks failures.
-    Nightly {
-        /// Duration in hours.
-        #[arg(long, default_value_t = 8.0)]
-        hours: f64,
-        /// Number of threads.
-        #[arg(long, default_value_t = 2)]
-        jobs: usize,
-        /// First seed.
-        #[arg(long, default_value_t = 0)]
-        from: u64,
-        /// Directory in which to save failing seeds.
-        #[arg(long, default_value = "found")]
-        save: PathBuf,
-        /// Seconds between progress lines.
-        #[arg(long, default_value_t = 60)]
-        every_s: u64,
-        /// Time limit for shrinking each failure, in seconds.
-        #[arg(long, default_value_t = 120)]
-        shrink_s: u64,
-    },
+    Nightly(NightlyArgs),
     /// Runs a world with a deliberate defect, and fails if the oracles do not detect it.
     Canary {
         /// Save the run to this file.
@@ -158,6 +109,14 @@ pub(super) enum Command {
         /// Write a timeline of the run to this HTML file. Requires a single input file.
         #[arg(long, value_name = "FILE")]
         page: Option<PathBuf>,
+        #[command(flatten)]
+        results: ResultFiles,
+    },
+    /// Fails if a coverage mark was hit by none of the given explorations and replays.
+    Coverage {
+        /// Files written by `--json`.
+        #[arg(required = true)]
+        files: Vec<PathBuf>,
     },
     /// Prints the history of a seed (the events that its clients observed) as JSON lines.
     History {
@@ -194,6 +153,71 @@ pub(super) enum Command {
     },
 }
 
+/// The flags of `explore`.
+#[derive(clap::Args)]
+pub(super) struct ExploreArgs {
+    /// Number of seeds.
+    #[arg(long, default_value_t = 1_000)]
+    pub(super) seeds: u64,
+    /// Number of threads.
+    #[arg(long, default_value_t = 2)]
+    pub(super) jobs: usize,
+    /// First seed.
+    #[arg(long, default_value_t = 0)]
+    pub(super) from: u64,
+    /// Generate only worlds of this size: small, medium or large.
+    #[arg(long, value_parser = parse_size)]
+    pub(super) size: Option<WorldSize>,
+    /// Run only the seeds that generate a cluster, about one in eight.
+    #[arg(long, conflicts_with = "os")]
+    pub(super) clusters: bool,
+    /// Run only single-broker worlds, all with durability=os.
+    #[arg(long, conflicts_with = "bucket")]
+    pub(super) os: bool,
+    /// Generate only worlds with one to three brokers that store their logs in a bucket.
+    #[arg(long, conflicts_with = "clusters")]
+    pub(super) bucket: bool,
+    /// Stop after this many failing seeds.
+    #[arg(long, default_value_t = 10)]
+    pub(super) failures: usize,
+    /// Run every Nth seed twice to check determinism (0 disables).
+    #[arg(long, default_value_t = 50)]
+    pub(super) check_every: u64,
+    /// Save each failing seed to this directory as `seed-N.toml`.
+    #[arg(long)]
+    pub(super) save: Option<PathBuf>,
+    /// Print the seeds that hit this coverage mark.
+    #[arg(long, value_parser = parse_mark)]
+    pub(super) reaches: Option<Mark>,
+    #[command(flatten)]
+    pub(super) results: ResultFiles,
+}
+
+/// The flags of `nightly`.
+#[derive(clap::Args)]
+pub(super) struct NightlyArgs {
+    /// Duration in hours.
+    #[arg(long, default_value_t = 8.0, value_parser = parse_hours)]
+    pub(super) hours: f64,
+    /// Number of threads.
+    #[arg(long, default_value_t = 2)]
+    pub(super) jobs: usize,
+    /// First seed.
+    #[arg(long, default_value_t = 0)]
+    pub(super) from: u64,
+    /// Directory in which to save failing seeds.
+    #[arg(long, default_value = "found")]
+    pub(super) save: PathBuf,
+    /// Seconds between progress lines.
+    #[arg(long, default_value_t = 60)]
+    pub(super) every_s: u64,
+    /// Time limit for shrinking each failure, in seconds.
+    #[arg(long, default_value_t = 120)]
+    pub(super) shrink_s: u64,
+    #[command(flatten)]
+    pub(super) results: ResultFiles,
+}
+
 /// The level of detail of `--trace`.
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum TraceLevel {
@@ -206,6 +230,11 @@ pub(super) enum TraceLevel {
 fn parse_size(name: &str) -> Result<WorldSize, String> {
     WorldSize::from_name(name)
         .ok_or_else(|| format!("unknown world size \"{name}\": expected small, medium or large"))
+}
+
+fn parse_hours(text: &str) -> Result<f64, String> {
+    let hours = text.parse().ok().filter(|hours: &f64| !hours.is_nan());
+    hours.ok_or_else(|| "expected a number of hours, such as 0.5".to_owned())
 }
 
 fn parse_mark(name: &str) -> Result<Mark, String> {

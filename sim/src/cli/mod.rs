@@ -1,10 +1,13 @@
 //! Parses the command line and dispatches to a subcommand.
 
 mod args;
+mod coverage;
 mod exhaust;
 mod explore;
 mod history;
+mod junit;
 mod play;
+mod results;
 mod run;
 mod shrink;
 
@@ -16,14 +19,15 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use verdict_sim::exhaust::{TxnIdSharing, run_schedule};
 use verdict_sim::explore::Exploration;
-use verdict_sim::nightly::NightlyConfig;
 use verdict_sim::say;
 use verdict_sim::world::{Seed, WorldOverrides, WorldSize};
 
 use self::args::{Cli, Command, TraceLevel};
+use self::coverage::check_coverage;
 use self::exhaust::{exhaust_and_report, schedule_command};
-use self::explore::explore_and_report;
+use self::explore::{explore_and_report, run_nightly};
 use self::history::{check_history_file, print_history};
+use self::results::WriteError;
 use self::run::{make_trace, replay, report_run, run_canary, run_one};
 use self::shrink::shrink_file;
 
@@ -31,25 +35,7 @@ pub(crate) fn main() -> ExitCode {
     // Panics are caught per seed and reported with it.
     std::panic::set_hook(Box::new(|info| eprintln!("{info}")));
     match Cli::parse().command {
-        Command::Explore {
-            seeds,
-            jobs,
-            from,
-            size,
-            clusters,
-            os,
-            bucket,
-            failures,
-            check_every,
-            save,
-            reaches,
-        } => {
-            let most_failures = failures.max(1);
-            let given = given(size, os, bucket);
-            let plan =
-                Exploration { from, given, clusters, seeds, jobs, check_every, most_failures };
-            explore_and_report(plan, save.as_deref(), reaches)
-        }
+        Command::Explore(args) => exit_code(explore_and_report(&args)),
         Command::Run { seed, size, os, bucket, trace, page } => {
             run_one(Seed { number: seed, given: given(size, os, bucket) }, trace, page.as_deref())
         }
@@ -61,24 +47,14 @@ pub(crate) fn main() -> ExitCode {
             eprintln!("--page requires a single input file");
             ExitCode::from(2)
         }
-        Command::Replay { files, trace, page } => replay(&files, trace, page.as_deref()),
+        Command::Replay { files, trace, page, results } => {
+            exit_code(replay(&files, trace, page.as_deref(), &results))
+        }
+        Command::Coverage { files } => check_coverage(&files),
         Command::Shrink { file, time_limit_s, to } => {
             shrink_file(&file, Duration::from_secs(time_limit_s), to)
         }
-        Command::Nightly { hours, jobs, from, save, every_s, shrink_s } => {
-            // Panics are saved as failures, so the nightly run does not print each one.
-            std::panic::set_hook(Box::new(|_| {}));
-            let nightly = NightlyConfig {
-                time: Duration::from_secs_f64(hours.clamp(0.0, 1_000.0) * 3_600.0),
-                jobs,
-                from,
-                save,
-                every: Duration::from_secs(every_s),
-                shrink: Duration::from_secs(shrink_s),
-                sample: 100,
-            };
-            ExitCode::from(nightly.run(&stop_flag()).exit_code)
-        }
+        Command::Nightly(args) => exit_code(run_nightly(&args)),
         Command::Exhaust { schedule: Some(schedule), takeover, trace, page, .. } => {
             let trace = make_trace(trace.then_some(TraceLevel::Events), page.as_deref());
             let ids = if takeover { TxnIdSharing::Same } else { TxnIdSharing::Own };
@@ -101,6 +77,10 @@ pub(crate) fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
     }
+}
+
+fn exit_code(result: Result<u8, WriteError>) -> ExitCode {
+    ExitCode::from(result.inspect_err(|error| eprintln!("{error}")).unwrap_or(1))
 }
 
 /// Builds the world overrides from the command line. Options that are not set are drawn from the

@@ -12,6 +12,8 @@ use verdict_sim::world::Seed;
 use verdict_sim::{page, say, stdout};
 
 use super::args::TraceLevel;
+use super::results::{Problem, ResultFiles, Results, TestCase, WriteError, shell_word};
+use super::timed;
 
 pub(super) fn make_trace(wanted: Option<TraceLevel>, page: Option<&Path>) -> Trace {
     let trace = match wanted {
@@ -102,32 +104,48 @@ pub(super) fn replay(
     files: &[PathBuf],
     trace: Option<TraceLevel>,
     page: Option<&Path>,
-) -> ExitCode {
-    let mut code = ExitCode::SUCCESS;
+    result_files: &ResultFiles,
+) -> Result<u8, WriteError> {
+    result_files.start("replay")?;
+    let mut results = Results::new("replay");
     for path in files {
-        let scenario = match Scenario::load(path) {
-            Ok(scenario) => scenario,
-            Err(error) => {
-                say!("{}: {error}", path.display());
-                code = ExitCode::from(127);
-                continue;
+        let command = format!("verdict-sim replay {}", shell_word(path));
+        let (problem, took) = timed(|| match Scenario::load(path) {
+            Ok(scenario) => {
+                say!("{}: {}", path.display(), scenario.title);
+                let mut run = scenario.run(make_trace(trace, page));
+                results.add_runs(1, &run.marks);
+                let written = write_page(page, &scenario.title, command.clone(), &mut run);
+                for difference in scenario.differences(&results.commit, &run) {
+                    say!("  note: {difference}");
+                }
+                let unwritten = || Problem::new("page", "the timeline was not written", 1);
+                let problem = problem_of(&scenario, &run).or_else(|| (!written).then(unwritten))?;
+                stdout::found(problem.exit_code);
+                say!("  FAILED {}", problem.message);
+                say!("  {command} --trace");
+                Some(problem)
             }
-        };
-        say!("{}: {}", path.display(), scenario.title);
-        let mut run = scenario.run(make_trace(trace, page));
-        let command = format!("verdict-sim replay {}", path.display());
-        if !write_page(page, &scenario.title, command, &mut run) {
-            code = ExitCode::FAILURE;
-        }
-        for difference in scenario.differences(&commit(), &run) {
-            say!("  note: {difference}");
-        }
-        if let Some(complaint) = scenario.complaint(&run) {
-            let failed = run.failure.as_ref().map_or(129, RunFailure::exit_code);
-            stdout::found(failed);
-            say!("  FAILED {complaint}");
-            code = ExitCode::from(failed);
-        }
+            Err(error) => {
+                stdout::found(127);
+                say!("{}: {error}", path.display());
+                Some(Problem::new("invalid", error.to_string(), 127))
+            }
+        });
+        let case = TestCase::new(path.display().to_string(), took, problem);
+        results.add_case(case.with_command(format!("{command} --trace")));
     }
-    code
+    Ok(result_files.finish(&results))
+}
+
+/// Returns the reason why a run does not meet the expectations of its file.
+fn problem_of(scenario: &Scenario, run: &RunResult) -> Option<Problem> {
+    let message = scenario.complaint(run)?;
+    let exit_code = run.failure.as_ref().map_or(129, RunFailure::exit_code);
+    let kind = match &run.failure {
+        _ if message.starts_with("stale") => "stale".to_owned(),
+        Some(failure) => failure.found_by(),
+        None => "expectation".to_owned(),
+    };
+    Some(Problem { kind, message, exit_code })
 }

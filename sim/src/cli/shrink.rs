@@ -1,14 +1,15 @@
-//! The `shrink` subcommand: minimizes a saved run.
+//! The `shrink` subcommand: minimizes a saved run and converts it to a scenario.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use verdict_sim::save::{commit, save_shrunk, save_shrunk_to_marks, shrunk_name};
+use verdict_sim::save::{commit, save_scenario, save_shrunk, save_shrunk_to_marks, shrunk_name};
 use verdict_sim::say;
 use verdict_sim::scenario::Scenario;
 use verdict_sim::scenario::recorded_run::RecordedRun;
 
+use super::results::shell_word;
 use super::timed;
 
 /// Returns the file's recorded run, or records the explored seed that the file names.
@@ -54,7 +55,17 @@ pub(super) fn shrink_file(file: &Path, limit: Duration, to: Option<PathBuf>) -> 
                 if shrunk.finished { "" } else { " (time limit reached)" }
             );
             say!("{shows}");
-            say!("  verdict-sim replay {} --trace", target.display());
+            say!("  verdict-sim replay {} --trace", shell_word(&target));
+            match save_scenario(&target, limit) {
+                Ok(path) => {
+                    say!("this scenario has the same result; keep it as the regression test:");
+                    say!("  verdict-sim replay {} --trace", shell_word(&path));
+                }
+                Err(reason) => {
+                    say!("no scenario was written: {reason}");
+                    say!("keep the recorded run, and list the marks that it must hit in `marks`");
+                }
+            }
             ExitCode::SUCCESS
         }
         Ok(None) => {

@@ -7,11 +7,14 @@
 //! `transaction.version` and restores it once fault injection has ended. Its responses are not
 //! checked; the point is that the other clients are unaffected.
 
+use std::collections::VecDeque;
+
 use kacrab_protocol::generated as k;
 use verdict_core::io::ConnId;
 use verdict_core::types::TopicId;
 use verdict_core::wire::{ProduceRequest, ProduceTopic, Request, Response};
 
+use super::admin_script::AdminOp;
 use super::connections::ClientSession;
 use super::records::{BatchProducer, batch, padded, validated};
 use super::{SIDE_TOPIC, TOPIC};
@@ -52,6 +55,8 @@ pub struct AdminClient {
     /// from downgrades.
     upgrade_type: i8,
     session: ClientSession<AdminCall>,
+    /// The remaining operations, if a scenario specifies them.
+    script: Option<VecDeque<AdminOp>>,
     next_us: u64,
     done: bool,
 }
@@ -81,9 +86,20 @@ impl AdminClient {
             sequence: 0,
             upgrade_type: UPGRADE,
             session,
+            script: None,
             next_us: 0,
             done: false,
         }
+    }
+
+    /// Makes the client run these operations instead of random ones.
+    pub(crate) fn with_script(self, ops: Vec<AdminOp>) -> Self {
+        Self { script: Some(ops.into()), ..self }
+    }
+
+    /// Returns whether scripted operations remain or are in progress.
+    pub(crate) fn has_scripted_work(&self) -> bool {
+        self.script.is_some() && !self.done
     }
 
     /// Sets whether the client frequently deletes all records of a partition.
@@ -154,7 +170,27 @@ impl AdminClient {
         if self.done || !self.session.is_idle() || env.now_us < self.next_us {
             return;
         }
-        self.send_random_request(env);
+        match self.script.as_mut().map(VecDeque::pop_front) {
+            None => self.send_random_request(env),
+            Some(None) => self.done = true,
+            Some(Some(op)) => self.run_scripted(env, op),
+        }
+    }
+
+    fn run_scripted(&mut self, env: &mut Env, op: AdminOp) {
+        let (version, request) = match op {
+            AdminOp::CreateTopic => (7, create_side_topic()),
+            AdminOp::DeleteTopic => (5, delete_side_topic()),
+            AdminOp::Write => (9, self.side_produce_request(env, -1)),
+            AdminOp::DeleteRecords { part, offset } => {
+                (2, delete_records(TOPIC, part, offset.into()))
+            }
+            AdminOp::Until(ms) => {
+                self.next_us = ms.saturating_mul(1_000).max(env.now_us);
+                return env.wake(self.client, self.next_us);
+            }
+        };
+        self.session.call(env, AdminCall::Other, version, request);
     }
 
     pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {

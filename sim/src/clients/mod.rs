@@ -3,6 +3,7 @@
 
 mod acl_admin;
 mod admin;
+pub(crate) mod admin_script;
 mod auditor;
 mod conformance_client;
 mod connections;

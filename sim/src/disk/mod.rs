@@ -127,6 +127,12 @@ impl SimDisk {
         (lane, end)
     }
 
+    /// Makes the operations that are submitted to an I/O queue from now on wait for `us` longer.
+    pub(crate) fn stall(&mut self, now_us: u64, lane: IoQueue, us: u64) {
+        let busy_until = &mut self.busy_until[queue_index(lane)];
+        *busy_until = now_us.max(*busy_until) + us;
+    }
+
     /// Performs the first operation in an I/O queue.
     pub fn complete(
         &mut self,

@@ -7,6 +7,10 @@ use verdict_core::marks::Mark;
 use crate::history::{ClientId, PartitionNumber};
 use crate::marks;
 
+/// The name of the bucket operation that stands for a commit to the simulator's store, in a cluster
+/// without a bucket.
+pub(crate) const COMMIT: &str = "commit";
+
 /// The point at which a scripted fault fires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FaultTrigger {
@@ -58,7 +62,7 @@ pub enum FaultAction {
     Tear(u64, u64),
     /// The message is lost and its connection is closed.
     Drop,
-    /// The message is delayed by the given number of microseconds.
+    /// The message or the file operation is delayed by the given number of microseconds.
     Delay(u64),
     /// The file operation fails with an I/O error.
     DiskIo,
@@ -200,13 +204,15 @@ pub struct ScriptedFaults {
     faults: Vec<ScriptedFault>,
     /// The faults that the world must apply after the current event.
     due: VecDeque<FiredFault>,
+    /// The messages, file operations and bucket operations that have occurred, if they are logged.
+    events: Option<Vec<FaultTrigger>>,
 }
 
 impl ScriptedFaults {
     /// Creates a set of scripted faults.
     #[must_use]
     pub const fn new(faults: Vec<ScriptedFault>) -> Self {
-        Self { faults, due: VecDeque::new() }
+        Self { faults, due: VecDeque::new(), events: None }
     }
 
     /// Returns whether there are no scripted faults.
@@ -283,6 +289,22 @@ impl ScriptedFaults {
         found
     }
 
+    /// Starts logging the events at which a fault could fire.
+    pub(crate) fn log_events(&mut self) {
+        self.events = Some(Vec::new());
+    }
+
+    /// Returns the events that were logged since the last call.
+    pub(crate) fn take_events(&mut self) -> Vec<FaultTrigger> {
+        self.events.as_mut().map(core::mem::take).unwrap_or_default()
+    }
+
+    fn log(&mut self, event: impl FnOnce() -> FaultTrigger) {
+        if let Some(events) = &mut self.events {
+            events.push(event());
+        }
+    }
+
     fn hit(&mut self, is_match: impl Fn(&FaultTrigger) -> bool) -> Option<FiredFault> {
         self.fire(|fault| {
             let counts = is_match(&fault.at) && fault.after.is_none_or(|it| marks::count(it) > 0);
@@ -292,6 +314,7 @@ impl ScriptedFaults {
     }
 
     pub(crate) fn request(&mut self, api: &str, client: ClientId) -> Option<FaultAction> {
+        self.log(|| FaultTrigger::Request { api: api.to_owned(), client: Some(client) });
         let fired = self.hit(|at| {
             matches!(at, FaultTrigger::Request { api: name, client: of }
                 if name == api && of.is_none_or(|of| of == client))
@@ -300,6 +323,7 @@ impl ScriptedFaults {
     }
 
     pub(crate) fn response(&mut self, api: &str, client: ClientId) -> Option<FaultAction> {
+        self.log(|| FaultTrigger::Response { api: api.to_owned(), client: Some(client) });
         let fired = self.hit(|at| {
             matches!(at, FaultTrigger::Response { api: name, client: of }
                 if name == api && of.is_none_or(|of| of == client))
@@ -308,6 +332,7 @@ impl ScriptedFaults {
     }
 
     pub(crate) fn disk(&mut self, op: &str, path: &str) -> Option<FiredFault> {
+        self.log(|| FaultTrigger::Disk { op: op.to_owned(), path: path.to_owned() });
         self.hit(|at| {
             matches!(at, FaultTrigger::Disk { op: name, path: prefix }
                 if name == op && path.starts_with(prefix.as_str()))
@@ -315,6 +340,7 @@ impl ScriptedFaults {
     }
 
     pub(crate) fn bucket(&mut self, op: &str, key: &str, broker: usize) -> Option<FaultAction> {
+        self.log(|| FaultTrigger::Bucket { op: op.into(), path: key.into(), member: Some(broker) });
         let fired = self.hit(|at| {
             matches!(at, FaultTrigger::Bucket { op: name, path: part, member }
                 if name == op && key.contains(part.as_str()) && member.is_none_or(|of| of == broker))

@@ -17,6 +17,7 @@ pub(crate) use self::run::{drive_world, panic_message};
 #[deprecated]
 #[doc(hidden)]
 pub use crate::compat::explore::*;
+use crate::coverage::{ReachedBy, reached_by};
 use crate::trace::{Trace, mix};
 use crate::world::{Seed, WorldOverrides};
 
@@ -93,10 +94,11 @@ impl ExplorationSummary {
         }
     }
 
-    /// Returns the marks that no seed hit, except `OwnRecordsTooLarge`, which indicates an error.
+    /// Returns the marks that no seed hit, although random worlds can reach them.
     pub fn marks_missed(&self) -> impl Iterator<Item = Mark> + '_ {
-        let missed = Mark::ALL.iter().zip(&self.marks).filter(|&(_, &count)| count == 0);
-        missed.map(|(&mark, _)| mark).filter(|&mark| mark != Mark::OwnRecordsTooLarge)
+        let is_missed = |mark: Mark| self.marks.get(mark as usize).is_none_or(|&hits| hits == 0);
+        let marks = Mark::ALL.iter().copied();
+        marks.filter(move |&mark| is_missed(mark) && reached_by(mark) == ReachedBy::RandomWorlds)
     }
 }
 
@@ -126,10 +128,11 @@ pub fn explore_until(
         for _ in 0..plan.jobs.max(1) {
             scope.spawn(|| {
                 while !stop.load(Ordering::Relaxed) && !enough.load(Ordering::Relaxed) {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= end {
+                    let advance = |seed: u64| (seed < end).then(|| seed + 1);
+                    let Ok(seed) = next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, advance)
+                    else {
                         break;
-                    }
+                    };
                     let numbered = Seed { number: seed, given: plan.given };
                     let is_of_one_kind = plan.clusters || plan.given.os == Some(true);
                     if is_of_one_kind && has_several_brokers(numbered) != plan.clusters {

@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::cluster::ClusterSettings;
 use super::format::{ClientEntry, Text};
-use super::source::{MS_MAX, ParseError, ParseResult, invalid_form, look_up, resolve};
+use super::source::{MS_MAX, ParseError, ParseResult, invalid_form, look_up, number, resolve};
 use super::{ScenarioError, members};
+use crate::clients::admin_script::AdminOp;
 use crate::clients::{
-    Client, ClientOp, OpError, Producer, ProducerKind, SimpleConsumer, TwoPhaseClient, parse_op,
+    AdminClient, Client, ClientOp, FetchSessionConsumer, OpError, Producer, ProducerKind,
+    SimpleConsumer, TwoPhaseClient, parse_op,
 };
 use crate::env::observations::OpKey;
 use crate::history::ClientId;
@@ -35,6 +37,11 @@ const OP_FORMS: [&str; 20] = [
     "side pN",
 ];
 
+const ADMIN_OP_FORMS: [&str; 5] =
+    ["create-topic", "delete-topic", "write", "delete-records pN OFFSET", "until MS"];
+
+/// The longest string of the Kafka protocol, in bytes.
+const ID_LENGTH_MAX: u16 = i16::MAX as u16;
 const RECORDS_MAX: u32 = 10_000;
 const CLIENTS_MAX: usize = 1_000;
 
@@ -43,14 +50,18 @@ enum ClientKind {
     Producer(ProducerKind),
     TwoPhase,
     Member,
+    Admin,
+    Consumer,
 }
 
-const KINDS: [(&str, ClientKind); 5] = [
+const KINDS: [(&str, ClientKind); 7] = [
     ("v2", ClientKind::Producer(ProducerKind::V2)),
     ("classic", ClientKind::Producer(ProducerKind::Classic)),
     ("idempotent", ClientKind::Producer(ProducerKind::Idempotent)),
     ("two-phase", ClientKind::TwoPhase),
     (members::KIND, ClientKind::Member),
+    ("admin", ClientKind::Admin),
+    ("consumer", ClientKind::Consumer),
 ];
 
 /// An operation that was given a name with `as NAME`.
@@ -125,6 +136,8 @@ impl ScenarioClients {
         let client = match kind {
             ClientKind::Producer(kind) => self.producer(kind, entry, cluster)?,
             ClientKind::TwoPhase => two_phase(id, entry, cluster)?,
+            ClientKind::Admin => admin(id, entry, cluster)?,
+            ClientKind::Consumer => consumer(id, entry, cluster)?,
             ClientKind::Member => {
                 let before = self.clients.iter().filter(|it| matches!(it, Client::Member(_)));
                 members::member(id, before.count() as u32, entry, cluster)?
@@ -158,7 +171,12 @@ impl ScenarioClients {
             }
             ops.push(op);
         }
-        let id = entry.id.as_ref().map(|id| (id.get_ref().clone(), self.number_of(id.get_ref())));
+        let length = usize::from(number(entry.id_length.as_ref(), 0, 1..=ID_LENGTH_MAX)?);
+        let id = entry.id.as_ref().map(|id| {
+            let id = id.get_ref().clone() + &"x".repeat(length.saturating_sub(id.get_ref().len()));
+            let number = self.number_of(&id);
+            (id, number)
+        });
         let mut producer = Producer::new(client, kind, id, cluster.timeout_ms, ops);
         if entry.late.as_ref().is_some_and(|late| *late.get_ref()) {
             producer = producer.with_late_arrivals();
@@ -195,12 +213,21 @@ fn check_keys(entry: &ClientEntry, kind: ClientKind) -> ParseResult<()> {
         .map(|key| ParseError::at(key, FOR_MEMBERS))
         .chain(entry.instance.iter().map(|key| ParseError::at(key, FOR_MEMBERS)))
         .find(|_| kind != ClientKind::Member);
+    let has_no_id = matches!(kind, ClientKind::Admin | ClientKind::Consumer);
+    let is_transactional = matches!(kind, ClientKind::Producer(_)) && !is_idempotent;
+    let error = error.or_else(|| {
+        let length = entry.id_length.as_ref().filter(|_| !is_transactional)?;
+        Some(ParseError::at(length, "this key applies only to a v2 or classic producer"))
+    });
     let error = error.or_else(|| match (&entry.id, &entry.late) {
+        (Some(id), _) if has_no_id => {
+            Some(ParseError::at(id, "this client has no transactional ID"))
+        }
         (Some(id), _) if is_idempotent => {
             Some(ParseError::at(id, "an idempotent producer has no transactional ID"))
         }
         (Some(id), _) if id.get_ref().is_empty() => Some(ParseError::at(id, "the ID is empty")),
-        (None, _) if !is_idempotent && kind != ClientKind::Member => Some(ParseError::at(
+        (None, _) if is_transactional || kind == ClientKind::TwoPhase => Some(ParseError::at(
             &entry.kind,
             "this client needs a transactional ID, such as id = \"t1\"",
         )),
@@ -240,6 +267,44 @@ fn checked_op(text: &str, cluster: ClusterSettings) -> Result<ClientOp, String> 
     part.map(|part| cluster.partition(&format!("p{part}"))).transpose()?;
     group.map(|group| cluster.group(&format!("g{group}"))).transpose()?;
     Ok(op)
+}
+
+fn admin(client: ClientId, entry: &ClientEntry, cluster: ClusterSettings) -> ParseResult<Client> {
+    let partitions = cluster.all_partitions();
+    let ops = entry.ops.iter().map(|text| {
+        let invalid = || invalid_form("operation", text.get_ref(), &ADMIN_OP_FORMS);
+        let checked = match AdminOp::parse(text.get_ref()) {
+            Some(AdminOp::Until(ms)) if ms > MS_MAX => {
+                Err(format!("the time must be at most {MS_MAX}"))
+            }
+            Some(op @ AdminOp::DeleteRecords { part, .. }) => {
+                cluster.partition(&format!("p{part}")).map(|_| op)
+            }
+            op => op.ok_or_else(invalid),
+        };
+        checked.map_err(|message| op_error(text, message))
+    });
+    let ops = ops.collect::<ParseResult<_>>()?;
+    Ok(Client::Admin(AdminClient::new(client, partitions, false).with_script(ops)))
+}
+
+/// Builds a read_committed consumer that fetches all partitions in one fetch session.
+fn consumer(
+    client: ClientId,
+    entry: &ClientEntry,
+    cluster: ClusterSettings,
+) -> ParseResult<Client> {
+    if let Some(op) = entry.ops.first() {
+        return Err(op_error(op, "a consumer has no operations"));
+    }
+    if cluster.is_clustered() {
+        return Err(ParseError::at(
+            &entry.kind,
+            "a consumer needs a single broker without a bucket",
+        ));
+    }
+    let consumer = FetchSessionConsumer::new(client, true, cluster.all_partitions(), 20);
+    Ok(Client::Follower(Box::new(consumer)))
 }
 
 /// Builds a two-phase commit client. Each `commit` or `abort` is one transaction with that

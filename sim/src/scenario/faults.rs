@@ -11,15 +11,16 @@ use super::source::{
     resolve, unknown,
 };
 use crate::env::scripted_faults::{
-    DiskDamage, FaultAction, FaultTrigger, MovedTopic, ScriptedFault,
+    COMMIT, DiskDamage, FaultAction, FaultTrigger, MovedTopic, ScriptedFault,
 };
 use crate::history::ClientId;
 
-const ACTION_FORMS: [&str; 16] = [
+const ACTION_FORMS: [&str; 17] = [
     "crash [bN] [MS]",
     "tear TURNS",
     "drop",
     "delay MS",
+    "stall MS",
     "io",
     "no-space",
     "lose-response [MS]",
@@ -93,7 +94,7 @@ impl FaultParser<'_> {
         };
         let invalid = || invalid_form("action", entry.action.get_ref(), &ACTION_FORMS);
         let action = self.action(&words).map_err(|it| at_action(it.unwrap_or_else(invalid)))?;
-        if let Some(needed) = self.unmet_requirement(action, &trigger) {
+        if let Some(needed) = self.unmet_requirement(words[0], action, &trigger) {
             return Err(at_action(format!("{:?} cannot apply here; it needs {needed}", words[0])));
         }
         let nth = number(entry.nth.as_ref(), 1, 1..=u64::from(u32::MAX))?;
@@ -150,6 +151,11 @@ impl FaultParser<'_> {
     }
 
     fn bucket_op(&self, name: &Text) -> ParseResult<&'static str> {
+        if name.get_ref() == COMMIT {
+            let has_store = self.cluster.brokers > 1 && !self.cluster.has_bucket;
+            let message = "this operation needs several brokers without a bucket";
+            return has_store.then_some(COMMIT).ok_or_else(|| ParseError::at(name, message));
+        }
         if !self.cluster.has_bucket {
             return Err(ParseError::at(
                 name,
@@ -193,7 +199,7 @@ impl FaultParser<'_> {
             ["crash", ms] => FaultAction::Crash(us(ms)?),
             ["tear", frames] => FaultAction::Tear(count(frames)?, RESTART_US),
             ["drop"] => FaultAction::Drop,
-            ["delay", ms] => FaultAction::Delay(us(ms)?),
+            ["delay" | "stall", ms] => FaultAction::Delay(us(ms)?),
             ["io"] => FaultAction::DiskIo,
             ["no-space"] => FaultAction::DiskNoSpace,
             ["lose-response" | "unheard"] => FaultAction::Unheard(0),
@@ -237,6 +243,7 @@ impl FaultParser<'_> {
     /// Returns what an action needs, if the trigger or the cluster does not provide it.
     fn unmet_requirement(
         &self,
+        word: &str,
         action: FaultAction,
         trigger: &FaultTrigger,
     ) -> Option<&'static str> {
@@ -245,11 +252,17 @@ impl FaultParser<'_> {
             FaultAction::Crash(_) | FaultAction::PauseClient(..) | FaultAction::ClockJump(_) => {
                 return None;
             }
-            FaultAction::Drop | FaultAction::Delay(_) => (
+            FaultAction::Drop | FaultAction::Unheard(_) | FaultAction::Cut(_) if matches!(trigger, Bucket { op, .. } if op == COMMIT) => {
+                (false, "another trigger; a commit can only be delayed")
+            }
+            FaultAction::Drop | FaultAction::Delay(_) if word != "stall" => (
                 matches!(trigger, Request { .. } | Response { .. } | Bucket { .. }),
                 "a request, response or bucket trigger, such as at = { response = \"EndTxn\" }",
             ),
-            FaultAction::DiskIo | FaultAction::DiskNoSpace => (
+            FaultAction::Drop
+            | FaultAction::Delay(_)
+            | FaultAction::DiskIo
+            | FaultAction::DiskNoSpace => (
                 matches!(trigger, Disk { .. }),
                 "a disk trigger, such as at = { disk = \"WriteSync\" }",
             ),

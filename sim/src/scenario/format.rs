@@ -103,10 +103,12 @@ pub(super) struct ClusterEntry {
 pub(super) struct ClientEntry {
     /// The name by which faults refer to the client.
     pub(super) name: Option<Text>,
-    /// `v2`, `classic`, `idempotent`, `two-phase` or `member`.
+    /// `v2`, `classic`, `idempotent`, `two-phase`, `member`, `admin` or `consumer`.
     pub(super) kind: Text,
     /// The transactional ID.
     pub(super) id: Option<Text>,
+    /// The length in bytes to which a producer's transactional ID is padded.
+    pub(super) id_length: Option<Spanned<u16>>,
     /// A member's group protocol: `classic` or `consumer`.
     pub(super) protocol: Option<Text>,
     /// A member's producer kind: `v2` or `classic`.

@@ -312,3 +312,27 @@ fn schema_has_exactly_the_keys_that_the_parser_accepts() {
         assert_eq!(accepted, described.keys().map(String::as_str).collect(), "{table}");
     }
 }
+
+#[test]
+fn admin_or_consumer_that_cannot_run_as_written_is_a_parse_error() {
+    for (client, expected) in [
+        ("kind = 'admin'\nops = ['create-topc']", "create-topic"),
+        ("kind = 'admin'\nops = ['delete-records p2 1']", "unknown partition"),
+        ("kind = 'admin'\nid = 't'", "no transactional ID"),
+        ("kind = 'admin'\nid_length = 9", "only to a v2 or classic producer"),
+        ("kind = 'consumer'\nops = ['begin']", "no operations"),
+    ] {
+        let error = Scenario::parse(&format!("title = 't'\n[[client]]\n{client}")).unwrap_err();
+        assert_contains(&error.to_string(), expected);
+    }
+}
+
+#[test]
+fn stall_needs_a_disk_trigger() {
+    assert_contains(&error(&fault(r#"request = "EndTxn""#, "stall 5")), "a disk trigger");
+}
+
+#[test]
+fn commit_trigger_needs_several_brokers() {
+    assert_contains(&error(&fault(r#"bucket = "commit""#, "delay 5")), "several brokers");
+}

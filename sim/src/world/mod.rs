@@ -13,6 +13,7 @@
 mod backup;
 mod broker;
 mod conformance;
+pub(crate) mod fault_log;
 mod file_regions;
 pub(crate) mod manual;
 mod plan;
@@ -512,7 +513,10 @@ impl World {
     fn holds_up_wind_down(&self, client: &Client) -> bool {
         match client {
             Client::Producer(_) | Client::TwoPhase(_) => true,
-            Client::Admin(admin) => self.phase > RunPhase::Work && admin.changes_txn_version(),
+            Client::Admin(admin) => {
+                admin.has_scripted_work()
+                    || (self.phase > RunPhase::Work && admin.changes_txn_version())
+            }
             _ => false,
         }
     }

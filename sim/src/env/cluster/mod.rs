@@ -39,6 +39,7 @@ use crate::choices::{Choices, Fault, Label};
 use crate::client_requests::SIDE_PARTS;
 use crate::client_requests::SIDE_TOPIC;
 use crate::client_requests::TOPIC;
+use crate::env::scripted_faults::{COMMIT, FaultAction};
 use crate::history::PartitionNumber;
 
 /// The timeout of an inter-broker request, in microseconds.
@@ -395,6 +396,9 @@ impl Env {
     ) {
         let BrokerIncarnation { broker, incarnation } = sender;
         let mut latency_us = self.choices.between(Label::Latency, 50, 500);
+        if let Some(FaultAction::Delay(us)) = self.scripted_faults.bucket(COMMIT, "", broker) {
+            latency_us += us;
+        }
         if self.choices.chance(Label::ConfirmDelayed, self.profile.rate(Fault::ConfirmDelayed)) {
             latency_us += self.choices.between(Label::ConfirmFate, 10_000, 2_000_000);
         }

@@ -51,6 +51,7 @@ impl Broker {
                 env.scripted_faults.set_effect(fired, tear(&mut op, frames));
             }
             Some((FaultAction::DiskNoSpace, _)) => self.disk.pin(ticket, DiskFault::NoSpace),
+            Some((FaultAction::Delay(us), _)) => self.disk.stall(env.now_us, op.lane(), us),
             _ => {}
         }
         let (lane, end_us) =

@@ -1,0 +1,57 @@
+use super::*;
+use crate::choices::{Choice, Label};
+use crate::world::{Seed, WorldSize};
+
+/// Returns a small recorded run in which only faults with this label fire, and that hits `mark`.
+fn run_with_fault(label: Label, mark: Mark) -> RecordedRun {
+    let given = WorldOverrides { size: Some(WorldSize::Small), os: Some(false), bucket: None };
+    let candidates = (0..200).map(|number| RecordedRun::of_seed(Seed { number, given }));
+    let hits = |run: &RunResult| run.failure.is_none() && run.marks[mark as usize] > 0;
+    let only_label = |(mut recorded, _): (RecordedRun, RunResult)| {
+        let streams: Vec<_> = recorded.choices.lanes().map(|(stream, _)| stream).collect();
+        for stream in streams.into_iter().filter(|it| it.0.is_fault() && it.0 != label) {
+            recorded.choices.set_lane(stream, Vec::<Choice>::new());
+        }
+        recorded
+    };
+    let mut runs = candidates.filter(|(_, run)| hits(run)).map(only_label);
+    runs.find(|recorded| recorded.choices.faults() > 0 && hits(&recorded.run(Trace::quiet())))
+        .expect("one of 200 small worlds should hit the mark")
+}
+
+fn convert(recorded: &RecordedRun, mark: Mark) -> String {
+    let text = scenario_text(recorded, Goal::Marks(&[mark]), "title", &|| false);
+    let text = text.expect("the run should be expressible");
+    let scenario = Scenario::parse(&text).expect("the scenario should parse");
+    assert_eq!(scenario.marks, [mark]);
+    assert_eq!(scenario.complaint(&scenario.run(Trace::quiet())), None, "{text}");
+    text
+}
+
+fn mark(name: &str) -> Mark {
+    Mark::from_name(name).expect("the mark should exist")
+}
+
+#[test]
+fn random_crash_becomes_one_crash_at_a_named_event() {
+    let mark = mark("txn.recovery.prepare_commit");
+    let text = convert(&run_with_fault(Label::Crash, mark), mark);
+    assert_eq!(text.matches("do = \"crash").count(), 1, "{text}");
+}
+
+#[test]
+fn lost_response_becomes_a_drop_of_that_response() {
+    let mark = mark("partition.dedup.hit");
+    let text = convert(&run_with_fault(Label::ResponseLost, mark), mark);
+    assert!(text.contains("response = \"Produce\"") && text.contains("do = \"drop\""), "{text}");
+}
+
+#[test]
+fn failure_that_no_scenario_has_is_reported_with_the_omitted_parts() {
+    let (mut recorded, _) = RecordedRun::of_seed(1);
+    recorded.cuts.lying_disk = true;
+    let failure = RunFailure::Panic("a lost record".to_owned());
+    let goal = Goal::Failure(&failure);
+    let error = scenario_text(&recorded, goal, "title", &|| true).expect_err("no such scenario");
+    assert!(error.to_string().contains("a disk that ignores syncs"), "{error}");
+}

@@ -2,7 +2,7 @@
 # Applies each mutant patch in turn and checks that the simulator finds the bug.
 #
 #   sim/mutants/run.sh [--check] [--seeds N] [--repeat K] [--shrink S] [--jobs J] [--work DIR]
-#                      [--binary FILE] [ID…]
+#                      [--binary FILE] [--regressions] [ID…]
 #
 # Each patch is applied to a copy of the working tree, which is built incrementally with the `sim`
 # profile and explored. The script prints one row per mutant, in the format of the table in
@@ -16,11 +16,14 @@
 #   --work DIR     Keep the copy, the build and the logs in DIR (default target/mutants).
 #   --binary FILE  Do not build the simulator. Use FILE, a simulator that contains all mutants and
 #                  selects one with the environment variable MUTANT.
+#   --regressions  Run the mutants that have a Regression header. `.ci/run nightly` uses this option.
 #
 # These header lines in a patch change how the mutant is tested:
 #
 #   # Worlds: OPTIONS  Pass OPTIONS, such as --os, to `verdict-sim explore`.
 #   # Scenario: NAME   Random worlds rarely trigger the bug, so scenarios/NAME.toml must fail.
+#   # Regression: NAME This is the bug that seeds/NAME.toml guards against. That file must report a
+#                      violation or a panic. It is not enough that it becomes stale.
 #   # Test: NAME       No world can trigger the bug, so this unit test of the core must fail.
 #
 # The exit status is 1 if a mutant survives from any start seed, or if a patch does not apply or
@@ -38,6 +41,9 @@ while (($#)); do
     --repeat) repeat=$2; shift 2 ;;
     --shrink) shrink=$2; shift 2 ;;
     --binary) binary=$2; shift 2 ;;
+    --regressions)
+      mapfile -t -O "${#ids[@]}" ids < <(grep -l '^# Regression: ' "$here"/*.patch | sed 's|.*/||; s/-.*//')
+      shift ;;
     --jobs) jobs=$2; shift 2 ;;
     --work) work=$2; shift 2 ;;
     -*) echo "unknown option $1" >&2; exit 2 ;;
@@ -61,6 +67,9 @@ if [ -n "$check" ]; then
   for patch in "${patches[@]}"; do
     git -C "$root" apply --check "$patch" || { echo "patch does not apply: ${patch##*/}"; failed=1; }
   done
+  while IFS= read -r name; do
+    [ -f "$root/seeds/$name.toml" ] || { echo "a patch names the missing file seeds/$name.toml"; failed=1; }
+  done < <(sed -n 's/^# Regression: //p' "${patches[@]}")
   echo "checked ${#patches[@]} mutant patches"
   exit $failed
 fi
@@ -133,11 +142,14 @@ for patch in "${patches[@]}"; do
     sim=$CARGO_TARGET_DIR/sim/verdict-sim
     why=$(build "$patch" 2>"$log") || { echo "$row | $why, see $log | | | |"; failed=1; continue; }
   fi
-  scenario=$(sed -n 's/^# Scenario: //p' "$patch")
-  if [ -n "$scenario" ]; then
-    code=0
-    "$sim" replay "$root/scenarios/$scenario.toml" >"$log" 2>&1 || code=$?
-    ((code >= 127)) || { failed=1; row+=" (SURVIVED, see $log)"; }
+  file=$(sed -nE 's|^# Scenario: (.*)|scenarios/\1|p; s|^# Regression: (.*)|seeds/\1|p' "$patch")
+  if [ -n "$file" ]; then
+    # A file that cannot be loaded also fails, but that does not detect the bug.
+    kinds='O[0-9]+|panic'
+    [[ $file == seeds/* ]] || kinds+='|stale|expectation'
+    rm -f "$log.json"
+    "$sim" replay "$root/$file.toml" --json "$log.json" >"$log" 2>&1 || true
+    grep -qE "^ *\"kind\": \"($kinds)\"" "$log.json" || { failed=1; row+=" (SURVIVED, see $log)"; }
     echo "$row | | | a scenario | |"
     continue
   fi

@@ -37,3 +37,49 @@ fn file_from_another_commit_runs_and_reports_the_difference() {
     assert_eq!(scenario.differences("def", &again), ["recorded on commit abc, this is def"]);
     assert!(again.failure.is_some());
 }
+
+/// Returns the complaint about a passing recorded run, after `edit` has changed its file.
+fn complaint_after(edit: impl FnOnce(&mut toml::Table)) -> Option<String> {
+    let (recorded, run) = RecordedRun::of_seed(1);
+    let table = toml::Table::try_from(recorded.to_table(&run)).expect("the run serializes");
+    let mut file =
+        toml::Table::from_iter([("title".into(), "t".into()), ("recorded".into(), table.into())]);
+    edit(&mut file);
+    let scenario = Scenario::parse(&file.to_string()).expect("the file parses");
+    scenario.complaint(&scenario.run(Trace::quiet()))
+}
+
+/// A mark that no passing run hits.
+const UNREACHED: &str = "broker.own_records.too_large";
+
+#[test]
+fn recorded_run_that_misses_a_required_mark_is_stale() {
+    let complaint = complaint_after(|file| file.extend([("marks".into(), vec![UNREACHED].into())]));
+    assert_eq!(complaint, Some(format!("stale: the mark {UNREACHED} was not hit")));
+}
+
+#[test]
+fn changed_run_without_required_marks_must_hit_the_recorded_marks() {
+    assert_eq!(complaint_after(|file| file["recorded"]["hash"] = "0".into()), None);
+    for marks in [vec![UNREACHED], Vec::new()] {
+        let complaint = complaint_after(|file| {
+            file["recorded"]["hash"] = "0".into();
+            file["recorded"]["marks"] = marks.into();
+        });
+        assert!(complaint.is_some_and(|text| text.starts_with("stale: the run differs")));
+    }
+}
+
+#[test]
+fn saved_seed_without_required_marks_is_stale() {
+    let scenario = Scenario::parse("title = 't'\nexplored = true\nseed = 1").expect("valid");
+    let complaint = scenario.complaint(&scenario.run(Trace::quiet()));
+    assert!(complaint.is_some_and(|text| text.starts_with("stale: the seed requires no mark")));
+}
+
+#[test]
+fn recorded_run_in_the_released_format_loads() {
+    let scenario = Scenario::parse(include_str!("released-recorded-run.toml")).expect("valid");
+    assert_eq!(scenario.run(Trace::quiet()).failure, None);
+    assert!(scenario.recorded.is_some_and(|recorded| recorded.choices.non_default_count() > 0));
+}

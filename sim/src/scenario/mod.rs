@@ -245,7 +245,8 @@ impl Scenario {
     }
 
     /// Returns the differences between a recorded run's file and this replay: the commit, the
-    /// configuration hash, the trace hash and marks that were not hit. They are not failures.
+    /// configuration hash, the trace hash and required marks that were not hit.
+    /// [`Self::complaint`] decides whether the run fails.
     #[must_use]
     pub fn differences(&self, commit: &str, run: &RunResult) -> Vec<String> {
         let (Some(table), Some(recorded)) = (&self.file.recorded, &self.recorded) else {
@@ -311,12 +312,36 @@ impl Scenario {
                 hits(mark)
             ));
         }
-        if self.recorded.is_some() {
-            // Recorded choices go out of step as soon as the broker performs one more file
-            // operation, so missed marks are not a failure.
+        let missed = self.missed(run).next();
+        let missed = missed.map(|mark| format!("the mark {} was not hit", mark.name()));
+        missed.or_else(|| self.unproven(run)).map(|reason| format!("stale: {reason}"))
+    }
+
+    /// Returns why nothing shows that a generated world still reaches the situation for which its
+    /// file was saved. Seeds and recorded choices produce another run after unrelated changes.
+    fn unproven(&self, run: &RunResult) -> Option<String> {
+        const REMEDY: &str = "list the marks that identify its situation in `marks`";
+        let has_proof = !self.marks.is_empty()
+            || self.counts.iter().any(|&(_, count)| count > 0)
+            || self.expect != ExpectedResult::Pass;
+        if has_proof {
             return None;
         }
-        self.missed(run).next().map(|mark| format!("stale: the mark {} was not hit", mark.name()))
+        let Some(table) = &self.file.recorded else {
+            return self.file.explored.then(|| format!("the seed requires no mark; {REMEDY}"));
+        };
+        if table.hash == format!("{:016x}", run.hash) {
+            return None;
+        }
+        let is_hit = |name: &str| {
+            Mark::from_name(name).is_some_and(|it| run.marks.get(it as usize) > Some(&0))
+        };
+        let problem = match table.marks.iter().find(|name| !is_hit(name)) {
+            Some(name) => format!("no longer hits the mark {name}"),
+            None if table.marks.is_empty() => "requires no mark".to_owned(),
+            None => return None,
+        };
+        Some(format!("the run differs from the recorded one and {problem}; {REMEDY}"))
     }
 }
 

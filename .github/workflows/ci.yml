@@ -35,3 +35,10 @@ jobs:
       - name: Run the stage as root
         if: matrix.stage == 'package'
         run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run "$STAGE"
+      # The sim stage replays scenarios/ and seeds/ before it explores a fixed range of seeds.
+      - name: Upload the simulator's results
+        if: ${{ !cancelled() && matrix.stage == 'sim' }}
+        uses: actions/upload-artifact@v4
+        with:
+          name: sim-results
+          path: target/sim-results

@@ -122,7 +122,7 @@ pub(super) fn replay(
                 let unwritten = || Problem::new("page", "the timeline was not written", 1);
                 let problem = problem_of(&scenario, &run).or_else(|| (!written).then(unwritten))?;
                 stdout::found(problem.exit_code);
-                say!("  FAILED {}", problem.message);
+                say!("  FAILED {}", problem.message.replace('\n', "\n  "));
                 say!("  {command} --trace");
                 Some(problem)
             }

@@ -206,13 +206,15 @@ pub struct ScriptedFaults {
     due: VecDeque<FiredFault>,
     /// The messages, file operations and bucket operations that have occurred, if they are logged.
     events: Option<Vec<FaultTrigger>>,
+    /// Whether the scenario has ended, so that no further fault fires.
+    is_over: bool,
 }
 
 impl ScriptedFaults {
     /// Creates a set of scripted faults.
     #[must_use]
     pub const fn new(faults: Vec<ScriptedFault>) -> Self {
-        Self { faults, due: VecDeque::new(), events: None }
+        Self { faults, due: VecDeque::new(), events: None, is_over: false }
     }
 
     /// Returns whether there are no scripted faults.
@@ -242,6 +244,9 @@ impl ScriptedFaults {
                 _ if matches!(at, FaultTrigger::Time(_)) => {
                     "never fired: the run ended earlier".into()
                 }
+                _ if count >= *nth && matches!(at, FaultTrigger::Mark(_)) && self.is_over => {
+                    "never fired: the scenario ended earlier".into()
+                }
                 _ if count >= *nth => "never fired: another fault has the same trigger".into(),
                 _ => format!("never fired: its trigger occurred {count} times, and nth is {nth}"),
             };
@@ -263,6 +268,11 @@ impl ScriptedFaults {
         })
     }
 
+    /// Keeps the remaining faults from firing on the simulator's own requests, after the checks.
+    pub(crate) const fn end(&mut self) {
+        self.is_over = true;
+    }
+
     /// Returns the next fault that the world must apply.
     pub(crate) fn next_due(&mut self) -> Option<FiredFault> {
         self.due.pop_front()
@@ -273,7 +283,7 @@ impl ScriptedFaults {
     fn fire(&mut self, mut is_due: impl FnMut(&mut ScriptedFault) -> bool) -> Option<FiredFault> {
         let mut found = None;
         for (index, fault) in self.faults.iter_mut().enumerate() {
-            if fault.progress != FaultProgress::Waiting || !is_due(fault) {
+            if self.is_over || fault.progress != FaultProgress::Waiting || !is_due(fault) {
                 continue;
             }
             let fired = FiredFault { index, action: fault.act, broker: fault.broker.unwrap_or(0) };

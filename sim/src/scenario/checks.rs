@@ -5,7 +5,7 @@ use verdict_core::txn::TxnState;
 use verdict_core::wire::code_name;
 
 use super::ScenarioError;
-use super::clients::ScenarioClients;
+use super::clients::{NamedOp, ScenarioClients};
 use super::cluster::ClusterSettings;
 use super::format::{CheckEntry, NumberOrName, PointEntry, Text};
 use super::source::{MS_MAX, ParseError, ParseResult, line_of, mark, number, resolve};
@@ -152,15 +152,26 @@ impl CheckParser<'_> {
         for (name, result) in &entry.results {
             let others = [OK, ABORTED, NO_RESPONSE, NOT_SENT].map(|name| (name, name));
             let result = resolve("result", result, codes().chain(others))?.to_owned();
-            let named = self.clients.find_op(name)?;
+            let named = self.requesting_op(name)?;
             let is_commit = named.op == ClientOp::Commit;
             self.add(name, Expected::Result { op: named.key, is_commit, result });
         }
         for (name, code) in &entry.rejected {
             let code = resolve("error code", code, codes())?.to_owned();
-            self.add(name, Expected::Rejected { op: self.clients.find_op(name)?.key, code });
+            self.add(name, Expected::Rejected { op: self.requesting_op(name)?.key, code });
         }
         Ok(())
+    }
+
+    /// Returns a named operation that can send a request.
+    fn requesting_op(&self, name: &Text) -> ParseResult<&NamedOp> {
+        let named = self.clients.find_op(name)?;
+        match named.op {
+            ClientOp::Sleep { .. } | ClientOp::Until { .. } | ClientOp::Flush | ClientOp::Die => {
+                Err(ParseError::at(name, "this operation sends no request, so it has no result"))
+            }
+            _ => Ok(named),
+        }
     }
 
     /// Returns a named operation that sends records.

@@ -8,8 +8,8 @@ use super::source::{MS_MAX, ParseError, ParseResult, invalid_form, look_up, numb
 use super::{ScenarioError, members};
 use crate::clients::admin_script::AdminOp;
 use crate::clients::{
-    AdminClient, Client, ClientOp, FetchSessionConsumer, OpError, Producer, ProducerKind,
-    SimpleConsumer, TwoPhaseClient, parse_op,
+    AdminClient, Client, ClientOp, FetchSessionConsumer, InvalidOpReason, OpError, Producer,
+    ProducerKind, SimpleConsumer, TwoPhaseClient, check_ops, parse_op,
 };
 use crate::env::observations::OpKey;
 use crate::history::ClientId;
@@ -42,7 +42,7 @@ const ADMIN_OP_FORMS: [&str; 5] =
 
 /// The longest string of the Kafka protocol, in bytes.
 const ID_LENGTH_MAX: u16 = i16::MAX as u16;
-const RECORDS_MAX: u32 = 10_000;
+
 const CLIENTS_MAX: usize = 1_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -171,6 +171,12 @@ impl ScenarioClients {
             }
             ops.push(op);
         }
+        // A forged marker is the purpose of the `marker` operation.
+        if let Err(invalid) = check_ops(kind, &ops)
+            && invalid.reason != InvalidOpReason::ForgedMarker
+        {
+            return Err(op_error(&entry.ops[invalid.index], invalid.reason.to_string()));
+        }
         let length = usize::from(number(entry.id_length.as_ref(), 0, 1..=ID_LENGTH_MAX)?);
         let id = entry.id.as_ref().map(|id| {
             let id = id.get_ref().clone() + &"x".repeat(length.saturating_sub(id.get_ref().len()));
@@ -244,9 +250,6 @@ fn check_keys(entry: &ClientEntry, kind: ClientKind) -> ParseResult<()> {
 fn checked_op(text: &str, cluster: ClusterSettings) -> Result<ClientOp, String> {
     let op = parse_op(text).map_err(|_| invalid_form("operation", text, &OP_FORMS))?;
     let (part, group) = match op {
-        ClientOp::Send { count, .. } if !(1..=RECORDS_MAX).contains(&count) => {
-            return Err(format!("a batch has 1 to {RECORDS_MAX} records"));
-        }
         ClientOp::Sleep { ms }
         | ClientOp::Until { ms }
         | ClientOp::LateMarker { ms, .. }

@@ -249,6 +249,10 @@ impl FaultParser<'_> {
     ) -> Option<&'static str> {
         use FaultTrigger::{Bucket, Disk, Request, Response};
         let (is_met, needed) = match action {
+            FaultAction::Delay(0)
+            | FaultAction::Cut(0)
+            | FaultAction::PauseClient(_, 0)
+            | FaultAction::ClockJump(0) => (false, "a time other than 0"),
             FaultAction::Crash(_) | FaultAction::PauseClient(..) | FaultAction::ClockJump(_) => {
                 return None;
             }

@@ -283,6 +283,10 @@ impl Scenario {
     #[must_use]
     pub fn complaint(&self, run: &RunResult) -> Option<String> {
         match (self.expect, &run.failure) {
+            // A fault without an effect, or an unfinished workload, explains the failed checks.
+            (ExpectedResult::Pass, Some(RunFailure::Violations(found)))
+                if !run.unused_pins.is_empty()
+                    && found.iter().all(|it| it.oracle == CHECKS_ORACLE) => {}
             (ExpectedResult::Pass, Some(failure)) => return Some(failure.to_string()),
             (ExpectedResult::Violates(oracle), Some(RunFailure::Violations(found)))
                 if found.iter().any(|violation| violation.oracle == oracle) =>

@@ -118,10 +118,48 @@ fn key_that_would_be_ignored_is_a_parse_error() {
         (format!("os = true\n{HEAD}"), "only with explored"),
         ("title = \"t\"".to_owned(), "no [[client]]"),
         (check(""), "expects nothing"),
+        (check(r#"results = { open = "ok" }"#), "sends no request"),
+        (fault(r#"request = "EndTxn""#, "delay 0"), "a time other than 0"),
         (check("at = { ms = 1 }\nresults = { first = \"ok\" }"), "known only at the end"),
     ] {
         assert_contains(&error(&text), part);
     }
+}
+
+#[test]
+fn operation_that_the_producer_would_skip_is_a_parse_error() {
+    for (text, part) in [
+        (HEAD.replace("v2\"\nid = \"t1", "idempotent"), "requires a transactional producer"),
+        (HEAD.replace("flush", "contradict"), "kind \"classic\""),
+        (HEAD.replacen("\"begin\", ", "", 1), "line 6, column 8: no transaction is open"),
+    ] {
+        assert_contains(&error(&text), part);
+    }
+}
+
+#[test]
+fn fault_on_the_simulators_own_transaction_makes_the_scenario_stale() {
+    let third_end = format!(
+        "{}nth = 3\n[[check]]\nvisible = [\"kept\"]",
+        fault(r#"request = "EndTxn""#, "drop")
+    );
+    assert_contains(&complaint(&third_end).unwrap(), "its trigger occurred 2 times");
+    let late_pause = fault(r#"mark = "txn.complete.abort""#, "pause writer 10")
+        .replace(", \"abort as second\"", "");
+    assert_contains(&complaint(&late_pause).unwrap(), "had finished its operations");
+}
+
+#[test]
+fn unfinished_workload_is_reported_instead_of_the_checks_that_it_fails() {
+    let text =
+        check("hidden = [\"dropped\"]\n[cluster]\nwork_ms = 500").replace("flush", "sleep 1000");
+    assert_contains(&complaint(&text).unwrap(), "work_ms");
+}
+
+#[test]
+fn long_pause_is_not_a_liveness_violation() {
+    let text = fault(r#"request = "Produce""#, "pause writer 70000") + "[cluster]\nwork_ms = 100";
+    assert!(complaint(&text).unwrap().starts_with("stale: the clients did not finish"));
 }
 
 #[test]

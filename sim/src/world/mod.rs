@@ -403,7 +403,9 @@ impl World {
             FaultAction::Crash(back_us) => broker.crash(env, back_us),
             FaultAction::PauseClient(client, us) => {
                 match self.clients.get(usize::from(client)).ok_or("the client does not exist")? {
-                    Client::Producer(producer) if producer.has_finished_ops() => {
+                    Client::Producer(producer)
+                        if producer.has_finished_ops() || self.phase > RunPhase::Work =>
+                    {
                         return Err("the client had finished its operations");
                     }
                     _ => env.pause(client, env.now_us + us),
@@ -480,7 +482,10 @@ impl World {
             }
             RunPhase::WindDown | RunPhase::Prove | RunPhase::Audit | RunPhase::Follow => {
                 let timeout_us = u64::try_from(self.timeout_ms).unwrap_or(0) * 1_000;
-                if now_us > self.phase_began_us + timeout_us + SWEEP_MS * 1_000 + SLACK_US {
+                let limit_us = timeout_us + SWEEP_MS * 1_000 + SLACK_US;
+                // A scenario can pause a client for longer than that.
+                let is_late = |since_us: &u64| now_us > since_us + limit_us;
+                if is_late(&self.phase_began_us) && self.env.paused.values().all(is_late) {
                     let seconds = (now_us - self.phase_began_us) / 1_000_000;
                     self.report_stuck(&format!(
                         "the clients did not finish within {seconds} s although faults had stopped"

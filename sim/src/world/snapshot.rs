@@ -169,6 +169,7 @@ impl World {
         }
         let ends = self.env.observations.points.iter_mut().filter(|it| it.point == CheckPoint::End);
         ends.for_each(|end| end.snapshot = Some(snapshot.clone()));
+        self.env.scripted_faults.end();
         true
     }
 }

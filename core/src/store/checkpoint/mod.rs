@@ -55,6 +55,8 @@ pub(crate) struct CheckpointState {
     pub(crate) requested: bool,
     /// The last checkpoint failed and must be retried.
     pub(crate) needs_retry: bool,
+    /// The syncs that were in flight when their checkpoint failed. Their failure is still fatal.
+    abandoned_syncs: BTreeSet<Ticket>,
     /// When the last checkpoint became durable.
     pub(crate) last_at: Timestamp,
 }
@@ -308,6 +310,9 @@ impl Store {
         ticket: Ticket,
         result: &FileResult,
     ) {
+        if let (true, Err(error)) = (self.checkpoints.abandoned_syncs.remove(&ticket), result) {
+            return self.checkpoint_sync_failed(*error);
+        }
         let Some(checkpoint) = self.checkpoints.current.as_mut() else { return };
         let Some(target) = checkpoint.in_flight.remove(&ticket) else { return };
         let deleted = match target {
@@ -331,18 +336,27 @@ impl Store {
         }
     }
 
+    /// After a failed sync, data may be lost although its pages are marked clean. Only replaying the
+    /// journal after a restart restores it.
+    fn checkpoint_sync_failed(&mut self, error: FileError) {
+        self.checkpoints.current = None;
+        self.fail_fatally(format!("sync failed during a checkpoint: {error}"));
+    }
+
     fn checkpoint_failed(&mut self, now: Timestamp, target: CheckpointOpTarget, error: FileError) {
         let Some(checkpoint) = self.checkpoints.current.take() else { return };
-        // After a failed sync, data may be lost although its pages are marked clean. Only replaying
-        // the journal after a restart restores it.
+
         let is_fatal = match target {
             CheckpointOpTarget::Log(..) => false,
             CheckpointOpTarget::Sync => true,
             CheckpointOpTarget::Root(step) => step.is_fatal(error),
         };
         if is_fatal {
-            return self.fail_fatally(format!("sync failed during a checkpoint: {error}"));
+            return self.checkpoint_sync_failed(error);
         }
+        let syncs =
+            checkpoint.in_flight.iter().filter(|it| matches!(it.1, CheckpointOpTarget::Sync));
+        self.checkpoints.abandoned_syncs.extend(syncs.map(|(ticket, _)| *ticket));
         mark!(CheckpointRetried);
         let captured = checkpoint.logs.iter().map(|files| files.image.id);
         let again = captured.chain(checkpoint.remaining).chain(checkpoint.awaiting_snapshot);

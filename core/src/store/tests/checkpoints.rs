@@ -221,6 +221,29 @@ fn failed_checkpoint_sync_rejects_appends_until_restart() {
     world.recover();
 }
 
+#[test]
+fn failed_sync_is_fatal_even_if_its_checkpoint_has_already_failed() {
+    let mut world = World::new(StoreConfig { sync_files_max: 1, ..CONFIG });
+    for (number, name) in [(1, "t"), (2, "u")] {
+        let id = world.create(number, name);
+        world.append(id, 1, b"a");
+    }
+    world.settle();
+    world.store.request_checkpoint();
+    world.poll();
+    while world.next_op(2).is_none() {
+        assert!(world.step(0, None) || world.step(1, None), "the first log is synced on its own");
+    }
+    while world.store.checkpoints.current.is_some() {
+        let op = world.next_op(1).expect("the second log is written during that sync");
+        let is_snapshot = op.path().ends_with(".snapshot");
+        world.step(1, is_snapshot.then_some(FileError::Io));
+    }
+    assert!(world.faults.is_empty());
+    world.step(2, Some(FileError::Io));
+    assert_eq!(world.faults.len(), 1);
+}
+
 /// Starts a checkpoint of two logs, and persists a turn for the second before it is described.
 fn turn_during_checkpoint(begin: impl FnOnce(&mut World)) -> World {
     let mut world = World::new(StoreConfig { sync_files_max: 1, ..CONFIG });

@@ -114,6 +114,8 @@ enum FileOpPurpose {
     Checkpoint,
     /// The write that records a clean shutdown.
     CleanShutdown,
+    /// The write of the journal state for a new generation.
+    JournalState,
     Recovery,
     /// The rename that moves an unknown directory aside.
     SetAside,
@@ -291,6 +293,7 @@ impl Store {
             Some(FileOpPurpose::Recovery) => self.recovery_op_done(now.at, result),
             Some(FileOpPurpose::SetAside) => self.set_aside_done(now.at, false, &result),
             Some(FileOpPurpose::SetAsideSync) => self.set_aside_done(now.at, true, &result),
+            Some(FileOpPurpose::JournalState) => self.journal.state_written(result.is_ok()),
             Some(FileOpPurpose::Cleanup) | None => {}
         }
         self.pump();

@@ -195,6 +195,12 @@ impl Journal {
         JournalState { generation, previous, journal_bytes, active, syncs, is_clean }
     }
 
+    /// Repeats a failed write of the state with the next write. With an outdated state, recovery would
+    /// not notice that the file in use is missing.
+    pub(crate) const fn state_written(&mut self, is_ok: bool) {
+        self.has_stale_state |= !is_ok;
+    }
+
     /// Returns the maximum size of a turn.
     pub(crate) const fn max_turn_bytes(&self) -> u64 {
         self.file_bytes

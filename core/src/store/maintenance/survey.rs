@@ -203,7 +203,12 @@ impl Survey {
             .collect();
         let offline = self.damage.iter().filter(|damage| damage.impact == Impact::Offline);
         let partitions = offline.filter_map(|damage| damage.partition.clone());
-        self.unlisted = partitions.filter(|topic| !has_ranges.contains(topic)).collect();
+        // The lost turns may have deleted a log, whose files are then missing for a good reason.
+        let deleted: BTreeSet<_> =
+            self.strays.iter().map(|id| &open.store.logs.by_id[id].topic).collect();
+        self.unlisted = partitions
+            .filter(|topic| !has_ranges.contains(topic) && !deleted.contains(topic))
+            .collect();
     }
 
     /// Returns whether the coordinator will never end this transaction.

@@ -21,6 +21,7 @@ use crate::damage::{Damage, Impact};
 use crate::io::{FileOp, FilePath};
 use crate::mark;
 use crate::store::config::Durability;
+use crate::store::config::StoreConfig;
 use crate::store::files;
 use crate::store::files::checkpoint::{self, CheckpointImage};
 use crate::store::journal::frame::{JournalEntry, JournalFrame};
@@ -245,13 +246,17 @@ impl RecoveryState {
     /// Reads the topic id of the next unknown directory. Its log is recovered if there is no
     /// checkpoint, or if an earlier recovery flagged it as corrupt, since nothing else may
     /// reference such a log.
-    pub(super) fn read_unknown(&mut self, accepts_loss: bool) -> Result<(), StepInterrupt> {
+    pub(super) fn read_unknown(
+        &mut self,
+        config: &StoreConfig,
+        accepts_loss: bool,
+    ) -> Result<(), StepInterrupt> {
         let Some(topic) = self.unknown.front().cloned() else {
             if self.gaps.is_empty() {
                 self.step = RecoveryStep::Plan;
             } else {
                 self.found.clear();
-                self.begin_gaps(accepts_loss);
+                self.begin_gaps(config, accepts_loss);
             }
             return Ok(());
         };

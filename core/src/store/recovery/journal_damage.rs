@@ -58,6 +58,8 @@ pub(super) struct GapHandler {
     walks: VecDeque<(PartitionId, SegmentWalk)>,
     /// The topics of unknown directories that have not been seen in the metadata log.
     foreign: BTreeSet<TopicId>,
+    /// Whether the segments have too much data to be read at startup.
+    skips_segments: bool,
 }
 
 /// The outcome for the journal.
@@ -134,11 +136,16 @@ impl GapHandler {
         });
     }
 
-    /// Skips the segments if the journal references batches in them. Those can amount to gigabytes,
-    /// which only a repair may hold in memory.
-    pub(super) fn ignore_referenced_segments(&mut self, tail: &[JournalFrame]) {
+    /// Skips the segments if the journal references more than `bytes_max` of batches in them. Those
+    /// can amount to gigabytes, which only a repair may hold in memory.
+    pub(super) fn limit_referenced_bytes(&mut self, tail: &[JournalFrame], bytes_max: u64) {
         let frames = tail.iter().chain(self.gaps.iter().flat_map(|gap| &gap.frames));
-        if frames.flat_map(|it| &it.entries).any(|it| matches!(it, JournalEntry::Refer { .. })) {
+        let sizes = frames.flat_map(|frame| &frame.entries).map(|entry| match entry {
+            JournalEntry::Refer { at, .. } => at.size,
+            _ => 0,
+        });
+        self.skips_segments = sizes.fold(0, u64::saturating_add) > bytes_max;
+        if self.skips_segments {
             self.unread.clear();
         }
     }
@@ -199,9 +206,13 @@ impl GapHandler {
             })
         };
         // The gaps after the damaged ones may be a torn write, which no segment can explain.
-        let covered = self.gaps.iter().take_while(|gap| gap.is_covered).count();
+        let covered_from =
+            |at: usize| self.gaps[at..].iter().take_while(|gap| gap.is_covered).count();
+        let covered = covered_from(0);
         let counts = [self.gaps.len(), self.gaps.len() - 1, damaged.max(covered)]
             .into_iter()
+            // No turn is missing in a covered gap, so the journal cannot end there.
+            .map(|count| count + covered_from(count))
             .filter(|count| *count >= damaged)
             .filter(|count| *count > 0);
         let mut attempts = counts.flat_map(|count| [(count, false), (count, true)]);
@@ -259,6 +270,10 @@ impl GapHandler {
 
     fn losses(&self, rebuilt: &RebuiltTail) -> Vec<Damage> {
         let gaps = self.gaps.iter().filter(|gap| gap.is_damage);
+        if self.skips_segments {
+            let suffix = "and refers to too much data to be rebuilt at startup";
+            return gaps.map(|gap| gap.report(suffix, Impact::CannotStart)).collect();
+        }
         let suffix = "and cannot be rebuilt from the segments";
         let mut reports: Vec<Damage> =
             gaps.map(|gap| gap.report(suffix, Impact::CannotStart)).collect();

@@ -17,6 +17,9 @@ use crate::store::journal::end_marker::JournalState;
 use crate::store::journal::frame::JournalFrame;
 use crate::store::journal::{JournalFile, RecoveredJournal};
 
+/// The most data that a start reads back from the segments to rebuild the journal, in scan chunks.
+const REFERENCED_CHUNKS_MAX: u64 = 256;
+
 impl RecoveryState {
     /// Returns the generation and the last turn of the checkpoint.
     fn checkpointed(&self) -> (u64, u64) {
@@ -179,13 +182,14 @@ impl RecoveryState {
     }
 
     /// Starts the search for the missing turns, once the unknown directories have been read.
-    pub(super) fn begin_gaps(&mut self, accepts_loss: bool) {
+    pub(super) fn begin_gaps(&mut self, config: &StoreConfig, accepts_loss: bool) {
         let (gaps, dirs) =
             (core::mem::take(&mut self.gaps), core::mem::take(&mut self.unknown_ids));
         let checkpoint = self.checkpoint.as_ref().expect("gaps are only kept with a checkpoint");
         let mut handler = GapHandler::new(gaps, &self.tail, checkpoint, &dirs);
         if !accepts_loss {
-            handler.ignore_referenced_segments(&self.tail);
+            let bytes_max = REFERENCED_CHUNKS_MAX * u64::from(config.scan_chunk_bytes);
+            handler.limit_referenced_bytes(&self.tail, bytes_max);
         }
         self.step = RecoveryStep::Gaps(Box::new(handler));
     }

@@ -164,7 +164,9 @@ impl Store {
             RecoveryStep::References => recovery.check_references(self.unknown_dirs.durability)?,
             RecoveryStep::Sync => recovery.sync_what_was_read()?,
             RecoveryStep::FindUnknownDirs => recovery.find_unknown(),
-            RecoveryStep::ReadUnknownDir => recovery.read_unknown(self.damage.accepts_loss)?,
+            RecoveryStep::ReadUnknownDir => {
+                recovery.read_unknown(&self.config, self.damage.accepts_loss)?
+            }
             RecoveryStep::Plan => {
                 self.journal.recovered(recovery.recovered_journal());
                 self.damage.has_rebuilt_journal = recovery.has_rebuilt_file;

@@ -137,6 +137,8 @@ impl TailBuilder<'_> {
                 if gap.is_damage || !gap.frames.is_empty() {
                     self.explained += JournalEntry::append_size(&batch);
                 }
+            } else if id == PartitionId::METADATA && batch.is_damaged() {
+                // The metadata log cannot go offline, so only a repair can continue without the batch.
             } else if gap.is_damage && !is_suspect {
                 log.spare.entry(batch.header.base_offset).or_insert(batch);
             }

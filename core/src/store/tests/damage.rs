@@ -186,6 +186,23 @@ fn torn_frame_after_unused_turn_numbers_is_not_taken_for_rebuilt() {
 }
 
 #[test]
+fn failed_write_of_the_journal_state_is_repeated() {
+    let (mut world, id) = with_journal(0);
+    world.advance_time(2 * CONFIG.checkpoint_interval_ms);
+    world.settle();
+    world.state_write_error = Some(FileError::NoSpace);
+    world.append(id, 1, &[11; 60]);
+    world.settle();
+    assert_eq!(world.state_write_error, None, "the journal has switched files");
+    world.append(id, 1, &[12; 60]);
+    world.settle();
+    world.disk.perform(&FileOp::Remove { path: "journal-1".into() }).unwrap();
+    world.restart();
+    world.settle();
+    assert_eq!(reports(&world)[0].impact, Impact::CannotStart);
+}
+
+#[test]
 fn undamaged_restarts_report_nothing() {
     let (mut world, _) = with_journal(0);
     for is_clean in [false, true, false] {
@@ -335,6 +352,43 @@ fn log_that_restarts_from_the_journal_keeps_no_empty_later_segment() {
     world.recover();
     assert_eq!(world.store.log_range(id), Some((67, 70)));
     assert_eq!(world.disk.file(empty), None);
+}
+
+/// Flips a bit in the only turn in the journal file that has its batch, between direct writes.
+fn with_direct_writes(record_bytes: usize) -> (World, PartitionId) {
+    let mut world = World::new(StoreConfig {
+        place_bytes_min: 200,
+        journal_bytes: 1 << 20,
+        write_behind_bytes: 0,
+        ..CONFIG
+    });
+    let (id, other) = (world.create(1, "t"), world.create(2, "u"));
+    world.settle();
+    let large = alloc::vec![9; record_bytes];
+    for (id, value) in [(id, &large[..]), (other, &[2; 60]), (id, &[9; 200]), (id, &[9; 200])] {
+        world.append(id, 1, value);
+        world.settle();
+    }
+    let at = position_of(&world, 2);
+    world.disk.corrupt("journal-0", |bytes| bytes[at] ^= 1);
+    world.restart();
+    (world, id)
+}
+
+#[test]
+fn journal_with_direct_writes_is_rebuilt_from_the_segment() {
+    let (mut world, id) = with_direct_writes(200);
+    world.recover();
+    assert_eq!(world.store.log_range(id), Some((0, 3)));
+    assert_eq!(impacts(&world), [(Impact::Recovered, None)]);
+}
+
+#[test]
+fn journal_with_too_many_direct_writes_to_rebuild_reports_no_lost_records() {
+    let (mut world, _) = with_direct_writes(200_000);
+    world.settle();
+    assert_eq!(impacts(&world), [(Impact::CannotStart, None)]);
+    assert!(reports(&world)[0].problem.contains("too much data"));
 }
 
 #[test]

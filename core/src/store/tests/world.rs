@@ -122,6 +122,8 @@ pub(super) struct World {
     pub(super) faults: Vec<String>,
     pub(super) failures: Vec<StorageError>,
     pub(super) stopped: bool,
+    /// The error with which the next write of the journal state fails.
+    pub(super) state_write_error: Option<FileError>,
     pub(super) checkpoints: u32,
     /// The largest number of operations emitted in one poll.
     pub(super) ops_at_once: usize,
@@ -150,6 +152,7 @@ impl World {
             faults: Vec::new(),
             failures: Vec::new(),
             stopped: false,
+            state_write_error: None,
             checkpoints: 0,
             ops_at_once: 0,
             synced: Vec::new(),
@@ -231,7 +234,8 @@ impl World {
             } else if let Some((ticket, op)) = self.store.poll_op() {
                 // Tests step through the journal queue one turn at a time.
                 if op.lane() == IoQueue::Journal && op.path() == files::JOURNAL_STATE {
-                    let result = self.disk.perform(&op);
+                    let result =
+                        self.state_write_error.take().map_or_else(|| self.disk.perform(&op), Err);
                     self.store.done(self.now, ticket, result);
                     continue;
                 }

@@ -236,7 +236,7 @@ impl Store {
         }
         let JournalWrite { file, position, data, state, .. } = write;
         if let Some((state, sync)) = state {
-            self.emit(FileOpPurpose::Cleanup, state.write_op(sync));
+            self.emit(FileOpPurpose::JournalState, state.write_op(sync));
         }
         let sync = self.config.durability == Durability::Fsync;
         let path = FilePath::from(files::JOURNAL[file]);

@@ -140,6 +140,11 @@ impl SimDisk {
         contents.map(|contents| contents.flip_bit(choices)).is_some()
     }
 
+    /// Returns whether the simulator has changed records in a segment.
+    pub(crate) fn is_edited(&self, path: &str) -> bool {
+        self.edited.iter().any(|edited| edited.as_str() == path)
+    }
+
     /// Returns the segments of a partition of the workload topic, oldest first.
     fn segments_of(&self, part: PartitionNumber) -> Vec<FilePath> {
         let dir = format!("{TOPIC}-{part}");
@@ -171,7 +176,15 @@ impl SimDisk {
                 && path.as_str().ends_with(".log")
                 && let Some(contents) = self.inodes.get_mut(&inode.0)
             {
-                contents.change(|bytes| edit_records::edit_records(bytes, &mut edit));
+                contents.change(|bytes| {
+                    edit_records::edit_records(bytes, |record| {
+                        let is_changed = edit(record);
+                        if is_changed && !self.edited.contains(path) {
+                            self.edited.push(path.clone());
+                        }
+                        is_changed
+                    })
+                });
             }
         }
     }

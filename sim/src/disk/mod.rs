@@ -74,6 +74,8 @@ pub struct SimDisk {
     sync_failed: bool,
     /// Whether the disk has a directory that does not belong to the node.
     has_unknown_dir: bool,
+    /// The segments in which the simulator has changed records.
+    edited: Vec<FilePath>,
     /// Whether the last crash lost bytes of a segment of the workload topic but kept a later
     /// segment.
     has_hole: bool,

@@ -101,8 +101,10 @@ impl World {
 
     fn check_backup(&mut self, target: &mut InMemoryBucket) {
         let (began_at, at_us) = (self.env.history.entries.len(), self.env.now_us);
-        let (incarnation, was_healthy) =
-            (self.brokers[0].incarnation, self.brokers[0].is_healthy());
+        let source = &self.brokers[0];
+        // On a full disk, a broker serves before a checkpoint has completed its recovery.
+        let is_full = source.node.as_ref().is_some_and(|node| node.view().is_disk_full());
+        let (incarnation, was_healthy) = (source.incarnation, source.is_healthy() && !is_full);
         self.env.trace_line(0, || "a backup begins".to_owned());
         let result = self.take_backup(target);
         self.env.trace_line(0, || format!("the backup ends: {result:?}"));

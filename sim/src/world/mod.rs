@@ -303,6 +303,8 @@ impl World {
         }
         let env = &mut self.env;
         match event {
+            // A conformance check relies on being the only client.
+            ScheduledEvent::Wake { .. } if self.phase == RunPhase::Conformance => {}
             ScheduledEvent::Wake { client } => self.clients[usize::from(client)].wake(env),
             ScheduledEvent::ClientDisconnected { conn, .. }
                 if env.handle_lookup_disconnect(conn) => {}

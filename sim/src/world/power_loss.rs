@@ -20,6 +20,8 @@ pub(super) struct TurnTracker {
     created: Vec<(u32, u64, u64)>,
     /// The latest incarnation whose recovery result has been processed.
     known_incarnation: u32,
+    /// The last turn that its recovery found, until that result is final.
+    recovered: Option<u64>,
     /// The last turn id at the previous check. After a restart, ids continue above all those that
     /// recovery read.
     last: u64,
@@ -65,13 +67,16 @@ impl TurnTracker {
         }
         // The node reports no turns until recovery has found the last valid one, and persists no
         // new turn before its first checkpoint.
-        let just_recovered =
-            core::mem::replace(&mut self.known_incarnation, incarnation) != incarnation;
-        let lost = if just_recovered { self.on_recovered(incarnation, persisted) } else { None };
-        if just_recovered {
-            self.last = created;
-        }
         let checkpoints = marks::count(Mark::CheckpointDone);
+        if core::mem::replace(&mut self.known_incarnation, incarnation) != incarnation {
+            (self.last, self.recovered, self.checkpoints) = (created, Some(persisted), checkpoints);
+        }
+        // Until then, a later recovery can still rebuild a turn that this one discarded.
+        let is_final = checkpoints != self.checkpoints || node.view().is_serving();
+        let lost = match self.recovered {
+            Some(through) if !is_final && through == persisted => return None,
+            _ => self.recovered.take().and_then(|through| self.on_recovered(incarnation, through)),
+        };
         if core::mem::replace(&mut self.checkpoints, checkpoints) != checkpoints {
             self.checkpointed = true;
             // This checkpoint began no earlier than the end of the previous one.

@@ -16,7 +16,7 @@ mod stored_logs;
 use verdict_core::config::{BrokerConfig, Durability};
 use verdict_core::damage::{Impact, RepairReport};
 use verdict_core::io::FileOp;
-use verdict_core::store::export::JOURNAL_FILES;
+use verdict_core::store::export::{JOURNAL_FILES, JOURNAL_STATE_FILE};
 use verdict_core::store::import::CHECKPOINT_FILES;
 use verdict_core::store::{self, StoreConfig, maintenance};
 use verdict_core::types::{Offset, TopicPartition, TxnDecision};
@@ -69,9 +69,19 @@ pub(super) fn check(config: &BrokerConfig, disk: &SimDisk, wall_ms: i64, seed: u
         return Ok(());
     }
     let last_write = last_write(&disk, reference.last_turn);
+    // A failed write of the journal state is a fault too.
+    let state = disk.bytes(JOURNAL_STATE_FILE).get(4..12);
+    if last_write.is_some_and(|(file, start)| disk.bytes(file).get(start + 12..start + 20) > state)
+    {
+        return Ok(());
+    }
     let Some(fault) = FileFault::inject(&mut disk, &mut ChoiceSource::seeded(seed)) else {
         return Ok(());
     };
+    // The journal has these records as they were before the simulator edited them.
+    if disk.is_edited(&fault.path) {
+        return Ok(());
+    }
     let hits = |(file, start): (&str, usize)| fault.path == file && fault.bytes.end > start;
     let may_discard = (fault.is_in_journal() && last_write.is_none_or(hits))
         || (!is_synced && fault.may_lose_data());

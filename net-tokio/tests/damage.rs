@@ -135,3 +135,31 @@ fn repair_of_a_lost_abort_marker_keeps_the_aborted_record_hidden() {
     });
     assert_eq!(read_committed(&broker), ["0 first", "4 last"]);
 }
+
+/// Repairs one of the directories with a damaged journal that the simulator produced.
+fn assert_repairable(name: &str) {
+    let root = tempfile::tempdir().expect("a directory");
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/format-3/damaged-journals.tgz");
+    let unpacked = Command::new("tar").args(["-xzf", archive, "-C"]).arg(root.path()).status();
+    assert!(unpacked.expect("tar runs").success());
+    let data = root.path().join(name);
+    assert_eq!(run("check", &data).0, Some(6));
+    let (code, report) = run("repair --apply", &data);
+    assert_eq!(code, Some(0), "{report}");
+    assert_eq!(run("check", &data).0, Some(0));
+}
+
+#[test]
+fn repair_keeps_logs_that_lost_turns_created_for_an_older_topic() {
+    assert_repairable("lost-turns-created-logs");
+}
+
+#[test]
+fn repair_accepts_that_a_lost_turn_deleted_logs() {
+    assert_repairable("lost-turn-deleted-logs");
+}
+
+#[test]
+fn repair_continues_without_the_only_copy_of_a_metadata_batch() {
+    assert_repairable("corrupt-metadata-batch");
+}

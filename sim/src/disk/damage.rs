@@ -183,7 +183,7 @@ impl SimDisk {
                             self.edited.push(path.clone());
                         }
                         is_changed
-                    })
+                    });
                 });
             }
         }

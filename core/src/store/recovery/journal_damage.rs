@@ -32,6 +32,7 @@ use crate::store::log::walk::{SegmentPart, SegmentSpan, SegmentWalk};
 use crate::types::{Offset, PartitionId, TopicId, TopicPartition};
 
 const METADATA: PartitionId = PartitionId::METADATA;
+const PARTITION_METADATA_BYTES_MAX: u32 = 1024;
 
 /// A log whose segments must be read from `position` in the segment with base offset `segment`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -181,10 +182,25 @@ impl GapHandler {
             return Ok(true);
         };
         let log = &self.logs[&unread.id];
-        let walks = steps.run(|steps| walks_after(steps, log, unread))?;
+        let walks = steps.run(|steps| match self.owns_dir(steps, unread.id)? {
+            true => walks_after(steps, log, unread),
+            false => Ok(Vec::new()),
+        })?;
         self.walks.extend(walks.into_iter().map(|walk| (unread.id, walk)));
         self.unread.pop_front();
         Ok(false)
+    }
+
+    /// Returns whether a log's directory is its own. It can still, or already, be that of another
+    /// topic with the same name.
+    fn owns_dir(&self, steps: &mut StepResults, id: PartitionId) -> Result<bool, StepInterrupt> {
+        let topic = &self.logs[&id].topic;
+        let path = files::path_in_dir(&files::dir_name(topic), files::PARTITION_METADATA);
+        let text = steps.read(&path, 0, PARTITION_METADATA_BYTES_MAX)?;
+        Ok(match files::parse_partition_metadata(&text) {
+            Some(owner) => owner == id.topic_id,
+            None => self.logs.iter().all(|(other, log)| *other == id || log.topic != *topic),
+        })
     }
 
     /// Decides the outcome once the segments have been read.

@@ -165,7 +165,7 @@ impl Store {
             RecoveryStep::Sync => recovery.sync_what_was_read()?,
             RecoveryStep::FindUnknownDirs => recovery.find_unknown(),
             RecoveryStep::ReadUnknownDir => {
-                recovery.read_unknown(&self.config, self.damage.accepts_loss)?
+                recovery.read_unknown(&self.config, self.damage.accepts_loss)?;
             }
             RecoveryStep::Plan => {
                 self.journal.recovered(recovery.recovered_journal());

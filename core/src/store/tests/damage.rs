@@ -203,6 +203,18 @@ fn failed_write_of_the_journal_state_is_repeated() {
 }
 
 #[test]
+fn journal_is_not_rebuilt_from_the_segment_of_another_topic_with_the_same_name() {
+    let (mut world, _) = with_journal(0);
+    let other = files::partition_metadata(World::id(2).topic_id);
+    world.disk.corrupt("t-0/partition.metadata", |bytes| *bytes = other.into_bytes());
+    let at = position_of(&world, 3);
+    world.disk.corrupt("journal-0", |bytes| bytes[at..at + 400].fill(0));
+    world.restart();
+    world.settle();
+    assert_eq!(reports(&world)[0].impact, Impact::CannotStart);
+}
+
+#[test]
 fn undamaged_restarts_report_nothing() {
     let (mut world, _) = with_journal(0);
     for is_clean in [false, true, false] {

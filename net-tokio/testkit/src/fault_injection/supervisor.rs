@@ -84,7 +84,7 @@ async fn reserve_port(address: &str) -> std::io::Result<TcpSocket> {
 impl FaultInjector {
     fn on_failed_start(&self, reason: String) {
         let mut state = self.state();
-        // The broker may already have been told to restart.
+        // A restart may already have been requested.
         if state.phase.as_ref().is_some_and(|phase| *phase.borrow() == LifecycleState::Run) {
             state.start_error = Some(reason);
         }

@@ -6,9 +6,7 @@
 //! state:   magic "VJH2", generation u64, previous turn u64, file length u64, flags u8, crc
 //! ```
 
-use alloc::vec::Vec;
-
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::frame::HEADER_BYTES;
 use crate::io::{FileOp, IoQueue};
@@ -51,10 +49,14 @@ pub(crate) const fn file_length(journal_bytes: u64) -> u64 {
 }
 
 impl WriteTrailer {
-    /// Returns the padding and the trailer, which follow the frames in the same write.
-    pub(crate) fn encode(self, journal_bytes: u64) -> [Bytes; 2] {
+    /// Returns the padding and the trailer, which follow the frames in the same write. The
+    /// trailer is taken from the spare capacity of `buffer`, which must be empty.
+    pub(crate) fn encode(self, journal_bytes: u64, buffer: &mut BytesMut) -> [Bytes; 2] {
         let padding = trailer_position(self.end, journal_bytes) - self.end;
-        let mut out = Vec::with_capacity(TRAILER_BYTES as usize);
+        if buffer.capacity() < TRAILER_BYTES as usize {
+            *buffer = BytesMut::with_capacity(SECTOR_BYTES as usize);
+        }
+        let out = buffer;
         out.put_slice(&TRAILER_MAGIC);
         for field in [self.generation, self.synced, self.last, self.start, self.end] {
             out.put_u64(field);
@@ -93,7 +95,7 @@ impl JournalState {
     pub(crate) const BYTES: u32 = 33;
 
     pub(crate) fn encode(self) -> Bytes {
-        let mut out = Vec::with_capacity(Self::BYTES as usize);
+        let out = &mut BytesMut::with_capacity(Self::BYTES as usize);
         out.put_slice(&STATE_MAGIC);
         for field in [self.generation, self.previous, self.journal_bytes] {
             out.put_u64(field);
@@ -119,9 +121,9 @@ impl JournalState {
     }
 }
 
-fn with_crc(mut out: Vec<u8>) -> Bytes {
-    out.put_u32(crc32c::crc32c(&out));
-    out.into()
+fn with_crc(out: &mut BytesMut) -> Bytes {
+    out.put_u32(crc32c::crc32c(out));
+    out.split().freeze()
 }
 
 /// Returns the fields between the magic and the CRC, if both are correct.
@@ -139,7 +141,7 @@ mod tests {
     fn trailer_begins_in_a_later_sector_than_the_frames_and_fits_in_the_file() {
         for end in [1, 4_060, 4_061, 4_096, 1 << 20] {
             let trailer = WriteTrailer { generation: 3, synced: 7, last: 9, start: 0, end };
-            let [padding, bytes] = trailer.encode(1 << 20);
+            let [padding, bytes] = trailer.encode(1 << 20, &mut BytesMut::new());
             let position = end + padding.len() as u64;
             assert!(position.is_multiple_of(SECTOR_BYTES) && position > end);
             assert!(position + bytes.len() as u64 <= file_length(1 << 20));

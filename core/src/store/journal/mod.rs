@@ -15,7 +15,7 @@ pub(crate) mod search;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 use self::end_marker::{JournalState, WriteTrailer};
 use self::frame::{FrameStamp, JournalEntry};
@@ -112,6 +112,8 @@ pub(crate) struct Journal {
     resumable: Option<[JournalFile; 2]>,
     /// The journal has resumed and not yet replaced the state of the previous run.
     has_stale_state: bool,
+    /// Spare capacity for trailers, so that a write does not allocate one.
+    trailer_buffer: BytesMut,
 }
 
 impl Journal {
@@ -140,6 +142,7 @@ impl Journal {
             entropy: 0,
             resumable: None,
             has_stale_state: false,
+            trailer_buffer: BytesMut::new(),
         }
     }
 
@@ -285,9 +288,7 @@ impl Journal {
             None => self.next_group(active.end, max_bytes),
         };
         refer(&mut turns);
-        // Usually a header per turn, two parts per entry, and the padding and the trailer.
-        let parts = turns.iter().map(|turn| 1 + 2 * turn.entries.len()).sum::<usize>() + 2;
-        let (mut data, mut end) = (Vec::with_capacity(parts), active.end);
+        let (mut data, mut end) = (Vec::new(), active.end);
         for turn in &turns {
             let generation = active.generation;
             let follows_sync = self.syncs && end == active.end;
@@ -301,7 +302,7 @@ impl Journal {
             let (generation, synced) = (active.generation, self.persisted);
             let trailer =
                 WriteTrailer { generation, synced, last: previous, start: active.end, end };
-            data.extend(trailer.encode(self.file_bytes));
+            data.extend(trailer.encode(self.file_bytes, &mut self.trailer_buffer));
         }
         let is_stale = core::mem::take(&mut self.has_stale_state);
         let state = (switched || is_stale).then(|| (self.state(false), self.syncs || is_stale));

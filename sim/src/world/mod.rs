@@ -464,9 +464,9 @@ impl World {
             RunPhase::Create if now_us > self.work_us + SLACK_US => {
                 self.report_stuck("failed to create the topic");
             }
-            // Every crash adds to what the next start must read from the bucket, so brokers might
-            // never become ready. Stop injecting faults.
-            RunPhase::Create if self.env.has_bucket() && now_us > self.work_us + SLACK_US / 2 => {
+            // Frequent crashes can keep every broker from becoming ready, and with a bucket each one
+            // adds to what the next start must read. Stop injecting faults.
+            RunPhase::Create if now_us > self.work_us + SLACK_US / 2 => {
                 self.env.profile = FaultProfile::no_faults();
             }
             RunPhase::Work if now_us > self.work_us || self.producers_done() => self.wind_down(),

@@ -3,6 +3,7 @@
 //! A simulated producer skips an operation that its state does not allow, so such a list does not
 //! produce a false violation. It does not test what it appears to test either.
 
+use super::producer_ops::MAX_BATCH_RECORDS;
 use super::{ClientOp, ProducerKind};
 
 /// The reason why a producer cannot execute an operation.
@@ -53,9 +54,6 @@ pub struct InvalidOp {
     /// The reason.
     pub reason: InvalidOpReason,
 }
-
-/// The maximum number of records in the batch of a `send`.
-pub(super) const MAX_BATCH_RECORDS: u32 = 10_000;
 
 /// Checks that a producer of this kind can execute `ops` in order. The last transaction may be left
 /// open.

@@ -3,6 +3,9 @@
 use crate::choices::{Choices, Label};
 use crate::history::PartitionNumber;
 
+/// The maximum number of records in the batch of a `send`.
+pub(super) const MAX_BATCH_RECORDS: u32 = 10_000;
+
 /// One operation of a producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientOp {

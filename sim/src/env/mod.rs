@@ -5,6 +5,7 @@ pub(crate) mod event_queue;
 pub(crate) mod external_database;
 pub(crate) mod observations;
 pub mod scripted_faults;
+pub(crate) mod snapshot;
 pub(crate) mod txn_requests;
 
 use std::collections::BTreeMap;

@@ -7,9 +7,9 @@ use verdict_core::io::ConnId;
 use verdict_core::marks::Mark;
 
 use crate::client_requests::RequestKey;
+use crate::env::snapshot::Snapshot;
 use crate::history::{ClientId, Event};
 use crate::marks;
-use crate::world::snapshot::Snapshot;
 
 /// Identifies an operation of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

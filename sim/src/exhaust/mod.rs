@@ -22,7 +22,7 @@ use crate::clients::{Client, ClientOp, Producer, ProducerKind};
 pub use crate::compat::exhaust::*;
 use crate::env::scripted_faults::ScriptedFaults;
 use crate::explore::{RunFailure, RunResult, drive_world, panic_message};
-use crate::oracles::check_history;
+use crate::oracles::explain_history;
 use crate::trace::Trace;
 use crate::world::{CrashPoint, Plan, World, base_properties};
 
@@ -172,7 +172,7 @@ impl ExhaustiveSearch {
         {
             self.covered.runs += 1;
             search_state.world.finish();
-            let found = check_history(&search_state.world.outcome().history);
+            let found = explain_history(&search_state.world.outcome().history);
             return (!found.is_empty())
                 .then_some((search_state.schedule, RunFailure::Violations(found)));
         }

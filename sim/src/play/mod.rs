@@ -1,6 +1,6 @@
 //! `verdict-sim play`: a local web page on which the user decides what happens next in a world.
 //!
-//! * [`step`]: the user's actions and their text form, which is also the `steps` key of a scenario.
+//! * [`crate::scenario::step`]: the user's actions and their text form, which is also the `steps` key of a scenario.
 //! * [`session`]: a world with the steps taken so far. Undo replays the remaining steps.
 //! * [`save`]: writes a session as a scenario.
 //! * [`server`]: serves the page and a session over HTTP.
@@ -8,7 +8,6 @@
 mod save;
 mod server;
 mod session;
-pub(crate) mod step;
 #[cfg(test)]
 mod tests;
 

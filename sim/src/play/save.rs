@@ -8,9 +8,9 @@ use core::fmt::Write as _;
 use toml::{Table, Value};
 
 use super::PlayError;
-use super::step::Step;
 use crate::explore::{RunFailure, RunResult};
 use crate::scenario::Scenario;
+use crate::scenario::step::Step;
 use crate::trace::Trace;
 
 /// The start of a saved title. The original title describes the run without the steps.

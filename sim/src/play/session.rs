@@ -4,11 +4,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use serde_json::{Value, json};
 
-use super::step::{self, Step};
 use super::{BUILT_IN, PlayError, save};
 use crate::explore::{RunFailure, drive_world, panic_message};
 use crate::marks;
 use crate::scenario::Scenario;
+use crate::scenario::step::{self, Step};
 use crate::trace::Trace;
 use crate::world::World;
 

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::session::Session;
-use super::step::Step;
 use crate::scenario::Scenario;
+use crate::scenario::step::Step;
 use crate::trace::{Trace, mix};
 
 const PRODUCER: &str = "[[client]]\nkind = \"v2\"\nid = \"t1\"\n";
@@ -276,7 +276,7 @@ fn walk(body: &str, seed: u64) {
     let source = format!("title = \"test\"\n{body}");
     let scenario = Scenario::parse(&source).expect("the scenario is valid");
     let mut world = scenario.world(Trace::quiet()).expect("the world is built");
-    super::step::start(&mut world, &scenario, &[]).expect("there are no steps");
+    crate::scenario::step::start(&mut world, &scenario, &[]).expect("there are no steps");
     let mut taken = Vec::new();
     for number in 0..120 {
         let offered = offered_steps(&json!(world.view()));

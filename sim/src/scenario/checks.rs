@@ -11,8 +11,8 @@ use super::format::{CheckEntry, NumberOrName, PointEntry, Text};
 use super::source::{MS_MAX, ParseError, ParseResult, line_of, mark, number, resolve};
 use crate::clients::ClientOp;
 use crate::env::observations::{CheckPoint, OpKey};
+use crate::env::snapshot::GroupPartition;
 use crate::history::PartitionNumber;
-use crate::world::snapshot::GroupPartition;
 
 /// The results of an operation other than an error code.
 pub(super) const OK: &str = "ok";

@@ -14,6 +14,7 @@ mod members;
 mod outcome;
 pub mod recorded_run;
 mod source;
+pub(crate) mod step;
 #[cfg(test)]
 mod tests;
 
@@ -28,6 +29,7 @@ pub use self::format::RecordedFailure;
 use self::format::{ScenarioFile, Text};
 use self::outcome::ScenarioOutcome;
 use self::source::{ParseError, ParseResult};
+use self::step::Step;
 use crate::choices::ChoiceSource;
 use crate::clients::OpError;
 #[deprecated]
@@ -37,7 +39,6 @@ use crate::env::observations::Observations;
 use crate::env::scripted_faults::{ScriptedFault, ScriptedFaults};
 use crate::explore::{RunFailure, RunResult, drive_world, run_seed};
 use crate::oracles::Violation;
-use crate::play::step::{self, Step};
 use crate::scenario::recorded_run::RecordedRun;
 use crate::trace::Trace;
 use crate::world::{Plan, Seed, World, WorldOverrides, WorldSize};

@@ -8,9 +8,9 @@ use super::checks::{
     ABORTED, Check, Expectation, Expected, ExpectedOffset, NO_RESPONSE, NOT_SENT, OK, Visibility,
 };
 use crate::env::observations::{CheckPoint, Observations, ObservedOp, OpKey};
+use crate::env::snapshot::{PartitionSnapshot, Snapshot};
 use crate::history::{BatchKind, Event, ObservedFetch, PartitionNumber, deliver};
 use crate::world::World;
-use crate::world::snapshot::{PartitionSnapshot, Snapshot};
 
 /// A record that was sent.
 #[derive(Clone, Debug, Default)]

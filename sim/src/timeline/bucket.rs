@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use verdict_core::cluster::{BucketOp, BucketOutcome, BucketTicket};
 use verdict_page::{LaneId, StepId, StepKind};
 
-use super::TimelineBuilder;
-use crate::env::cluster::BrokerIncarnation;
+use super::{BrokerIncarnation, TimelineBuilder};
 
 /// The bucket's swimlane, which is created by the first request.
 #[derive(Clone, Debug, Default)]

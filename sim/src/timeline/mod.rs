@@ -22,6 +22,15 @@ use self::nodes::ObservedBrokers;
 use crate::client_requests::RequestKey;
 use crate::history::{ClientId, PartitionNumber};
 
+/// One incarnation of a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct BrokerIncarnation {
+    /// The index of the broker.
+    pub(crate) broker: usize,
+    /// The incarnation number, which changes when the broker restarts.
+    pub(crate) incarnation: u32,
+}
+
 /// A message that is in flight for longer than this is shown as late. Without a fault, delivery
 /// takes at most a millisecond.
 const LATE_US: u64 = 100_000;

@@ -12,6 +12,7 @@
 
 mod backup;
 mod broker;
+mod check_points;
 mod conformance;
 pub(crate) mod fault_log;
 mod file_regions;
@@ -20,7 +21,7 @@ mod plan;
 mod power_loss;
 mod shadow_damage;
 mod shadow_recovery;
-pub(crate) mod snapshot;
+
 mod stepper;
 
 use verdict_core::marks::Mark;

@@ -5,8 +5,8 @@ use super::{LivenessCheck, MAX_RESTARTS, OpenTransaction, Producer, ProducerCall
 use crate::client_requests as ask;
 use crate::client_requests::ProducerIdAndEpoch;
 use crate::clients::SIDE_TOPIC;
-use crate::clients::op_sequences::MAX_BATCH_RECORDS;
 use crate::clients::producer_ops::ClientOp;
+use crate::clients::producer_ops::MAX_BATCH_RECORDS;
 use crate::clients::records::{BatchProducer, batch, validated};
 use crate::env::Env;
 use crate::env::observations::OpKey;

@@ -41,6 +41,7 @@ use crate::client_requests::SIDE_TOPIC;
 use crate::client_requests::TOPIC;
 use crate::env::scripted_faults::{COMMIT, FaultAction};
 use crate::history::PartitionNumber;
+pub(crate) use crate::timeline::BrokerIncarnation;
 
 /// The timeout of an inter-broker request, in microseconds.
 const PEER_TIMEOUT_US: u64 = 1_000_000;
@@ -51,15 +52,6 @@ const FIRST_PEER_CONN: u64 = 1 << 40;
 /// The FindCoordinator key types.
 const GROUP: i8 = 0;
 const TRANSACTIONAL_ID: i8 = 1;
-
-/// One incarnation of a broker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct BrokerIncarnation {
-    /// The index of the broker.
-    pub(crate) broker: usize,
-    /// The incarnation number, which changes when the broker restarts.
-    pub(crate) incarnation: u32,
-}
 
 /// The committed log of a partition.
 #[derive(Clone, Debug, Default)]

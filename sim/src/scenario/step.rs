@@ -68,7 +68,7 @@ pub(crate) struct InvalidStep {
 /// A step of a scenario that no longer applies.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("step {number} (\"{step}\") does not apply: {cause}")]
-pub(super) struct StaleStep {
+pub(crate) struct StaleStep {
     number: usize,
     step: Step,
     cause: StepError,
@@ -155,7 +155,7 @@ impl fmt::Display for Step {
 
 impl Step {
     /// Applies the step. After an error the world is unchanged.
-    pub(super) fn apply(&self, world: &mut World) -> Result<(), StepError> {
+    pub(crate) fn apply(&self, world: &mut World) -> Result<(), StepError> {
         match self {
             Self::Advance { ms } => return world.advance_clock(ms * 1_000),
             Self::Wait => return world.wait_for_message(WAIT_US),
@@ -183,7 +183,7 @@ impl Step {
 }
 
 /// Starts a world and applies steps to it, up to the first that does not apply.
-pub(super) fn start(
+pub(crate) fn start(
     world: &mut World,
     scenario: &Scenario,
     steps: &[Step],
@@ -198,7 +198,7 @@ pub(super) fn start(
 }
 
 /// Applies steps to a new world and runs it to the end, even if a step is stale.
-pub(super) fn run(world: &mut World, scenario: &Scenario, steps: &[Step]) -> Result<(), StaleStep> {
+pub(crate) fn run(world: &mut World, scenario: &Scenario, steps: &[Step]) -> Result<(), StaleStep> {
     let result = start(world, scenario, steps);
     world.finish_manual();
     result

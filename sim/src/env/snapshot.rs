@@ -1,4 +1,4 @@
-//! Takes snapshots of the brokers' state for the checks of a scenario.
+//! The state of the brokers at one moment, as the checks of a scenario see it.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,8 @@ use verdict_core::partition::AbortedTxn;
 use verdict_core::txn::{ListFilters, TxnState};
 use verdict_core::types::TRANSACTION_STATE_TOPIC;
 
-use super::World;
 use crate::client_requests::TOPIC;
-use crate::env::observations::{CheckPoint, Observations};
-use crate::history::{History, PartitionNumber};
+use crate::history::PartitionNumber;
 
 /// The state of a partition of the clients' topic on its leader.
 #[derive(Clone, Debug)]
@@ -48,7 +46,7 @@ pub(crate) struct Snapshot {
 
 impl Snapshot {
     /// Returns the state of a broker. `view` is `None` while the broker is down.
-    pub(super) fn of_broker(view: Option<NodeView<'_>>) -> Self {
+    pub(crate) fn of_broker(view: Option<NodeView<'_>>) -> Self {
         let Some(view) = view.filter(NodeView::is_serving) else {
             return Self { is_partial: true, ..Self::default() };
         };
@@ -89,7 +87,7 @@ impl Snapshot {
 
     /// Adds the state of another broker. A former leader or coordinator that has not been notified
     /// yet has a lower epoch, and the clients only commit increasing offsets.
-    fn merge(mut self, other: Self) -> Self {
+    pub(crate) fn merge(mut self, other: Self) -> Self {
         for (part, state) in other.partitions {
             if self.partitions.get(&part).is_none_or(|it| it.leader_epoch < state.leader_epoch) {
                 self.partitions.insert(part, state);
@@ -110,66 +108,11 @@ impl Snapshot {
     }
 
     /// Returns whether every transaction has completed and every append is durable.
-    fn is_settled(&self, parts: PartitionNumber) -> bool {
+    pub(crate) fn is_settled(&self, parts: PartitionNumber) -> bool {
         let is_open = |txn: &TxnSnapshot| txn.state == TxnState::Ongoing || txn.state.is_prepared();
         !self.is_partial
             && self.partitions.len() == usize::from(parts)
             && self.partitions.values().all(|it| it.last_stable == it.log_end)
             && !self.transactions.values().any(is_open)
-    }
-}
-
-/// The time for which the end of a scenario waits in addition to the transaction timeout. It is
-/// shorter than the time after which the run counts as stuck.
-const SETTLE_US: u64 = super::SLACK_US / 2;
-
-impl World {
-    /// Makes the world record these observations.
-    pub(crate) fn with_observations(mut self, observations: Observations) -> Self {
-        self.env.observations = observations;
-        self
-    }
-
-    pub(crate) const fn observations(&self) -> &Observations {
-        &self.env.observations
-    }
-
-    pub(crate) const fn observed_history(&self) -> &History {
-        &self.env.history
-    }
-
-    /// Returns the state of all brokers. `earlier` replaces the state of one of them.
-    fn snapshot(&self, earlier: Option<&(usize, Snapshot)>) -> Snapshot {
-        let states = self.brokers.iter().map(|broker| match earlier {
-            Some((index, state)) if *index == broker.index => state.clone(),
-            _ => Snapshot::of_broker(broker.node.as_ref().map(|node| node.view())),
-        });
-        states.fold(Snapshot::default(), Snapshot::merge)
-    }
-
-    /// Takes the snapshots for the points that have been reached.
-    pub(super) fn observe_points(&mut self) {
-        while let Some(due) = self.env.observations.next_due(self.env.now_us) {
-            let snapshot = self.snapshot(self.env.observations.points[due].at_mark.as_ref());
-            self.env.observations.points[due].snapshot = Some(snapshot);
-        }
-    }
-
-    /// Takes the snapshot for the checks at the end, before the liveness check adds transactions of
-    /// its own. Returns `false` while it waits for the scenario's transactions to complete.
-    pub(super) fn observe_end(&mut self) -> bool {
-        if self.env.observations.points.iter().all(|it| it.point != CheckPoint::End) {
-            return true;
-        }
-        let snapshot = self.snapshot(None);
-        let timeout_us = u64::try_from(self.timeout_ms).unwrap_or(0) * 1_000;
-        let is_late = self.env.now_us > self.phase_began_us + timeout_us + SETTLE_US;
-        if !is_late && !snapshot.is_settled(self.env.parts) {
-            return false;
-        }
-        let ends = self.env.observations.points.iter_mut().filter(|it| it.point == CheckPoint::End);
-        ends.for_each(|end| end.snapshot = Some(snapshot.clone()));
-        self.env.scripted_faults.end();
-        true
     }
 }

@@ -275,6 +275,8 @@ impl Plan {
         let work_us = if txn.forgets_producers { 25_000_000 } else { u64::from(work_ms) * 1_000 };
         let late_groups = draw_late_groups(choices, standalone && !pipeline);
         draw_newest_features(choices, &params, &mut properties, &mut clients);
+        // AddOffsetsToTxn can precede the offsets topic, and then relies on its configured size.
+        properties.retain(|(key, _)| !late_groups || key != "later.offsets.topic.num.partitions");
         // With `durability=os`, a power loss almost always leaves holes.
         let holes_rot =
             if standalone && size != WorldSize::Large && !loses_power { 8_000 } else { 0 };

@@ -14,7 +14,7 @@
 //! Verdict adds the tags [`LAST_EPOCH_TAG`] and [`ABORTED_TAG`], which Kafka ignores
 //! (docs/decisions/0016).
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -95,21 +95,21 @@ fn put_partitions(out: &mut BytesMut, metadata: &TransactionMetadata, flexible: 
         }
         return;
     }
-    let mut topics: BTreeMap<&TopicName, Vec<i32>> = BTreeMap::new();
-    for partition in &metadata.partitions {
-        topics.entry(&partition.topic).or_default().push(partition.partition);
-    }
-    put_length(out, topics.len(), flexible);
-    for (topic, indexes) in topics {
+    // The set is ordered by topic.
+    let partitions: Vec<&TopicPartition> = metadata.partitions.iter().collect();
+    let topics = partitions.chunk_by(|one, next| one.topic == next.topic);
+    put_length(out, topics.clone().count(), flexible);
+    for of_topic in topics {
+        let topic = &of_topic[0].topic;
         if flexible {
             put_length(out, topic.as_str().len(), true);
             out.put_slice(topic.as_str().as_bytes());
         } else {
             put_string(out, topic.as_str());
         }
-        put_length(out, indexes.len(), flexible);
-        for index in indexes {
-            out.put_i32(index);
+        put_length(out, of_topic.len(), flexible);
+        for partition in of_topic {
+            out.put_i32(partition.partition);
         }
         if flexible {
             out.put_u8(0);

@@ -56,12 +56,18 @@ impl WriteTrailer {
         if buffer.capacity() < TRAILER_BYTES as usize {
             *buffer = BytesMut::with_capacity(SECTOR_BYTES as usize);
         }
-        let out = buffer;
-        out.put_slice(&TRAILER_MAGIC);
-        for field in [self.generation, self.synced, self.last, self.start, self.end] {
-            out.put_u64(field);
+        // Every synced write has a trailer, and each call that appends to `buffer` is expensive.
+        let mut trailer = [0; TRAILER_BYTES as usize];
+        let (magic, rest) = trailer.split_at_mut(TRAILER_MAGIC.len());
+        magic.copy_from_slice(&TRAILER_MAGIC);
+        let fields = [self.generation, self.synced, self.last, self.start, self.end];
+        for (bytes, field) in rest.chunks_exact_mut(8).zip(fields) {
+            bytes.copy_from_slice(&field.to_be_bytes());
         }
-        [Bytes::from_static(&ZEROS[..padding as usize]), with_crc(out)]
+        let (covered, crc) = trailer.split_at_mut(TRAILER_BYTES as usize - 4);
+        crc.copy_from_slice(&crc32c::crc32c(covered).to_be_bytes());
+        buffer.extend_from_slice(&trailer);
+        [Bytes::from_static(&ZEROS[..padding as usize]), buffer.split().freeze()]
     }
 
     /// Decodes the trailer at the beginning of `bytes`.

@@ -288,7 +288,8 @@ impl Journal {
             None => self.next_group(active.end, max_bytes),
         };
         refer(&mut turns);
-        let (mut data, mut end) = (Vec::new(), active.end);
+        // Most frames consist of two buffers, and so does the trailer.
+        let (mut data, mut end) = (Vec::with_capacity(2 * turns.len() + 2), active.end);
         for turn in &turns {
             let generation = active.generation;
             let follows_sync = self.syncs && end == active.end;

@@ -69,6 +69,16 @@ impl BucketOp {
         }
     }
 
+    /// Returns the size of a PUT or the length of a ranged GET, and 0 for other operations.
+    #[must_use]
+    pub fn known_size(&self) -> u64 {
+        match self {
+            Self::Create { data, .. } => data.iter().map(|part| part.len() as u64).sum(),
+            Self::Read { length, .. } => u64::from(*length),
+            Self::Get { .. } | Self::List { .. } | Self::Delete { .. } => 0,
+        }
+    }
+
     /// Returns the name of the operation.
     #[must_use]
     pub const fn name(&self) -> &'static str {

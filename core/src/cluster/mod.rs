@@ -17,6 +17,7 @@
 
 pub(crate) mod backup;
 mod bucket;
+mod bucket_queue;
 mod chain;
 pub mod fuzz;
 mod keys;
@@ -35,6 +36,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 pub use self::bucket::{BucketOp, BucketOutcome, BucketResult, BucketTicket, UnknownOutcome};
+pub use self::bucket_queue::{BucketQueue, StartedBucketOp};
 pub(crate) use self::logs::log_state::LogStateSnapshot;
 pub(crate) use self::membership::{BrokerView, Membership, MembershipConfig, MembershipOutput};
 pub(crate) use self::membership_event::{

@@ -20,10 +20,7 @@ use object_store::{
     ClientConfigKey, Error, ObjectStore, ObjectStoreExt, PutMode, PutPayload, Result, RetryConfig,
 };
 use tokio::time::timeout;
-use verdict_core::cluster::{BucketOp, BucketOutcome};
-
-/// The minimum expected transfer rate. It extends the timeout of a PUT in proportion to its size.
-const MIN_BYTES_PER_SECOND: usize = 256 * 1024;
+use verdict_core::cluster::{BucketOp, BucketOutcome, BucketQueue};
 
 /// Effectively disables the HTTP client's own timeout, because this module applies timeouts that
 /// allow for large objects.
@@ -197,13 +194,21 @@ impl BucketClient {
 
     /// Performs an operation. If the future is dropped, the outcome is unknown.
     pub async fn perform(&self, op: BucketOp) -> std::result::Result<BucketOutcome, BucketError> {
+        let transfer = Duration::from_millis(BucketQueue::transfer_timeout_ms(op.known_size()));
+        self.perform_within(op, self.idle_timeout + transfer).await
+    }
+
+    /// Like [`Self::perform`], with the given timeout for a PUT or a ranged GET.
+    pub(super) async fn perform_within(
+        &self,
+        op: BucketOp,
+        limit: Duration,
+    ) -> std::result::Result<BucketOutcome, BucketError> {
         match op {
             BucketOp::Create { key, data } => {
-                let size: usize = data.iter().map(bytes::Bytes::len).sum();
-                let time = Duration::from_secs((size / MIN_BYTES_PER_SECOND) as u64);
                 let (key, data) = (Path::from(key), PutPayload::from_iter(data));
                 let put = self.store.put_opts(&key, data, PutMode::Create.into());
-                match timeout(self.idle_timeout + time, put).await {
+                match timeout(limit, put).await {
                     Ok(Ok(_)) => Ok(BucketOutcome::Done),
                     Ok(Err(Error::AlreadyExists { .. } | Error::Precondition { .. })) => {
                         Ok(BucketOutcome::Exists)
@@ -217,7 +222,8 @@ impl BucketClient {
                 read => read,
             },
             BucketOp::Read { key, position, length } => {
-                match self.read(&Path::from(key), position, length).await {
+                let range = position..position.saturating_add(length.into());
+                match self.read(&Path::from(key), range, limit).await {
                     Err(BucketError::Store(Error::NotFound { .. })) => Ok(BucketOutcome::Absent),
                     read => read.map(BucketOutcome::Bytes),
                 }
@@ -247,11 +253,12 @@ impl BucketClient {
     async fn read(
         &self,
         key: &Path,
-        position: u64,
-        length: u32,
+        range: std::ops::Range<u64>,
+        limit: Duration,
     ) -> std::result::Result<bytes::Bytes, BucketError> {
-        let range = position..position.saturating_add(length.into());
-        match self.with_timeout(self.store.get_range(key, range)).await {
+        let position = range.start;
+        let read = timeout(limit, self.store.get_range(key, range)).await;
+        match read.map_err(|_| BucketError::TimedOut)?.map_err(BucketError::Store) {
             Err(BucketError::Store(error)) if !matches!(error, Error::NotFound { .. }) => {
                 match self.with_timeout(self.store.head(key)).await {
                     Ok(object) if object.size <= position => Ok(bytes::Bytes::new()),

@@ -1,8 +1,8 @@
 //! Runs bucket operations concurrently and reports exactly one result for each.
 //!
-//! PUTs have their own concurrency limit, because commits wait for them. Failures are reported to
-//! the core, which retries as needed. The broker gives up only on a permanent error that occurs
-//! before any operation has succeeded.
+//! The core's [`BucketQueue`] sets the concurrency and the timeouts. Failures are reported to the
+//! core, which retries as needed. The broker gives up only on a permanent error that occurs before
+//! any operation has succeeded.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,49 +10,46 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
-use verdict_core::cluster::{BucketOp, BucketTicket, ClusterInput, UnknownOutcome};
+use verdict_core::cluster::{
+    BucketOp, BucketQueue, BucketTicket, ClusterInput, StartedBucketOp, UnknownOutcome,
+};
 
 use super::bucket_client::{BucketClient, BucketError};
 use crate::dispatch::events::NodeNotice;
 use crate::metrics::ServerMetrics;
 
-/// The maximum number of PUTs in flight. The same limit applies to all other operations combined.
-const IN_FLIGHT_MAX: usize = 64;
 /// The minimum interval between log lines about bucket failures.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Performs operations until the node is dropped.
 pub(super) async fn run(
     bucket: BucketClient,
+    mut queue: BucketQueue,
     metrics: Arc<ServerMetrics>,
     mut ops: mpsc::UnboundedReceiver<(BucketTicket, BucketOp)>,
     submit: impl Fn(ClusterInput) -> bool,
     notices: mpsc::UnboundedSender<NodeNotice>,
 ) {
-    let (put_permits, other_permits) =
-        (Semaphore::new(IN_FLIGHT_MAX), Semaphore::new(IN_FLIGHT_MAX));
-    let perform = async |ticket: BucketTicket, op: BucketOp| {
+    let perform = async |StartedBucketOp { ticket, op, timeout_ms, .. }: StartedBucketOp| {
         let name = op.name();
-        let permits =
-            if matches!(op, BucketOp::Create { .. }) { &put_permits } else { &other_permits };
-        let _permit = permits.acquire().await;
-        if let BucketOp::Create { data, .. } = &op {
-            let bytes = data.iter().map(|part| part.len() as u64).sum();
-            metrics.bucket.sent_bytes.fetch_add(bytes, Relaxed);
+        if matches!(op, BucketOp::Create { .. }) {
+            metrics.bucket.sent_bytes.fetch_add(op.known_size(), Relaxed);
         }
         let start = Instant::now();
-        let result = bucket.perform(op).await;
+        let result = bucket.perform_within(op, Duration::from_millis(timeout_ms)).await;
         metrics.bucket.record(name, result.as_ref().ok(), start.elapsed());
         (ticket, name, result)
     };
     let mut in_flight = FuturesUnordered::new();
     let mut health = BucketHealth::default();
     loop {
+        in_flight.extend(std::iter::from_fn(|| queue.poll()).map(&perform));
         tokio::select! {
             biased;
             Some((ticket, name, result)) = in_flight.next() => {
+                queue.complete(ticket);
                 let result = match result {
                     Ok(outcome) => {
                         health.on_success(&bucket);
@@ -71,7 +68,7 @@ pub(super) async fn run(
                 }
             }
             next = ops.recv() => match next {
-                Some((ticket, op)) => in_flight.push(perform(ticket, op)),
+                Some((ticket, op)) => queue.push(ticket, op),
                 None => return,
             },
         }

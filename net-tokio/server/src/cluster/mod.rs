@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
 use verdict_core::cluster::{
-    BrokerRegistration, BucketOp, BucketTicket, ClusterInput, ClusterOutput,
+    BrokerRegistration, BucketOp, BucketQueue, BucketTicket, ClusterInput, ClusterOutput,
 };
 use verdict_transport::runtime;
 use verdict_transport::runtime::WorkerHandle;
@@ -28,11 +28,6 @@ use crate::error::ServeError;
 use crate::lifecycle::{LifecycleState, reached};
 use crate::metrics::ServerMetrics;
 
-/// Bounds of the bucket timeout. The timeout is a third of the lease, which leaves time for a
-/// retry.
-const BUCKET_TIMEOUT_MIN: Duration = Duration::from_secs(1);
-const BUCKET_TIMEOUT_MAX: Duration = Duration::from_secs(10);
-
 /// The node's handle to the cluster I/O thread.
 pub(crate) struct ClusterIo {
     bucket: mpsc::UnboundedSender<(BucketTicket, BucketOp)>,
@@ -44,6 +39,7 @@ pub(crate) struct ClusterIo {
 pub struct ClusterIoConfig {
     /// The object store that holds the cluster's data.
     pub bucket: BucketClient,
+    queue: BucketQueue,
     inter_broker: InterBrokerConfig,
     /// The timeout for requests to other brokers.
     request_timeout: Duration,
@@ -57,12 +53,12 @@ impl ClusterIoConfig {
     pub fn read(settings: &ServerConfig) -> Result<Option<Self>, ServeError> {
         let Some(name) = settings.bucket() else { return Ok(None) };
         let broker = &settings.broker;
-        let bucket_part = Duration::from_millis(broker.verdict_lease_ms / 3);
-        let bucket =
-            BucketClient::open(name, bucket_part.clamp(BUCKET_TIMEOUT_MIN, BUCKET_TIMEOUT_MAX));
+        let queue = BucketQueue::new(broker.verdict_lease_ms);
+        let bucket = BucketClient::open(name, Duration::from_millis(queue.idle_timeout_ms()));
         let request_timeout = u64::try_from(broker.request_timeout_ms).unwrap_or(0);
         Ok(Some(Self {
             bucket: bucket.map_err(|error| ServeError::Unusable(error.to_string()))?,
+            queue,
             inter_broker: InterBrokerConfig::read(settings)
                 .map_err(|error| ServeError::Unusable(error.to_string()))?,
             request_timeout: Duration::from_millis(request_timeout),
@@ -73,7 +69,7 @@ impl ClusterIoConfig {
 impl ClusterIo {
     /// Starts the cluster I/O thread for a node.
     pub(crate) fn start<M: StateMachine<Urgent = UrgentInput, Event: Send> + Send + 'static>(
-        ClusterIoConfig { bucket, inter_broker, request_timeout }: ClusterIoConfig,
+        ClusterIoConfig { bucket, queue, inter_broker, request_timeout }: ClusterIoConfig,
         node: &Arc<Combiner<M>>,
         phase: &watch::Receiver<LifecycleState>,
         metrics: Arc<ServerMetrics>,
@@ -92,7 +88,8 @@ impl ClusterIo {
                 node.submit_to_owner(UrgentInput::Cluster(Box::new(input))).is_ok()
             }
         };
-        let bucket_part = bucket_worker::run(bucket, metrics, op_rx, submit_to(node), notices);
+        let bucket_part =
+            bucket_worker::run(bucket, queue, metrics, op_rx, submit_to(node), notices);
         let peer_part = peers::run(peer_context, request_rx, submit_to(node));
         let mut phase = phase.clone();
         let worker = runtime::dedicated_with_io("cluster", async move {

@@ -245,7 +245,7 @@ impl Client {
             }
         }
         let mut responses = Vec::new();
-        if let Err(error) = self.stream.write_all(&frames).await {
+        if let Err(error) = self.send(&frames).await {
             return vec![Err(error.into())];
         }
         for correlation_id in (first + 1..).take(all.len()) {
@@ -275,9 +275,14 @@ impl Client {
     }
 
     async fn round_trip(&mut self, frame: &[u8]) -> Result<Bytes, ClientError> {
-        self.stream.write_all(frame).await?;
-        self.stream.flush().await?;
+        self.send(frame).await?;
         self.read_frame().await
+    }
+
+    /// Writes frames and flushes them, because TLS and madsim streams buffer their output.
+    async fn send(&mut self, frames: &[u8]) -> std::io::Result<()> {
+        self.stream.write_all(frames).await?;
+        self.stream.flush().await
     }
 
     async fn read_frame(&mut self) -> Result<Bytes, ClientError> {

@@ -4,12 +4,9 @@
 use kacrab_protocol::generated::ProduceRequestData;
 use verdict_core::wire::Response;
 
-#[cfg(not(madsim))]
-use crate::ClientSecurity;
-use crate::{Client, ClientError, Producer};
+use crate::{Client, ClientError, ClientSecurity, Producer};
 
 impl Client {
-    #[cfg(not(madsim))]
     #[deprecated = "renamed to `connect_with_security`"]
     #[doc(hidden)]
     pub async fn connect_by(

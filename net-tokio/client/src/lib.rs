@@ -14,21 +14,16 @@ mod discovery;
 mod fetch;
 pub mod history_recorder;
 mod producer;
-#[cfg(not(madsim))]
 mod sasl;
-#[cfg(not(madsim))]
 mod security;
 pub mod workload;
 
 use std::time::Duration;
 
 use bytes::Bytes;
-#[cfg(not(madsim))]
 use futures_util::FutureExt;
 use kacrab_protocol::generated::{ErrorCode, ProduceRequestData};
-#[cfg(not(madsim))]
-use tokio::io::AsyncReadExt;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use verdict_core::wire::{Request, Response, WireError, client};
 use verdict_transport::framing::{FrameError, FrameReader};
@@ -36,12 +31,8 @@ use verdict_transport::framing::{FrameError, FrameReader};
 pub(crate) use self::cluster_client::ClusterClient;
 pub use self::fetch::{FetchPosition, next_offset};
 pub use self::producer::{Producer, ProducerOptions, TxnProtocol};
-#[cfg(not(madsim))]
 pub use self::sasl::{SaslClientError, SaslCredentials};
-#[cfg(not(madsim))]
-pub use self::security::ClientSecurity;
-#[cfg(not(madsim))]
-pub use self::security::SaslClientAuthenticator;
+pub use self::security::{ClientSecurity, SaslClientAuthenticator};
 
 /// The timeout for connecting, and the default timeout for a request.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -149,7 +140,6 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Self::connect`], and if the TLS handshake or authentication fails.
-    #[cfg(not(madsim))]
     pub async fn connect_with_security(
         security: &ClientSecurity,
         address: &str,
@@ -185,14 +175,12 @@ impl Client {
     }
 
     /// Sets the timeout for subsequent requests.
-    #[cfg(not(madsim))]
     pub const fn set_request_timeout(&mut self, request_timeout: Duration) {
         self.request_timeout = request_timeout;
     }
 
     /// Returns whether the connection is still open and has received nothing since the last
     /// response.
-    #[cfg(not(madsim))]
     pub fn is_quiet(&mut self) -> bool {
         let mut one = [0];
         self.stream.read(&mut one).now_or_never().is_none()

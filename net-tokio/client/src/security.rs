@@ -6,16 +6,17 @@ use std::sync::Arc;
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::{SaslAuthenticateRequestData, SaslHandshakeRequestData};
+#[cfg(not(madsim))]
 use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 use verdict_core::config::{decode, load};
 use verdict_core::wire::{Request, Response};
 use verdict_transport::config_error::InvalidConfig;
-use verdict_transport::listeners::{SecurityProtocol, host_and_port};
+use verdict_transport::listeners::SecurityProtocol;
 use verdict_transport::properties::Properties;
 use verdict_transport::tls;
+#[cfg(madsim)]
+use verdict_transport::tls::ClientConfig;
 
 use crate::sasl::{ClientExchange, SaslClientError, SaslCredentials};
 
@@ -99,16 +100,31 @@ impl SaslClientAuthenticator {
 
 impl ClientSecurity {
     /// Performs the TLS handshake with the broker at `address`, if TLS is configured.
+    #[cfg(not(madsim))]
     pub(super) async fn encrypt(
         &self,
         stream: TcpStream,
         address: &str,
     ) -> std::io::Result<Box<dyn super::ClientStream>> {
+        use rustls::pki_types::ServerName;
+        use tokio_rustls::TlsConnector;
+        use verdict_transport::listeners::host_and_port;
+
         let Some(config) = &self.tls else { return Ok(Box::new(stream)) };
         let (host, _) = host_and_port(address).map_err(std::io::Error::other)?;
         let name = ServerName::try_from(host);
         let name = name.map_err(std::io::Error::other)?;
         Ok(Box::new(TlsConnector::from(Arc::clone(config)).connect(name, stream).await?))
+    }
+
+    /// Returns the stream unchanged, because TLS cannot be configured in `madsim` builds.
+    #[cfg(madsim)]
+    pub(super) async fn encrypt(
+        &self,
+        stream: TcpStream,
+        _address: &str,
+    ) -> std::io::Result<Box<dyn super::ClientStream>> {
+        Ok(Box::new(stream))
     }
 
     /// Reads a client properties file. Properties that are unrelated to security are ignored.

@@ -23,7 +23,6 @@
 
 #![cfg_attr(madsim, expect(dead_code, reason = "a simulated broker serves no metrics"))]
 
-#[cfg_attr(madsim, path = "cluster/madsim_stub.rs")]
 pub mod cluster;
 mod compat;
 pub mod config;

@@ -94,6 +94,9 @@ pub fn dedicated(
     Ok(WorkerHandle { ended })
 }
 
+#[cfg(madsim)]
+pub use self::dedicated as dedicated_with_io;
+
 /// Runs `work` and aborts the process if it panics, on any thread or task. The panic message is
 /// printed first.
 #[cfg(not(madsim))]

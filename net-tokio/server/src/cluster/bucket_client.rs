@@ -4,27 +4,17 @@
 use std::error::Error as _;
 use std::fmt;
 use std::io::ErrorKind;
-use std::path::Path as Folder;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::TryStreamExt;
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
-use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
-use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
-use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::prefix::PrefixStore;
-use object_store::{
-    ClientConfigKey, Error, ObjectStore, ObjectStoreExt, PutMode, PutPayload, Result, RetryConfig,
-};
+use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, PutPayload, Result};
 use tokio::time::timeout;
 use verdict_core::cluster::{BucketOp, BucketOutcome, BucketQueue};
 
-/// Effectively disables the HTTP client's own timeout, because this module applies timeouts that
-/// allow for large objects.
-const CLIENT_TIMEOUT: &str = "1h";
+use super::backends::{OpenFailure, open_store};
 
 /// The maximum buffer size to preallocate for a GET.
 const PREALLOCATE_BYTES_MAX: u64 = 8 * 1024 * 1024;
@@ -43,21 +33,6 @@ pub struct BucketClient {
 pub struct OpenBucketError {
     name: String,
     cause: Box<OpenFailure>,
-}
-
-/// The cause of an [`OpenBucketError`].
-#[derive(Debug, thiserror::Error)]
-enum OpenFailure {
-    #[error("the URL has no bucket name")]
-    MissingBucketName,
-    #[error("unsupported scheme {0}://; use s3://, gs://, az:// or abfss://")]
-    UnsupportedScheme(String),
-    #[error(transparent)]
-    CreateDirectory(#[from] std::io::Error),
-    #[error(transparent)]
-    Store(#[from] Error),
-    #[error(transparent)]
-    InvalidPrefix(#[from] object_store::path::Error),
 }
 
 /// The failure of a bucket operation. The operation may still have taken effect.
@@ -136,55 +111,9 @@ impl BucketClient {
     /// # Errors
     /// Fails if the URL or the environment is invalid, or the directory cannot be created.
     pub fn open(name: &str, idle_timeout: Duration) -> std::result::Result<Self, OpenBucketError> {
-        let store = Self::open_store(name)
+        let store = open_store(name)
             .map_err(|cause| OpenBucketError { name: name.to_owned(), cause: Box::new(cause) })?;
         Ok(Self { name: name.to_owned(), store, idle_timeout })
-    }
-
-    fn open_store(name: &str) -> std::result::Result<Arc<dyn ObjectStore>, OpenFailure> {
-        let (scheme, rest) = name.split_once("://").unwrap_or(("file", name));
-        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-        // The core does the retrying, because it must know that a repeated conditional PUT may find
-        // its own object.
-        let retry = RetryConfig { max_retries: 0, ..RetryConfig::default() };
-        let url = format!("{scheme}://{bucket}");
-        let timeout_key = ClientConfigKey::Timeout;
-        let store: Result<Arc<dyn ObjectStore>> = match scheme {
-            _ if bucket.is_empty() && scheme != "file" => {
-                return Err(OpenFailure::MissingBucketName);
-            }
-            "file" => {
-                let dir = Folder::new(rest);
-                std::fs::create_dir_all(dir)?;
-                LocalFileSystem::new_with_prefix(dir)
-                    .map(|store| Arc::new(store.with_fsync(true)) as _)
-            }
-            "s3" => AmazonS3Builder::from_env()
-                .with_config(AmazonS3ConfigKey::Client(timeout_key), CLIENT_TIMEOUT)
-                .with_url(url)
-                .with_retry(retry)
-                .build()
-                .map(|store| Arc::new(store) as _),
-            "gs" => GoogleCloudStorageBuilder::from_env()
-                .with_config(GoogleConfigKey::Client(timeout_key), CLIENT_TIMEOUT)
-                .with_url(url)
-                .with_retry(retry)
-                .build()
-                .map(|store| Arc::new(store) as _),
-            "az" | "abfs" | "abfss" => MicrosoftAzureBuilder::from_env()
-                .with_config(AzureConfigKey::Client(timeout_key), CLIENT_TIMEOUT)
-                .with_url(url)
-                .with_retry(retry)
-                .build()
-                .map(|store| Arc::new(store) as _),
-            other => return Err(OpenFailure::UnsupportedScheme(other.to_owned())),
-        };
-        let store = store?;
-        let prefix = prefix.trim_matches('/');
-        if scheme == "file" || prefix.is_empty() {
-            return Ok(store);
-        }
-        Ok(Arc::new(PrefixStore::new(store, Path::parse(prefix)?)))
     }
 
     /// Returns the bucket's name for use in messages.

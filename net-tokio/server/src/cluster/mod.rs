@@ -3,6 +3,8 @@
 //! A dedicated thread performs both, so that neither blocks the node. The queues from the node are
 //! unbounded, because the core limits the operations that it has in flight.
 
+#[cfg_attr(madsim, path = "madsim_backends.rs")]
+mod backends;
 mod bucket_client;
 mod bucket_worker;
 mod inter_broker_config;
@@ -18,6 +20,8 @@ use verdict_core::cluster::{
 use verdict_transport::runtime;
 use verdict_transport::runtime::WorkerHandle;
 
+#[cfg(madsim)]
+pub use self::backends::register_store;
 pub use self::bucket_client::{BucketClient, OpenBucketError};
 use self::inter_broker_config::InterBrokerConfig;
 use self::peers::{OutboundRequest, PeerContext};

@@ -5,6 +5,7 @@
 use std::convert::Infallible;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -24,6 +25,9 @@ pub struct ListenerTls(Infallible);
 /// Stub that cannot be constructed.
 #[derive(Clone, Debug)]
 pub(crate) struct TrustRoots(Infallible);
+
+/// Stub that cannot be constructed.
+pub enum ClientConfig {}
 
 /// Stub that verifies no signature.
 #[derive(Debug, PartialEq, Eq)]
@@ -73,6 +77,10 @@ impl TrustRoots {
     pub(crate) fn read(_: &PropertyScope<'_>) -> Result<Self, InvalidConfig> {
         Err(InvalidConfig::new("sasl.oauthbearer.jwks.endpoint.url", UNSUPPORTED))
     }
+}
+
+pub fn client(_: &PropertyScope<'_>) -> Result<Arc<ClientConfig>, InvalidConfig> {
+    Err(InvalidConfig::new("security.protocol", UNSUPPORTED))
 }
 
 pub(crate) fn fuzz(_: &[u8]) {}

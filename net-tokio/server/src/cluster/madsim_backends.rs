@@ -1,0 +1,28 @@
+//! Replaces the cloud and file backends in `madsim` builds, where the test provides the store.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use object_store::ObjectStore;
+
+thread_local! {
+    /// The stores by bucket URL. madsim runs each simulation on its own thread, so concurrent
+    /// simulations do not share a store.
+    static STORES: RefCell<BTreeMap<String, Arc<dyn ObjectStore>>> = RefCell::default();
+}
+
+/// The reason why a store cannot be opened.
+#[derive(Debug, thiserror::Error)]
+#[error("no store is registered for this URL in the simulation")]
+pub(super) struct OpenFailure;
+
+/// Makes the brokers of the current simulation use `store` if their `verdict.bucket` is `url`.
+pub fn register_store(url: &str, store: Arc<dyn ObjectStore>) {
+    STORES.with_borrow_mut(|stores| stores.insert(url.to_owned(), store));
+}
+
+/// Returns the store that is registered for a bucket URL.
+pub(super) fn open_store(url: &str) -> Result<Arc<dyn ObjectStore>, OpenFailure> {
+    STORES.with_borrow(|stores| stores.get(url).cloned()).ok_or(OpenFailure)
+}

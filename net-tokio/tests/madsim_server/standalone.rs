@@ -1,15 +1,8 @@
-//! Runs the whole server in a simulated network under many seeds, with transactional clients,
-//! clogged links, kills, power losses and restarts.
-//!
-//! ```sh
-//! RUSTFLAGS="--cfg madsim" CARGO_TARGET_DIR=target/sim MADSIM_TEST_SEED=1 MADSIM_TEST_NUM=20 \
-//!   cargo test -p verdict-net-tokio --test madsim_server
-//! ```
-//!
-//! A failure prints its seed. As in `verdict torture`, the simulator's oracles check the history.
-#![cfg(madsim)]
+//! Runs a standalone broker with transactional clients, clogged links, kills, power losses and
+//! restarts.
 
 use std::net::{IpAddr, SocketAddr};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +16,8 @@ use verdict_server::config::ServerConfig;
 use verdict_server::server::{Env, LifecycleState, serve};
 use verdict_server::storage::{MemoryDisk, PowerLoss};
 
+use crate::seeds;
+
 const BROKER: &str = "10.0.0.1:9092";
 /// A small journal that is recycled many times in a run, and few internal partitions.
 const SETTINGS: [(&str, &str); 4] = [
@@ -31,6 +26,8 @@ const SETTINGS: [(&str, &str); 4] = [
     ("transaction.state.log.num.partitions", "3"),
     ("offsets.topic.num.partitions", "2"),
 ];
+/// Limits the request rate of the clients, and with it the CPU time of a run.
+const NETWORK_LATENCY: Range<Duration> = Duration::from_millis(1)..Duration::from_millis(18);
 const PRODUCERS: u8 = 4;
 const PARTITIONS: u16 = 3;
 /// The number of faults per run.
@@ -107,8 +104,13 @@ async fn fault(broker: &NodeHandle, clients: &[NodeHandle], disk: &MemoryDisk) {
     }
 }
 
-#[madsim::test]
-async fn commits_survive_network_partitions_kills_and_power_loss() {
+#[test]
+fn commits_survive_network_partitions_kills_and_power_loss() {
+    seeds::run("standalone::commits_survive_network_partitions_kills_and_power_loss", simulate);
+}
+
+async fn simulate() -> HistoryRecorder {
+    NetSim::current().update_config(|config| config.send_latency = NETWORK_LATENCY);
     let disk = MemoryDisk::new();
     let broker = broker(&disk);
     let target = WorkloadTarget {
@@ -149,8 +151,11 @@ async fn commits_survive_network_partitions_kills_and_power_loss() {
     for producer in producers {
         producer.await.expect("no panic");
     }
+    let history = recorder.clone();
     let judge = async move { workload::judge(&target, &recorder, PRODUCERS.into()).await };
     let checked = clients[0].spawn(judge).await.expect("no panic");
     let summary = checked.unwrap_or_else(|error| panic!("{error}"));
     assert!(summary.committed > 0, "no transaction was committed: {summary}");
+    println!("{summary}");
+    history
 }

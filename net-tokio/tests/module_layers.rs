@@ -83,7 +83,9 @@ fn target(from: &str, path: &str, names: &ImportedNames) -> Option<String> {
             known = next;
             continue;
         }
-        let reexported = names[&known].get(part).and_then(|path| target(&known, path, names));
+        // `use self::a as b` names an item of the module itself.
+        let next_path = names[&known].get(part).filter(|next| *next != path);
+        let reexported = next_path.and_then(|path| target(&known, path, names));
         return reexported.or(Some(known));
     }
     Some(known)

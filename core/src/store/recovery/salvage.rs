@@ -133,8 +133,9 @@ impl TailBuilder<'_> {
             let Some(log) = self.logs.get_mut(&id) else { continue };
             self.named.insert((id, batch.header.base_offset));
             if batch.end() <= log.end {
-                // In a torn last frame, an old batch is left from an earlier use of the file.
-                if gap.is_damage || !gap.frames.is_empty() {
+                // Where a write was not synced, an old batch can be left from an earlier use of the
+                // file, in a frame of the same size as the lost one.
+                if gap.is_damage {
                     self.explained += JournalEntry::append_size(&batch);
                 }
             } else if id == PartitionId::METADATA && batch.is_damaged() {
@@ -308,4 +309,57 @@ pub(super) fn batches_not_in<'a>(
         Some((log, others.map(|(_, batch)| batch).collect::<Vec<_>>()))
             .filter(|it| !it.1.is_empty())
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::journal::frame;
+
+    /// Returns whether a gap counts as rebuilt if it holds a batch that the checkpoint already has.
+    fn is_explained_by_an_old_batch(is_damage: bool) -> bool {
+        let id = PartitionId::METADATA;
+        let stamp = |generation, sequence| FrameStamp {
+            generation,
+            sequence,
+            previous: sequence - 1,
+            follows_sync: false,
+        };
+        let mut old_frame = Vec::new();
+        frame::encode(
+            stamp(1, 2),
+            &[JournalEntry::Append { id, block: LogBatch::empty(0..1) }],
+            &mut old_frame,
+        );
+        let gap = JournalGap {
+            generation: 3,
+            after: 8,
+            through: 9,
+            bytes: Some(old_frame.concat().into()),
+            is_damage,
+            frames: alloc::vec![JournalFrame { stamp: stamp(3, 10), entries: Vec::new() }],
+            ..JournalGap::default()
+        };
+        let topic = TopicPartition::new("t", 0);
+        let log = SalvagedLog { topic, end: 5, is_unknown: false, batches: BTreeMap::new() };
+        let (gaps, logs) = (&[gap], &BTreeMap::from([(id, log)]));
+        rebuild(SalvageInput {
+            tail: &[],
+            gaps,
+            logs,
+            creates_unknown: false,
+            journal_bytes: 1 << 20,
+        })
+        .is_complete
+    }
+
+    #[test]
+    fn unsynced_gap_is_not_explained_by_a_frame_from_an_earlier_use_of_the_file() {
+        assert!(!is_explained_by_an_old_batch(false));
+    }
+
+    #[test]
+    fn synced_gap_is_explained_by_a_batch_that_the_checkpoint_has() {
+        assert!(is_explained_by_an_old_batch(true));
+    }
 }

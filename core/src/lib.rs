@@ -52,6 +52,7 @@ pub mod io;
 pub mod marks;
 pub mod metadata;
 pub mod node;
+mod outstanding;
 pub mod partition;
 mod paths_and_regions;
 mod pattern;

@@ -19,6 +19,7 @@ use super::state::ApiBroker;
 use super::transactions::map_fenced_error;
 use crate::broker::BrokerTimer;
 use crate::error::ErrorCode;
+use crate::io::RequestId;
 use crate::mark;
 use crate::txn::{TxnError, TxnReply, TxnReplyTo};
 use crate::types::TopicPartition;
@@ -55,11 +56,16 @@ pub(super) fn handle(
 /// Retries a request after the transaction it waits for has changed state, or the wait has timed
 /// out.
 pub(super) fn retry(broker: &mut ApiBroker, context: RequestContext, add: DelayedAddPartitions) {
-    broker.timers.cancel(add.deadline, BrokerTimer::VerifyAgain(context.id));
-    if let Some(ending) = add.transactions.get(add.results.len()) {
-        broker.clients.purgatory.remove_concurrent(ending.transactional_id.as_str(), context.id);
-    }
+    release(broker, context.id, &add);
     process_next(broker, context, add);
+}
+
+/// Ends the wait of a request for a transaction to change state.
+pub(super) fn release(broker: &mut ApiBroker, id: RequestId, add: &DelayedAddPartitions) {
+    broker.timers.cancel(add.deadline, BrokerTimer::VerifyAgain(id));
+    if let Some(ending) = add.transactions.get(add.results.len()) {
+        broker.clients.purgatory.remove_concurrent(ending.transactional_id.as_str(), id);
+    }
 }
 
 /// Processes the next transaction of the request, or responds if none is left.

@@ -229,6 +229,9 @@ pub(crate) fn disconnected(broker: &mut ApiBroker, conn: ConnId) {
         match broker.clients.purgatory.take(id) {
             Some((_, DelayedRequest::Fetch(fetch))) => fetch::release(broker, id, &fetch),
             Some((_, DelayedRequest::Produce(produce))) => produce::release(broker, id, &produce),
+            Some((_, DelayedRequest::AddPartitionsToTxn(add))) => {
+                add_partitions::release(broker, id, &add);
+            }
             _ => {}
         }
     }

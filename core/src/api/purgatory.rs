@@ -13,6 +13,7 @@ use super::context::RequestContext;
 use super::delayed_request_state::DelayedRequest;
 use super::metadata_wait::MetadataWaiter;
 use crate::io::{ConnId, RequestId};
+use crate::outstanding::OutstandingWork;
 use crate::store::ReadId;
 use crate::txn::VerifyId;
 use crate::types::PartitionId;
@@ -110,5 +111,15 @@ impl Purgatory {
     pub(super) fn watchers_of(&self, partition: PartitionId) -> Vec<RequestId> {
         let all = (partition, RequestId(0))..=(partition, RequestId(u64::MAX));
         self.watchers.range(all).map(|(_, id)| *id).collect()
+    }
+
+    pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        work.add("delayed requests", self.requests.len());
+        work.add("delayed requests indexed by connection", self.connections.len());
+        work.add("requests waiting for verification", self.verifications.len());
+        work.add("transactional ids with requests waiting to retry", self.concurrent.len());
+        work.add("fetch watchers", self.watchers.len());
+        work.add("requests waiting for a read", self.reads.len());
+        work.add("requests waiting for metadata", self.metadata_waiters.len());
     }
 }

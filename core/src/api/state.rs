@@ -11,6 +11,7 @@ use crate::access::{Authorizer, Principal, RequestPrincipal};
 use crate::broker;
 use crate::config::{AuthorizerClass, BrokerConfig, LogLevels};
 use crate::io::{ConnId, RequestId};
+use crate::outstanding::OutstandingWork;
 use crate::quota::QuotaMeters;
 use crate::time::Timestamp;
 
@@ -109,6 +110,12 @@ impl ApiState {
         self.connections
             .get(&conn)
             .map_or(&self.default_connection.requester, |connection| &connection.requester)
+    }
+
+    pub(crate) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        work.add("connections", self.connections.len() + self.muted.len());
+        work.add("pending authorizations", self.pending_authorizations.len());
+        self.purgatory.count_outstanding(work);
     }
 }
 

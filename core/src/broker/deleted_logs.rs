@@ -1,13 +1,15 @@
-//! Producer state of logs deleted since startup, kept for a recreated log of the same name.
+//! Deletes logs, and keeps their producer state for a recreated log of the same name.
 
 use alloc::collections::BTreeMap;
 
-use super::{Broker, EventSink};
+use super::{Broker, BrokerTimer, EventSink};
 use crate::partition::{InitialSequences, Partition};
 use crate::types::{PartitionId, TopicPartition};
 
 /// The maximum combined number of logs and producers that are retained.
 const ENTRIES_MAX: usize = 20_000;
+/// The time after which the broker checks that a log has been deleted, in ms.
+const DELETION_CHECK_MS: u64 = 2_000;
 
 /// The sequences at which the producers of deleted logs may continue.
 #[derive(Clone, Debug, Default)]
@@ -40,6 +42,27 @@ impl DeletedLogProducers {
 }
 
 impl<L: EventSink> Broker<L> {
+    /// Deletes a log in the open turn, and again later if that turn fails.
+    pub(super) fn delete_log(&mut self, id: PartitionId) {
+        self.store.delete_log(id);
+        self.delete_log_later(id);
+    }
+
+    /// Schedules the deletion of a log, for the case that it still exists and is unused by then.
+    pub(super) fn delete_log_later(&mut self, id: PartitionId) {
+        self.timers.set(self.now.at.after_ms(DELETION_CHECK_MS), BrokerTimer::DeleteLog(id));
+    }
+
+    pub(super) fn delete_log_if_unused(&mut self, id: PartitionId) {
+        let is_used = match &self.cluster {
+            Some(cluster) => self.partitions.contains_key(&id) || cluster.is_loading(id),
+            None => self.meta.has_partition(id),
+        };
+        if !is_used && self.is_serving() && self.store.can_delete(id) {
+            self.delete_log(id);
+        }
+    }
+
     /// Records the producer state of a deleted log.
     pub(super) fn record_deleted_log(&mut self, partition: Partition) {
         if !partition.topic().topic.is_internal() {

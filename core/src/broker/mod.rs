@@ -52,6 +52,7 @@ use crate::group::GroupCoordinator;
 use crate::id_generator::IdGenerator;
 use crate::io::Output;
 use crate::metadata::MetadataImage;
+use crate::outstanding::OutstandingWork;
 use crate::store::{ReadId, Store, TurnId};
 use crate::time::{Now, Timestamp};
 use crate::txn::{TxnCoordinator, VerifyId};
@@ -236,5 +237,17 @@ impl<L: EventSink> Broker<L> {
     pub(crate) fn next_verify_id(&mut self) -> VerifyId {
         self.next_verify += 1;
         VerifyId(self.next_verify)
+    }
+
+    pub(crate) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        work.add("unpersisted turns", self.unpersisted.len() + self.open_turn.len());
+        work.add("logs being loaded", self.loads.len() + self.failed_loads.len());
+        work.add("metadata changes in flight", self.change_in_flight.into());
+        self.timers.count_outstanding(work);
+        self.txn.count_outstanding(work);
+        self.group.count_outstanding(work);
+        self.store.count_outstanding(work);
+        self.partitions.values().for_each(|partition| partition.count_outstanding(work));
+        self.cluster.iter().for_each(|cluster| cluster.count_outstanding(work));
     }
 }

@@ -221,7 +221,7 @@ impl<L: EventSink> Broker<L> {
             } else {
                 mark!(StrayLogDropped);
                 self.boot.rebuilt.remove(&id);
-                self.store.delete_log(id);
+                self.delete_log(id);
             }
         }
     }

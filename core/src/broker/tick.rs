@@ -28,6 +28,7 @@ impl<L: EventSink> Broker<L> {
                 BrokerTimer::ExpireOffsets => self.expire_offsets(),
                 BrokerTimer::Scrub => self.scrub(),
                 BrokerTimer::Load(partition) => self.retry_load(partition),
+                BrokerTimer::DeleteLog(partition) => self.delete_log_if_unused(partition),
                 BrokerTimer::Clean => self.clean_next(),
                 BrokerTimer::Retention(after) => self.enforce_retention(after),
             }

@@ -3,6 +3,7 @@
 use alloc::collections::BTreeSet;
 
 use crate::io::RequestId;
+use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
@@ -31,6 +32,8 @@ pub(crate) enum BrokerTimer {
     Scrub,
     /// Retries the load of a coordinator's log after a failed read.
     Load(PartitionId),
+    /// Deletes a log whose deletion failed, or whose load was cancelled.
+    DeleteLog(PartitionId),
 }
 
 /// All timers, ordered by deadline, so that a tick visits only the expired ones.
@@ -58,5 +61,27 @@ impl BrokerTimerQueue {
             return None;
         }
         self.due.pop_first().map(|(_, timer)| timer)
+    }
+
+    pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        let mut periodic = alloc::vec::Vec::new();
+        for (_, timer) in &self.due {
+            let kind = match timer {
+                BrokerTimer::Deadline(_) | BrokerTimer::VerifyAgain(_) => "request timers",
+                BrokerTimer::CreateLogs
+                | BrokerTimer::Import(_)
+                | BrokerTimer::Boot
+                | BrokerTimer::Load(_)
+                | BrokerTimer::DeleteLog(_) => "retry timers",
+                _ if periodic.contains(&core::mem::discriminant(timer)) => {
+                    "duplicate timers of a periodic task"
+                }
+                _ => {
+                    periodic.push(core::mem::discriminant(timer));
+                    continue;
+                }
+            };
+            work.add(kind, 1);
+        }
     }
 }

@@ -201,7 +201,7 @@ impl<L: EventSink> Broker<L> {
             }
             // At every start, a clustered broker replays all past topic deletions.
             if self.is_booted() {
-                self.store.delete_log(id);
+                self.delete_log(id);
             }
             L::notify(self, BrokerEvent::PartitionChanged { partition: id });
         }

@@ -14,7 +14,9 @@ use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
 use crate::cluster::metadata::brokers_and_leaders::JournalSpan;
 use crate::cluster::metadata::entry::{self, MetadataEntry};
-use crate::cluster::{BucketOp, BucketOutcome, Incarnation, Leadership, PartitionLeader, keys};
+use crate::cluster::{
+    BucketOp, BucketOutcome, Incarnation, Leadership, NodeId, PartitionLeader, keys,
+};
 use crate::types::{PartitionId, TopicName};
 
 /// A reader that follows the metadata chain.
@@ -89,6 +91,20 @@ impl MetadataObserver {
             names.extend(image.object_keys(id));
         }
         names
+    }
+
+    /// Returns the live broker that a journal object or checkpoint belongs to.
+    #[must_use]
+    pub fn owner_of(&self, key: &str) -> Option<NodeId> {
+        let incarnation = keys::incarnation_of(key)?;
+        let mut members = self.state.members().iter();
+        members.find(|(_, joined)| joined.incarnation == incarnation).map(|(node, _)| *node)
+    }
+
+    /// Returns whether an object is the seal of a journal.
+    #[must_use]
+    pub fn is_seal(object: &Bytes) -> bool {
+        envelope::is_seal(object)
     }
 
     /// Returns every partition with its topic name and leader.

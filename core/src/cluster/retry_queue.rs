@@ -7,6 +7,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 
 use super::Backoff;
 use super::bucket::{BucketOp, BucketOutcome, BucketResult};
+use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
 
 #[derive(Clone, Debug)]
@@ -79,6 +80,10 @@ impl<P> RetryQueue<P> {
             }
         };
         self.open.remove(&number).map(|entry| (entry.purpose, outcome))
+    }
+
+    pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        work.add("bucket operations being retried", self.open.len());
     }
 }
 

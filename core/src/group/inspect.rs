@@ -7,6 +7,7 @@ use core::ops::Bound;
 use super::shard_state::Group;
 use super::shard_state::GroupShard;
 use super::{GroupCoordinator, GroupId, MemberId, ShardState};
+use crate::outstanding::OutstandingWork;
 use crate::types::{Offset, TopicId, TopicName, TopicPartition};
 
 /// A summary of a group.
@@ -120,5 +121,18 @@ impl GroupCoordinator {
             (tp.clone(), is_current.then_some(stored.value.offset))
         });
         views.collect()
+    }
+
+    pub(crate) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        work.add("offsets topic appends in flight", self.in_flight.len());
+        work.add("groups being deleted", self.deleting.len());
+        self.timers.count_outstanding(work);
+        for shard in self.shards.values() {
+            match shard {
+                ShardState::Active(shard) => shard.count_outstanding(work),
+                ShardState::Loading(_) => work.add("offsets topic partitions being loaded", 1),
+                ShardState::Failed => {}
+            }
+        }
     }
 }

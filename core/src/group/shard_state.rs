@@ -15,6 +15,7 @@ use super::classic::{ClassicGroup, MemberId};
 use super::consumer::{ConsumerGroup, ConsumerKey, ConsumerRecord, RollbackState, apply};
 use super::records::{GroupKey, OffsetValue};
 use super::timers::MemberTimeoutKind;
+use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
 use crate::types::{Offset, ProducerId, TopicPartition, TxnDecision};
 
@@ -202,6 +203,22 @@ impl GroupShard {
                     entry.committed.insert(tp, stored);
                 }
             }
+        }
+    }
+
+    pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        work.add("producers with pending transactional offsets", self.pending.len());
+        for group in self.groups.values() {
+            let consumers = group.consumer.as_ref().map_or(0, |consumer| consumer.members.len());
+            work.add("group members", group.classic.members.len() + consumers);
+            work.add("static group members", group.classic.static_members.len());
+            work.add("pending group members", group.classic.pending_joins.len());
+            work.add("group member deadlines", group.member_deadlines.len());
+            work.add("groups with unpersisted changes", group.rollback.is_some().into());
+            work.add(
+                "partitions with pending transactional offsets",
+                group.pending_producers.len(),
+            );
         }
     }
 }

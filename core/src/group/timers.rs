@@ -4,6 +4,7 @@ use alloc::collections::BTreeSet;
 
 use super::GroupId;
 use super::ids::MemberId;
+use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
 
 /// The kind of timeout for a member of a consumer group.
@@ -65,5 +66,9 @@ impl GroupTimers {
             return None;
         }
         self.due.pop_first().map(|(_, group, key)| (group, key))
+    }
+
+    pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        work.add("group timers", self.due.len());
     }
 }

@@ -28,6 +28,7 @@ use crate::config::{BrokerConfig, LogLevels};
 use crate::damage::DamageLog;
 use crate::io::{ConnId, Input, Output, Ticket};
 use crate::metadata::UnsupportedDelegationTokens;
+pub use crate::outstanding::OutstandingWork;
 use crate::partition::Partition;
 use crate::quota::ClientQuotas;
 use crate::store::{StorePressure, TurnId};
@@ -267,6 +268,16 @@ impl<'a> NodeView<'a> {
     #[must_use]
     pub fn persists_turns(&self, ticket: Ticket) -> bool {
         self.broker.store.persists_turns(ticket)
+    }
+
+    /// Returns the work in progress. This visits every partition, group and transactional id.
+    #[must_use]
+    pub fn outstanding_work(&self) -> OutstandingWork {
+        let mut work = OutstandingWork::default();
+        self.broker.count_outstanding(&mut work);
+        self.broker.clients.count_outstanding(&mut work);
+        self.cluster.iter().for_each(|cluster| cluster.count_outstanding(&mut work));
+        work
     }
 
     /// Returns whether the node is serving requests.

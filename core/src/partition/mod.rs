@@ -49,6 +49,7 @@ pub use self::verification::{VerificationGuard, VerificationRequirement};
 #[deprecated]
 #[doc(hidden)]
 pub use crate::compat::partition::*;
+use crate::outstanding::OutstandingWork;
 use crate::types::{IsolationLevel, Offset, PartitionId, ProducerId, TopicPartition};
 
 /// A partition that this node leads.
@@ -211,6 +212,14 @@ impl Partition {
     #[must_use]
     pub fn epoch_end(&self, leader_epoch: i32) -> (i32, Offset) {
         self.leader_epochs.end_of(leader_epoch, self.log_end)
+    }
+
+    pub(crate) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        work.add("appends above the high watermark", self.undo.len());
+        work.add(
+            "partitions with an open transaction",
+            (self.last_stable_offset() < self.high_watermark).into(),
+        );
     }
 }
 

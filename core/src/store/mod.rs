@@ -93,6 +93,7 @@ use self::writing::WritebackState;
 use self::writing::removals::RemovalQueue;
 use crate::io::{FileError, FileOp, FileResult, Ticket};
 use crate::mark;
+use crate::outstanding::OutstandingWork;
 use crate::time::{Now, Timestamp};
 use crate::types::PartitionId;
 
@@ -390,5 +391,16 @@ impl Store {
         self.out.in_flight.insert(ticket, purpose);
         self.out.ops.push_back((ticket, op));
         ticket
+    }
+
+    pub(crate) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        work.add("file operations in flight", self.out.in_flight.len());
+        work.add("log reads", self.reads.pending.len());
+        work.add("queued file removals", self.removals.queue.len() + self.removals.dirs.len());
+        work.add("logs queued for writeback", self.writing.queue.len());
+        work.add("writeback slots in use", self.writing.in_flight as usize);
+        work.add("checkpoints in progress", self.checkpoints.current.is_some().into());
+        work.add("log cleanings in progress", self.cleanings.current.is_some().into());
+        work.add("storage retry timers", self.retries.at.is_some().into());
     }
 }

@@ -26,6 +26,11 @@ impl Store {
         self.journal.push(JournalEntry::Delete { id });
     }
 
+    /// Returns whether a log exists that [`Store::delete_log`] can delete.
+    pub(crate) fn can_delete(&self, id: PartitionId) -> bool {
+        !self.faulted && self.logs.by_id.contains_key(&id)
+    }
+
     /// Advances the log start offset in the open turn (DeleteRecords, retention). Segments entirely
     /// below it are removed after the turn is persisted.
     pub fn move_log_start(&mut self, id: PartitionId, offset: Offset) {

@@ -60,6 +60,7 @@ pub use self::records::{TxnRecordError, decode_key};
 use self::shard::{TxnEntry, TxnShard};
 pub use self::state::TxnState;
 use crate::io::RequestId;
+use crate::outstanding::OutstandingWork;
 use crate::time::{Now, Timestamp};
 use crate::types::{ProducerEpoch, ProducerId, TopicPartition, TxnMarker, partition_for};
 
@@ -327,6 +328,13 @@ impl TxnCoordinator {
         if self.expiry_sweep_at.is_none() && self.shards.values().any(TxnShard::has_idle) {
             self.expiry_sweep_at = Some(now.at.after_ms(self.config.expiry_sweep_ms));
         }
+    }
+
+    pub(crate) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        work.add("transaction log appends in flight", self.appends.len());
+        work.add("markers in flight", self.markers.len());
+        work.add("transaction coordinator retry timers", self.timers.len());
+        self.shards.values().for_each(|shard| shard.count_outstanding(work));
     }
 }
 

@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 
 use super::metadata::TransactionMetadata;
 use super::{AppendId, MarkerToken};
+use crate::outstanding::OutstandingWork;
 use crate::time::{Now, Timestamp};
 use crate::types::{TopicName, TopicPartition};
 
@@ -207,6 +208,17 @@ impl TxnShard {
 
     pub(crate) fn has_idle(&self) -> bool {
         !self.loading && !self.idle.is_empty()
+    }
+
+    pub(crate) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        let pending = self.entries.values().filter(|entry| entry.pending.is_some());
+        work.add("transaction log partitions being loaded", self.loading.into());
+        work.add("transaction timeouts", self.deadlines.len());
+        work.add("transactional ids with a pending transition", pending.count());
+        work.add(
+            "stale entries in the index of idle transactional ids",
+            self.idle.len().saturating_sub(self.entries.len()),
+        );
     }
 }
 

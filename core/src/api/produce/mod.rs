@@ -251,5 +251,7 @@ pub(super) fn release(broker: &mut ApiBroker, id: RequestId, produce: &DelayedPr
     broker.timers.cancel(produce.deadline, BrokerTimer::Deadline(id));
     if let Some(at) = produce.retry_at {
         broker.timers.cancel(at, BrokerTimer::VerifyAgain(id));
+        let transactional_id = produce.transactional_id.as_deref().unwrap_or_default();
+        broker.clients.purgatory.remove_concurrent(transactional_id, id);
     }
 }

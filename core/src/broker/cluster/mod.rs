@@ -169,9 +169,11 @@ impl<L: EventSink> Broker<L> {
     pub(super) fn forget_placement(&mut self, id: PartitionId) {
         if let Some(cluster) = &mut self.cluster {
             cluster.leaders.remove(&id);
-            cluster.leader_loads.remove(&id);
             if !self.meta.has_partition(id) {
                 cluster.assigned.remove(&id);
+            }
+            if cluster.leader_loads.remove(&id).is_some() {
+                self.delete_log_later(id);
             }
         }
     }
@@ -180,7 +182,7 @@ impl<L: EventSink> Broker<L> {
     /// wait for it.
     pub(super) fn stop_leading(&mut self, id: PartitionId) {
         let Some(partition) = self.partitions.remove(&id) else { return };
-        self.store.delete_log(id);
+        self.delete_log(id);
         match partition.topic().topic.as_str() {
             TRANSACTION_STATE_TOPIC => self.txn.resign(partition.topic().partition),
             CONSUMER_OFFSETS_TOPIC => self.group.resign(partition.topic().partition),

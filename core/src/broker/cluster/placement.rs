@@ -89,13 +89,13 @@ impl<L: EventSink> Broker<L> {
         let node = self.config.node_id;
         let Some(cluster) = &mut self.cluster else { return };
         cluster.members = members;
-        let mut lost = Vec::new();
+        let (mut lost, mut cancelled) = (Vec::new(), Vec::new());
         for (id, leader) in leaders {
             if cluster.leaders.get(&id).is_some_and(|known| known.epoch >= leader.epoch) {
                 continue;
             }
             cluster.leaders.insert(id, leader);
-            cluster.leader_loads.remove(&id);
+            cancelled.extend(cluster.leader_loads.remove(&id).map(|_| id));
             if self.partitions.contains_key(&id) {
                 if leader.node != node {
                     mark!(LeadershipMovedAway);
@@ -104,6 +104,7 @@ impl<L: EventSink> Broker<L> {
             }
         }
         self.meta.set_nodes(cluster.members.iter().map(|member| member.id).collect());
+        cancelled.into_iter().for_each(|id| self.delete_log_later(id));
         for id in lost {
             self.stop_leading(id);
         }

@@ -13,6 +13,7 @@ use crate::cluster::{
     BrokerEndpoint, ConfirmId, LeaderAssignment, NodeId, PartitionLeader, PeerRequestId,
     RemotePrefix, SharedChange, UploadedSegments,
 };
+use crate::outstanding::OutstandingWork;
 use crate::store::TurnId;
 use crate::txn::{MarkerToken, VerifyId};
 use crate::types::{PartitionId, TopicPartition, TxnMarker};
@@ -78,6 +79,22 @@ impl BrokerClusterState {
 
     pub(super) fn member(&self, id: NodeId) -> Option<&BrokerEndpoint> {
         self.members.iter().find(|member| member.id == id)
+    }
+
+    /// Returns whether this broker is loading a partition in order to lead it.
+    pub(in crate::broker) fn is_loading(&self, id: PartitionId) -> bool {
+        self.leader_loads.contains_key(&id)
+    }
+
+    pub(in crate::broker) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        work.add("partitions being loaded by their new leader", self.leader_loads.len());
+        work.add("uncommitted turns", self.closed_changes.len() + self.unconfirmed.len());
+        work.add("metadata proposals", self.proposals.len());
+        work.add("inter-broker requests in flight", self.peers.requests.len());
+        for (in_flight, waiting) in self.peers.channels.values() {
+            work.add("inter-broker request slots in use", *in_flight);
+            work.add("messages waiting for an inter-broker request slot", waiting.len());
+        }
     }
 }
 

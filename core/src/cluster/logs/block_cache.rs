@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use crate::batch::join;
 use crate::cluster::{BucketOp, BucketOutcome};
+use crate::outstanding::OutstandingWork;
 
 /// The maximum number of cached or in-flight blocks. Blocks that a read is waiting for may exceed
 /// it.
@@ -149,6 +150,16 @@ impl RemoteBlockCache {
     /// Returns a completed read with its bytes, or with `None` if the object no longer exists.
     pub(crate) fn poll_completed(&mut self) -> Option<(u64, Option<Bytes>)> {
         self.completed.pop_front()
+    }
+
+    pub(crate) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        let fetching = self.blocks.values().filter(|block| block.bytes.is_none());
+        work.add("remote segment reads", self.reads.len());
+        work.add("remote blocks being fetched", fetching.count());
+        work.add(
+            "remote blocks above the cache limit",
+            self.blocks.len().saturating_sub(BLOCKS_MAX),
+        );
     }
 }
 

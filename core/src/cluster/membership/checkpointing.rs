@@ -17,6 +17,7 @@ use crate::cluster::logs::checkpoint::BucketCheckpoint;
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::{BucketOp, BucketOutcome, Leadership, MembershipEvent, keys};
 use crate::mark;
+use crate::outstanding::OutstandingWork;
 use crate::partition::Partition;
 use crate::time::Timestamp;
 use crate::types::PartitionId;
@@ -62,6 +63,18 @@ pub(super) struct BucketCheckpointer {
     deleting: usize,
     /// The time of the next check of all logs.
     pub(super) check_at: Timestamp,
+}
+
+impl BucketCheckpointer {
+    pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        work.add("objects waiting for deletion", self.garbage.len());
+        work.add("DELETE slots in use", self.deleting);
+        work.add(
+            "scans for orphaned objects",
+            self.orphan_scans.len() + usize::from(self.is_listing),
+        );
+        work.add("bucket checkpoints in progress", self.checkpoint.is_some().into());
+    }
 }
 
 impl Membership {

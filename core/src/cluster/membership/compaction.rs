@@ -9,6 +9,7 @@ use super::{Membership, MembershipOutput, RetriedOpKind};
 use crate::clean::{CleanerJobResult, UnreadableBatch};
 use crate::cluster::logs::rewrite::{self, SegmentRewrite};
 use crate::cluster::{BucketOutcome, Leadership, MembershipEvent, keys};
+use crate::outstanding::OutstandingWork;
 
 /// The rewrite in progress and the candidates for the next one.
 #[derive(Clone, Debug, Default)]
@@ -27,6 +28,10 @@ impl RewriteScheduler {
         let next = *self.candidates.range(after_last).next().or(self.candidates.first())?;
         self.last = self.candidates.take(&next);
         self.last
+    }
+
+    pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        work.add("remote segment rewrites", self.current.is_some().into());
     }
 }
 

@@ -14,6 +14,7 @@ use crate::cluster::chain::envelope::{self, BucketObjectKind};
 use crate::cluster::chain::evidence::UNCOMMITTED_MAX;
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::{BucketOp, BucketOutcome, keys};
+use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
 
 /// The maximum number of operations in flight.
@@ -43,10 +44,21 @@ pub(super) struct GarbageCollector {
     done: Vec<MetadataEntry>,
 }
 
+impl GarbageCollector {
+    pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        work.add("garbage collection slots in use", self.in_flight);
+        work.add("prefixes being garbage collected", self.marked.len() + self.due.len());
+    }
+}
+
 impl Membership {
     /// Advances the current garbage collection round, or starts one.
     pub(super) fn collect_garbage(&mut self, now: Timestamp) {
         let is_first = self.state.members().keys().next() == Some(&self.config.member.id);
+        if !is_first {
+            // The broker that has taken over finds them again.
+            self.gc.marked.clear();
+        }
         if is_first && self.journal.is_some() && self.gc.due.is_empty() && self.gc.check_at <= now {
             self.gc.check_at = now.after_ms(self.config.lease_ms);
             if self.gc.marked.is_empty() {

@@ -10,6 +10,7 @@ use super::Membership;
 use crate::cluster::metadata::balance::{self, PartitionLoads};
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::{Leadership, MembershipEvent, NodeId};
+use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
@@ -54,6 +55,10 @@ impl Handover {
         if let Some((written, _)) = self.written.get_mut(&id) {
             *written += bytes + BATCH_WEIGHT_BYTES;
         }
+    }
+
+    pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        work.add("partitions being handed over", self.to.len() + self.submitted.len());
     }
 }
 

@@ -64,6 +64,7 @@ use crate::cluster::{
     MembershipEvent, NodeId, SharedChange,
 };
 use crate::id_generator::IdGenerator;
+use crate::outstanding::OutstandingWork;
 use crate::time::{Now, Timestamp};
 
 /// The number of producer ids in a block.
@@ -298,5 +299,24 @@ impl Membership {
 
     fn nonce(&mut self) -> u128 {
         self.ids.next_id().0
+    }
+
+    pub(crate) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        let ended = self.detectors.keys().filter(|watched| !self.state.is_live(**watched));
+        let not_led = self.logs.keys().filter(|leadership| !self.leads(**leadership));
+        work.add("bucket operations in flight", self.in_flight.len());
+        work.add("takeovers", self.takeovers.len());
+        work.add("metadata entries being written", (!self.metadata.is_idle()).into());
+        work.add("metadata copies being written", self.integrity.is_writing().into());
+        work.add("failure detectors of ended incarnations", ended.count());
+        work.add("bucket logs that this broker no longer leads", not_led.count());
+        work.add("deleted topics that are not garbage collected", self.state.removed().len());
+        self.retries.count_outstanding(work);
+        self.reads.count_outstanding(work);
+        self.gc.count_outstanding(work);
+        self.checkpointer.count_outstanding(work);
+        self.rewriter.count_outstanding(work);
+        self.handover.count_outstanding(work);
+        self.reachability.count_outstanding(work);
     }
 }

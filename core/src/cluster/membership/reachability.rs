@@ -12,6 +12,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use super::{Membership, MembershipOutput};
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::{Incarnation, NodeId};
+use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
 
 /// The maximum time that a broker may take to read announced metadata before it responds to a ping,
@@ -54,6 +55,11 @@ impl Reachability {
         let unpropagated = self.unpropagated.front().map(|(_, until)| *until);
         let incoming = self.incoming.front().map(|(.., until)| *until);
         [self.next_at, unpropagated, incoming].into_iter().flatten().min()
+    }
+
+    pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        work.add("metadata changes being announced", self.unpropagated.len());
+        work.add("pings waiting for a response", self.incoming.len());
     }
 }
 

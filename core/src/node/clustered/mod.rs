@@ -12,6 +12,7 @@ use crate::cluster::{
     MembershipOutput, PeerRequestId, peer_ping,
 };
 use crate::io::{FileError, FileOp, FileOutcome, Input, Output, RequestId, Ticket};
+use crate::outstanding::OutstandingWork;
 use crate::time::Now;
 
 /// Added to the ids of requests and jobs that membership issues, to distinguish them from the
@@ -196,5 +197,10 @@ impl ClusterRuntime {
             }
         }
         None
+    }
+
+    pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        self.membership.count_outstanding(work);
+        self.barrier.count_outstanding(work);
     }
 }

@@ -17,6 +17,7 @@ use crate::cluster::{ClusterOutput, ConfirmId, Membership};
 use crate::error::ErrorCode;
 use crate::io::{ConnId, Output, RequestId};
 use crate::mark;
+use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
 use crate::wire::{Request, Response};
 
@@ -144,6 +145,13 @@ impl OutputBarrier {
             }
             _ => true,
         })
+    }
+
+    pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        work.add("requests without a response", self.in_flight.len());
+        work.add("outputs waiting for a commit", self.uncommitted.len());
+        work.add("responses waiting for metadata propagation", self.awaiting_propagation.len());
+        work.add("responses waiting for the lease", self.awaiting_lease.len());
     }
 }
 

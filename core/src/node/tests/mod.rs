@@ -18,6 +18,7 @@ mod hanging_transaction;
 mod in_bucket;
 mod internal_topics;
 mod last_stable_offset;
+mod leaks;
 mod log_cleaning;
 mod lost_while_loading;
 mod marker_ordering;

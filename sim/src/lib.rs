@@ -23,6 +23,7 @@
 //! * To add an oracle, add a file to `sim/judge/src/oracles` and a row to the table there. If it
 //!   needs information that no event carries, add a [`history::Event`].
 
+pub mod branching;
 pub mod canary;
 pub mod choices;
 mod client_requests;

@@ -18,6 +18,9 @@ const SLOTS: usize = 512;
 thread_local! {
     static COUNTS: [Cell<u64>; SLOTS] = const { [const { Cell::new(0) }; SLOTS] };
     static TOTAL: Cell<u64> = const { Cell::new(0) };
+    /// The number of the current event, and (next) of the event that first hit each mark.
+    static EVENT: Cell<u64> = const { Cell::new(0) };
+    static FIRST_HITS: [Cell<u64>; SLOTS] = const { [const { Cell::new(0) }; SLOTS] };
 }
 
 /// Installs the subscriber. Only the first call in a process has an effect.
@@ -42,10 +45,22 @@ pub fn total() -> u64 {
     TOTAL.get()
 }
 
+/// Sets the number of the event that is being processed, or 0 outside of the work phase.
+pub(crate) fn enter_event(event: u64) {
+    EVENT.set(event);
+}
+
+/// Returns the number of the event at which this thread's last run first hit a mark. The run must
+/// have hit it. Returns `None` if that was outside of the work phase.
+pub(crate) fn first_hit(mark: Mark) -> Option<u64> {
+    Some(FIRST_HITS.with(|hits| hits[mark as usize % SLOTS].get())).filter(|event| *event > 0)
+}
+
 /// Returns this thread's counts, in the order of [`Mark::ALL`], and resets them.
 #[must_use]
 pub fn take() -> Vec<u64> {
     TOTAL.set(0);
+    EVENT.set(0);
     COUNTS.with(|counts| {
         let taken = Mark::ALL.iter().map(|&mark| counts[mark as usize % SLOTS].get()).collect();
         for count in counts {
@@ -110,7 +125,9 @@ impl Subscriber for MarkCounter {
             TOTAL.set(TOTAL.get() + 1);
             COUNTS.with(|counts| {
                 let count = &counts[mark as usize % SLOTS];
-                count.set(count.get() + 1);
+                if count.replace(count.get() + 1) == 0 {
+                    FIRST_HITS.with(|hits| hits[mark as usize % SLOTS].set(EVENT.get()));
+                }
             });
         }
     }

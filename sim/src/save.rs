@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::branching::BranchedRun;
 use crate::emit::{Goal, scenario_text};
-use crate::explore::RunFailure;
+use crate::explore::{RunFailure, RunResult};
 use crate::scenario::Scenario;
 use crate::scenario::recorded_run::RecordedRun;
 use crate::shrink::{ShrinkResult, shrink, shrink_to_marks};
@@ -30,17 +31,46 @@ pub fn commit() -> String {
 /// Fails if the failure does not reproduce or the file cannot be written.
 pub fn save_seed(dir: &Path, seed: Seed, commit: &str) -> std::io::Result<PathBuf> {
     let (recorded, run) = RecordedRun::of_seed(seed);
+    save_failure(
+        &dir.join(format!("seed-{}.toml", seed.number)),
+        Some(seed.number),
+        &recorded,
+        &run,
+        commit,
+    )
+}
+
+/// Records a failing branch and saves it as `branch-of-N.toml`.
+///
+/// # Errors
+///
+/// Fails if the failure does not reproduce or the file cannot be written.
+pub fn save_branch(dir: &Path, branch: &BranchedRun, commit: &str) -> std::io::Result<PathBuf> {
+    let (recorded, run) = branch.record();
+    save_failure(
+        &dir.join(format!("branch-of-{}.toml", branch.seed().number)),
+        None,
+        &recorded,
+        &run,
+        commit,
+    )
+}
+
+fn save_failure(
+    path: &Path,
+    seed: Option<u64>,
+    recorded: &RecordedRun,
+    run: &RunResult,
+    commit: &str,
+) -> std::io::Result<PathBuf> {
     let failure = run
         .failure
         .as_ref()
         .ok_or_else(|| std::io::Error::other("the failure did not reproduce"))?;
-    let text = recorded
-        .to_file(Some(seed.number), &run, failure, commit)
-        .map_err(std::io::Error::other)?;
-    std::fs::create_dir_all(dir)?;
-    let path = dir.join(format!("seed-{}.toml", seed.number));
-    std::fs::write(&path, text)?;
-    Ok(path)
+    let text = recorded.to_file(seed, run, failure, commit).map_err(std::io::Error::other)?;
+    path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+    std::fs::write(path, text)?;
+    Ok(path.to_owned())
 }
 
 /// Shrinks a recorded run and saves the result. Returns `None` if the run does not fail.

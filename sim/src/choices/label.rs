@@ -212,6 +212,18 @@ labels! {
     Exam: Workload = "exam",
     /// Whether backups are taken, when, and how far the world advances between their operations.
     Backup: Workload = "backup",
+    /// An outage lasts far longer than usual.
+    LongOutage: Fault = "outage.long",
+    /// The duration and the extent of that outage.
+    OutageLength: Detail = "outage.length",
+    /// Whether a broker's monotonic clock is slow, and whether it stops during a pause.
+    ClockDrift: Detail = "clock.drift",
+    /// A fault of one broker remains after the others have stopped.
+    Permanent: Fault = "cluster.permanent",
+    /// The broker with that fault, and its kind.
+    PermanentKind: Detail = "cluster.permanent.kind",
+    /// How many days pass, which clients stay active, and which broker crashes meanwhile.
+    Days: Workload = "days",
 }
 
 impl Label {

@@ -15,6 +15,7 @@ pub(crate) use self::choice_log::DrawPoints;
 pub use self::choice_log::{ChoiceLog, ChoiceLogError};
 pub use self::label::Label;
 pub use self::profile::{Fault, FaultProfile};
+pub(crate) use self::source::BranchPoint;
 pub use self::source::{Choice, ChoiceSource, ChoiceStream, OwnerChoices};
 pub(crate) use self::timed_faults::{DrawPoint, Situation, TimedFault};
 #[deprecated]

@@ -99,6 +99,22 @@ faults! {
     BucketFails = "bucket fails", most 600;
     /// A broker cannot reach the bucket for a while. The rate is per operation.
     BucketCut = "bucket cut", most 30;
+    /// One crash, pause, full disk or network partition lasts from seconds to hours. The rate is
+    /// per outage.
+    LongOutage = "long outage", most 5_000;
+    /// A broker's monotonic clock is slow by this rate, and stops during some pauses, as on a
+    /// suspended machine. A lease allows for up to 9%.
+    ClockDrift = "clock drift", most 800;
+    /// The bucket has a high latency and a low bandwidth for the whole run. The rate is the
+    /// severity.
+    BucketSlow = "bucket slow", most 10_000;
+    /// One broker stays down or unreachable after the other faults have stopped. The rate is per
+    /// run.
+    Permanent = "permanent fault", most 10_000;
+    /// Not a fault: after the final read, days pass while some clients stay active.
+    DaysPass = "days pass", most 1;
+    /// Not a fault: at the end of the run, the idle brokers are checked for leaks.
+    LeakCheck = "leak check", most 1;
 }
 
 impl Fault {
@@ -115,6 +131,9 @@ impl Fault {
                 | Self::PeerSlow
                 | Self::BucketFails
                 | Self::BucketCut
+                | Self::ClockDrift
+                | Self::BucketSlow
+                | Self::Permanent
         )
     }
 
@@ -139,15 +158,21 @@ impl Fault {
                 | Self::Rot
                 | Self::CheckpointLost
                 | Self::NewsLate
+                | Self::LongOutage
+                | Self::ClockDrift
+                | Self::BucketSlow
+                | Self::Permanent
+                | Self::DaysPass
+                | Self::LeakCheck
         )
     }
 
     /// Returns N such that one seed in N enables the fault. Faults that destroy the only copy of
-    /// data are rare, because they also end most of the run.
+    /// data are rare, because they also end most of the run. So are those that make it long.
     const fn rarity(self) -> u32 {
         match self {
             Self::Rot => 40,
-            Self::CheckpointLost => 8,
+            Self::CheckpointLost | Self::LongOutage | Self::DaysPass => 8,
             Self::Shadow => 4,
             _ => 2,
         }

@@ -40,6 +40,14 @@ enum ChoiceEngine {
     AllDefault,
 }
 
+/// The point at which a run continues with the choices of another seed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct BranchPoint {
+    /// The number of the first event that uses the new choices.
+    pub(crate) event: u64,
+    pub(crate) seed: u64,
+}
+
 /// The source of a world's decisions. It can optionally record them.
 #[derive(Clone, Debug)]
 pub struct ChoiceSource {
@@ -49,6 +57,7 @@ pub struct ChoiceSource {
     now: DrawPoint,
     /// If set, the faults that have yet to fire. The engine then decides only the other choices.
     timed_faults: Option<Vec<TimedFault>>,
+    branches: Vec<BranchPoint>,
 }
 
 fn index(label: Label, owner: u16) -> usize {
@@ -82,13 +91,33 @@ impl ChoiceSource {
     }
 
     fn of_engine(engine: ChoiceEngine) -> Self {
-        Self { engine, recording: None, clamped: 0, now: DrawPoint::default(), timed_faults: None }
+        Self {
+            engine,
+            recording: None,
+            clamped: 0,
+            now: DrawPoint::default(),
+            timed_faults: None,
+            branches: Vec::new(),
+        }
     }
 
     /// Fires exactly these faults, which must be ordered by time.
     pub(crate) fn with_timed_faults(mut self, faults: Vec<TimedFault>) -> Self {
         self.timed_faults = Some(faults);
         self
+    }
+
+    /// Makes the run branch at these points.
+    pub(crate) fn with_branches(mut self, branches: Vec<BranchPoint>) -> Self {
+        self.branches = branches;
+        self
+    }
+
+    /// Switches to another seed if the run branches at this event.
+    pub(crate) fn branch_if_due(&mut self, event: u64) {
+        if let Some(branch) = self.branches.iter().find(|branch| branch.event == event) {
+            self.engine = Self::seeded(branch.seed).engine;
+        }
     }
 
     /// Notes that the world begins to process an event. If the event is not a write request,

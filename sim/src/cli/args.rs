@@ -24,6 +24,8 @@ pub(super) struct Cli {
 pub(super) enum Command {
     /// Runs many seeds and checks each run for violations.
     Explore(ExploreArgs),
+    /// Explores seeds, and branches from the runs that hit rare coverage marks.
+    Branch(BranchArgs),
     /// Runs a single seed.
     Run {
         /// Seed to run.
@@ -186,11 +188,34 @@ pub(super) struct ExploreArgs {
     /// Save each failing seed to this directory as `seed-N.toml`.
     #[arg(long)]
     pub(super) save: Option<PathBuf>,
+    /// Leave out the scripted conformance and storage checks at the end of each world.
+    #[arg(long)]
+    pub(super) without_checks: bool,
     /// Print the seeds that hit this coverage mark.
     #[arg(long, value_parser = parse_mark)]
     pub(super) reaches: Option<Mark>,
     #[command(flatten)]
     pub(super) results: ResultFiles,
+}
+
+/// The flags of `branch`.
+#[derive(clap::Args)]
+pub(super) struct BranchArgs {
+    /// Number of runs, of which up to half are branches. The first failure ends the search.
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1..))]
+    pub(super) runs: u64,
+    /// Number of threads.
+    #[arg(long, default_value_t = 2)]
+    pub(super) jobs: usize,
+    /// First seed.
+    #[arg(long, default_value_t = 0)]
+    pub(super) from: u64,
+    /// Generate only worlds with one to three brokers that store their logs in a bucket.
+    #[arg(long)]
+    pub(super) bucket: bool,
+    /// Directory in which to save the failing run.
+    #[arg(long, default_value = "found")]
+    pub(super) save: PathBuf,
 }
 
 /// The flags of `nightly`.

@@ -39,6 +39,10 @@ pub(super) fn check_coverage(files: &[PathBuf]) -> ExitCode {
             }
         }
     }
+    if let Some(other) = all.iter().find(|results| results.commit != all[0].commit) {
+        eprintln!("the results are from different commits: {} and {}", all[0].commit, other.commit);
+        return ExitCode::FAILURE;
+    }
     let is_hit = |mark: &Mark| {
         all.iter().any(|results| results.marks.get(mark.name()).is_some_and(|&hits| hits > 0))
     };

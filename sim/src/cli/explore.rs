@@ -1,17 +1,21 @@
-//! The `explore` and `nightly` subcommands, which run many seeds and report the results.
+//! The `explore`, `branch` and `nightly` subcommands, which run many seeds and report the results.
 
+use std::process::ExitCode;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use verdict_core::marks::Mark;
-use verdict_sim::explore::{Exploration, ExplorationSummary, RunFailure, RunResult, explore_until};
+use verdict_sim::branching::explore_branches;
+use verdict_sim::explore::{
+    Exploration, ExplorationSummary, RunFailure, RunResult, explore_until, explore_without_checks,
+};
 use verdict_sim::nightly::NightlyConfig;
 use verdict_sim::report::{averages, resident_mb, speed};
-use verdict_sim::save::{commit, save_seed};
+use verdict_sim::save::{commit, save_branch, save_seed};
 use verdict_sim::world::{Seed, WorldOverrides};
 use verdict_sim::{say, stdout};
 
-use super::args::{ExploreArgs, NightlyArgs};
+use super::args::{BranchArgs, ExploreArgs, NightlyArgs};
 use super::results::{Problem, Results, TestCase, WriteError, shell_word};
 use super::{given, stop_flag, timed};
 
@@ -48,7 +52,10 @@ pub(super) fn explore_and_report(args: &ExploreArgs) -> Result<u8, WriteError> {
             say!("seed {number} hits {} {} times", mark.name(), count(mark));
         }
     };
-    let (summary, took) = timed(|| explore_until(plan, &stop, failing, reached));
+    let (summary, took) = timed(|| match args.without_checks {
+        false => explore_until(plan, &stop, failing, reached),
+        true => explore_without_checks(plan, &stop, failing, reached),
+    });
     let range = range_case(args, &summary, took, stop.load(Ordering::Relaxed));
     let incomplete = range.problem.as_ref().map(|problem| problem.message.clone());
     let code = args.results.finish(&results_of("explore", &summary, plan.given, range));
@@ -67,7 +74,12 @@ fn range_case(
     interrupted: bool,
 ) -> TestCase {
     let size = args.size.map(|size| format!(" --size {}", size.name())).unwrap_or_default();
-    let flags = [(args.clusters, " --clusters"), (args.os, " --os"), (args.bucket, " --bucket")];
+    let flags = [
+        (args.clusters, " --clusters"),
+        (args.os, " --os"),
+        (args.bucket, " --bucket"),
+        (args.without_checks, " --without-checks"),
+    ];
     let flags: String = flags.iter().filter(|flag| flag.0).map(|flag| flag.1).collect();
     let range = format!("--from {} --seeds {}{size}{flags}", args.from, args.seeds);
     let (name, command) =
@@ -106,6 +118,31 @@ fn results_of(
         results.add_case(case.with_command(format!("verdict-sim run {seed} --trace")));
     }
     results
+}
+
+pub(super) fn branch_and_report(args: &BranchArgs) -> ExitCode {
+    let first = Seed { number: args.from, given: given(None, false, args.bucket) };
+    let (summary, took) = timed(|| explore_branches(first, args.runs, args.jobs));
+    let totals = format!(
+        "{} runs in {:.1} s, {} of them branches",
+        summary.runs,
+        took.as_secs_f64(),
+        summary.branches
+    );
+    let Some((run, failure)) = summary.failure else {
+        say!("{totals}; none failed");
+        return ExitCode::SUCCESS;
+    };
+    // Save before printing, because printing exits the process if stdout is closed.
+    let saved = save_branch(&args.save, &run, &commit());
+    stdout::found(failure.exit_code());
+    say!("seed {} with {} branches: {failure}", run.seed().number, run.depth());
+    match saved {
+        Ok(path) => say!("  verdict-sim replay {} --trace", shell_word(&path)),
+        Err(error) => say!("  failed to save the run: {error}"),
+    }
+    say!("{totals}");
+    ExitCode::from(failure.exit_code())
 }
 
 pub(super) fn run_nightly(args: &NightlyArgs) -> Result<u8, WriteError> {

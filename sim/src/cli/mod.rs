@@ -25,7 +25,7 @@ use verdict_sim::world::{Seed, WorldOverrides, WorldSize};
 use self::args::{Cli, Command, TraceLevel};
 use self::coverage::check_coverage;
 use self::exhaust::{exhaust_and_report, schedule_command};
-use self::explore::{explore_and_report, run_nightly};
+use self::explore::{branch_and_report, explore_and_report, run_nightly};
 use self::history::{check_history_file, print_history};
 use self::results::WriteError;
 use self::run::{make_trace, replay, report_run, run_canary, run_one};
@@ -36,6 +36,7 @@ pub(crate) fn main() -> ExitCode {
     std::panic::set_hook(Box::new(|info| eprintln!("{info}")));
     match Cli::parse().command {
         Command::Explore(args) => exit_code(explore_and_report(&args)),
+        Command::Branch(args) => branch_and_report(&args),
         Command::Run { seed, size, os, bucket, trace, page } => {
             run_one(Seed { number: seed, given: given(size, os, bucket) }, trace, page.as_deref())
         }

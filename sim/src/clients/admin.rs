@@ -68,6 +68,8 @@ const LONG_NAME_BYTES: usize = 9_000;
 /// Kafka's UpdateFeatures upgrade types: upgrade and unsafe downgrade.
 const UPGRADE: i8 = 1;
 const DOWNGRADE: i8 = 3;
+/// The number of events in which the client looks for an aborted transaction.
+const RECENT_EVENTS: usize = 200;
 /// One day in milliseconds, used to build timestamps that are too far in the future.
 const DAY_MS: i64 = 86_400_000;
 
@@ -250,6 +252,11 @@ impl AdminClient {
         if self.trims_often && env.choices.of(self.client).below(Label::Decision, 3) == 2 {
             return self.session.call(env, AdminCall::Other, 2, delete_records(TOPIC, part, -1));
         }
+        if self.trims
+            && let Some(request) = self.delete_into_transaction(env)
+        {
+            return self.session.call(env, AdminCall::Other, 2, request);
+        }
         if self.uses_many_groups && env.choices.of(self.client).below(Label::Decision, 2) == 1 {
             let group = env.choices.of(self.client).below(Label::Target, 8);
             // Offsets of even groups expire soon. The others are deleted with the topic.
@@ -283,6 +290,18 @@ impl AdminClient {
             _ => (8, offset_commit("gu", 1, -2)),
         };
         self.session.call(env, AdminCall::Other, version, request);
+    }
+
+    /// Often builds a request that moves the log start offset into an aborted transaction, if one of
+    /// the last fetches has returned such a transaction.
+    fn delete_into_transaction(&self, env: &mut Env) -> Option<Request> {
+        let mut recent = env.history.entries.iter().rev().take(RECENT_EVENTS);
+        let request = recent.find_map(|entry| {
+            let Event::Fetched(fetch) = &entry.event else { return None };
+            let (_, first) = fetch.aborted.iter().find(|(_, first)| *first >= fetch.log_start)?;
+            (fetch.part < self.parts).then(|| delete_records(TOPIC, fetch.part, first + 1))
+        })?;
+        (env.choices.of(self.client).below(Label::Decision, 2) == 1).then_some(request)
     }
 
     /// Builds a Produce request with a record for every partition of the side topic.

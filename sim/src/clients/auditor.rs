@@ -126,6 +126,14 @@ impl Auditor {
         env.wake(self.client, env.now_us);
     }
 
+    /// Fetches the offsets of all groups again, after the final read.
+    pub(crate) fn read_offsets(&mut self, env: &mut Env) {
+        if self.groups > 0 {
+            self.stage = AuditStage::Offsets { group: 0, part: 0 };
+            env.wake(self.client, env.now_us);
+        }
+    }
+
     /// Returns the end offset of each partition as of the last read.
     #[must_use]
     pub fn ends(&self) -> &[i64] {

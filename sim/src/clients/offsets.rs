@@ -13,13 +13,14 @@ use crate::client_requests::find_coordinator;
 use crate::client_requests::offset_commit;
 use crate::client_requests::offset_fetch;
 use crate::env::Env;
+use crate::env::stable_offsets::StableRead;
 use crate::history::{ClientId, Event, OpOutcome, PartitionNumber};
 
 #[derive(Clone, Copy, Debug)]
 enum OffsetCall {
     Find,
     Commit { part: PartitionNumber, offset: i64 },
-    Fetch { part: PartitionNumber },
+    Fetch { part: PartitionNumber, stable: bool },
 }
 
 /// A client that commits and fetches one group's offsets.
@@ -96,7 +97,7 @@ impl OffsetClient {
         } else {
             let stable = env.choices.of(self.client).below(Label::Operation, 2) == 0;
             let request = offset_fetch(&group, part, stable);
-            self.session.call(env, OffsetCall::Fetch { part }, 8, request);
+            self.session.call(env, OffsetCall::Fetch { part, stable }, 8, request);
         }
     }
 
@@ -132,10 +133,18 @@ impl OffsetClient {
         match call.kind {
             OffsetCall::Find => self.coordinator_found = Some(true),
             OffsetCall::Commit { .. } => self.record_outcome(env, &call, OpOutcome::Ok),
-            OffsetCall::Fetch { part } => {
+            OffsetCall::Fetch { part, stable } => {
                 let group = self.group;
                 let offset = fetched_offset(&response).unwrap_or(-1);
                 let asked_us = call.asked_us;
+                if stable && !env.is_response_stale() {
+                    env.stable_reads.push(StableRead {
+                        group,
+                        part,
+                        sent_us: asked_us,
+                        received_us: env.now_us,
+                    });
+                }
                 env.note(
                     self.client,
                     Event::OffsetSeen { group, part, offset, asked_us, is_final: false },

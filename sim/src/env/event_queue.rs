@@ -70,6 +70,7 @@ pub(crate) enum ScheduledEvent {
         ticket: BucketTicket,
         op: Box<BucketOp>,
         fate: BucketOpFate,
+        sent_us: u64,
     },
     /// A broker receives the current leader assignments.
     LeaderUpdate { broker: usize },

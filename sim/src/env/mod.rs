@@ -3,9 +3,11 @@
 pub(crate) mod cluster;
 pub(crate) mod event_queue;
 pub(crate) mod external_database;
+pub(crate) mod long_outage;
 pub(crate) mod observations;
 pub mod scripted_faults;
 pub(crate) mod snapshot;
+pub(crate) mod stable_offsets;
 pub(crate) mod txn_requests;
 
 use std::collections::BTreeMap;
@@ -18,8 +20,10 @@ use verdict_page::StepKind;
 use self::cluster::SimCluster;
 use self::event_queue::{EventQueue, ScheduledEvent};
 use self::external_database::ExternalDatabases;
+use self::long_outage::LongOutage;
 use self::observations::Observations;
 use self::scripted_faults::{FaultAction, ScriptedFaults};
+use self::stable_offsets::StableRead;
 use self::txn_requests::TxnRequests;
 use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};
 use crate::client_requests::RequestKey;
@@ -99,6 +103,10 @@ pub struct Env {
     pub(crate) has_aged_epochs: bool,
     /// Whether the wall clock of a clustered broker has jumped.
     pub(crate) clocks_differ: bool,
+    pub(crate) long_outage: LongOutage,
+    pub(crate) stable_reads: Vec<StableRead>,
+    /// The time by which all wall clocks have been advanced together.
+    pub(crate) skipped_ms: i64,
     /// The first producer id that wrote to each private partition.
     first_producers: BTreeMap<PartitionNumber, i64>,
     /// The only client that authenticates.
@@ -116,7 +124,7 @@ pub struct Env {
 }
 
 /// The wall-clock time at the start of every world, in ms.
-pub(crate) const EPOCH_MS: i64 = 1_700_000_000_000;
+const EPOCH_MS: i64 = 1_700_000_000_000;
 
 impl Env {
     pub(crate) fn new(
@@ -138,6 +146,9 @@ impl Env {
             responding_broker: 0,
             response_is_stale: false,
             clocks_differ: false,
+            long_outage: LongOutage::default(),
+            skipped_ms: 0,
+            stable_reads: Vec::new(),
             paused: BTreeMap::new(),
             topic_created: false,
             forgets_producers: false,
@@ -500,6 +511,7 @@ impl Env {
             return;
         }
         self.observations.on_response_sent(RequestKey { conn, corr }, || code_of(&response));
+        self.check_lease(RequestKey { conn, corr }, api, &response);
         let of_old = self.is_stale_response(conn, corr);
         let Some(link) = self.links.get(&conn) else { return };
         let client = link.client;
@@ -548,6 +560,14 @@ impl Env {
         self.queue.push(closed, ScheduledEvent::ConnClosed { conn });
         let noticed = self.now_us + self.choices.of(client).between(Label::Latency, 50, 1_000);
         self.queue.push(noticed, ScheduledEvent::ClientDisconnected { client, conn });
+    }
+
+    /// Breaks the connections of all clients and drops their messages in flight.
+    pub(crate) fn disconnect_clients(&mut self) {
+        self.drop_in_flight();
+        for conn in self.links.keys().copied().collect::<Vec<_>>() {
+            self.break_link(conn);
+        }
     }
 
     pub(crate) fn remove_link(&mut self, conn: ConnId) {
@@ -684,7 +704,7 @@ impl Env {
     /// Returns the clients' wall-clock time in ms.
     #[must_use]
     pub const fn wall_ms(&self) -> i64 {
-        EPOCH_MS + (self.now_us / 1_000) as i64
+        EPOCH_MS + (self.now_us / 1_000) as i64 + self.skipped_ms
     }
 
     /// Records that the topic was created, so that the other clients can start.

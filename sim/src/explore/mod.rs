@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use verdict_core::marks::Mark;
 
+use self::run::run_without_checks;
 pub use self::run::{
     RunFailure, RunResult, config_hash, has_several_brokers, history_of, plan_of, record_seed,
     run_recorded, run_seed, run_world,
@@ -120,6 +121,28 @@ pub fn explore_until(
     progress: impl Fn(u64, &RunFailure) + Sync,
     after: impl Fn(&ExplorationSummary, u64, &RunResult) + Sync,
 ) -> ExplorationSummary {
+    explore_with(|seed| run_seed(seed, Trace::quiet()), plan, stop, progress, after)
+}
+
+/// Like [`explore_until`], but leaves out the conformance and storage checks at the end of each
+/// world. A seed that fails here also fails with them.
+#[must_use]
+pub fn explore_without_checks(
+    plan: Exploration,
+    stop: &AtomicBool,
+    progress: impl Fn(u64, &RunFailure) + Sync,
+    after: impl Fn(&ExplorationSummary, u64, &RunResult) + Sync,
+) -> ExplorationSummary {
+    explore_with(run_without_checks, plan, stop, progress, after)
+}
+
+fn explore_with(
+    run_one: fn(Seed) -> RunResult,
+    plan: Exploration,
+    stop: &AtomicBool,
+    progress: impl Fn(u64, &RunFailure) + Sync,
+    after: impl Fn(&ExplorationSummary, u64, &RunResult) + Sync,
+) -> ExplorationSummary {
     let next = AtomicU64::new(plan.from);
     let shared = Mutex::new(ExplorationSummary::default());
     let enough = AtomicBool::new(false);
@@ -138,7 +161,7 @@ pub fn explore_until(
                     if is_of_one_kind && has_several_brokers(numbered) != plan.clusters {
                         continue;
                     }
-                    let run = run_checked(numbered, plan.check_every);
+                    let run = run_checked(run_one, numbered, plan.check_every);
                     if let Some(failure) = &run.failure {
                         progress(seed, failure);
                     }
@@ -160,10 +183,10 @@ pub fn explore_until(
 
 /// Runs a seed. If its number is a multiple of `check_every`, runs it again and compares the
 /// hashes.
-fn run_checked(seed: Seed, check_every: u64) -> RunResult {
-    let mut run = run_seed(seed, Trace::quiet());
+fn run_checked(run_one: fn(Seed) -> RunResult, seed: Seed, check_every: u64) -> RunResult {
+    let mut run = run_one(seed);
     if check_every > 0 && seed.number.is_multiple_of(check_every) && run.failure.is_none() {
-        let again = run_seed(seed, Trace::quiet());
+        let again = run_one(seed);
         if again.hash != run.hash {
             run.failure = Some(RunFailure::Nondeterminism { first: run.hash, second: again.hash });
         }

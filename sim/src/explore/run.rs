@@ -8,6 +8,7 @@ use verdict_page::Timeline;
 
 use super::panic_site;
 use crate::choices::{ChoiceLog, ChoiceSource};
+use crate::clients::Client;
 use crate::env::scripted_faults::ScriptedFaults;
 use crate::history::History;
 use crate::marks;
@@ -139,6 +140,16 @@ pub fn run_seed(seed: impl Into<Seed>, trace: Trace) -> RunResult {
         let mut choices = ChoiceSource::seeded(number);
         let plan = Plan::draw(&mut choices, given);
         World::new(plan, choices, trace, ScriptedFaults::default())
+    })
+}
+
+/// Runs one seed without the scripted checks at the end of its world.
+pub(super) fn run_without_checks(seed: Seed) -> RunResult {
+    run_world(|| {
+        let mut choices = ChoiceSource::seeded(seed.number);
+        let mut plan = Plan::draw(&mut choices, seed.given);
+        plan.clients.pop_if(|client| matches!(client, Client::Examiner(_)));
+        World::new(plan, choices, Trace::quiet(), ScriptedFaults::default())
     })
 }
 

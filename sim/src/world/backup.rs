@@ -119,6 +119,13 @@ impl World {
             Err(BackupError::DamagedSource(_)) if !self.env.has_bucket() && !stayed_healthy => {
                 return;
             }
+            // A pause lasts at most a third of the lease, which a slow bucket can use up. The backup
+            // then fails with an error that says so.
+            Err(BackupError::SourceTooBusy(_))
+                if self.env.bucket().is_some_and(SimBucket::is_slow) =>
+            {
+                return;
+            }
             Err(error) => vec![Event::Unrecovered { reason: format!("backup: {error}") }],
         };
         let partial = find_partial_transaction(&self.env.history.entries, &events);

@@ -8,7 +8,8 @@
 //! * *Audit*: once every transaction has ended, the auditor reads all partitions.
 //! * *Follow*: consumers that use a fetch session must reach the same end offsets.
 //!
-//! Some worlds then run conformance checks ([`conformance`]). Finally the oracles check the history.
+//! Some worlds then check their [`steady_state`] and run [`conformance`] checks. Finally the
+//! oracles check the history.
 
 mod backup;
 mod broker;
@@ -16,22 +17,25 @@ mod check_points;
 mod conformance;
 pub(crate) mod fault_log;
 mod file_regions;
+mod lasting_faults;
 pub(crate) mod manual;
 mod plan;
 mod power_loss;
 mod shadow_damage;
 mod shadow_recovery;
-
+mod steady_state;
 mod stepper;
 
 use verdict_core::marks::Mark;
 use verdict_core::wire::Response;
 
 use self::broker::{Broker, BrokerMode};
+pub use self::conformance::FAULT_FREE_CHECKS;
 pub use self::plan::removals::PlanRemovals;
 use self::plan::restart_config::restart_overrides;
 pub use self::plan::size::{Seed, WorldOverrides, WorldSize};
 pub use self::plan::{BrokerPlan, Plan, SWEEP_MS, base_properties, broker_config};
+use self::steady_state::SteadyStateChecks;
 pub(crate) use self::stepper::CrashPoint;
 use crate::choices::{ChoiceSource, FaultProfile};
 use crate::client_requests::RequestKey;
@@ -42,7 +46,9 @@ pub use crate::compat::world::*;
 use crate::disk::SimDisk;
 pub use crate::env::Env;
 use crate::env::cluster::BrokerIncarnation;
+use crate::env::cluster::bucket::ArrivedBucketOp;
 use crate::env::event_queue::ScheduledEvent;
+use crate::env::long_outage::LongOutage;
 use crate::env::scripted_faults::{FaultAction, FiredFault, ScriptedFaults};
 use crate::history::{ClientId, Event, History};
 use crate::marks;
@@ -59,6 +65,7 @@ enum RunPhase {
     Follow,
     Conformance,
     Over,
+    SteadyState,
 }
 
 impl RunPhase {
@@ -73,6 +80,7 @@ impl RunPhase {
             Self::Follow => "Consumers with fetch sessions catch up",
             Self::Conformance => "Conformance checks run without faults",
             Self::Over => "End of the run",
+            Self::SteadyState => "The brokers are checked for expiration and leaks",
         }
     }
 }
@@ -108,6 +116,12 @@ pub struct World {
     phase: RunPhase,
     phase_began_us: u64,
     events_processed: u64,
+    events_max: u64,
+    /// The fault rates to restore at the end of a long outage.
+    paused_profile: Option<FaultProfile>,
+    /// A description of the fault that remains after the work phase.
+    permanent_fault: Option<String>,
+    steady_state: SteadyStateChecks,
     /// The channels that the exhaustive search is delaying.
     delayed_channels: Vec<stepper::EventChannel>,
     /// The state of a run that is driven by hand.
@@ -156,6 +170,7 @@ impl World {
             .map(|broker| broker.with_restart_overrides(properties.clone()))
             .collect();
         let cluster = plan.cluster(&config);
+        let steady_state = SteadyStateChecks::of(&plan.profile);
         let mut clients = vec![Client::Auditor(auditor)];
         clients.extend(plan.clients);
         if plan.has_bystander {
@@ -192,6 +207,10 @@ impl World {
             phase: RunPhase::Create,
             phase_began_us: 0,
             events_processed: 0,
+            events_max: MAX_EVENTS,
+            paused_profile: None,
+            permanent_fault: None,
+            steady_state,
             delayed_channels: Vec::new(),
             manual: manual::ManualState::default(),
             proving: 0,
@@ -211,9 +230,11 @@ impl World {
 
     fn run_to_end(&mut self) {
         while self.step() {}
+        self.env.check_stable_reads();
+        self.check_steady_state();
         self.run_conformance_checks();
         self.check_unknown_dirs();
-        self.brokers[0].check_bucket_garbage(&self.env);
+        self.brokers[0].check_bucket_garbage(&mut self.env);
     }
 
     fn start(&mut self) {
@@ -241,11 +262,13 @@ impl World {
             return false;
         };
         self.events_processed += 1;
-        if self.events_processed > MAX_EVENTS {
+        if self.events_processed > self.events_max {
             self.report_stuck("event limit exceeded (probable livelock)");
             return false;
         }
         self.env.now_us = self.env.now_us.max(at_us);
+        marks::enter_event(if self.phase == RunPhase::Work { self.events_processed } else { 0 });
+        self.env.choices.branch_if_due(self.events_processed);
         if self.env.choices.recording().is_some() {
             self.env.choices.enter_event(self.env.now_us, event.situation());
         }
@@ -345,8 +368,9 @@ impl World {
             ScheduledEvent::Confirm { broker, incarnation, id, changes } => {
                 env.commit(BrokerIncarnation { broker, incarnation }, id, changes);
             }
-            ScheduledEvent::Bucket { broker, incarnation, ticket, op, fate } => {
-                env.apply_bucket_op(BrokerIncarnation { broker, incarnation }, ticket, *op, fate);
+            ScheduledEvent::Bucket { broker, incarnation, ticket, op, fate, sent_us } => {
+                let arrived = ArrivedBucketOp { ticket, op: *op, fate, sent_us };
+                env.apply_bucket_op(BrokerIncarnation { broker, incarnation }, arrived);
             }
             ScheduledEvent::LeaderUpdate { broker } => self.brokers[broker].send_leader_update(env),
             ScheduledEvent::PeerTimeout { conn } => {
@@ -449,11 +473,15 @@ impl World {
 
     /// Enters the next phase if the current one is complete.
     fn advance(&mut self) {
+        if self.phase == RunPhase::Work && self.follow_long_outage() {
+            return;
+        }
         let now_us = self.env.now_us;
         match self.phase {
             RunPhase::Create if self.env.topic_created => {
                 self.enter(RunPhase::Work);
                 self.env.profile.intensify(self.intensity);
+                self.env.long_outage = LongOutage::Allowed;
                 if self.env.loses_power {
                     // The clients rely on the topic, so make it durable before they start.
                     self.brokers[0].write_back();
@@ -495,7 +523,11 @@ impl World {
                     ));
                 }
             }
-            RunPhase::Create | RunPhase::Work | RunPhase::Conformance | RunPhase::Over => {}
+            RunPhase::Create
+            | RunPhase::Work
+            | RunPhase::Conformance
+            | RunPhase::Over
+            | RunPhase::SteadyState => {}
         }
     }
 
@@ -535,12 +567,13 @@ impl World {
         self.enter(RunPhase::WindDown);
         // Pauses are not cut short: a client or broker that resumed early would receive the
         // deferred events out of order.
-        self.env.profile = FaultProfile::no_faults();
+        let profile = core::mem::replace(&mut self.env.profile, FaultProfile::no_faults());
         self.env.heal_cluster();
         self.env.history.push(self.env.now_us, 0, Event::Healed);
         for broker in &mut self.brokers {
             broker.heal(&mut self.env);
         }
+        self.draw_permanent_fault(&profile);
         self.spread_power_loss();
         for client in &mut self.clients {
             client.heal(&mut self.env);
@@ -607,7 +640,7 @@ impl World {
         let waiting = waiting.map(|(at, client)| {
             format!("c{at} ({}) {}", client.role().description, client.waits_for())
         });
-        let all: Vec<String> = waiting.chain(node).collect();
+        let all: Vec<String> = waiting.chain(node).chain(self.permanent_fault.clone()).collect();
         format!("in phase {:?}, {}", self.phase, all.join("; "))
     }
 

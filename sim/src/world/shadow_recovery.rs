@@ -23,7 +23,7 @@ use crate::clients::{TOPIC, code_of, fetch, list_offsets, listed_offset, read_fe
 use crate::disk::SimDisk;
 use crate::env::cluster::bucket::SimBucket;
 use crate::env::cluster::bucket_invariants;
-use crate::history::{Event, ObservedFetch, PartitionNumber};
+use crate::history::{BatchKind, Event, ObservedBatch, ObservedFetch, PartitionNumber};
 
 /// An upper bound on the steps of any recovery.
 const MAX_STEPS: u32 = 50_000;
@@ -124,8 +124,12 @@ pub(super) fn take_over(
 }
 
 /// Runs a single new broker on the bucket, as if all others had crashed, until it has collected the
-/// garbage. Then asserts that none is left.
-pub(super) fn check_garbage_collection(config: &BrokerConfig, bucket: SimBucket, wall_ms: i64) {
+/// garbage. Then asserts that none is left, and returns the bucket.
+pub(super) fn check_garbage_collection(
+    config: &BrokerConfig,
+    bucket: SimBucket,
+    wall_ms: i64,
+) -> SimBucket {
     let lease_ms = config.verdict_lease_ms;
     let config = BrokerConfig {
         node_id: 99,
@@ -155,6 +159,7 @@ pub(super) fn check_garbage_collection(config: &BrokerConfig, bucket: SimBucket,
     // A turn may still be waiting for its PUT.
     shadow.sleep(1_000 * lease_ms);
     bucket_invariants::assert_no_garbage(&shadow.bucket.memory);
+    shadow.bucket
 }
 
 impl ShadowNode {
@@ -223,10 +228,44 @@ impl ShadowNode {
             from = more.last().map_or(from, |batch| batch.last + 1);
             batches.extend(more);
             if from >= high_watermark {
-                return Event::Recovered { part, log_start, batches };
+                return match self.find_unlisted_abort(part, log_start, &batches) {
+                    Some(reason) => Event::Unrecovered { reason },
+                    None => Event::Recovered { part, log_start, batches },
+                };
             }
         }
         Event::Unrecovered { reason: format!("partition {part} is not served from offset {from}") }
+    }
+
+    /// Describes an aborted batch of a log that a `read_committed` Fetch does not list as aborted.
+    fn find_unlisted_abort(
+        &mut self,
+        part: PartitionNumber,
+        log_start: i64,
+        log: &[ObservedBatch],
+    ) -> Option<String> {
+        let is_marker = |it: &&ObservedBatch| {
+            matches!(it.kind, BatchKind::AbortMarker | BatchKind::CommitMarker)
+        };
+        let is_aborted = |batch: &&ObservedBatch| {
+            let marker =
+                log.iter().filter(is_marker).find(|it| it.pid == batch.pid && it.base > batch.base);
+            batch.kind == BatchKind::Transactional
+                && !batch.apps.is_empty()
+                && marker.is_some_and(|it| it.kind == BatchKind::AbortMarker)
+        };
+        log.iter().find(|it| it.kind == BatchKind::AbortMarker)?;
+        let response = self.request(12, fetch(part, log_start, true, 0, MAX_BYTES))?;
+        let fetched = read_fetch(&response, log_start, true, 0).ok().flatten()?;
+        let is_listed = |batch: &ObservedBatch| {
+            fetched.aborted.iter().any(|&(pid, first)| pid == batch.pid && first <= batch.base)
+        };
+        let batch = fetched.batches.iter().filter(|it| !is_listed(it)).find(is_aborted)?;
+        Some(format!(
+            "partition {part} starts at offset {log_start}, and its batch at offset {} of producer {} is \
+             aborted, but a read_committed Fetch lists only the aborted transactions {:?}",
+            batch.base, batch.pid, fetched.aborted
+        ))
     }
 
     fn request(&mut self, version: i16, request: Request) -> Option<Response> {

@@ -2,7 +2,12 @@
 //! expected responses.
 //!
 //! O21: damage is reported and not made worse, and `check`, `repair` and `backup` do what they say.
-//! The simulator checks these rules on copies of the storage and records each violation.
+//!
+//! O23 to O25: nothing leaks, exactly the idle state expires, and leases hold. A part of O11 is
+//! also reported here.
+//!
+//! The simulator checks these rules itself and records each violation. The first word of the
+//! description selects the oracle.
 
 use super::{HistoryIndex, Invariant, Report, Violations};
 use crate::history::Event;
@@ -18,11 +23,36 @@ const DAMAGE_IS_HANDLED: Invariant = Invariant::new(
      complete.",
 );
 
+const PENDING_OFFSET_IS_UNSTABLE: Invariant = Invariant::new(
+    11,
+    "OffsetFetch with require_stable returns no offset while a transactional offset is pending.",
+);
+const NOTHING_LEAKS: Invariant = Invariant::new(
+    23,
+    "Without clients and faults, a broker releases its requests, timers, files and objects.",
+);
+const IDLE_STATE_EXPIRES: Invariant = Invariant::new(
+    24,
+    "Offsets, producer state and transactional ids expire if and only if they have been idle for \
+     the expiration time.",
+);
+const LEASE_HOLDS: Invariant = Invariant::new(
+    25,
+    "A broker serves a partition only while it is the leader and no other broker can have taken \
+     over.",
+);
+
 pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     for entry in &index.history.entries {
         if let Event::Misanswered { what } = &entry.event {
-            let is_about_damage = what.starts_with("damage") || what.starts_with("backup");
-            let invariant = if is_about_damage { DAMAGE_IS_HANDLED } else { RESPONSES_CONFORM };
+            let invariant = match what.split([' ', ':']).next() {
+                Some("offsets") => PENDING_OFFSET_IS_UNSTABLE,
+                Some("leak") => NOTHING_LEAKS,
+                Some("expiration") => IDLE_STATE_EXPIRES,
+                Some("lease") => LEASE_HOLDS,
+                _ if what.starts_with("damage") || what.starts_with("backup") => DAMAGE_IS_HANDLED,
+                _ => RESPONSES_CONFORM,
+            };
             violations.add(invariant, || Report::new(what.clone()).entry(entry));
         }
     }

@@ -33,6 +33,9 @@
 //! | O20 | conformance | a client with exclusive use of its topics, groups and transactional ids gets exactly the expected responses |
 //! | O21 | damage | damaged data is reported, never served and not made worse; a repair and a backup are complete |
 //! | O22 | expectations | a scenario has the outcome that its checks state (the simulator evaluates these) |
+//! | O23 | leaks | an idle broker releases its requests, timers, files and objects |
+//! | O24 | expiration | offsets, producers and transactional ids expire if and only if they are idle |
+//! | O25 | leases | a broker with a bucket serves a partition only while no other broker can have taken over |
 
 mod authorization;
 mod compaction;
@@ -72,7 +75,7 @@ pub use self::history_index::HistoryIndex;
 use crate::history::History;
 
 /// The names of the oracles, starting with O1.
-const NAMES: [&str; 22] = [
+const NAMES: [&str; 25] = [
     "durability",
     "duplicates",
     "ordering",
@@ -95,6 +98,9 @@ const NAMES: [&str; 22] = [
     "conformance",
     "damage",
     "expectations",
+    "leaks",
+    "expiration",
+    "leases",
 ];
 
 /// A violated guarantee.

@@ -244,6 +244,18 @@ impl Member {
         env.wake(self.client, env.now_us);
     }
 
+    /// Makes the member rejoin after its liveness check and stay in the group, which it returns.
+    pub(crate) fn resume(&mut self, env: &mut Env) -> u16 {
+        (self.checking_liveness, self.done) = (false, false);
+        env.wake(self.client, env.now_us);
+        self.plan.group
+    }
+
+    /// Returns whether the member owns all input partitions, as far as it knows.
+    pub(crate) fn is_stable(&self) -> bool {
+        self.stage == JoinStage::Member && self.parts.len() == usize::from(self.plan.inputs)
+    }
+
     pub(super) fn wake(&mut self, env: &mut Env) {
         if let Some(call) = self.coordinator.wake(env) {
             self.on_coordinator_timeout(env, &call);

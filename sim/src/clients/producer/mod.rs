@@ -357,6 +357,13 @@ impl Producer {
         env.wake(self.client, env.now_us);
     }
 
+    /// Makes a producer that has finished its work send InitProducerId, and nothing else.
+    pub(crate) fn reinitialize(&mut self, env: &mut Env) {
+        self.ops.push_back(ClientOp::Init);
+        self.done = false;
+        env.wake(self.client, env.now_us);
+    }
+
     pub(super) fn wake(&mut self, env: &mut Env) {
         if let Some(call) = self.session.wake(env) {
             self.on_deadline(env, call);

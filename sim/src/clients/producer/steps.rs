@@ -82,6 +82,8 @@ impl Producer {
             LivenessCheck::Waiting if self.restarts > MAX_RESTARTS + 2 => false,
             LivenessCheck::Waiting => {
                 self.liveness = LivenessCheck::Running;
+                // A restart in the last transaction must not skip this one.
+                self.skip = false;
                 if self.open.is_some() {
                     // The operations left a transaction open. A new instance aborts it, whereas
                     // the commit below would include its records.
@@ -315,7 +317,9 @@ impl Producer {
             return OpProgress::Wait;
         }
         let open = self.open.as_ref().is_some_and(|open| !open.failed);
-        if self.kind != ProducerKind::V2 || !open || !self.accepted_parts.contains(&part) {
+        // A partition accepts the batch once the producer's state has expired.
+        let is_known = self.accepted_parts.contains(&part) && !env.forgets_producers();
+        if self.kind != ProducerKind::V2 || !open || !is_known {
             return OpProgress::Next;
         }
         let sequence = self.sequences.get(&part).copied().unwrap_or(0);

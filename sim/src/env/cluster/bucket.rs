@@ -1,11 +1,12 @@
 //! The simulated bucket and its faults. A successful conditional PUT can report that the object
 //! already exists, and an operation without a response can still take effect, possibly much later.
+//! Operations in flight share the bandwidth of their broker, and time out as in the server.
 
 use std::collections::BTreeMap;
 
 use verdict_core::cluster::{
-    BucketOp, BucketOutcome, BucketResult, BucketTicket, ClusterInput, PartitionLeader,
-    UnknownOutcome,
+    BucketOp, BucketOutcome, BucketQueue, BucketResult, BucketTicket, ClusterInput,
+    PartitionLeader, StartedBucketOp, UnknownOutcome,
 };
 use verdict_core::in_memory;
 use verdict_core::types::PartitionId;
@@ -20,10 +21,23 @@ use crate::env::event_queue::{BucketOpFate, ScheduledEvent};
 use crate::env::scripted_faults::FaultAction;
 use crate::history::Event;
 
-/// The maximum time that a broker waits for a lost response, in microseconds.
+/// The time that a broker waits for a response that is dropped by hand, in microseconds.
 pub(crate) const TIMEOUT_US: u64 = 1_000_000;
 /// The maximum delay after which such an operation can still take effect, in microseconds.
 const MAX_LATE_APPLY_US: u64 = 40_000_000;
+
+/// The usual latency in each direction, in microseconds.
+const LATENCY_US_MIN: u64 = 200;
+const LATENCY_US_MAX: u64 = 5_000;
+
+/// An operation that has reached the bucket.
+#[derive(Clone, Debug)]
+pub(crate) struct ArrivedBucketOp {
+    pub(crate) ticket: BucketTicket,
+    pub(crate) op: BucketOp,
+    pub(crate) fate: BucketOpFate,
+    pub(crate) sent_us: u64,
+}
 
 /// An in-memory bucket with invariant checks.
 #[derive(Clone, Debug, Default)]
@@ -32,12 +46,41 @@ pub(crate) struct SimBucket {
     invariants: BucketInvariants,
     /// Per broker: the time until which it cannot reach the bucket.
     cut_until_us: BTreeMap<usize, u64>,
+    /// The latency that is added in each direction.
+    extra_latency_us: u64,
+    /// The bandwidth of each broker in each direction, or `None` if it is unlimited.
+    bytes_per_second: Option<u64>,
 }
 
 impl SimBucket {
     /// Creates a bucket with existing objects.
     pub(crate) fn with_objects(memory: in_memory::InMemoryBucket) -> Self {
         Self { invariants: BucketInvariants::of_existing(&memory), memory, ..Self::default() }
+    }
+
+    /// Creates an empty bucket. At the highest `slowness`, 10,000, a round trip takes a twelfth of
+    /// the lease and the bandwidth is the lowest that brokers support.
+    pub(super) fn with_slowness(lease_ms: u64, slowness: u32) -> Self {
+        let slowness = u64::from(slowness);
+        Self {
+            extra_latency_us: lease_ms.min(1_000) * 1_000 / 24 * slowness / 10_000,
+            bytes_per_second: (BucketQueue::BYTES_PER_SECOND_MIN * 10_000).checked_div(slowness),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the time that a message of this size takes on top of the usual latency.
+    fn delay_us(&self, bytes: u64) -> u64 {
+        self.extra_latency_us + self.bytes_per_second.map_or(0, |rate| bytes * 1_000_000 / rate)
+    }
+
+    pub(crate) const fn is_slow(&self) -> bool {
+        self.bytes_per_second.is_some()
+    }
+
+    /// Returns the objects that no broker needs and that should have been deleted.
+    pub(crate) fn garbage(&self) -> Vec<&str> {
+        self.invariants.garbage(&self.memory)
     }
 
     /// Performs an operation.
@@ -74,15 +117,22 @@ impl Env {
     }
 
     /// Sends a broker's operation to the bucket.
-    pub(crate) fn send_to_bucket(
-        &mut self,
-        sender: BrokerIncarnation,
-        ticket: BucketTicket,
-        op: BucketOp,
-    ) {
-        let BrokerIncarnation { broker, incarnation } = sender;
-        let mut at = self.now_us + self.choices.between(Label::Latency, 200, 5_000);
+    pub(crate) fn send_to_bucket(&mut self, sender: BrokerIncarnation, started: StartedBucketOp) {
+        let StartedBucketOp { ticket, op, shared_bytes, timeout_ms, .. } = started;
+        let (BrokerIncarnation { broker, incarnation }, sent_us) = (sender, self.now_us);
+        if let (Some(bucket), BucketOp::Create { key, .. }) = (self.bucket(), &op) {
+            bucket.invariants.assert_puttable(&bucket.memory, key);
+        }
+        let mut at = sent_us + self.bucket_latency_us(shared_bytes);
         let mut fate = self.bucket_fate(broker, &op);
+        if self.choices.chance(Label::ConfirmDelayed, self.profile.rate(Fault::ConfirmDelayed)) {
+            at += self.choices.between(Label::ConfirmFate, 10_000, 1_500_000);
+        }
+        let times_out = at > sent_us + timeout_ms * 1_000 && fate != BucketOpFate::RequestLost;
+        if times_out {
+            fate = BucketOpFate::ResponseLost;
+        }
+        // A scenario states the result of an operation, so its delay does not cause a timeout.
         match self.scripted_faults.bucket(op.name(), op.key(), broker) {
             Some(FaultAction::Unheard(us)) => (fate, at) = (BucketOpFate::ResponseLost, at + us),
             Some(FaultAction::Delay(us)) => at += us,
@@ -90,7 +140,7 @@ impl Env {
             Some(FaultAction::Conflict) => fate = BucketOpFate::Conflict,
             Some(FaultAction::Drop) => fate = BucketOpFate::RequestLost,
             Some(FaultAction::Cut(us)) => {
-                self.cut_off(broker, us);
+                self.cut_off(broker, sent_us + us);
                 fate = BucketOpFate::RequestLost;
             }
             _ => {}
@@ -99,28 +149,42 @@ impl Env {
             // An operation that timed out can still take effect much later.
             at += self.choices.between(Label::BucketFate, 100_000, MAX_LATE_APPLY_US);
         }
-        if self.choices.chance(Label::ConfirmDelayed, self.profile.rate(Fault::ConfirmDelayed)) {
-            at += self.choices.between(Label::ConfirmFate, 10_000, 900_000);
-        }
         let arrives_us = (fate != BucketOpFate::RequestLost).then_some(at);
         self.trace.update_timeline(|timeline| {
-            timeline.bucket_request(self.now_us, sender, ticket, &op, arrives_us);
+            timeline.bucket_request(sent_us, sender, ticket, &op, arrives_us);
         });
         if matches!(fate, BucketOpFate::ResponseLost | BucketOpFate::RequestLost) {
-            let until = self.now_us + self.choices.between(Label::BucketFate, 10_000, TIMEOUT_US);
-            self.schedule_bucket_result(sender, until, ticket, Err(UnknownOutcome));
+            // A broken connection is reported before the timeout.
+            let earliest_us = if times_out { timeout_ms * 1_000 } else { 10_000 };
+            let after_us = self.choices.between(Label::BucketFate, earliest_us, timeout_ms * 1_000);
+            self.schedule_bucket_result(sender, sent_us + after_us, ticket, Err(UnknownOutcome));
         }
         if fate != BucketOpFate::RequestLost {
             let op = Box::new(op);
-            self.queue.push(at, ScheduledEvent::Bucket { broker, incarnation, ticket, op, fate });
+            let event = ScheduledEvent::Bucket { broker, incarnation, ticket, op, fate, sent_us };
+            self.queue.push(at, event);
+        }
+    }
+
+    fn bucket_latency_us(&mut self, bytes: u64) -> u64 {
+        let delay_us = self.bucket().map_or(0, |bucket| bucket.delay_us(bytes));
+        delay_us + self.choices.between(Label::Latency, LATENCY_US_MIN, LATENCY_US_MAX)
+    }
+
+    /// Makes the bucket unreachable from a broker. Half of the long outages affect all brokers.
+    fn begin_bucket_outage(&mut self, broker: usize) {
+        let usual_us = self.choices.between(Label::BucketFate, 100_000, 8_000_000);
+        let long_us = self.draw_long_outage();
+        let is_total = long_us.is_some() && self.choices.below(Label::OutageLength, 2) == 1;
+        for affected in if is_total { 0..self.cluster_mut().size } else { broker..broker + 1 } {
+            self.cut_off(affected, self.now_us + long_us.unwrap_or(usual_us));
         }
     }
 
     fn bucket_fate(&mut self, broker: usize, op: &BucketOp) -> BucketOpFate {
         let (now_us, cut) = (self.now_us, self.profile.rate(Fault::BucketCut));
         if self.choices.chance(Label::BucketCut, cut) {
-            let us = self.choices.between(Label::BucketFate, 100_000, 8_000_000);
-            self.cut_off(broker, us);
+            self.begin_bucket_outage(broker);
         }
         let cut_until = self.bucket_mut().and_then(|bucket| bucket.cut_until_us.get(&broker));
         if cut_until.is_some_and(|until| *until > now_us) {
@@ -138,11 +202,11 @@ impl Env {
         }
     }
 
-    /// Makes the bucket unreachable from a broker for `us` microseconds.
-    fn cut_off(&mut self, broker: usize, us: u64) {
-        let until = self.now_us + us;
+    /// Makes the bucket unreachable from a broker until the given time.
+    pub(crate) fn cut_off(&mut self, broker: usize, until_us: u64) {
         if let Some(bucket) = self.bucket_mut() {
-            bucket.cut_until_us.insert(broker, until);
+            let known_us = bucket.cut_until_us.entry(broker).or_default();
+            *known_us = until_us.max(*known_us);
         }
         let now_us = self.now_us;
         self.trace.update_timeline(|timeline| {
@@ -170,14 +234,22 @@ impl Env {
     }
 
     /// Applies an operation that has reached the bucket, even if the broker has crashed since.
-    pub(crate) fn apply_bucket_op(
-        &mut self,
-        sender: BrokerIncarnation,
-        ticket: BucketTicket,
-        op: BucketOp,
-        fate: BucketOpFate,
-    ) {
-        let Some(bucket) = self.bucket_mut() else { return };
+    pub(crate) fn apply_bucket_op(&mut self, sender: BrokerIncarnation, arrived: ArrivedBucketOp) {
+        let ArrivedBucketOp { ticket, op, fate, sent_us } = arrived;
+        let Some(cluster) = &mut self.cluster else { return };
+        let Some(bucket) = &mut cluster.bucket else { return };
+        if let BucketOp::Create { key, .. } = &op
+            && fate != BucketOpFate::Conflict
+            && !bucket.memory.objects.contains_key(key)
+        {
+            let node = sender.broker as i32 + 1;
+            bucket.invariants.on_put(node, key, fate == BucketOpFate::ResponseLost);
+            if key.contains("/journal/") && bucket.invariants.observer.owner_of(key) == Some(node) {
+                cluster.leases.renew(sender.broker, sent_us);
+            }
+        }
+        // The transfer time of the other operations was added before they arrived.
+        let is_get = matches!(op, BucketOp::Get { .. });
         let outcome = match fate {
             BucketOpFate::Conflict => BucketOutcome::Exists,
             BucketOpFate::Repeated => {
@@ -189,8 +261,12 @@ impl Env {
         if bucket.invariants.observe(&bucket.memory) {
             self.on_new_metadata();
         }
+        let bytes = match &outcome {
+            BucketOutcome::Bytes(bytes) if is_get => bytes.len() as u64,
+            _ => 0,
+        };
         let arrives_us = (fate != BucketOpFate::ResponseLost)
-            .then(|| self.now_us + self.choices.between(Label::Latency, 200, 5_000));
+            .then(|| self.now_us + self.bucket_latency_us(bytes));
         self.trace.update_timeline(|timeline| {
             timeline.bucket_response(self.now_us, sender, ticket, &outcome, arrives_us);
         });

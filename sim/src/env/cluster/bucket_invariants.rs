@@ -6,8 +6,9 @@
 use std::collections::BTreeSet;
 
 use verdict_core::cluster::migration::{BucketDownload, BucketDownloadError};
-use verdict_core::cluster::{BucketOp, MetadataObserver};
+use verdict_core::cluster::{BucketOp, MetadataObserver, NodeId};
 use verdict_core::in_memory::InMemoryBucket;
+use verdict_core::types::PartitionId;
 
 /// The state of a bucket as derived from its metadata.
 #[derive(Clone, Debug, Default)]
@@ -15,6 +16,9 @@ pub(super) struct BucketInvariants {
     pub(super) observer: MetadataObserver,
     /// The key of the seal that fences each ended incarnation.
     seals: BTreeSet<String>,
+    /// The objects that were created after their writer had given up on the PUT or had been
+    /// replaced. They may appear after the cleanup, and then stay until the next takeover.
+    late: BTreeSet<String>,
 }
 
 impl BucketInvariants {
@@ -46,7 +50,52 @@ impl BucketInvariants {
         }
         let ended = std::iter::from_fn(|| observer.next_ended(|op| bucket.peek(&op)));
         let seals = ended.filter_map(|(_, seal)| seal).collect();
-        Self { observer, seals }
+        Self { observer, seals, late: BTreeSet::new() }
+    }
+
+    /// Notes that a broker's PUT creates an object.
+    pub(super) fn on_put(&mut self, node: NodeId, key: &str, has_timed_out: bool) {
+        let is_replaced = if key.starts_with("segments/") {
+            // The key ends with the leader epoch and a number.
+            let epoch = key.rsplit('-').nth(1).and_then(|epoch| epoch.parse().ok());
+            let mut leaders = self.observer.leaders();
+            !leaders.any(|(_, id, leader)| {
+                leader.is_some_and(|it| it.node == node && Some(it.epoch) == epoch)
+                    && key.starts_with(&format!("{}/", log_prefix(id)))
+            })
+        } else {
+            key.starts_with("lives/") && self.observer.owner_of(key).is_none()
+        };
+        if has_timed_out || is_replaced {
+            self.late.insert(key.to_owned());
+        }
+    }
+
+    /// Returns the objects that no broker needs: unreferenced remote segments, the objects of ended
+    /// incarnations except for their seals, and those that a newer checkpoint has replaced.
+    pub(super) fn garbage<'b>(&self, bucket: &'b InMemoryBucket) -> Vec<&'b str> {
+        let needed = self.observer.pieces(|op| bucket.peek(&op));
+        let segments = bucket.with_prefix("segments").filter(|(key, _)| !needed.contains(*key));
+        let is_replaced = |key| JournalKey::parse(key).is_none_or(|it| it.is_replaced(bucket));
+        let journals = bucket.with_prefix("lives").filter(|(key, object)| {
+            (self.observer.owner_of(key).is_none() || is_replaced(key))
+                && !MetadataObserver::is_seal(object)
+        });
+        let all = segments.chain(journals).map(|(key, _)| key.as_str());
+        all.filter(|key| !self.late.contains(*key)).collect()
+    }
+
+    /// Asserts that a broker sends a checkpoint only after the objects that it covers.
+    pub(super) fn assert_puttable(&self, bucket: &InMemoryBucket, key: &str) {
+        let is_checkpoint = key.contains("/checkpoint/") && self.observer.owner_of(key).is_some();
+        let Some(checkpoint) = JournalKey::parse(key).filter(|_| is_checkpoint) else { return };
+        for number in checkpoint.newest_checkpoint(bucket).unwrap_or(0)..checkpoint.number {
+            let covered = format!("{}/journal/{number:020}", checkpoint.incarnation);
+            assert!(
+                bucket.objects.contains_key(&covered),
+                "checkpoint {key} was sent before {covered}, which it covers, was committed"
+            );
+        }
     }
 
     /// Asserts that an object is safe to delete.
@@ -60,6 +109,14 @@ impl BucketInvariants {
             !self.seals.contains(key),
             "seal {key} was deleted, so the fenced incarnation could write again"
         );
+        if let Some(object) =
+            JournalKey::parse(key).filter(|_| self.observer.owner_of(key).is_some())
+        {
+            assert!(
+                object.is_replaced(bucket),
+                "{key} of a live broker was deleted, but the bucket has no newer checkpoint"
+            );
+        }
         if key.starts_with("segments/") && bucket.objects.contains_key(key) {
             let needed = self.observer.pieces(|op| bucket.peek(&op));
             assert!(
@@ -70,6 +127,35 @@ impl BucketInvariants {
     }
 }
 
+/// The key of a journal object or of a checkpoint.
+struct JournalKey<'k> {
+    /// The prefix of the incarnation.
+    incarnation: &'k str,
+    number: u64,
+}
+
+impl<'k> JournalKey<'k> {
+    fn parse(key: &'k str) -> Option<Self> {
+        let (incarnation, number) =
+            key.rsplit_once("/journal/").or(key.rsplit_once("/checkpoint/"))?;
+        Some(Self { incarnation, number: number.parse().ok()? })
+    }
+
+    fn newest_checkpoint(&self, bucket: &InMemoryBucket) -> Option<u64> {
+        let prefix = format!("{}/checkpoint", self.incarnation);
+        let (key, _) = bucket.with_prefix(&prefix).last()?;
+        Some(JournalKey::parse(key)?.number)
+    }
+
+    fn is_replaced(&self, bucket: &InMemoryBucket) -> bool {
+        self.newest_checkpoint(bucket).is_some_and(|newest| newest > self.number)
+    }
+}
+
+fn log_prefix(id: PartitionId) -> String {
+    format!("segments/{:032x}/{}", id.topic_id.0, id.partition)
+}
+
 /// Asserts that the bucket holds exactly the remote segments that the logs refer to. Called after a
 /// single broker has collected the garbage and shut down.
 pub(crate) fn assert_no_garbage(bucket: &InMemoryBucket) {
@@ -78,7 +164,7 @@ pub(crate) fn assert_no_garbage(bucket: &InMemoryBucket) {
         .expect("the bucket is readable after all brokers have shut down");
     for log in download.logs {
         let referenced: BTreeSet<&str> = log.pieces.iter().map(|(read, _)| read.key()).collect();
-        let prefix = format!("segments/{:032x}/{}", log.id.topic_id.0, log.id.partition);
+        let prefix = log_prefix(log.id);
         let (snapshots, pieces): (BTreeSet<&str>, BTreeSet<&str>) = bucket
             .with_prefix(&prefix)
             .map(|(key, _)| key.as_str())

@@ -94,7 +94,7 @@ impl Env {
     pub(crate) fn route(&mut self, client: ClientId, request: &Request) -> Option<usize> {
         let Some(cluster) = &self.cluster else { return Some(0) };
         let Some(id) = cluster.target(request) else {
-            return Some(usize::from(client) % cluster.size);
+            return Some(cluster.any_broker(client));
         };
         if let Some(&known) = cluster.routes.known.get(&(client, id)) {
             return Some(known);
@@ -117,7 +117,7 @@ impl Env {
     /// Like [`Self::route`], but uses the actual leader instead of waiting for a lookup.
     pub(crate) fn route_now(&mut self, client: ClientId, request: &Request) -> usize {
         let Some(cluster) = &self.cluster else { return 0 };
-        let Some(id) = cluster.target(request) else { return usize::from(client) % cluster.size };
+        let Some(id) = cluster.target(request) else { return cluster.any_broker(client) };
         let known = cluster.routes.known.get(&(client, id)).copied();
         known.unwrap_or_else(|| self.leader_now(id))
     }

@@ -13,6 +13,7 @@ pub(crate) mod bucket_invariants;
 mod epoch_exhaustion;
 mod leader_changes;
 mod leader_discovery;
+mod leases;
 mod peers;
 mod stale_responses;
 
@@ -32,6 +33,7 @@ use verdict_core::wire::Request;
 
 use self::bucket::SimBucket;
 use self::leader_discovery::{ClientRoutes, coordinator_key};
+use self::leases::LeaseTracker;
 use self::stale_responses::StaleResponseTracker;
 use super::Env;
 use super::event_queue::ScheduledEvent;
@@ -40,7 +42,7 @@ use crate::client_requests::SIDE_PARTS;
 use crate::client_requests::SIDE_TOPIC;
 use crate::client_requests::TOPIC;
 use crate::env::scripted_faults::{COMMIT, FaultAction};
-use crate::history::PartitionNumber;
+use crate::history::{ClientId, PartitionNumber};
 pub(crate) use crate::timeline::BrokerIncarnation;
 
 /// The timeout of an inter-broker request, in microseconds.
@@ -98,6 +100,9 @@ pub(crate) struct SimCluster {
     legacy_brokers: Vec<usize>,
     routes: ClientRoutes,
     stale_tracker: StaleResponseTracker,
+    leases: LeaseTracker,
+    /// The broker that stays down or cannot reach the bucket for the rest of the run.
+    pub(crate) failed_broker: Option<usize>,
     internal_partitions: (i32, i32),
     /// The bucket that stores the logs. Without one, the world assigns the leaders and stores the
     /// logs.
@@ -164,18 +169,26 @@ impl SimCluster {
             legacy_brokers,
             routes: ClientRoutes::default(),
             stale_tracker: StaleResponseTracker::new(size),
+            leases: LeaseTracker::default(),
+            failed_broker: None,
             internal_partitions,
             bucket: None,
         }
     }
 
-    /// Sets whether the brokers store their logs in a bucket. Such a cluster starts without topics.
-    pub(crate) fn in_bucket(mut self, enabled: bool) -> Self {
-        if enabled {
-            self.topics.clear();
-            self.bucket = Some(SimBucket::default());
-        }
+    /// Makes the brokers store their logs in a bucket. Such a cluster starts without topics.
+    /// `slowness` is the rate of [`Fault::BucketSlow`].
+    pub(crate) fn in_bucket(mut self, lease_ms: u64, slowness: u32) -> Self {
+        self.topics.clear();
+        self.bucket = Some(SimBucket::with_slowness(lease_ms, slowness));
+        self.leases = LeaseTracker::new(lease_ms);
         self
+    }
+
+    /// Returns the broker that a client uses for requests that any broker can handle.
+    fn any_broker(&self, client: ClientId) -> usize {
+        let usual = usize::from(client) % self.size;
+        if self.failed_broker == Some(usual) { (usual + 1) % self.size } else { usual }
     }
 
     /// Sets whether clients discover leaders by querying the brokers.

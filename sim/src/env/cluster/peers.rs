@@ -69,14 +69,21 @@ impl Env {
         if !self.choices.chance(Label::PeersCut, self.profile.rate(Fault::PeersCut)) {
             return;
         }
-        let until = self.now_us + self.choices.between(Label::PeerFate, 100_000, 5_000_000);
-        let directions: &[_] = match self.choices.below(Label::PeerFate, 3) {
-            0 => &[(from, to)],
-            1 => &[(to, from)],
-            _ => &[(from, to), (to, from)],
-        };
-        for direction in directions {
-            self.cluster_mut().cut_until_us.insert(*direction, until);
+        let until_us = self.now_us + self.outage_us(Label::PeerFate, 100_000, 5_000_000);
+        self.cut_peers(from, &[to], until_us);
+    }
+
+    /// Partitions the network between a broker and others until the given time, in one or both
+    /// directions.
+    pub(crate) fn cut_peers(&mut self, broker: usize, others: &[usize], until_us: u64) {
+        let directions = self.choices.below(Label::PeerFate, 3);
+        for &other in others {
+            let outgoing = (directions != 1).then_some((broker, other));
+            let incoming = (directions != 0).then_some((other, broker));
+            for direction in outgoing.into_iter().chain(incoming) {
+                let known_us = self.cluster_mut().cut_until_us.entry(direction).or_default();
+                *known_us = until_us.max(*known_us);
+            }
         }
     }
 

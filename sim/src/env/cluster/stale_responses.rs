@@ -107,6 +107,9 @@ impl Env {
     ) -> Option<PartitionId> {
         let RequestKey { conn, corr } = key;
         let cluster = self.cluster.as_mut()?;
+        if cluster.bucket.is_some() {
+            cluster.track_lease(broker, key, request, self.now_us);
+        }
         let transactional_id = verified_transactional_id(request);
         let coordinator =
             transactional_id.and_then(|id| cluster.coordinated_by(TRANSACTIONAL_ID, id));
@@ -122,7 +125,7 @@ impl Env {
     pub(crate) fn is_stale_response(&mut self, conn: ConnId, corr: u32) -> bool {
         let Some(cluster) = &mut self.cluster else { return false };
         if cluster.bucket.is_some() {
-            // Brokers that use a bucket respond only while they are the leader.
+            // Brokers that use a bucket respond only while they are the leader: see `leases`.
             return false;
         }
         let Some((basis, epochs)) = cluster.stale_tracker.begun.remove(&(conn, corr)) else {
@@ -134,6 +137,7 @@ impl Env {
     /// Discards the requests of a closed connection.
     pub(crate) fn discard_requests(&mut self, conn: ConnId) {
         if let Some(cluster) = &mut self.cluster {
+            cluster.leases.discard_requests(conn);
             let begun = &mut cluster.stale_tracker.begun;
             let keys = begun.range((conn, 0)..=(conn, u32::MAX)).map(|(key, _)| *key);
             for key in keys.collect::<Vec<_>>() {

@@ -1,6 +1,7 @@
 //! Routes a clustered broker's cluster inputs and outputs.
 
 use verdict_core::cluster::{ClusterInput, ClusterOutput};
+use verdict_core::config::BrokerConfig;
 use verdict_core::io::Input;
 
 use super::Broker;
@@ -8,6 +9,7 @@ use crate::choices::{Choices, Fault, Label};
 use crate::env::Env;
 use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::ScheduledEvent;
+use crate::history::Event;
 use crate::timeline::display::api_name;
 use crate::trace::TraceEventKind;
 use crate::world::shadow_recovery;
@@ -20,19 +22,32 @@ impl Broker {
             if let (ClusterInput::Lead(lead), Some(cluster)) = (&input, &mut env.cluster) {
                 cluster.note_lead_received(self.index, lead.partition, lead.epoch);
             }
+            if let ClusterInput::Bucket { ticket, .. } = &input {
+                self.bucket_queue.complete(*ticket);
+                self.start_bucket_ops(env);
+            }
             self.handle(env, Input::Cluster(Box::new(input)));
         }
     }
 
     /// Checks that garbage collection removes all unreferenced objects from the bucket, if there is
-    /// one.
-    pub(in crate::world) fn check_bucket_garbage(&self, env: &Env) {
-        if let Some(bucket) = env.bucket() {
-            shadow_recovery::check_garbage_collection(
-                &self.config,
-                bucket.clone(),
-                self.wall_ms(env),
-            );
+    /// one. If records were deleted, also checks that the next leader can serve the rest.
+    pub(in crate::world) fn check_bucket_garbage(&self, env: &mut Env) {
+        let Some(bucket) = env.bucket() else { return };
+        let wall_ms = self.wall_ms(env);
+        let bucket =
+            shadow_recovery::check_garbage_collection(&self.config, bucket.clone(), wall_ms);
+        if env.records_deleted {
+            // The new broker needs other ids than the one that has just left.
+            let config = BrokerConfig {
+                entropy: self.config.entropy.rotate_left(64),
+                ..self.config.clone()
+            };
+            let events =
+                shadow_recovery::take_over(&config, bucket, wall_ms, env.parts).into_iter();
+            for event in events.filter(|event| matches!(event, Event::Unrecovered { .. })) {
+                env.history.push(env.now_us, 0, event);
+            }
         }
     }
 
@@ -59,6 +74,14 @@ impl Broker {
         }
     }
 
+    fn start_bucket_ops(&mut self, env: &mut Env) {
+        let me = BrokerIncarnation { broker: self.index, incarnation: self.incarnation };
+        while let Some(started) = self.bucket_queue.poll() {
+            self.trace_line(env, || format!("> bucket {} {}", started.op.name(), started.op.key()));
+            env.send_to_bucket(me, started);
+        }
+    }
+
     pub(super) fn cluster_output(&mut self, env: &mut Env, output: ClusterOutput) {
         let me = BrokerIncarnation { broker: self.index, incarnation: self.incarnation };
         match output {
@@ -75,8 +98,8 @@ impl Broker {
                 env.resigned(self.index, partition, epoch);
             }
             ClusterOutput::Bucket { ticket, op } => {
-                self.trace_line(env, || format!("> bucket {} {}", op.name(), op.key()));
-                env.send_to_bucket(me, ticket, op);
+                self.bucket_queue.push(ticket, op);
+                self.start_bucket_ops(env);
             }
             ClusterOutput::WantProducerIds => {
                 env.allocate_producer_ids(self.index, self.incarnation);

@@ -1,5 +1,6 @@
 //! A simulated broker: a node with its disk, its clock and its side of each connection.
 
+mod clock;
 mod cluster_io;
 mod crashes;
 mod disk_damage;
@@ -10,6 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use verdict_core::clean::CleanerJobResult;
+use verdict_core::cluster::BucketQueue;
 use verdict_core::config::{BrokerConfig, Durability};
 use verdict_core::io::{ConnId, FileError, FileOp, Input, IoQueue, Output, RequestId, Ticket};
 use verdict_core::marks::Mark;
@@ -19,6 +21,7 @@ use verdict_core::txn::OpenTransaction;
 use verdict_core::wire::Request;
 use verdict_page::StepKind;
 
+use self::clock::MonotonicClock;
 use self::crashes::CrashWindow;
 use super::plan::set_property;
 use super::power_loss::TurnTracker;
@@ -27,10 +30,10 @@ use crate::choices::{Choices, Fault, Label};
 use crate::client_requests::RequestKey;
 use crate::client_requests::is_safe_when_late;
 use crate::disk::{SimDisk, op_name, op_path};
+use crate::env::Env;
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::scripted_faults::{FaultAction, FiredFault};
 use crate::env::snapshot::Snapshot;
-use crate::env::{EPOCH_MS, Env};
 use crate::history::Event;
 use crate::marks;
 use crate::timeline::display::{api_name, response_hash_inputs};
@@ -77,6 +80,8 @@ pub(super) struct Broker {
     pub(super) disk: SimDisk,
     pub(super) incarnation: u32,
     pub(super) ready: bool,
+    /// Whether the broker is not restarted after a crash.
+    pub(super) stays_down: bool,
     pub(super) fatal_error: Option<String>,
     /// Tracks when turns were created, in worlds with power loss.
     turn_tracker: TurnTracker,
@@ -99,7 +104,9 @@ pub(super) struct Broker {
     restart_overrides: Vec<(String, String)>,
     /// Whether this incarnation uses `durability=fsync`, so that persisted data is durable.
     syncs: bool,
-    started_us: u64,
+    /// The bucket operations of this incarnation that are waiting or in flight.
+    bucket_queue: BucketQueue,
+    clock: MonotonicClock,
     wall_jump_ms: i64,
     highest_jump_ms: i64,
     /// The node's next timeout, as of its last input.
@@ -140,6 +147,7 @@ impl Broker {
         }
         Self {
             role: mode,
+            bucket_queue: BucketQueue::new(config.verdict_lease_ms),
             has_rot: false,
             shadow_damages: 0,
             index,
@@ -147,6 +155,7 @@ impl Broker {
             disk: SimDisk::default(),
             incarnation: 0,
             ready: false,
+            stays_down: false,
             fatal_error: None,
             client_id: "sim".into(),
             turn_tracker: TurnTracker::default(),
@@ -156,7 +165,7 @@ impl Broker {
             restart_group_size: None,
             restart_overrides: Vec::new(),
             syncs: false,
-            started_us: 0,
+            clock: MonotonicClock::default(),
             wall_jump_ms: 0,
             highest_jump_ms: 0,
             due: None,
@@ -218,26 +227,10 @@ impl Broker {
         self.handle(env, Input::Stop);
     }
 
-    /// Returns the broker's wall-clock time in ms.
-    pub(super) fn wall_ms(&self, env: &Env) -> i64 {
-        self.now(env).wall_ms
-    }
-
-    pub(super) fn paused_until_us(&self) -> u64 {
-        self.paused_until_us
-    }
-
-    fn now(&self, env: &Env) -> Now {
-        Now {
-            at: Timestamp(env.now_us - self.started_us),
-            wall_ms: EPOCH_MS + (env.now_us / 1_000) as i64 + self.wall_jump_ms,
-        }
-    }
-
     /// Restarts the node after the crash of the given incarnation, unless it has already been
     /// restarted.
     pub(super) fn restart(&mut self, env: &mut Env, incarnation: u32) {
-        if self.incarnation == incarnation && self.node.is_none() {
+        if self.incarnation == incarnation && self.node.is_none() && !self.stays_down {
             self.start(env);
         }
     }
@@ -245,7 +238,8 @@ impl Broker {
     /// Starts a new incarnation.
     pub(super) fn start(&mut self, env: &mut Env) {
         self.upgrade(env);
-        self.started_us = env.now_us;
+        self.clock = MonotonicClock::start(env);
+        self.bucket_queue = BucketQueue::new(self.config.verdict_lease_ms);
         self.incarnation += 1;
         if let Some(size) = self.restart_group_size.filter(|_| self.incarnation > 1) {
             self.config.group_max_size = size;
@@ -436,6 +430,10 @@ impl Broker {
     }
 
     pub(super) fn tick(&mut self, env: &mut Env) {
+        // An earlier tick has replaced this one. Rescheduling it would multiply the ticks over time.
+        if self.tick_at_us.is_some_and(|planned_us| planned_us > env.now_us) {
+            return;
+        }
         self.tick_at_us = None;
         match self.due {
             Some(due) if due <= self.now(env).at => {
@@ -462,6 +460,11 @@ impl Broker {
                 self.trace_notable(env, StepKind::Fault, text);
                 // The node gives up its final checkpoint if writes keep failing.
                 self.journal_failed |= matches!(self.stopping, ShutdownState::Requested);
+            }
+            if *error == FileError::NoSpace
+                && let Some(us) = env.draw_long_outage()
+            {
+                self.disk.fill_until(env.now_us + us);
             }
             self.journal_failed |= lane == IoQueue::Journal && matches!(op, FileOp::Write { .. });
         }
@@ -512,7 +515,7 @@ impl Broker {
             }
             if let Some(left) = &mut outputs_until_crash {
                 if *left == 0 {
-                    let restart_us = env.choices.between(Label::RestartDelay, 10_000, 2_000_000);
+                    let restart_us = env.outage_us(Label::RestartDelay, 10_000, 2_000_000);
                     return self.crash(env, restart_us);
                 }
                 *left -= 1;
@@ -527,7 +530,7 @@ impl Broker {
             }
         }
         if outputs_until_crash.is_some() {
-            let restart_us = env.choices.between(Label::RestartDelay, 10_000, 2_000_000);
+            let restart_us = env.outage_us(Label::RestartDelay, 10_000, 2_000_000);
             return self.crash(env, restart_us);
         }
         self.track_turns(env);
@@ -574,7 +577,7 @@ impl Broker {
         // records that are edited on disk while the node is down.
         let is_clean = self.ready && self.fatal_error.is_none() && !self.journal_failed;
         self.stopping = if is_clean { ShutdownState::Done } else { ShutdownState::NotRequested };
-        let restart_us = env.choices.between(Label::RestartDelay, 10_000, 2_000_000);
+        let restart_us = env.outage_us(Label::RestartDelay, 10_000, 2_000_000);
         self.crash(env, restart_us);
     }
 
@@ -602,29 +605,6 @@ impl Broker {
         let state = || Snapshot::of_broker(self.node.as_ref().map(Node::view));
         env.observations.on_marks(self.index, state);
         env.scripted_faults.marks()
-    }
-
-    fn clock_faults(&mut self, env: &mut Env) {
-        if env.choices.chance(Label::ClockJumps, env.profile.rate(Fault::ClockJump)) {
-            // Even values jump forward and odd values backward. Smaller values give smaller jumps.
-            let pick = i64::from(env.choices.below(Label::ClockJump, 20_000));
-            let by_ms = if pick % 2 == 0 { pick / 2 } else { -(pick / 2) - 1 };
-            self.jump(env, by_ms);
-        }
-        if env.choices.chance(Label::NodePaused, env.profile.rate(Fault::NodePaused)) {
-            let us = env.choices.between(Label::NodePause, 10_000, 3_000_000);
-            self.trace_heading(env, StepKind::Fault, || format!("is paused for {us} us"));
-            self.paused_until_us = env.now_us + us;
-        }
-    }
-
-    pub(super) fn jump(&mut self, env: &mut Env, by_ms: i64) {
-        self.trace_heading(env, StepKind::Fault, || format!("wall clock jumps by {by_ms} ms"));
-        env.trace.event(env.now_us, TraceEventKind::Clock, [by_ms.cast_unsigned(), 0, 0, 0]);
-        self.wall_jump_ms += by_ms;
-        self.highest_jump_ms = self.highest_jump_ms.max(self.wall_jump_ms);
-        env.clocks_differ |= self.is_clustered();
-        env.history.push(env.now_us, 0, Event::ClockJumped);
     }
 
     fn output(&mut self, env: &mut Env, output: Output) {
@@ -730,7 +710,7 @@ impl Broker {
     }
 
     fn schedule_tick(&mut self, env: &mut Env, due: Timestamp) {
-        let at_us = (self.started_us + due.0).max(env.now_us);
+        let at_us = self.clock.time_of(due).max(env.now_us);
         if self.tick_at_us.is_none_or(|planned| at_us < planned) {
             self.tick_at_us = Some(at_us);
             env.queue.push(

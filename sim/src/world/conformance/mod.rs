@@ -79,6 +79,12 @@ const BROKER_CHECKS: [(&str, BrokerCheck); 21] = [
 /// The index of the first short check. A world runs one long check followed by one short check.
 const FIRST_SHORT_CHECK: u32 = 13;
 
+/// The checks that inject no fault, by number: "producer sequences in a recreated topic", "regex
+/// subscription refresh", "log compaction scheduling", "storage model without faults" and "import
+/// of an Apache Kafka log". `tests/conformance.rs` runs them, and random worlds do not.
+pub const FAULT_FREE_CHECKS: [u32; 5] =
+    [12, 15, 19, FIRST_COMPONENT_CHECK, FIRST_COMPONENT_CHECK + 4];
+
 /// A check of one component of the core, which needs no broker.
 type ComponentCheck = fn(&mut Env) -> CheckResult;
 
@@ -87,11 +93,11 @@ const FIRST_COMPONENT_CHECK: u32 = 1_000;
 
 /// All component checks, with their weights for random selection.
 const COMPONENT_CHECKS: [(&str, ComponentCheck, usize); 6] = [
-    ("storage model without faults", storage_model::without_faults, 5),
+    ("storage model without faults", storage_model::without_faults, 0),
     ("storage model with faults", storage_model::with_faults, 3),
     ("storage recovery without checkpoints", storage_model::without_checkpoints, 3),
     ("storage recovery with lost journal frames", storage_model::lost_frames, 1),
-    ("import of an Apache Kafka log", imports::import_log, 4),
+    ("import of an Apache Kafka log", imports::import_log, 0),
     ("damage in a bucket", bucket_damage::damage_one_object, 1),
 ];
 
@@ -183,24 +189,29 @@ impl World {
     }
 }
 
-/// Chooses the checks of a world. Three in eight worlds run broker checks, if `may_be_asked` allows
-/// it. Almost all others run a component check.
+/// The weight of running no component check, next to the weights in [`COMPONENT_CHECKS`].
+const NO_CHECK_WEIGHT: u32 = 10;
+
+/// Chooses the checks of a world. Three in eight worlds run broker checks, if that is allowed. Some
+/// of the others run a component check.
 pub(super) fn draw(
     choices: &mut impl Choices,
     allow_broker_checks: bool,
 ) -> Option<ConformanceClient> {
     if allow_broker_checks && choices.below(Label::Exam, 8) >= 5 {
-        let long = choices.below(Label::Exam, FIRST_SHORT_CHECK);
-        let short = FIRST_SHORT_CHECK
-            + choices.below(Label::Exam, BROKER_CHECKS.len() as u32 - FIRST_SHORT_CHECK);
-        return Some(ConformanceClient::new(vec![long, short]));
+        let ranges = [0..FIRST_SHORT_CHECK, FIRST_SHORT_CHECK..BROKER_CHECKS.len() as u32];
+        let checks = ranges.map(|range| {
+            let eligible: Vec<u32> = range.filter(|it| !FAULT_FREE_CHECKS.contains(it)).collect();
+            eligible[choices.below(Label::Exam, eligible.len() as u32) as usize]
+        });
+        return Some(ConformanceClient::new(checks.into()));
     }
     let weights = (FIRST_COMPONENT_CHECK..)
         .zip(COMPONENT_CHECKS)
         .flat_map(|(at, (.., weights))| vec![at; weights]);
     let weights: Vec<u32> = weights.collect();
-    let drawn = choices.below(Label::Exam, 1 + weights.len() as u32) as usize;
-    Some(ConformanceClient::new(vec![weights[drawn.checked_sub(1)?]]))
+    let drawn = choices.below(Label::Exam, NO_CHECK_WEIGHT + weights.len() as u32);
+    Some(ConformanceClient::new(vec![weights[drawn.checked_sub(NO_CHECK_WEIGHT)? as usize]]))
 }
 
 #[cfg(test)]
@@ -217,6 +228,7 @@ mod tests {
         let mut failures = Vec::new();
         for check in (0..BROKER_CHECKS.len() as u32)
             .chain((FIRST_COMPONENT_CHECK..).take(COMPONENT_CHECKS.len()))
+            .filter(|check| !FAULT_FREE_CHECKS.contains(check))
         {
             for seed in 0..6 {
                 let run = run_world(|| {

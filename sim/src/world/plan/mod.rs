@@ -181,6 +181,8 @@ impl BrokerPlan {
 
 /// The interval between checks for timed-out transactions in every world, in ms.
 pub const SWEEP_MS: u64 = 200;
+/// The interval between checks for expired state in a world in which days pass, in ms.
+pub(super) const EXPIRATION_CHECK_MS: u64 = 500;
 
 /// Returns the base properties of every world: few internal partitions, a small journal and
 /// frequent checks for timed-out transactions.
@@ -310,9 +312,13 @@ impl Plan {
         let BrokerPlan { count, of_old, first_leader, asked, bucket } = &self.brokers;
         let internal =
             (config.offsets_topic_num_partitions, config.transaction_state_log_num_partitions);
-        (*count > 1 || *bucket)
-            .then(|| SimCluster::new(*count, of_old.clone(), self.parts, internal, *first_leader))
-            .map(|cluster| cluster.with_leader_discovery(*asked).in_bucket(*bucket))
+        if *count <= 1 && !*bucket {
+            return None;
+        }
+        let cluster = SimCluster::new(*count, of_old.clone(), self.parts, internal, *first_leader)
+            .with_leader_discovery(*asked);
+        let slowness = self.profile.rate(Fault::BucketSlow);
+        Some(if *bucket { cluster.in_bucket(config.verdict_lease_ms, slowness) } else { cluster })
     }
 }
 
@@ -343,6 +349,18 @@ impl TransactionPlan {
             set("transactional.id.expiration.ms", "2500".to_owned());
             set("transaction.remove.expired.transaction.cleanup.interval.ms", "700".to_owned());
         }
+        if forgets_producers || expires_ids {
+            profile.set(Fault::DaysPass, 0);
+        } else if profile.rate(Fault::DaysPass) > 0 {
+            // Seven days, like the default for transactional ids, offsets and records.
+            set("producer.id.expiration.ms", "604800000".to_owned());
+            for key in [
+                "producer.id.expiration.check.interval.ms",
+                "transaction.remove.expired.transaction.cleanup.interval.ms",
+            ] {
+                set(key, EXPIRATION_CHECK_MS.to_string());
+            }
+        }
         let ages_epochs = draw_epoch_exhaustion(choices, profile);
         Self { version, forgets_producers, expires_ids, ages_epochs }
     }
@@ -359,7 +377,9 @@ fn draw_producer_expiry(
         // Longer than any batch can be in flight, given that the faults below are disabled.
         set("producer.id.expiration.ms", "16000".to_owned());
         set("producer.id.expiration.check.interval.ms", "300".to_owned());
-        for fault in [Fault::RequestDelayed, Fault::ClockJump, Fault::ResponseDelayed] {
+        for fault in
+            [Fault::RequestDelayed, Fault::ClockJump, Fault::ResponseDelayed, Fault::LongOutage]
+        {
             profile.set(fault, 0);
         }
     }

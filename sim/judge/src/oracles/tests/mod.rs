@@ -488,6 +488,17 @@ fn o20_reports_failed_conformance_check() {
 }
 
 #[test]
+fn first_word_of_a_harness_report_selects_the_oracle() {
+    for (what, oracle) in
+        [("offsets: x", 11), ("leak: x", 23), ("expiration: x", 24), ("lease: x", 25)]
+    {
+        HistoryBuilder::new()
+            .then(Event::Misanswered { what: what.to_owned() })
+            .assert_violates(oracle);
+    }
+}
+
+#[test]
 fn o18_reports_oversized_internal_record() {
     HistoryBuilder::new().then(Event::Overlarge).assert_violates(18);
 }

@@ -153,9 +153,14 @@ fn check_served_or_reported(workload: &Workload, broker: &mut BucketBroker) -> C
         let expected = written.iter().filter(|(_, it)| it.is_visible);
         let count = if read.end.is_some() { usize::MAX } else { read.visible.len() };
         let expected = expected.take(count).map(|(offset, it)| (offset, &it.payload));
-        check_that(&format!("partition {partition} has its records"), expected.eq(&read.visible))?;
+        check_that(
+            &format!(
+                "read_committed must return exactly the committed records of partition {partition}"
+            ),
+            expected.eq(&read.visible),
+        )?;
         if let Some(end) = read.end {
-            check_that("the log has not shrunk", written.keys().all(|offset| *offset < end))?;
+            check_that("the log must not shrink", written.keys().all(|offset| *offset < end))?;
             continue;
         }
         broker.pass_ms(LEASE_MS / 3)?;

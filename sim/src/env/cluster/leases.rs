@@ -1,0 +1,145 @@
+//! Checks that a broker with a bucket serves a request only under a lease that really holds.
+//!
+//! A broker that miscalculates its lease returns a stale response only if another broker takes over
+//! at that moment. These checks use the true time and the contents of the bucket, so they do not
+//! need that coincidence.
+
+use std::collections::BTreeMap;
+
+use verdict_core::cluster::PartitionLeader;
+use verdict_core::io::ConnId;
+use verdict_core::types::PartitionId;
+use verdict_core::wire::{Request, Response, code_of};
+
+use super::SimCluster;
+use crate::client_requests::{RequestKey, SIDE_TOPIC};
+use crate::env::Env;
+use crate::history::Event;
+
+/// A request that a broker may serve only as the leader of a partition.
+#[derive(Clone, Copy, Debug)]
+struct LedRequest {
+    broker: usize,
+    partition: PartitionId,
+    /// The true leader when the request arrived.
+    leader: Option<PartitionLeader>,
+    arrived_us: u64,
+}
+
+/// The true leases of the brokers, and the requests that depend on them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct LeaseTracker {
+    /// The time without a journal object after which another broker may seal a journal.
+    timeout_us: u64,
+    /// Per broker: the time at which it sent the newest of its journal objects that exist.
+    renewed_us: BTreeMap<usize, u64>,
+    requests: BTreeMap<(ConnId, u32), LedRequest>,
+}
+
+impl LeaseTracker {
+    pub(super) fn new(lease_ms: u64) -> Self {
+        Self { timeout_us: lease_ms * 1_100, ..Self::default() }
+    }
+
+    /// Records that the bucket has stored a journal object that a live broker sent at `sent_us`.
+    pub(super) fn renew(&mut self, broker: usize, sent_us: u64) {
+        let renewed_us = self.renewed_us.entry(broker).or_default();
+        *renewed_us = sent_us.max(*renewed_us);
+    }
+
+    pub(super) fn discard_requests(&mut self, conn: ConnId) {
+        self.requests.retain(|(of, _), _| *of != conn);
+    }
+}
+
+impl SimCluster {
+    /// Records that a broker has started to handle a request.
+    pub(super) fn track_lease(
+        &mut self,
+        broker: usize,
+        key: RequestKey,
+        request: &Request,
+        now_us: u64,
+    ) {
+        // As in Kafka, a Heartbeat succeeds while the coordinator is loading. `code_of` does not
+        // find the error codes in the responses to the other two.
+        if matches!(
+            request,
+            Request::Heartbeat(_) | Request::DeleteRecords(_) | Request::ConsumerGroupDescribe(_)
+        ) {
+            return;
+        }
+        let Some(partition) = self.target(request) else { return };
+        let request =
+            LedRequest { broker, partition, leader: self.leader(partition), arrived_us: now_us };
+        self.leases.requests.insert((key.conn, key.corr), request);
+    }
+
+    /// Returns the reason why a broker had no right to serve a request, if there is one.
+    fn lease_violation(&self, request: LedRequest) -> Option<String> {
+        let LedRequest { broker, partition, leader, arrived_us } = request;
+        let topic = self.topic_of(partition);
+        // A broker may not know yet that this topic has been deleted or recreated.
+        if topic == SIDE_TOPIC || topic.is_empty() {
+            return None;
+        }
+        let name = || format!("{topic}-{}", partition.partition);
+        let is_other = |it: &PartitionLeader| it.epoch >= 0 && it.node != broker as i32 + 1;
+        if let Some(other) = leader.filter(|it| is_other(it) && leader == self.leader(partition)) {
+            let (name, node, epoch) = (name(), other.node - 1, other.epoch);
+            return Some(format!(
+                "b{node} has led {name} at epoch {epoch} since before it arrived"
+            ));
+        }
+        let renewed_us = self.leases.renewed_us.get(&broker).copied().unwrap_or(0);
+        (arrived_us >= renewed_us + self.leases.timeout_us).then(|| {
+            format!(
+                "it arrived at {arrived_us} us, the broker sent its newest journal object at \
+                 {renewed_us} us, and another broker may take over {} after {} us",
+                name(),
+                self.leases.timeout_us
+            )
+        })
+    }
+}
+
+impl Env {
+    /// Checks a response that a broker is about to send to a client.
+    pub(crate) fn check_lease(&mut self, key: RequestKey, api: &str, response: &Response) {
+        let Some(cluster) = &mut self.cluster else { return };
+        let Some(request) = cluster.leases.requests.remove(&(key.conn, key.corr)) else { return };
+        if code_of(response) == 0
+            && let Some(reason) = cluster.lease_violation(request)
+        {
+            let what = format!("lease: b{} served a {api} request, but {reason}", request.broker);
+            self.note(0, Event::Misanswered { what });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client_requests::TOPIC;
+
+    /// Returns the violation if a broker serves a request for a partition that b1 leads. Both
+    /// brokers last renewed their lease of 1 s at time 0.
+    fn violation(broker: usize, arrived_us: u64) -> Option<String> {
+        let mut cluster = SimCluster::new(2, Vec::new(), 1, (1, 1), 0);
+        cluster.leases = LeaseTracker::new(1_000);
+        let partition = cluster.partition_named(TOPIC, 0).unwrap();
+        let leader = cluster.leader(partition);
+        cluster.lease_violation(LedRequest { broker, partition, leader, arrived_us })
+    }
+
+    #[test]
+    fn leader_may_serve_only_until_it_can_be_sealed() {
+        assert_eq!(violation(1, 1_099_999), None);
+        assert!(violation(1, 1_100_000).unwrap().contains("another broker may take over t-0"));
+    }
+
+    #[test]
+    fn replaced_leader_may_not_serve() {
+        assert!(violation(0, 5).unwrap().starts_with("b1 has led t-0"));
+    }
+}

@@ -1,0 +1,158 @@
+//! Checks that idle brokers release their requests, timers, files and objects.
+//!
+//! Brokers keep doing background work, so there may be no moment at which everything is released.
+//! Something is a leak if it is present every time that the check looks.
+
+use std::collections::BTreeMap;
+
+use verdict_core::node::NodeView;
+
+use super::{CheckResult, TIMEOUT_US};
+use crate::disk::BYSTANDER;
+use crate::world::World;
+use crate::world::broker::Broker;
+
+/// The directories that belong to no partition, by prefix.
+const OTHER_DIRS: [&str; 3] = ["__cluster_metadata", "quarantine", BYSTANDER];
+/// The number of producer snapshots that a log keeps, as in Apache Kafka.
+const SNAPSHOTS_MAX: usize = 2;
+
+/// Descriptions of what is held, each with a count.
+type Held = BTreeMap<String, usize>;
+
+impl World {
+    pub(super) fn check_leaks(&mut self) -> CheckResult {
+        let has_started = |world: &Self| match world
+            .brokers
+            .iter()
+            .find(|it| it.node.is_none() && !it.stays_down)
+        {
+            Some(broker) => Err(format!("b{} did not restart", broker.index)),
+            None => Ok(()),
+        };
+        self.eventually(has_started)?;
+        self.await_release(Self::held_in_memory)?;
+        self.await_release(Self::held_in_storage)
+    }
+
+    fn await_release(&mut self, held: fn(&Self) -> Held) -> CheckResult {
+        let mut suspects: Option<Held> = None;
+        self.eventually(|world| {
+            let mut now = held(world);
+            now.retain(|what, _| suspects.as_ref().is_none_or(|before| before.contains_key(what)));
+            let suspects = suspects.insert(now);
+            if suspects.is_empty() {
+                return Ok(());
+            }
+            let first = suspects.iter().take(5).map(|(what, count)| format!("{what}: {count}"));
+            Err(format!(
+                "{}; these remain {} s after the last client disconnected",
+                first.collect::<Vec<_>>().join(", "),
+                TIMEOUT_US / 1_000_000
+            ))
+        })
+    }
+
+    fn held_in_memory(&self) -> Held {
+        let mut held = Held::new();
+        for (index, node) in self.working_nodes() {
+            let work = node.outstanding_work();
+            held.extend(work.iter().map(|(kind, count)| (format!("b{index} has {kind}"), count)));
+        }
+        held
+    }
+
+    fn held_in_storage(&self) -> Held {
+        let mut held = Held::new();
+        for (index, node) in self.working_nodes() {
+            let files =
+                unneeded_files(node, &self.brokers[index], self.env.loses_power).into_iter();
+            held.extend(files.map(|(what, count)| (format!("b{index} has {what}"), count)));
+        }
+        let garbage = self.env.bucket().into_iter().flat_map(|bucket| bucket.garbage());
+        held.extend(garbage.map(|key| (format!("the bucket has the unneeded object {key}"), 1)));
+        held
+    }
+}
+
+/// Returns what a disk has beyond the logs that the node reports.
+fn unneeded_files(node: NodeView<'_>, broker: &Broker, loses_power: bool) -> Held {
+    let disk = &broker.disk;
+    let mut log_starts = BTreeMap::new();
+    for topic in node.metrics().topics {
+        let led = topic.partitions.iter().enumerate().filter(|(_, it)| it.is_led);
+        log_starts.extend(led.map(|(at, it)| (format!("{}-{at}", topic.name), it.log_start)));
+    }
+    let mut held = Held::new();
+    // A directory that recovery cannot explain is renamed and left to the operator.
+    let is_other =
+        |dir: &str| dir.ends_with("-stray") || OTHER_DIRS.iter().any(|it| dir.starts_with(it));
+    for dir in disk.dir_names().filter(|dir| !is_other(dir)) {
+        let files = disk.copy_dir(dir).0;
+        let Some(&log_start) = log_starts.get(dir) else {
+            // A power loss can discard the turn that created a log. Its directory is then unknown.
+            if !loses_power {
+                held.insert(format!("files in {dir}, which is not one of its logs"), files.len());
+            }
+            continue;
+        };
+        let of_kind = |suffix| files.iter().filter(move |(name, _)| name.ends_with(suffix));
+        // A segment ends where the next one begins.
+        let ends =
+            of_kind(".log").skip(1).filter_map(|(name, _)| name.strip_suffix(".log")?.parse().ok());
+        let indexes = of_kind("index").filter(|(name, bytes)| {
+            let base = name.split('.').next().unwrap_or_default();
+            !bytes.is_empty() && !files.contains_key(&format!("{base}.log"))
+        });
+        // A crash can undo the removal of a snapshot, which then stays until the log changes.
+        let snapshots_max = if broker.incarnation == 1 { SNAPSHOTS_MAX } else { usize::MAX };
+        let surplus = [
+            (
+                "segments below the log start offset",
+                ends.filter(|end: &i64| *end <= log_start).count(),
+            ),
+            ("indexes without a segment", indexes.count()),
+            ("temporary files of the log cleaner", of_kind(".cleaned").count()),
+            (
+                "obsolete producer snapshots",
+                of_kind(".snapshot").count().saturating_sub(snapshots_max),
+            ),
+        ];
+        let surplus = surplus.into_iter().filter(|(_, count)| *count > 0);
+        held.extend(surplus.map(|(what, count)| (format!("{what} in {dir}"), count)));
+    }
+    held
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::choices::ChoiceSource;
+    use crate::env::scripted_faults::ScriptedFaults;
+    use crate::trace::Trace;
+    use crate::world::{Plan, RunPhase, base_properties};
+
+    fn idle_world() -> World {
+        let plan = Plan { properties: base_properties(), ..Plan::dull() };
+        let choices = ChoiceSource::all_default();
+        let mut world =
+            World::new(plan, choices, Trace::quiet(), ScriptedFaults::default()).unwrap();
+        world.run();
+        world.enter(RunPhase::SteadyState);
+        world.stop_clients(|_| false);
+        world
+    }
+
+    #[test]
+    fn idle_broker_has_no_leaks() {
+        assert_eq!(idle_world().check_leaks(), Ok(()));
+    }
+
+    #[test]
+    fn leftover_file_is_a_leak() {
+        let mut world = idle_world();
+        world.brokers[0].disk.replace("t-0/00000000000000000007.log.cleaned", Some("x".into()));
+        let leak = world.check_leaks().unwrap_err();
+        assert!(leak.starts_with("b0 has temporary files of the log cleaner in t-0: 1"), "{leak}");
+    }
+}

@@ -1,0 +1,111 @@
+//! Checks what the brokers keep after the final read, without a restart or a takeover that would
+//! clean up first: state expires when [`days`] pass, and an idle broker has no [`leaks`].
+
+mod days;
+mod leaks;
+
+use verdict_core::node::{Node, NodeView};
+
+use super::{RunPhase, World};
+use crate::choices::{Fault, FaultProfile};
+use crate::clients::Client;
+use crate::env::event_queue::ScheduledEvent;
+use crate::history::Event;
+
+/// The time within which a state must be reached. It exceeds all timeouts of a random world, and
+/// thirty leases.
+const TIMEOUT_US: u64 = 120_000_000;
+/// The interval between two looks at the brokers. It is no multiple of any of their timers.
+const POLL_US: u64 = 173_000;
+
+/// The checks that a world runs.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SteadyStateChecks {
+    days: bool,
+    leaks: bool,
+}
+
+impl SteadyStateChecks {
+    pub(super) const fn of(profile: &FaultProfile) -> Self {
+        Self { days: profile.rate(Fault::DaysPass) > 0, leaks: profile.rate(Fault::LeakCheck) > 0 }
+    }
+}
+
+/// The result of a check. The error describes what was observed.
+type CheckResult = Result<(), String>;
+
+impl World {
+    /// Runs this world's checks, unless the run is stuck or durable data was destroyed.
+    pub(super) fn check_steady_state(&mut self) {
+        let SteadyStateChecks { days, leaks } = self.steady_state;
+        let mut events = self.env.history.entries.iter().map(|entry| &entry.event);
+        if !(days || leaks) || self.is_stuck || events.any(|it| matches!(it, Event::Damaged { .. }))
+        {
+            return;
+        }
+        self.enter(RunPhase::SteadyState);
+        self.env.checkpoint_loss_rate_with_hole = 0;
+        self.env.epochs_to_age = false;
+        let began_at = self.env.history.entries.len();
+        let mut result = Ok(());
+        if days {
+            result = self.let_days_pass().map_err(|what| format!("expiration: {what}"));
+        }
+        self.stop_clients(|_| false);
+        if leaks && result.is_ok() {
+            result = self.check_leaks().map_err(|what| format!("leak: {what}"));
+        }
+        // The other oracles compare the history with the final read, which is out of date now.
+        let later = self.env.history.entries.split_off(began_at).into_iter();
+        self.env.history.entries.extend(later.filter(|entry| {
+            matches!(
+                entry.event,
+                Event::Stuck { .. } | Event::Misnamed { .. } | Event::Misanswered { .. }
+            )
+        }));
+        if let Err(what) = result {
+            self.env.note(0, Event::Misanswered { what });
+        }
+        self.enter(RunPhase::Over);
+    }
+
+    /// Closes all connections and removes the clients of the workload, except for those that
+    /// `keep` selects by their index.
+    fn stop_clients(&mut self, keep: impl Fn(usize) -> bool) {
+        self.env.disconnect_clients();
+        for (index, client) in self.clients.iter_mut().enumerate() {
+            if !keep(index) && !matches!(client, Client::Examiner(_)) {
+                *client = Client::Gone;
+            }
+        }
+    }
+
+    /// Returns the nodes that are running and have no permanent fault, with their indexes.
+    fn working_nodes(&self) -> impl Iterator<Item = (usize, NodeView<'_>)> {
+        let failed = self.env.cluster.as_ref().and_then(|cluster| cluster.failed_broker);
+        let brokers = self.brokers.iter().filter(move |broker| Some(broker.index) != failed);
+        brokers.filter_map(|broker| Some((broker.index, broker.node.as_ref().map(Node::view)?)))
+    }
+
+    /// Runs the world for `us` microseconds, and calls `observe` after each event.
+    fn run_for(&mut self, us: u64, mut observe: impl FnMut(&Self)) {
+        let until_us = self.env.now_us + us;
+        self.env.queue.push(until_us, ScheduledEvent::Wake { client: 0 });
+        while self.env.now_us < until_us && self.step() {
+            observe(self);
+        }
+    }
+
+    /// Runs the world until `check` passes. Returns its last error after the timeout.
+    fn eventually(&mut self, mut check: impl FnMut(&Self) -> CheckResult) -> CheckResult {
+        let until_us = self.env.now_us + TIMEOUT_US;
+        loop {
+            match check(self) {
+                Err(_) if self.env.now_us < until_us && !self.is_stuck => {
+                    self.run_for(POLL_US, |_| {});
+                }
+                result => return result,
+            }
+        }
+    }
+}

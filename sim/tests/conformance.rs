@@ -1,0 +1,46 @@
+//! Runs the conformance and storage checks that inject no faults. The seeds vary their inputs.
+
+use verdict_sim::choices::ChoiceSource;
+use verdict_sim::clients::{Client, ConformanceClient};
+use verdict_sim::env::scripted_faults::ScriptedFaults;
+use verdict_sim::explore::run_world;
+use verdict_sim::trace::Trace;
+use verdict_sim::world::{FAULT_FREE_CHECKS, Plan, World, base_properties};
+
+fn assert_passes(check: u32, seeds: u64) {
+    for seed in 0..seeds {
+        let run = run_world(|| {
+            let clients = vec![Client::Examiner(ConformanceClient::new(vec![check]))];
+            let plan = Plan { properties: base_properties(), clients, ..Plan::dull() };
+            World::new(plan, ChoiceSource::seeded(seed), Trace::quiet(), ScriptedFaults::default())
+        });
+        if let Some(failure) = run.failure {
+            panic!("seed {seed}: {failure}");
+        }
+    }
+}
+
+#[test]
+fn producers_continue_or_restart_their_sequences_in_a_recreated_topic() {
+    assert_passes(FAULT_FREE_CHECKS[0], 10);
+}
+
+#[test]
+fn regex_subscriptions_follow_topic_changes() {
+    assert_passes(FAULT_FREE_CHECKS[1], 10);
+}
+
+#[test]
+fn compaction_follows_the_dirty_ratio_and_the_lags() {
+    assert_passes(FAULT_FREE_CHECKS[2], 10);
+}
+
+#[test]
+fn store_matches_its_model() {
+    assert_passes(FAULT_FREE_CHECKS[3], 200);
+}
+
+#[test]
+fn import_rebuilds_the_state_of_a_kafka_log() {
+    assert_passes(FAULT_FREE_CHECKS[4], 300);
+}

@@ -1,0 +1,92 @@
+//! Tests that the long and permanent faults take effect, and that the checks of the steady state
+//! can fail.
+
+use verdict_sim::choices::{ChoiceSource, Fault, FaultProfile};
+use verdict_sim::clients::Client;
+use verdict_sim::env::scripted_faults::ScriptedFaults;
+use verdict_sim::explore::{RunResult, run_world};
+use verdict_sim::trace::Trace;
+use verdict_sim::world::{Plan, World, WorldOverrides, WorldSize};
+
+/// Runs the first small world that `select` accepts, with only the given faults.
+fn run_first(
+    bucket: bool,
+    faults: &[(Fault, u32)],
+    select: impl Fn(&mut Plan) -> bool,
+) -> RunResult {
+    let given = WorldOverrides { size: Some(WorldSize::Small), os: None, bucket: Some(bucket) };
+    let (mut plan, choices) = (0..1_000)
+        .find_map(|seed| {
+            let mut choices = ChoiceSource::seeded(seed);
+            let mut plan = Plan::draw(&mut choices, given);
+            (!plan.forgets_producers && select(&mut plan)).then_some((plan, choices))
+        })
+        .expect("some world is selected");
+    plan.clients.pop_if(|client| matches!(client, Client::Examiner(_)));
+    plan.profile = FaultProfile::no_faults();
+    faults.iter().for_each(|&(fault, rate)| plan.profile.set(fault, rate));
+    run_world(|| World::new(plan, choices, Trace::kept(), ScriptedFaults::default()))
+}
+
+fn assert_passes_with(run: &RunResult, text: &str) {
+    assert_eq!(run.failure, None);
+    assert!(run.lines.iter().any(|line| line.contains(text)), "the trace has no \"{text}\"");
+}
+
+/// Runs a world in which days pass, with one more broker property.
+fn run_days(key: &str, value: &str) -> RunResult {
+    run_first(false, &[(Fault::DaysPass, 1)], |plan| {
+        plan.properties.push((key.to_owned(), value.to_owned()));
+        let has_ids = plan.clients.iter().any(|client| client.transactional_id().is_some());
+        plan.profile.rate(Fault::DaysPass) > 0 && plan.pipeline && has_ids
+    })
+}
+
+fn assert_fails_with(run: &RunResult, text: &str) {
+    let failure = run.failure.as_ref().map(ToString::to_string).unwrap_or_default();
+    assert!(failure.starts_with("O24") && failure.contains(text), "{failure}");
+}
+
+#[test]
+fn clients_recover_from_a_long_outage() {
+    let run = run_first(false, &[(Fault::Crash, 200), (Fault::LongOutage, 10_000)], |plan| {
+        // Crashes delay the creation of the topic, which counts towards this time.
+        plan.work_us = 25_000_000;
+        true
+    });
+    assert_passes_with(&run, "the next outage lasts");
+}
+
+#[test]
+fn cluster_makes_progress_despite_a_permanent_fault() {
+    let faults = [(Fault::Permanent, 10_000), (Fault::LeakCheck, 1)];
+    assert_passes_with(
+        &run_first(true, &faults, |plan| plan.brokers.count == 3),
+        "for the rest of the run",
+    );
+}
+
+#[test]
+fn cluster_makes_progress_on_the_slowest_supported_bucket() {
+    let seconds = |faults| {
+        let run = run_first(true, faults, |_| true);
+        assert_eq!(run.failure, None);
+        run.simulated
+    };
+    assert!(seconds(&[(Fault::BucketSlow, 10_000)]) > seconds(&[]));
+}
+
+#[test]
+fn only_idle_state_expires_when_days_pass() {
+    assert_passes_with(&run_days("num.partitions", "1"), "all wall clocks advance");
+}
+
+#[test]
+fn state_that_expires_early_is_reported() {
+    assert_fails_with(&run_days("transactional.id.expiration.ms", "86400000"), "is gone");
+}
+
+#[test]
+fn state_that_never_expires_is_reported() {
+    assert_fails_with(&run_days("producer.id.expiration.ms", "2000000000"), "remains");
+}

@@ -4,7 +4,7 @@
 //! `cargo mutants --list --json > LIST` lists the mutants. `build` inserts all of them into a copy
 //! of the workspace, each enabled by `VERDICT_MUTANT=<its index in the list>`, and builds the
 //! simulator and the core's unit tests there. `ask` runs seeds against each mutant until one fails,
-//! and replays the scenarios and saved seeds if none does. `test` runs the core's unit tests
+//! first without and then with the scripted checks, and replays the scenarios and saved seeds if none does. `test` runs the core's unit tests
 //! against the survivors. `table` prints the results in the format of
 //! `sim/mutants/cargo-mutants.md`.
 
@@ -71,6 +71,9 @@ fn build(list: &Path, has_tests: bool) -> Result<(), String> {
         // The tests may call a function in a const context where the core does not.
         tree.build(&tests)?;
         tree.executable(&tests, "verdict_core", &work.join("tests"))?;
+        let conformance =
+            ["test", "--profile", "sim", "-p", "verdict-sim", "--test", "conformance", "--no-run"];
+        tree.executable(&conformance, "conformance", &work.join("conformance-tests"))?;
     }
     println!(
         "{} mutants, {} of them excluded (see target/mutants/left-out)",
@@ -137,6 +140,7 @@ fn questions(seeds: u64, jobs: usize) -> Result<runner::MutantRunner, String> {
     Ok(runner::MutantRunner {
         simulator: work.join("simulator"),
         tests: work.join("tests"),
+        conformance_tests: work.join("conformance-tests"),
         tree: work.join("tree"),
         from: 0,
         seeds,

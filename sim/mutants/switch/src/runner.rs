@@ -15,6 +15,8 @@ pub struct MutantRunner {
     pub simulator: PathBuf,
     /// The core's unit test executable of the switched tree.
     pub tests: PathBuf,
+    /// The executable of the simulator's fault-free conformance tests.
+    pub conformance_tests: PathBuf,
     /// The root directory of the switched tree.
     pub tree: PathBuf,
     /// The first standard seed.
@@ -32,7 +34,7 @@ pub struct MutantRunner {
 /// The result for one mutant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MutantResult {
-    /// `seeds`, `marks`, `replay`, `tests` or `survived`.
+    /// `invariants`, `checks`, `marks`, `replay`, `tests` or `survived`.
     pub by: &'static str,
     /// The number of seeds until detection, or the missing coverage mark, the file or the test.
     pub how: String,
@@ -40,6 +42,14 @@ pub struct MutantResult {
     pub who: String,
     /// Whether the mutated code was reached and, if so, whether any node output differed.
     pub effect: &'static str,
+}
+
+/// The worlds that a mutant runs in.
+#[derive(Clone, Copy)]
+struct Worlds {
+    in_bucket: bool,
+    /// Whether they end with the scripted conformance and storage checks.
+    has_checks: bool,
 }
 
 struct ProcessOutput {
@@ -53,18 +63,22 @@ impl MutantRunner {
     /// Runs the simulator against these mutants and appends one line per result as soon as it is
     /// known.
     pub fn ask(&self, mutants: &[(u32, &Mutant)], to: &Path) -> Result<(), String> {
-        let clean = self.explore(u32::MAX).map_err(|error| error.to_string())?;
-        if !clean.succeeded {
-            return Err(format!("the simulator fails without any mutant:\n{}", clean.words));
-        }
-        let clean = clean.words;
+        let clean = |in_bucket| {
+            let worlds = Worlds { in_bucket, has_checks: true };
+            let output = self.explore(u32::MAX, worlds).map_err(|error| error.to_string())?;
+            let failure = format!("the simulator fails without any mutant:\n{}", output.words);
+            output.succeeded.then_some(output.words).ok_or(failure)
+        };
+        let (standard, bucket) = (clean(false)?, clean(true)?);
         let file = std::fs::File::options().append(true).create(true).open(to);
         let file = Mutex::new(file.map_err(|error| format!("{}: {error}", to.display()))?);
         let next = AtomicUsize::new(0);
         std::thread::scope(|scope| {
             let worker = || -> std::io::Result<()> {
                 while let Some((id, mutant)) = mutants.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let MutantResult { by, how, who, effect } = self.fate(*id, &clean)?;
+                    let in_bucket = mutant.file.starts_with("core/src/cluster/");
+                    let clean = if in_bucket { &bucket } else { &standard };
+                    let MutantResult { by, how, who, effect } = self.fate(*id, in_bucket, clean)?;
                     let line = format!("{}\t{by}\t{how}\t{who}\t{effect}\n", mutant.name);
                     let mut file = file.lock().expect("the results lock is not poisoned");
                     file.write_all(line.as_bytes())?;
@@ -81,8 +95,13 @@ impl MutantRunner {
         })
     }
 
-    fn fate(&self, id: u32, clean: &str) -> std::io::Result<MutantResult> {
-        let said = self.explore(id)?;
+    fn fate(&self, id: u32, in_bucket: bool, clean: &str) -> std::io::Result<MutantResult> {
+        let mut by = "invariants";
+        let mut said = self.explore(id, Worlds { in_bucket, has_checks: false })?;
+        if said.succeeded {
+            by = "checks";
+            said = self.explore(id, Worlds { in_bucket, has_checks: true })?;
+        }
         let effect = match () {
             () if !said.errors.contains("the mutant is reached") => "not reached",
             () if said.succeeded && hash_of(&said.words) == hash_of(clean) => "same hash",
@@ -95,11 +114,11 @@ impl MutantRunner {
             effect,
         };
         if said.hung {
-            return Ok(fate("seeds", "?", "hang"));
+            return Ok(fate(by, "?", "hang"));
         }
         if !said.succeeded {
             let (seed, who) = first_seed(&said.words);
-            return Ok(fate("seeds", &seed, &who));
+            return Ok(fate(by, &seed, &who));
         }
         if let Some(mark) = missing_mark(clean, &said.words) {
             return Ok(fate("marks", mark, "mark"));
@@ -115,7 +134,8 @@ impl MutantRunner {
         Ok(fate("survived", "", ""))
     }
 
-    /// Runs the core's unit tests against the mutants that the simulator did not detect.
+    /// Runs the core's unit tests and the conformance tests against the mutants that the simulator
+    /// did not detect.
     pub fn test(&self, mutants: &[(u32, &Mutant)], results: &Path) -> Result<(), String> {
         let say = |error: std::io::Error| format!("{}: {error}", results.display());
         let text = std::fs::read_to_string(results).map_err(say)?;
@@ -129,9 +149,13 @@ impl MutantRunner {
             // Run the tests of the mutant's own module first. They are the fastest and the most
             // likely to fail.
             let own = name.split('/').nth(2).unwrap_or_default();
-            let mut said = self.run_tests(*id, &format!("{own}::")).map_err(|e| e.to_string())?;
+            let own = format!("{own}::");
+            let mut said = self.run_tests(&self.tests, *id, &[&own]).map_err(say)?;
             if said.succeeded {
-                said = self.run_tests(*id, "").map_err(|e| e.to_string())?;
+                said = self.run_tests(&self.conformance_tests, *id, &[]).map_err(say)?;
+            }
+            if said.succeeded {
+                said = self.run_tests(&self.tests, *id, &["--skip", &own]).map_err(say)?;
             }
             let (by, how) = match said.succeeded {
                 true => ("survived", "tested".to_owned()),
@@ -144,11 +168,13 @@ impl MutantRunner {
         Ok(())
     }
 
-    fn explore(&self, id: u32) -> std::io::Result<ProcessOutput> {
+    fn explore(&self, id: u32, worlds: Worlds) -> std::io::Result<ProcessOutput> {
         let mut command = Command::new(&self.simulator);
         let (from, seeds) = (self.from.to_string(), self.seeds.to_string());
         command.args(["explore", "--from", &from, "--seeds", &seeds]);
         command.args(["--jobs", "1", "--failures", "1", "--check-every", "0"]);
+        command.args(worlds.in_bucket.then_some("--bucket"));
+        command.args((!worlds.has_checks).then_some("--without-checks"));
         self.say(command, id)
     }
 
@@ -166,10 +192,9 @@ impl MutantRunner {
         self.say(command, id)
     }
 
-    fn run_tests(&self, id: u32, of: &str) -> std::io::Result<ProcessOutput> {
-        let mut command = Command::new(&self.tests);
-        command.args((!of.is_empty()).then_some(of));
-        command.args(["--test-threads", "1"]).env("PROPTEST_CASES", "64");
+    fn run_tests(&self, tests: &Path, id: u32, filter: &[&str]) -> std::io::Result<ProcessOutput> {
+        let mut command = Command::new(tests);
+        command.args(filter).env("PROPTEST_CASES", "64");
         self.say(command, id)
     }
 

@@ -7,14 +7,10 @@ use std::path::Path;
 #[derive(Default)]
 struct ModuleResults {
     all: usize,
-    by_seeds: usize,
-    /// The number of seeds needed for each mutant that an oracle or a panic detected.
-    seeds: Vec<u64>,
-    /// Mutants that no longer hit a frequently hit mark, which fails the nightly run.
-    by_marks: usize,
-    by_replay: usize,
+    by_invariants: usize,
+    /// Found by a conformance or storage check, a missing coverage mark, or a scenario.
+    by_scripts: usize,
     by_tests: usize,
-    survived: usize,
     /// Survivors whose code was never reached. The next field counts those that were reached but
     /// changed no node output.
     not_reached: usize,
@@ -29,21 +25,19 @@ pub fn print(results: &Path) -> Result<(), String> {
     let mut survivors = Vec::new();
     for line in text.lines() {
         let fields: Vec<&str> = line.split('\t').collect();
-        let [name, by, how, _, effect] = fields.as_slice() else {
+        let [name, by, _, _, effect] = fields.as_slice() else {
             return Err(format!("invalid line in the results file: {line}"));
         };
         let module = name.split('/').nth(2).unwrap_or_default();
-        all.add(by, how, effect);
-        rows.entry(module).or_default().add(by, how, effect);
+        all.add(by, effect);
+        rows.entry(module).or_default().add(by, effect);
         if *by == "survived" {
             survivors.push((*name, *effect));
         }
     }
-    println!(
-        "| module | mutants | found by seeds | median, p95 | by a mark no longer hit | by a scenario or saved seed | by core's tests | survive |"
-    );
-    println!("|---|---|---|---|---|---|---|---|");
-    for (module, row) in &mut rows {
+    println!("| module | mutants | random worlds | + scripted checks | + unit tests | survive |");
+    println!("|---|---|---|---|---|---|");
+    for (module, row) in &rows {
         println!("{}", row.line(module));
     }
     println!("{}", all.line("all"));
@@ -55,44 +49,30 @@ pub fn print(results: &Path) -> Result<(), String> {
 }
 
 impl ModuleResults {
-    fn add(&mut self, by: &str, how: &str, effect: &str) {
+    fn add(&mut self, by: &str, effect: &str) {
         self.all += 1;
         match by {
-            "seeds" => {
-                self.by_seeds += 1;
-                self.seeds.extend(how.parse::<u64>().ok());
-            }
-            "marks" => self.by_marks += 1,
-            "replay" => self.by_replay += 1,
+            "invariants" => self.by_invariants += 1,
+            "checks" | "marks" | "replay" => self.by_scripts += 1,
             "tests" => self.by_tests += 1,
             _ => {
-                self.survived += 1;
                 self.not_reached += usize::from(effect == "not reached");
                 self.same_hash += usize::from(effect == "same hash");
             }
         }
     }
 
-    fn line(&mut self, name: &str) -> String {
-        self.seeds.sort_unstable();
-        let at = |percent: usize| {
-            let last = self.seeds.len().saturating_sub(1);
-            self.seeds.get(last * percent / 100).copied().unwrap_or(0)
-        };
-        let (median, p95) = (at(50), at(95));
-        let Self {
-            all,
-            by_seeds,
-            by_marks,
-            by_replay,
-            by_tests,
-            survived,
-            not_reached,
-            same_hash,
-            ..
-        } = self;
+    /// Formats a row, in which each count of found mutants includes the previous one.
+    fn line(&self, name: &str) -> String {
+        let Self { all, by_invariants, by_scripts, by_tests, not_reached, same_hash } = *self;
+        let found =
+            [by_invariants, by_invariants + by_scripts, by_invariants + by_scripts + by_tests];
+        let shares = found
+            .map(|count| format!("{count} ({:.0}%)", 100.0 * count as f64 / all.max(1) as f64));
         format!(
-            "| {name} | {all} | {by_seeds} | {median}, {p95} | {by_marks} | {by_replay} | {by_tests} | {survived} ({not_reached} never run, {same_hash} without effect) |"
+            "| {name} | {all} | {} | {} ({not_reached} never run, {same_hash} without effect) |",
+            shares.join(" | "),
+            all - found[2]
         )
     }
 }

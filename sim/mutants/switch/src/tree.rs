@@ -19,9 +19,9 @@ const ROUNDS_MAX: u32 = 40;
 /// simulator is built incrementally, because work on an oracle rebuilds it often and the core only
 /// once.
 const QUICK: [&str; 5] = [
-    "profile.sim.package.verdict-core.opt-level=2",
+    "profile.sim.package.verdict-core.opt-level=1",
     "profile.sim.package.verdict-core.debug=false",
-    "profile.sim.package.verdict-sim.opt-level=2",
+    "profile.sim.package.verdict-sim.opt-level=1",
     "profile.sim.package.verdict-sim.debug=false",
     "profile.sim.package.verdict-sim.incremental=true",
 ];

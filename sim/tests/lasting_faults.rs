@@ -49,10 +49,10 @@ fn assert_fails_with(run: &RunResult, text: &str) {
 
 #[test]
 fn clients_recover_from_a_long_outage() {
-    let run = run_first(false, &[(Fault::Crash, 200), (Fault::LongOutage, 10_000)], |plan| {
-        // Crashes delay the creation of the topic, which counts towards this time.
-        plan.work_us = 25_000_000;
-        true
+    let run = run_first(false, &[(Fault::Crash, 1), (Fault::LongOutage, 10_000)], |plan| {
+        // Crashes become frequent only with the workload. Earlier ones could use up its time.
+        plan.intensity = 200;
+        plan.size() > 150
     });
     assert_passes_with(&run, "the next outage lasts");
 }

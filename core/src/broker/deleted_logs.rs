@@ -2,14 +2,14 @@
 
 use alloc::collections::BTreeMap;
 
-use super::{Broker, BrokerTimer, EventSink};
+use super::{Broker, BrokerTimer, EventSink, OnPersisted};
 use crate::partition::{InitialSequences, Partition};
 use crate::types::{PartitionId, TopicPartition};
 
 /// The maximum combined number of logs and producers that are retained.
 const ENTRIES_MAX: usize = 20_000;
-/// The time after which the broker checks that a log has been deleted, in ms.
-const DELETION_CHECK_MS: u64 = 2_000;
+/// The delay before a failed deletion of a log is retried, in ms.
+const DELETION_RETRY_MS: u64 = 2_000;
 
 /// The sequences at which the producers of deleted logs may continue.
 #[derive(Clone, Debug, Default)]
@@ -45,12 +45,12 @@ impl<L: EventSink> Broker<L> {
     /// Deletes a log in the open turn, and again later if that turn fails.
     pub(super) fn delete_log(&mut self, id: PartitionId) {
         self.store.delete_log(id);
-        self.delete_log_later(id);
+        self.when_persisted(OnPersisted::LogDeleted { partition: id });
     }
 
-    /// Schedules the deletion of a log, for the case that it still exists and is unused by then.
-    pub(super) fn delete_log_later(&mut self, id: PartitionId) {
-        self.timers.set(self.now.at.after_ms(DELETION_CHECK_MS), BrokerTimer::DeleteLog(id));
+    /// Schedules another attempt to delete a log.
+    pub(super) fn log_not_deleted(&mut self, id: PartitionId) {
+        self.timers.set(self.now.at.after_ms(DELETION_RETRY_MS), BrokerTimer::DeleteLog(id));
     }
 
     pub(super) fn delete_log_if_unused(&mut self, id: PartitionId) {
@@ -58,9 +58,10 @@ impl<L: EventSink> Broker<L> {
             Some(cluster) => self.partitions.contains_key(&id) || cluster.is_loading(id),
             None => self.meta.has_partition(id),
         };
-        if !is_used && self.is_serving() && self.store.can_delete(id) {
-            self.delete_log(id);
+        if is_used || !self.store.can_delete(id) {
+            return;
         }
+        if self.is_serving() { self.delete_log(id) } else { self.log_not_deleted(id) }
     }
 
     /// Records the producer state of a deleted log.

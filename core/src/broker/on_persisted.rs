@@ -30,6 +30,8 @@ pub(crate) enum OnPersisted {
     Marker { partition: PartitionId, marker: TxnMarker, reply: MarkerReply },
     /// Completes the creation of a log.
     LogCreated { partition: PartitionId },
+    /// Retries the deletion of a log if its turn fails.
+    LogDeleted { partition: PartitionId },
     /// Applies a new log start offset.
     LogStart { partition: PartitionId, offset: Offset },
     /// Continues loading a log that this broker is about to lead, after a chunk of it has been
@@ -48,7 +50,10 @@ impl OnPersisted {
             | Self::Marker { partition, .. }
             | Self::LogCreated { partition }
             | Self::LogStart { partition, .. } => Some(*partition),
-            Self::Metadata { .. } | Self::Change | Self::Import { .. } => None,
+            Self::Metadata { .. }
+            | Self::Change
+            | Self::LogDeleted { .. }
+            | Self::Import { .. } => None,
         }
     }
 }

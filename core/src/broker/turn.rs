@@ -151,6 +151,7 @@ impl<L: EventSink> Broker<L> {
                 self.send(Message::MarkerWritten { reply, result: Ok(()) });
             }
             OnPersisted::LogCreated { partition } => self.set_segment_limits(partition),
+            OnPersisted::LogDeleted { .. } => {}
             OnPersisted::Import { partition, epoch } => {
                 self.on_leader_load_persisted(partition, epoch);
             }
@@ -241,6 +242,7 @@ impl<L: EventSink> Broker<L> {
                 self.send(Message::MarkerWritten { reply, result });
             }
             OnPersisted::LogCreated { partition } => self.log_not_created(partition),
+            OnPersisted::LogDeleted { partition } => self.log_not_deleted(partition),
             OnPersisted::Import { partition, epoch } => {
                 self.on_leader_load_failed(partition, epoch);
             }

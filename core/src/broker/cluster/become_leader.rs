@@ -58,6 +58,15 @@ impl<L: EventSink> Broker<L> {
         }
     }
 
+    /// Cancels the load of a log, and deletes whatever it has written or is writing.
+    pub(super) fn cancel_leader_load(&mut self, id: PartitionId) {
+        let load = self.cluster.as_mut().and_then(|own| own.leader_loads.remove(&id));
+        // No load begins before the broker has booted.
+        if load.is_some() && self.is_booted() {
+            self.delete_log(id);
+        }
+    }
+
     fn newest_turn(&self) -> Option<TurnId> {
         self.unpersisted.back().map(|(turn, _)| *turn)
     }

@@ -172,10 +172,8 @@ impl<L: EventSink> Broker<L> {
             if !self.meta.has_partition(id) {
                 cluster.assigned.remove(&id);
             }
-            if cluster.leader_loads.remove(&id).is_some() {
-                self.delete_log_later(id);
-            }
         }
+        self.cancel_leader_load(id);
     }
 
     /// Stops leading a partition: drops its log and coordinator state, and fails the actions that

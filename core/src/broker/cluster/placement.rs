@@ -95,7 +95,7 @@ impl<L: EventSink> Broker<L> {
                 continue;
             }
             cluster.leaders.insert(id, leader);
-            cancelled.extend(cluster.leader_loads.remove(&id).map(|_| id));
+            cancelled.extend(cluster.is_loading(id).then_some(id));
             if self.partitions.contains_key(&id) {
                 if leader.node != node {
                     mark!(LeadershipMovedAway);
@@ -104,7 +104,7 @@ impl<L: EventSink> Broker<L> {
             }
         }
         self.meta.set_nodes(cluster.members.iter().map(|member| member.id).collect());
-        cancelled.into_iter().for_each(|id| self.delete_log_later(id));
+        cancelled.into_iter().for_each(|id| self.cancel_leader_load(id));
         for id in lost {
             self.stop_leading(id);
         }

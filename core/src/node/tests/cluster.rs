@@ -541,3 +541,17 @@ fn delete_records_advances_last_stable_offset_after_confirmation() {
     pair.run_until_idle();
     assert_eq!(stable(&pair), 1);
 }
+
+#[test]
+fn log_of_a_cancelled_leader_load_is_deleted_however_long_its_creation_takes() {
+    let mut pair = TwoBrokers::start();
+    pair.brokers[0].files.hold_after(0);
+    pair.move_to(RECORDS, 1);
+    pair.move_to(RECORDS, 2);
+    pair.send_placement(0);
+    let broker = &mut pair.brokers[0];
+    broker.pass_ms(10_000);
+    broker.release();
+    broker.pass_ms(10_000);
+    assert!(!broker.inner.broker.store.holds(RECORDS) && !broker.files.has_dir("t-0"));
+}

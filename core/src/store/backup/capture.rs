@@ -131,7 +131,7 @@ impl Capture {
             *bytes = read_whole_file(files, &name.into())?.unwrap_or_default();
         }
         // The broker may have overwritten the turns that this checkpoint covers, but no others.
-        let overwritable = checkpoints.newest(files)?.image.sequence;
+        let newest = checkpoints.newest(files)?;
         let image = &checkpoint.image;
         let mut tails = [0, 1].map(|file| JournalTail::scan(file, &contents[file], image));
         tails.sort_by_key(|tail| tail.frames.first().map(|(frame, _)| frame.stamp.generation));
@@ -153,8 +153,15 @@ impl Capture {
                 entries.extend(frame.entries);
             }
         }
-        if last < overwritable {
+        if last < newest.image.sequence {
             return Err(SourceProblem::new("the journal", "was reused", last.into()).into());
+        }
+        // Recovery needs a log's journaled batches to precede its direct writes, which holds only
+        // between two checkpoints.
+        let has_direct_writes = entries.iter().any(|it| matches!(it, JournalEntry::Refer { .. }));
+        if has_direct_writes && newest.bytes != checkpoint.bytes {
+            let version = newest.image.sequence.into();
+            return Err(SourceProblem::new(files::CHECKPOINTS[0], "was replaced", version).into());
         }
         if let Some(tail) = tails.iter().find(|tail| tail.last_unreachable > last) {
             return Err(missing_turns(tail.file, last));

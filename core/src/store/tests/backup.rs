@@ -87,6 +87,28 @@ fn backup_survives_reuse_of_the_journal() {
 }
 
 #[test]
+fn backup_survives_a_checkpoint_that_ends_direct_writes() {
+    let config = StoreConfig { place_bytes_min: 200, journal_bytes: 1 << 20, ..CONFIG };
+    for change_at in 0..12 {
+        let ((mut world, id), mut backups) = (filled(config), TestBackups::default());
+        let (before, mut ops) = (world.confirmed.clone(), 0);
+        let report = backups.create(Storage::Directory(&mut |op| {
+            if ops == change_at {
+                checkpoint(&mut world);
+                world.append(id, 1, b"small");
+                world.settle();
+                fill(&mut world, id, 1, 3);
+            }
+            ops += 1;
+            world.disk.perform(&op)
+        }));
+        report.unwrap();
+        let found = restored_state(&mut backups, config);
+        assert!(found == before || found == world.confirmed, "change at operation {change_at}");
+    }
+}
+
+#[test]
 fn backup_survives_retention() {
     assert_backup_survives(|world, id| {
         world.turn(alloc::vec![ModelChange::MoveStart(id, 20)]);

@@ -187,6 +187,10 @@ impl TestDisk {
         self.stored.0.insert(path.into(), bytes);
     }
 
+    pub(crate) fn perform(&mut self, op: FileOp) -> FileResult {
+        self.stored.perform(op)
+    }
+
     pub(crate) fn get(&self, path: &str) -> Option<&Vec<u8>> {
         self.stored.0.get(path)
     }

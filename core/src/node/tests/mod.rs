@@ -27,6 +27,7 @@ mod offsets_in_transaction;
 mod old_versions;
 mod protocol;
 mod queries;
+mod repair;
 mod requests;
 mod retention;
 mod retention_vs_producers;

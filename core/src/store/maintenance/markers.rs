@@ -96,15 +96,18 @@ impl TransactionScan {
             (range.bytes.end - range.bytes.start, range.offsets.end - range.offsets.start);
         // A bare header stands for lost journal turns, whose size is unknown.
         let is_size_unknown = bytes == BatchHeader::LENGTH as u64;
-        let may_have_marker = offsets > 0
-            && (is_size_unknown || bytes == MARKER_BYTES || (bytes > MARKER_BYTES && offsets > 1));
+        // A range can be too small for its offsets, if a misdirected write put a later batch there.
+        let may_have_marker =
+            offsets > 1 || (offsets == 1 && (is_size_unknown || bytes == MARKER_BYTES));
         for (producer_id, mut run) in core::mem::take(&mut self.open) {
             run.is_affected |= offsets > 0;
             let decision = match state {
                 Some(partition) => known_decision(partition, &run, range),
                 None => Some(TxnDecision::Abort),
             };
-            if may_have_marker && decision.is_some() {
+            let is_in_index =
+                offsets > 0 && state.is_some() && decision == Some(TxnDecision::Abort);
+            if is_in_index || (may_have_marker && decision.is_some()) {
                 (run.offsets.end, run.decision, run.marker_in) =
                     (range.offsets.end, decision, Some(self.range_count));
                 self.ended.push(run);
@@ -149,5 +152,39 @@ fn known_decision(
         // The index has no entry for a transaction whose records are all deleted.
         None if range.offsets.end <= partition.log_start() => Some(TxnDecision::Abort),
         None => (!is_open).then_some(TxnDecision::Commit),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::batch::{BatchBuilder, control_batch};
+    use crate::types::TxnMarker;
+
+    #[test]
+    fn range_that_is_too_small_for_its_offsets_may_have_had_a_marker() {
+        let records =
+            BatchBuilder::new(0).producer(1, 0, 0).transactional().record(None, None, &[]);
+        let commit = TxnMarker {
+            producer_id: 1,
+            producer_epoch: 0,
+            decision: TxnDecision::Commit,
+            coordinator_epoch: 0,
+            transaction_version: 0,
+        };
+        let mut scan = TransactionScan::default();
+        for part in [
+            SegmentPart::Batch(records.build().store_at(7, 0, None).into()),
+            SegmentPart::Damaged(DamagedRange {
+                bytes: 491..537,
+                offsets: 8..21,
+                file_length: None,
+            }),
+            SegmentPart::Batch(control_batch(&commit, 0).store_at(21, 0, None).into()),
+        ] {
+            scan.visit(&part, None);
+        }
+        let first = scan.finish().remove(0);
+        assert_eq!((first.offsets, first.decision), (7..21, Some(TxnDecision::Abort)));
     }
 }

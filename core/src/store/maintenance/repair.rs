@@ -92,6 +92,8 @@ impl RepairPlan {
             _ => format!("move the unreadable part of {} to the quarantine", damage.file),
         });
         report.actions.extend(actions.collect::<BTreeSet<_>>());
+        let rescanned = survey.damaged_below_start.difference(&survey.unlisted);
+        report.actions.extend(rescanned.map(|it| format!("rebuild the producer state of {it}")));
         let guessed = survey.damage.iter().filter(|damage| damage.problem == POSSIBLY_LOST);
         let guessed: BTreeSet<_> = guessed
             .filter_map(|it| Some((it.partition.as_ref()?, it.offsets.as_ref()?.end)))

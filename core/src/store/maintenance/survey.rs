@@ -51,6 +51,8 @@ pub(super) struct Survey {
     pub(super) logs: Vec<SurveyedLog>,
     /// The offline partitions that have no list of segments or whose records were not imported.
     pub(super) unlisted: BTreeSet<TopicPartition>,
+    /// The partitions that are offline only because of records that have since been deleted.
+    pub(super) damaged_below_start: BTreeSet<TopicPartition>,
     /// The logs that are not in the metadata.
     pub(super) strays: BTreeSet<PartitionId>,
     pub(super) coordinator: TxnSummary,
@@ -202,13 +204,22 @@ impl Survey {
             .map(|log| &log.topic)
             .collect();
         let offline = self.damage.iter().filter(|damage| damage.impact == Impact::Offline);
-        let partitions = offline.filter_map(|damage| damage.partition.clone());
         // The lost turns may have deleted a log, whose files are then missing for a good reason.
         let deleted: BTreeSet<_> =
             self.strays.iter().map(|id| &open.store.logs.by_id[id].topic).collect();
-        self.unlisted = partitions
-            .filter(|topic| !has_ranges.contains(topic) && !deleted.contains(topic))
-            .collect();
+        for damage in offline {
+            let Some(topic) = &damage.partition else { continue };
+            if has_ranges.contains(topic) || deleted.contains(topic) {
+                continue;
+            }
+            let logs = &open.store.logs;
+            let log = logs.by_dir.get(&files::dir_name(topic)).and_then(|id| logs.by_id.get(id));
+            if log.zip(damage.offsets.as_ref()).is_some_and(|(log, it)| it.end <= log.log_start) {
+                self.damaged_below_start.insert(topic.clone());
+            } else {
+                self.unlisted.insert(topic.clone());
+            }
+        }
     }
 
     /// Returns whether the coordinator will never end this transaction.

@@ -82,7 +82,11 @@ impl ReferenceChecker {
             return Ok(false);
         }
         if found.is_none() {
-            if durability == Durability::Os {
+            // The frames show whether the turn was synced, which the configuration may not.
+            let generation = tail[frame].stamp.generation;
+            let was_synced =
+                tail.iter().any(|it| it.stamp.follows_sync && it.stamp.generation >= generation);
+            if durability == Durability::Os && !was_synced {
                 mark!(RecoveryPlaceEndsJournal);
                 tail.truncate(frame);
                 *self = Self::default();

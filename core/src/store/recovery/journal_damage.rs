@@ -208,6 +208,7 @@ impl GapHandler {
         &self,
         tail: &[JournalFrame],
         journal_bytes: u64,
+        direct_bytes_min: u64,
         accepts_loss: bool,
     ) -> GapDecision {
         let damaged = self.gaps.iter().rposition(|gap| gap.is_damage).map_or(0, |at| at + 1);
@@ -219,6 +220,7 @@ impl GapHandler {
                 logs: &self.logs,
                 creates_unknown,
                 journal_bytes,
+                direct_bytes_min,
             })
         };
         // The gaps after the damaged ones may be a torn write, which no segment can explain.

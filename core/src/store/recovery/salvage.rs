@@ -3,7 +3,8 @@
 //!
 //! Segments receive a batch only after its turn is persisted, so a batch that is in a segment but
 //! not in the journal must come from a gap. The rebuilt turns are complete if their batches and
-//! frame headers add up to exactly the size of the gaps.
+//! frame headers add up to exactly the size of the gaps. The exception is a direct write, which
+//! precedes its turn and is not in the frame, so its size proves nothing.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -41,6 +42,8 @@ pub(super) struct SalvageInput<'a> {
     pub(super) creates_unknown: bool,
     /// The most bytes that a gap of unknown extent can have had.
     pub(super) journal_bytes: u64,
+    /// The size from which a batch may have been written directly to its segment.
+    pub(super) direct_bytes_min: u64,
 }
 
 /// The journal's tail with its gaps filled as far as possible.
@@ -62,6 +65,8 @@ struct MergedLog {
     spare: BTreeMap<Offset, LogBatch>,
     /// Whether a batch after the last gap shows where the log continued.
     is_continued: bool,
+    /// Whether the last batch was written directly, as all are then until the next checkpoint.
+    is_direct: bool,
 }
 
 struct TailBuilder<'a> {
@@ -71,7 +76,7 @@ struct TailBuilder<'a> {
     explained: u64,
     /// The log and base offset of each append whose entry header survives in a gap.
     named: BTreeSet<(PartitionId, Offset)>,
-    /// Whether a batch may be from a later turn, and only have the size of one that is lost.
+    /// Whether a batch may only happen to have the size of the entries that are lost.
     is_ambiguous: bool,
     result: RebuiltTail,
 }
@@ -83,6 +88,7 @@ pub(super) fn rebuild(input: SalvageInput<'_>) -> RebuiltTail {
         end: log.end,
         spare: log.batches.clone(),
         is_continued: false,
+        is_direct: false,
     };
     let logs = known.map(|(id, log)| (*id, merged(log))).collect();
     let mut builder = TailBuilder {
@@ -166,9 +172,14 @@ impl TailBuilder<'_> {
             self.fill(id, end, &mut rest);
         }
         // No later frame shows that these batches precede it.
-        let is_unnamed = |entry: &JournalEntry| matches!(entry, JournalEntry::Append { id, block } if !self.named.contains(&(*id, block.header.base_offset)));
-        self.is_ambiguous =
-            gaps.iter().any(|gap| gap.may_precede_lost_turns) && rest.iter().any(is_unnamed);
+        let may_be_later = gaps.iter().any(|gap| gap.may_precede_lost_turns);
+        self.is_ambiguous = rest.iter().any(|entry| {
+            let JournalEntry::Append { id, block } = entry else { return false };
+            let may_be_direct =
+                self.logs[id].is_direct || block.size() >= self.input.direct_bytes_min;
+            (may_be_later || may_be_direct)
+                && !self.named.contains(&(*id, block.header.base_offset))
+        });
         self.append_to_last_frame(rest);
     }
 
@@ -217,6 +228,7 @@ impl TailBuilder<'_> {
             self.fill(id, block.header.base_offset, &mut entries);
             if let Some(log) = self.logs.get_mut(&id) {
                 (log.end, log.is_continued) = (log.end.max(block.end()), is_after_gaps);
+                log.is_direct = matches!(entry, JournalEntry::Refer { .. });
             }
             entries.push(JournalEntry::Append { id, block });
         }
@@ -349,6 +361,7 @@ mod tests {
             logs,
             creates_unknown: false,
             journal_bytes: 1 << 20,
+            direct_bytes_min: u64::MAX,
         })
         .is_complete
     }

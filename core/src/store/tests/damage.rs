@@ -8,6 +8,7 @@ use super::corruption::{segments, stopped};
 use super::world::{CONFIG, ModelChange, World};
 use crate::damage::{Damage, Impact};
 use crate::io::{FileError, FileOp, IoQueue};
+use crate::store::journal::frame::HEADER_BYTES;
 use crate::store::{Durability, StorageError, StoreConfig, files};
 use crate::types::{METADATA_TOPIC, Offset, PartitionId, TopicPartition};
 
@@ -312,6 +313,50 @@ fn batch_of_a_later_turn_does_not_stand_in_for_a_lost_one_of_the_same_size() {
     world.restart();
     world.settle();
     assert_eq!([first, second].map(|id| world.store.log_range(id)), [Some((0, 0)); 2]);
+}
+
+#[test]
+fn direct_write_does_not_stand_in_for_a_torn_turn_of_the_same_size() {
+    for bytes in 1..80 {
+        let mut world = World::new(StoreConfig { place_bytes_min: 0, ..CONFIG });
+        let id = world.create(1, "t");
+        world.settle();
+        world.append(id, 1, b"first");
+        world.settle();
+        let others = [2, 3].map(World::id);
+        let before = world.disk.file("journal-0").unwrap().to_vec();
+        // The batch is in its segment, and the entries of the frame are lost.
+        let batch = crate::store::testing::batch_at(1, 1, &alloc::vec![7; bytes], 1000);
+        let mut turn = alloc::vec![ModelChange::Append(id, batch)];
+        turn.extend(others.map(ModelChange::Delete));
+        world.turn(turn);
+        world.settle();
+        world.disk.corrupt("journal-0", |bytes| {
+            let start = bytes.iter().zip(&before).position(|(new, old)| new != old).unwrap();
+            let entries = start + HEADER_BYTES as usize;
+            bytes[entries..entries + 16].fill(0xff);
+        });
+        world.restart();
+        world.settle();
+        assert_eq!(world.store.log_range(id), Some((0, 1)), "a record of {bytes} bytes");
+    }
+}
+
+#[test]
+fn corrupt_direct_write_of_a_synced_turn_discards_nothing_after_a_change_to_os_durability() {
+    let mut world = World::new(StoreConfig { place_bytes_min: 200, ..CONFIG });
+    let (id, other) = (world.create(1, "t"), world.create(2, "u"));
+    world.settle();
+    for (id, value) in [(id, &[1; 200][..]), (other, &[2; 60])] {
+        world.append(id, 1, value);
+        world.settle();
+    }
+    world.disk.corrupt("t-0/00000000000000000000.log", |bytes| bytes[100] ^= 1);
+    world.config.durability = Durability::Os;
+    world.restart();
+    world.settle();
+    assert_eq!(world.store.log_range(other), Some((0, 1)));
+    assert!(impacts(&world).iter().any(|it| it.0 == Impact::Offline), "{:?}", reports(&world));
 }
 
 #[test]

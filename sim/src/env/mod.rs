@@ -291,6 +291,21 @@ impl Env {
             .then(|| Principal::user(crate::client_requests::RESTRICTED_USER))
     }
 
+    /// Records the arrival of a JoinGroup that replaces a static member. The network may have held
+    /// it since long before the member got its current assignment.
+    fn note_static_join(&mut self, conn: ConnId, request: &Request) {
+        let Request::JoinGroup(join) = request else { return };
+        let instance =
+            join.group_instance_id.as_ref().filter(|_| join.member_id.as_str().is_empty());
+        if let Some(owner) = instance.and_then(|it| it.as_str().strip_prefix("inst-")?.parse().ok())
+            && let Some(Ok(group)) = join.group_id.as_str().strip_prefix('g').map(str::parse)
+            && let Some(link) = self.links.get(&conn)
+        {
+            let protocol = crate::history::GroupProtocol::Classic;
+            self.note(link.client, Event::LetGo { group, owner, kept: Vec::new(), protocol });
+        }
+    }
+
     /// Closes a connection from the client side. Requests already sent are still delivered.
     pub fn close(&mut self, conn: ConnId) {
         let Some(link) = self.links.get_mut(&conn) else { return };

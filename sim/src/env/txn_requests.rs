@@ -122,6 +122,7 @@ impl Env {
 
     /// Records that the node started to handle an attempt.
     pub(crate) fn note_begun(&mut self, broker: usize, key: RequestKey, request: &Request) {
+        self.note_static_join(key.conn, request);
         let coordinated = self.begin_request(broker, key, request);
         let at = (key.conn, key.corr);
         let counts = coordinated.is_some() || !self.is_cluster();

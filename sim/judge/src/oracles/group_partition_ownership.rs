@@ -6,7 +6,8 @@
 //! to release it, or until the coordinator may have timed the member out. Epochs alone prove
 //! nothing, because they restart when an empty group changes protocol. Ownership is also not
 //! definite while another client may take over the same instance id: a classic member retries
-//! JoinGroup until it gets a response, and replaces the current member (KIP-345).
+//! JoinGroup until it gets a response, and replaces the current member (KIP-345). A delayed
+//! JoinGroup does the same, so the simulator records one again when the broker receives it.
 
 use std::collections::BTreeMap;
 
@@ -72,12 +73,14 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
     }
     let mut assignments = MemberAssignments::new();
     let mut joining = JoiningClients::new();
+    let mut joined_us = BTreeMap::new();
     let mut commits: Vec<InFlightCommit> = Vec::new();
     for entry in &index.history.entries {
         match entry.event {
             Event::LetGo { group, owner, ref kept, protocol } => {
                 if protocol == GroupProtocol::Classic {
                     joining.insert((group, owner), entry.client);
+                    joined_us.insert((group, owner), entry.at_us);
                 }
                 if kept.is_empty() {
                     assignments.remove(&(group, owner));
@@ -105,8 +108,9 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                 let other_client = joining
                     .get(&(group, owner))
                     .filter(|other_client| **other_client != entry.client);
+                let is_replaced = joined_us.get(&(group, owner)).is_some_and(|us| *us > asked_us);
                 let mut since = OwnedSince::new();
-                if other_client.is_none() {
+                if other_client.is_none() && !is_replaced {
                     joining.remove(&(group, owner));
                     since = owned_since(before.as_ref(), parts, entry.at_us);
                 }

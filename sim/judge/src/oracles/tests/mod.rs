@@ -584,9 +584,16 @@ fn o11_reports_partition_assigned_to_second_member() {
 fn o11_allows_takeover_of_instance_id() {
     let joins = Event::LetGo { group: 0, owner: 1, kept: vec![], protocol: GroupProtocol::Classic };
     let history =
-        |client| HistoryBuilder::new().by(client, joins.clone()).then(held(1, 1, 0, LONG_US));
+        |client| HistoryBuilder::new().by(client, joins.clone()).then(held(1, 1, 400_000, LONG_US));
     history(5).then(held(2, 2, 500_000, LONG_US)).assert_passes();
     history(1).then(held(2, 2, 500_000, LONG_US)).assert_violates(11);
+}
+
+#[test]
+fn o11_allows_a_delayed_join_to_overtake_a_heartbeat_response() {
+    let joins = Event::LetGo { group: 0, owner: 1, kept: vec![], protocol: GroupProtocol::Classic };
+    let history = HistoryBuilder::new().then(released(1)).then(joins).then(held(1, 1, 0, LONG_US));
+    history.then(held(2, 2, 500_000, LONG_US)).assert_passes();
 }
 
 #[test]

@@ -65,6 +65,10 @@ pub fn code_of(response: &Response) -> i16 {
         Response::DescribeProducers(data) => {
             first(data.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code))
         }
+        Response::DeleteRecords(data) => {
+            first(data.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code))
+        }
+        Response::ConsumerGroupDescribe(data) => first(data.groups.iter().map(|g| g.error_code)),
         _ => 0,
     }
 }

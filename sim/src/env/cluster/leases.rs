@@ -61,12 +61,8 @@ impl SimCluster {
         request: &Request,
         now_us: u64,
     ) {
-        // As in Kafka, a Heartbeat succeeds while the coordinator is loading. `code_of` does not
-        // find the error codes in the responses to the other two.
-        if matches!(
-            request,
-            Request::Heartbeat(_) | Request::DeleteRecords(_) | Request::ConsumerGroupDescribe(_)
-        ) {
+        // As in Kafka, a Heartbeat succeeds while the coordinator is loading.
+        if matches!(request, Request::Heartbeat(_)) {
             return;
         }
         let Some(partition) = self.target(request) else { return };

@@ -480,6 +480,8 @@ impl World {
         match self.phase {
             RunPhase::Create if self.env.topic_created => {
                 self.enter(RunPhase::Work);
+                // Faults can delay the creation until the time for the workload is used up.
+                self.work_us = self.work_us.max(now_us + self.work_us / 2);
                 self.env.profile.intensify(self.intensity);
                 self.env.long_outage = LongOutage::Allowed;
                 if self.env.loses_power {

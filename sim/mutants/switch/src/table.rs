@@ -28,6 +28,9 @@ pub fn print(results: &Path) -> Result<(), String> {
         let [name, by, _, _, effect] = fields.as_slice() else {
             return Err(format!("invalid line in the results file: {line}"));
         };
+        if !["invariants", "checks", "marks", "replay", "tests", "survived"].contains(by) {
+            return Err(format!("unknown result `{by}` in the results file: {line}"));
+        }
         let module = name.split('/').nth(2).unwrap_or_default();
         all.add(by, effect);
         rows.entry(module).or_default().add(by, effect);

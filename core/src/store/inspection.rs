@@ -24,6 +24,7 @@ enum InspectionOp {
     ReadSegment,
     /// Compares the metadata copy with these valid bytes of the segment.
     CompareCopy(Bytes),
+    RewriteCopy,
     ReadCopy,
     ReadJournal,
     Restore(DamagedRange),
@@ -45,6 +46,7 @@ pub(crate) struct SegmentInspection {
     pub(crate) damaged: Vec<DamagedRange>,
     restored: Vec<DamagedRange>,
     has_rewritten_copy: bool,
+    has_outdated_copy: bool,
 }
 
 impl SegmentInspection {
@@ -60,6 +62,7 @@ impl SegmentInspection {
             damaged: Vec::new(),
             restored: Vec::new(),
             has_rewritten_copy: false,
+            has_outdated_copy: false,
         }
     }
 
@@ -102,8 +105,10 @@ impl SegmentInspection {
             {
                 // A directory of an earlier release has no copy yet, which is not damage.
                 self.has_rewritten_copy |= position > 0 || result != Err(FileError::NotFound);
-                self.queue.push_front((InspectionOp::Other, write(path, position, [valid].into())));
+                self.queue
+                    .push_front((InspectionOp::RewriteCopy, write(path, position, [valid].into())));
             }
+            (InspectionOp::RewriteCopy, _) => self.has_outdated_copy |= result.is_err(),
             (InspectionOp::ReadCopy, _) => {
                 let mut bytes = bytes;
                 self.add_copies(core::iter::from_fn(|| LogBatch::split_from(&mut bytes).ok()));
@@ -241,8 +246,11 @@ impl SegmentInspection {
         let damaged = self.damaged.iter().map(|range| {
             Damage::new(file, range.problem(), impact).at_offsets(range.offsets.clone())
         });
-        let copy = self.has_rewritten_copy.then(|| {
-            let problem = "differs from the metadata log and was rewritten";
+        let copy = (self.has_rewritten_copy || self.has_outdated_copy).then(|| {
+            let problem = match self.has_outdated_copy {
+                true => "differs from the metadata log, and rewriting it failed; the next start tries again",
+                false => "differs from the metadata log and was rewritten",
+            };
             Damage::new(files::METADATA_COPY, problem, Impact::Recovered)
         });
         restored.chain(damaged).chain(copy).map(|damage| damage.in_partition(partition)).collect()

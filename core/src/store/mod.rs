@@ -122,6 +122,8 @@ enum FileOpPurpose {
     SetAside,
     /// The sync that makes this rename durable.
     SetAsideSync,
+    /// A write to the copy of the metadata log, which precedes the write to its segment.
+    MetadataCopy,
     /// Best-effort cleanup. The result is ignored.
     Cleanup,
 }
@@ -295,6 +297,7 @@ impl Store {
             Some(FileOpPurpose::SetAside) => self.set_aside_done(now.at, false, &result),
             Some(FileOpPurpose::SetAsideSync) => self.set_aside_done(now.at, true, &result),
             Some(FileOpPurpose::JournalState) => self.journal.state_written(result.is_ok()),
+            Some(FileOpPurpose::MetadataCopy) => self.writing.copy_error = result.err(),
             Some(FileOpPurpose::Cleanup) | None => {}
         }
         self.pump();

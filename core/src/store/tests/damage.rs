@@ -382,6 +382,27 @@ fn misdirected_batches_in_the_metadata_log_are_replaced_from_its_copy() {
 }
 
 #[test]
+fn failed_write_to_the_copy_of_the_metadata_log_is_retried() {
+    let (mut world, id) =
+        (World::new(StoreConfig { write_behind_bytes: 0, ..CONFIG }), PartitionId::METADATA);
+    world.turn([ModelChange::Create(id, TopicPartition::new(METADATA_TOPIC, 0))].into());
+    world.settle();
+    world.append(id, 1, &[1; 60]);
+    world.flush();
+    let (journal, data) = (IoQueue::Journal as usize, IoQueue::Data as usize);
+    while world.step(journal, None) {}
+    assert_eq!(world.next_op(data).unwrap().path(), files::METADATA_COPY);
+    world.step(data, Some(FileError::Io));
+    world.settle();
+    world.advance_time(CONFIG.retry_ms);
+    world.settle();
+    assert_eq!(
+        world.disk.file(files::METADATA_COPY),
+        world.disk.file("__cluster_metadata-0/00000000000000000000.log")
+    );
+}
+
+#[test]
 fn log_that_restarts_from_the_journal_keeps_no_empty_later_segment() {
     let (mut world, id) = stopped(0);
     world.restart();

@@ -36,6 +36,8 @@ pub(crate) struct WritebackState {
     /// Logs with batches to write or a directory to create, in FIFO order.
     pub(crate) queue: VecDeque<PartitionId>,
     pub(crate) in_flight: u32,
+    /// The error of the last write to the copy of the metadata log. Both writes are then retried.
+    pub(crate) copy_error: Option<crate::io::FileError>,
     /// A journal write that is waiting for its direct segment writes.
     pub(crate) deferred: Option<Box<DeferredJournalWrite>>,
     /// Bytes written directly to segments since the last checkpoint began.
@@ -110,8 +112,7 @@ impl Store {
                 log.recent.busy = true;
                 self.writing.in_flight += 1;
                 if let Some(copy) = metadata_copy_op(log, &op) {
-                    // If this write fails, the next start brings the copy up to date.
-                    self.emit(FileOpPurpose::Cleanup, copy);
+                    self.emit(FileOpPurpose::MetadataCopy, copy);
                 }
                 self.emit(FileOpPurpose::Writeback(id), op);
             }
@@ -123,15 +124,16 @@ impl Store {
         self.writing.in_flight = self.writing.in_flight.saturating_sub(1);
         let Some(log) = self.logs.by_id.get_mut(&id) else { return };
         log.recent.busy = false;
-        match *result {
-            Ok(_) => {
+        let copy_error = self.writing.copy_error.take_if(|_| id == PartitionId::METADATA);
+        match result.as_ref().err().copied().or(copy_error) {
+            None => {
                 advance(log);
                 // Remove segments below the log start offset that were waiting for this write.
                 for segment in log.move_start(log.log_start) {
                     self.removals.queue.extend(FileRemoval::segment(&log.dir.name, segment.base));
                 }
             }
-            Err(error) => {
+            Some(error) => {
                 mark!(SegmentWriteRetried);
                 log.recent.in_flight = 0;
                 self.retry_later(now, error);

@@ -103,6 +103,14 @@ impl Partition {
             return snapshot::encode(self.producers.iter().map(|(id, entry)| (*id, entry)));
         }
         mark!(SnapshotWithAppendsInFlight);
+        debug_assert!(
+            before
+                .values()
+                .flatten()
+                .filter_map(|entry| entry.window.last())
+                .all(|last| last.last_offset < self.high_watermark()),
+            "a producer snapshot has a batch that is not persisted"
+        );
         // Producers with an append in flight never expire, so the live table contains all of them.
         snapshot::encode(self.producers.iter().filter_map(|(id, entry)| match before.get(id) {
             Some(before) => before.map(|entry| (*id, entry)),

@@ -279,9 +279,14 @@ fn check_pending_offset(
         fetch_offsets(harness, group, false)?,
         Ok(all(&before)),
     )?;
-    let commits = harness.pick(2) == 0;
+    let (commits, is_overtaken) = (harness.pick(2) == 0, harness.pick(3) == 2);
+    let mut left = if commits { after } else { before };
+    // The offset that is later in the log wins, even if the transaction commits after it.
+    if is_overtaken {
+        left.metadata = "overtaking".to_owned();
+        harness.expect_code(8, commit(group, &[&left], -1), NONE)?;
+    }
     producer.end(harness, if commits { TxnEnd::Commit } else { TxnEnd::Abort })?;
-    let left = if commits { after } else { before };
     for _ in 0..200 {
         match fetch_offsets(harness, group, true)? {
             Err(UNSTABLE_OFFSET_COMMIT) => harness.sleep(20)?,

@@ -108,6 +108,7 @@ impl World {
         self.env.trace_line(0, || "a backup begins".to_owned());
         let result = self.take_backup(target);
         self.env.trace_line(0, || format!("the backup ends: {result:?}"));
+        let was_paused = self.brokers.iter().any(|broker| broker.paused_until_us() > at_us);
         let stayed_healthy = was_healthy
             && self.brokers[0].is_healthy()
             && self.brokers[0].incarnation == incarnation;
@@ -119,10 +120,10 @@ impl World {
             Err(BackupError::DamagedSource(_)) if !self.env.has_bucket() && !stayed_healthy => {
                 return;
             }
-            // A pause lasts at most a third of the lease, which a slow bucket can use up. The backup
-            // then fails with an error that says so.
+            // A pause lasts at most a third of the lease, which a slow bucket can use up, and a
+            // paused broker misses it. The backup then fails with an error that says so.
             Err(BackupError::SourceTooBusy(_))
-                if self.env.bucket().is_some_and(SimBucket::is_slow) =>
+                if self.env.bucket().is_some_and(|bucket| bucket.is_slow() || was_paused) =>
             {
                 return;
             }

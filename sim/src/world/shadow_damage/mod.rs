@@ -143,7 +143,8 @@ impl Experiment<'_> {
     }
 
     /// Returns whether the fault may have changed a base offset where compaction allows gaps, or a
-    /// leader epoch. Kafka's batch format has no checksum for either.
+    /// leader epoch. Kafka's batch format has no checksum for either. A later batch in the place of
+    /// another looks like such a gap too.
     fn is_undetectable(&self) -> bool {
         let position = self.fault.bytes.start;
         let mut start = 0;
@@ -155,9 +156,14 @@ impl Experiment<'_> {
             start += header.size();
         }
         self.fault.path.contains(".log")
-            && self.fault.kind == FaultKind::BitFlip
-            && ((12..16).contains(&(position - start))
-                || (position - start < 8 && self.is_compacted))
+            && match self.fault.kind {
+                FaultKind::BitFlip => {
+                    (12..16).contains(&(position - start))
+                        || (position - start < 8 && self.is_compacted)
+                }
+                FaultKind::MisdirectedSector => position == start && self.is_compacted,
+                _ => false,
+            }
     }
 
     fn has_discarded(&self, found: &StoredLogs) -> bool {

@@ -42,11 +42,11 @@ pub struct InterceptedRequest {
 
 /// Callbacks from connections and from the node driver.
 pub trait Hooks: Send + Sync {
-    /// Called when a client has connected.
-    fn connection_opened(&self);
+    /// Called when a client has connected to the listener with this index.
+    fn connection_opened(&self, conn: ConnId, listener: usize);
 
     /// Called after the node has been notified that a connection is closed.
-    fn connection_closed(&self);
+    fn connection_closed(&self, conn: ConnId);
 
     /// Called before a request goes to the node. `None` lets the request and its response pass.
     fn on_request<'a>(

@@ -21,6 +21,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+use tracing::Level;
 use tracing_subscriber::filter::Targets;
 use verdict_client::ClientSecurity;
 use verdict_server::logging;
@@ -59,9 +60,9 @@ struct Cli {
     #[command(flatten)]
     serve: serve::ServeFlags,
     /// Log level (error, warn, info, debug, trace), or a list of target=level pairs. Logs go to
-    /// stderr
-    #[arg(long, global = true, value_name = "LEVEL", default_value = "info")]
-    log: Targets,
+    /// stderr [default: info, or warn for rehearse]
+    #[arg(long, global = true, value_name = "LEVEL")]
+    log: Option<Targets>,
     /// Log output format
     #[arg(long, global = true, value_name = "FORMAT", value_enum, default_value_t)]
     log_format: LogFormat,
@@ -95,7 +96,7 @@ subcommands! {
     Repair(repair): "Show, and with --apply carry out, the repair of a damaged data directory or bucket",
     Backup(backup): "Take a consistent, incremental backup of a running broker or cluster",
     Restore(restore): "Restore, verify or list backups",
-    Rehearse(rehearse): "Run your test repeatedly, injecting a fault at a different point in each run",
+    Rehearse(rehearse): "Run your service or test repeatedly, injecting a fault at a different point in each run",
     Torture(torture): "Kill a broker repeatedly under transactional load and check the client history",
     Bench(bench): "Benchmark a broker, or compare two brokers",
     Manuals(man_pages): "Generate man pages and shell completions for bash, zsh and fish",
@@ -140,7 +141,10 @@ fn client_security(command_config: Option<&Path>) -> Result<ClientSecurity, CliE
 #[must_use]
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
-    logging::start(cli.log, cli.log_format);
+    // The logs of a rehearsal's many brokers would hide its progress.
+    let level =
+        if matches!(cli.command, Some(Command::Rehearse(_))) { Level::WARN } else { Level::INFO };
+    logging::start(cli.log.unwrap_or_else(|| Targets::new().with_default(level)), cli.log_format);
     let result = match cli.command {
         Some(_) if cli.serve != serve::ServeFlags::default() => Err(CliError::new(
             EXIT_CONFIG,

@@ -8,3 +8,4 @@ pub mod exactly_once_check;
 pub mod fault_injection;
 pub mod rehearse;
 pub mod test_broker;
+pub mod topics;

@@ -20,6 +20,10 @@ pub(super) const RESTART_TIMEOUT: Duration = Duration::from_secs(20);
 /// The upper limit of the `wait_ms` parameter.
 const WAIT_MAX_MS: u64 = 600_000;
 
+pub(super) fn wait_time(wait_ms: u64) -> Duration {
+    Duration::from_millis(wait_ms.min(WAIT_MAX_MS))
+}
+
 /// Builds a JSON response.
 pub(super) fn json(status: StatusCode, body: &impl Serialize) -> Response {
     match serde_json::to_vec(body) {
@@ -101,7 +105,7 @@ pub(super) struct WaitQuery {
 
 impl WaitQuery {
     pub(super) fn wait(&self) -> Duration {
-        Duration::from_millis(self.wait_ms.min(WAIT_MAX_MS))
+        wait_time(self.wait_ms)
     }
 }
 

@@ -12,8 +12,8 @@ use verdict_judge::oracles;
 
 use super::ControlState;
 use super::bodies::{ApiError, json};
-use crate::exactly_once_check::{MatchKey, TopicReader, compare};
-use crate::fault_injection::INJECTOR_CLIENT_ID;
+use crate::exactly_once_check::{ExactlyOnceCheck, MatchKey};
+use crate::topics::TopicReader;
 
 /// The value of the `oracle` field for violations found by the exactly-once check.
 const EXACTLY_ONCE: &str = "exactly-once";
@@ -81,17 +81,19 @@ async fn check_exactly_once(
     };
     let by: MatchKey =
         query.by.as_deref().unwrap_or("key").parse().map_err(ApiError::bad_request)?;
-    let mut reader = TopicReader::connect(&state.broker.to_string(), INJECTOR_CLIENT_ID)
-        .await
-        .map_err(read_error)?;
-    let inputs = reader.records(&from, &by).await.map_err(read_error)?;
-    let outputs = reader.records(&to, &by).await.map_err(read_error)?;
-    let mismatches = compare(&inputs, &outputs).into_iter();
-    let to_violation = |mismatch: crate::exactly_once_check::Mismatch| ViolationBody {
-        oracle: EXACTLY_ONCE.to_owned(),
-        what: mismatch.to_string(),
-    };
-    Ok(mismatches.map(to_violation).collect())
+    let mut reader = TopicReader::connect(state.broker).await.map_err(read_error)?;
+    let existing = reader.topics().await.map_err(read_error)?;
+    let records = reader.records(&[&from[..], &to].concat()).await.map_err(read_error)?;
+    let check = ExactlyOnceCheck { from, to, by };
+    let mut problems: Vec<String> =
+        check.compare(&records).iter().map(ToString::to_string).collect();
+    if problems.is_empty() {
+        problems.extend(check.reason_for_no_coverage(&existing, &records));
+    }
+    Ok(problems
+        .into_iter()
+        .map(|what| ViolationBody { oracle: EXACTLY_ONCE.to_owned(), what })
+        .collect())
 }
 
 fn read_error(error: ClientError) -> ApiError {

@@ -8,6 +8,7 @@ mod bodies;
 mod check;
 mod events;
 mod groups;
+mod topics;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -65,6 +66,9 @@ fn routes(state: ControlState) -> Router {
         .route("/advance", post(advance))
         .route("/groups/{group}", get(groups::members))
         .route("/groups/{group}/remove", post(groups::remove))
+        .route("/groups/{group}/wait", post(topics::wait_until_consumed))
+        .route("/topics", post(topics::create))
+        .route("/topics/{topic}/records", get(topics::read).post(topics::produce))
         .route("/events", get(events::stream))
         .route("/history", get(check::history))
         .route("/verdict", get(check::verdict))

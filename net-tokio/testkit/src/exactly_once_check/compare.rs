@@ -1,287 +1,185 @@
 //! Compares the input records of a program with its output records.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
+use std::collections::BTreeMap;
 
-use verdict_core::types::TopicPartition;
+use super::{ExactlyOnceCheck, Mismatch};
+use crate::topics::{GroupOffsets, ScannedRecord, TxnOutcome};
 
-use super::GroupOffsets;
-use super::read::{ScannedRecord, TxnOutcome};
-
-/// The maximum number of mismatches that a summary lists.
-const LISTED_MAX: usize = 3;
-
-/// A violation of exactly-once processing. The variants are ordered by severity, most severe first.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Mismatch {
-    /// There are more output records than input records with this match key.
-    Duplicate { name: String, expected: usize, found: usize, apart: DuplicateCause },
-    /// The input record was aborted, or its transaction is still open.
-    AbortedInput { name: String },
-    /// The output record has no input record.
-    NoInput { name: String },
-    /// The output record is in a transaction that is still open.
-    OpenTransaction { name: String },
-    /// There are fewer output records than input records with this match key.
-    Missing { name: String, expected: usize, found: usize },
-    /// The output record is committed, but the group's committed offset has not passed the input
-    /// record.
-    OffsetNotCommitted { name: String, group: String },
-    /// A record has no match key.
-    NoMatchKey { partition: TopicPartition, offset: i64 },
+/// The numbers of records with one match key.
+#[derive(Clone, Copy, Default)]
+struct RecordCounts {
+    inputs: usize,
+    committed_inputs: usize,
+    committed_outputs: usize,
+    open_outputs: usize,
 }
 
-/// The relation between the producers that wrote the copies of a duplicated record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum DuplicateCause {
-    /// The same producer id and epoch.
-    SameProducer,
-    /// The same producer id in different epochs, and therefore in different transactions.
-    SameIdOtherEpoch,
-    /// Different producer ids.
-    OtherProducer,
-    /// A producer without idempotence.
-    NoProducer,
-}
-
-/// Returns the mismatches between input and output, most severe first.
-pub(crate) fn compare(inputs: &[ScannedRecord], outputs: &[ScannedRecord]) -> Vec<Mismatch> {
-    let committed = |found: &&ScannedRecord| found.outcome == TxnOutcome::Committed;
-    let without_key =
-        inputs.iter().chain(outputs).filter(committed).find(|record| record.match_key.is_none());
-    if let Some(ScannedRecord { partition, offset, .. }) = without_key {
-        return vec![Mismatch::NoMatchKey { partition: partition.clone(), offset: *offset }];
+impl ExactlyOnceCheck {
+    /// Returns the mismatches between the input and output among `records`, most severe first.
+    pub(crate) fn compare(&self, records: &[ScannedRecord]) -> Vec<Mismatch> {
+        self.compare_with(records.iter().filter(|found| found.is_in(&self.from)), records)
     }
-    let (inputs_by_key, outputs_by_key) = (group_by_key(inputs), group_by_key(outputs));
-    let mut mismatches = Vec::new();
-    for name in inputs_by_key.keys().chain(outputs_by_key.keys()).collect::<BTreeSet<_>>() {
-        let expected = with_outcome(&inputs_by_key, name, TxnOutcome::Committed).len();
-        let found = with_outcome(&outputs_by_key, name, TxnOutcome::Committed);
-        let open = with_outcome(&outputs_by_key, name, TxnOutcome::Open).len();
-        let name = (*name).to_owned();
-        mismatches.extend(match found.len() {
-            count if count == expected => None,
-            count if count + open == expected => Some(Mismatch::OpenTransaction { name }),
-            count if count < expected => Some(Mismatch::Missing { name, expected, found: count }),
-            _ if expected == 0 && inputs_by_key.contains_key(name.as_str()) => {
-                Some(Mismatch::AbortedInput { name })
-            }
-            _ if expected == 0 => Some(Mismatch::NoInput { name }),
-            count => Some(Mismatch::Duplicate {
-                name,
-                expected,
-                found: count,
-                apart: DuplicateCause::of(&found),
-            }),
-        });
-    }
-    mismatches.sort();
-    mismatches
-}
 
-/// Returns a mismatch for each input record that a group would read again although its output is
-/// committed.
-pub(crate) fn offsets_behind(
-    inputs: &[ScannedRecord],
-    outputs: &[ScannedRecord],
-    offsets: &GroupOffsets,
-) -> Vec<Mismatch> {
-    let outputs_by_key = group_by_key(outputs);
-    let has_output = |name: &String| {
-        outputs_by_key
-            .get(name.as_str())
-            .is_some_and(|all| all.iter().any(|record| record.outcome == TxnOutcome::Committed))
-    };
-    let mut behind = Vec::new();
-    for (group, committed) in offsets {
-        for input in inputs.iter().filter(|record| record.outcome == TxnOutcome::Committed) {
-            let next = committed.get(&input.partition).copied().unwrap_or(0).max(0);
-            if let Some(name) =
-                input.match_key.as_ref().filter(|name| input.offset >= next && has_output(name))
-            {
-                behind.push(Mismatch::OffsetNotCommitted {
-                    name: name.clone(),
-                    group: group.clone(),
-                });
+    /// Like [`Self::compare`], with the given records as the input.
+    pub(crate) fn compare_with<'a>(
+        &self,
+        inputs: impl Iterator<Item = &'a ScannedRecord>,
+        records: &'a [ScannedRecord],
+    ) -> Vec<Mismatch> {
+        let outputs = records.iter().filter(|found| found.is_in(&self.to));
+        let mut counts = BTreeMap::<String, RecordCounts>::new();
+        let mut mismatches = Vec::new();
+        for (found, is_input) in inputs.map(|it| (it, true)).chain(outputs.map(|it| (it, false))) {
+            let Some(name) = self.by.extract(&found.record) else {
+                if found.is_committed() {
+                    return vec![Mismatch::NoMatchKey {
+                        partition: found.partition.clone(),
+                        offset: found.offset,
+                    }];
+                }
+                continue;
+            };
+            let (counts, committed) =
+                (counts.entry(name).or_default(), usize::from(found.is_committed()));
+            if is_input {
+                counts.inputs += 1;
+                counts.committed_inputs += committed;
+            } else {
+                counts.committed_outputs += committed;
+                counts.open_outputs += usize::from(found.outcome == TxnOutcome::Open);
             }
         }
-    }
-    behind
-}
-
-type RecordsByKey<'a> = BTreeMap<&'a str, Vec<&'a ScannedRecord>>;
-
-fn group_by_key(all: &[ScannedRecord]) -> RecordsByKey<'_> {
-    let mut named = RecordsByKey::new();
-    for record in all {
-        if let Some(name) = &record.match_key {
-            named.entry(name).or_default().push(record);
+        for (name, counts) in counts {
+            let (expected, found) = (counts.committed_inputs, counts.committed_outputs);
+            mismatches.push(match found {
+                _ if found == expected => continue,
+                _ if found + counts.open_outputs == expected => Mismatch::OpenTransaction { name },
+                _ if found < expected => Mismatch::Missing { name, expected, found },
+                _ if counts.inputs == 0 => Mismatch::NoInput { name },
+                _ if expected == 0 => Mismatch::AbortedInput { name },
+                _ => Mismatch::Duplicate { name, expected, found },
+            });
         }
+        mismatches.sort();
+        mismatches
     }
-    named
-}
 
-fn with_outcome<'a>(
-    side: &RecordsByKey<'a>,
-    name: &str,
-    outcome: TxnOutcome,
-) -> Vec<&'a ScannedRecord> {
-    side.get(name)
-        .into_iter()
-        .flatten()
-        .copied()
-        .filter(|record| record.outcome == outcome)
-        .collect()
-}
-
-impl DuplicateCause {
-    fn of(found: &[&ScannedRecord]) -> Self {
-        let producers: BTreeSet<_> = found.iter().map(|record| record.producer).collect();
-        let ids: BTreeSet<_> = producers.iter().map(|(id, _)| id).collect();
-        match (ids.len(), producers.len()) {
-            _ if ids.contains(&-1) => Self::NoProducer,
-            (1, 1) => Self::SameProducer,
-            (1, _) => Self::SameIdOtherEpoch,
-            _ => Self::OtherProducer,
-        }
-    }
-}
-
-impl Mismatch {
-    /// Returns the kind of mismatch, without the record that it concerns.
-    pub(crate) const fn kind(&self) -> &'static str {
-        match self {
-            Self::Duplicate { .. } => "duplicate",
-            Self::AbortedInput { .. } => "aborted input",
-            Self::NoInput { .. } => "no input",
-            Self::OpenTransaction { .. } => "open transaction",
-            Self::Missing { .. } => "missing",
-            Self::OffsetNotCommitted { .. } => "offset not committed",
-            Self::NoMatchKey { .. } => "no match key",
-        }
-    }
-}
-
-impl fmt::Display for Mismatch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let times = |count: &usize| match count {
-            1 => "once".to_owned(),
-            2 => "twice".to_owned(),
-            more => format!("{more} times"),
+    /// Returns why a comparison without mismatches proves nothing, if that is so.
+    pub(crate) fn reason_for_no_coverage(
+        &self,
+        topics: &BTreeMap<String, i32>,
+        records: &[ScannedRecord],
+    ) -> Option<String> {
+        let is_empty =
+            |topic: &&String| records.iter().all(|it| it.partition.topic.as_str() != *topic);
+        let unknown = self.from.iter().chain(&self.to).find(|topic| !topics.contains_key(*topic));
+        let reason = match unknown {
+            Some(topic) => {
+                let existing: Vec<&str> = topics.keys().map(String::as_str).collect();
+                format!("topic {topic} does not exist (the broker has: {})", existing.join(", "))
+            }
+            None => format!("topic {} has no records", self.from.iter().find(is_empty)?),
         };
-        match self {
-            Self::Duplicate { name, expected: 1, found, .. } => {
-                write!(f, "{} was processed {}", quoted(name), times(found))
-            }
-            Self::AbortedInput { name } => {
-                write!(
-                    f,
-                    "{} was processed, but its input record was never committed",
-                    quoted(name)
-                )
-            }
-            Self::NoInput { name } => {
-                write!(f, "{} is in the output but not in the input", quoted(name))
-            }
-            Self::OpenTransaction { name } => {
-                write!(f, "{} was processed in a transaction that is still open", quoted(name))
-            }
-            Self::Missing { name, expected: 1, .. } => {
-                write!(f, "{} was never processed", quoted(name))
-            }
-            Self::Duplicate { name, expected, found, .. }
-            | Self::Missing { name, expected, found } => {
-                write!(
-                    f,
-                    "{} was processed {} but appears {} in the input",
-                    quoted(name),
-                    times(found),
-                    times(expected)
-                )
-            }
-            Self::OffsetNotCommitted { name, group } => write!(
-                f,
-                "{} was processed, but group {group} has not committed its offset and would \
-                     read it again",
-                quoted(name)
-            ),
-            Self::NoMatchKey { partition, offset } => {
-                write!(
-                    f,
-                    "the record at offset {offset} of {partition} lacks the key, header or JSON \
-                     field used for matching"
-                )
-            }
-        }
+        Some(format!("nothing to check: {reason}"))
     }
-}
 
-fn quoted(name: &str) -> String {
-    if name.is_empty() { "a record".to_owned() } else { format!("`{name}`") }
-}
-
-/// Summarizes the mismatches in one sentence.
-pub(crate) fn summarize(mismatches: &[Mismatch]) -> String {
-    let named: Vec<String> = mismatches.iter().take(LISTED_MAX).map(ToString::to_string).collect();
-    let more = mismatches.len().saturating_sub(LISTED_MAX);
-    let more = if more > 0 { format!("; and {more} more") } else { String::new() };
-    format!("{}{more}", named.join("; "))
+    /// Returns a mismatch for each input record that a group would read again although its output
+    /// is committed.
+    pub(crate) fn offsets_behind(
+        &self,
+        records: &[ScannedRecord],
+        offsets: &GroupOffsets,
+    ) -> Vec<Mismatch> {
+        let committed_in =
+            |topics| records.iter().filter(move |it| it.is_committed() && it.is_in(topics));
+        let processed: std::collections::BTreeSet<String> =
+            committed_in(&self.to).filter_map(|it| self.by.extract(&it.record)).collect();
+        let mut behind = Vec::new();
+        for (group, committed) in offsets {
+            let unconsumed = committed_in(&self.from).filter(|input| {
+                committed.get(&input.partition).is_none_or(|next| *next <= input.offset)
+            });
+            let names = unconsumed
+                .filter_map(|it| self.by.extract(&it.record))
+                .filter(|it| processed.contains(it));
+            behind.extend(
+                names.map(|name| Mismatch::OffsetNotCommitted { name, group: group.clone() }),
+            );
+        }
+        behind
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use verdict_core::types::TopicPartition;
+
     use super::*;
+    use crate::exactly_once_check::summarize;
 
-    fn found(name: &str, outcome: TxnOutcome, producer: (i64, i16), offset: i64) -> ScannedRecord {
-        let partition = TopicPartition::new("t", 0);
-        ScannedRecord { partition, offset, match_key: Some(name.to_owned()), outcome, producer }
+    fn check() -> ExactlyOnceCheck {
+        ExactlyOnceCheck {
+            from: vec!["in".into()],
+            to: vec!["out".into()],
+            ..ExactlyOnceCheck::default()
+        }
     }
 
-    fn summary(inputs: &[ScannedRecord], outputs: &[ScannedRecord]) -> String {
-        summarize(&compare(inputs, outputs))
+    fn records(topic: &str, keys: &[(&'static str, TxnOutcome)]) -> Vec<ScannedRecord> {
+        let record = |(offset, &(key, outcome))| ScannedRecord {
+            outcome,
+            ..ScannedRecord::example(topic, offset, key, "")
+        };
+        (0..).zip(keys).map(record).collect()
     }
+
+    fn summary(
+        inputs: &[(&'static str, TxnOutcome)],
+        outputs: &[(&'static str, TxnOutcome)],
+    ) -> String {
+        summarize(&check().compare(&[records("in", inputs), records("out", outputs)].concat()))
+    }
+
+    const A: (&str, TxnOutcome) = ("a", TxnOutcome::Committed);
+    const B: (&str, TxnOutcome) = ("b", TxnOutcome::Committed);
 
     #[test]
     fn each_committed_input_needs_exactly_one_committed_output() {
-        let committed = |name, producer| found(name, TxnOutcome::Committed, producer, 0);
-        let (a, b) = (committed("a", (1, 0)), committed("b", (1, 0)));
-        let both = [a.clone(), b.clone()];
-        assert_eq!(summary(&both, &both), "");
-        assert_eq!(summary(&both, &both[..1]), "`b` was never processed");
-        assert_eq!(summary(&both[..1], &both), "`b` is in the output but not in the input");
-        let aborted = found("a", TxnOutcome::Aborted, (2, 0), 0);
+        let aborted = ("a", TxnOutcome::Aborted);
+        assert_eq!(summary(&[A, B], &[A, B, aborted]), "");
+        assert_eq!(summary(&[A, B], &[A]), "`b` was never processed");
+        assert_eq!(summary(&[A], &[A, B]), "`b` is in the output but not in the input");
+        assert_eq!(summary(&[A, B], &[A, B, A]), "`a` was processed twice");
         assert_eq!(
-            summary(&both, &[a.clone(), b.clone(), aborted.clone()]),
-            "",
-            "an aborted record does not count as output"
+            summary(&[A], &[("a", TxnOutcome::Open)]),
+            "`a` was processed in a transaction that is still open"
         );
-        let open = found("b", TxnOutcome::Open, (2, 0), 0);
-        let expected = "`b` was processed in a transaction that is still open";
-        assert_eq!(summary(&both, &[a.clone(), open]), expected);
-        let expected = "`a` was processed, but its input record was never committed";
-        assert_eq!(summary(&[aborted], &both[..1]), expected);
-        let again = committed("a", (1, 1));
-        let twice = compare(&both, &[a, b, again]);
-        assert_eq!(summarize(&twice), "`a` was processed twice");
-        assert!(matches!(
-            &twice[..],
-            [Mismatch::Duplicate { apart: DuplicateCause::SameIdOtherEpoch, .. }]
-        ));
+        assert_eq!(
+            summary(&[aborted], &[A]),
+            "`a` was processed, but its input record was never committed"
+        );
+    }
+
+    #[test]
+    fn unknown_or_empty_topic_proves_nothing() {
+        let topics = BTreeMap::from([("in".to_owned(), 1), ("out".to_owned(), 1)]);
+        let reason = |topics, records| check().reason_for_no_coverage(topics, records);
+        let input = records("in", &[A]);
+        assert_eq!(reason(&topics, &input), None);
+        assert_eq!(reason(&topics, &[]).unwrap(), "nothing to check: topic in has no records");
+        assert!(reason(&BTreeMap::new(), &[]).unwrap().contains("topic in does not exist"));
     }
 
     #[test]
     fn committed_offset_lagging_behind_output_is_reported() {
-        let inputs = [0, 1].map(|at| found(&at.to_string(), TxnOutcome::Committed, (1, 0), at));
+        let (inputs, outputs) = (records("in", &[A, B]), records("out", &[A, B]));
+        let both = [&inputs[..], &outputs].concat();
         let offsets = |next| {
-            GroupOffsets::from([("g".to_owned(), [(TopicPartition::new("t", 0), next)].into())])
+            GroupOffsets::from([("g".to_owned(), [(TopicPartition::new("in", 0), next)].into())])
         };
-        assert_eq!(offsets_behind(&inputs, &inputs, &offsets(2)), []);
-        let behind = Mismatch::OffsetNotCommitted { name: "1".to_owned(), group: "g".to_owned() };
-        assert_eq!(offsets_behind(&inputs, &inputs, &offsets(1)), [behind]);
-        assert_eq!(
-            offsets_behind(&inputs, &[], &offsets(0)),
-            [],
-            "an uncommitted offset is correct when there is no output"
-        );
+        assert_eq!(check().offsets_behind(&both, &offsets(2)), []);
+        let behind = Mismatch::OffsetNotCommitted { name: "b".to_owned(), group: "g".to_owned() };
+        assert_eq!(check().offsets_behind(&both, &offsets(1)), [behind]);
+        assert_eq!(check().offsets_behind(&inputs, &offsets(0)), [], "there is no output");
     }
 }

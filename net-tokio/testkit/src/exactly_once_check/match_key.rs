@@ -34,14 +34,15 @@ impl FromStr for MatchKey {
     }
 }
 
+/// Converts bytes to text. Invalid UTF-8 is escaped instead of replaced, so that binary keys stay
+/// distinct.
+pub(super) fn text(bytes: &[u8]) -> String {
+    std::str::from_utf8(bytes).map_or_else(|_| bytes.escape_ascii().to_string(), str::to_owned)
+}
+
 impl MatchKey {
     /// Returns the match key of a record, or `None` if the record lacks it.
     pub(crate) fn extract(&self, record: &Record) -> Option<String> {
-        // Escape invalid UTF-8 instead of replacing it, so that binary keys stay distinct.
-        let text = |bytes: &[u8]| match std::str::from_utf8(bytes) {
-            Ok(text) => text.to_owned(),
-            Err(_) => bytes.escape_ascii().to_string(),
-        };
         match self {
             Self::Key => record.key.as_deref().map(text),
             Self::Header(name) => {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::{Fault, FaultInjector, FaultStatus, SETTINGS, supervise};
 use crate::test_broker::{READY_TIMEOUT, settings, spawn_broker_thread};
+use crate::topics::{TestRecord, test_api};
 
 /// A broker on `127.0.0.1` into which a test can inject faults. It keeps its data in memory and
 /// stops when it is dropped.
@@ -97,6 +98,43 @@ impl FaultyBroker {
         block_on(self.injector.advanced(time));
     }
 
+    /// Creates a topic.
+    ///
+    /// # Panics
+    /// Panics if the broker rejects the topic.
+    pub fn create_topic(&self, topic: &str, partitions: i32) {
+        let configs = std::collections::BTreeMap::new();
+        or_panic(block_on(test_api::create_topic(self.address, topic, partitions, &configs)));
+    }
+
+    /// Appends records to a topic. No fault applies to them.
+    ///
+    /// # Panics
+    /// Panics if the topic does not exist or the broker rejects a record.
+    pub fn produce(&self, topic: &str, records: &[TestRecord]) {
+        or_panic(block_on(test_api::produce(self.address, topic, records)));
+    }
+
+    /// Returns the records that a `read_committed` consumer can read, by partition and offset.
+    ///
+    /// # Panics
+    /// Panics if the topic does not exist.
+    #[must_use]
+    pub fn read(&self, topic: &str) -> Vec<TestRecord> {
+        or_panic(block_on(test_api::read(self.address, topic)))
+            .into_iter()
+            .map(Into::into)
+            .collect()
+    }
+
+    /// Waits until a group's committed offsets are past all committed records of a topic.
+    ///
+    /// # Panics
+    /// Panics if the timeout expires, or if the topic does not exist or has no records.
+    pub fn wait_until_consumed(&self, group: &str, topic: &str, timeout: Duration) {
+        or_panic(block_on(test_api::wait_until_consumed(self.address, group, topic, timeout)));
+    }
+
     fn wait_until_ready(&self) {
         assert!(
             block_on(self.injector.serves(READY_TIMEOUT)),
@@ -132,10 +170,14 @@ impl Drop for FaultyBroker {
     }
 }
 
+fn or_panic<T>(result: Result<T, test_api::TopicError>) -> T {
+    result.unwrap_or_else(|error| panic!("{error}"))
+}
+
 /// Blocks on a future. Uses a separate thread, because the caller may already be inside a runtime.
 fn block_on<T: Send>(future: impl Future<Output = T> + Send) -> T {
     let wait = || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         runtime.expect("failed to build a tokio runtime").block_on(future)
     };
     std::thread::scope(|scope| scope.spawn(wait).join()).expect("the waiting thread panicked")

@@ -132,14 +132,19 @@ impl Fault {
         self.parse().map(drop)
     }
 
-    /// Parses and validates the fault. Returns its trigger, its `after` mark and its action.
-    pub(super) fn parse(&self) -> Result<(Trigger, Option<Mark>, FaultAction), BadFault> {
-        let trigger = Trigger::parse(&self.at)?;
-        let after = self.at.after.as_deref().map(parse_mark).transpose()?;
-        let act: FaultAction = self.act.parse()?;
+    /// Parses and validates the trigger and the `after` mark.
+    pub(super) fn parse_trigger(&self) -> Result<(Trigger, Option<Mark>), BadFault> {
         if self.nth == 0 {
             return Err(BadFault("nth must be at least 1".to_owned()));
         }
+        Ok((Trigger::parse(&self.at)?, self.at.after.as_deref().map(parse_mark).transpose()?))
+    }
+
+    /// Parses and validates the fault. Returns its trigger, its `after` mark and its action.
+    pub(super) fn parse(&self) -> Result<(Trigger, Option<Mark>, FaultAction), BadFault> {
+        let (trigger, after) = self.parse_trigger()?;
+        let act: FaultAction = self.act.parse()?;
+
         if !act.is_valid_for(&trigger) {
             return Err(BadFault(format!("action `{}` cannot be applied {trigger}", self.act)));
         }
@@ -150,7 +155,7 @@ impl Fault {
 /// The error for an invalid fault specification.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct BadFault(pub(super) String);
+pub struct BadFault(pub(crate) String);
 
 #[cfg(test)]
 mod tests {

@@ -14,9 +14,10 @@ use verdict_server::hooks::{
     ClockOffset, Disposition, HookFuture, Hooks, InterceptedRequest, ResponseHook,
 };
 
+use super::intercept::TrackedRequest;
 use super::message_attributes::MessageAttributes;
 use super::parse::{FaultAction, Trigger};
-use super::{Event, FaultInjector, INJECTOR_CLIENT_ID, RequestInfo, mark_subscriber};
+use super::{Event, FaultInjector, INJECTOR_CLIENT_ID, mark_subscriber};
 
 /// Returns whether a topic is internal to the broker.
 fn is_internal_topic(topic: &TopicName) -> bool {
@@ -28,11 +29,13 @@ fn is_internal_topic(topic: &TopicName) -> bool {
 pub(super) const DECIDED: Mark = Mark::TxnPreparePersisted;
 
 impl Hooks for FaultInjector {
-    fn connection_opened(&self) {
+    fn connection_opened(&self, conn: ConnId, listener: usize) {
         self.state().connections += 1;
+        self.observer.iter().for_each(|observer| observer.on_connected(conn.0, listener));
     }
 
-    fn connection_closed(&self) {
+    fn connection_closed(&self, conn: ConnId) {
+        self.observer.iter().for_each(|observer| observer.on_disconnected(conn.0));
         self.state().connections -= 1;
         self.wake();
     }
@@ -48,8 +51,8 @@ impl Hooks for FaultInjector {
                 return None;
             }
             let message = MessageAttributes::of(header, request);
-            let (event, disposition) = self.intercept_request(conn.0, &message, request).await;
-            let response_hook = Box::new(ResponseInterceptor { injector: self, event });
+            let (tracked, disposition) = self.intercept_request(conn.0, &message, request).await;
+            let response_hook = Box::new(ResponseInterceptor { injector: self, tracked });
             Some(InterceptedRequest { disposition, response_hook })
         })
     }
@@ -71,7 +74,11 @@ impl Hooks for FaultInjector {
                     }
                 }
             }
-            self.state().faults.on_mark(mark);
+            let mut state = self.state();
+            state.faults.on_mark(mark);
+            state.expired_transactions += u64::from(mark == Mark::TxnTimeoutAbort);
+            state.expired_members +=
+                u64::from(matches!(mark, Mark::GroupMemberExpired | Mark::ConsumerSessionOver));
         }
         crashed
     }
@@ -120,7 +127,7 @@ impl Hooks for FaultInjector {
 /// Applies response faults to the response to one request.
 struct ResponseInterceptor {
     injector: Arc<FaultInjector>,
-    event: RequestInfo,
+    tracked: TrackedRequest,
 }
 
 impl ResponseHook for ResponseInterceptor {
@@ -130,7 +137,7 @@ impl ResponseHook for ResponseInterceptor {
         response: &'a Response,
     ) -> HookFuture<'a, Disposition> {
         Box::pin(
-            async move { self.injector.intercept_response(self.event, request, response).await },
+            async move { self.injector.intercept_response(self.tracked, request, response).await },
         )
     }
 }
@@ -160,6 +167,15 @@ impl FaultInjector {
     /// Fires the faults that are due at this occurrence of a trigger. Returns their actions and the
     /// current resume count.
     pub(super) fn fire(&self, is_match: impl Fn(&Trigger) -> bool) -> (Vec<FaultAction>, u64) {
+        let (fired, releases) = self.fire_numbered(is_match);
+        (fired.into_iter().map(|(_, action)| action).collect(), releases)
+    }
+
+    /// Like [`Self::fire`], with the number of each fault.
+    pub(super) fn fire_numbered(
+        &self,
+        is_match: impl Fn(&Trigger) -> bool,
+    ) -> (Vec<(u64, FaultAction)>, u64) {
         let mut state = self.state();
         let fired = state.faults.fire(is_match);
         for (fault, _) in &fired {
@@ -170,7 +186,7 @@ impl FaultInjector {
         if !fired.is_empty() {
             self.wake();
         }
-        (fired.into_iter().map(|(_, action)| action).collect(), releases)
+        (fired, releases)
     }
 }
 

@@ -10,37 +10,64 @@ use super::FaultInjector;
 use super::events::{Event, RequestInfo};
 use super::message_attributes::MessageAttributes;
 use super::message_attributes::MessageDirection;
+use super::observer::RequestTreatment;
 use super::parse::FaultAction;
+
+/// A request whose response will be intercepted.
+pub(super) struct TrackedRequest {
+    info: RequestInfo,
+    /// Whether faults may fire at the response.
+    is_counted: bool,
+}
 
 impl FaultInjector {
     /// Records a request, applies its faults, and returns what the connection should do with it.
-    pub(crate) async fn intercept_request(
+    pub(super) async fn intercept_request(
         &self,
         connection: u64,
         message: &MessageAttributes,
         request: &Request,
-    ) -> (RequestInfo, Disposition) {
+    ) -> (TrackedRequest, Disposition) {
         let info = self.state().events.request(connection, message);
-        let disposition = self.apply_message_faults(MessageDirection::Request, message).await;
+        let treatment = self.observer.as_ref().map_or(RequestTreatment::Counted, |observer| {
+            observer.on_request(self.now_us(), &info, request)
+        });
+        let disposition = match treatment {
+            RequestTreatment::Counted => {
+                self.apply_message_faults(MessageDirection::Request, &info).await
+            }
+            RequestTreatment::Exempt => Disposition::Deliver,
+            RequestTreatment::Rejected(code) => Disposition::Reject(code),
+        };
         if disposition == Disposition::Deliver {
             let mut state = self.state();
             let now_us = state.events.now_us();
             state.recorder.on_request(now_us, &info, request);
         }
-        (info, disposition)
+        (TrackedRequest { info, is_counted: treatment == RequestTreatment::Counted }, disposition)
     }
 
     /// Applies the faults for a response, records it, and returns what the connection should do
     /// with it.
-    pub(crate) async fn intercept_response(
+    pub(super) async fn intercept_response(
         &self,
-        request: RequestInfo,
+        TrackedRequest { info: request, is_counted }: TrackedRequest,
         request_body: &Request,
         response: &Response,
     ) -> Disposition {
         let started = Instant::now();
-        let disposition =
-            self.apply_message_faults(MessageDirection::Response, &request.message()).await;
+        self.observer
+            .iter()
+            .for_each(|observer| observer.on_response(self.now_us(), &request, response));
+        let disposition = match is_counted {
+            true => self.apply_message_faults(MessageDirection::Response, &request).await,
+            false => Disposition::Deliver,
+        };
+        if let Some(observer) =
+            self.observer.as_ref().filter(|_| disposition != Disposition::Deliver)
+        {
+            observer.on_response_lost(&request, disposition);
+        }
         let late_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let late_ms = if late_ms < REPORTED_DELAY_MIN_MS { 0 } else { late_ms };
         let code = code_of(response);
@@ -68,16 +95,23 @@ impl FaultInjector {
     async fn apply_message_faults(
         &self,
         direction: MessageDirection,
-        message: &MessageAttributes,
+        info: &RequestInfo,
     ) -> Disposition {
-        let mut disposition = Disposition::Deliver;
-        let (actions, releases) = self.fire(|trigger| trigger.matches_message(direction, message));
-        for action in actions {
+        let (message, mut disposition) = (info.message(), Disposition::Deliver);
+        let (actions, releases) =
+            self.fire_numbered(|trigger| trigger.matches_message(direction, &message));
+        for (number, action) in actions {
             match action {
                 FaultAction::Drop => disposition = Disposition::Disconnect,
                 FaultAction::Silence => disposition = Disposition::Hang,
                 FaultAction::Reject(code) => disposition = Disposition::Reject(code),
-                FaultAction::Delay(time) => self.wait(time, || self.state().skips_delays).await,
+                FaultAction::Delay(time) => self.delay_message(time).await,
+                FaultAction::Advance(time) => self.advance_before_message(number, time).await,
+                FaultAction::Observer => {
+                    if let Some(observer) = &self.observer {
+                        disposition = observer.on_fault(number, info).await;
+                    }
+                }
                 FaultAction::Hold => self.hold_message(message.api, releases).await,
                 // Never return: the crash closes the connection.
                 FaultAction::Crash(down) => {
@@ -89,6 +123,30 @@ impl FaultInjector {
         }
         self.wait_while_paused(&message.client).await;
         disposition
+    }
+
+    async fn delay_message(&self, time: Duration) {
+        {
+            let mut state = self.state();
+            state.delayed_until = state.delayed_until.max(Some(Instant::now() + time));
+        }
+        self.wait(time, || self.state().skips_delays).await;
+    }
+
+    /// Advances the clock and waits for the timers, so that the message does not overtake them.
+    async fn advance_before_message(&self, fault: u64, time: Duration) {
+        let expired = || {
+            let state = self.state();
+            (state.expired_transactions, state.expired_members)
+        };
+        let before = expired();
+        self.advanced(time).await;
+        let after = expired();
+        if time >= TRANSACTION_TIMEOUT_MAX && after.0 == before.0 {
+            self.state().faults.set_lack_of_effect(fault, "no transaction timed out");
+        } else if after == before {
+            self.state().faults.set_lack_of_effect(fault, "no session timed out");
+        }
     }
 
     /// Holds a message until the resume count exceeds `releases`.
@@ -111,6 +169,10 @@ impl FaultInjector {
         }
     }
 }
+
+/// The default of `transaction.max.timeout.ms`. The clock is advanced this far to time out a
+/// transaction.
+const TRANSACTION_TIMEOUT_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// The shortest delay that events report.
 const REPORTED_DELAY_MIN_MS: u64 = 20;

@@ -18,11 +18,12 @@ mod hooks;
 mod intercept;
 mod mark_subscriber;
 mod message_attributes;
+mod observer;
 mod parse;
 mod state;
 mod supervisor;
 
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -35,13 +36,12 @@ use verdict_server::storage::{MemoryDisk, PowerLoss};
 pub use self::broker::FaultyBroker;
 pub use self::events::{Event, RequestInfo, TimedEvent};
 pub use self::fault::{At, BadFault, Fault};
+pub(crate) use self::observer::{RequestTreatment, TrafficObserver};
 use self::parse::{FaultAction, Trigger};
 pub use self::state::FaultStatus;
 use self::state::InjectorState;
 pub use self::supervisor::supervise;
-
-/// The `client.id` of the fault injector's own requests, which are exempt from faults.
-pub(crate) const INJECTOR_CLIENT_ID: &str = "verdict-rig";
+use crate::topics::INJECTOR_CLIENT_ID;
 
 /// Injects faults into a broker and records the broker's events.
 pub struct FaultInjector {
@@ -53,6 +53,7 @@ pub struct FaultInjector {
     clock_offset: watch::Sender<ClockOffset>,
     mark_dispatch: Dispatch,
     disk: MemoryDisk,
+    observer: Option<Arc<dyn TrafficObserver>>,
 }
 
 /// The supervisor's next step after the broker has stopped.
@@ -73,11 +74,44 @@ impl Default for FaultInjector {
             clock_offset: watch::Sender::new(ClockOffset::default()),
             mark_dispatch: mark_subscriber::dispatch(),
             disk: MemoryDisk::new(),
+            observer: None,
         }
     }
 }
 
 impl FaultInjector {
+    pub(crate) fn with_observer(observer: Arc<dyn TrafficObserver>) -> Self {
+        Self { observer: Some(observer), ..Self::default() }
+    }
+
+    /// Registers a fault whose action the observer applies, and returns its number.
+    pub(crate) fn observer_fault(&self, fault: &Fault) -> Result<u64, BadFault> {
+        let (trigger, after) = fault.parse_trigger()?;
+        Ok(self.state().faults.add(fault.clone(), trigger, after, FaultAction::Observer))
+    }
+
+    /// Returns why a fault has had no effect so far, or `None` if it has had one.
+    pub(crate) fn lack_of_effect(&self, number: u64) -> Option<&'static str> {
+        self.state().faults.lack_of_effect(number)
+    }
+
+    /// Returns whether the broker is down, or a fault is delaying a message.
+    pub(crate) fn is_disrupted(&self) -> bool {
+        let state = self.state();
+        let is_paused = state.paused.values().any(|until| *until > Instant::now());
+        !state.is_ready || is_paused || state.delayed_until.is_some_and(|it| it > Instant::now())
+    }
+
+    /// Keeps the faults that have not fired from firing.
+    pub(crate) fn cancel_pending_faults(&self) {
+        self.state().faults.remove_pending();
+    }
+
+    /// Returns the current time of the event log.
+    pub(crate) fn now_us(&self) -> u64 {
+        self.state().events.now_us()
+    }
+
     /// Registers a fault and returns its number. A fault without a trigger fires immediately.
     ///
     /// # Errors
@@ -142,6 +176,11 @@ impl FaultInjector {
     /// Kills the broker without restarting it.
     pub(crate) fn kill(&self) {
         self.stop_broker(LifecycleState::Kill, AfterStop::Exit);
+    }
+
+    /// Returns the listeners after the first, once the broker has started.
+    pub(crate) fn further_addresses(&self) -> Vec<std::net::SocketAddr> {
+        self.state().further_addresses.clone()
     }
 
     /// Cancels all faults, delays and pauses, then waits until all client connections are closed
@@ -257,6 +296,7 @@ impl FaultInjector {
                 self.state().paused.insert(client.clone(), Instant::now() + *time);
             }
             FaultAction::Hold
+            | FaultAction::Observer
             | FaultAction::Drop
             | FaultAction::Silence
             | FaultAction::Delay(_)

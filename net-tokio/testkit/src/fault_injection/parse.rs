@@ -149,12 +149,14 @@ pub(super) enum FaultAction {
     Advance(Duration),
     /// Shifts only the wall clock, by this many milliseconds.
     Jump(i64),
+    /// Lets the injector's observer apply the fault.
+    Observer,
 }
 
 impl FaultAction {
     pub(super) fn is_valid_for(&self, trigger: &Trigger) -> bool {
         match self {
-            Self::Drop | Self::Silence | Self::Delay(_) | Self::Reject(_) => {
+            Self::Drop | Self::Silence | Self::Delay(_) | Self::Reject(_) | Self::Observer => {
                 matches!(trigger, Trigger::Message { .. })
             }
             Self::Hold => !matches!(trigger, Trigger::Now | Trigger::Ready),

@@ -44,6 +44,13 @@ pub(super) struct InjectorState {
     pub(super) offsets: BTreeMap<TopicPartition, (Offset, Offset)>,
     /// The clock offset up to which the broker has handled all expired timers.
     pub(super) caught_up: Duration,
+    /// The number of transactions, and (next field) of group members, that have timed out.
+    pub(super) expired_transactions: u64,
+    pub(super) expired_members: u64,
+    /// The time at which the last `delay` fault ends.
+    pub(super) delayed_until: Option<Instant>,
+    /// The addresses of the listeners after the first that were configured with port 0.
+    pub(super) further_addresses: Vec<std::net::SocketAddr>,
 }
 
 impl InjectorState {
@@ -65,6 +72,10 @@ impl InjectorState {
             start_error: None,
             offsets: BTreeMap::new(),
             caught_up: Duration::ZERO,
+            expired_transactions: 0,
+            expired_members: 0,
+            delayed_until: None,
+            further_addresses: Vec::new(),
         }
     }
 }
@@ -95,6 +106,8 @@ struct RegisteredFault {
     action: FaultAction,
     /// The number of occurrences of the trigger so far.
     occurrences: u64,
+    /// The reason why the fault changed nothing although it fired.
+    lack_of_effect: Option<&'static str>,
 }
 
 /// The registered faults, by number.
@@ -114,13 +127,40 @@ impl FaultRegistry {
     ) -> u64 {
         self.last += 1;
         let status = FaultStatus { fault: self.last, asked: spec, struck: trigger == Trigger::Now };
-        self.by_number
-            .insert(self.last, RegisteredFault { status, trigger, after, action, occurrences: 0 });
+        self.by_number.insert(
+            self.last,
+            RegisteredFault {
+                status,
+                trigger,
+                after,
+                action,
+                occurrences: 0,
+                lack_of_effect: None,
+            },
+        );
         self.last
     }
 
     pub(super) fn statuses(&self) -> Vec<FaultStatus> {
         self.by_number.values().map(|entry| entry.status.clone()).collect()
+    }
+
+    pub(super) fn lack_of_effect(&self, number: u64) -> Option<&'static str> {
+        match self.by_number.get(&number) {
+            Some(entry) if entry.status.struck => entry.lack_of_effect,
+            Some(_) => Some("its trigger did not occur"),
+            None => Some("the program removed it"),
+        }
+    }
+
+    pub(super) fn set_lack_of_effect(&mut self, number: u64, reason: &'static str) {
+        if let Some(entry) = self.by_number.get_mut(&number) {
+            entry.lack_of_effect = Some(reason);
+        }
+    }
+
+    pub(super) fn remove_pending(&mut self) {
+        self.by_number.retain(|_, entry| entry.status.struck);
     }
 
     pub(super) fn remove(&mut self, number: Option<u64>) -> bool {

@@ -10,6 +10,7 @@ use verdict_server::config::ServerConfig;
 use verdict_server::lifecycle::{LifecycleState, reached};
 use verdict_server::server::{Env, ServeError, serve_with_hooks};
 use verdict_transport::entropy::entropy;
+use verdict_transport::listeners;
 
 use super::file_system::FaultyFileSystem;
 use super::{AfterStop, Event, FaultInjector};
@@ -24,6 +25,16 @@ pub async fn supervise(
     let listen_error = |error| ServeError::Listen { address: settings.listen.clone(), error };
     let place = reserve_port(&settings.listen).await.map_err(listen_error)?;
     settings.listen = place.local_addr().map_err(listen_error)?.to_string();
+    let mut further_ports = Vec::new();
+    for listener in settings.further.iter_mut().filter(|listener| listener.listen.1 == 0) {
+        let address = listeners::bind_address(&listener.listen);
+        let listen_error = |error| ServeError::Listen { address: address.clone(), error };
+        let socket = reserve_port(&address).await.map_err(listen_error)?;
+        let local = socket.local_addr().map_err(listen_error)?;
+        listener.listen.1 = local.port();
+        injector.state().further_addresses.push(local);
+        further_ports.push(socket);
+    }
     let mut on_ready = Some(on_ready);
     loop {
         let (phase_sender, mut phase) = watch::channel(LifecycleState::Run);

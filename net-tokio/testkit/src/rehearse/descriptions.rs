@@ -1,38 +1,25 @@
 //! Describes violations and faults in sentences for the user.
 
-use super::run::RunOutcome;
-use super::schedule::Schedule;
-use crate::exactly_once_check::{DuplicateCause, Mismatch, summarize};
+use super::outcome::RunOutcome;
+use crate::exactly_once_check::summarize;
 use crate::fault_injection::Fault;
 
-/// Describes the outcome of a run and the faults that led to it.
-pub(super) fn describe_outcome(outcome: &RunOutcome, schedule: &Schedule) -> String {
-    let summary = match outcome {
-        RunOutcome::Passed => "every record was processed exactly once".to_owned(),
-        RunOutcome::Failed(reason) => format!("the command {reason}"),
-        RunOutcome::Hung(time) => format!("the command did not finish within {} s", time.as_secs()),
+/// Describes the outcome of a run.
+pub(super) fn describe_outcome(outcome: &RunOutcome) -> String {
+    match outcome {
+        RunOutcome::Passed => "the output is as expected".to_owned(),
+        RunOutcome::Failed(problem) | RunOutcome::Hung(problem) => problem.clone(),
         RunOutcome::Violated(mismatches) => summarize(mismatches),
-    };
-    let causes: Vec<String> = schedule.faults.iter().map(describe_fault).collect();
-    let then = match outcome {
-        RunOutcome::Violated(mismatches) => duplicate_cause(mismatches),
-        _ => "",
-    };
-    if causes.is_empty() { summary } else { format!("{summary}: {}{then}", causes.join(", then ")) }
+        RunOutcome::CheckFailed(problem, _) => format!("the check command {problem}"),
+    }
 }
 
-/// Returns a clause that explains how a record was duplicated, or an empty string.
-fn duplicate_cause(mismatches: &[Mismatch]) -> &'static str {
-    match mismatches.first() {
-        Some(Mismatch::Duplicate { apart: cause, .. }) => match cause {
-            DuplicateCause::SameProducer | DuplicateCause::SameIdOtherEpoch => {
-                ", and the program processed it again in another transaction"
-            }
-            DuplicateCause::OtherProducer => ", and another producer wrote it again",
-            DuplicateCause::NoProducer => ", and a non-idempotent producer sent it again",
-        },
-        _ => "",
+/// Describes the faults of a run.
+pub(super) fn describe_faults(faults: &[Fault]) -> String {
+    if faults.is_empty() {
+        return "no faults".to_owned();
     }
+    faults.iter().map(describe_fault).collect::<Vec<_>>().join(", then ")
 }
 
 /// Describes a fault in the past tense.
@@ -56,7 +43,19 @@ pub(super) fn describe_fault(fault: &Fault) -> String {
         _ => "at the start".to_owned(),
     };
     match keyword {
-        "drop" | "silence" => format!("{response_prefix}{message} was lost"),
+        "drop" => format!("{response_prefix}{message} was lost"),
+        "silence" => format!("{response_prefix}{message} was withheld until the client gave up"),
+        "kill" => format!("the process was killed {when}"),
+        "zombie" => {
+            format!("the process was paused {when} and resumed after another had taken over")
+        }
+        "second-instance" => format!("another instance joined {when}"),
+        "outage" => format!("from {message} on, writes failed until the producer gave up"),
+        "aborted-input" => "the input had an aborted transaction".to_owned(),
+        "open-input" => "the input had an open transaction, which was later aborted".to_owned(),
+        "crash" if seconds >= 1.0 => {
+            format!("the broker crashed {when} and was down for {seconds} s")
+        }
         "delay" => format!("{response_prefix}{message} was delayed by {seconds} s"),
         "reject" | "refuse" if is_after => format!("{message} took effect but returned {argument}"),
         "reject" | "refuse" => format!("{message} was rejected with {argument}"),
@@ -74,19 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn violation_message_describes_outcome_and_faults() {
-        let twice = Mismatch::Duplicate {
-            name: "order 17".to_owned(),
-            expected: 1,
-            found: 2,
-            apart: DuplicateCause::SameIdOtherEpoch,
-        };
-        let schedule = Schedule::of(vec![Fault::at_response("EndTxn", "drop")]);
-        assert_eq!(
-            describe_outcome(&RunOutcome::Violated(vec![twice]), &schedule),
-            "`order 17` was processed twice: the response to EndTxn #1 was lost, and the \
-                 program processed it again in another transaction"
-        );
+    fn fault_is_described_with_its_trigger() {
         let late = Fault::at_request("Produce", "advance 960000").of_client("a").nth(3);
         assert_eq!(
             describe_fault(&late),

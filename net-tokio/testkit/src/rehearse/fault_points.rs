@@ -2,12 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::FaultTiming::{After, Before};
+use self::Scope::{AnyProgram, Service, SlowInService};
+use super::action::kind_of;
+use super::plan::RehearsalPlan;
+use super::traffic::{Traffic, key_of};
 use crate::fault_injection::{Event, Fault, RequestInfo, TimedEvent};
 
 /// Advances the clock past the default `transaction.max.timeout.ms`.
 const EXPIRE_TRANSACTION: &str = "advance 960000";
 /// Advances the clock past the default session timeout of most clients.
 const EXPIRE_SESSION: &str = "advance 50000";
+/// Stands for the input in place of an API.
+const INPUT: &str = "";
+/// The number of equivalent requests at which a process is killed.
+const KILLS_PER_CLASS: usize = 8;
 
 /// Whether a fault fires before or after the request takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,40 +25,73 @@ enum FaultTiming {
     After,
 }
 
+/// The rehearsals that try a fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Scope {
+    AnyProgram,
+    /// Only service mode, because the program must be restarted or must not write its own input.
+    Service,
+    /// The same, for a fault that waits for a client's timeout. It is tried once, after all others.
+    SlowInService,
+}
+
 /// The faults to try for each API, starting with those most likely to expose a bug.
-const FAULT_TEMPLATES: &[(&str, FaultTiming, &str)] = &[
-    ("EndTxn", FaultTiming::After, "drop"),
-    ("EndTxn", FaultTiming::After, "delay 3000"),
-    ("EndTxn", FaultTiming::After, "crash"),
-    ("Produce", FaultTiming::After, "drop"),
-    ("EndTxn", FaultTiming::Before, EXPIRE_TRANSACTION),
-    ("OffsetCommit", FaultTiming::After, "drop"),
-    ("TxnOffsetCommit", FaultTiming::After, "drop"),
-    ("Produce", FaultTiming::Before, EXPIRE_SESSION),
-    ("EndTxn", FaultTiming::Before, "drop"),
-    ("Produce", FaultTiming::Before, "crash"),
-    ("OffsetCommit", FaultTiming::Before, EXPIRE_SESSION),
-    ("TxnOffsetCommit", FaultTiming::Before, EXPIRE_SESSION),
-    ("OffsetCommit", FaultTiming::Before, "drop"),
-    ("Produce", FaultTiming::After, "reject REQUEST_TIMED_OUT"),
-    ("EndTxn", FaultTiming::Before, "reject NOT_COORDINATOR"),
-    ("InitProducerId", FaultTiming::After, "drop"),
-    ("Produce", FaultTiming::Before, "drop"),
-    ("Produce", FaultTiming::Before, "delay 3000"),
-    ("TxnOffsetCommit", FaultTiming::Before, "drop"),
-    ("AddPartitionsToTxn", FaultTiming::After, "drop"),
-    ("AddOffsetsToTxn", FaultTiming::After, "drop"),
-    ("JoinGroup", FaultTiming::After, "drop"),
-    ("SyncGroup", FaultTiming::After, "drop"),
-    ("ConsumerGroupHeartbeat", FaultTiming::After, "drop"),
-    ("Heartbeat", FaultTiming::Before, EXPIRE_SESSION),
-    ("ConsumerGroupHeartbeat", FaultTiming::Before, EXPIRE_SESSION),
-    ("OffsetFetch", FaultTiming::After, "drop"),
-    ("InitProducerId", FaultTiming::Before, "crash"),
-    ("Fetch", FaultTiming::Before, "crash"),
-    ("Fetch", FaultTiming::After, "drop"),
-    ("FindCoordinator", FaultTiming::After, "drop"),
-    ("Metadata", FaultTiming::After, "drop"),
+const FAULT_TEMPLATES: &[(&str, FaultTiming, &str, Scope)] = &[
+    ("OffsetCommit", Before, "kill", Service),
+    ("Produce", Before, "kill", Service),
+    ("EndTxn", Before, "kill", Service),
+    ("OffsetCommit", After, "kill", Service),
+    (INPUT, Before, "aborted-input", Service),
+    ("EndTxn", Before, "zombie", Service),
+    ("Produce", Before, "reject MESSAGE_TOO_LARGE", Service),
+    ("EndTxn", After, "drop", AnyProgram),
+    ("EndTxn", After, "delay 3000", AnyProgram),
+    ("EndTxn", After, "crash", AnyProgram),
+    ("Produce", After, "drop", AnyProgram),
+    ("EndTxn", Before, EXPIRE_TRANSACTION, AnyProgram),
+    ("EndTxn", After, "kill", Service),
+    ("Produce", After, "kill", Service),
+    ("TxnOffsetCommit", Before, "kill", Service),
+    ("TxnOffsetCommit", After, "kill", Service),
+    (INPUT, Before, "open-input", Service),
+    ("Produce", Before, "zombie", Service),
+    ("OffsetCommit", Before, "zombie", Service),
+    ("TxnOffsetCommit", Before, "zombie", Service),
+    ("Produce", Before, "second-instance", Service),
+    ("OffsetCommit", Before, "second-instance", Service),
+    ("EndTxn", Before, "second-instance", Service),
+    ("Produce", Before, "crash 6000", Service),
+    ("OffsetCommit", After, "drop", AnyProgram),
+    ("TxnOffsetCommit", After, "drop", AnyProgram),
+    ("Produce", Before, EXPIRE_SESSION, AnyProgram),
+    ("EndTxn", Before, "drop", AnyProgram),
+    ("Produce", Before, "crash", AnyProgram),
+    ("OffsetCommit", Before, EXPIRE_SESSION, AnyProgram),
+    ("TxnOffsetCommit", Before, EXPIRE_SESSION, AnyProgram),
+    ("OffsetCommit", Before, "drop", AnyProgram),
+    ("Produce", After, "reject REQUEST_TIMED_OUT", AnyProgram),
+    ("EndTxn", Before, "reject NOT_COORDINATOR", AnyProgram),
+    ("InitProducerId", After, "drop", AnyProgram),
+    ("Produce", Before, "drop", AnyProgram),
+    ("Produce", Before, "delay 3000", AnyProgram),
+    ("TxnOffsetCommit", Before, "drop", AnyProgram),
+    ("AddPartitionsToTxn", After, "drop", AnyProgram),
+    ("AddOffsetsToTxn", After, "drop", AnyProgram),
+    ("JoinGroup", After, "drop", AnyProgram),
+    ("SyncGroup", After, "drop", AnyProgram),
+    ("ConsumerGroupHeartbeat", After, "drop", AnyProgram),
+    ("Heartbeat", Before, EXPIRE_SESSION, AnyProgram),
+    ("ConsumerGroupHeartbeat", Before, EXPIRE_SESSION, AnyProgram),
+    ("OffsetFetch", After, "drop", AnyProgram),
+    ("InitProducerId", Before, "crash", AnyProgram),
+    ("Fetch", Before, "crash", AnyProgram),
+    ("Fetch", After, "drop", AnyProgram),
+    ("FindCoordinator", After, "drop", AnyProgram),
+    ("Metadata", After, "drop", AnyProgram),
+    ("EndTxn", After, "silence", SlowInService),
+    ("Produce", After, "silence", SlowInService),
+    ("OffsetCommit", After, "silence", SlowInService),
+    ("Produce", Before, "outage", SlowInService),
 ];
 
 /// The sender of a request, identified by the name that is most likely to be stable across runs.
@@ -94,42 +136,131 @@ impl<'a> RequestOwner<'a> {
 /// this length.
 const RANDOM_DIGITS: usize = 8;
 
+/// The rehearsal's choice among the fault points.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct PointSelection<'a> {
+    is_service: bool,
+    has_input: bool,
+    tries_all: bool,
+    skipped_kinds: &'a [String],
+}
+
+impl<'a> PointSelection<'a> {
+    pub(super) fn of(plan: &'a RehearsalPlan) -> Self {
+        Self {
+            is_service: plan.service.is_some(),
+            has_input: !plan.inputs.is_empty(),
+            tries_all: plan.tries_all_points,
+            skipped_kinds: &plan.skipped_kinds,
+        }
+    }
+}
+
+/// Requests of one API and sender are equivalent if they follow the same kind of write and concern
+/// the same topics, as the iterations of a processing loop do.
+type RequestClass = (&'static str, BTreeSet<String>);
+
+/// Returns whether a fault waits for a client's timeout.
+pub(super) fn is_slow(fault: &Fault) -> bool {
+    FAULT_TEMPLATES
+        .iter()
+        .any(|(.., action, scope)| *scope == SlowInService && *action == fault.act)
+}
+
 /// Returns one fault per fault point, in the order in which to try them. Every kind of fault is
 /// tried once before any kind is repeated.
-pub(super) fn points(events: &[TimedEvent]) -> Vec<Fault> {
-    let mut counts: BTreeMap<&str, BTreeMap<RequestOwner<'_>, u64>> = BTreeMap::new();
+pub(super) fn points(
+    events: &[TimedEvent],
+    traffic: &Traffic,
+    selection: PointSelection<'_>,
+) -> Vec<Fault> {
+    let mut requests = BTreeMap::<&str, Vec<(RequestOwner<'_>, Option<RequestClass>)>>::new();
     for timed in events {
-        if let Event::Request(request) = &timed.event {
-            *counts
+        if let Event::Request(request) = &timed.event
+            && !traffic.exempt.contains(&key_of(request))
+        {
+            requests
                 .entry(request.api)
                 .or_default()
-                .entry(RequestOwner::of(request))
-                .or_default() += 1;
+                .push((RequestOwner::of(request), class_of(request, traffic)));
         }
     }
-    let mut rounds: BTreeMap<(usize, usize), Fault> = BTreeMap::new();
-    for (kind, (api, when, action)) in FAULT_TEMPLATES.iter().enumerate() {
-        let Some(all) = counts.get(api) else { continue };
-        // Filter by owner only if there are several owners and all their names are stable across
-        // runs.
-        let filters_by_owner = all.len() > 1 && !all.keys().any(|owner| owner.is_random());
-        let total = [(None, all.values().sum())];
-        let each = all.iter().map(|(owner, count)| (Some(*owner), *count));
-        let targets: Vec<_> = if filters_by_owner { each.collect() } else { total.into() };
-        let mut round = 0;
-        for (owner, count) in targets {
-            for nth in bisection_order(count) {
-                let fault = match when {
-                    FaultTiming::Before => Fault::at_request(api, action),
-                    FaultTiming::After => Fault::at_response(api, action),
-                };
-                let fault = owner.map_or(fault.clone(), |owner| owner.restrict(fault));
-                rounds.insert((round, kind), fault.nth(nth));
-                round += 1;
-            }
+    let mut rounds = BTreeMap::new();
+    for (kind, &(api, when, action, scope)) in FAULT_TEMPLATES.iter().enumerate() {
+        let fault = match when {
+            Before if api == INPUT => Fault::now(action),
+            Before => Fault::at_request(api, action),
+            After => Fault::at_response(api, action),
+        };
+        if (scope != AnyProgram && !selection.is_service)
+            || selection.skipped_kinds.iter().any(|it| it == kind_of(&fault))
+        {
+            continue;
         }
+        let mut faults = match requests.get(api) {
+            Some(requests) => occurrences(&fault, requests, selection),
+            None => Vec::from_iter((api == INPUT && selection.has_input).then_some(fault)),
+        };
+        if scope == SlowInService && !selection.tries_all {
+            faults.truncate(1);
+        }
+        rounds.extend(
+            faults
+                .into_iter()
+                .enumerate()
+                .map(|(round, fault)| ((scope == SlowInService, round, kind), fault)),
+        );
     }
     rounds.into_values().collect()
+}
+
+/// Returns the class of a write, and `None` for other requests.
+fn class_of(request: &RequestInfo, traffic: &Traffic) -> Option<RequestClass> {
+    let index = traffic.write_index(request)?;
+    let write = &traffic.writes[index];
+    let mut earlier = traffic.writes[..index].iter().rev().map(|it| it.request.api);
+    // The first iteration follows InitProducerId, and the others follow the end of an iteration.
+    let previous =
+        earlier.next().filter(|api| !["InitProducerId", "EndTxn", "OffsetCommit"].contains(api));
+    Some((
+        previous.unwrap_or_default(),
+        write.batches().iter().map(|it| it.partition.topic.to_string()).collect(),
+    ))
+}
+
+/// Returns the fault at the first and last of each class of requests, or at more for a kill.
+fn occurrences(
+    fault: &Fault,
+    requests: &[(RequestOwner<'_>, Option<RequestClass>)],
+    selection: PointSelection<'_>,
+) -> Vec<Fault> {
+    let owners: BTreeSet<RequestOwner<'_>> = requests.iter().map(|(owner, _)| *owner).collect();
+    // Filter by owner only if there are several owners and all their names are stable across runs.
+    let filters_by_owner = owners.len() > 1 && !owners.iter().any(|owner| owner.is_random());
+    let (mut counts, mut classes) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, Vec<u64>>::new());
+    for (owner, class) in requests {
+        let owner = filters_by_owner.then_some(*owner);
+        let count = counts.entry(owner).or_default();
+        *count += 1;
+        classes.entry((owner, class)).or_default().push(*count);
+    }
+    let mut faults = Vec::new();
+    for ((owner, class), numbers) in classes {
+        let limit = match class {
+            _ if selection.tries_all => usize::MAX,
+            Some(_) if fault.act == "kill" => KILLS_PER_CLASS,
+            Some(_) => 2,
+            None => 1,
+        };
+        let fault = owner.map_or(fault.clone(), |owner| owner.restrict(fault.clone()));
+        let chosen = bisection_order(numbers.len() as u64)
+            .into_iter()
+            .take(limit)
+            .map(|nth| numbers[nth as usize - 1]);
+        faults.extend(chosen.enumerate().map(|(round, nth)| (round, fault.clone().nth(nth))));
+    }
+    faults.sort_by_key(|(round, fault)| (*round, fault.nth));
+    faults.into_iter().map(|(_, fault)| fault).collect()
 }
 
 /// Returns `1..=count` in bisection order: the first, the last, then the values between them at
@@ -164,6 +295,40 @@ mod tests {
             group: None,
         };
         TimedEvent { at_us: 0, event: Event::Request(info) }
+    }
+
+    fn points(events: &[TimedEvent]) -> Vec<Fault> {
+        super::points(
+            events,
+            &Traffic::default(),
+            PointSelection { tries_all: true, ..PointSelection::default() },
+        )
+    }
+
+    #[test]
+    fn service_is_killed_first_and_waits_for_timeouts_last() {
+        let events = ["Produce", "OffsetCommit"].map(|api| request(api, "a"));
+        let points = super::points(
+            &events,
+            &Traffic::default(),
+            PointSelection { is_service: true, ..PointSelection::default() },
+        );
+        assert_eq!(points[0], Fault::at_request("OffsetCommit", "kill"));
+        assert!(points.iter().skip_while(|fault| !is_slow(fault)).all(is_slow));
+        assert_eq!(points.last(), Some(&Fault::at_request("Produce", "outage")));
+    }
+
+    #[test]
+    fn repeated_requests_do_not_add_fault_points() {
+        let count = |requests| {
+            super::points(
+                &vec![request("Fetch", "a"); requests],
+                &Traffic::default(),
+                PointSelection::default(),
+            )
+            .len()
+        };
+        assert_eq!((count(1), count(500)), (2, 2));
     }
 
     #[test]

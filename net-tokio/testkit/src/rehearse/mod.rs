@@ -1,21 +1,40 @@
-//! `verdict rehearse`: runs a user's test once for every point at which a fault can be injected.
+//! `verdict rehearse`: runs a user's program once for every point at which a fault can be injected.
 //!
 //! Each run ([`run`]) gets an empty broker with its own fault injector and the faults of a
-//! [`Schedule`]. The first run has no faults, and its requests determine the fault points
-//! ([`fault_points`]). The following runs inject one fault each, starting with those most likely to
-//! expose a bug, and then random combinations of faults ([`search`]). After each run, the topics
-//! are checked for exactly-once processing ([`crate::exactly_once_check`]).
+//! [`Schedule`]. The program is a test that exits by itself ([`command`]), or a service that the run
+//! supervises ([`service`]). The first run has no faults, and its requests determine the fault
+//! points ([`fault_points`]). The following runs inject one fault each, starting with those most
+//! likely to expose a bug ([`search`]). After each run, the output is compared with the
+//! [`Expectation`], and a violation is explained from the recorded [`traffic`] ([`diagnosis`]).
 
+mod action;
+mod baseline;
+mod broker;
+mod command;
 mod descriptions;
+mod diagnosis;
+mod error;
+mod expectation;
 mod fault_points;
+mod input;
+mod junit;
+mod outcome;
 mod plan;
+mod process;
+mod report;
 mod run;
 mod schedule;
 mod search;
+mod service;
 mod timeline;
+mod traffic;
 mod violation;
+mod work_dir;
 
-pub use self::plan::RehearsalPlan;
-pub use self::run::RunOutcome;
+pub use self::action::FAULT_KINDS;
+pub use self::error::RunError;
+pub use self::outcome::RunOutcome;
+pub use self::plan::{Expectation, RehearsalPlan, ServicePlan};
+pub use self::report::RehearsalReport;
 pub use self::schedule::Schedule;
-pub use self::search::{Rehearsal, RehearsalReport};
+pub use self::search::Rehearsal;

@@ -1,23 +1,101 @@
 //! The configuration of a rehearsal.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use verdict_server::config::ServerConfig;
 
-use crate::exactly_once_check::ExactlyOnceCheck;
+use crate::exactly_once_check::{ExactlyOnceCheck, IgnoredField};
+use crate::topics::TestRecord;
 
 /// The program to rehearse and the configuration of each run.
 #[derive(Clone, Debug)]
 pub struct RehearsalPlan {
     /// The program and its arguments.
     pub command: Vec<String>,
+    /// The directory to which the paths in the commands are relative.
+    pub directory: PathBuf,
+    /// Additional environment variables of the commands.
+    pub env: Vec<(String, String)>,
+    /// The configuration of service mode. If `None`, the program exits when it has finished.
+    pub service: Option<ServicePlan>,
+    /// The topics to create, each with its number of partitions.
+    pub topics: BTreeMap<String, i32>,
+    /// The records to load, by topic.
+    pub inputs: BTreeMap<String, Vec<TestRecord>>,
+    /// A shell command to run before the program.
+    pub setup_command: Option<String>,
+    /// A shell command to run after the program, which must succeed.
+    pub check_command: Option<String>,
     /// The input and output topics to compare.
     pub check: ExactlyOnceCheck,
+    /// The requirement for the output.
+    pub expectation: Expectation,
+    /// The parts of records that may differ between runs.
+    pub ignored: Vec<IgnoredField>,
+    /// The kinds of faults to leave out, from [`super::FAULT_KINDS`].
+    pub skipped_kinds: Vec<String>,
+    /// Whether to try equivalent fault points too.
+    pub tries_all_points: bool,
     /// The broker configuration.
     pub settings: ServerConfig,
-    /// The time after which the command counts as hung. If `None`, it is derived from the duration
+    /// The time after which the program counts as hung. If `None`, it is derived from the duration
     /// of the run without faults.
     pub hang_timeout: Option<Duration>,
-    /// The number of times that a failed command is restarted, as a process supervisor would.
+    /// The number of times that a failed command is restarted. A service is always restarted.
     pub restarts: u32,
+    /// The options that this plan was made from, which are saved with a violation.
+    pub options: toml::Table,
+}
+
+/// The configuration of service mode.
+#[derive(Clone, Debug)]
+pub struct ServicePlan {
+    /// The number of processes that run at the same time.
+    pub instances: usize,
+    /// The time without output after which the service may have finished. If `None`, it is derived
+    /// from the run without faults.
+    pub settle: Option<Duration>,
+    /// The longest time to wait for one of the service's own timeouts to expire.
+    pub client_timeout: Duration,
+    /// Further paths to link into the working directory.
+    pub links: Vec<String>,
+}
+
+/// The requirement for the committed output of a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Expectation {
+    /// Each input record has exactly one output record.
+    #[default]
+    ExactlyOnce,
+    /// Each input record has an output record.
+    AtLeastOnce,
+    /// The records are those of the run without faults.
+    SameAsBaseline,
+    /// The last record of each key is that of the run without faults.
+    LastPerKey,
+}
+
+impl Expectation {
+    /// All expectations.
+    pub const ALL: [Self; 4] =
+        [Self::ExactlyOnce, Self::AtLeastOnce, Self::SameAsBaseline, Self::LastPerKey];
+
+    /// Returns the name that `--expect` takes.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::ExactlyOnce => "exactly-once",
+            Self::AtLeastOnce => "at-least-once",
+            Self::SameAsBaseline => "same-as-baseline",
+            Self::LastPerKey => "last-per-key",
+        }
+    }
+
+    /// Returns whether records are compared by their contents instead of their match keys.
+    #[must_use]
+    pub const fn compares_contents(self) -> bool {
+        matches!(self, Self::SameAsBaseline | Self::LastPerKey)
+    }
 }

@@ -1,13 +1,14 @@
 //! The faults of a run, stored as a TOML file that users can edit and replay.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use super::action;
 use crate::fault_injection::{BadFault, Fault};
 
 /// The faults of a run.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Schedule {
     /// The description of the violation that the faults caused.
@@ -18,7 +19,13 @@ pub struct Schedule {
     pub(crate) came_in: Option<(u32, u32)>,
     /// The command and its arguments.
     #[serde(default)]
-    pub(crate) command: Vec<String>,
+    pub command: Vec<String>,
+    /// The directory to which the paths in the command and the options are relative.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub directory: Option<PathBuf>,
+    /// The options of the rehearsal, as in `rehearse.toml`.
+    #[serde(default, skip_serializing_if = "toml::Table::is_empty")]
+    pub options: toml::Table,
     /// The faults.
     #[serde(default, rename = "fault")]
     pub(crate) faults: Vec<Fault>,
@@ -36,14 +43,10 @@ pub enum ScheduleError {
 }
 
 impl Schedule {
-    pub(crate) fn of(faults: Vec<Fault>) -> Self {
-        Self { faults, ..Self::default() }
-    }
-
     /// Reads a schedule from a file and validates its faults.
     pub fn read(path: &Path) -> Result<Self, ScheduleError> {
         let schedule: Self = toml::from_str(&std::fs::read_to_string(path)?)?;
-        schedule.faults.iter().try_for_each(Fault::check)?;
+        schedule.faults.iter().try_for_each(action::validate)?;
         Ok(schedule)
     }
 
@@ -65,9 +68,12 @@ mod tests {
             title: "`a \"b\"` was processed twice".to_owned(),
             came_in: Some((2, 3)),
             command: vec!["pytest".to_owned(), "-k".to_owned(), "x y".to_owned()],
+            directory: Some(dir.path().to_owned()),
+            options: toml::toml! { to = ["receipts"] },
             faults: vec![
                 Fault::at_response("EndTxn", "drop").of_client("c").nth(2),
                 Fault::now("jump 5"),
+                Fault::at_request("Produce", "kill"),
             ],
         };
         schedule.write(&path).expect("written");

@@ -1,44 +1,48 @@
 //! The search for violations: executes runs, possibly in parallel, until a limit is reached.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
-use verdict_server::lifecycle::LifecycleState;
+use tokio::time::{Instant, sleep};
+use verdict_server::lifecycle::{LifecycleState, reached};
 
-use super::descriptions;
-use super::fault_points::points;
+use super::baseline::Baseline;
+use super::descriptions::{describe_faults, describe_outcome};
+use super::error::RunError;
+use super::fault_points::{PointSelection, is_slow, points};
+use super::outcome::{RunOutcome, RunResult};
 use super::plan::RehearsalPlan;
-use super::run::{RunError, RunOutcome, RunResult, run};
+use super::report::{RehearsalReport, RunRecord, RunStatus};
+use super::run::run;
 use super::schedule::Schedule;
-use super::violation::{RehearsalViolation, ViolationSignatures, signature};
+use super::violation::Violation;
+use crate::exactly_once_check::summarize;
 use crate::fault_injection::Fault;
 
-/// The default timeout of the run without faults.
-const BASELINE_TIMEOUT: Duration = Duration::from_secs(600);
-/// By default, a run counts as hung after this time plus `HANG_TIMEOUT_FACTOR` times the duration of the run
-/// without faults.
-const HANG_TIMEOUT_BASE: Duration = Duration::from_secs(60);
-const HANG_TIMEOUT_FACTOR: u32 = 5;
 /// The maximum number of faults in a random schedule.
 const FAULTS_MAX: usize = 4;
 /// The number of runs of a schedule that measure how reliably it reproduces a violation.
-pub(super) const REPRODUCTION_RUNS: u32 = 3;
+const REPRODUCTION_RUNS: u32 = 3;
+/// The longest time without a line of progress is twice this.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A search for exactly-once violations in a program.
+/// A search for violations in a program.
 pub struct Rehearsal {
     /// The program and the check to apply to each run.
     pub plan: Arc<RehearsalPlan>,
     /// Ends the search early.
     pub stop: watch::Receiver<LifecycleState>,
-    /// The maximum number of runs, including the run without faults.
-    pub runs: u64,
-    /// The time limit of the search.
-    pub time: Duration,
+    /// The maximum number of runs, including those without faults. With this limit or the next,
+    /// the search continues with random combinations after one pass over the fault points.
+    pub runs: Option<u64>,
+    /// The time limit.
+    pub time: Option<Duration>,
     /// The number of parallel runs.
     pub jobs: usize,
     /// The directory in which violations are saved.
@@ -51,184 +55,286 @@ pub struct Rehearsal {
     pub on_progress: fn(&str),
 }
 
-/// The result of a rehearsal.
-#[derive(Default)]
-pub struct RehearsalReport {
-    /// The number of completed runs.
-    pub runs: u64,
-    /// The number of runs in which at least one fault did not fire.
-    pub unstruck: u64,
-    /// The violations that were found.
-    pub findings: Vec<RehearsalViolation>,
-    /// Whether the search was interrupted.
-    pub is_stopped: bool,
-    /// The error that ended the search early, if any.
-    pub error: Option<RunError>,
-}
-
-/// The parameters of later runs that are derived from the run without faults.
-pub(super) struct Baseline {
-    hang_timeout: Duration,
-    groups: BTreeSet<String>,
-    points: Vec<Fault>,
+/// The state of a search. It may be cancelled at any await, so the report is always complete.
+struct Search<'a> {
+    rehearsal: &'a Rehearsal,
+    report: &'a mut RehearsalReport,
+    has_printed: &'a AtomicBool,
+    started: Instant,
 }
 
 impl Rehearsal {
-    /// Searches until the limit on time, runs or violations is reached.
-    pub async fn rehearse(&self) -> Result<RehearsalReport, RunError> {
-        let mut report = RehearsalReport { runs: 1, ..RehearsalReport::default() };
-        let first = self.run_baseline().await?;
-        if let Err(violation) = first {
-            report.findings.push(violation);
-            return Ok(report);
-        }
-        let Ok(baseline) = first else { return Ok(report) };
-        let baseline = Arc::new(baseline);
-        let started = Instant::now();
-        let mut untried: VecDeque<Fault> = baseline.points.clone().into();
-        let mut random = fastrand::Rng::with_seed(self.seed);
-        let mut known = ViolationSignatures::new();
-        let mut in_flight = JoinSet::new();
-        loop {
-            let is_over = started.elapsed() >= self.time || self.is_stopped();
-            let is_done =
-                report.findings.len() >= self.violations_max || baseline.points.is_empty();
-            while !is_over && !is_done && report.runs < self.runs && in_flight.len() < self.jobs {
-                report.runs += 1;
-                let faults = match untried.pop_front() {
-                    Some(fault) => vec![fault],
-                    None => random_faults(&baseline.points, &mut random),
-                };
-                in_flight.spawn(self.attempt(Schedule::of(faults), Arc::clone(&baseline)));
-            }
-            let Some(done) = in_flight.join_next().await else { break };
-            let (schedule, result) = match done {
-                Ok((schedule, Ok(result))) => (schedule, result),
-                Ok((_, Err(RunError::Stopped))) => continue,
-                // Still report the violations found so far.
-                Ok((_, Err(error))) => {
-                    report.error = Some(error);
-                    break;
+    /// Tries the fault points, or only the given schedule.
+    pub async fn rehearse(&self, replayed: Option<&Schedule>) -> RehearsalReport {
+        let (mut report, has_printed, started) =
+            (RehearsalReport::default(), AtomicBool::new(false), Instant::now());
+        let search =
+            Search { rehearsal: self, report: &mut report, has_printed: &has_printed, started };
+        let show_progress = async {
+            loop {
+                sleep(PROGRESS_INTERVAL).await;
+                if !has_printed.swap(false, Ordering::Relaxed) {
+                    (self.on_progress)(&format!(
+                        "      still running after {}",
+                        format_time(started.elapsed())
+                    ));
                 }
-                Err(panic) => {
-                    report.error = Some(RunError::Broker(panic.to_string()));
-                    break;
-                }
-            };
-            report.unstruck += u64::from(!result.all_fired);
-            self.report_progress(&report, &schedule, &result);
-            if result.outcome != RunOutcome::Passed
-                && known.insert(signature(&result.outcome, &schedule))
-            {
-                let violation = self.shrink_and_save(schedule, result, &baseline, &mut known).await;
-                report.findings.extend(violation);
-            }
-        }
-        report.is_stopped = self.is_stopped();
-        Ok(report)
-    }
-
-    /// Performs the run without faults, which must pass.
-    async fn run_baseline(&self) -> Result<Result<Baseline, RehearsalViolation>, RunError> {
-        let hang_timeout = self.plan.hang_timeout.unwrap_or(BASELINE_TIMEOUT);
-        let result =
-            run(&self.plan, &Schedule::default(), hang_timeout, &BTreeSet::new(), &self.stop)
-                .await?;
-        (self.on_progress)(&format!("run without faults: {:.1} s", result.duration.as_secs_f64()));
-        if result.outcome != RunOutcome::Passed {
-            let description = descriptions::describe_outcome(&result.outcome, &Schedule::default());
-            let description = format!(
-                "the run without faults failed: {description}\n{}",
-                result.read_output_tail
-            );
-            return Ok(Err(RehearsalViolation {
-                outcome: result.outcome,
-                description,
-                file: PathBuf::new(),
-            }));
-        }
-        let hang_timeout = self
-            .plan
-            .hang_timeout
-            .unwrap_or(HANG_TIMEOUT_BASE + result.duration * HANG_TIMEOUT_FACTOR);
-        let points = points(&result.events);
-        (self.on_progress)(&format!("{} fault points to try", points.len()));
-        Ok(Ok(Baseline { hang_timeout, groups: result.offsets.into_keys().collect(), points }))
-    }
-
-    /// Runs one schedule several times and reports how often it reproduces a violation.
-    pub async fn replay(&self, schedule: &Schedule) -> Result<RehearsalReport, RunError> {
-        let mut report = RehearsalReport { runs: 1, ..RehearsalReport::default() };
-        let baseline = match self.run_baseline().await? {
-            Ok(baseline) => Arc::new(baseline),
-            Err(violation) => {
-                report.findings.push(violation);
-                return Ok(report);
             }
         };
-        let tries = self.runs.min(u64::from(REPRODUCTION_RUNS));
-        let mut found = Vec::new();
-        for _ in 0..tries {
-            let (schedule, result) = self.attempt(schedule.clone(), Arc::clone(&baseline)).await;
-            let result = match result {
-                Err(RunError::Stopped) => break,
-                result => result?,
-            };
-            report.runs += 1;
-            report.unstruck += u64::from(!result.all_fired);
-            self.report_progress(&report, &schedule, &result);
-            found.extend(Some(result.outcome).filter(|outcome| *outcome != RunOutcome::Passed));
-        }
-        report.is_stopped = self.is_stopped();
-        let status = found.len();
-        report.findings.extend(found.into_iter().next().map(|outcome| {
-            let description = descriptions::describe_outcome(&outcome, schedule);
-            let description = format!("{description} (in {status} of {} runs)", report.runs - 1);
-            RehearsalViolation { outcome, description, file: PathBuf::new() }
-        }));
-        Ok(report)
-    }
-
-    pub(super) fn attempt(
-        &self,
-        schedule: Schedule,
-        baseline: Arc<Baseline>,
-    ) -> impl Future<Output = (Schedule, Result<RunResult, RunError>)> + Send + 'static {
-        let (plan, stop) = (Arc::clone(&self.plan), self.stop.clone());
-        async move {
-            let result =
-                run(&plan, &schedule, baseline.hang_timeout, &baseline.groups, &stop).await;
-            (schedule, result)
-        }
-    }
-
-    fn report_progress(&self, report: &RehearsalReport, schedule: &Schedule, result: &RunResult) {
-        let faults: Vec<String> =
-            schedule.faults.iter().map(descriptions::describe_fault).collect();
-        let status = match (&result.outcome, result.all_fired) {
-            (RunOutcome::Passed, true) => "ok".to_owned(),
-            (RunOutcome::Passed, false) => "ok, but not all faults fired".to_owned(),
-            (outcome, _) => {
-                format!(
-                    "VIOLATION: {}",
-                    descriptions::describe_outcome(outcome, &Schedule::default())
-                )
-            }
+        let mut stop = self.stop.clone();
+        let (error, is_stopped) = tokio::select! {
+            biased;
+            () = reached(&mut stop, LifecycleState::Stop) => (None, true),
+            () = sleep(self.time.unwrap_or(Duration::MAX)) => (None, false),
+            result = search.run(replayed) => (result.err(), false),
+            () = show_progress => (None, false),
         };
-        let (runs, seconds) = (report.runs, result.duration.as_secs_f64());
-        (self.on_progress)(&format!(
-            "{runs:>4}  {}: {status} ({seconds:.1} s)",
-            faults.join(", then ")
-        ));
+        (report.error, report.is_stopped) = (error, is_stopped);
+        if report.error.is_none() && report.violations.is_empty() && !is_stopped {
+            report.error = self.reason_for_no_test(&report).map(RunError::NothingTested);
+        }
+        report
     }
 
-    fn is_stopped(&self) -> bool {
-        *self.stop.borrow() != LifecycleState::Run
+    fn reason_for_no_test(&self, report: &RehearsalReport) -> Option<&'static str> {
+        let mut with_faults = report.runs.iter().filter(|run| !run.faults.is_empty()).peekable();
+        match with_faults.peek() {
+            Some(_) => with_faults
+                .all(|run| run.status != RunStatus::Passed)
+                .then_some("none of the faults had an effect"),
+            None if self.runs.is_some_and(|runs| runs <= report.runs.len() as u64) => None,
+            None if report.points == 0 && !report.runs.is_empty() && self.time.is_none() => {
+                Some("the run without faults has no fault points")
+            }
+            None => Some("the time limit expired first"),
+        }
     }
 }
 
-/// Returns a random combination of faults.
-fn random_faults(points: &[Fault], random: &mut fastrand::Rng) -> Vec<Fault> {
+impl Search<'_> {
+    fn print(&self, line: &str) {
+        self.has_printed.store(true, Ordering::Relaxed);
+        (self.rehearsal.on_progress)(line);
+    }
+
+    async fn run(mut self, replayed: Option<&Schedule>) -> Result<(), RunError> {
+        let Some((baseline, points)) = self.run_baseline().await? else { return Ok(()) };
+        match replayed {
+            Some(schedule) => self.replay(&schedule.faults, &baseline).await,
+            None => self.try_points(points, Arc::new(baseline)).await,
+        }
+    }
+
+    fn may_start(&self, in_flight: usize) -> bool {
+        self.rehearsal.runs.is_none_or(|runs| ((self.report.runs.len() + in_flight) as u64) < runs)
+    }
+
+    /// Performs the runs without faults. Returns `None` if the program fails in them.
+    async fn run_baseline(&mut self) -> Result<Option<(Baseline, Vec<Fault>)>, RunError> {
+        let plan = &*self.rehearsal.plan;
+        let first = run(plan, &[], None).await?;
+        if !self.record_baseline(&first) {
+            return Ok(None);
+        }
+        let baseline = Baseline::of(plan, &first);
+        let is_reference = plan.expectation.compares_contents()
+            || (plan.check.from.is_empty() && !plan.check.to.is_empty());
+        if is_reference && self.may_start(0) {
+            let second = run(plan, &[], Some(&baseline)).await?;
+            if let RunOutcome::Violated(mismatches) = &second.outcome {
+                return Err(RunError::Nondeterministic(summarize(mismatches)));
+            }
+            if !self.record_baseline(&second) {
+                return Ok(None);
+            }
+        }
+        Ok(Some((baseline, points(&first.events, &first.traffic, PointSelection::of(plan)))))
+    }
+
+    fn record_baseline(&mut self, result: &RunResult) -> bool {
+        self.print(&format!("run without faults: {:.1} s", result.duration.as_secs_f64()));
+        let has_passed = result.outcome == RunOutcome::Passed;
+        if !has_passed {
+            self.report.violations.push(Violation::new(&self.rehearsal.plan, &[], result));
+        }
+        let status = if has_passed { RunStatus::Passed } else { RunStatus::Failed(0) };
+        self.report.runs.push(RunRecord { faults: Vec::new(), status, duration: result.duration });
+        has_passed
+    }
+
+    async fn replay(&mut self, faults: &[Fault], baseline: &Baseline) -> Result<(), RunError> {
+        let plan = &*self.rehearsal.plan;
+        for tried in 1..=REPRODUCTION_RUNS {
+            if !self.may_start(0) {
+                break;
+            }
+            let result = run(plan, faults, Some(baseline)).await?;
+            let violation = (result.outcome != RunOutcome::Passed)
+                .then(|| Violation::new(plan, faults, &result));
+            if let Some(violation) = violation.filter(|_| self.report.violations.is_empty()) {
+                self.report.violations.push(violation);
+            }
+            self.record(faults, &result, 0, "");
+            let failed = self
+                .report
+                .runs
+                .iter()
+                .filter(|run| matches!(run.status, RunStatus::Failed(_)))
+                .count() as u32;
+            self.report
+                .violations
+                .iter_mut()
+                .for_each(|violation| violation.reproductions = (failed, tried));
+        }
+        Ok(())
+    }
+
+    async fn try_points(
+        &mut self,
+        points: Vec<Fault>,
+        baseline: Arc<Baseline>,
+    ) -> Result<(), RunError> {
+        let rehearsal = self.rehearsal;
+        (self.report.points, self.report.untried) = (points.len(), points.len());
+        self.print(&format!("{} fault points to try", points.len()));
+        let has_limit = rehearsal.runs.is_some() || rehearsal.time.is_some();
+        let combined: Vec<Fault> =
+            points.iter().filter(|fault| has_limit && !is_slow(fault)).cloned().collect();
+        let (mut untried, mut random) =
+            (VecDeque::from(points), fastrand::Rng::with_seed(rehearsal.seed));
+        let mut in_flight = JoinSet::new();
+        while self.report.violations.len() < rehearsal.violations_max {
+            while in_flight.len() < rehearsal.jobs
+                && self.may_start(in_flight.len())
+                && let Some(faults) = untried
+                    .pop_front()
+                    .map(|fault| vec![fault])
+                    .or_else(|| random_faults(&combined, &mut random))
+            {
+                let (plan, baseline) = (Arc::clone(&rehearsal.plan), Arc::clone(&baseline));
+                in_flight.spawn(async move {
+                    run(&plan, &faults, Some(&baseline)).await.map(|result| (faults, result))
+                });
+            }
+            let Some(done) = in_flight.join_next().await else { break };
+            let (faults, result) = done.map_err(|panic| RunError::Broker(panic.to_string()))??;
+            self.report.untried -= usize::from(faults.len() == 1);
+            let estimate = self.estimate();
+            if result.outcome == RunOutcome::Passed {
+                self.record(&faults, &result, 0, &estimate);
+                continue;
+            }
+            let violation = Violation::new(&rehearsal.plan, &faults, &result);
+            let known =
+                self.report.violations.iter().position(|known| known.has_same_cause(&violation));
+            self.record(&faults, &result, known.unwrap_or(self.report.violations.len()), &estimate);
+            match known {
+                Some(index) => {
+                    self.report.violations[index].other_faults.push(describe_faults(&faults))
+                }
+                None => {
+                    self.report.violations.push(violation);
+                    if self.report.violations.len() == rehearsal.violations_max {
+                        in_flight.shutdown().await;
+                    }
+                    self.shrink_and_save(result, &baseline).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the faults that the newest violation does not need, and measures how often it reproduces.
+    async fn shrink_and_save(
+        &mut self,
+        mut result: RunResult,
+        baseline: &Baseline,
+    ) -> Result<(), RunError> {
+        let Rehearsal { plan, save, jobs, .. } = self.rehearsal;
+        let violation =
+            self.report.violations.last_mut().expect("the caller has added a violation");
+        violation.save(plan, save, &result);
+        let mut at = 0;
+        while violation.faults.len() > 1 && at < violation.faults.len() {
+            let mut faults = violation.faults.clone();
+            faults.remove(at);
+            let rerun = run(plan, &faults, Some(baseline)).await?;
+            if rerun.outcome.kind() == result.outcome.kind() {
+                *violation = Violation {
+                    file: violation.file.take(),
+                    ..Violation::new(plan, &faults, &rerun)
+                };
+                result = rerun;
+                violation.save(plan, save, &result);
+            } else {
+                at += 1;
+            }
+        }
+        while violation.reproductions.1 < REPRODUCTION_RUNS {
+            let count = (*jobs).min((REPRODUCTION_RUNS - violation.reproductions.1) as usize);
+            for rerun in
+                join_all((0..count).map(|_| run(plan, &violation.faults, Some(baseline)))).await
+            {
+                violation.reproductions.0 +=
+                    u32::from(rerun?.outcome.kind() == result.outcome.kind());
+                violation.reproductions.1 += 1;
+            }
+        }
+        violation.save(plan, save, &result);
+        Ok(())
+    }
+
+    /// Adds a run to the report and prints it. If it failed, it showed the violation with this index.
+    fn record(&mut self, faults: &[Fault], result: &RunResult, violation: usize, estimate: &str) {
+        let (status, text) = match (&result.outcome, &result.lack_of_effect) {
+            (RunOutcome::Passed, None) => (RunStatus::Passed, "ok".to_owned()),
+            (RunOutcome::Passed, Some(reason)) => {
+                (RunStatus::Skipped(reason.clone()), format!("skipped, {reason}"))
+            }
+            (outcome, _) => {
+                (RunStatus::Failed(violation), format!("VIOLATION: {}", describe_outcome(outcome)))
+            }
+        };
+        self.report.runs.push(RunRecord {
+            faults: faults.to_vec(),
+            status,
+            duration: result.duration,
+        });
+        let (number, seconds) = (self.report.runs.len(), result.duration.as_secs_f64());
+        self.print(&format!(
+            "{number:>4}  {}: {text} ({seconds:.1} s{estimate})",
+            describe_faults(faults)
+        ));
+    }
+
+    /// Estimates the remaining time from the average duration of a run.
+    fn estimate(&self) -> String {
+        let Rehearsal { runs, time, jobs, .. } = *self.rehearsal;
+        let done = &self.report.runs;
+        let average = done.iter().map(|run| run.duration.as_secs_f64()).sum::<f64>()
+            / done.len().max(1) as f64;
+        let remaining_runs = match (runs, time) {
+            (Some(runs), _) => runs.saturating_sub(done.len() as u64 + 1),
+            (None, Some(_)) => u64::MAX,
+            (None, None) => self.report.untried as u64,
+        };
+        let by_runs = Duration::try_from_secs_f64(average * remaining_runs as f64 / jobs as f64)
+            .unwrap_or(Duration::MAX);
+        let by_time =
+            time.map_or(Duration::MAX, |time| time.saturating_sub(self.started.elapsed()));
+        format!("; about {} left", format_time(by_runs.min(by_time)))
+    }
+}
+
+fn format_time(time: Duration) -> String {
+    match time.as_secs() {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds => format!("{} min", seconds.div_ceil(60)),
+    }
+}
+
+/// Returns a random combination of faults, or `None` if there are no points.
+fn random_faults(points: &[Fault], random: &mut fastrand::Rng) -> Option<Vec<Fault>> {
     let count = random.usize(2..=FAULTS_MAX);
-    (0..count).filter_map(|_| random.choice(points).cloned()).collect()
+    (0..count).map(|_| random.choice(points).cloned()).collect()
 }

@@ -1,14 +1,20 @@
 //! Renders the events of a run as an HTML timeline.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use verdict_page::{LaneId, LaneKind, PartitionOffsets, StepId, StepKind, Timeline, render};
 
 use super::descriptions;
-use super::run::{RunOutcome, RunResult};
+use super::outcome::{RunOutcome, RunResult};
+use super::plan::RehearsalPlan;
+use super::process::{ProcessEvent, ProcessEventKind, ProcessRole};
 use super::schedule::Schedule;
+use super::traffic::{RequestKey, Traffic, Write, WriteContents, key_of};
+use crate::exactly_once_check::{MatchKey, abbreviate};
 use crate::fault_injection::{Event, RequestInfo, TimedEvent};
+
+/// The number of record keys or offsets that the line of a request shows.
+const LISTED_MAX: usize = 4;
 
 /// The APIs that the timeline treats as minor unless the response is an error or is lost.
 const MINOR_APIS: [&str; 9] = [
@@ -24,18 +30,22 @@ const MINOR_APIS: [&str; 9] = [
 ];
 
 /// Renders the page for a violation.
-pub(super) fn page(file: &Path, schedule: &Schedule, result: &RunResult) -> String {
+pub(super) fn page(
+    plan: &RehearsalPlan,
+    schedule: &Schedule,
+    facts: Vec<(String, String)>,
+    result: &RunResult,
+) -> String {
     let title = schedule.title.as_str();
-    let mut timeline = Timeline::new(title);
-    let replay_command = format!("verdict rehearse --replay {} …", file.display());
-    timeline.facts.push(("replay with".to_owned(), replay_command));
-    let mut builder = TimelineBuilder::new(timeline);
-    for timed in &result.events {
-        builder.add_event(timed, schedule);
-    }
+    let mut builder =
+        TimelineBuilder::new(Timeline { facts, ..Timeline::new(title) }, &result.traffic);
+    builder.has_process_lanes = plan.service.is_some();
+    result.process_events.iter().for_each(|event| builder.add_process_event(event));
+    result.events.iter().for_each(|timed| builder.add_event(timed, schedule));
     let TimelineBuilder { mut timeline, first_fault, .. } = builder;
     let found_by = match result.outcome {
-        RunOutcome::Violated(_) => "exactly-once",
+        RunOutcome::Violated(_) => plan.expectation.name(),
+        RunOutcome::CheckFailed(..) => "the check command",
         _ => "the command",
     };
     timeline.add_violation(found_by, title);
@@ -45,28 +55,48 @@ pub(super) fn page(file: &Path, schedule: &Schedule, result: &RunResult) -> Stri
     render(&timeline)
 }
 
-struct TimelineBuilder {
+struct TimelineBuilder<'a> {
     timeline: Timeline,
+    traffic: &'a Traffic,
+    /// Whether requests are shown by process instead of by client id.
+    has_process_lanes: bool,
     broker: LaneId,
     clients: BTreeMap<String, LaneId>,
     partitions: BTreeMap<String, LaneId>,
-    /// The requests that have no response yet, by client, API and request number.
-    in_flight: BTreeMap<(String, &'static str, u64), StepId>,
+    /// The requests that have no response yet.
+    in_flight: BTreeMap<RequestKey, StepId>,
     /// The step of the first fault that fired.
     first_fault: Option<StepId>,
 }
 
-impl TimelineBuilder {
-    fn new(mut timeline: Timeline) -> Self {
+impl<'a> TimelineBuilder<'a> {
+    fn new(mut timeline: Timeline, traffic: &'a Traffic) -> Self {
         let broker = timeline.lane(LaneKind::Broker, "broker", "");
-        let (clients, partitions) = (BTreeMap::new(), BTreeMap::new());
+        let (clients, partitions, in_flight) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         Self {
             timeline,
+            traffic,
+            has_process_lanes: false,
             broker,
             clients,
             partitions,
-            in_flight: BTreeMap::new(),
+            in_flight,
             first_fault: None,
+        }
+    }
+
+    fn add_process_event(&mut self, ProcessEvent { at_us, role, kind }: &ProcessEvent) {
+        let step_kind = match kind {
+            ProcessEventKind::Started | ProcessEventKind::Resumed => StepKind::Ready,
+            ProcessEventKind::Exited(status) if !status.success() => StepKind::Crash,
+            ProcessEventKind::Line(_) | ProcessEventKind::Exited(_) => StepKind::Note,
+            ProcessEventKind::Killed(_) => StepKind::Crash,
+            ProcessEventKind::Paused => StepKind::Fault,
+        };
+        let lane = self.lane(role.to_string());
+        let step = self.timeline.note(*at_us, lane, step_kind, abbreviate(&kind.to_string()));
+        if let ProcessEventKind::Line(line) = kind {
+            self.timeline.steps[step].detail.clone_from(line);
         }
     }
 
@@ -75,11 +105,12 @@ impl TimelineBuilder {
         match event {
             Event::Request(request) => {
                 let client = self.client(request);
-                let text = request_label(request);
+                let text = request_label(request, self.traffic.write_of(request));
                 let step = self.timeline.send(at_us, client, broker, StepKind::Request, text);
                 self.timeline.arrive(step, at_us);
-                self.timeline.steps[step].is_minor = MINOR_APIS.contains(&request.api);
-                self.in_flight.insert(key(request), step);
+                self.timeline.steps[step].is_minor = self.is_minor(request);
+                self.timeline.steps[step].detail = format!("client.id {}", request.client);
+                self.in_flight.insert(key_of(request), step);
             }
             Event::Response { request, error, late_ms, lost } => {
                 let client = self.client(request);
@@ -95,9 +126,9 @@ impl TimelineBuilder {
                     (false, 0) => self.timeline.arrive(step, at_us),
                     (false, _) => self.timeline.arrive_late(step, at_us),
                 }
-                let is_minor = MINOR_APIS.contains(&request.api) && error.is_none() && !lost;
+                let is_minor = self.is_minor(request) && error.is_none() && !lost;
                 self.timeline.steps[step].is_minor = is_minor;
-                self.timeline.steps[step].answer_to = self.in_flight.remove(&key(request));
+                self.timeline.steps[step].answer_to = self.in_flight.remove(&key_of(request));
             }
             Event::Fault { fault } => {
                 let at = usize::try_from(*fault).unwrap_or_default().checked_sub(1);
@@ -132,9 +163,20 @@ impl TimelineBuilder {
         *self.partitions.entry(name.clone()).or_insert_with(lane)
     }
 
+    fn is_minor(&self, request: &RequestInfo) -> bool {
+        MINOR_APIS.contains(&request.api) || self.traffic.exempt.contains(&key_of(request))
+    }
+
     fn client(&mut self, request: &RequestInfo) -> LaneId {
+        let process = self.traffic.senders.get(&key_of(request)).filter(|_| self.has_process_lanes);
+        self.lane(process.map_or_else(
+            || request.client.to_string(),
+            |number| ProcessRole::Program(*number).to_string(),
+        ))
+    }
+
+    fn lane(&mut self, name: String) -> LaneId {
         let timeline = &mut self.timeline;
-        let name = request.client.to_string();
         *self
             .clients
             .entry(name.clone())
@@ -142,12 +184,45 @@ impl TimelineBuilder {
     }
 }
 
-fn key(request: &RequestInfo) -> (String, &'static str, u64) {
-    (request.client.to_string(), request.api, request.nth)
+fn list(items: impl Iterator<Item = String>) -> String {
+    let mut items: Vec<String> = items.take(LISTED_MAX + 1).collect();
+    if let Some(last) = items.get_mut(LISTED_MAX) {
+        "…".clone_into(last);
+    }
+    items.join(", ")
 }
 
-fn request_label(request: &RequestInfo) -> String {
+fn request_label(request: &RequestInfo, write: Option<&Write>) -> String {
+    let contents = match write.map(|write| &write.contents) {
+        Some(WriteContents::Produce(batches)) => {
+            let key = |record| {
+                MatchKey::Key.extract(&record).map_or("no key".to_owned(), |key| abbreviate(&key))
+            };
+            format!(
+                ": {}",
+                list(batches.iter().map(|sent| format!(
+                    "{} to {}",
+                    list(sent.records().map(key)),
+                    sent.partition
+                )))
+            )
+        }
+        Some(WriteContents::Offsets(offsets)) => {
+            format!(
+                ": {}",
+                list(
+                    offsets
+                        .iter()
+                        .map(|(partition, offset)| format!("offset {offset} of {partition}"))
+                )
+            )
+        }
+        Some(WriteContents::EndTxn { is_commit }) => {
+            format!(": {}", if *is_commit { "commit" } else { "abort" })
+        }
+        Some(WriteContents::Init { .. }) | None => String::new(),
+    };
     let id = request.id.as_ref().map_or(String::new(), |id| format!(", transactional id {id}"));
     let group = request.group.as_ref().map_or(String::new(), |group| format!(", group {group}"));
-    format!("{} #{}{id}{group}", request.api, request.nth)
+    format!("{} #{}{contents}{id}{group}", request.api, request.nth)
 }

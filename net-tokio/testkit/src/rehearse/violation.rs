@@ -1,114 +1,172 @@
-//! Shrinks the schedule of a violation, measures how reliably it reproduces, and saves its files.
+//! A violation: its description, and the files that reproduce it.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use super::descriptions;
-use super::run::{RunOutcome, RunResult};
+use super::action::kind_of;
+use super::descriptions::{describe_faults, describe_outcome};
+use super::diagnosis::{Diagnosis, diagnose};
+use super::outcome::{RunOutcome, RunResult};
+use super::plan::{Expectation, RehearsalPlan};
+use super::process::{ProcessEventKind, ProcessRole, last_lines};
 use super::schedule::Schedule;
-use super::search::{Baseline, REPRODUCTION_RUNS, Rehearsal};
 use super::timeline;
-use crate::exactly_once_check::Mismatch;
+use crate::fault_injection::Fault;
+
+/// The number of lines that are shown of the output of a program that failed or hung.
+const SHOWN_LINES: usize = 30;
 
 /// A failure of the rehearsed program.
-pub struct RehearsalViolation {
-    pub outcome: RunOutcome,
-    pub description: String,
-    /// The path of the saved schedule, or an empty path if it was not saved.
-    pub file: PathBuf,
+pub(super) struct Violation {
+    pub(super) outcome: RunOutcome,
+    pub(super) faults: Vec<Fault>,
+    pub(super) diagnosis: Diagnosis,
+    /// The output that shows what went wrong, if any.
+    pub(super) output: String,
+    /// The number of runs with these faults that failed in this way, and the number of all.
+    pub(super) reproductions: (u32, u32),
+    /// The faults of the other runs that failed for the same cause.
+    pub(super) other_faults: Vec<String>,
+    /// The saved schedule, or the reason why it was not saved.
+    pub(super) file: Option<Result<PathBuf, String>>,
+    /// A suggestion for the options, if the run without faults failed.
+    pub(super) hint: Option<&'static str>,
 }
 
-/// The signatures of the violations found so far.
-pub(super) type ViolationSignatures = BTreeSet<String>;
-
-impl Rehearsal {
-    /// Removes the faults that are not needed for the violation, measures how often it reproduces,
-    /// and saves it. Returns `None` if the shrunk schedule shows a violation that is already known.
-    pub(super) async fn shrink_and_save(
-        &self,
-        mut schedule: Schedule,
-        mut result: RunResult,
-        baseline: &Arc<Baseline>,
-        known: &mut ViolationSignatures,
-    ) -> Option<RehearsalViolation> {
-        let before = signature(&result.outcome, &schedule);
-        let mut at = 0;
-        while schedule.faults.len() > 1 && at < schedule.faults.len() {
-            let mut smaller = schedule.clone();
-            smaller.faults.remove(at);
-            match self.attempt(smaller, Arc::clone(baseline)).await {
-                (smaller, Ok(rerun)) if is_same_failure(&rerun.outcome, &result.outcome) => {
-                    (schedule, result) = (smaller, rerun);
-                }
-                (_, Ok(_)) => at += 1,
-                // Keep the smallest schedule found so far.
-                (_, Err(_)) => break,
+impl Violation {
+    pub(super) fn new(plan: &RehearsalPlan, faults: &[Fault], result: &RunResult) -> Self {
+        let program = || {
+            last_lines(&result.process_events, SHOWN_LINES, |role| {
+                matches!(role, ProcessRole::Program(_))
+            })
+        };
+        let output = match &result.outcome {
+            RunOutcome::CheckFailed(_, output) if faults.is_empty() => {
+                [program(), output.clone()].join("\n").trim().to_owned()
             }
+            RunOutcome::CheckFailed(_, output) => output.clone(),
+            RunOutcome::Violated(_) if !faults.is_empty() => String::new(),
+            _ => program(),
+        };
+        let is_unmatched = faults.is_empty() && matches!(result.outcome, RunOutcome::Violated(_));
+        let hint = is_unmatched.then_some(match plan.expectation {
+            Expectation::AtLeastOnce => "each input record must have an output record with the same match key; see --match",
+            _ => "unless each input record has one output record with the same key, use --match, --expect same-as-baseline or --expect last-per-key",
+        });
+        Self {
+            outcome: result.outcome.clone(),
+            faults: faults.to_vec(),
+            // Without a fault, a mismatch more likely means that the expectation does not fit the program.
+            diagnosis: if faults.is_empty() {
+                Diagnosis::default()
+            } else {
+                diagnose(plan, faults, result)
+            },
+            output,
+            reproductions: (1, 1),
+            other_faults: Vec::new(),
+            file: None,
+            hint,
         }
-        let after = signature(&result.outcome, &schedule);
-        if after != before {
-            // The fault in the original signature was not needed for the violation.
-            known.remove(&before);
-            if !known.insert(after) {
-                return None;
+    }
+
+    /// Returns the outcome and the faults in one line.
+    pub(super) fn title(&self) -> String {
+        let outcome = describe_outcome(&self.outcome);
+        match self.faults.is_empty() {
+            true => format!("the run without faults failed: {outcome}"),
+            false => format!("{outcome}: {}", describe_faults(&self.faults)),
+        }
+    }
+
+    /// Returns whether two violations are reported as one.
+    pub(super) fn has_same_cause(&self, other: &Self) -> bool {
+        let kinds =
+            |of: &Self| of.faults.iter().map(|fault| kind_of(fault).to_owned()).collect::<Vec<_>>();
+        match (self.diagnosis.cause, other.diagnosis.cause) {
+            (None, None) => {
+                self.outcome.kind() == other.outcome.kind() && kinds(self) == kinds(other)
             }
-        }
-        let (mut reproduced, mut tries) = (1, 1);
-        while tries < REPRODUCTION_RUNS {
-            let (_, rerun) = self.attempt(schedule.clone(), Arc::clone(baseline)).await;
-            let Ok(rerun) = rerun else { break };
-            reproduced += u32::from(is_same_failure(&rerun.outcome, &result.outcome));
-            tries += 1;
-        }
-        let description = descriptions::describe_outcome(&result.outcome, &schedule);
-        schedule.title.clone_from(&description);
-        schedule.came_in = Some((reproduced, tries));
-        schedule.command.clone_from(&self.plan.command);
-        let mut description = format!("{description} (in {reproduced} of {tries} runs)");
-        let mut file = self.unused_path();
-        if let Err(error) = write(&file, &schedule, &result) {
-            description += &format!("\n  failed to save {}: {error}", file.display());
-            file = PathBuf::new();
-        }
-        Some(RehearsalViolation { outcome: result.outcome, description, file })
-    }
-
-    /// Returns an unused file name, so that earlier results are not overwritten.
-    fn unused_path(&self) -> PathBuf {
-        let name = |number: u32| self.save.join(format!("rehearsal-{number}.toml"));
-        (1..).map(name).find(|file| !file.exists()).unwrap_or_else(|| name(0))
-    }
-}
-
-fn write(file: &Path, schedule: &Schedule, result: &RunResult) -> std::io::Result<()> {
-    schedule.write(file)?;
-    std::fs::write(file.with_extension("log"), &result.read_output_tail)?;
-    std::fs::write(file.with_extension("html"), timeline::page(file, schedule, result))
-}
-
-/// Returns whether two runs failed in the same way.
-fn is_same_failure(one: &RunOutcome, other: &RunOutcome) -> bool {
-    failure_kinds(one) == failure_kinds(other)
-}
-
-fn failure_kinds(outcome: &RunOutcome) -> Vec<&'static str> {
-    match outcome {
-        RunOutcome::Passed => vec![],
-        RunOutcome::Failed(_) => vec!["failed"],
-        RunOutcome::Hung(_) => vec!["hung"],
-        RunOutcome::Violated(mismatches) => {
-            let kinds: BTreeSet<_> = mismatches.iter().map(Mismatch::kind).collect();
-            kinds.into_iter().collect()
+            (one, other) => one == other,
         }
     }
+
+    /// Returns the command that runs the saved schedule.
+    pub(super) fn replay_command(&self) -> Option<String> {
+        let file = self.file.as_ref()?.as_ref().ok()?.to_string_lossy();
+        Some(format!("verdict rehearse --replay {}", shlex::try_quote(&file).ok()?))
+    }
+
+    /// Returns the indented lines that follow the title.
+    pub(super) fn details(&self) -> String {
+        let mut lines: Vec<String> =
+            self.diagnosis.evidence.iter().map(|fact| format!("evidence: {fact}")).collect();
+        lines.extend(
+            self.diagnosis.cause.map(|cause| format!("likely cause: {}", cause.id_and_advice().1)),
+        );
+        lines.extend(self.hint.map(|hint| format!("hint: {hint}")));
+        lines.extend(self.output.lines().map(|line| format!("| {line}")));
+        if let Some(first) = self.other_faults.first() {
+            lines.push(format!(
+                "the same in {} more of the runs, such as: {first}",
+                self.other_faults.len()
+            ));
+        }
+        lines.extend(self.replay_command().map(|command| format!("to reproduce: {command}")));
+        lines.extend(self.file.as_ref().map(|file| match file {
+            Ok(file) => format!("timeline: {}", file.with_extension("html").display()),
+            Err(problem) => problem.clone(),
+        }));
+        lines.iter().fold(String::new(), |text, line| text + "  " + line + "\n")
+    }
+
+    /// Writes the schedule, the output and the timeline. A second call overwrites the same files.
+    pub(super) fn save(&mut self, plan: &RehearsalPlan, directory: &Path, result: &RunResult) {
+        let name = |number: u32| directory.join(format!("rehearsal-{number}.toml"));
+        let known = self.file.take().and_then(Result::ok);
+        let file = known
+            .or_else(|| (1..).map(name).find(|file| !file.exists()))
+            .unwrap_or_else(|| name(0));
+        self.file = Some(Ok(file.clone()));
+        let schedule = Schedule {
+            title: self.title(),
+            came_in: Some(self.reproductions),
+            command: plan.command.clone(),
+            directory: Some(plan.directory.clone()),
+            options: plan.options.clone(),
+            faults: self.faults.clone(),
+        };
+        let mut facts: Vec<_> = self
+            .diagnosis
+            .evidence
+            .iter()
+            .map(|fact| ("evidence".to_owned(), fact.clone()))
+            .collect();
+        facts.extend(
+            self.diagnosis
+                .cause
+                .map(|cause| ("likely cause".to_owned(), cause.id_and_advice().1.to_owned())),
+        );
+        facts.extend(self.replay_command().map(|command| ("replay with".to_owned(), command)));
+        let written = schedule
+            .write(&file)
+            .and_then(|()| std::fs::write(file.with_extension("log"), log_text(result)))
+            .and_then(|()| {
+                std::fs::write(
+                    file.with_extension("html"),
+                    timeline::page(plan, &schedule, facts, result),
+                )
+            });
+        if let Err(error) = written {
+            self.file = Some(Err(format!("failed to save {}: {error}", file.display())));
+        }
+    }
 }
 
-/// Returns the signature of a violation. Violations with the same signature are reported only once.
-pub(super) fn signature(outcome: &RunOutcome, schedule: &Schedule) -> String {
-    let first = schedule.faults.first().map(|fault| {
-        let api = fault.at.request.as_ref().or(fault.at.response.as_ref());
-        (api.cloned(), fault.at.request.is_some(), fault.act.clone())
-    });
-    format!("{:?} {first:?}", failure_kinds(outcome))
+fn log_text(result: &RunResult) -> String {
+    result.process_events.iter().fold(String::new(), |text, event| match &event.kind {
+        ProcessEventKind::Line(line) => text + line + "\n",
+        other => {
+            text + &format!("--- {} {other} at {:.2} s\n", event.role, event.at_us as f64 / 1e6)
+        }
+    })
 }

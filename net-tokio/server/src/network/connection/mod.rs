@@ -138,7 +138,7 @@ pub(crate) async fn serve(
         deferred_close: None,
         out: BytesMut::new(),
     };
-    context.hooks.iter().for_each(|hooks| hooks.connection_opened());
+    context.hooks.iter().for_each(|hooks| hooks.connection_opened(id, listener_index));
     let close_reason = tokio::select! {
         biased;
         () = reached(&mut lifecycle, LifecycleState::Kill) => CloseReason::Shutdown,
@@ -154,7 +154,7 @@ pub(crate) async fn serve(
     log_close(peer, last, &close_reason);
     // This fails only if the node has already stopped.
     let _ = context.submit(NodeEvent::Closed(id)).await;
-    context.hooks.iter().for_each(|hooks| hooks.connection_closed());
+    context.hooks.iter().for_each(|hooks| hooks.connection_closed(id));
 }
 
 /// Logs why a connection was closed. `last` is the header of its last request.

@@ -1,17 +1,18 @@
 //! Reads topics to the log end offset and determines the outcome of each record's transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::OffsetFetchRequestData;
 use kacrab_protocol::generated::offset_fetch_request::OffsetFetchRequestGroup;
 use verdict_client::consumer::ClusterReader;
-use verdict_client::{Client, ClientError, ClientSecurity};
-use verdict_core::batch::{batches, parse_marker, records};
+use verdict_client::{Client, ClientError, ClientSecurity, check, unexpected};
+use verdict_core::batch::{Record, batches, parse_marker, records};
 use verdict_core::types::{Offset, TopicPartition, TxnDecision};
 use verdict_core::wire::{Request, Response};
 
-use super::MatchKey;
+use super::INJECTOR_CLIENT_ID;
 
 /// The last version of OffsetFetch that identifies topics by name.
 const OFFSET_FETCH_VERSION: i16 = 9;
@@ -30,43 +31,89 @@ pub(crate) enum TxnOutcome {
 pub(crate) struct ScannedRecord {
     pub(crate) partition: TopicPartition,
     pub(crate) offset: Offset,
-    /// The match key, or `None` if the record lacks it.
-    pub(crate) match_key: Option<String>,
+    pub(crate) record: Record,
     pub(crate) outcome: TxnOutcome,
-    /// The producer id and epoch, or -1 for a non-idempotent producer.
-    pub(crate) producer: (i64, i16),
+    pub(crate) is_transactional: bool,
+    /// The producer id, or -1 for a non-idempotent producer.
+    pub(crate) producer_id: i64,
+}
+
+impl ScannedRecord {
+    /// Creates a committed record of partition 0.
+    #[cfg(test)]
+    pub(crate) fn example(
+        topic: &str,
+        offset: Offset,
+        key: &'static str,
+        value: &'static str,
+    ) -> Self {
+        let (key, value) = (Some(key.into()), Some(value.into()));
+        Self {
+            partition: TopicPartition::new(topic, 0),
+            offset,
+            record: Record { offset_delta: 0, timestamp: 0, key, value, headers: Vec::new() },
+            outcome: TxnOutcome::Committed,
+            is_transactional: false,
+            producer_id: -1,
+        }
+    }
+
+    pub(crate) fn is_committed(&self) -> bool {
+        self.outcome == TxnOutcome::Committed
+    }
+
+    pub(crate) fn is_in(&self, topics: &[String]) -> bool {
+        topics.iter().any(|topic| *topic == self.partition.topic.as_str())
+    }
 }
 
 /// Committed offsets by group and partition.
 pub(crate) type GroupOffsets = BTreeMap<String, BTreeMap<TopicPartition, Offset>>;
 
-/// A client that reads the records and committed offsets for the check.
+/// Returns the first committed record that is not below the position of its partition.
+pub(crate) fn first_unconsumed<'a>(
+    records: impl IntoIterator<Item = &'a ScannedRecord>,
+    positions: &BTreeMap<TopicPartition, Offset>,
+) -> Option<&'a ScannedRecord> {
+    records.into_iter().find(|found| {
+        found.is_committed()
+            && positions.get(&found.partition).is_none_or(|next| *next <= found.offset)
+    })
+}
+
+/// A client that reads records and committed offsets.
 pub(crate) struct TopicReader {
     source: ClusterReader,
     address: String,
-    client_id: &'static str,
 }
 
 impl TopicReader {
-    pub(crate) async fn connect(
-        address: &str,
-        client_id: &'static str,
-    ) -> Result<Self, ClientError> {
-        let source = ClusterReader::connect(address, &ClientSecurity::default(), client_id).await?;
-        Ok(Self { source, address: address.to_owned(), client_id })
+    pub(crate) async fn connect(broker: SocketAddr) -> Result<Self, ClientError> {
+        let (address, security) = (broker.to_string(), ClientSecurity::default());
+        let source = ClusterReader::connect(&address, &security, INJECTOR_CLIENT_ID).await?;
+        Ok(Self { source, address })
+    }
+
+    /// Returns the number of partitions of each topic that is not internal.
+    pub(crate) async fn topics(&mut self) -> Result<BTreeMap<String, i32>, ClientError> {
+        let mut topics = BTreeMap::new();
+        let partitions = self.source.metadata().await?.partitions;
+        for partition in partitions.keys().filter(|it| !it.topic.is_internal()) {
+            *topics.entry(partition.topic.to_string()).or_default() += 1;
+        }
+        Ok(topics)
     }
 
     /// Reads all records of the given topics. A topic that does not exist is treated as empty.
     pub(crate) async fn records(
         &mut self,
         topics: &[String],
-        by: &MatchKey,
     ) -> Result<Vec<ScannedRecord>, ClientError> {
         let overview = self.source.metadata().await?;
         let mut found = Vec::new();
         for (partition, metadata) in &overview.partitions {
             if topics.iter().any(|topic| *topic == partition.topic.as_str()) {
-                found.extend(self.partition(metadata.leader, partition, by).await?);
+                found.extend(self.partition(metadata.leader, partition).await?);
             }
         }
         Ok(found)
@@ -76,7 +123,6 @@ impl TopicReader {
         &mut self,
         leader: i32,
         partition: &TopicPartition,
-        by: &MatchKey,
     ) -> Result<Vec<ScannedRecord>, ClientError> {
         let mut offset = self.source.log_start(leader, partition).await?;
         let mut found: Vec<ScannedRecord> = Vec::new();
@@ -93,9 +139,9 @@ impl TopicReader {
                 let batch = batch.map_err(|error| ClientError::Protocol(error.to_string()))?;
                 let header = *batch.header();
                 offset = header.last_offset() + 1;
-                let producer = (header.producer_id, header.producer_epoch);
+                let producer_id = header.producer_id;
                 if header.is_control() {
-                    let ended = open.remove(&producer.0).unwrap_or_default();
+                    let ended = open.remove(&producer_id).unwrap_or_default();
                     if let Some((decision, _)) = parse_marker(&batch) {
                         ended
                             .into_iter()
@@ -112,16 +158,17 @@ impl TopicReader {
                     let record =
                         record.map_err(|error| ClientError::Protocol(error.to_string()))?;
                     let offset = header.base_offset + Offset::from(record.offset_delta);
-                    let (partition, name) = (partition.clone(), by.extract(&record));
+
                     if outcome == TxnOutcome::Open {
-                        open.entry(producer.0).or_default().push(found.len());
+                        open.entry(producer_id).or_default().push(found.len());
                     }
                     found.push(ScannedRecord {
-                        partition,
+                        partition: partition.clone(),
                         offset,
-                        match_key: name,
+                        record,
                         outcome,
-                        producer,
+                        is_transactional: header.is_transactional(),
+                        producer_id,
                     });
                 }
             }
@@ -136,7 +183,7 @@ impl TopicReader {
         &mut self,
         groups: &BTreeSet<String>,
     ) -> Result<GroupOffsets, ClientError> {
-        let mut client = Client::connect(&self.address, self.client_id).await?;
+        let mut client = Client::connect(&self.address, INJECTOR_CLIENT_ID).await?;
         let mut offsets = GroupOffsets::new();
         for name in groups {
             let group = OffsetFetchRequestGroup::default()
@@ -146,7 +193,10 @@ impl TopicReader {
             let data = OffsetFetchRequestData::default().with_groups(vec![group]);
             let request = Request::OffsetFetch(data);
             let response = client.call(OFFSET_FETCH_VERSION, &request).await?;
-            let Response::OffsetFetch(response) = response else { continue };
+            let Response::OffsetFetch(response) = response else {
+                return Err(unexpected(&response));
+            };
+            response.groups.iter().try_for_each(|group| check(group.error_code))?;
             let topics = response.groups.into_iter().flat_map(|group| group.topics);
             let committed = topics.flat_map(|topic| {
                 let name = topic.name.to_string();

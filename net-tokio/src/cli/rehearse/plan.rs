@@ -1,0 +1,186 @@
+//! Validates the options of a rehearsal and turns them into a plan.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::time::Duration;
+
+use verdict_server::config::{RawProperties, ServerConfig};
+use verdict_testkit::exactly_once_check::ExactlyOnceCheck;
+use verdict_testkit::fault_injection::SETTINGS;
+use verdict_testkit::rehearse::{Expectation, FAULT_KINDS, RehearsalPlan, ServicePlan};
+use verdict_testkit::topics::TestRecord;
+
+use super::options::{Options, config_error, parse_time};
+use crate::cli::{CliError, EXIT_CONFIG};
+
+/// Exceeds the default `delivery.timeout.ms` of the Java producer.
+const CLIENT_TIMEOUT_DEFAULT: Duration = Duration::from_secs(130);
+const INSTANCES_MAX: usize = 16;
+
+fn invalid(option: &str, value: &str, problem: impl Display) -> CliError {
+    config_error(format_args!("invalid value '{value}' for --{option}: {problem}"))
+}
+
+fn require(holds: bool, message: &str) -> Result<(), CliError> {
+    if holds { Ok(()) } else { Err(config_error(message)) }
+}
+
+fn parse<T: FromStr<Err: Display>>(option: &str, value: &str) -> Result<T, CliError> {
+    value.parse().map_err(|problem| invalid(option, value, problem))
+}
+
+fn split<'a>(option: &str, value: &'a str, form: &str) -> Result<(&'a str, &'a str), CliError> {
+    let pair = value.split_once('=').filter(|(name, _)| !name.is_empty());
+    pair.ok_or_else(|| invalid(option, value, format_args!("expected {form}")))
+}
+
+pub(super) fn build(options: &Options, directory: PathBuf) -> Result<RehearsalPlan, CliError> {
+    require(
+        !options.command.is_empty(),
+        "no command to run: put it after --, or set `command` in rehearse.toml",
+    )?;
+    let inputs = inputs(options, &directory)?;
+    let mut from = options.from.clone();
+    from.extend(inputs.keys().filter(|topic| !options.from.contains(topic)).cloned());
+    let expectation = expectation(options)?;
+    let has_check = options.check.is_some();
+    require(
+        has_check || !options.to.is_empty(),
+        "nothing to check: name the output topic with --to, or give a --check command",
+    )?;
+
+    require(
+        has_check || !from.is_empty() || options.setup.is_some() || expectation.compares_contents(),
+        "name the input topic with --from or --input",
+    )?;
+    if let Some(kind) = options.skip.iter().find(|kind| !FAULT_KINDS.contains(&kind.as_str())) {
+        return Err(invalid(
+            "skip",
+            kind,
+            format_args!("expected one of {}", FAULT_KINDS.join(", ")),
+        ));
+    }
+    require(
+        options.ignore.is_empty() || expectation.compares_contents(),
+        "--ignore requires --expect same-as-baseline or last-per-key",
+    )?;
+    let variable = |text| {
+        split("env", text, "NAME=VALUE").map(|(name, value)| (name.to_owned(), value.to_owned()))
+    };
+    let by = options.by.as_deref().map(|by| parse("match", by)).transpose()?.unwrap_or_default();
+    Ok(RehearsalPlan {
+        command: options.command.clone(),
+        env: options.env.iter().map(|text| variable(text)).collect::<Result<_, _>>()?,
+        service: service(options, &directory)?,
+        topics: topics(options, &inputs)?,
+        inputs,
+        directory,
+        setup_command: options.setup.clone(),
+        check_command: options.check.clone(),
+        check: ExactlyOnceCheck { from, to: options.to.clone(), by },
+        expectation,
+        ignored: options
+            .ignore
+            .iter()
+            .map(|field| parse("ignore", field))
+            .collect::<Result<_, _>>()?,
+        skipped_kinds: options.skip.clone(),
+        tries_all_points: options.all_points,
+        settings: load_config(&options.broker)?,
+        hang_timeout: parse_time("hang", options.hang.as_deref())?,
+        restarts: options.restarts.unwrap_or(0),
+        options: options.to_saved()?,
+    })
+}
+
+fn expectation(options: &Options) -> Result<Expectation, CliError> {
+    let Some(name) = &options.expect else { return Ok(Expectation::default()) };
+    let names = || Expectation::ALL.map(Expectation::name).join(", ");
+    let known = Expectation::ALL.into_iter().find(|it| it.name() == name);
+    known.ok_or_else(|| invalid("expect", name, format_args!("expected one of {}", names())))
+}
+
+fn inputs(
+    options: &Options,
+    directory: &Path,
+) -> Result<BTreeMap<String, Vec<TestRecord>>, CliError> {
+    let mut inputs = BTreeMap::<String, Vec<TestRecord>>::new();
+    for input in &options.input {
+        let (topic, file) = split("input", input, "TOPIC=FILE")?;
+        let records = TestRecord::read_file(&directory.join(file)).map_err(config_error)?;
+        inputs.entry(topic.to_owned()).or_default().extend(records);
+    }
+    Ok(inputs)
+}
+
+/// Returns the topics to create. An input topic that is not listed gets as many partitions as its
+/// records need.
+fn topics(
+    options: &Options,
+    inputs: &BTreeMap<String, Vec<TestRecord>>,
+) -> Result<BTreeMap<String, i32>, CliError> {
+    let mut topics = BTreeMap::new();
+    for topic in &options.topic {
+        let (name, partitions) = topic.split_once(':').unwrap_or((topic, "1"));
+        let partitions = partitions.parse().ok().filter(|count| *count > 0);
+        let partitions = partitions.ok_or_else(|| {
+            invalid("topic", topic, "expected NAME or NAME:PARTITIONS, with at least 1 partition")
+        })?;
+        topics.insert(name.to_owned(), partitions);
+    }
+    for (topic, records) in inputs {
+        let highest = records.iter().filter_map(|record| record.partition).max().unwrap_or(0);
+        let partitions = *topics.entry(topic.clone()).or_insert(highest.saturating_add(1));
+        require(
+            highest < partitions,
+            &format!("the input has a record for partition {highest}, which topic {topic} lacks"),
+        )?;
+    }
+    Ok(topics)
+}
+
+fn service(options: &Options, directory: &Path) -> Result<Option<ServicePlan>, CliError> {
+    let Options { instances, settle, client_timeout, link, .. } = options;
+    if !options.service {
+        let is_unused =
+            instances.is_none() && settle.is_none() && client_timeout.is_none() && link.is_empty();
+        return require(
+            is_unused,
+            "--instances, --settle, --client-timeout and --link require --service",
+        )
+        .map(|()| None);
+    }
+    let instances = instances.unwrap_or(1);
+    require(
+        (1..=INSTANCES_MAX).contains(&instances),
+        &format!("--instances must be between 1 and {INSTANCES_MAX}"),
+    )?;
+    if let Some(path) =
+        link.iter().find(|path| Path::new(path).is_absolute() || !directory.join(path).exists())
+    {
+        return Err(invalid("link", path, "expected a relative path that exists"));
+    }
+    Ok(Some(ServicePlan {
+        instances,
+        settle: parse_time("settle", settle.as_deref())?,
+        client_timeout: parse_time("client-timeout", client_timeout.as_deref())?
+            .unwrap_or(CLIENT_TIMEOUT_DEFAULT),
+        links: link.clone(),
+    }))
+}
+
+fn load_config(set: &[String]) -> Result<ServerConfig, CliError> {
+    let mut raw = RawProperties::default();
+    SETTINGS.iter().for_each(|(name, value)| raw.add_option(&format!("{name}={value}")));
+    set.iter().for_each(|setting| raw.add_option(setting));
+    let mut settings = ServerConfig::default();
+    let config_error =
+        |config_error: Vec<String>| CliError::new(EXIT_CONFIG, config_error.join("\n"));
+    for warning in raw.apply(&mut settings, true).map_err(config_error)? {
+        tracing::warn!("{warning}");
+    }
+    "127.0.0.1:0".clone_into(&mut settings.listen);
+    Ok(settings)
+}

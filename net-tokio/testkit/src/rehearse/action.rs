@@ -1,0 +1,79 @@
+//! The faults that only service mode can inject.
+
+use crate::fault_injection::{BadFault, Fault};
+
+/// The kinds of faults that a rehearsal tries, by the first word of their action.
+pub const FAULT_KINDS: [&str; 12] = [
+    "kill",
+    "zombie",
+    "second-instance",
+    "outage",
+    "aborted-input",
+    "open-input",
+    "drop",
+    "silence",
+    "delay",
+    "reject",
+    "crash",
+    "advance",
+];
+
+/// A fault that concerns the processes or the input of a service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ServiceAction {
+    /// Drops the message and kills its process.
+    Kill,
+    /// Holds the message and pauses its process until another process has taken over.
+    Zombie,
+    /// Holds the message until one more process has joined.
+    SecondInstance,
+    /// Rejects every Produce request with a retriable error until the producer gives up.
+    Outage,
+    /// Puts an aborted transaction into the input.
+    AbortedInput,
+    /// Puts an open transaction into the input, and aborts it once the service is idle.
+    OpenInput,
+}
+
+impl ServiceAction {
+    pub(super) fn of(fault: &Fault) -> Option<Self> {
+        Some(match fault.act.as_str() {
+            "kill" => Self::Kill,
+            "zombie" => Self::Zombie,
+            "second-instance" => Self::SecondInstance,
+            "outage" => Self::Outage,
+            "aborted-input" => Self::AbortedInput,
+            "open-input" => Self::OpenInput,
+            _ => return None,
+        })
+    }
+
+    pub(super) const fn concerns_input(self) -> bool {
+        matches!(self, Self::AbortedInput | Self::OpenInput)
+    }
+}
+
+/// Returns the first word of a fault's action.
+pub(super) fn kind_of(fault: &Fault) -> &str {
+    fault.act.split(' ').next().unwrap_or_default()
+}
+
+/// Validates a fault of any kind.
+pub(super) fn validate(fault: &Fault) -> Result<(), BadFault> {
+    let (is_valid, requirement) = match ServiceAction::of(fault) {
+        None => return fault.check(),
+        Some(action) if action.concerns_input() => (*fault == Fault::now(&fault.act), "no trigger"),
+        Some(ServiceAction::Outage) => {
+            (fault.at.request.as_deref() == Some("Produce"), "a Produce request as its trigger")
+        }
+        Some(_) => (
+            fault.at.request.is_some() || fault.at.response.is_some(),
+            "a request or response as its trigger",
+        ),
+    };
+    if !is_valid {
+        return Err(BadFault(format!("action `{}` must have {requirement}", fault.act)));
+    }
+    // `crash` is valid with any trigger.
+    Fault { act: "crash".to_owned(), ..fault.clone() }.check()
+}

@@ -1,0 +1,106 @@
+//! The mistakes and client defects that a rehearsal can recognize.
+
+/// The likely cause of a violation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::rehearse) enum Cause {
+    ReadUncommitted,
+    NoTransactions,
+    NoIdempotence,
+    OffsetsOutsideTransaction,
+    TransactionalIdChanges,
+    RepeatedAfterCommit,
+    CommitBeforeOutput,
+    IgnoredSendError,
+    SkippedAfterAbort,
+    SkippedRecord,
+    StateOutsideTransaction,
+    RepeatedSideEffect,
+    CommitBeforeSideEffect,
+    SequenceReused,
+    CommitAfterFailedSend,
+    RebootstrapHang,
+}
+
+impl Cause {
+    /// Returns the identifier in JSON reports, and the mistake with its remedy.
+    pub(in crate::rehearse) const fn id_and_advice(self) -> (&'static str, &'static str) {
+        match self {
+            Self::ReadUncommitted => (
+                "read-uncommitted",
+                "the consumer uses read_uncommitted, so it processes aborted records. Set isolation.level=read_committed.",
+            ),
+            Self::NoTransactions => (
+                "no-transactions",
+                "the output and the offsets are written separately, which is at-least-once processing even with an \
+                 idempotent producer. Write both in one transaction, or use --expect at-least-once.",
+            ),
+            Self::NoIdempotence => (
+                "no-idempotence",
+                "the producer is not idempotent, so a retry appends the batch again. Set enable.idempotence=true.",
+            ),
+            Self::OffsetsOutsideTransaction => (
+                "offsets-outside-transaction",
+                "the offsets are committed outside the transaction. Send them to the transaction that has the output.",
+            ),
+            Self::TransactionalIdChanges => (
+                "transactional-id-changes",
+                "the transactional id changes on restart, so a new instance does not fence the old one. Use a stable \
+                 transactional.id.",
+            ),
+            Self::RepeatedAfterCommit => (
+                "repeated-after-commit",
+                "the record's transaction had committed, and the program processed it again in another transaction. \
+                 After an error or a restart, resume from the committed offsets.",
+            ),
+            Self::CommitBeforeOutput => (
+                "commit-before-output",
+                "the offset is committed before the output is acknowledged. Wait for the acknowledgement, then commit.",
+            ),
+            Self::IgnoredSendError => (
+                "ignored-send-error",
+                "the program ignores the error of a failed send. Check the result of every send, and then retry, \
+                 abort or exit.",
+            ),
+            Self::SkippedAfterAbort => (
+                "skipped-after-abort",
+                "records are not processed again after an abort. Seek back to the committed offsets, and discard any \
+                 state that marks them as done.",
+            ),
+            Self::SkippedRecord => (
+                "skipped-record",
+                "the program drops a record after an error and commits past it. Retry the record, or exit without \
+                 committing.",
+            ),
+            Self::StateOutsideTransaction => (
+                "state-outside-transaction",
+                "the program has state that is not rolled back by an abort or not restored after a restart. Keep it in \
+                 a state store with a changelog, or rebuild it from committed records.",
+            ),
+            Self::RepeatedSideEffect => (
+                "repeated-side-effect",
+                "work outside Kafka is repeated when records are delivered again, and no transaction undoes it. Make \
+                 it idempotent, for example with a unique key.",
+            ),
+            Self::CommitBeforeSideEffect => (
+                "commit-before-side-effect",
+                "progress is recorded before the work is complete, so the work is lost with the process. Commit the \
+                 offset, or mark the row, only afterwards.",
+            ),
+            Self::SequenceReused => (
+                "client-reuses-sequence",
+                "a defect of the client, which reused a sequence number for another batch. KafkaJS 2.2.4 does this with \
+                 concurrent sends on an idempotent producer. Await each send before the next, or use another client.",
+            ),
+            Self::CommitAfterFailedSend => (
+                "aiokafka-commits-after-failed-send",
+                "a known defect of aiokafka 0.14.0, which commits a transaction although one of its sends has failed. \
+                 Await the future that each send() returns, or use send_and_wait(), inside the transaction.",
+            ),
+            Self::RebootstrapHang => (
+                "librdkafka-rebootstrap",
+                "a known defect of librdkafka 2.11 and later, which can block forever after it has bootstrapped again. \
+                 Set metadata.recovery.strategy=none.",
+            ),
+        }
+    }
+}

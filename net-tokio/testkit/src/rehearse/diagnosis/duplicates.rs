@@ -1,0 +1,122 @@
+//! Explains why a record is in the output more than once.
+
+use super::{Cause, Examination, FACTS_MAX, describe, label};
+use crate::exactly_once_check::abbreviate;
+use crate::rehearse::traffic::{SentBatch, Write, WriteContents};
+use crate::topics::ScannedRecord;
+
+impl SentBatch {
+    fn has_written(&self, record: &ScannedRecord) -> bool {
+        let count = i64::from(self.batch.header().record_count);
+        self.partition == record.partition
+            && self.base_offset.is_some_and(|base| (base..base + count).contains(&record.offset))
+    }
+}
+
+impl<'a> Examination<'a> {
+    /// Returns the position among the writes of the request that appended a record.
+    pub(super) fn writer_of(&self, record: &ScannedRecord) -> Option<usize> {
+        self.writes()
+            .iter()
+            .position(|write| write.batches().iter().any(|batch| batch.has_written(record)))
+    }
+
+    /// Returns the writes of a Produce request's transaction: those of its producer up to EndTxn.
+    pub(super) fn transaction_of(&self, index: usize) -> Vec<&'a Write> {
+        let (writes, produce) = (self.writes(), &self.writes()[index]);
+        let is_own =
+            |it: &&Write| it.process == produce.process && it.request.id == produce.request.id;
+        let is_boundary = |it: &Write| {
+            matches!(it.contents, WriteContents::Init { .. })
+                || (matches!(it.contents, WriteContents::EndTxn { .. }) && it.has_succeeded())
+        };
+        let mut own: Vec<&Write> =
+            writes[..index].iter().rev().filter(is_own).take_while(|it| !is_boundary(it)).collect();
+        own.reverse();
+        for write in writes[index..].iter().filter(is_own) {
+            own.push(write);
+            if is_boundary(write) {
+                break;
+            }
+        }
+        own
+    }
+
+    pub(super) fn explain_duplicate(&mut self, name: &str) -> Option<Cause> {
+        let (plan, writes) = (self.plan, self.writes());
+        let is_copy = |it: &&ScannedRecord| {
+            it.is_committed()
+                && it.is_in(&plan.check.to)
+                && plan.name_of(it.partition.topic.as_str(), &it.record).as_deref() == Some(name)
+        };
+        let mut copies: Vec<_> = self
+            .result
+            .snapshot
+            .records
+            .iter()
+            .filter(is_copy)
+            .map(|it| (self.writer_of(it), it))
+            .collect();
+        copies.sort_by_key(|(writer, _)| *writer);
+        for (writer, ScannedRecord { partition, offset, is_transactional, .. }) in
+            copies.iter().rev().take(FACTS_MAX).rev()
+        {
+            let writer = writer.map(|index| &writes[index]);
+            let by = writer.map_or(String::new(), |write| format!(" by {}", label(write)));
+            let how = match writer.and_then(|write| write.request.id.as_ref()) {
+                Some(id) if *is_transactional => {
+                    format!("in a committed transaction of {}", abbreviate(id))
+                }
+                _ if *is_transactional => "in a committed transaction".to_owned(),
+                _ => "without a transaction".to_owned(),
+            };
+            self.evidence.push(format!("offset {offset} of {partition} was written{by} {how}"));
+        }
+        let [(first, one), .., (last, other)] = copies[..] else { return None };
+        if one.is_transactional && other.is_transactional {
+            return self.explain_two_transactions(first?, last?);
+        }
+        let (first, last) = (&writes[first?], &writes[last?]);
+        if first.process == last.process && first.is_response_lost {
+            self.evidence.push(describe(first));
+            return (one.producer_id < 0).then_some(Cause::NoIdempotence);
+        }
+        let failed_commit = writes.iter().find(|it| it.offsets().is_some() && !it.has_succeeded());
+        self.evidence.extend(failed_commit.map(describe));
+        let has_redelivery = self.add_redeliveries();
+        (has_redelivery || failed_commit.is_some() || first.process != last.process)
+            .then_some(Cause::NoTransactions)
+    }
+
+    fn explain_two_transactions(&mut self, first: usize, last: usize) -> Option<Cause> {
+        let (transaction, second) = (self.transaction_of(first), &self.writes()[last]);
+        if transaction.iter().any(|write| std::ptr::eq(*write, second)) {
+            self.evidence.push("both are in the same transaction".to_owned());
+            return None;
+        }
+        if !transaction.iter().any(|write| write.offsets().is_some()) {
+            self.evidence.push("the first transaction had no offsets".to_owned());
+            let outside = self.writes()[first..].iter().find(|it| it.request.api == "OffsetCommit");
+            self.evidence.extend(outside.map(describe));
+            return Some(Cause::OffsetsOutsideTransaction)
+                .filter(|_| !self.plan.check.from.is_empty());
+        }
+        let end = transaction
+            .iter()
+            .rfind(|it| matches!(it.contents, WriteContents::EndTxn { is_commit: true }))?;
+        let committed_us = end.response.map_or(end.at_us, |(at_us, _)| at_us);
+        if end.request.id != second.request.id
+            && end.process != second.process
+            && committed_us > second.at_us
+        {
+            self.evidence.push(format!(
+                "{} committed the first transaction after the second had begun, and was not fenced",
+                label(end)
+            ));
+            return Some(Cause::TransactionalIdChanges);
+        }
+        self.evidence
+            .push(format!("{} committed the first transaction with its offsets", label(end)));
+        (committed_us <= second.at_us).then_some(Cause::RepeatedAfterCommit)
+    }
+}

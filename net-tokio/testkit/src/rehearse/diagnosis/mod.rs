@@ -1,0 +1,283 @@
+//! Explains a violation. The evidence states only what the traffic and the logs of the run show. A
+//! cause is named only if the evidence has its pattern.
+
+mod cause;
+mod duplicates;
+mod losses;
+
+use std::collections::BTreeSet;
+
+use verdict_core::wire::code_name;
+
+pub(super) use self::cause::Cause;
+use super::action::ServiceAction;
+use super::outcome::{RunOutcome, RunResult};
+use super::plan::RehearsalPlan;
+use super::process::{ProcessEvent, ProcessEventKind, ProcessNumber, ProcessRole};
+use super::traffic::{Write, WriteContents};
+use crate::exactly_once_check::Mismatch;
+use crate::fault_injection::{Event, Fault};
+use crate::topics::{ScannedRecord, TxnOutcome};
+
+/// The first version of librdkafka that bootstraps again when all brokers are down.
+const LIBRDKAFKA_REBOOTSTRAP: (u32, u32) = (2, 11);
+/// The maximum number of facts of one kind.
+const FACTS_MAX: usize = 3;
+
+/// The explanation of a violation.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Diagnosis {
+    pub(super) evidence: Vec<String>,
+    pub(super) cause: Option<Cause>,
+}
+
+/// A failed run under examination.
+struct Examination<'a> {
+    plan: &'a RehearsalPlan,
+    result: &'a RunResult,
+    evidence: Vec<String>,
+}
+
+pub(super) fn diagnose(plan: &RehearsalPlan, faults: &[Fault], result: &RunResult) -> Diagnosis {
+    let mut run = Examination { plan, result, evidence: Vec::new() };
+    let has_aborted_input =
+        faults.iter().filter_map(ServiceAction::of).any(ServiceAction::concerns_input);
+    let cause = match &result.outcome {
+        RunOutcome::Violated(mismatches) => match mismatches.first() {
+            Some(mismatch) => run.explain_mismatch(mismatch, mismatches),
+            None => None,
+        },
+        RunOutcome::CheckFailed(..) if has_aborted_input => run.explain_aborted_input(),
+        RunOutcome::CheckFailed(..) => run.explain_failed_check(),
+        RunOutcome::Hung(_) => run.explain_hang(),
+        RunOutcome::Failed(_) | RunOutcome::Passed => None,
+    };
+    Diagnosis { evidence: run.evidence, cause }
+}
+
+/// Describes a request and its outcome, such as "Produce #2 of process 1 failed with ...".
+fn describe(write: &Write) -> String {
+    let outcome = match write.response {
+        Some((_, 0)) if write.is_response_lost => {
+            "took effect, but its response was lost".to_owned()
+        }
+        Some((_, 0)) => "succeeded".to_owned(),
+        Some((_, code)) => format!("failed with {}", code_name(code)),
+        None => "got no response".to_owned(),
+    };
+    format!("{} {outcome}", label(write))
+}
+
+fn label(write: &Write) -> String {
+    let seconds = write.at_us as f64 / 1e6;
+    format!(
+        "{} #{} of process {} (at {seconds:.2} s)",
+        write.request.api, write.request.nth, write.process
+    )
+}
+
+impl<'a> Examination<'a> {
+    fn writes(&self) -> &'a [Write] {
+        &self.result.traffic.writes
+    }
+
+    fn explain_mismatch(&mut self, first: &Mismatch, all: &[Mismatch]) -> Option<Cause> {
+        // A reused sequence loses one record and duplicates another, and the loss shows the cause.
+        if let Some(cause) = self.explain_reused_sequence() {
+            return Some(cause);
+        }
+        let is_loss = |mismatch: &Mismatch| mismatch.kind() == "missing";
+        if let Some(cause) =
+            (!all.iter().all(is_loss)).then(|| self.explain_aborted_input()).flatten()
+        {
+            return Some(cause);
+        }
+        match first {
+            Mismatch::Duplicate { name, .. } => self.explain_duplicate(name),
+            Mismatch::Count { name, expected, found } if found > expected && *expected > 0 => {
+                self.explain_duplicate(name)
+            }
+            Mismatch::Missing { name, .. } | Mismatch::Count { name, expected: 1.., .. } => {
+                self.explain_loss(name)
+            }
+            Mismatch::Count { .. } | Mismatch::Changed { .. } => self.explain_wrong_value(),
+            _ => None,
+        }
+    }
+
+    /// Looks for a process that was sent an aborted input record as if it were committed.
+    fn explain_aborted_input(&mut self) -> Option<Cause> {
+        let is_aborted_input = |it: &&ScannedRecord| {
+            it.outcome != TxnOutcome::Committed && it.is_in(&self.plan.check.from)
+        };
+        let (record, number) =
+            self.result.snapshot.records.iter().filter(is_aborted_input).find_map(|record| {
+                let mut processes = self.result.traffic.processes.iter();
+                let (number, _) = processes.find(|(_, process)| {
+                    process.uncommitted_reads.contains(record.partition.topic.as_str())
+                        && process
+                            .fetched
+                            .get(&record.partition)
+                            .is_some_and(|(first, last)| (*first..*last).contains(&record.offset))
+                })?;
+                Some((record, number))
+            })?;
+        let ScannedRecord { partition, offset, .. } = record;
+        self.evidence.push(format!(
+            "process {number} fetched offset {offset} of {partition}, which is in an aborted transaction, with read_uncommitted"
+        ));
+        Some(Cause::ReadUncommitted)
+    }
+
+    /// Adds the input that one process received and the next received again. Returns whether there is any.
+    fn add_redeliveries(&mut self) -> bool {
+        let processes = &self.result.traffic.processes;
+        let mut facts = Vec::new();
+        for (later, traffic) in processes {
+            for (partition, (resumed, _)) in traffic
+                .fetched
+                .iter()
+                .filter(|(it, _)| self.plan.check.from.iter().any(|from| from == it.topic.as_str()))
+            {
+                let mut earlier = processes.range(..later).rev();
+                if let Some((earlier, _)) = earlier.find(|(_, it)| {
+                    it.fetched.get(partition).is_some_and(|(_, last)| last > resumed)
+                }) {
+                    facts.push(format!("process {later} resumed {partition} at offset {resumed}, which process {earlier} had already fetched"));
+                }
+            }
+        }
+        let has_any = !facts.is_empty();
+        self.evidence.extend(facts.into_iter().take(FACTS_MAX));
+        has_any
+    }
+
+    /// Adds the first aborted output record, and returns whether there is one.
+    fn add_aborted_output(&mut self) -> bool {
+        let records = &self.result.snapshot.records;
+        let aborted = records
+            .iter()
+            .find(|it| it.outcome == TxnOutcome::Aborted && !it.is_in(&self.plan.check.from));
+        self.evidence.extend(aborted.map(|it| {
+            format!(
+                "the transaction that wrote offset {} of {} was aborted",
+                it.offset, it.partition
+            )
+        }));
+        aborted.is_some()
+    }
+
+    fn explain_wrong_value(&mut self) -> Option<Cause> {
+        let has_abort = self.add_aborted_output();
+        let has_redelivery = self.add_redeliveries();
+        let has_restart = self.result.traffic.processes.len() > 1;
+        if has_restart && !has_redelivery {
+            self.evidence.push(format!(
+                "the service ran in {} processes",
+                self.result.traffic.processes.len()
+            ));
+        }
+        let is_transactional =
+            self.writes().iter().any(|it| matches!(it.contents, WriteContents::EndTxn { .. }));
+        match is_transactional {
+            true => (has_abort || has_restart).then_some(Cause::StateOutsideTransaction),
+            false => None,
+        }
+    }
+
+    /// The check command is opaque, so the cause follows from where the process was stopped.
+    fn explain_failed_check(&mut self) -> Option<Cause> {
+        if let Some(cause) =
+            self.explain_reused_sequence().or_else(|| self.explain_abandoned_send())
+        {
+            return Some(cause);
+        }
+        let last_write_of_killed =
+            self.writes().iter().rfind(|write| self.was_replaced(write.process));
+        if let Some(write) =
+            last_write_of_killed.filter(|it| it.request.api == "OffsetCommit" && it.has_succeeded())
+        {
+            let offsets = write.offsets().into_iter().flatten().take(FACTS_MAX);
+            let offsets: Vec<String> = offsets
+                .map(|(partition, offset)| format!("offset {offset} of {partition}"))
+                .collect();
+            self.evidence.push(format!(
+                "{} committed {}, so the records before that were not delivered again after the process was killed",
+                label(write),
+                offsets.join(" and ")
+            ));
+            return Some(Cause::CommitBeforeSideEffect);
+        }
+        let uncommitted =
+            self.writes().iter().find(|it| it.offsets().is_some() && !it.has_succeeded());
+        self.evidence.extend(uncommitted.map(describe));
+        let has_abort = self.add_aborted_output();
+        let has_redelivery = self.add_redeliveries();
+        (has_abort || (has_redelivery && uncommitted.is_some()))
+            .then_some(Cause::RepeatedSideEffect)
+    }
+
+    /// Returns whether the process ended before the run did.
+    fn was_replaced(&self, number: ProcessNumber) -> bool {
+        let events = &self.result.process_events;
+        let has_ended = |it: &ProcessEvent| {
+            it.role == ProcessRole::Program(number)
+                && matches!(it.kind, ProcessEventKind::Killed(_) | ProcessEventKind::Exited(_))
+        };
+        let is_start = |it: &ProcessEvent| {
+            matches!((it.role, &it.kind), (ProcessRole::Program(_), ProcessEventKind::Started))
+        };
+        events.iter().skip_while(|it| !has_ended(it)).any(is_start)
+    }
+
+    fn explain_hang(&mut self) -> Option<Cause> {
+        let last = self.writes().last();
+        self.evidence
+            .extend(last.map(|write| format!("the last write was this: {}", describe(write))));
+        let is_disconnection =
+            |event: &Event| matches!(event, Event::Crashed | Event::Response { lost: true, .. });
+        let was_disconnected =
+            self.result.events.iter().any(|timed| is_disconnection(&timed.event));
+        let affected: BTreeSet<String> = self
+            .result
+            .traffic
+            .software
+            .iter()
+            .filter(|(name, version)| rebootstraps(name, version))
+            .map(|(name, version)| format!("{name} {version}"))
+            .collect();
+        let software = affected.first().filter(|_| was_disconnected)?;
+        self.evidence.push(format!(
+            "the client is {software}, and it lost its connection to the only broker"
+        ));
+        Some(Cause::RebootstrapHang)
+    }
+}
+
+/// Returns whether a client software is a version of librdkafka that bootstraps again. Its bindings
+/// report versions such as `2.12.2-rdkafka-2.12.2`.
+fn rebootstraps(name: &str, version: &str) -> bool {
+    let own = version
+        .rsplit_once("rdkafka-")
+        .map(|(_, own)| own)
+        .or((name == "librdkafka").then_some(version));
+    let mut numbers = own
+        .unwrap_or_default()
+        .trim_start_matches('v')
+        .split('.')
+        .map_while(|it| it.parse::<u32>().ok());
+    numbers.next().zip(numbers.next()).is_some_and(|version| version >= LIBRDKAFKA_REBOOTSTRAP)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn librdkafka_is_recognized_in_its_bindings() {
+        assert!(rebootstraps("confluent-kafka-python", "2.3.0-rdkafka-2.12.2"));
+        assert!(rebootstraps("librdkafka", "2.11.0"));
+        assert!(!rebootstraps("librdkafka", "2.10.1"));
+        assert!(!rebootstraps("apache-kafka-java", "4.1.1"));
+    }
+}

@@ -1,0 +1,240 @@
+//! Runs the user's commands in process groups, and records their output.
+
+use std::collections::VecDeque;
+use std::os::fd::OwnedFd;
+use std::path::Path;
+use std::process::{ExitStatus, Stdio};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
+use tokio::net::unix::pipe;
+use tokio::process::{Child, Command};
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+use super::error::RunError;
+use crate::fault_injection::FaultInjector;
+
+/// The number of events that a run keeps. The oldest lines of output are discarded first.
+const EVENTS_MAX: usize = 5_000;
+/// A longer line of output is split.
+const LINE_BYTES_MAX: u64 = 2_000;
+/// The time to wait for the rest of the output. A process that has left the group may keep the pipe open.
+const OUTPUT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The number of a process of the program, starting at 1 in each run.
+pub(super) type ProcessNumber = usize;
+
+/// The command that a process runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum ProcessRole {
+    Setup,
+    Program(ProcessNumber),
+    Check,
+}
+
+impl std::fmt::Display for ProcessRole {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Setup => f.write_str("setup"),
+            Self::Program(number) => write!(f, "process {number}"),
+            Self::Check => f.write_str("check"),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum ProcessEventKind {
+    Started,
+    /// A line on stdout or stderr.
+    Line(String),
+    Exited(ExitStatus),
+    /// The process was killed, for this reason.
+    Killed(&'static str),
+    Paused,
+    Resumed,
+}
+
+impl std::fmt::Display for ProcessEventKind {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Started => f.write_str("starts"),
+            Self::Line(line) => write!(f, "prints: {line}"),
+            Self::Exited(status) => write!(f, "exits with {status}"),
+            Self::Killed(reason) => write!(f, "is killed ({reason})"),
+            Self::Paused => f.write_str("is paused"),
+            Self::Resumed => f.write_str("resumes"),
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct ProcessEvent {
+    /// The time in the broker's event log.
+    pub(super) at_us: u64,
+    pub(super) role: ProcessRole,
+    pub(super) kind: ProcessEventKind,
+}
+
+/// Returns the last lines that the selected processes have printed.
+pub(super) fn last_lines(
+    events: &[ProcessEvent],
+    count: usize,
+    is_selected: impl Fn(ProcessRole) -> bool,
+) -> String {
+    let lines = events.iter().filter(|event| is_selected(event.role)).filter_map(|event| {
+        match &event.kind {
+            ProcessEventKind::Line(line) => Some(line.as_str()),
+            _ => None,
+        }
+    });
+    let lines: Vec<&str> = lines.collect();
+    lines[lines.len().saturating_sub(count)..].join("\n")
+}
+
+/// The events of all processes of a run.
+#[derive(Clone)]
+pub(super) struct ProcessLog {
+    clock: Arc<FaultInjector>,
+    events: Arc<Mutex<VecDeque<ProcessEvent>>>,
+}
+
+impl ProcessLog {
+    pub(super) fn new(clock: Arc<FaultInjector>) -> Self {
+        Self { clock, events: Arc::default() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, VecDeque<ProcessEvent>> {
+        self.events.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn add(&self, role: ProcessRole, kind: ProcessEventKind) {
+        let at_us = self.clock.now_us();
+        let mut events = self.lock();
+        if events.len() == EVENTS_MAX {
+            let line =
+                events.iter().position(|event| matches!(event.kind, ProcessEventKind::Line(_)));
+            events.remove(line.unwrap_or(0));
+        }
+        events.push_back(ProcessEvent { at_us, role, kind });
+    }
+
+    pub(super) fn events(&self) -> Vec<ProcessEvent> {
+        self.lock().iter().cloned().collect()
+    }
+
+    async fn copy_lines(self, role: ProcessRole, pipe: pipe::Receiver) {
+        let (mut pipe, mut line) = (BufReader::new(pipe), Vec::new());
+        while let Ok(1..) = (&mut pipe).take(LINE_BYTES_MAX).read_until(b'\n', &mut line).await {
+            let is_control = |character: char| character.is_control() && character != '\t';
+            let text =
+                String::from_utf8_lossy(line.trim_ascii_end()).replace(is_control, "\u{fffd}");
+            self.add(role, ProcessEventKind::Line(text));
+            line.clear();
+        }
+    }
+}
+
+/// A command that is ready to be started.
+pub(super) struct Launch<'a> {
+    pub(super) role: ProcessRole,
+    /// The program and its arguments. It is not empty.
+    pub(super) command: Vec<String>,
+    pub(super) env: Vec<(String, String)>,
+    pub(super) directory: &'a Path,
+}
+
+/// A running command. Its process group is killed on drop, so that no child outlives its run.
+pub(super) struct Process {
+    role: ProcessRole,
+    child: Child,
+    /// The process group, until it has been killed.
+    group: Option<Pid>,
+    output: JoinHandle<()>,
+    log: ProcessLog,
+}
+
+impl Process {
+    pub(super) fn start(launch: Launch<'_>, log: &ProcessLog) -> Result<Self, RunError> {
+        let Launch { role, command, env, directory } = launch;
+        let spawn = || {
+            let (reader, writer) = std::io::pipe()?;
+            let reader = pipe::Receiver::from_owned_fd(OwnedFd::from(reader))?;
+            let child = Command::new(&command[0])
+                .args(&command[1..])
+                .envs(env)
+                .current_dir(directory)
+                .stdin(Stdio::null())
+                .stdout(writer.try_clone()?)
+                .stderr(writer)
+                .process_group(0)
+                .kill_on_drop(true)
+                .spawn()?;
+            Ok((child, reader))
+        };
+        let (child, reader) =
+            spawn().map_err(|error| RunError::Command(command[0].clone(), error))?;
+        log.add(role, ProcessEventKind::Started);
+        let group = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
+        let output = tokio::spawn(log.clone().copy_lines(role, reader));
+        Ok(Self { role, child, group, output, log: log.clone() })
+    }
+
+    fn signal(&self, signal: Signal) {
+        if let Some(group) = self.group {
+            // This fails only if all processes of the group have exited.
+            let _ = kill_process_group(group, signal);
+        }
+    }
+
+    pub(super) fn pause(&self) {
+        self.signal(Signal::STOP);
+        self.log.add(self.role, ProcessEventKind::Paused);
+    }
+
+    pub(super) fn resume(&self) {
+        self.log.add(self.role, ProcessEventKind::Resumed);
+        self.signal(Signal::CONT);
+    }
+
+    pub(super) fn request_exit(&self) {
+        self.signal(Signal::TERM);
+    }
+
+    pub(super) fn has_exited(&mut self) -> bool {
+        !matches!(self.child.try_wait(), Ok(None))
+    }
+
+    /// Waits for the command to exit, and kills it if it has not after `limit`. Returns its status
+    /// unless it was killed.
+    pub(super) async fn wait(mut self, limit: Duration) -> Option<ExitStatus> {
+        let status = timeout(limit, self.child.wait()).await.ok().and_then(Result::ok);
+        self.end(
+            status.map_or(ProcessEventKind::Killed("it did not exit"), ProcessEventKind::Exited),
+        )
+        .await;
+        status
+    }
+
+    pub(super) async fn kill(mut self, reason: &'static str) {
+        self.end(ProcessEventKind::Killed(reason)).await;
+    }
+
+    async fn end(&mut self, event: ProcessEventKind) {
+        self.signal(Signal::KILL);
+        self.group = None;
+        // The files and ports of the process are free only once it has exited.
+        let _ = self.child.wait().await;
+        let _ = timeout(OUTPUT_TIMEOUT, &mut self.output).await;
+        self.log.add(self.role, event);
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.signal(Signal::KILL);
+        self.output.abort();
+    }
+}

@@ -1,0 +1,196 @@
+//! Records what the program reads, writes and commits, and which of its processes does so.
+//!
+//! Each process that runs at the same time has its own listener, which identifies its connections.
+
+mod observer;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use verdict_core::batch::{CheckedBatch, Record, records};
+use verdict_core::types::{Offset, TopicPartition};
+
+pub(super) use self::observer::{FiredFault, TrafficTap};
+use super::process::ProcessNumber;
+use crate::fault_injection::RequestInfo;
+
+/// Identifies a request by its client, API and number.
+pub(super) type RequestKey = (Arc<str>, &'static str, u64);
+
+pub(super) fn key_of(request: &RequestInfo) -> RequestKey {
+    (Arc::clone(&request.client), request.api, request.nth)
+}
+
+/// A batch in a Produce request.
+#[derive(Clone, Debug)]
+pub(super) struct SentBatch {
+    pub(super) partition: TopicPartition,
+    pub(super) batch: CheckedBatch,
+    /// The offset of the first record, if the broker reported success.
+    pub(super) base_offset: Option<Offset>,
+}
+
+impl SentBatch {
+    pub(super) fn records(&self) -> impl Iterator<Item = Record> + use<> {
+        records(&self.batch).flatten()
+    }
+
+    /// Returns whether `other` is a retry of this batch.
+    fn is_same(&self, other: &Self) -> bool {
+        let identity =
+            |it: &Self| (it.batch.header().base_timestamp, it.batch.header().record_count);
+        self.partition == other.partition && identity(self) == identity(other)
+    }
+}
+
+/// The contents of a request that changes records, offsets or transactions.
+#[derive(Clone, Debug)]
+pub(super) enum WriteContents {
+    Produce(Vec<SentBatch>),
+    /// OffsetCommit or TxnOffsetCommit.
+    Offsets(BTreeMap<TopicPartition, Offset>),
+    EndTxn {
+        is_commit: bool,
+    },
+    /// InitProducerId with a transactional id.
+    Init {
+        is_two_phase: bool,
+    },
+}
+
+/// A request that changes records, offsets or transactions, and its outcome.
+#[derive(Clone, Debug)]
+pub(super) struct Write {
+    pub(super) at_us: u64,
+    pub(super) process: ProcessNumber,
+    pub(super) request: RequestInfo,
+    pub(super) contents: WriteContents,
+    /// The time and the error code of the broker's response.
+    pub(super) response: Option<(u64, i16)>,
+    /// Whether a fault kept that response from the client.
+    pub(super) is_response_lost: bool,
+}
+
+impl Write {
+    pub(super) fn has_succeeded(&self) -> bool {
+        matches!(self.response, Some((_, 0)))
+    }
+
+    pub(super) fn batches(&self) -> &[SentBatch] {
+        match &self.contents {
+            WriteContents::Produce(batches) => batches,
+            _ => &[],
+        }
+    }
+
+    pub(super) const fn offsets(&self) -> Option<&BTreeMap<TopicPartition, Offset>> {
+        match &self.contents {
+            WriteContents::Offsets(offsets) => Some(offsets),
+            _ => None,
+        }
+    }
+}
+
+/// What one process has done besides its writes.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ProcessTraffic {
+    /// The time of its first request.
+    pub(super) first_request_us: Option<u64>,
+    /// The first and the last offset that it requested of each partition.
+    pub(super) fetched: BTreeMap<TopicPartition, (Offset, Offset)>,
+    /// The topics that it fetched with `read_uncommitted`.
+    pub(super) uncommitted_reads: BTreeSet<String>,
+    /// Its member ids by group.
+    pub(super) members: BTreeMap<String, BTreeSet<String>>,
+    /// Whether it has had to wait for the offsets of an open transaction.
+    pub(super) is_blocked_by_transaction: bool,
+}
+
+/// An open connection of a process.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ClientConnection {
+    pub(super) process: ProcessNumber,
+    pub(super) has_fetched: bool,
+    /// The time since which a fault withholds a response.
+    pub(super) silent_since_us: Option<u64>,
+}
+
+/// A period in which every Produce request is rejected.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Outage {
+    /// The index of the first rejected write.
+    pub(super) first: usize,
+    /// The time at which its first batch was last sent.
+    pub(super) last_attempt_us: u64,
+}
+
+/// The traffic of the program in one run.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Traffic {
+    pub(super) writes: Vec<Write>,
+    /// The index in `writes` of each request.
+    by_request: BTreeMap<RequestKey, usize>,
+    /// The process that sent each request.
+    pub(super) senders: BTreeMap<RequestKey, ProcessNumber>,
+    /// The requests at which no fault can fire.
+    pub(super) exempt: BTreeSet<RequestKey>,
+    pub(super) processes: BTreeMap<ProcessNumber, ProcessTraffic>,
+    pub(super) connections: BTreeMap<u64, ClientConnection>,
+    /// The process that uses each listener.
+    pub(super) listeners: BTreeMap<usize, ProcessNumber>,
+    /// The groups whose offsets the program has fetched or committed.
+    pub(super) groups: BTreeSet<String>,
+    /// The topics whose committed offsets it has fetched.
+    pub(super) consumed_topics: BTreeSet<String>,
+    /// The name and version of each client library that reports them.
+    pub(super) software: BTreeSet<(String, String)>,
+    pub(super) outage: Option<Outage>,
+    /// The number of responses to writes, which shows whether a snapshot is out of date.
+    pub(super) write_responses: u64,
+    /// The offsets of the last successful OffsetCommit, by group and partition.
+    committed: BTreeMap<(String, TopicPartition), Offset>,
+    topic_names: BTreeMap<u128, String>,
+}
+
+impl Traffic {
+    pub(super) fn write_index(&self, request: &RequestInfo) -> Option<usize> {
+        self.by_request.get(&key_of(request)).copied()
+    }
+
+    pub(super) fn write_of(&self, request: &RequestInfo) -> Option<&Write> {
+        self.write_index(request).map(|index| &self.writes[index])
+    }
+
+    /// Returns whether any process has fetched records.
+    pub(super) fn has_fetched(&self) -> bool {
+        self.processes.values().any(|process| !process.fetched.is_empty())
+    }
+
+    /// Returns the highest offset that any process has requested of each partition.
+    pub(super) fn fetch_positions(&self) -> BTreeMap<TopicPartition, Offset> {
+        let mut positions = BTreeMap::<TopicPartition, Offset>::new();
+        for (partition, (_, last)) in self.processes.values().flat_map(|process| &process.fetched) {
+            let position = positions.entry(partition.clone()).or_default();
+            *position = (*position).max(*last);
+        }
+        positions
+    }
+
+    /// Returns the transactional ids whose last producer is in this process and may have left a
+    /// transaction open. A two-phase transaction is left out, because it never times out.
+    pub(super) fn unfinished_transactions(&self, process: ProcessNumber) -> Vec<String> {
+        let (mut unfinished, mut owned) = (BTreeSet::new(), BTreeSet::new());
+        for write in &self.writes {
+            let Some(id) = &write.request.id else { continue };
+            match write.contents {
+                WriteContents::Init { is_two_phase: false } if write.process == process => {
+                    owned.insert(id)
+                }
+                WriteContents::Init { .. } => owned.remove(id),
+                WriteContents::EndTxn { .. } if write.has_succeeded() => unfinished.remove(id),
+                _ => unfinished.insert(id),
+            };
+        }
+        unfinished.intersection(&owned).map(|id| (*id).clone()).collect()
+    }
+}

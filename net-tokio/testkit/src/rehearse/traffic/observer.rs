@@ -1,0 +1,295 @@
+//! Builds the record of the traffic from the fault injector's callbacks.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::{mpsc, oneshot};
+use verdict_core::batch::ValidatedRecords;
+use verdict_core::error::ErrorCode;
+use verdict_core::types::{Offset, TopicId, TopicPartition};
+use verdict_core::wire::{Request, Response, code_of};
+use verdict_server::hooks::{Disposition, HookFuture};
+
+use super::{ClientConnection, SentBatch, Traffic, Write, WriteContents, key_of};
+use crate::fault_injection::{RequestInfo, RequestTreatment, TrafficObserver};
+use crate::rehearse::process::ProcessNumber;
+
+/// A fault of service mode whose trigger has occurred.
+pub(in crate::rehearse) struct FiredFault {
+    pub(in crate::rehearse) number: u64,
+    pub(in crate::rehearse) request: RequestInfo,
+    /// Releases the message. Dropping it delivers the message.
+    pub(in crate::rehearse) release: oneshot::Sender<Disposition>,
+}
+
+/// The observer of one run.
+pub(in crate::rehearse) struct TrafficTap {
+    traffic: Mutex<Traffic>,
+    /// Holds at most one message for each fault of the schedule.
+    fired: mpsc::UnboundedSender<FiredFault>,
+}
+
+impl TrafficTap {
+    pub(in crate::rehearse) fn new() -> (Self, mpsc::UnboundedReceiver<FiredFault>) {
+        let (fired, receiver) = mpsc::unbounded_channel();
+        (Self { traffic: Mutex::default(), fired }, receiver)
+    }
+
+    pub(in crate::rehearse) fn traffic(&self) -> MutexGuard<'_, Traffic> {
+        self.traffic.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl TrafficObserver for TrafficTap {
+    fn on_connected(&self, connection: u64, listener: usize) {
+        let mut traffic = self.traffic();
+        if let Some(&process) = traffic.listeners.get(&listener) {
+            traffic.connections.insert(
+                connection,
+                ClientConnection { process, has_fetched: false, silent_since_us: None },
+            );
+        }
+    }
+
+    fn on_disconnected(&self, connection: u64) {
+        self.traffic().connections.remove(&connection);
+    }
+
+    fn on_request(&self, at_us: u64, info: &RequestInfo, request: &Request) -> RequestTreatment {
+        let mut traffic = self.traffic();
+        let process =
+            traffic.connections.get(&info.connection).map(|connection| connection.process);
+        let treatment = process.map_or(RequestTreatment::Exempt, |process| {
+            traffic.add_request(at_us, process, info, request)
+        });
+        if treatment == RequestTreatment::Exempt {
+            traffic.exempt.insert(key_of(info));
+        }
+        treatment
+    }
+
+    fn on_response(&self, at_us: u64, info: &RequestInfo, response: &Response) {
+        self.traffic().add_response(at_us, info, response);
+    }
+
+    fn on_response_lost(&self, info: &RequestInfo, disposition: Disposition) {
+        let mut traffic = self.traffic();
+        let Some(index) = traffic.write_index(info) else { return };
+        traffic.writes[index].is_response_lost = true;
+        let at_us = traffic.writes[index].at_us;
+        if let Some(connection) = traffic
+            .connections
+            .get_mut(&info.connection)
+            .filter(|_| disposition == Disposition::Hang)
+        {
+            connection.silent_since_us = Some(at_us);
+        }
+    }
+
+    fn on_fault(&self, number: u64, info: &RequestInfo) -> HookFuture<'static, Disposition> {
+        let (release, released) = oneshot::channel();
+        // This fails only if the service has been stopped.
+        let _ = self.fired.send(FiredFault { number, request: info.clone(), release });
+        Box::pin(async move { released.await.unwrap_or(Disposition::Deliver) })
+    }
+}
+
+impl Traffic {
+    /// Returns the name of a topic that a request identifies by name or by id.
+    fn topic_name(&self, name: &str, id: impl Into<TopicId>) -> String {
+        match self.topic_names.get(&id.into().0) {
+            Some(known) if name.is_empty() => known.clone(),
+            _ => name.to_owned(),
+        }
+    }
+
+    fn add_request(
+        &mut self,
+        at_us: u64,
+        process: ProcessNumber,
+        info: &RequestInfo,
+        request: &Request,
+    ) -> RequestTreatment {
+        self.processes.entry(process).or_default().first_request_us.get_or_insert(at_us);
+        self.senders.insert(key_of(info), process);
+        self.add_read(process, info, request);
+        let Some(contents) = self.contents_of(request) else { return RequestTreatment::Counted };
+        let write = Write {
+            at_us,
+            process,
+            request: info.clone(),
+            contents,
+            response: None,
+            is_response_lost: false,
+        };
+        let group = info.group.clone().unwrap_or_default();
+        // Clients that commit on a timer repeat their offsets, as often as the run's duration allows.
+        let is_repeated = |(partition, offset): (&TopicPartition, &Offset)| {
+            *offset == self.committed.get(&(group.clone(), partition.clone())).copied().unwrap_or(0)
+        };
+        if info.id.is_none()
+            && write.offsets().is_some_and(|offsets| offsets.iter().all(is_repeated))
+        {
+            return RequestTreatment::Exempt;
+        }
+        let mut treatment = RequestTreatment::Counted;
+        if let Some(outage) = self.outage.as_mut().filter(|_| !write.batches().is_empty()) {
+            let first = self.writes[outage.first].batches().first();
+            if write.batches().iter().any(|batch| first.is_some_and(|first| first.is_same(batch))) {
+                outage.last_attempt_us = at_us;
+            }
+            treatment = RequestTreatment::Rejected(ErrorCode::NotEnoughReplicas);
+        }
+        self.by_request.insert(key_of(info), self.writes.len());
+        self.writes.push(write);
+        treatment
+    }
+
+    /// Records what a request shows about the client, its groups and its positions.
+    fn add_read(&mut self, process: ProcessNumber, info: &RequestInfo, request: &Request) {
+        if info.api.contains("Offset") {
+            self.groups.extend(info.group.clone());
+        }
+        match request {
+            Request::ApiVersions(data) if !data.client_software_name.is_empty() => {
+                self.software.insert((
+                    data.client_software_name.to_string(),
+                    data.client_software_version.to_string(),
+                ));
+            }
+            Request::JoinGroup(_) | Request::ConsumerGroupHeartbeat(_) => {
+                self.processes
+                    .entry(process)
+                    .or_default()
+                    .members
+                    .entry(info.group.clone().unwrap_or_default())
+                    .or_default();
+            }
+            Request::OffsetFetch(data) => {
+                let older = data.topics.iter().flatten().map(|topic| topic.name.to_string());
+                let newer = data.groups.iter().flat_map(|group| group.topics.iter().flatten());
+                let names: Vec<String> = older
+                    .chain(newer.map(|it| self.topic_name(it.name.as_str(), it.topic_id)))
+                    .collect();
+                self.consumed_topics.extend(names);
+            }
+            Request::Fetch(data) => {
+                self.connections
+                    .entry(info.connection)
+                    .and_modify(|connection| connection.has_fetched = true);
+                for topic in &data.topics {
+                    let name = self.topic_name(topic.topic.as_str(), topic.topic_id);
+                    let process = self.processes.entry(process).or_default();
+                    for partition in &topic.partitions {
+                        let offset = partition.fetch_offset;
+                        let fetched =
+                            process.fetched.entry(TopicPartition::new(&*name, partition.partition));
+                        fetched.or_insert((offset, offset)).1 = offset;
+                    }
+                    if data.isolation_level == 0 {
+                        process.uncommitted_reads.insert(name);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn contents_of(&self, request: &Request) -> Option<WriteContents> {
+        let mut offsets = BTreeMap::new();
+        Some(match request {
+            Request::Produce(data) => {
+                let mut batches = Vec::new();
+                for topic in &data.topics {
+                    let name = self.topic_name(topic.name.as_str(), topic.topic_id);
+                    for (index, records) in &topic.partitions {
+                        if let ValidatedRecords::Batch(batch) = records {
+                            let partition = TopicPartition::new(&*name, *index);
+                            batches.push(SentBatch {
+                                partition,
+                                batch: batch.clone(),
+                                base_offset: None,
+                            });
+                        }
+                    }
+                }
+                WriteContents::Produce(batches)
+            }
+            Request::OffsetCommit(data) => {
+                for topic in &data.topics {
+                    let name = self.topic_name(topic.name.as_str(), topic.topic_id);
+                    offsets.extend(topic.partitions.iter().map(|it| {
+                        (TopicPartition::new(&*name, it.partition_index), it.committed_offset)
+                    }));
+                }
+                WriteContents::Offsets(offsets)
+            }
+            Request::TxnOffsetCommit(data) => {
+                for topic in &data.topics {
+                    let name = self.topic_name(topic.name.as_str(), topic.topic_id);
+                    offsets.extend(topic.partitions.iter().map(|it| {
+                        (TopicPartition::new(&*name, it.partition), it.committed_offset)
+                    }));
+                }
+                WriteContents::Offsets(offsets)
+            }
+            Request::EndTxn(data) => WriteContents::EndTxn { is_commit: data.committed },
+            Request::InitProducerId(data) if data.transactional_id.is_some() => {
+                WriteContents::Init { is_two_phase: data.enable2_pc }
+            }
+            _ => return None,
+        })
+    }
+
+    fn add_response(&mut self, at_us: u64, info: &RequestInfo, response: &Response) {
+        if let Response::Metadata(data) = response {
+            let named = data.topics.iter().filter_map(|it| {
+                Some((TopicId::from(it.topic_id).0, it.name.as_ref()?.to_string()))
+            });
+            self.topic_names.extend(named);
+        }
+        if let Some(connection) = self.connections.get(&info.connection) {
+            let process = self.processes.entry(connection.process).or_default();
+            let member = match response {
+                Response::JoinGroup(data) => Some(&data.member_id),
+                Response::ConsumerGroupHeartbeat(data) => data.member_id.as_ref(),
+                _ => None,
+            };
+            if let Some((group, member)) = info.group.clone().zip(member) {
+                process.members.entry(group).or_default().insert(member.to_string());
+            }
+            process.is_blocked_by_transaction |=
+                code_of(response) == ErrorCode::UnstableOffsetCommit.code();
+        }
+        let Some(index) = self.write_index(info) else { return };
+        self.write_responses += 1;
+        let mut results = BTreeMap::new();
+        if let Response::Produce(data) = response {
+            for topic in &data.responses {
+                let name = self.topic_name(topic.name.as_str(), topic.topic_id);
+                let succeeded = topic.partition_responses.iter().filter(|it| it.error_code == 0);
+                results.extend(
+                    succeeded.map(|it| (TopicPartition::new(&*name, it.index), it.base_offset)),
+                );
+            }
+        }
+        let write = &mut self.writes[index];
+        write.response = Some((at_us, code_of(response)));
+        let group = info.group.as_ref().filter(|_| write.has_succeeded() && info.id.is_none());
+        match (&mut write.contents, group) {
+            (WriteContents::Produce(batches), _) => {
+                batches
+                    .iter_mut()
+                    .for_each(|batch| batch.base_offset = results.get(&batch.partition).copied());
+            }
+            (WriteContents::Offsets(offsets), Some(group)) => {
+                self.committed.extend(
+                    offsets
+                        .iter()
+                        .map(|(partition, offset)| ((group.clone(), partition.clone()), *offset)),
+                );
+            }
+            _ => {}
+        }
+    }
+}

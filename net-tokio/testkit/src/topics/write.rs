@@ -1,0 +1,248 @@
+//! Creates topics and writes records, with or without a transaction.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use kacrab_protocol::KafkaString;
+use kacrab_protocol::generated::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kacrab_protocol::generated::{self as kafka, ErrorCode};
+use verdict_client::{Client, ClientError, check, unexpected};
+use verdict_core::batch::BatchBuilder;
+use verdict_core::types::TopicPartition;
+use verdict_core::wire::{Request, Response, code_name, code_of};
+use verdict_transport::clock::wall_ms;
+
+use super::INJECTOR_CLIENT_ID;
+use super::record_json::TestRecord;
+
+/// The records of a partition are split into about this many batches, so that consumers can stop
+/// between any two records of a small input.
+const BATCHES_PER_PARTITION: usize = 50;
+const BATCH_BYTES_MAX: usize = 256 * 1024;
+/// The default of `transaction.max.timeout.ms`.
+const TRANSACTION_TIMEOUT_MS: i32 = 15 * 60 * 1_000;
+const ATTEMPTS_MAX: u32 = 500;
+const RETRY_BACKOFF: Duration = Duration::from_millis(10);
+
+/// The error for a topic that cannot be created or written to.
+#[derive(Debug, thiserror::Error)]
+pub enum WriteError {
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error("failed to create topic {topic}: {reason}")]
+    Create { topic: String, reason: String },
+    #[error("topic {topic} has no partition {partition}")]
+    NoPartition { topic: String, partition: i32 },
+    #[error("failed to write to {partition}: {reason}")]
+    Produce { partition: TopicPartition, reason: String },
+}
+
+/// A transaction that a [`TopicWriter`] has begun.
+pub(crate) struct OpenTransaction {
+    id: KafkaString,
+    producer_id: i64,
+    epoch: i16,
+    sequences: BTreeMap<TopicPartition, i32>,
+}
+
+/// A client that prepares the topics of a test.
+pub(crate) struct TopicWriter {
+    client: Client,
+}
+
+fn text(text: &str) -> KafkaString {
+    KafkaString::from(text.to_owned())
+}
+
+impl TopicWriter {
+    pub(crate) async fn connect(broker: SocketAddr) -> Result<Self, ClientError> {
+        Ok(Self { client: Client::connect(&broker.to_string(), INJECTOR_CLIENT_ID).await? })
+    }
+
+    /// Sends a request, and again while a coordinator is busy.
+    async fn call(&mut self, version: i16, request: &Request) -> Result<Response, ClientError> {
+        use ErrorCode::{
+            ConcurrentTransactions, CoordinatorLoadInProgress, CoordinatorNotAvailable,
+            NotCoordinator,
+        };
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            let response = self.client.call(version, request).await?;
+            let is_busy = matches!(
+                ErrorCode::from(code_of(&response)),
+                ConcurrentTransactions
+                    | CoordinatorLoadInProgress
+                    | CoordinatorNotAvailable
+                    | NotCoordinator
+            );
+            if !is_busy || attempts == ATTEMPTS_MAX {
+                return Ok(response);
+            }
+            tokio::time::sleep(RETRY_BACKOFF).await;
+        }
+    }
+
+    pub(crate) async fn create_topic(
+        &mut self,
+        topic: &str,
+        partitions: i32,
+        configs: &BTreeMap<String, String>,
+    ) -> Result<(), WriteError> {
+        let configs = configs.iter().map(|(name, value)| {
+            CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
+        });
+        let creatable = CreatableTopic::default()
+            .with_name(text(topic))
+            .with_num_partitions(partitions)
+            .with_replication_factor(1)
+            .with_configs(configs.collect());
+        let data = kafka::CreateTopicsRequestData::default()
+            .with_topics(vec![creatable])
+            .with_timeout_ms(30_000);
+        let response = self.call(5, &Request::CreateTopics(data)).await?;
+        let Response::CreateTopics(created) = &response else {
+            return Err(unexpected(&response).into());
+        };
+        match created.topics.iter().find(|result| result.error_code != 0) {
+            None => Ok(()),
+            Some(result) => {
+                let message = result.error_message.as_ref().map(ToString::to_string);
+                let reason = message.unwrap_or_else(|| code_name(result.error_code));
+                Err(WriteError::Create { topic: topic.to_owned(), reason })
+            }
+        }
+    }
+
+    /// Begins a transaction. This aborts the open transaction of the id, and fences its producer.
+    pub(crate) async fn begin(&mut self, id: &str) -> Result<OpenTransaction, ClientError> {
+        // On a new broker, this creates the transaction log.
+        let find = kafka::FindCoordinatorRequestData::default().with_key(text(id)).with_key_type(1);
+        check(code_of(&self.call(3, &Request::FindCoordinator(find)).await?))?;
+        let init = kafka::InitProducerIdRequestData::default()
+            .with_transactional_id(Some(text(id)))
+            .with_transaction_timeout_ms(TRANSACTION_TIMEOUT_MS)
+            .with_producer_id(-1)
+            .with_producer_epoch(-1);
+        let mut response = self.call(4, &Request::InitProducerId(init.clone())).await?;
+        if code_of(&response) == ErrorCode::InvalidTransactionTimeout.code() {
+            // The test has lowered the broker's limit.
+            let init = init.with_transaction_timeout_ms(1_000);
+            response = self.call(4, &Request::InitProducerId(init)).await?;
+        }
+        let Response::InitProducerId(data) = &response else { return Err(unexpected(&response)) };
+        check(data.error_code)?;
+        let (producer_id, epoch) = (data.producer_id, data.producer_epoch);
+        Ok(OpenTransaction { id: text(id), producer_id, epoch, sequences: BTreeMap::new() })
+    }
+
+    /// Aborts a transaction, unless it has already timed out.
+    pub(crate) async fn abort(&mut self, transaction: &OpenTransaction) -> Result<(), ClientError> {
+        self.begin(transaction.id.as_str()).await.map(drop)
+    }
+
+    /// Assigns each record to one of the partitions of a topic.
+    pub(crate) fn partition<'a>(
+        topic: &str,
+        partitions: i32,
+        records: &'a [TestRecord],
+    ) -> Result<BTreeMap<TopicPartition, Vec<&'a TestRecord>>, WriteError> {
+        let mut assigned = BTreeMap::<_, Vec<_>>::new();
+        for (record, position) in records.iter().zip((0..partitions).cycle()) {
+            let by_key = record.key.as_ref().map(|key| (murmur2(key) & i32::MAX) % partitions);
+            let partition = record.partition.or(by_key).unwrap_or(position);
+            if !(0..partitions).contains(&partition) {
+                return Err(WriteError::NoPartition { topic: topic.to_owned(), partition });
+            }
+            assigned.entry(TopicPartition::new(topic, partition)).or_default().push(record);
+        }
+        Ok(assigned)
+    }
+
+    /// Appends records to a partition.
+    pub(crate) async fn produce(
+        &mut self,
+        partition: &TopicPartition,
+        records: &[&TestRecord],
+        mut transaction: Option<&mut OpenTransaction>,
+    ) -> Result<(), WriteError> {
+        let (per_batch, now_ms) = (records.len().div_ceil(BATCHES_PER_PARTITION), wall_ms());
+        let mut rest = records.iter().peekable();
+        while let Some(first) = rest.peek() {
+            let mut batch = BatchBuilder::new(first.timestamp.unwrap_or(now_ms));
+            let mut count = 0;
+            while let Some(record) =
+                rest.next_if(|_| count < per_batch && batch.size() < BATCH_BYTES_MAX)
+            {
+                batch = batch.at(record.timestamp.unwrap_or(now_ms));
+                batch.push(record.key.as_deref(), record.value.as_deref(), &record.headers);
+                count += 1;
+            }
+            let mut data =
+                kafka::ProduceRequestData::default().with_acks(-1).with_timeout_ms(30_000);
+            if let Some(transaction) = &mut transaction {
+                let sequence = transaction.sequences.entry(partition.clone()).or_default();
+                batch = batch
+                    .producer(transaction.producer_id, transaction.epoch, *sequence)
+                    .transactional();
+                *sequence += i32::try_from(count).expect("a batch has fewer records than bytes");
+                data.transactional_id = Some(transaction.id.clone());
+            }
+            let partition_data = kafka::PartitionProduceData::default()
+                .with_index(partition.partition)
+                .with_records(Some(batch.build().bytes().clone()));
+            let topic_data = kafka::TopicProduceData::default()
+                .with_name(text(partition.topic.as_str()))
+                .with_partition_data(vec![partition_data]);
+            // From version 12 on, Produce adds the partition to the transaction.
+            let code =
+                code_of(&self.client.produce(12, &data.with_topic_data(vec![topic_data])).await?);
+            if code != 0 {
+                return Err(WriteError::Produce {
+                    partition: partition.clone(),
+                    reason: code_name(code),
+                });
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The hash function of the Java producer's default partitioner.
+fn murmur2(key: &[u8]) -> i32 {
+    const SEED: u32 = 0x9747_b28c;
+    const MULTIPLIER: u32 = 0x5bd1_e995;
+    let (words, tail) = key.as_chunks::<4>();
+    let mut hash = SEED ^ key.len() as u32;
+    for word in words {
+        let mixed = u32::from_le_bytes(*word).wrapping_mul(MULTIPLIER);
+        hash = hash.wrapping_mul(MULTIPLIER) ^ (mixed ^ (mixed >> 24)).wrapping_mul(MULTIPLIER);
+    }
+    if !tail.is_empty() {
+        let word = tail.iter().rfold(0, |word, byte| word << 8 | u32::from(*byte));
+        hash = (hash ^ word).wrapping_mul(MULTIPLIER);
+    }
+    hash = (hash ^ (hash >> 13)).wrapping_mul(MULTIPLIER);
+    (hash ^ (hash >> 15)).cast_signed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The expected values are those of `UtilsTest.testMurmur2` in Apache Kafka.
+    #[test]
+    fn keys_are_hashed_as_by_the_java_producer() {
+        for (key, hash) in [("21", -973_932_308), ("foobar", -790_332_482), ("abc", 479_470_107)] {
+            assert_eq!(murmur2(key.as_bytes()), hash, "{key}");
+        }
+    }
+
+    #[test]
+    fn partition_that_the_topic_lacks_is_rejected() {
+        let records = [TestRecord { partition: Some(3), ..TestRecord::new("k", "v") }];
+        let error = TopicWriter::partition("t", 3, &records).unwrap_err();
+        assert_eq!(error.to_string(), "topic t has no partition 3");
+    }
+}

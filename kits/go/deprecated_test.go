@@ -4,8 +4,6 @@ import (
 	"reflect"
 	"testing"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kadm"
 )
 
 func TestDeprecatedNamesStillWork(t *testing.T) {
@@ -29,9 +27,9 @@ func TestDeprecatedNamesStillWork(t *testing.T) {
 		t.Error("a fault without a trigger did not fire immediately")
 	}
 	broker.GoOn()
-	admin := kadm.NewClient(connect(t, broker))
-	if _, err := admin.CreateTopics(t.Context(), 1, 1, nil, "orders", "receipts"); err != nil {
-		t.Fatal(err)
+	for _, topic := range []string{"orders", "receipts"} {
+		broker.CreateTopic(topic, 1)
+		broker.Produce(topic, StringRecord("order-1", "10"))
 	}
 	if violations := broker.Judge("orders", "receipts"); violations != nil {
 		t.Error(violations)

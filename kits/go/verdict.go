@@ -6,6 +6,7 @@ package verdict
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -56,6 +57,29 @@ type Fault struct {
 // Event is a broker event: "at_us", "event" ("request", "response", "fault", "crashed", …) and event-specific
 // fields.
 type Event map[string]any
+
+// Record is a record in a topic. A nil Key is a null key, and a nil Value is a tombstone.
+type Record struct {
+	Key, Value []byte
+	Headers    []Header
+	// Partition is optional in Produce. By default, it is chosen from the key as the Java producer does.
+	Partition *int
+	// Timestamp is optional in Produce. By default, it is the current time.
+	Timestamp time.Time
+	// Offset is set by Read and ignored by Produce.
+	Offset int64
+}
+
+// Header is a record header.
+type Header struct {
+	Key   string
+	Value []byte
+}
+
+// StringRecord returns a record with the given key and value.
+func StringRecord(key, value string) Record {
+	return Record{Key: []byte(key), Value: []byte(value)}
+}
 
 // Start starts a broker for this test, with settings such as "num.partitions=3". It runs the binary named by
 // VERDICT_BINARY, or `verdict` from PATH. If the test fails, the broker's recent events are appended to the test log.
@@ -120,6 +144,56 @@ func serve(t testing.TB, settings []string) string {
 	_ = command.Wait()
 	t.Fatalf("verdict failed to start:\n%s", log.String())
 	return ""
+}
+
+// CreateTopic creates a topic, with one partition if partitions is 0, and with optional topic properties such as
+// "cleanup.policy=compact".
+func (b *Broker) CreateTopic(name string, partitions int, config ...string) {
+	b.t.Helper()
+	properties := map[string]string{}
+	for _, property := range config {
+		key, value, found := strings.Cut(property, "=")
+		if !found {
+			b.t.Fatalf("verdict: topic property %q must have the form name=value", property)
+		}
+		properties[key] = value
+	}
+	body := map[string]any{"name": name, "partitions": cmp.Or(partitions, 1), "config": properties}
+	b.request(http.MethodPost, "/topics", body, nil)
+}
+
+// Produce appends records to an existing topic. Injected faults do not apply to these requests.
+func (b *Broker) Produce(topic string, records ...Record) {
+	b.t.Helper()
+	encoded := make([]map[string]any, len(records))
+	for i, record := range records {
+		encoded[i] = record.encode()
+	}
+	b.request(http.MethodPost, "/topics/"+url.PathEscape(topic)+"/records", map[string]any{"records": encoded}, nil)
+}
+
+// Read returns the records that a read_committed consumer can read, ordered by partition and offset.
+func (b *Broker) Read(topic string) []Record {
+	b.t.Helper()
+	var response struct{ Records []recordJSON }
+	b.request(http.MethodGet, "/topics/"+url.PathEscape(topic)+"/records", nil, &response)
+	var records []Record
+	for _, record := range response.Records {
+		records = append(records, record.decode())
+	}
+	return records
+}
+
+// WaitUntilConsumed blocks until the group's committed offsets are past all committed records that the topic has now.
+// If the topic has no records or the timeout expires, the test fails immediately. A timeout of 0 means 30 seconds, and
+// the broker waits at most 10 minutes.
+func (b *Broker) WaitUntilConsumed(group, topic string, timeout time.Duration) {
+	b.t.Helper()
+	timeout = cmp.Or(timeout, 30*time.Second)
+	body := map[string]any{"topic": topic, "wait_ms": timeout.Milliseconds()}
+	if _, err := b.send(http.MethodPost, "/groups/"+url.PathEscape(group)+"/wait", body, timeout); err != nil {
+		b.t.Fatalf("verdict: WaitUntilConsumed: %v", err)
+	}
 }
 
 // LoseResponse makes the broker handle the request and then close the connection without responding.
@@ -208,9 +282,13 @@ func (b *Broker) Events() []Event {
 }
 
 // Check returns the exactly-once violations of the broker and of the application, or nil if there are none. Each
-// record in inputTopic must have exactly one record with the same key in outputTopic.
+// record in inputTopic must have exactly one record with the same key in outputTopic. If a topic name is empty, the
+// test fails immediately.
 func (b *Broker) Check(inputTopic, outputTopic string) []string {
 	b.t.Helper()
+	if inputTopic == "" || outputTopic == "" {
+		b.t.Fatalf("verdict: Check needs an input and an output topic, got %q and %q", inputTopic, outputTopic)
+	}
 	var verdict struct{ Violations []struct{ What string } }
 	topics := url.Values{"from": {inputTopic}, "to": {outputTopic}}
 	b.request(http.MethodGet, "/verdict?"+topics.Encode(), nil, &verdict)
@@ -260,9 +338,60 @@ func (r RequestFilter) trigger(direction string) map[string]any {
 	return at
 }
 
+func (r Record) encode() map[string]any {
+	var headers []map[string]any
+	for _, header := range r.Headers {
+		headers = append(headers, encodeKeyValue([]byte(header.Key), header.Value))
+	}
+	fields := encodeKeyValue(r.Key, r.Value)
+	fields["headers"], fields["partition"] = headers, r.Partition
+	if !r.Timestamp.IsZero() {
+		fields["timestamp"] = r.Timestamp.UnixMilli()
+	}
+	return fields
+}
+
+// encodeKeyValue relies on encoding/json, which writes a []byte in base64.
+func encodeKeyValue(key, value []byte) map[string]any {
+	fields := map[string]any{}
+	for name, data := range map[string][]byte{"key": key, "value": value} {
+		if data != nil {
+			name += "_base64"
+		}
+		fields[name] = data
+	}
+	return fields
+}
+
+// recordJSON is a record or a header in a response. The broker uses base64 only for data that is not valid UTF-8.
+type recordJSON struct {
+	Key, Value        *string
+	KeyBase64         []byte `json:"key_base64"`
+	ValueBase64       []byte `json:"value_base64"`
+	Headers           []recordJSON
+	Partition         *int
+	Timestamp, Offset int64
+}
+
+func (r recordJSON) decode() Record {
+	record := Record{Key: r.KeyBase64, Value: r.ValueBase64, Partition: r.Partition, Offset: r.Offset}
+	record.Timestamp = time.UnixMilli(r.Timestamp)
+	if r.Key != nil {
+		record.Key = []byte(*r.Key)
+	}
+	if r.Value != nil {
+		record.Value = []byte(*r.Value)
+	}
+	for _, header := range r.Headers {
+		decoded := header.decode()
+		record.Headers = append(record.Headers, Header{string(decoded.Key), decoded.Value})
+	}
+	return record
+}
+
 func (b *Broker) request(method, path string, body, result any) {
 	b.t.Helper()
-	text, err := b.send(method, path, body)
+	text, err := b.send(method, path, body, 0)
 	if err == nil && result != nil {
 		err = json.Unmarshal(text, result)
 	}
@@ -271,7 +400,8 @@ func (b *Broker) request(method, path string, body, result any) {
 	}
 }
 
-func (b *Broker) send(method, path string, body any) ([]byte, error) {
+// send returns the response body. extraWait extends the timeout.
+func (b *Broker) send(method, path string, body any, extraWait time.Duration) ([]byte, error) {
 	var payload bytes.Buffer
 	if body != nil {
 		if err := json.NewEncoder(&payload).Encode(body); err != nil {
@@ -282,7 +412,7 @@ func (b *Broker) send(method, path string, body any) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	response, err := (&http.Client{Timeout: requestTimeout}).Do(request)
+	response, err := (&http.Client{Timeout: requestTimeout + extraWait}).Do(request)
 	if err != nil {
 		return nil, err
 	}
@@ -296,7 +426,7 @@ func (b *Broker) send(method, path string, body any) ([]byte, error) {
 
 // recentEvents formats the most recent events. It returns errors as text, because the test has already failed.
 func (b *Broker) recentEvents(last int) string {
-	text, err := b.send(http.MethodGet, fmt.Sprintf("/events?last=%d", last), nil)
+	text, err := b.send(http.MethodGet, fmt.Sprintf("/events?last=%d", last), nil, 0)
 	var events []Event
 	if err == nil {
 		err = json.Unmarshal(text, &events)

@@ -5,7 +5,9 @@
  */
 
 import { spawn } from "node:child_process";
+import { request } from "node:http";
 import { createInterface } from "node:readline";
+import { text as readText } from "node:stream/consumers";
 
 /** The timeout for broker startup. */
 const START_TIMEOUT_MS = 30_000;
@@ -27,6 +29,22 @@ const START_TIMEOUT_MS = 30_000;
 /**
  * The result of an exactly-once check. `holds` is true if there are no violations, and `what` describes a violation.
  * @typedef {{ holds: boolean, summary: string, violations: { oracle: string, what: string }[] }} CheckResult
+ */
+
+/**
+ * A key or a value. `read` returns a string for valid UTF-8 and otherwise a Buffer; `Buffer.from` accepts both.
+ * @typedef {string | Uint8Array | null} Data
+ */
+
+/**
+ * A record in a topic.
+ * @typedef {object} TopicRecord
+ * @property {Data} [key]
+ * @property {Data} value Null is a tombstone.
+ * @property {Record<string, Data> | { key: string, value: Data }[]} [headers] `read` returns the array form.
+ * @property {number} [partition] By default, it is chosen from the key as the Java producer does.
+ * @property {number} [timestamp] Milliseconds since the Unix epoch. By default, the current time.
+ * @property {number} [offset] Set by `read` and ignored by `produce`.
  */
 
 /** A dedicated Kafka broker that starts empty. All durations are in milliseconds. */
@@ -78,6 +96,44 @@ export class VerdictBroker {
       await broker.stop();
     });
     return broker;
+  }
+
+  /**
+   * Creates a topic.
+   * @param {string} name
+   * @param {number} partitions
+   * @param {Record<string, string>} config topic properties, such as `{ "cleanup.policy": "compact" }`
+   */
+  async createTopic(name, partitions = 1, config = {}) {
+    await this.#request("POST", "/topics", { name, partitions, config });
+  }
+
+  /**
+   * Appends records to an existing topic. Injected faults do not apply to these requests.
+   * @param {string} topic
+   * @param {TopicRecord[]} records
+   */
+  async produce(topic, records) {
+    await this.#request("POST", `/topics/${encodeURIComponent(topic)}/records`, { records: records.map(encodeRecord) });
+  }
+
+  /**
+   * Returns the records that a `read_committed` consumer can read, ordered by partition and offset.
+   * @param {string} topic
+   * @returns {Promise<Required<TopicRecord>[]>}
+   */
+  async read(topic) {
+    return (await this.#request("GET", `/topics/${encodeURIComponent(topic)}/records`)).records.map(decodeRecord);
+  }
+
+  /**
+   * Resolves when the group's committed offsets are past all committed records that the topic has now. Rejects if the
+   * topic has no records or the timeout expires. The broker waits at most 10 minutes.
+   * @param {string} group
+   * @param {string} topic
+   */
+  async waitUntilConsumed(group, topic, timeoutMs = 30_000) {
+    await this.#request("POST", `/groups/${encodeURIComponent(group)}/wait`, { topic, wait_ms: timeoutMs });
   }
 
   /** Handles a request of `api`, such as "EndTxn", then closes the connection without responding. */
@@ -164,12 +220,16 @@ export class VerdictBroker {
 
   /**
    * Checks that the broker and the application kept exactly-once semantics. Each record in `inputTopic` must have
-   * exactly one record with the same key in `outputTopic`.
+   * exactly one record with the same key in `outputTopic`. Rejects if a topic name is missing or empty.
    * @param {string} inputTopic
    * @param {string} outputTopic
    * @returns {Promise<CheckResult>}
    */
-  check(inputTopic, outputTopic) {
+  async check(inputTopic, outputTopic) {
+    if (!inputTopic || !outputTopic) {
+      const got = `${JSON.stringify(inputTopic)} and ${JSON.stringify(outputTopic)}`;
+      throw new TypeError(`check needs an input and an output topic, got ${got}`);
+    }
     return this.#request("GET", `/verdict?${new URLSearchParams({ from: inputTopic, to: outputTopic })}`);
   }
 
@@ -190,10 +250,13 @@ export class VerdictBroker {
   }
 
   async #request(method, path, body) {
-    const response = await fetch(this.#control + path, { method, body: body && JSON.stringify(body) });
-    const text = await response.text();
+    // Unlike fetch, which fails after 5 minutes, node:http has no timeout that could end a long wait early.
+    const response = await new Promise((resolve, reject) => {
+      request(this.#control + path, { method }, resolve).on("error", reject).end(body && JSON.stringify(body));
+    });
+    const text = await readText(response);
     const json = text && JSON.parse(text);
-    if (!response.ok) throw new Error(json.error);
+    if (response.statusCode >= 400) throw new Error(json.error);
     return json;
   }
 
@@ -264,6 +327,22 @@ async function readControlUrl(child) {
   } finally {
     clearTimeout(killTimer);
   }
+}
+
+/** Converts a record or a header to its JSON form, which has binary data in base64. */
+function encodeRecord({ key, value, headers, ...rest }) {
+  const field = (name, data) =>
+    data instanceof Uint8Array ? { [`${name}_base64`]: Buffer.from(data).toString("base64") } : { [name]: data };
+  if (headers && !Array.isArray(headers)) headers = Object.entries(headers).map(([key, value]) => ({ key, value }));
+  return { ...field("key", key), ...field("value", value), headers: headers?.map(encodeRecord), ...rest };
+}
+
+/** Converts a record or a header from its JSON form. */
+function decodeRecord({ key_base64, value_base64, ...record }) {
+  if (key_base64) record.key = Buffer.from(key_base64, "base64");
+  if (value_base64) record.value = Buffer.from(value_base64, "base64");
+  if (record.headers) record.headers = record.headers.map(decodeRecord);
+  return record;
 }
 
 /** Formats the events, one per line. */

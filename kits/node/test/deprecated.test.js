@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import test from "node:test";
 import { VerdictBroker } from "verdict-broker";
-import { create } from "./clients.js";
 
 test("deprecated names still work", async (t) => {
   const verdict = await VerdictBroker.for(t);
@@ -22,7 +21,9 @@ test("deprecated names still work", async (t) => {
 
   assert.equal(await (await verdict.order("advance 1", {})).struck(), true);
   await verdict.goOn();
-  await create(verdict, "orders");
-  await create(verdict, "receipts");
+  for (const topic of ["orders", "receipts"]) {
+    await verdict.createTopic(topic);
+    await verdict.produce(topic, [{ key: "order-1", value: "10" }]);
+  }
   assert.equal((await verdict.judge("orders", "receipts")).holds, true);
 });

@@ -9,6 +9,17 @@ from .control import VerdictError
 from .events import Event
 from .fault import Fault
 from .judgement import Judgement
+from .record import Record
 from .request_filter import RequestFilter
 
-__all__ = ["CheckResult", "Event", "Fault", "Judgement", "RequestFilter", "VerdictBroker", "VerdictError", "Violation"]
+__all__ = [
+    "CheckResult",
+    "Event",
+    "Fault",
+    "Judgement",
+    "Record",
+    "RequestFilter",
+    "VerdictBroker",
+    "VerdictError",
+    "Violation",
+]

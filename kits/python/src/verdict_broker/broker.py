@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 from urllib.parse import quote, urlencode
@@ -14,6 +14,7 @@ from .control import Control
 from .events import Event
 from .fault import Fault
 from .process import Process
+from .record import Record, from_json, to_json
 from .request_filter import RequestFilter
 
 if TYPE_CHECKING:
@@ -37,6 +38,26 @@ class VerdictBroker(BrokerAliases, AbstractContextManager["VerdictBroker"]):
         """Starts a broker with the given Kafka properties. Use it as a context manager, or call `stop()`."""
         process = Process(settings or {})
         return cls(process.control, process)
+
+    def create_topic(self, name: str, partitions: int = 1, config: Mapping[str, str] | None = None) -> None:
+        """Creates a topic. `config` has topic properties, such as `{"cleanup.policy": "compact"}`."""
+        self._control.post("/topics", {"name": name, "partitions": partitions, "config": dict(config or {})})
+
+    def produce(self, topic: str, records: Iterable[Record]) -> None:
+        """Appends records to an existing topic. Injected faults do not apply to these requests."""
+        self._control.post(f"/topics/{quote(topic, safe='')}/records", {"records": list(map(to_json, records))})
+
+    def read(self, topic: str) -> list[Record]:
+        """Returns the records that a `read_committed` consumer can read, ordered by partition and offset."""
+        return list(map(from_json, self._control.get(f"/topics/{quote(topic, safe='')}/records")["records"]))
+
+    def wait_until_consumed(self, group: str, topic: str, timeout: float = 30.0) -> None:
+        """Blocks until the group's committed offsets are past all committed records that the topic has now.
+
+        Raises `VerdictError` if the topic has no records or the timeout expires. The broker waits at most 10 minutes.
+        """
+        body = {"topic": topic, "wait_ms": _ms(timeout)}
+        self._control.request("POST", f"/groups/{quote(group, safe='')}/wait", body, wait_s=timeout)
 
     def lose_response(self, api: str, **filters: Unpack[RequestFilter]) -> Fault:
         """Handles a request of `api`, such as "EndTxn", then closes the connection without responding."""
@@ -102,8 +123,10 @@ class VerdictBroker(BrokerAliases, AbstractContextManager["VerdictBroker"]):
         """Checks that the broker kept exactly-once semantics.
 
         If both topics are given, also checks the application: each record in `input_topic` must have exactly one record
-        with the same key in `output_topic`.
+        with the same key in `output_topic`. Raises `ValueError` if only one topic is given or a name is empty.
         """
+        if (input_topic, output_topic) != (None, None) and not (input_topic and output_topic):
+            raise ValueError(f"check needs an input and an output topic, got {input_topic!r} and {output_topic!r}")
         topics = {"from": input_topic, "to": output_topic} if input_topic and output_topic else {}
         return check_result.parse(self._control.get(f"/verdict?{urlencode(topics)}"))
 

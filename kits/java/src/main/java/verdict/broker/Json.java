@@ -53,6 +53,13 @@ final class Json {
                 separator = ",";
             }
             out.append(map.isEmpty() ? "{}" : "}");
+        } else if (value instanceof List<?> list) {
+            String separator = "[";
+            for (Object element : list) {
+                write(element, out.append(separator));
+                separator = ",";
+            }
+            out.append(list.isEmpty() ? "[]" : "]");
         } else if (value instanceof String string) {
             out.append('"');
             for (char ch : string.toCharArray()) {

@@ -44,6 +44,50 @@ public final class VerdictBroker extends DeprecatedAliases.BrokerMethods impleme
         return bootstrapServers;
     }
 
+    /** Creates a topic with one partition. */
+    public void createTopic(String name) {
+        createTopic(name, 1);
+    }
+
+    /** Creates a topic. */
+    public void createTopic(String name, int partitions) {
+        createTopic(name, partitions, Map.of());
+    }
+
+    /** Creates a topic with topic properties, such as {@code Map.of("cleanup.policy", "compact")}. */
+    public void createTopic(String name, int partitions, Map<String, String> config) {
+        Map<String, Object> body = Map.of("name", name, "partitions", partitions, "config", config);
+        control.request("POST", "/topics", body, Duration.ZERO);
+    }
+
+    /** Appends records to an existing topic. Injected faults do not apply to these requests. */
+    public void produce(String topic, List<TopicRecord> records) {
+        Map<String, Object> body = Map.of("records", records.stream().map(TopicRecord::fields).toList());
+        control.request("POST", "/topics/" + encode(topic) + "/records", body, Duration.ZERO);
+    }
+
+    /** Returns the records that a {@code read_committed} consumer can read, ordered by partition and offset. */
+    public List<TopicRecord> read(String topic) {
+        Map<String, Object> response = Json.object(control.get("/topics/" + encode(topic) + "/records", Duration.ZERO));
+        return Json.array(response.get("records")).stream().map(Json::object).map(TopicRecord::new).toList();
+    }
+
+    /** Calls {@link #waitUntilConsumed(String, String, Duration)} with a timeout of 30 seconds. */
+    public void waitUntilConsumed(String group, String topic) {
+        waitUntilConsumed(group, topic, Duration.ofSeconds(30));
+    }
+
+    /**
+     * Blocks until the group's committed offsets are past all committed records that the topic has now. The broker
+     * waits at most 10 minutes.
+     *
+     * @throws VerdictException if the topic has no records or the timeout expires
+     */
+    public void waitUntilConsumed(String group, String topic, Duration timeout) {
+        Map<String, Object> body = Map.of("topic", topic, "wait_ms", timeout.toMillis());
+        control.request("POST", "/groups/" + encode(group) + "/wait", body, timeout);
+    }
+
     /** Handles the first request of an API, such as {@code "EndTxn"}, then closes the connection without responding. */
     public Fault loseResponse(String api) {
         return loseResponse(RequestFilter.of(api));
@@ -146,8 +190,14 @@ public final class VerdictBroker extends DeprecatedAliases.BrokerMethods impleme
     /**
      * Checks that the broker and the application kept exactly-once semantics. Each record in {@code inputTopic} must
      * have exactly one record with the same key in {@code outputTopic}.
+     *
+     * @throws IllegalArgumentException if a topic name is null or empty
      */
     public CheckResult check(String inputTopic, String outputTopic) {
+        if (inputTopic == null || inputTopic.isEmpty() || outputTopic == null || outputTopic.isEmpty()) {
+            throw new IllegalArgumentException("check needs an input and an output topic, got "
+                    + Json.write(inputTopic) + " and " + Json.write(outputTopic));
+        }
         String topics = "?from=" + encode(inputTopic) + "&to=" + encode(outputTopic);
         return CheckResult.of(Json.object(control.get("/verdict" + topics, Duration.ZERO)));
     }

@@ -14,7 +14,7 @@ import org.junit.jupiter.api.extension.ExtendWith;
 @ExtendWith(VerdictExtension.class)
 class DeprecatedAliasesTest {
     @Test
-    void deprecatedNamesStillWork(VerdictBroker broker) throws Exception {
+    void deprecatedNamesStillWork(VerdictBroker broker) {
         Call call = Call.of("TxnOffsetCommit").client("a").transactionalId("b").group("c").nth(2);
         RequestFilter filter = RequestFilter.of("TxnOffsetCommit").client("a").transactionalId("b").group("c").nth(2);
         Duration delay = Duration.ofSeconds(1);
@@ -29,8 +29,10 @@ class DeprecatedAliasesTest {
         broker.goOn();
         Judgement judgement = broker.judge();
         assertTrue(judgement.holds());
-        Clients.create(broker, "orders");
-        Clients.create(broker, "receipts");
+        for (String topic : List.of("orders", "receipts")) {
+            broker.createTopic(topic);
+            broker.produce(topic, List.of(TopicRecord.of("order-1", "10")));
+        }
         List<Judgement.Violation> violations = broker.judge("orders", "receipts").violations();
         assertEquals(List.of(), violations);
     }

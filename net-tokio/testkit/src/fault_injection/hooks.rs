@@ -76,9 +76,14 @@ impl Hooks for FaultInjector {
             }
             let mut state = self.state();
             state.faults.on_mark(mark);
-            state.expired_transactions += u64::from(mark == Mark::TxnTimeoutAbort);
+
             state.expired_members +=
                 u64::from(matches!(mark, Mark::GroupMemberExpired | Mark::ConsumerSessionOver));
+            if mark == Mark::TxnTimeoutAbort {
+                state.expired_transactions += 1;
+                drop(state);
+                self.wake();
+            }
         }
         crashed
     }

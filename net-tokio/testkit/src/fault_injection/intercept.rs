@@ -141,8 +141,11 @@ impl FaultInjector {
         };
         let before = expired();
         self.advanced(time).await;
+        let expects_abort = time >= TRANSACTION_TIMEOUT_MAX;
+        // A transaction has timed out only once its abort is persisted.
+        self.wait(ABORT_TIMEOUT, || !expects_abort || expired().0 > before.0).await;
         let after = expired();
-        if time >= TRANSACTION_TIMEOUT_MAX && after.0 == before.0 {
+        if expects_abort && after.0 == before.0 {
             self.state().faults.set_lack_of_effect(fault, "no transaction timed out");
         } else if after == before {
             self.state().faults.set_lack_of_effect(fault, "no session timed out");
@@ -173,6 +176,9 @@ impl FaultInjector {
 /// The default of `transaction.max.timeout.ms`. The clock is advanced this far to time out a
 /// transaction.
 const TRANSACTION_TIMEOUT_MAX: Duration = Duration::from_secs(15 * 60);
+
+/// The time that the coordinator may take to persist the abort of a transaction.
+const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The shortest delay that events report.
 const REPORTED_DELAY_MIN_MS: u64 = 20;

@@ -31,6 +31,7 @@ const FAULTS_MAX: usize = 4;
 const REPRODUCTION_RUNS: u32 = 3;
 /// The longest time without a line of progress is twice this.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+const USUAL_CLIENT_TIMEOUT_S: f64 = 45.0;
 
 /// A search for violations in a program.
 pub struct Rehearsal {
@@ -200,6 +201,7 @@ impl Search<'_> {
         let has_limit = rehearsal.runs.is_some() || rehearsal.time.is_some();
         let combined: Vec<Fault> =
             points.iter().filter(|fault| has_limit && !is_slow(fault)).cloned().collect();
+        let mut slow_points = points.iter().filter(|fault| is_slow(fault)).count();
         let (mut untried, mut random) =
             (VecDeque::from(points), fastrand::Rng::with_seed(rehearsal.seed));
         let mut in_flight = JoinSet::new();
@@ -219,7 +221,8 @@ impl Search<'_> {
             let Some(done) = in_flight.join_next().await else { break };
             let (faults, result) = done.map_err(|panic| RunError::Broker(panic.to_string()))??;
             self.report.untried -= usize::from(faults.len() == 1);
-            let estimate = self.estimate();
+            slow_points -= usize::from(faults.iter().any(is_slow));
+            let estimate = self.estimate(slow_points);
             if result.outcome == RunOutcome::Passed {
                 self.record(&faults, &result, 0, &estimate);
                 continue;
@@ -307,8 +310,9 @@ impl Search<'_> {
         ));
     }
 
-    /// Estimates the remaining time from the average duration of a run.
-    fn estimate(&self) -> String {
+    /// Estimates the remaining time from the average duration of a run, and from the number of
+    /// remaining faults that wait for a client's timeout.
+    fn estimate(&self, slow_points: usize) -> String {
         let Rehearsal { runs, time, jobs, .. } = *self.rehearsal;
         let done = &self.report.runs;
         let average = done.iter().map(|run| run.duration.as_secs_f64()).sum::<f64>()
@@ -318,8 +322,12 @@ impl Search<'_> {
             (None, Some(_)) => u64::MAX,
             (None, None) => self.report.untried as u64,
         };
-        let by_runs = Duration::try_from_secs_f64(average * remaining_runs as f64 / jobs as f64)
-            .unwrap_or(Duration::MAX);
+        let reaches_slow_points = remaining_runs >= self.report.untried as u64;
+        let waiting =
+            if reaches_slow_points { slow_points as f64 * USUAL_CLIENT_TIMEOUT_S } else { 0.0 };
+        let by_runs =
+            Duration::try_from_secs_f64((average * remaining_runs as f64 + waiting) / jobs as f64)
+                .unwrap_or(Duration::MAX);
         let by_time =
             time.map_or(Duration::MAX, |time| time.saturating_sub(self.started.elapsed()));
         format!("; about {} left", format_time(by_runs.min(by_time)))

@@ -98,7 +98,7 @@ impl Cause {
             ),
             Self::RebootstrapHang => (
                 "librdkafka-rebootstrap",
-                "a known defect of librdkafka 2.11 and later, which can block forever after it has bootstrapped again. \
+                "a known defect of librdkafka 2.16, which blocks in a transaction after it has bootstrapped again. \
                  Set metadata.recovery.strategy=none.",
             ),
         }

@@ -19,8 +19,8 @@ use crate::exactly_once_check::Mismatch;
 use crate::fault_injection::{Event, Fault};
 use crate::topics::{ScannedRecord, TxnOutcome};
 
-/// The first version of librdkafka that bootstraps again when all brokers are down.
-const LIBRDKAFKA_REBOOTSTRAP: (u32, u32) = (2, 11);
+/// The first version of librdkafka that is known to block after it has bootstrapped again.
+const LIBRDKAFKA_REBOOTSTRAP: (u32, u32) = (2, 16);
 /// The maximum number of facts of one kind.
 const FACTS_MAX: usize = 3;
 
@@ -152,7 +152,7 @@ impl<'a> Examination<'a> {
         has_any
     }
 
-    /// Adds the first aborted output record, and returns whether there is one.
+    /// Adds the first aborted transaction, and returns whether there is one.
     fn add_aborted_output(&mut self) -> bool {
         let records = &self.result.snapshot.records;
         let aborted = records
@@ -164,7 +164,17 @@ impl<'a> Examination<'a> {
                 it.offset, it.partition
             )
         }));
-        aborted.is_some()
+        let abort = self
+            .writes()
+            .iter()
+            .find(|it| it.request.id.is_some() && !it.batches().is_empty() && !it.has_succeeded());
+        let abort = abort.filter(|_| aborted.is_none());
+        self.evidence.extend(
+            abort.map(|write| {
+                format!("a transaction did not commit as a whole: {}", describe(write))
+            }),
+        );
+        aborted.is_some() || abort.is_some()
     }
 
     fn explain_wrong_value(&mut self) -> Option<Cause> {
@@ -213,8 +223,7 @@ impl<'a> Examination<'a> {
         self.evidence.extend(uncommitted.map(describe));
         let has_abort = self.add_aborted_output();
         let has_redelivery = self.add_redeliveries();
-        (has_abort || (has_redelivery && uncommitted.is_some()))
-            .then_some(Cause::RepeatedSideEffect)
+        (has_abort || has_redelivery).then_some(Cause::RepeatedSideEffect)
     }
 
     /// Returns whether the process ended before the run did.
@@ -254,7 +263,7 @@ impl<'a> Examination<'a> {
     }
 }
 
-/// Returns whether a client software is a version of librdkafka that bootstraps again. Its bindings
+/// Returns whether a client software is such a version of librdkafka. Its bindings
 /// report versions such as `2.12.2-rdkafka-2.12.2`.
 fn rebootstraps(name: &str, version: &str) -> bool {
     let own = version
@@ -275,9 +284,9 @@ mod tests {
 
     #[test]
     fn librdkafka_is_recognized_in_its_bindings() {
-        assert!(rebootstraps("confluent-kafka-python", "2.3.0-rdkafka-2.12.2"));
-        assert!(rebootstraps("librdkafka", "2.11.0"));
-        assert!(!rebootstraps("librdkafka", "2.10.1"));
+        assert!(rebootstraps("confluent-kafka-python", "2.16.2-rdkafka-2.16.0"));
+        assert!(rebootstraps("librdkafka", "2.16.0"));
+        assert!(!rebootstraps("librdkafka", "2.15.1"));
         assert!(!rebootstraps("apache-kafka-java", "4.1.1"));
     }
 }

@@ -81,7 +81,8 @@ impl GroupCoordinator {
         let committed_ms = value.commit_timestamp_ms;
         let classic = &found.classic;
         let since_ms = match (&classic.protocol_type, classic.state) {
-            (None, _) if found.consumer.is_some() => {
+            // An earlier release could leave a classic group behind in an upgrade.
+            _ if found.consumer.is_some() => {
                 if found.consumer.as_ref().is_some_and(|one| one.is_subscribed(&tp.topic)) {
                     return false;
                 }

@@ -106,6 +106,10 @@ impl GroupCoordinator {
         let Ok(partition) = self.membership_partition(&join.group) else {
             return self.reject_join(to, &join.member, GroupError::NotCoordinator);
         };
+        // An upgrade has converted the group since the request arrived.
+        if self.is_consumer_group(partition, &join.group) {
+            return self.join_consumer_group(now, partition, to, &join);
+        }
         let group = join.group.clone();
         let member_id = join.member.clone();
         let done = self.with_classic_group(now, partition, &group, |classic, ctx| {

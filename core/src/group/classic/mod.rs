@@ -138,7 +138,12 @@ impl GroupCoordinator {
             effects: &mut self.effects,
             writes: Vec::new(),
         };
+        let had_one_type = found.has_one_type();
         let result = work(&mut found.classic, &mut ctx);
+        debug_assert!(
+            found.has_one_type() || !had_one_type,
+            "group {group} is both a classic and a consumer group"
+        );
         for (record, purpose) in ctx.writes {
             let value = Some(GroupRecordValue::Group(Box::new(record)));
             let entries = vec![GroupRecord { key: GroupKey::Classic(group.clone()), value }];

@@ -27,6 +27,11 @@ impl Group {
         had_no_state && self.committed.is_empty() && self.pending_producers.is_empty()
     }
 
+    /// Returns whether a conversion has left nothing of the group's former type.
+    pub(in crate::group) fn has_one_type(&self) -> bool {
+        self.consumer.is_none() || self.classic.protocol_type.is_none()
+    }
+
     /// Returns the persisted state of the consumer group.
     pub(in crate::group) fn persisted_consumer(&self) -> Option<&Arc<ConsumerGroup>> {
         match &self.rollback {
@@ -61,6 +66,7 @@ impl GroupCoordinator {
         if let Some(downgrade) = &downgraded {
             found.classic = downgrade.classic.clone();
         }
+        debug_assert!(found.has_one_type(), "group {id} is both a classic and a consumer group");
         if entries.is_empty() {
             return self.reply_when_persisted(partition, id, response);
         }

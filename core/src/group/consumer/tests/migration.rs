@@ -257,6 +257,25 @@ fn group_with_other_protocol_type_is_not_upgraded() {
 }
 
 #[test]
+fn static_member_that_returns_during_an_upgrade_joins_the_consumer_group() {
+    let mut harness = ConsumerHarness::new();
+    let join = JoinGroup { instance: Some(Arc::from("i")), ..classic_join("", &[]) };
+    let old = harness.join_classic(&join).member;
+    assert_eq!(harness.sync_classic(&old, 1, &[(&old, &[0, 1, 2, 3])]), Ok(vec![0, 1, 2, 3]));
+    harness.auto_persist = false;
+    let returns = harness.send(|groups, now, to| groups.join(now, to, join.clone()));
+    harness.send_heartbeat(&join_request("new", &["a"]));
+    harness.auto_persist = true;
+    harness.persist();
+    harness.run_effects();
+    let Some(GroupReply::Join(reply)) = harness.responses.remove(&returns) else {
+        panic!("no response")
+    };
+    assert!(harness.consumer().members.contains_key(&reply.member), "{reply:?}");
+    harness.check_recovery();
+}
+
+#[test]
 fn failed_upgrade_restores_classic_group() {
     let (mut harness, old) = classic_harness(MigrationPolicy::Bidirectional);
     harness.auto_persist = false;

@@ -91,7 +91,7 @@ pub fn repair(
     let mut overlay = Overlay::default();
     let survey = Survey::take(&mut |op| overlay.perform(files, op), progress)?;
     drop(overlay);
-    let plan = repair::RepairPlan::new(survey);
+    let mut plan = repair::RepairPlan::new(survey);
     if apply {
         plan.apply(files)?;
     }

@@ -143,7 +143,8 @@ impl RepairPlan {
         }
     }
 
-    pub(super) fn apply(&self, files: &mut PerformFileOp<'_>) -> Result<(), MaintenanceError> {
+    /// Carries out the plan. A partition that is still offline afterwards is reported as unrepairable.
+    pub(super) fn apply(&mut self, files: &mut PerformFileOp<'_>) -> Result<(), MaintenanceError> {
         if self.report.actions.is_empty() {
             return Ok(());
         }
@@ -169,7 +170,16 @@ impl RepairPlan {
             .into_iter()
             .try_for_each(|name| replace(files, name.into(), checkpoint.clone()))?;
         self.append_records(OfflineStore::open(files)?)?;
-        OfflineStore::open(files)?.close()
+        let open = OfflineStore::open(files)?;
+        let planned: BTreeSet<_> =
+            self.report.unrepairable.iter().map(|it| it.partition.clone()).collect();
+        let remaining = open
+            .store
+            .damage()
+            .since(0)
+            .filter(|it| it.impact >= Impact::Offline && !planned.contains(&it.partition));
+        self.report.unrepairable.extend(remaining.cloned());
+        open.close()
     }
 
     /// Aborts the hanging transactions, and reserves the producer ids whose reservation was lost.

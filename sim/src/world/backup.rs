@@ -4,7 +4,7 @@
 //! A node then starts from the restored copy. O12 requires it to serve everything that clients had
 //! seen before the backup began, and no transaction may be committed in part.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 
@@ -26,6 +26,9 @@ const WORLDS_PER_BACKUP: u32 = 4;
 const BACKUPS_MAX: u32 = 3;
 /// The maximum number of events before each backup.
 const EVENTS_BEFORE_MAX: u32 = 1_500;
+/// The average time per operation above which a backup is slow. In an idle world, the few events
+/// before each operation take that long, and a round of probes then always meets a heartbeat.
+const SLOW_OP_US: u64 = 50_000;
 
 /// Gives a backup access to the world, which runs for a random number of events before each
 /// operation.
@@ -106,8 +109,10 @@ impl World {
         let is_full = source.node.as_ref().is_some_and(|node| node.view().is_disk_full());
         let (incarnation, was_healthy) = (source.incarnation, source.is_healthy() && !is_full);
         self.env.trace_line(0, || "a backup begins".to_owned());
-        let result = self.take_backup(target);
+        let ops = Cell::new(0);
+        let result = self.take_backup(target, &ops);
         self.env.trace_line(0, || format!("the backup ends: {result:?}"));
+        let is_slow = self.env.now_us - at_us > ops.get() * SLOW_OP_US;
         let was_paused = self.brokers.iter().any(|broker| broker.paused_until_us() > at_us);
         let stayed_healthy = was_healthy
             && self.brokers[0].is_healthy()
@@ -120,10 +125,13 @@ impl World {
             Err(BackupError::DamagedSource(_)) if !self.env.has_bucket() && !stayed_healthy => {
                 return;
             }
-            // A pause lasts at most a third of the lease, which a slow bucket can use up, and a
+            // A pause lasts at most a third of the lease, which a slow bucket or backup can use up, and a
             // paused broker misses it. The backup then fails with an error that says so.
             Err(BackupError::SourceTooBusy(_))
-                if self.env.bucket().is_some_and(|bucket| bucket.is_slow() || was_paused) =>
+                if self
+                    .env
+                    .bucket()
+                    .is_some_and(|bucket| bucket.is_slow() || is_slow || was_paused) =>
             {
                 return;
             }
@@ -135,8 +143,12 @@ impl World {
         self.env.history.entries.splice(began_at..began_at, entries);
     }
 
-    /// Takes a backup, deletes the older ones, and returns its number.
-    fn take_backup(&mut self, target: &mut InMemoryBucket) -> Result<u64, BackupError> {
+    /// Takes a backup, deletes the older ones, and returns its number. Counts its bucket operations.
+    fn take_backup(
+        &mut self,
+        target: &mut InMemoryBucket,
+        op_count: &Cell<u64>,
+    ) -> Result<u64, BackupError> {
         let mut options = BackupOptions::new(0, self.env.now_us.into());
         options.piece_bytes = 128 << self.env.choices.below(Label::Backup, 8);
         let events_per_op_max = 1 << self.env.choices.below(Label::Backup, 6);
@@ -144,8 +156,10 @@ impl World {
         let world = RefCell::new(self);
         let live = LiveWorld { world: &world, events_per_op_max };
         let mut files = |op| live.file_op(&op);
-        let mut bucket =
-            |ops: Vec<BucketOp>| Ok(ops.into_iter().map(|op| live.bucket_op(op)).collect());
+        let mut bucket = |ops: Vec<BucketOp>| {
+            op_count.set(op_count.get() + ops.len() as u64);
+            Ok(ops.into_iter().map(|op| live.bucket_op(op)).collect())
+        };
         let source =
             if has_bucket { Storage::Bucket(&mut bucket) } else { Storage::Directory(&mut files) };
         let report = backup::create(source, &mut bucket_io(target), options, &mut { live })?;

@@ -143,8 +143,7 @@ impl Experiment<'_> {
     }
 
     /// Returns whether the fault may have changed a base offset where compaction allows gaps, or a
-    /// leader epoch. Kafka's batch format has no checksum for either. A later batch in the place of
-    /// another looks like such a gap too.
+    /// leader epoch. Kafka's batch format has no checksum for either.
     fn is_undetectable(&self) -> bool {
         let position = self.fault.bytes.start;
         let mut start = 0;
@@ -156,14 +155,9 @@ impl Experiment<'_> {
             start += header.size();
         }
         self.fault.path.contains(".log")
-            && match self.fault.kind {
-                FaultKind::BitFlip => {
-                    (12..16).contains(&(position - start))
-                        || (position - start < 8 && self.is_compacted)
-                }
-                FaultKind::MisdirectedSector => position == start && self.is_compacted,
-                _ => false,
-            }
+            && self.fault.kind == FaultKind::BitFlip
+            && ((12..16).contains(&(position - start))
+                || (position - start < 8 && self.is_compacted))
     }
 
     fn has_discarded(&self, found: &StoredLogs) -> bool {
@@ -199,7 +193,8 @@ impl Experiment<'_> {
                 .filter_map(|it| it.offsets.clone())
                 .collect();
             let is_reported = |offset: Offset| ranges.iter().any(|range| range.contains(&offset));
-            check_batches(topic, expected, log, &is_reported)?;
+            check_batches(topic, expected, log, &is_reported)
+                .map_err(|it| format!("{it}; reports: {:?}", found.damage))?;
             // A read at an offset that compaction removed starts at the next batch.
             let next_batch = |offset: Offset| {
                 expected.batches.range(offset..).next().map_or(offset, |(base, _)| *base)
@@ -238,7 +233,10 @@ impl Experiment<'_> {
             ensure(found.is_recovered && !is_offline, || {
                 format!("with the file put back: {:?}", found.damage)
             })?;
-            let Some(log) = found.logs.get(topic) else { continue };
+            // It may also have created the log of a newer topic with the same name.
+            let Some(log) = found.logs.get(topic).filter(|log| log.id == expected.id) else {
+                continue;
+            };
             let was_appended = |offset: Offset| offset >= expected.end;
             check_batches(topic, expected, log, &was_appended)
                 .map_err(|it| format!("with the file put back: {it}"))?;
@@ -246,11 +244,23 @@ impl Experiment<'_> {
         Ok(())
     }
 
+    /// Returns whether the damaged file belongs to a deleted topic, whose log a start replaces.
+    fn is_in_deleted_log(&self, disk: &SimDisk) -> bool {
+        let (disk, _) = shadow_recovery::start_and_stop(self.config, disk.clone(), self.wall_ms);
+        let remaining = StoredLogs::read(&disk, self.store_config).logs;
+        self.reference.logs.iter().any(|(topic, log)| {
+            self.fault.path.starts_with(&format!("{topic}/"))
+                && remaining.get(topic).is_some_and(|it| it.id != log.id)
+        })
+    }
+
     fn check_tools(&self, disk: &SimDisk, needs_operator: bool) -> RuleResult {
         let mut disk = disk.clone();
         let before = read_only(&mut disk, |files| maintenance::check(files, &mut |_| {}))?;
         ensure(
-            !needs_operator || before.damage.iter().any(|it| it.impact.needs_operator()),
+            !needs_operator
+                || before.damage.iter().any(|it| it.impact.needs_operator())
+                || self.is_in_deleted_log(&disk),
             || "check found no damage".into(),
         )?;
         let plan = read_only(&mut disk, |files| maintenance::repair(files, false, &mut |_| {}))?;
@@ -270,7 +280,9 @@ impl Experiment<'_> {
         })?;
         let report = maintenance::repair(&mut |op| disk.perform_now(op), true, &mut |_| {})
             .map_err(|error| format!("repair failed: {error}"))?;
-        ensure(report == plan, || "repair did not follow its plan".into())?;
+        ensure(report == plan, || {
+            format!("repair did not follow its plan; not repaired: {:?}", report.unrepairable)
+        })?;
         disk.crash(&mut ChoiceSource::all_default());
         let after = read_only(&mut disk, |files| maintenance::check(files, &mut |_| {}))?;
         ensure(after.damage.is_empty(), || {
@@ -278,7 +290,8 @@ impl Experiment<'_> {
         })?;
         let repaired = StoredLogs::read(&disk, self.store_config);
         for (topic, expected) in &self.reference.logs {
-            if let Some(log) = repaired.logs.get(topic) {
+            // The lost turns may have recreated the topic, and the repair reports the loss of metadata.
+            if let Some(log) = repaired.logs.get(topic).filter(|log| log.id == expected.id) {
                 check_repaired(topic, expected, log, &report)
                     .map_err(|it| format!("after the repair: {it}; {report:?}"))?;
             }

@@ -10,13 +10,14 @@ use verdict_core::store::{
     StoreEvent,
 };
 use verdict_core::time::Now;
-use verdict_core::types::{Offset, ProducerId, TopicPartition, TxnDecision};
+use verdict_core::types::{Offset, PartitionId, ProducerId, TopicPartition, TxnDecision};
 
 use crate::disk::SimDisk;
 
 /// One log that is online.
 #[derive(Clone, Debug, Default)]
 pub(super) struct StoredLog {
+    pub(super) id: Option<PartitionId>,
     pub(super) start: Offset,
     pub(super) end: Offset,
     /// The readable batches by base offset.
@@ -86,8 +87,12 @@ impl Reader<'_> {
     }
 
     fn read_log(&mut self, log: &RecoveredLog) -> StoredLog {
-        let mut stored =
-            StoredLog { start: log.log_start, end: log.log_end, ..StoredLog::default() };
+        let mut stored = StoredLog {
+            id: Some(log.id),
+            start: log.log_start,
+            end: log.log_end,
+            ..StoredLog::default()
+        };
         let mut offset = log.log_start;
         while offset < log.log_end {
             let result =

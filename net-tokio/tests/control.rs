@@ -207,3 +207,24 @@ async fn acknowledged_records_survive_random_control_requests() {
         assert_eq!((status, &verdict["holds"]), (200, &json!(true)), "seed {seed}: {verdict}");
     }
 }
+
+#[test]
+fn records_are_read_back_as_they_were_produced() {
+    let broker = ControlledBroker::start();
+    assert_eq!(broker.call("POST", "/topics", r#"{"name": "t", "partitions": 2}"#).0, 204);
+    let record = json!({
+        "key": "k", "value_base64": "AP8=", "headers": [{"key": "h", "value": null}], "partition": 1, "offset": 0, "timestamp": 5
+    });
+    let records = json!({ "records": [record] });
+    assert_eq!(broker.call("POST", "/topics/t/records", &records.to_string()).0, 204);
+    assert_eq!(broker.call("GET", "/topics/t/records", ""), (200, records));
+    assert_eq!(broker.call("POST", "/groups/g/wait", r#"{"topic": "t", "wait_ms": 0}"#).0, 409);
+    assert_eq!(broker.call("GET", "/topics/other/records", "").0, 404);
+}
+
+#[test]
+fn check_of_unknown_topics_does_not_hold() {
+    let (status, body) =
+        ControlledBroker::start().call("GET", "/verdict?from=ordrs&to=reciepts", "");
+    assert_eq!((status, &body["holds"]), (200, &json!(false)), "{body}");
+}

@@ -141,3 +141,13 @@ fn broker_restarts_after_a_crash_during_shutdown() {
     assert!(broker.wait_for(crashed, TIMEOUT).struck, "a clean stop ends with a checkpoint");
     consumer::until_committed(&broker.bootstrap(), "t", &["a"]);
 }
+
+#[test]
+fn test_fills_and_reads_a_topic_without_a_client() {
+    let broker = FaultyBroker::start();
+    broker.create_topic("t", 1);
+    broker.produce("t", &[verdict_testkit::topics::TestRecord::new("key", "value")]);
+    broker.crash();
+    let values: Vec<_> = broker.read("t").into_iter().map(|record| record.value).collect();
+    assert_eq!(values, [Some("value".into())]);
+}

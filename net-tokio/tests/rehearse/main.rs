@@ -1,14 +1,16 @@
-//! Runs `verdict rehearse` on the payment service in `examples/`. It must find the bug, and the
-//! fixed service must pass.
+//! Runs `verdict rehearse` on the programs in `examples/`. It must find their bugs, and the correct
+//! versions must pass.
 #![cfg(not(madsim))]
+
+mod service;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-/// Returns the path of the example binary, which is built together with the tests.
-fn payments() -> PathBuf {
+/// Returns the path of an example binary, which is built together with the tests.
+fn example(name: &str) -> PathBuf {
     let verdict = Path::new(env!("CARGO_BIN_EXE_verdict"));
-    verdict.with_file_name("examples").join("payments")
+    verdict.with_file_name("examples").join(name)
 }
 
 fn rehearse(save: &Path, payments_is: &str, options: &[&str]) -> Output {
@@ -17,7 +19,7 @@ fn rehearse(save: &Path, payments_is: &str, options: &[&str]) -> Output {
         .arg(save)
         .args(options)
         .arg("--")
-        .arg(payments())
+        .arg(example("payments"))
         .env("PAYMENTS", payments_is)
         .output()
         .expect("it runs")
@@ -60,4 +62,12 @@ fn missing_match_key_is_reported_before_any_fault() {
         "{}",
         stdout(&reported)
     );
+}
+
+#[test]
+fn misspelt_input_topic_is_an_error() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let reported = rehearse(dir.path(), "fixed", &["--from", "ordrs"]);
+    assert_eq!(reported.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&reported.stderr).contains("topic ordrs does not exist"));
 }

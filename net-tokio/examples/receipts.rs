@@ -1,0 +1,83 @@
+//! A service that writes a receipt for each order and never exits, for `verdict rehearse --service`.
+//!
+//! Its argument selects a mistake: `offsets-outside`, `commit-first`, `read-uncommitted` or
+//! `no-transactions`. `timestamps` adds a field that differs in each run. Any other argument
+//! selects the correct behaviour.
+
+use std::time::Duration;
+
+use rdkafka::ClientConfig;
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
+use rdkafka::error::KafkaResult;
+use rdkafka::message::Message;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
+use verdict_transport::clock::wall_ms;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+#[expect(clippy::disallowed_methods, reason = "the example is configured by environment variables")]
+fn client() -> ClientConfig {
+    let mut config = ClientConfig::new();
+    config
+        .set("bootstrap.servers", std::env::var("BROKERS").unwrap_or_default())
+        // Reconnect to the known broker after an outage instead of bootstrapping again.
+        .set("metadata.recovery.strategy", "none");
+    config
+}
+
+/// Any error ends the process, and its supervisor starts it again.
+fn main() -> KafkaResult<()> {
+    let mode = std::env::args().nth(1).unwrap_or_default();
+    let is_transactional = mode != "no-transactions";
+    let mut config = client();
+    if is_transactional {
+        config.set("transactional.id", "receipts");
+    }
+    let producer: BaseProducer = config.create()?;
+    if is_transactional {
+        producer.init_transactions(TIMEOUT)?;
+    }
+    let orders: BaseConsumer = client()
+        .set("group.id", "receipts")
+        .set(
+            "isolation.level",
+            if mode == "read-uncommitted" { "read_uncommitted" } else { "read_committed" },
+        )
+        .set("auto.offset.reset", "earliest")
+        .set("enable.auto.commit", "false")
+        .create()?;
+    orders.subscribe(&["orders"])?;
+    loop {
+        let Some(Ok(order)) = orders.poll(TIMEOUT) else { continue };
+        let key = order.key().unwrap_or_default();
+        println!("charging {}", String::from_utf8_lossy(key));
+        let mut next = TopicPartitionList::new();
+        next.add_partition_offset("orders", order.partition(), Offset::Offset(order.offset() + 1))?;
+        if mode == "commit-first" {
+            orders.commit(&next, CommitMode::Sync)?;
+        }
+        if is_transactional {
+            producer.begin_transaction()?;
+        }
+        let receipt = format!(
+            r#"{{"paid": true, "at": {}}}"#,
+            if mode == "timestamps" { wall_ms() } else { 0 }
+        );
+        producer
+            .send(BaseRecord::to("receipts").key(key).payload(&receipt))
+            .map_err(|(error, _)| error)?;
+        match mode.as_str() {
+            "no-transactions" => producer.flush(TIMEOUT)?,
+            "commit-first" | "offsets-outside" => producer.commit_transaction(TIMEOUT)?,
+            _ => {
+                let group = orders.group_metadata().expect("the consumer has a group.id");
+                producer.send_offsets_to_transaction(&next, &group, TIMEOUT)?;
+                producer.commit_transaction(TIMEOUT)?;
+            }
+        }
+        if mode == "offsets-outside" || !is_transactional {
+            orders.commit(&next, CommitMode::Sync)?;
+        }
+    }
+}

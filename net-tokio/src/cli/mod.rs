@@ -74,13 +74,13 @@ macro_rules! subcommands {
     ($($variant:ident($file:ident): $about:literal,)*) => {
         #[derive(Debug, Subcommand)]
         enum Command {
-            $(#[command(about = $about)] $variant($file::Options),)*
+            $(#[command(about = $about)] $variant(Box<$file::Options>),)*
         }
 
         impl Command {
             fn run(self) -> Result<(), CliError> {
                 match self {
-                    $(Self::$variant(options) => $file::run(options),)*
+                    $(Self::$variant(options) => $file::run(*options),)*
                 }
             }
         }

@@ -68,7 +68,7 @@ impl RecordContent {
         match record.value.as_deref().map(|bytes| serde_json::from_slice(bytes).map_err(|_| bytes))
         {
             Some(Ok(json @ (Value::Object(_) | Value::Array(_)))) => {
-                flatten("json:", &json, &mut fields)
+                flatten("json:", &json, &mut fields);
             }
             _ => drop(fields.insert(
                 "value".to_owned(),

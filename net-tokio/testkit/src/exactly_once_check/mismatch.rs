@@ -133,9 +133,9 @@ pub(crate) fn abbreviate(text: &str) -> String {
             break;
         }
         if character.is_control() {
-            short.extend(character.escape_default())
+            short.extend(character.escape_default());
         } else {
-            short.push(character)
+            short.push(character);
         }
     }
     short

@@ -183,7 +183,7 @@ impl RunBroker {
                         return self.snapshot().await;
                     }
                     Ok(_) if !std::mem::replace(&mut has_advanced, true) => {
-                        self.injector.advanced(EXPIRE_ALL_TRANSACTIONS).await
+                        self.injector.advanced(EXPIRE_ALL_TRANSACTIONS).await;
                     }
                     // A coordinator is still loading.
                     Ok(_) | Err(ClientError::Refused(_)) => tokio::time::sleep(RETRY_BACKOFF).await,

@@ -24,6 +24,9 @@ const LINE_BYTES_MAX: u64 = 2_000;
 /// The time to wait for the rest of the output. A process that has left the group may keep the pipe open.
 const OUTPUT_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// The reason for a kill that is not a fault.
+pub(super) const END_OF_RUN: &str = "the run is over";
+
 /// The number of a process of the program, starting at 1 in each run.
 pub(super) type ProcessNumber = usize;
 

@@ -233,7 +233,7 @@ impl Search<'_> {
             self.record(&faults, &result, known.unwrap_or(self.report.violations.len()), &estimate);
             match known {
                 Some(index) => {
-                    self.report.violations[index].other_faults.push(describe_faults(&faults))
+                    self.report.violations[index].other_faults.push(describe_faults(&faults));
                 }
                 None => {
                     self.report.violations.push(violation);

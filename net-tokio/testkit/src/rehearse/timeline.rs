@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use verdict_page::{LaneId, LaneKind, PartitionOffsets, StepId, StepKind, Timeline, render};
+use verdict_page::{
+    DeliveryStatus, LaneId, LaneKind, PartitionOffsets, StepId, StepKind, Timeline, render,
+};
 
+use super::action::kind_of;
 use super::descriptions;
 use super::outcome::{RunOutcome, RunResult};
 use super::plan::RehearsalPlan;
-use super::process::{ProcessEvent, ProcessEventKind, ProcessRole};
+use super::process::{END_OF_RUN, ProcessEvent, ProcessEventKind, ProcessRole};
 use super::schedule::Schedule;
 use super::traffic::{RequestKey, Traffic, Write, WriteContents, key_of};
 use crate::exactly_once_check::{MatchKey, abbreviate};
@@ -65,6 +68,8 @@ struct TimelineBuilder<'a> {
     partitions: BTreeMap<String, LaneId>,
     /// The requests that have no response yet.
     in_flight: BTreeMap<RequestKey, StepId>,
+    /// The latest request of each API.
+    last_requests: BTreeMap<&'static str, StepId>,
     /// The step of the first fault that fired.
     first_fault: Option<StepId>,
 }
@@ -81,6 +86,7 @@ impl<'a> TimelineBuilder<'a> {
             clients,
             partitions,
             in_flight,
+            last_requests: BTreeMap::new(),
             first_fault: None,
         }
     }
@@ -89,7 +95,9 @@ impl<'a> TimelineBuilder<'a> {
         let step_kind = match kind {
             ProcessEventKind::Started | ProcessEventKind::Resumed => StepKind::Ready,
             ProcessEventKind::Exited(status) if !status.success() => StepKind::Crash,
-            ProcessEventKind::Line(_) | ProcessEventKind::Exited(_) => StepKind::Note,
+            ProcessEventKind::Line(_)
+            | ProcessEventKind::Exited(_)
+            | ProcessEventKind::Killed(END_OF_RUN) => StepKind::Note,
             ProcessEventKind::Killed(_) => StepKind::Crash,
             ProcessEventKind::Paused => StepKind::Fault,
         };
@@ -107,6 +115,7 @@ impl<'a> TimelineBuilder<'a> {
                 let client = self.client(request);
                 let text = request_label(request, self.traffic.write_of(request));
                 let step = self.timeline.send(at_us, client, broker, StepKind::Request, text);
+                self.last_requests.insert(request.api, step);
                 self.timeline.arrive(step, at_us);
                 self.timeline.steps[step].is_minor = self.is_minor(request);
                 self.timeline.steps[step].detail = format!("client.id {}", request.client);
@@ -135,6 +144,14 @@ impl<'a> TimelineBuilder<'a> {
                 let fault = at.and_then(|at| schedule.faults.get(at));
                 let text =
                     fault.map_or_else(|| "injected fault".to_owned(), descriptions::describe_fault);
+                let dropped = fault
+                    .filter(|it| matches!(kind_of(it), "drop" | "kill" | "crash"))
+                    .and_then(|it| it.at.request.as_deref());
+                if let Some(trip) = dropped.and_then(|api| {
+                    self.timeline.steps[*self.last_requests.get(api)?].trip.as_mut()
+                }) {
+                    trip.fate = DeliveryStatus::Lost;
+                }
                 let step = self.timeline.note(at_us, broker, StepKind::Fault, text);
                 self.first_fault.get_or_insert(step);
             }

@@ -287,6 +287,16 @@ fn check_pending_offset(
         harness.expect_code(8, commit(group, &[&left], -1), NONE)?;
     }
     producer.end(harness, if commits { TxnEnd::Commit } else { TxnEnd::Abort })?;
+    check_stable_offsets(harness, group, all(&left))?;
+    Ok(left)
+}
+
+/// Waits until the markers of a transaction have reached the group, and checks its offsets.
+fn check_stable_offsets(
+    harness: &mut BrokerHarness<'_>,
+    group: &str,
+    expected: Vec<CommittedOffset>,
+) -> CheckResult<()> {
     for _ in 0..200 {
         match fetch_offsets(harness, group, true)? {
             Err(UNSTABLE_OFFSET_COMMIT) => harness.sleep(20)?,
@@ -294,9 +304,8 @@ fn check_pending_offset(
                 return check_eq(
                     "committed offsets after the transaction ended",
                     actual,
-                    Ok(all(&left)),
-                )
-                .map(|()| left);
+                    Ok(expected),
+                );
             }
         }
     }

@@ -23,6 +23,7 @@ pub(in crate::rehearse) enum Cause {
 
 impl Cause {
     /// Returns the identifier in JSON reports, and the mistake with its remedy.
+    #[expect(clippy::too_many_lines, reason = "a table with one entry per cause")]
     pub(in crate::rehearse) const fn id_and_advice(self) -> (&'static str, &'static str) {
         match self {
             Self::ReadUncommitted => (

@@ -148,7 +148,16 @@ impl<'a> Examination<'a> {
                 input.partition
             ));
         }
-        let Some(index) = attempt else { return self.explain_unsent(commit) };
+        match attempt {
+            Some(index) => self.explain_failed_attempt(index, commit),
+            None => self.explain_unsent(commit),
+        }
+    }
+
+    /// Explains a record that was last sent in the write `index`. `commit` is the write that passed
+    /// its input, if known.
+    fn explain_failed_attempt(&mut self, index: usize, commit: Option<usize>) -> Option<Cause> {
+        let (plan, writes) = (self.plan, self.writes());
         let attempt = &writes[index];
         if attempt.request.id.is_some() {
             let end = self.transaction_of(index).last().copied();

@@ -18,7 +18,7 @@ use super::broker::{CommandSpec, RunBroker};
 use super::error::RunError;
 use super::outcome::RunOutcome;
 use super::plan::{RehearsalPlan, ServicePlan};
-use super::process::{Process, ProcessNumber, ProcessRole};
+use super::process::{END_OF_RUN, Process, ProcessNumber, ProcessRole};
 use super::traffic::FiredFault;
 use super::work_dir::WorkDir;
 use crate::fault_injection::{Fault, group_members};
@@ -133,7 +133,7 @@ impl<'a> Service<'a> {
         for instance in std::mem::take(&mut self.instances).into_values() {
             match is_graceful {
                 true => drop(instance.process.wait(SHUTDOWN_TIMEOUT).await),
-                false => instance.process.kill("the run is over").await,
+                false => instance.process.kill(END_OF_RUN).await,
             }
         }
         self.ongoing.clear();

@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::Service;
 use crate::exactly_once_check::Mismatch;
 use crate::rehearse::outcome::{BrokerSnapshot, RunOutcome};
-use crate::rehearse::traffic::{Traffic, Write};
+use crate::rehearse::traffic::Write;
 use crate::topics::{ScannedRecord, TxnOutcome, first_unconsumed};
 
 /// The default time without writes after which the service may have finished.
@@ -43,7 +43,7 @@ pub(super) struct Progress {
     /// The time since which the service has been connected after that.
     connected_us: Option<u64>,
     is_reconnection_required: bool,
-    /// The time at which the last snapshot was read, and [`Traffic::write_responses`] then.
+    /// The time at which the last snapshot was read, and the number of responses to writes then.
     snapshot_read: Option<(u64, u64)>,
     assessment: Assessment,
     idle_restarts: u32,
@@ -86,19 +86,20 @@ impl Service<'_> {
     }
 
     /// Returns whether a topic's records matter. A service may write to others, such as metrics, forever.
-    fn is_watched(&self, traffic: &Traffic, topic: &str) -> bool {
+    fn is_watched(&self, consumed: &BTreeSet<&str>, topic: &str) -> bool {
         let to = &self.run.plan.check.to;
-        to.is_empty() || to.iter().any(|it| it == topic) || traffic.consumed_topics.contains(topic)
+        to.is_empty() || to.iter().any(|it| it == topic) || consumed.contains(topic)
     }
 
     pub(super) fn time_without_writes(&self) -> Duration {
         let traffic = self.run.broker.traffic();
+        let consumed = traffic.consumed_topics();
         let is_work = |write: &&Write| {
             write.offsets().is_some()
                 || write
                     .batches()
                     .iter()
-                    .any(|it| self.is_watched(&traffic, it.partition.topic.as_str()))
+                    .any(|it| self.is_watched(&consumed, it.partition.topic.as_str()))
         };
         let last_us = traffic
             .writes
@@ -254,10 +255,13 @@ impl Service<'_> {
     fn assessment_of(&self, snapshot: &BrokerSnapshot) -> Assessment {
         let (plan, baseline, traffic) =
             (self.run.plan, self.run.baseline, self.run.broker.traffic());
-        let mut topics: BTreeSet<&String> = plan.check.from.iter().collect();
+        let consumed = traffic.consumed_topics();
+        let mut topics: BTreeSet<&str> = plan.check.from.iter().map(String::as_str).collect();
         match baseline {
-            Some(baseline) => topics.extend(baseline.consumed.iter().map(|(_, topic)| topic)),
-            None => topics.extend(&traffic.consumed_topics),
+            Some(baseline) => {
+                topics.extend(baseline.consumed.iter().map(|(_, topic)| topic.as_str()))
+            }
+            None => topics.extend(&consumed),
         }
         let positions = traffic.fetch_positions();
         let mut assessment = Assessment { has_fetched_all: true, ..Assessment::default() };
@@ -273,7 +277,7 @@ impl Service<'_> {
                     .max_by_key(|it| it.map_or(i64::MAX, |record| record.offset))
                     .unwrap_or(first_unconsumed(records(), &Default::default()))
             };
-            let commits = baseline.map_or(traffic.consumed_topics.contains(topic), |it| {
+            let commits = baseline.map_or(consumed.contains(topic), |it| {
                 it.consumed.iter().any(|(_, of)| of == topic)
             });
             let unconsumed = if commits { uncommitted() } else { unfetched };
@@ -283,7 +287,7 @@ impl Service<'_> {
                 .or(unconsumed.map(|it| format!("offset {} of {}", it.offset, it.partition)));
         }
         let is_watched =
-            |record: &&ScannedRecord| self.is_watched(&traffic, record.partition.topic.as_str());
+            |record: &&ScannedRecord| self.is_watched(&consumed, record.partition.topic.as_str());
         assessment.has_open_transaction =
             snapshot.records.iter().filter(is_watched).any(|it| it.outcome == TxnOutcome::Open);
         let mismatches = plan.mismatches(snapshot, baseline.map(|it| &it.snapshot));

@@ -141,7 +141,7 @@ pub(super) struct Traffic {
     /// The groups whose offsets the program has fetched or committed.
     pub(super) groups: BTreeSet<String>,
     /// The topics whose committed offsets it has fetched.
-    pub(super) consumed_topics: BTreeSet<String>,
+    looked_up_topics: BTreeSet<String>,
     /// The name and version of each client library that reports them.
     pub(super) software: BTreeSet<(String, String)>,
     pub(super) outage: Option<Outage>,
@@ -159,6 +159,19 @@ impl Traffic {
 
     pub(super) fn write_of(&self, request: &RequestInfo) -> Option<&Write> {
         self.write_index(request).map(|index| &self.writes[index])
+    }
+
+    /// Returns the topics that the program consumes as a group. A topic that it also writes counts
+    /// only once it has committed an offset there, because it may be a changelog, which the
+    /// program reads only after a restart.
+    pub(super) fn consumed_topics(&self) -> BTreeSet<&str> {
+        let mut topics: BTreeSet<&str> = self.looked_up_topics.iter().map(String::as_str).collect();
+        for batch in self.writes.iter().flat_map(Write::batches) {
+            topics.remove(batch.partition.topic.as_str());
+        }
+        let committed = self.writes.iter().filter_map(Write::offsets).flatten();
+        topics.extend(committed.map(|(partition, _)| partition.topic.as_str()));
+        topics
     }
 
     /// Returns whether any process has fetched records.

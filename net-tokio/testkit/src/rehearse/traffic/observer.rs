@@ -171,7 +171,7 @@ impl Traffic {
                 let names: Vec<String> = older
                     .chain(newer.map(|it| self.topic_name(it.name.as_str(), it.topic_id)))
                     .collect();
-                self.consumed_topics.extend(names);
+                self.looked_up_topics.extend(names);
             }
             Request::Fetch(data) => {
                 self.connections

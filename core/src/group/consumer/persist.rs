@@ -166,6 +166,13 @@ impl GroupCoordinator {
             }
             before
         };
+        // A classic group may have replaced the consumer group whose deletion has now failed.
+        let replaces_classic = consumer.is_some() && found.classic != ClassicGroup::default();
+        let restored = if replaces_classic {
+            Some(Box::default())
+        } else {
+            restored.filter(|_| consumer.is_none())
+        };
         found.consumer = consumer;
         found.topics_version = 0;
         if base.in_flight > 0 {

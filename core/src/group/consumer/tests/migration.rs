@@ -312,6 +312,21 @@ fn rebalance_continues_after_failed_upgrade() {
 }
 
 #[test]
+fn classic_group_is_discarded_if_the_deletion_of_the_empty_consumer_group_fails() {
+    let mut harness = ConsumerHarness::new();
+    harness.join("new", &["a"]);
+    harness.heartbeat(&heartbeat_request("new", -1)).unwrap();
+    harness.auto_persist = false;
+    let join = JoinGroup { instance: Some(Arc::from("i")), ..classic_join("", &[]) };
+    let joins = harness.send(|groups, now, to| groups.join(now, to, join.clone()));
+    harness.fail();
+    harness.auto_persist = true;
+    assert!(harness.is_consumer() && harness.responses.contains_key(&joins));
+    harness.join("new", &["a"]);
+    harness.check_recovery();
+}
+
+#[test]
 fn empty_group_takes_protocol_of_next_member() {
     let mut harness = ConsumerHarness::new();
     harness.join("new", &["a"]);

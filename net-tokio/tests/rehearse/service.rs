@@ -197,6 +197,52 @@ fn fault_without_an_effect_is_skipped_and_proves_nothing() {
 }
 
 #[test]
+fn finished_service_is_restarted() {
+    let check = ["--link", "service", "--check", "test $(wc -l < starts) = 1"];
+    let project = Project::new("correct");
+    project.write("service.sh", "echo start >> starts; exec ./service");
+    project.write("rehearse.toml", "command = 'sh service.sh'");
+    project
+        .with_fault("do = 'restart'", &check)
+        .assert(129, &["exit status: 1: the service was restarted"]);
+}
+
+#[test]
+fn program_behind_a_shell_has_time_to_exit() {
+    let project = Project::new("correct");
+    project.write("service.sh", "trap 'sleep 1; touch flushed; exit' TERM; ./service & wait");
+    let options = [
+        "--runs",
+        "1",
+        "--link",
+        "service",
+        "--check",
+        "test -e flushed",
+        "--",
+        "sh",
+        "-c",
+        "sh service.sh; true",
+    ];
+    project.rehearse(&[&["--config", "rehearse.toml"], &options[..]].concat()).assert(0, &[]);
+}
+
+#[test]
+fn hangup_before_the_first_fault_is_not_a_success() {
+    // Under `nohup`, SIGHUP stays ignored, so SIGTERM follows.
+    let script = "sleep 1; kill -HUP $PPID; sleep 5; kill $PPID; sleep 600";
+    Project::new("")
+        .rehearse(&["--service", "--check", "true", "--", "sh", "-c", script])
+        .assert(1, &["interrupted first"]);
+}
+
+#[test]
+fn misspelled_output_topic_is_pointed_out() {
+    Project::new("correct")
+        .rehearse(&["--to", "reciepts"])
+        .assert(129, &["wrote nothing to reciepts, but it wrote to receipts"]);
+}
+
+#[test]
 fn difference_between_runs_without_faults_is_located_and_can_be_ignored() {
     let project = Project::new("timestamps");
     let options = ["--expect", "same-as-baseline", "--runs", "2"];

@@ -7,6 +7,7 @@ use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use verdict_server::lifecycle::LifecycleState;
 use verdict_testkit::rehearse::{Rehearsal, RehearsalReport, RunOutcome};
@@ -26,6 +27,10 @@ const VIOLATIONS_DEFAULT: usize = 10;
 
 pub(super) fn run(options: Options) -> Result<(), CliError> {
     let ResolvedOptions { options, directory, replayed } = options.resolve()?;
+    if replayed.is_some() && std::env::current_dir().is_ok_and(|current| current != directory) {
+        // Progress output is best effort.
+        let _ = writeln!(std::io::stderr(), "running the program in {}", directory.display());
+    }
     let (stop, stopped) = watch::channel(LifecycleState::Run);
     let rehearsal = Rehearsal {
         plan: Arc::new(plan::build(&options, directory)?),
@@ -47,6 +52,7 @@ pub(super) fn run(options: Options) -> Result<(), CliError> {
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let report = runtime.map_err(|error| CliError::new(EXIT_FAILURE, error))?.block_on(async {
+        tokio::spawn(stop_on_hangup(stop.clone()));
         match handle_signals(stop) {
             Ok(signals) => drop(tokio::spawn(signals)),
             Err(error) => tracing::warn!(
@@ -69,6 +75,21 @@ pub(super) fn run(options: Options) -> Result<(), CliError> {
             .map_err(|error| write_error(file, &error))?;
     }
     exit_status(&report)
+}
+
+/// Stops the rehearsal when its terminal is closed. The programs have their own process groups, so
+/// they would otherwise keep running.
+async fn stop_on_hangup(stop: watch::Sender<LifecycleState>) {
+    // A handler would undo `nohup`. SIGHUP is the lowest bit of the mask.
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let is_ignored = ignored
+        .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
+        .is_some_and(|mask| mask & 1 != 0);
+    if !is_ignored && let Ok(mut hangup) = signal(SignalKind::hangup()) {
+        hangup.recv().await;
+        stop.send_replace(LifecycleState::Stop);
+    }
 }
 
 fn write_error(path: &Path, error: &std::io::Error) -> CliError {

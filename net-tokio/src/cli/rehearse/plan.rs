@@ -174,6 +174,9 @@ fn service(options: &Options, directory: &Path) -> Result<Option<ServicePlan>, C
 fn load_config(set: &[String]) -> Result<ServerConfig, CliError> {
     let mut raw = RawProperties::default();
     SETTINGS.iter().for_each(|(name, value)| raw.add_option(&format!("{name}={value}")));
+    // With the default of 5 s, a run could end before a member has learned of a rebalance.
+    raw.add_option("group.consumer.min.heartbeat.interval.ms=500");
+    raw.add_option("group.consumer.heartbeat.interval.ms=500");
     set.iter().for_each(|setting| raw.add_option(setting));
     let mut settings = ServerConfig::default();
     let config_error =

@@ -84,8 +84,15 @@ impl fmt::Display for Mismatch {
             Self::Missing { name, expected: 1, .. } => {
                 write!(f, "{} was never processed", quoted(name))
             }
-            Self::Duplicate { name, expected, found, .. }
-            | Self::Missing { name, expected, found } => {
+            Self::Missing { name, expected, found } => {
+                write!(
+                    f,
+                    "{} appears {} in the input, but only {found} of its records were processed",
+                    quoted(name),
+                    times(expected)
+                )
+            }
+            Self::Duplicate { name, expected, found, .. } => {
                 write!(
                     f,
                     "{} was processed {} but appears {} in the input",

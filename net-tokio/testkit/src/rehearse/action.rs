@@ -3,8 +3,9 @@
 use crate::fault_injection::{BadFault, Fault};
 
 /// The kinds of faults that a rehearsal tries, by the first word of their action.
-pub const FAULT_KINDS: [&str; 12] = [
+pub const FAULT_KINDS: [&str; 13] = [
     "kill",
+    "restart",
     "zombie",
     "second-instance",
     "outage",
@@ -18,11 +19,18 @@ pub const FAULT_KINDS: [&str; 12] = [
     "advance",
 ];
 
+/// The action of [`ServiceAction::LateKill`].
+pub(super) const LATE_KILL: &str = "kill late";
+
 /// A fault that concerns the processes or the input of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ServiceAction {
     /// Drops the message and kills its process.
     Kill,
+    /// The same, but first holds the message for longer than the usual interval of automatic commits.
+    LateKill,
+    /// Kills all processes once the service has finished.
+    Restart,
     /// Holds the message and pauses its process until another process has taken over.
     Zombie,
     /// Holds the message until one more process has joined.
@@ -39,6 +47,8 @@ impl ServiceAction {
     pub(super) fn of(fault: &Fault) -> Option<Self> {
         Some(match fault.act.as_str() {
             "kill" => Self::Kill,
+            LATE_KILL => Self::LateKill,
+            "restart" => Self::Restart,
             "zombie" => Self::Zombie,
             "second-instance" => Self::SecondInstance,
             "outage" => Self::Outage,
@@ -62,7 +72,9 @@ pub(super) fn kind_of(fault: &Fault) -> &str {
 pub(super) fn validate(fault: &Fault) -> Result<(), BadFault> {
     let (is_valid, requirement) = match ServiceAction::of(fault) {
         None => return fault.check(),
-        Some(action) if action.concerns_input() => (*fault == Fault::now(&fault.act), "no trigger"),
+        Some(action) if action.concerns_input() || action == ServiceAction::Restart => {
+            (*fault == Fault::now(&fault.act), "no trigger")
+        }
         Some(ServiceAction::Outage) => {
             (fault.at.request.as_deref() == Some("Produce"), "a Produce request as its trigger")
         }

@@ -45,6 +45,10 @@ pub(super) fn describe_fault(fault: &Fault) -> String {
     match keyword {
         "drop" => format!("{response_prefix}{message} was lost"),
         "silence" => format!("{response_prefix}{message} was withheld until the client gave up"),
+        "kill" if !argument.is_empty() => {
+            format!("the process was killed after {message} had been in flight for 6 s")
+        }
+        "restart" => "the service was restarted after it had finished".to_owned(),
         "kill" => format!("the process was killed {when}"),
         "zombie" => {
             format!("the process was paused {when} and resumed after another had taken over")

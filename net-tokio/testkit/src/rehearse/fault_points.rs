@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::FaultTiming::{After, Before};
 use self::Scope::{AnyProgram, Service, SlowInService};
-use super::action::kind_of;
+use super::action::{LATE_KILL, kind_of};
 use super::plan::RehearsalPlan;
 use super::traffic::{Traffic, key_of};
 use crate::fault_injection::{Event, Fault, RequestInfo, TimedEvent};
@@ -15,6 +15,8 @@ const EXPIRE_TRANSACTION: &str = "advance 960000";
 const EXPIRE_SESSION: &str = "advance 50000";
 /// Stands for the input in place of an API.
 const INPUT: &str = "";
+/// Stands for the end of the service's work in place of an API.
+const FINISHED: &str = "finished";
 /// The number of equivalent requests at which a process is killed.
 const KILLS_PER_CLASS: usize = 8;
 
@@ -44,6 +46,7 @@ const FAULT_TEMPLATES: &[(&str, FaultTiming, &str, Scope)] = &[
     (INPUT, Before, "aborted-input", Service),
     ("EndTxn", Before, "zombie", Service),
     ("Produce", Before, "reject MESSAGE_TOO_LARGE", Service),
+    (FINISHED, Before, "restart", Service),
     ("EndTxn", After, "drop", AnyProgram),
     ("EndTxn", After, "delay 3000", AnyProgram),
     ("EndTxn", After, "crash", AnyProgram),
@@ -54,6 +57,7 @@ const FAULT_TEMPLATES: &[(&str, FaultTiming, &str, Scope)] = &[
     ("TxnOffsetCommit", Before, "kill", Service),
     ("TxnOffsetCommit", After, "kill", Service),
     (INPUT, Before, "open-input", Service),
+    ("Produce", Before, LATE_KILL, Service),
     ("Produce", Before, "zombie", Service),
     ("OffsetCommit", Before, "zombie", Service),
     ("TxnOffsetCommit", Before, "zombie", Service),
@@ -188,7 +192,7 @@ pub(super) fn points(
     let mut rounds = BTreeMap::new();
     for (kind, &(api, when, action, scope)) in FAULT_TEMPLATES.iter().enumerate() {
         let fault = match when {
-            Before if api == INPUT => Fault::now(action),
+            Before if api == INPUT || api == FINISHED => Fault::now(action),
             Before => Fault::at_request(api, action),
             After => Fault::at_response(api, action),
         };
@@ -199,9 +203,11 @@ pub(super) fn points(
         }
         let mut faults = match requests.get(api) {
             Some(requests) => occurrences(&fault, requests, selection),
-            None => Vec::from_iter((api == INPUT && selection.has_input).then_some(fault)),
+            None => Vec::from_iter(
+                (api == FINISHED || (api == INPUT && selection.has_input)).then_some(fault),
+            ),
         };
-        if scope == SlowInService && !selection.tries_all {
+        if (scope == SlowInService || action == LATE_KILL) && !selection.tries_all {
             faults.truncate(1);
         }
         rounds.extend(

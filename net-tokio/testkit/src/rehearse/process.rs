@@ -12,7 +12,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::net::unix::pipe;
 use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::error::RunError;
 use crate::fault_injection::FaultInjector;
@@ -23,6 +23,7 @@ const EVENTS_MAX: usize = 5_000;
 const LINE_BYTES_MAX: u64 = 2_000;
 /// The time to wait for the rest of the output. A process that has left the group may keep the pipe open.
 const OUTPUT_TIMEOUT: Duration = Duration::from_millis(500);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The reason for a kill that is not a fault.
 pub(super) const END_OF_RUN: &str = "the run is over";
@@ -219,6 +220,16 @@ impl Process {
         )
         .await;
         status
+    }
+
+    /// Waits until no process of the group has the output open. A shell exits on SIGTERM before the
+    /// program that it has started does.
+    pub(super) async fn wait_for_group(self, limit: Duration) {
+        let deadline = Instant::now() + limit;
+        while !self.output.is_finished() && Instant::now() < deadline {
+            sleep(EXIT_POLL_INTERVAL).await;
+        }
+        self.wait(deadline.saturating_duration_since(Instant::now())).await;
     }
 
     pub(super) async fn kill(mut self, reason: &'static str) {

@@ -110,6 +110,7 @@ impl RehearsalReport {
         let status = match &self.error {
             _ if !self.violations.is_empty() => "failed",
             Some(_) => "error",
+            None if self.is_stopped && self.untried > 0 => "interrupted",
             None => "passed",
         };
         json!({

@@ -186,6 +186,11 @@ impl Run<'_> {
                 check.from.iter().chain(&check.to).find(|topic| !topics.contains_key(*topic));
             unknown.map(|topic| format!("nothing to check: topic {topic} does not exist"))
         };
-        reason.map_or(Ok(()), |reason| Err(RunError::NothingToCheck(reason)))
+        let Some(reason) = reason else { return Ok(()) };
+        let is_program = |role| matches!(role, ProcessRole::Program(_));
+        let output = last_lines(&self.broker.log.events(), SHOWN_LINES, is_program);
+        Err(RunError::NothingToCheck(
+            output.lines().fold(reason, |text, line| text + "\n  | " + line),
+        ))
     }
 }

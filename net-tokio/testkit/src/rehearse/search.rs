@@ -91,7 +91,7 @@ impl Rehearsal {
             () = show_progress => (None, false),
         };
         (report.error, report.is_stopped) = (error, is_stopped);
-        if report.error.is_none() && report.violations.is_empty() && !is_stopped {
+        if report.error.is_none() && report.violations.is_empty() {
             report.error = self.reason_for_no_test(&report).map(RunError::NothingTested);
         }
         report
@@ -103,6 +103,7 @@ impl Rehearsal {
             Some(_) => with_faults
                 .all(|run| run.status != RunStatus::Passed)
                 .then_some("none of the faults had an effect"),
+            None if report.is_stopped => Some("the rehearsal was interrupted first"),
             None if self.runs.is_some_and(|runs| runs <= report.runs.len() as u64) => None,
             None if report.points == 0 && !report.runs.is_empty() && self.time.is_none() => {
                 Some("the run without faults has no fault points")

@@ -1,5 +1,6 @@
 //! A violation: its description, and the files that reproduce it.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use super::action::kind_of;
@@ -10,6 +11,7 @@ use super::plan::{Expectation, RehearsalPlan};
 use super::process::{ProcessEventKind, ProcessRole, last_lines};
 use super::schedule::Schedule;
 use super::timeline;
+use super::traffic::Write;
 use crate::fault_injection::Fault;
 
 /// The number of lines that are shown of the output of a program that failed or hung.
@@ -29,7 +31,7 @@ pub(super) struct Violation {
     /// The saved schedule, or the reason why it was not saved.
     pub(super) file: Option<Result<PathBuf, String>>,
     /// A suggestion for the options, if the run without faults failed.
-    pub(super) hint: Option<&'static str>,
+    pub(super) hint: Option<String>,
 }
 
 impl Violation {
@@ -47,11 +49,7 @@ impl Violation {
             RunOutcome::Violated(_) if !faults.is_empty() => String::new(),
             _ => program(),
         };
-        let is_unmatched = faults.is_empty() && matches!(result.outcome, RunOutcome::Violated(_));
-        let hint = is_unmatched.then_some(match plan.expectation {
-            Expectation::AtLeastOnce => "each input record must have an output record with the same match key; see --match",
-            _ => "unless each input record has one output record with the same key, use --match, --expect same-as-baseline or --expect last-per-key",
-        });
+        let hint = faults.is_empty().then(|| hint_for_baseline(plan, result)).flatten();
         Self {
             outcome: result.outcome.clone(),
             faults: faults.to_vec(),
@@ -103,7 +101,7 @@ impl Violation {
         lines.extend(
             self.diagnosis.cause.map(|cause| format!("likely cause: {}", cause.id_and_advice().1)),
         );
-        lines.extend(self.hint.map(|hint| format!("hint: {hint}")));
+        lines.extend(self.hint.as_ref().map(|hint| format!("hint: {hint}")));
         lines.extend(self.output.lines().map(|line| format!("| {line}")));
         if let Some(first) = self.other_faults.first() {
             lines.push(format!(
@@ -160,6 +158,39 @@ impl Violation {
             self.file = Some(Err(format!("failed to save {}: {error}", file.display())));
         }
     }
+}
+
+/// Suggests the option that a run without faults most likely failed for.
+fn hint_for_baseline(plan: &RehearsalPlan, result: &RunResult) -> Option<String> {
+    let batches = result.traffic.writes.iter().flat_map(Write::batches);
+    let written: BTreeSet<&str> = batches.map(|it| it.partition.topic.as_str()).collect();
+    let to = &plan.check.to;
+    let hint = match (&result.outcome, plan.expectation) {
+        (RunOutcome::Violated(_), _)
+            if !written.is_empty() && to.iter().all(|it| !written.contains(it.as_str())) =>
+        {
+            let written = Vec::from_iter(written).join(", ");
+            return Some(format!(
+                "the program wrote nothing to {}, but it wrote to {written}; see --to",
+                to.join(" or ")
+            ));
+        }
+        (RunOutcome::Violated(_), Expectation::AtLeastOnce) => {
+            "each input record must have an output record with the same match key; see --match"
+        }
+        (RunOutcome::Violated(_), _) => {
+            "unless each input record has one output record with the same key, use --match, --expect same-as-baseline or --expect last-per-key"
+        }
+        _ if plan.service.is_none() => return None,
+        (RunOutcome::CheckFailed(..), _) => {
+            "if the service was stopped while it still had work, raise --settle"
+        }
+        (RunOutcome::Failed(_), _) => {
+            "the service runs in a new directory; add the files that no command names with --link"
+        }
+        _ => return None,
+    };
+    Some(hint.to_owned())
 }
 
 fn log_text(result: &RunResult) -> String {

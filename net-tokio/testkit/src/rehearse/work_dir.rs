@@ -3,9 +3,11 @@
 //! It starts empty, except for the paths that the commands name. Linking everything from the user's
 //! directory would share the state of earlier manual runs with every run of the rehearsal.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Component, Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 use tempfile::TempDir;
 
@@ -15,12 +17,19 @@ const PARENTS_MAX: usize = 8;
 const PROGRAM_EXTENSIONS: [&str; 12] =
     ["cjs", "dll", "jar", "java", "js", "mjs", "mts", "php", "py", "rb", "sh", "ts"];
 
+/// A directory is linked if a copy would have more bytes than this. An entry counts as at least
+/// `ENTRY_COST`, which limits a copy to 1,024 entries.
+const COPY_BUDGET: u64 = 64 << 20;
+const ENTRY_COST: u64 = 64 << 10;
+
 /// A directory that is removed on drop.
 pub(super) struct WorkDir {
     _root: TempDir,
     path: PathBuf,
     /// The directory to which the paths in the commands are relative.
     origin: PathBuf,
+    /// The paths that have been provided. A file that the run has since deleted must stay deleted.
+    provided: Mutex<BTreeSet<String>>,
 }
 
 impl WorkDir {
@@ -29,7 +38,7 @@ impl WorkDir {
         // The unusual names leave the parents free for the entries that `..` paths name.
         let path = (0..PARENTS_MAX).fold(root.path().to_owned(), |path, _| path.join("_"));
         std::fs::create_dir_all(&path)?;
-        Ok(Self { _root: root, path, origin: origin.to_owned() })
+        Ok(Self { _root: root, path, origin: origin.to_owned(), provided: Mutex::default() })
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -37,8 +46,8 @@ impl WorkDir {
     }
 
     /// Provides the relative paths in the words of a command that exist in the origin and not yet
-    /// here. Directories and programs are linked. Other files are copied, so that a run cannot
-    /// change them.
+    /// here. Programs and large directories are linked. The rest is copied, so that a run cannot
+    /// change it.
     pub(super) fn provide<'a>(
         &self,
         words: impl IntoIterator<Item = &'a String>,
@@ -61,35 +70,75 @@ impl WorkDir {
         Ok(())
     }
 
-    /// Provides the first named component of a path.
+    /// Provides a path. A program may need the files around it, so its top directory is linked.
+    /// For other paths, only the named file or directory is provided.
     fn provide_path(&self, path: &str) -> io::Result<()> {
-        let mut entry = PathBuf::new();
-        for component in Path::new(path).components().take(PARENTS_MAX) {
+        if !self.provided.lock().unwrap_or_else(PoisonError::into_inner).insert(path.to_owned()) {
+            return Ok(());
+        }
+        let names_program = is_program(&self.origin.join(path));
+        let mut components = Path::new(path).components().peekable();
+        let (mut entry, mut parents) = (PathBuf::new(), 0);
+        while let Some(component) = components.next() {
             match component {
-                Component::CurDir => {}
-                Component::ParentDir => entry.push(".."),
-                Component::Normal(name) => return self.provide_entry(&entry.join(name)),
-                Component::RootDir | Component::Prefix(_) => break,
+                Component::CurDir => continue,
+                Component::ParentDir if parents < PARENTS_MAX => {
+                    parents += 1;
+                    entry.push("..");
+                    continue;
+                }
+                Component::Normal(name) => entry.push(name),
+                _ => break,
             }
+            let (source, target) = (self.origin.join(&entry), self.path.join(&entry));
+            let is_pattern =
+                |next: &Component<'_>| next.as_os_str().to_string_lossy().contains(['*', '?']);
+            if !source.exists() || target.is_symlink() {
+                break;
+            } else if !source.is_dir() || components.peek().is_none_or(is_pattern) {
+                return copy_or_link(&source, &target, is_small(&source, &mut { COPY_BUDGET }));
+            } else if names_program && !target.exists() {
+                return symlink(source, target);
+            }
+            std::fs::create_dir_all(target)?;
         }
         Ok(())
     }
+}
 
-    fn provide_entry(&self, entry: &Path) -> io::Result<()> {
-        let (source, target) = (self.origin.join(entry), self.path.join(entry));
-        let Ok(metadata) = source.metadata() else { return Ok(()) };
-        if target.symlink_metadata().is_ok() {
-            return Ok(());
-        }
-        let is_program = metadata.permissions().mode() & 0o111 != 0
-            || source
-                .extension()
-                .is_some_and(|it| PROGRAM_EXTENSIONS.iter().any(|known| it == *known));
-        if metadata.is_file() && !is_program {
-            std::fs::copy(source, target).map(drop)
-        } else {
-            symlink(source, target)
-        }
+fn is_program(path: &Path) -> bool {
+    let has_extension =
+        path.extension().is_some_and(|it| PROGRAM_EXTENSIONS.iter().any(|known| it == *known));
+    path.metadata()
+        .is_ok_and(|it| it.is_file() && (has_extension || it.permissions().mode() & 0o111 != 0))
+}
+
+/// Subtracts the cost of copying a tree from the budget. Returns false if that is not enough.
+fn is_small(path: &Path, budget: &mut u64) -> bool {
+    let bytes = path
+        .metadata()
+        .ok()
+        .filter(|it| it.is_file() && !is_program(path))
+        .map_or(0, |it| it.len());
+    let Some(rest) = budget.checked_sub(bytes.max(ENTRY_COST)) else { return false };
+    *budget = rest;
+    path.read_dir().into_iter().flatten().flatten().all(|entry| is_small(&entry.path(), budget))
+}
+
+/// Adds what `target` lacks of `source`.
+fn copy_or_link(source: &Path, target: &Path, copies_directories: bool) -> io::Result<()> {
+    if target.is_symlink() || target.is_file() {
+        Ok(())
+    } else if source.is_dir() && (copies_directories || target.is_dir()) {
+        std::fs::create_dir_all(target)?;
+        source.read_dir()?.try_for_each(|entry| {
+            let entry = entry?;
+            copy_or_link(&entry.path(), &target.join(entry.file_name()), copies_directories)
+        })
+    } else if source.is_file() && !is_program(source) {
+        std::fs::copy(source, target).map(drop)
+    } else {
+        symlink(source, target)
     }
 }
 
@@ -135,18 +184,31 @@ mod tests {
 
     #[test]
     fn run_does_not_change_a_data_file_of_the_user() {
-        let (project, work) = prepared(&["app/shop.db"], &["sqlite3 shop.db"]);
-        std::fs::write(work.path().join("shop.db"), "changed").unwrap();
-        drop(work);
-        assert_eq!(
-            std::fs::read_to_string(project.path().join("app/shop.db")).unwrap(),
-            "original"
-        );
+        let files = ["shop.db", "data/shop.db", "state/0/log", "cache/a"];
+        let in_project = files.map(|file| format!("app/{file}"));
+        let command = ["sqlite3 shop.db", "DB=data/shop.db", "--state=state", "rm cache/*"];
+        let (project, work) = prepared(&in_project.each_ref().map(String::as_str), &command);
+        for file in files {
+            assert!(work.path().join(file).exists(), "{file}");
+            std::fs::write(work.path().join(file), "changed").unwrap();
+            assert_eq!(
+                std::fs::read_to_string(project.path().join("app").join(file)).unwrap(),
+                "original"
+            );
+        }
+    }
+
+    #[test]
+    fn file_that_the_setup_command_deleted_is_not_provided_again() {
+        let (_project, work) = prepared(&["app/data/shop.db"], &["rm data/shop.db"]);
+        std::fs::remove_file(work.path().join("data/shop.db")).unwrap();
+        work.provide([&"data/shop.db".to_owned()]).unwrap();
+        assert!(!work.path().join("data/shop.db").exists());
     }
 
     #[test]
     fn removal_does_not_follow_links() {
-        let (project, work) = prepared(&["app/target/A"], &["target"]);
+        let (project, work) = prepared(&["app/target/A", "app/target/a.jar"], &["target/a.jar"]);
         drop(work);
         assert!(project.path().join("app/target/A").exists());
     }

@@ -9,6 +9,9 @@ pub(in crate::rehearse) enum Cause {
     OffsetsOutsideTransaction,
     TransactionalIdChanges,
     RepeatedAfterCommit,
+    TransactionSpansRebalance,
+    SentAgain,
+    WrittenElsewhere,
     CommitBeforeOutput,
     IgnoredSendError,
     SkippedAfterAbort,
@@ -19,6 +22,7 @@ pub(in crate::rehearse) enum Cause {
     SequenceReused,
     CommitAfterFailedSend,
     RebootstrapHang,
+    ResetWhileBlocked,
 }
 
 impl Cause {
@@ -52,6 +56,26 @@ impl Cause {
                 "repeated-after-commit",
                 "the record's transaction had committed, and the program processed it again in another transaction. \
                  After an error or a restart, resume from the committed offsets.",
+            ),
+            Self::TransactionSpansRebalance => (
+                "transaction-spans-rebalance",
+                "a transaction stays open while the consumer loses its partitions and reads their records again. Abort \
+                 it when partitions are lost. Quix Streams 3.28 does not do this.",
+            ),
+            Self::SentAgain => (
+                "sent-again",
+                "the program sends a record again because it had not yet noted that the record was sent. No Kafka \
+                 transaction covers that note, so use --expect at-least-once and deduplicate in the consumer.",
+            ),
+            Self::WrittenElsewhere => (
+                "written-elsewhere",
+                "the record went to a topic that is not checked. If that is intended, as with a dead-letter topic, add \
+                 the topic with --to.",
+            ),
+            Self::ResetWhileBlocked => (
+                "librdkafka-resets-unstable-offset",
+                "a defect of librdkafka, seen in 2.12, which can apply auto.offset.reset to a partition whose offset \
+                 is pending in a transaction during a rebalance. Set auto.offset.reset=error once the group has offsets.",
             ),
             Self::CommitBeforeOutput => (
                 "commit-before-output",

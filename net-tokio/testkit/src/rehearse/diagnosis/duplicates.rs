@@ -84,8 +84,9 @@ impl<'a> Examination<'a> {
         let failed_commit = writes.iter().find(|it| it.offsets().is_some() && !it.has_succeeded());
         self.evidence.extend(failed_commit.map(describe));
         let has_redelivery = self.add_redeliveries();
-        (has_redelivery || failed_commit.is_some() || first.process != last.process)
-            .then_some(Cause::NoTransactions)
+        (has_redelivery || failed_commit.is_some() || first.process != last.process).then_some(
+            if plan.check.from.is_empty() { Cause::SentAgain } else { Cause::NoTransactions },
+        )
     }
 
     fn explain_two_transactions(&mut self, first: usize, last: usize) -> Option<Cause> {
@@ -105,8 +106,34 @@ impl<'a> Examination<'a> {
             .iter()
             .rfind(|it| matches!(it.contents, WriteContents::EndTxn { is_commit: true }))?;
         let committed_us = end.response.map_or(end.at_us, |(at_us, _)| at_us);
+        let traffic = &self.result.traffic;
+        let is_librdkafka = traffic
+            .software
+            .iter()
+            .any(|(name, version)| format!("{name}{version}").contains("rdkafka"));
+        if is_librdkafka
+            && traffic.processes.get(&second.process).is_some_and(|it| it.has_reset_while_blocked)
+        {
+            self.evidence.push(format!(
+                "process {} sent ListOffsets after OffsetFetch had returned UNSTABLE_OFFSET_COMMIT",
+                second.process
+            ));
+            return Some(Cause::ResetWhileBlocked);
+        }
+        let during = self.writes()[first].at_us..end.at_us;
+        let mut assignments =
+            traffic.processes.get(&end.process).into_iter().flat_map(|it| &it.assignments_us);
+        if end.process == second.process && assignments.any(|at_us| during.contains(at_us)) {
+            self.evidence.push(format!(
+                "the process rejoined its group before {} committed the first transaction",
+                label(end)
+            ));
+            return Some(Cause::TransactionSpansRebalance);
+        }
+        // Instances that run side by side need different ids, so only a single instance proves the mistake.
         if end.request.id != second.request.id
             && end.process != second.process
+            && self.plan.service.as_ref().is_none_or(|it| it.instances == 1)
             && committed_us > second.at_us
         {
             self.evidence.push(format!(

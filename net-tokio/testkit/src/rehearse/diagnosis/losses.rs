@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use verdict_core::batch::Record;
 
+use verdict_core::error::ErrorCode;
+
 use super::{Cause, Examination, describe, label};
 use crate::exactly_once_check::{MatchKey, abbreviate};
 use crate::rehearse::traffic::{SentBatch, Write, WriteContents};
@@ -148,6 +150,22 @@ impl<'a> Examination<'a> {
                 input.partition
             ));
         }
+        let elsewhere = records.iter().find(|it| {
+            it.is_committed()
+                && !it.is_in(&plan.check.from)
+                && !it.is_in(&plan.check.to)
+                && plan.check.by.extract(&it.record).as_deref() == Some(name)
+                && self.writer_of(it).zip(attempt).is_some_and(|(writer, attempt)| {
+                    writer > attempt && !writes[attempt].has_succeeded()
+                })
+        });
+        if let Some(record) = elsewhere {
+            self.evidence.push(format!(
+                "it was then written to offset {} of {}",
+                record.offset, record.partition
+            ));
+            return Some(Cause::WrittenElsewhere);
+        }
         match attempt {
             Some(index) => self.explain_failed_attempt(index, commit),
             None => self.explain_unsent(commit),
@@ -186,9 +204,16 @@ impl<'a> Examination<'a> {
                 Cause::SkippedAfterAbort
             });
         }
+        let is_retriable =
+            attempt.response.is_some_and(|(_, code)| code == ErrorCode::NotEnoughReplicas.code())
+                && !plan.check.from.is_empty();
         let failed_us = attempt.response.map(|(at_us, _)| at_us);
         match (commit.map(|commit| writes[commit].at_us), failed_us) {
             (Some(committed_us), Some(failed_us)) if committed_us < failed_us => {
+                Some(Cause::CommitBeforeOutput)
+            }
+            // The producer may still have been retrying.
+            _ if is_retriable && self.was_replaced(attempt.process) => {
                 Some(Cause::CommitBeforeOutput)
             }
             (_, None) if self.was_replaced(attempt.process) && plan.check.from.is_empty() => {

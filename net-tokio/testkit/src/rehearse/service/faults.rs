@@ -16,6 +16,8 @@ use crate::topics::{OpenTransaction, TopicWriter};
 /// The time for which a Produce request is in flight before its process is killed. A service that
 /// does not wait for the acknowledgement commits its offsets in this time.
 const IN_FLIGHT_BEFORE_KILL: Duration = Duration::from_millis(250);
+/// The same for a late kill. It exceeds the default `auto.commit.interval.ms`.
+const IN_FLIGHT_BEFORE_LATE_KILL: Duration = Duration::from_secs(6);
 /// The time that another process has to take over, in addition to a multiple of its startup time.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(15);
 /// The number of failed starts after which no process is expected to take over.
@@ -69,6 +71,16 @@ impl Service<'_> {
         );
     }
 
+    /// Kills the finished service if the run has a `restart` fault left. Returns whether it did.
+    pub(super) async fn restart_finished_service(&mut self) -> bool {
+        if self.restarts == self.faults_with(|action| action == ServiceAction::Restart).len() {
+            return false;
+        }
+        self.restarts += 1;
+        self.kill_all("an injected fault").await;
+        true
+    }
+
     pub(super) fn check_input_faults(&mut self) {
         let positions = self.run.broker.traffic().fetch_positions();
         if !positions.keys().any(|it| self.run.plan.inputs.contains_key(it.topic.as_str())) {
@@ -99,6 +111,9 @@ impl Service<'_> {
                 let at = if is_in_flight { since + IN_FLIGHT_BEFORE_KILL } else { since };
                 OngoingFault::Kill { process, at, release }
             }
+            Some(ServiceAction::LateKill) => {
+                OngoingFault::Kill { process, at: since + IN_FLIGHT_BEFORE_LATE_KILL, release }
+            }
             Some(ServiceAction::Zombie) => {
                 instance.process.pause();
                 instance.is_paused = true;
@@ -122,7 +137,10 @@ impl Service<'_> {
                 let _ = release.send(Disposition::Reject(ErrorCode::NotEnoughReplicas));
                 OngoingFault::Outage { process, since }
             }
-            Some(ServiceAction::AbortedInput | ServiceAction::OpenInput) | None => return,
+            Some(
+                ServiceAction::Restart | ServiceAction::AbortedInput | ServiceAction::OpenInput,
+            )
+            | None => return,
         };
         self.progress.require_reconnection();
         self.ongoing.insert(number, ongoing);
@@ -211,9 +229,11 @@ impl Service<'_> {
     ) -> FaultState {
         let (is_blocked, has_successor) = {
             let traffic = self.run.broker.traffic();
-            let mut newer = traffic.processes.range(held.last_number + 1..).peekable();
-            let has_successor = newer.peek().is_some();
-            (newer.any(|(_, process)| process.is_blocked_by_transaction), has_successor)
+            let mut others =
+                traffic.processes.iter().filter(|(number, _)| **number != held.process);
+            let is_blocked = others
+                .any(|(number, it)| it.blocked_us.is_some() && self.instances.contains_key(number));
+            (is_blocked, traffic.processes.range(held.last_number + 1..).next().is_some())
         };
         // The transaction is left open as long as possible, because its late commit is the danger.
         if is_blocked && !has_transaction_expired {

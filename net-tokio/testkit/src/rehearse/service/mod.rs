@@ -52,6 +52,7 @@ struct Instance {
     process: Process,
     listener: usize,
     is_paused: bool,
+    started: Instant,
 }
 
 /// The reasons why faults had no effect, by fault number.
@@ -69,6 +70,8 @@ pub(super) struct Service<'a> {
     /// The number of failures since the last progress, and the time of the next start.
     failures: u32,
     next_start: Instant,
+    /// The number of `restart` faults that have been applied.
+    restarts: usize,
     ongoing: BTreeMap<u64, OngoingFault>,
     ineffective: IneffectiveFaults,
     progress: Progress,
@@ -84,6 +87,7 @@ impl<'a> Service<'a> {
             to_expire: Vec::new(),
             failures: 0,
             next_start: Instant::now(),
+            restarts: 0,
             ongoing: BTreeMap::new(),
             ineffective: BTreeMap::new(),
             progress: Progress::new(run.broker.injector.now_us()),
@@ -108,7 +112,9 @@ impl<'a> Service<'a> {
             self.continue_faults().await;
             self.expire_ended_processes().await;
             self.start_missing_instances()?;
-            if let Some(outcome) = self.check_progress().await {
+            if let Some(outcome) = self.check_progress().await
+                && (outcome != RunOutcome::Passed || !self.restart_finished_service().await)
+            {
                 break outcome;
             }
         };
@@ -132,7 +138,7 @@ impl<'a> Service<'a> {
         }
         for instance in std::mem::take(&mut self.instances).into_values() {
             match is_graceful {
-                true => drop(instance.process.wait(SHUTDOWN_TIMEOUT).await),
+                true => instance.process.wait_for_group(SHUTDOWN_TIMEOUT).await,
                 false => instance.process.kill(END_OF_RUN).await,
             }
         }
@@ -158,8 +164,10 @@ impl<'a> Service<'a> {
                 plan,
                 CommandSpec { role, words: &plan.command, listener, directory: directory.path() },
             )?;
-            self.instances
-                .insert(self.last_number, Instance { process, listener, is_paused: false });
+            self.instances.insert(
+                self.last_number,
+                Instance { process, listener, is_paused: false, started: Instant::now() },
+            );
         }
         Ok(())
     }
@@ -172,7 +180,10 @@ impl<'a> Service<'a> {
             let status = process.wait(SHUTDOWN_TIMEOUT).await;
             self.to_expire.push((number, Instant::now()));
             self.next_start = Instant::now() + RESTART_BACKOFF * (self.failures + 1);
-            let Some(status) = status.filter(|status| !status.success()) else { continue };
+            let has_connected = !self.run.broker.traffic().processes.is_empty();
+            let Some(status) = status.filter(|it| !it.success() || !has_connected) else {
+                continue;
+            };
             self.progress.require_reconnection();
             let has_worked = self.run.broker.traffic().writes.iter().any(|it| {
                 it.process == number && it.request.api != "InitProducerId" && it.has_succeeded()
@@ -193,9 +204,13 @@ impl<'a> Service<'a> {
             if self.failures >= FAILURES_MAX
                 && self.ongoing.values().all(OngoingFault::is_input_fault)
             {
-                let problem = format!(
-                    "the service failed {FAILURES_MAX} times in a row without progress, last with {status}"
-                );
+                let what = if status.success() {
+                    "exited without connecting to the broker"
+                } else {
+                    "failed without progress"
+                };
+                let problem =
+                    format!("the service {what} {FAILURES_MAX} times in a row, last with {status}");
                 return Ok(Some(RunOutcome::Failed(problem)));
             }
         }
@@ -208,6 +223,13 @@ impl<'a> Service<'a> {
         self.to_expire.push((number, Instant::now()));
         self.progress.require_reconnection();
         true
+    }
+
+    async fn kill_all(&mut self, reason: &'static str) {
+        for number in self.instances.keys().copied().collect::<Vec<_>>() {
+            self.kill(number, reason).await;
+        }
+        self.progress.require_reconnection();
     }
 
     /// Does at once what the broker would do after the timeouts of the processes that have ended.

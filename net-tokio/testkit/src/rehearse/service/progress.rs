@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::Service;
 use crate::exactly_once_check::Mismatch;
 use crate::rehearse::outcome::{BrokerSnapshot, RunOutcome};
-use crate::rehearse::traffic::Write;
+use crate::rehearse::traffic::ProcessTraffic;
 use crate::topics::{ScannedRecord, TxnOutcome, first_unconsumed};
 
 /// The default time without writes after which the service may have finished.
@@ -29,6 +29,12 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(35);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time without writes after which the run without faults counts as hung.
 const BASELINE_STALL_TIMEOUT: Duration = Duration::from_secs(90);
+/// The time after the last offset commit at which writes to other topics, such as metrics, stop
+/// counting as work if there is no output topic.
+const UNRELATED_WRITES_TIMEOUT: Duration = Duration::from_secs(15);
+/// The limits on the traffic that a run records.
+const PRODUCED_BYTES_MAX: usize = 512 << 20;
+const REQUESTS_MAX: usize = 1_000_000;
 /// The age at which a snapshot is read again although no request has changed anything.
 const SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(1);
 /// The number of times that an idle service is restarted to make it commit its offsets.
@@ -94,20 +100,40 @@ impl Service<'_> {
     pub(super) fn time_without_writes(&self) -> Duration {
         let traffic = self.run.broker.traffic();
         let consumed = traffic.consumed_topics();
-        let is_work = |write: &&Write| {
-            write.offsets().is_some()
-                || write
-                    .batches()
-                    .iter()
-                    .any(|it| self.is_watched(&consumed, it.partition.topic.as_str()))
+        let since_last = |is_work: &dyn Fn(&str) -> bool| {
+            let last = traffic.writes.iter().rfind(|write| {
+                write.offsets().is_some()
+                    || write.batches().iter().any(|it| is_work(it.partition.topic.as_str()))
+            });
+            last.map(|write| write.response.map_or(write.at_us, |(at_us, _)| at_us))
         };
-        let last_us = traffic
-            .writes
-            .iter()
-            .rfind(is_work)
-            .map_or(0, |write| write.response.map_or(write.at_us, |(at_us, _)| at_us));
+        let watched_us = since_last(&|topic| self.is_watched(&consumed, topic)).unwrap_or(0);
+        let consuming_us = since_last(&|topic| consumed.contains(topic))
+            .filter(|_| self.run.plan.check.to.is_empty());
         drop(traffic);
-        self.since(last_us)
+        let since_consuming = consuming_us.map_or(Duration::ZERO, |at_us| self.since(at_us));
+        self.since(watched_us).max(since_consuming.saturating_sub(UNRELATED_WRITES_TIMEOUT))
+    }
+
+    /// Returns the time since the last rebalance. It is zero during one, or before one that a new
+    /// instance is about to cause.
+    fn time_without_rebalance(&self) -> Duration {
+        let traffic = self.run.broker.traffic();
+        let running = self.instances.iter().filter(|(_, instance)| !instance.is_paused);
+        let running: Vec<_> =
+            running.map(|(number, it)| (traffic.processes.get(number), it.started)).collect();
+        let processes = || running.iter().filter_map(|(process, _)| *process);
+        let is_member = |process: &ProcessTraffic| !process.members.is_empty();
+        let is_joining = processes().any(is_member)
+            && running.iter().any(|(it, started)| {
+                !it.is_some_and(is_member) && started.elapsed() < CONNECT_TIMEOUT
+            });
+        if is_joining || processes().any(|it| it.is_rebalancing) {
+            return Duration::ZERO;
+        }
+        let last_us = processes().filter_map(|it| it.assignments_us.last().copied()).max();
+        drop(traffic);
+        last_us.map_or(Duration::MAX, |at_us| self.since(at_us))
     }
 
     fn settle_time(&self) -> Duration {
@@ -119,9 +145,9 @@ impl Service<'_> {
 
     /// Returns the time for which the connected service has not written anything.
     fn quiet_time(&self) -> Duration {
-        self.progress
-            .connected_us
-            .map_or(Duration::ZERO, |at_us| self.since(at_us).min(self.time_without_writes()))
+        self.progress.connected_us.map_or(Duration::ZERO, |at_us| {
+            self.since(at_us).min(self.time_without_writes()).min(self.time_without_rebalance())
+        })
     }
 
     /// Returns whether the processes that are not paused have done all that they can.
@@ -170,6 +196,16 @@ impl Service<'_> {
     /// Returns an outcome once the service has finished or hung.
     pub(super) async fn check_progress(&mut self) -> Option<RunOutcome> {
         self.update_times();
+        let is_excessive = {
+            let traffic = self.run.broker.traffic();
+            traffic.produced_bytes > PRODUCED_BYTES_MAX || traffic.senders.len() > REQUESTS_MAX
+        };
+        if is_excessive {
+            let mebibytes = PRODUCED_BYTES_MAX >> 20;
+            return Some(RunOutcome::Hung(format!(
+                "the service did not finish within {mebibytes} MiB of records and {REQUESTS_MAX} requests"
+            )));
+        }
         let undisrupted = self.since(self.progress.disrupted_us);
         let is_stalled = self.run.baseline.is_none()
             && self.run.plan.hang_timeout.is_none()
@@ -206,9 +242,7 @@ impl Service<'_> {
                     && quiet > MISSING_OUTPUT_TIMEOUT.max(pause);
                 if is_idle && self.progress.idle_restarts < IDLE_RESTARTS_MAX {
                     self.progress.idle_restarts += 1;
-                    for number in self.instances.keys().copied().collect::<Vec<_>>() {
-                        self.kill(number, "it was idle without having committed its offsets").await;
-                    }
+                    self.kill_all("it was idle without having committed its offsets").await;
                 }
                 false
             }
@@ -226,7 +260,7 @@ impl Service<'_> {
             }
             Some(record) => format!("it has not consumed {record}"),
             None if assessment.has_open_transaction => "it has left a transaction open".to_owned(),
-            None => "it keeps writing or restarting".to_owned(),
+            None => "it keeps writing, rebalancing or restarting".to_owned(),
         };
         RunOutcome::Hung(format!(
             "the service did not finish within {} s: {reason}",

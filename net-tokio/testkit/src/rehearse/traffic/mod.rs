@@ -102,8 +102,14 @@ pub(super) struct ProcessTraffic {
     pub(super) uncommitted_reads: BTreeSet<String>,
     /// Its member ids by group.
     pub(super) members: BTreeMap<String, BTreeSet<String>>,
-    /// Whether it has had to wait for the offsets of an open transaction.
-    pub(super) is_blocked_by_transaction: bool,
+    /// Whether it has joined a group and has not received its assignment yet.
+    pub(super) is_rebalancing: bool,
+    /// The times at which it received an assignment.
+    pub(super) assignments_us: Vec<u64>,
+    /// The time of its last OffsetFetch, if that had to wait for the offsets of an open transaction.
+    pub(super) blocked_us: Option<u64>,
+    /// Whether it looked up a position with ListOffsets during such a wait.
+    pub(super) has_reset_while_blocked: bool,
 }
 
 /// An open connection of a process.
@@ -147,6 +153,8 @@ pub(super) struct Traffic {
     pub(super) outage: Option<Outage>,
     /// The number of responses to writes, which shows whether a snapshot is out of date.
     pub(super) write_responses: u64,
+    /// The size of all batches in `writes`.
+    pub(super) produced_bytes: usize,
     /// The offsets of the last successful OffsetCommit, by group and partition.
     committed: BTreeMap<(String, TopicPartition), Offset>,
     topic_names: BTreeMap<u128, String>,

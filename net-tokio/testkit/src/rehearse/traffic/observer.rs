@@ -140,6 +140,7 @@ impl Traffic {
             }
             treatment = RequestTreatment::Rejected(ErrorCode::NotEnoughReplicas);
         }
+        self.produced_bytes += write.batches().iter().map(|it| it.batch.size()).sum::<usize>();
         self.by_request.insert(key_of(info), self.writes.len());
         self.writes.push(write);
         treatment
@@ -158,12 +159,16 @@ impl Traffic {
                 ));
             }
             Request::JoinGroup(_) | Request::ConsumerGroupHeartbeat(_) => {
-                self.processes
-                    .entry(process)
-                    .or_default()
-                    .members
-                    .entry(info.group.clone().unwrap_or_default())
-                    .or_default();
+                let process = self.processes.entry(process).or_default();
+                process.members.entry(info.group.clone().unwrap_or_default()).or_default();
+                process.is_rebalancing |= matches!(request, Request::JoinGroup(_));
+            }
+            Request::LeaveGroup(_) => {
+                self.processes.entry(process).or_default().is_rebalancing = false
+            }
+            Request::ListOffsets(_) => {
+                let process = self.processes.entry(process).or_default();
+                process.has_reset_while_blocked |= process.blocked_us.is_some();
             }
             Request::OffsetFetch(data) => {
                 let older = data.topics.iter().flatten().map(|topic| topic.name.to_string());
@@ -258,8 +263,19 @@ impl Traffic {
             if let Some((group, member)) = info.group.clone().zip(member) {
                 process.members.entry(group).or_default().insert(member.to_string());
             }
-            process.is_blocked_by_transaction |=
-                code_of(response) == ErrorCode::UnstableOffsetCommit.code();
+            let is_assignment = match response {
+                Response::SyncGroup(data) => data.error_code == 0,
+                Response::ConsumerGroupHeartbeat(data) => data.assignment.is_some(),
+                _ => false,
+            };
+            if is_assignment {
+                process.is_rebalancing = false;
+                process.assignments_us.push(at_us);
+            }
+            if matches!(response, Response::OffsetFetch(_)) {
+                let is_blocked = code_of(response) == ErrorCode::UnstableOffsetCommit.code();
+                process.blocked_us = is_blocked.then_some(at_us);
+            }
         }
         let Some(index) = self.write_index(info) else { return };
         self.write_responses += 1;

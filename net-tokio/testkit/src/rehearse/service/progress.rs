@@ -293,7 +293,7 @@ impl Service<'_> {
         let mut topics: BTreeSet<&str> = plan.check.from.iter().map(String::as_str).collect();
         match baseline {
             Some(baseline) => {
-                topics.extend(baseline.consumed.iter().map(|(_, topic)| topic.as_str()))
+                topics.extend(baseline.consumed.iter().map(|(_, topic)| topic.as_str()));
             }
             None => topics.extend(&consumed),
         }

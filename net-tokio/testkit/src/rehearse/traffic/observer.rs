@@ -164,7 +164,7 @@ impl Traffic {
                 process.is_rebalancing |= matches!(request, Request::JoinGroup(_));
             }
             Request::LeaveGroup(_) => {
-                self.processes.entry(process).or_default().is_rebalancing = false
+                self.processes.entry(process).or_default().is_rebalancing = false;
             }
             Request::ListOffsets(_) => {
                 let process = self.processes.entry(process).or_default();

@@ -39,8 +39,13 @@ impl SigningKey {
     }
 
     fn token(&self) -> String {
+        self.token_with_header("")
+    }
+
+    /// Returns a token whose header starts with these fields.
+    fn token_with_header(&self, fields: &str) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs();
-        let header = format!(r#"{{"alg":"ES256","kid":"{}"}}"#, self.id);
+        let header = format!(r#"{{{fields}"alg":"ES256","kid":"{}"}}"#, self.id);
         let claims =
             format!(r#"{{"sub":"olga","aud":"kafka","iss":"i","iat":{now},"exp":{}}}"#, now + 600);
         let [header, claims] = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part));
@@ -109,18 +114,15 @@ fn authenticates(broker: &TestBroker, token: &str) -> bool {
     response.is_empty()
 }
 
-#[test]
-fn jwks_is_refreshed_and_cached_while_the_issuer_is_unavailable() {
-    let (first, second) = (SigningKey::new("first"), SigningKey::new("second"));
-    let response = ServedJwks::default();
-    let port = issuer(Arc::clone(&response));
+fn start_broker(response: &ServedJwks) -> TestBroker {
+    let port = issuer(Arc::clone(response));
     let module = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
     let (ca, prefix) = (store("ca.pem"), "listener.name.sasl_plaintext.oauthbearer.sasl");
     let trust = format!(
         "{module} ssl.truststore.type=PEM ssl.truststore.location=\"{}\";",
         ca.to_str().expect("UTF-8")
     );
-    let broker = TestBroker::start_with(&[
+    TestBroker::start_with(&[
         ("listeners", "SASL_PLAINTEXT://127.0.0.1:0"),
         ("sasl.enabled.mechanisms", "OAUTHBEARER"),
         (&format!("{prefix}.jaas.config"), &trust),
@@ -132,26 +134,42 @@ fn jwks_is_refreshed_and_cached_while_the_issuer_is_unavailable() {
         ("sasl.oauthbearer.jwks.endpoint.refresh.ms", "200"),
         ("sasl.oauthbearer.expected.audience", "kafka"),
         ("sasl.oauthbearer.expected.issuer", "i"),
-    ]);
+    ])
+}
+
+fn wait_until_accepted(broker: &TestBroker, token: &str) {
+    let started = Instant::now();
+    while !authenticates(broker, token) {
+        assert!(
+            started.elapsed() < Duration::from_secs(20),
+            "authentication did not succeed in time"
+        );
+        sleep(Duration::from_millis(50));
+    }
+}
+
+#[test]
+fn jwks_is_refreshed_and_cached_while_the_issuer_is_unavailable() {
+    let (first, second) = (SigningKey::new("first"), SigningKey::new("second"));
+    let response = ServedJwks::default();
+    let broker = start_broker(&response);
     let publish = |keys: Option<String>| *response.lock().expect("no panic") = keys;
-    let is_let_in_soon = |token: &str| {
-        let started = Instant::now();
-        while !authenticates(&broker, token) {
-            assert!(
-                started.elapsed() < Duration::from_secs(20),
-                "authentication did not succeed in time"
-            );
-            sleep(Duration::from_millis(50));
-        }
-    };
     assert!(!authenticates(&broker, &first.token()), "the issuer is unavailable at startup");
     publish(Some(first.jwks()));
-    is_let_in_soon(&first.token());
+    wait_until_accepted(&broker, &first.token());
     assert!(!authenticates(&broker, &second.token()));
     publish(None);
     sleep(Duration::from_millis(600));
     assert!(authenticates(&broker, &first.token()), "the cached keys stay valid");
     publish(Some(second.jwks()));
-    is_let_in_soon(&second.token());
+    wait_until_accepted(&broker, &second.token());
     assert!(!authenticates(&broker, &first.token()), "a revoked key is rejected");
+}
+
+#[test]
+fn token_with_a_critical_header_is_rejected() {
+    let key = SigningKey::new("first");
+    let broker = start_broker(&Arc::new(Mutex::new(Some(key.jwks()))));
+    wait_until_accepted(&broker, &key.token_with_header(r#""bound":1,"#));
+    assert!(!authenticates(&broker, &key.token_with_header(r#""crit":["bound"],"bound":1,"#)));
 }

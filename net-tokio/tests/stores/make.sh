@@ -35,6 +35,14 @@ trust() { keytool -importcert -alias ca -file ca.pem -storepass "$pass" "$@"; }
 trust -keystore trust.p12 -storetype PKCS12
 trust -keystore trust.jks -storetype JKS
 
+# Another CA, followed by a certificate that may sign and one that may not.
+new -keyout usage.key -out key-usage.pem -subj '/CN=usage' -addext basicConstraints=critical,CA:TRUE
+for usage in digitalSignature keyAgreement; do
+    openssl req -new -key usage.key -subj "/CN=$usage" | openssl x509 -req -CA key-usage.pem -CAkey usage.key \
+        -days "$days" -extfile <(echo "keyUsage=$usage") -out "$usage.crt" 2>/dev/null
+done
+cat digitalSignature.crt keyAgreement.crt >> key-usage.pem
+
 new -keyout /dev/null -out name-plus.pem -multivalue-rdn -subj '/O=Ex/CN=a+UID=b+OU=c'
 new -keyout /dev/null -out name-spaces.pem -subj '/C=DE/O=  Ex, "y" ;/emailAddress=a@b.c/CN=#a\\b=<c>#'
 new -keyout /dev/null -out name-wide.pem -utf8 -subj '/L=München/title=Dr/CN=Ü'

@@ -11,7 +11,11 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
+    SignatureScheme,
+};
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::error::KeyStoreError;
 
@@ -42,6 +46,19 @@ impl ClientVerifier {
     }
 }
 
+/// Rejects a certificate whose key may not sign the handshake. The chain verifier ignores `keyUsage`.
+fn check_key_usage(certificate: &[u8]) -> Result<(), Error> {
+    let (_, certificate) =
+        X509Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
+    match certificate.key_usage().map_err(|_| CertificateError::BadEncoding)? {
+        Some(usage) if !usage.value.digital_signature() => Err(Error::General(format!(
+            "the keyUsage of the client certificate for {} lacks digitalSignature; issue it again with that usage",
+            certificate.subject()
+        ))),
+        _ => Ok(()),
+    }
+}
+
 impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
         self.chain_verifier.client_auth_mandatory()
@@ -60,7 +77,9 @@ impl ClientCertVerifier for ClientVerifier {
         if self.trusted.iter().any(|trusted| trusted == end_entity) {
             return Ok(ClientCertVerified::assertion());
         }
-        self.chain_verifier.verify_client_cert(end_entity, intermediates, now)
+        let verified = self.chain_verifier.verify_client_cert(end_entity, intermediates, now)?;
+        check_key_usage(end_entity)?;
+        Ok(verified)
     }
 
     fn verify_tls12_signature(

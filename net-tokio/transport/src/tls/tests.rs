@@ -72,6 +72,23 @@ fn trusted_certificates_are_loaded_from_keytool_stores() {
 }
 
 #[test]
+fn client_certificate_whose_key_may_not_sign_is_rejected() {
+    use rustls::server::danger::ClientCertVerifier;
+
+    let certificates = keystores::trusted_of_pem(&text("key-usage.pem")).expect("readable");
+    let [ca, signing, other] = &certificates[..] else { panic!("three certificates") };
+    let provider = Arc::new(aws_lc_rs::default_provider());
+    let verifier = ClientVerifier::new(vec![ca.clone()], true, &provider).expect("a CA");
+    let (_, parsed) = x509_parser::parse_x509_certificate(other).expect("readable");
+    let issued_s = parsed.validity().not_before.timestamp().cast_unsigned();
+    let now =
+        rustls::pki_types::UnixTime::since_unix_epoch(std::time::Duration::from_secs(issued_s));
+    verifier.verify_client_cert(signing, &[], now).expect("it may sign");
+    let error = verifier.verify_client_cert(other, &[], now).expect_err("it may not sign");
+    assert!(error.to_string().contains("lacks digitalSignature"), "{error}");
+}
+
+#[test]
 fn subject_format_matches_java() {
     let expected = text("names.tsv");
     let lines: Vec<(&str, &str)> =

@@ -35,7 +35,7 @@ pub(crate) enum JwksError {
 pub(crate) struct JsonWebKeySet(Vec<JsonWebKey>);
 
 impl JsonWebKeySet {
-    /// Parses a JWKS document. Keys of unsupported types are skipped.
+    /// Parses a JWKS document. Keys of unsupported types or for other purposes are skipped.
     pub(crate) fn read(text: &str) -> Result<Self, JwksError> {
         let set: Value = serde_json::from_str(text)?;
         let keys = set.get("keys").and_then(Value::as_array).ok_or(JwksError::MissingKeys)?;
@@ -66,6 +66,12 @@ impl JsonWebKey {
         if text("use").is_some_and(|purpose| purpose != "sig") {
             return None;
         }
+        let allows_verify = |operations: &Value| {
+            operations.as_array().is_some_and(|all| all.iter().any(|it| it == "verify"))
+        };
+        if !object.get("key_ops").is_none_or(allows_verify) {
+            return None;
+        }
         // An uncompressed point. Both coordinates must have their full length.
         let point = |half: usize| {
             let (x, y) = (bytes("x")?, bytes("y")?);
@@ -94,5 +100,22 @@ impl JsonWebKey {
             return false;
         }
         self.material.verify(algorithm, token.signed.as_bytes(), &token.signature)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn key_whose_operations_exclude_verify_is_skipped() {
+        let is_usable = |operations: &str| {
+            let key = format!(
+                r#"{{"kty": "OKP", "crv": "Ed25519", "x": "AAAA", "key_ops": {operations}}}"#
+            );
+            JsonWebKeySet::read(&format!(r#"{{"keys": [{key}]}}"#)).is_ok()
+        };
+        let operations = [r#"["sign", "verify"]"#, r#"["encrypt"]"#, "[]", r#""verify""#];
+        assert_eq!(operations.map(is_usable), [true, false, false, false]);
     }
 }

@@ -68,6 +68,12 @@ impl JwtValidator {
 
     pub(super) fn check(&self, token: &str, now_ms: i64) -> Result<TokenClaims, TokenError> {
         let token = Jwt::read(token)?;
+        // RFC 7515, 4.1.11: `crit` lists extensions that the recipient must implement.
+        if token.header.contains_key("crit") {
+            return Err(
+                "the token requires a header extension (crit), and none is supported".into()
+            );
+        }
         if !self.keys.verify(&token) {
             return Err("the token's signature does not match any known key".into());
         }

@@ -262,10 +262,31 @@ fn load_config(file: Option<&Path>, args: &ServeFlags) -> Result<ServerConfig, C
         // Log this first so that other warnings do not hide it.
         warnings.insert(0, no_authentication_warning(&addresses));
     }
+    let variables = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
+    if let Some(warning) = ignored_variables_warning(variables) {
+        warnings.insert(0, warning);
+    }
     for warning in warnings {
         tracing::warn!("{warning}");
     }
     Ok(config)
+}
+
+/// Returns a warning if the environment has security settings for Kafka's container images.
+fn ignored_variables_warning(names: impl Iterator<Item = String>) -> Option<String> {
+    const WORDS: [&str; 9] =
+        ["ACL", "AUTHORIZER", "JAAS", "PASSWORDS", "SASL", "SECURITY", "SSL", "TLS", "USERS"];
+    let concerns_security = |name: &String| {
+        name.starts_with("KAFKA_") && name.split('_').any(|word| WORDS.contains(&word))
+    };
+    let mut ignored: Vec<String> = names.filter(concerns_security).collect();
+    ignored.sort();
+    (!ignored.is_empty()).then(|| {
+        format!(
+            "SECURITY SETTINGS IGNORED: the broker does not read {} from the environment; set them in the properties file or with -o",
+            ignored.join(", ")
+        )
+    })
 }
 
 /// Returns the warning for listeners that give unauthenticated clients full access.
@@ -313,6 +334,16 @@ fn data_dir_warnings(configured: &Path, default_dir: &Path) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn security_variables_of_kafka_images_are_named_in_a_warning() {
+        let warning =
+            |names: &[&str]| ignored_variables_warning(names.iter().map(|it| (*it).to_owned()));
+        assert_eq!(warning(&["KAFKA_HEAP_OPTS", "SSL_CERT_FILE"]), None);
+        let text = warning(&["KAFKA_CFG_SSL_CLIENT_AUTH", "KAFKA_AUTHORIZER_CLASS_NAME"])
+            .expect("a warning");
+        assert!(text.contains("KAFKA_AUTHORIZER_CLASS_NAME, KAFKA_CFG_SSL_CLIENT_AUTH"), "{text}");
+    }
 
     #[test]
     fn data_flag_overrides_log_dirs() {

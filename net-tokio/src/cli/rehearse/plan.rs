@@ -88,7 +88,7 @@ pub(super) fn build(options: &Options, directory: PathBuf) -> Result<RehearsalPl
             .collect::<Result<_, _>>()?,
         skipped_kinds: options.skip.clone(),
         tries_all_points: options.all_points,
-        settings: load_config(&options.broker)?,
+        settings: load_config(&options.broker, options.service)?,
         hang_timeout: parse_time("hang", options.hang.as_deref())?,
         restarts: options.restarts.unwrap_or(0),
         options: options.to_saved()?,
@@ -171,12 +171,14 @@ fn service(options: &Options, directory: &Path) -> Result<Option<ServicePlan>, C
     }))
 }
 
-fn load_config(set: &[String]) -> Result<ServerConfig, CliError> {
+fn load_config(set: &[String], is_service: bool) -> Result<ServerConfig, CliError> {
     let mut raw = RawProperties::default();
     SETTINGS.iter().for_each(|(name, value)| raw.add_option(&format!("{name}={value}")));
     // With the default of 5 s, a run could end before a member has learned of a rebalance.
-    raw.add_option("group.consumer.min.heartbeat.interval.ms=500");
-    raw.add_option("group.consumer.heartbeat.interval.ms=500");
+    if is_service && !set.iter().any(|setting| setting.contains("heartbeat.interval.ms")) {
+        raw.add_option("group.consumer.min.heartbeat.interval.ms=500");
+        raw.add_option("group.consumer.heartbeat.interval.ms=500");
+    }
     set.iter().for_each(|setting| raw.add_option(setting));
     let mut settings = ServerConfig::default();
     let config_error =
@@ -186,4 +188,15 @@ fn load_config(set: &[String]) -> Result<ServerConfig, CliError> {
     }
     "127.0.0.1:0".clone_into(&mut settings.listen);
     Ok(settings)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn minimum_heartbeat_interval_of_the_user_does_not_conflict_with_the_default() {
+        let set = ["group.consumer.min.heartbeat.interval.ms=1000".to_owned()];
+        assert!(load_config(&set, false).is_ok() && load_config(&set, true).is_ok());
+    }
 }

@@ -4,6 +4,7 @@ Usage: trial/deb.py FIRST.deb SECOND.deb. Run it as root on a disposable machine
 """
 
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -35,6 +36,15 @@ def check_unit_is_valid_and_sandboxed() -> None:
     assert result.returncode == 0, result.stdout
 
 
+def check_unit_backs_off_after_exit_code_4() -> None:
+    line = next(line for line in UNIT.read_text().splitlines() if line.startswith("ExecStopPost="))
+    command = shlex.split(line.partition("=")[2].replace("$$", "$"))
+    timed_out = 124
+    for status, seconds, expected in [("0", "20", 0), ("KILL", "20", 0), ("4", "0.5", timed_out)]:
+        result = subprocess.run(["timeout", seconds, *command], check=False, env={**os.environ, "EXIT_STATUS": status})
+        assert result.returncode == expected, (status, result.returncode)
+
+
 def check_file_permissions() -> None:
     for path, mode in [(CONFIG.parent, 0o750), (CONFIG, 0o640)]:
         assert (path.owner(), path.group(), path.stat().st_mode & 0o777) == ("root", "verdict", mode), path
@@ -49,6 +59,7 @@ def main(first: str, second: str) -> None:
         apt("update")
     apt("install", "kcat", "systemd", first)
     check_unit_is_valid_and_sandboxed()
+    check_unit_backs_off_after_exit_code_4()
     check_file_permissions()
     # Use a free port, because the default may be in use.
     CONFIG.write_text(CONFIG.read_text().replace("127.0.0.1:9092", "127.0.0.1:0"))

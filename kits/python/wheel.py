@@ -13,13 +13,14 @@ class BinaryBuildHook(BuildHookInterface[Any]):
     """The wheel's build hook."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        """Adds the binary and tags the wheel as platform-specific."""
+        """Adds the binary, and tags the wheel with `VERDICT_WHEEL_PLATFORM` or else with this platform."""
         override = os.environ.get("VERDICT_BINARY")
         binary = Path(override) if override else build(Path(self.root).parents[1])
         if not binary.is_file():
             raise SystemExit(f"VERDICT_BINARY is not a file: {binary}")
         build_data["shared_scripts"] = {str(binary.resolve()): "verdict"}
-        build_data["tag"] = "py3-none-" + sysconfig.get_platform().replace("-", "_").replace(".", "_")
+        host = sysconfig.get_platform().replace("-", "_").replace(".", "_")
+        build_data["tag"] = "py3-none-" + (os.environ.get("VERDICT_WHEEL_PLATFORM") or host)
 
 
 def build(checkout: Path) -> Path:

@@ -1,91 +1,179 @@
-"""Unpacks a container image of the broker and runs it according to its config, without a container engine.
+"""Runs a container image of the broker with its defaults, and with the environments of other Kafka images.
 
 Usage: trial/image.py IMAGE.tar. Run it as root.
 """
 
-import json
 import re
-import subprocess
 import sys
-import tarfile
-import tempfile
-import urllib.request
+from dataclasses import dataclass
 from pathlib import Path
 
-from client import read, write
+from client import metadata, read, write, write_error
+from container import CONFIG, Container, Image, Network, exported_metrics, sandbox
 
 DASHBOARD = Path(__file__).parents[3] / "docs/manual/examples/dashboard.json"
-PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 
 
-def unpack(image: str, root: Path) -> list[str]:
-    """Unpacks the image into `root` and returns the command that runs it."""
-    with tarfile.open(image) as archive:
+@dataclass
+class ComposeService:
+    """The service of a single-node compose file that was written for another image, and publishes port 9092."""
 
-        def read_file(name: str) -> bytes:
-            file = archive.extractfile(f"./{name}")
-            assert file, name
-            return file.read()
-
-        manifest = json.loads(read_file("manifest.json"))[0]
-        config = json.loads(read_file(manifest["Config"]))["config"]
-        for name in manifest["Layers"]:
-            subprocess.run(["tar", "-x", "-p", "-C", root], input=read_file(name), check=True)
-    return ["chroot", f"--userspec={config['User']}", str(root), *config["Entrypoint"]]
+    image: str
+    volume: str
+    # One NAME=VALUE on each line. Each service sets the default number of partitions to 4.
+    environment: str
+    user: str | None = None
+    sasl_password: str | None = None
 
 
-def check_dashboard_metrics_exist(metrics: str) -> None:
-    used = set(re.findall(r"(?:kafka|verdict)_\w+", DASHBOARD.read_text()))
-    exported = set(re.findall(r"^# TYPE (\w+)|^(\w+)", metrics, re.MULTILINE))
-    missing = used - {name for pair in exported for name in pair}
-    assert used and not missing, missing
+SERVICES = [
+    ComposeService(
+        "apache/kafka",
+        "/tmp/kraft-combined-logs",
+        """
+        CLUSTER_ID=4L6g3nShT-eMCtK--X86sw
+        KAFKA_NODE_ID=1
+        KAFKA_PROCESS_ROLES=broker,controller
+        KAFKA_LISTENERS=CONTROLLER://:29093,PLAINTEXT_HOST://:9092,PLAINTEXT://:19092
+        KAFKA_ADVERTISED_LISTENERS=PLAINTEXT_HOST://localhost:9092,PLAINTEXT://kafka:19092
+        KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PLAINTEXT_HOST:PLAINTEXT
+        KAFKA_INTER_BROKER_LISTENER_NAME=PLAINTEXT
+        KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER
+        KAFKA_CONTROLLER_QUORUM_VOTERS=1@kafka:29093
+        KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1
+        KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS=0
+        KAFKA_TRANSACTION_STATE_LOG_MIN_ISR=1
+        KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR=1
+        KAFKA_LOG_DIRS=/tmp/kraft-combined-logs
+        KAFKA_NUM_PARTITIONS=4
+        """,
+    ),
+    ComposeService(
+        "confluentinc/cp-kafka",
+        "/var/lib/kafka/data",
+        """
+        CLUSTER_ID=MkU3OEVBNTcwNTJENDM2Qk
+        KAFKA_NODE_ID=1
+        KAFKA_PROCESS_ROLES=broker,controller
+        KAFKA_LISTENERS=PLAINTEXT://kafka:29092,CONTROLLER://kafka:29093,PLAINTEXT_HOST://0.0.0.0:9092
+        KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka:29092,PLAINTEXT_HOST://localhost:9092
+        KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PLAINTEXT_HOST:PLAINTEXT
+        KAFKA_INTER_BROKER_LISTENER_NAME=PLAINTEXT
+        KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER
+        KAFKA_CONTROLLER_QUORUM_VOTERS=1@kafka:29093
+        KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1
+        KAFKA_JMX_PORT=9101
+        KAFKA_JMX_HOSTNAME=localhost
+        KAFKA_NUM_PARTITIONS=4
+        """,
+    ),
+    # This image derives its listeners from the advertised ones.
+    ComposeService(
+        "confluentinc/cp-kafka with ZooKeeper",
+        "/var/lib/kafka/data",
+        """
+        KAFKA_BROKER_ID=1
+        KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181
+        KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka:29092,PLAINTEXT_HOST://localhost:9092
+        KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=PLAINTEXT:PLAINTEXT,PLAINTEXT_HOST:PLAINTEXT
+        KAFKA_INTER_BROKER_LISTENER_NAME=PLAINTEXT
+        KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1
+        KAFKA_LOG4J_LOGGERS=kafka.controller=INFO
+        KAFKA_NUM_PARTITIONS=4
+        """,
+    ),
+    ComposeService(
+        "bitnami/kafka",
+        "/bitnami/kafka",
+        """
+        KAFKA_CFG_NODE_ID=0
+        KAFKA_CFG_PROCESS_ROLES=controller,broker
+        KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@kafka:9093
+        KAFKA_CFG_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093
+        KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092
+        KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
+        KAFKA_CFG_CONTROLLER_LISTENER_NAMES=CONTROLLER
+        KAFKA_CFG_INTER_BROKER_LISTENER_NAME=PLAINTEXT
+        KAFKA_ENABLE_KRAFT=yes
+        ALLOW_PLAINTEXT_LISTENER=yes
+        KAFKA_CFG_NUM_PARTITIONS=4
+        """,
+        user="1001:0",
+    ),
+    # Bitnami's own compose file mounts its volume one level higher.
+    ComposeService(
+        "bitnami/kafka with SASL",
+        "/bitnami",
+        """
+        KAFKA_CFG_NODE_ID=0
+        KAFKA_CFG_PROCESS_ROLES=controller,broker
+        KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@kafka:9093
+        KAFKA_CFG_LISTENERS=CLIENT://:9092,CONTROLLER://:9093
+        KAFKA_CFG_ADVERTISED_LISTENERS=CLIENT://localhost:9092
+        KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,CLIENT:SASL_PLAINTEXT
+        KAFKA_CFG_CONTROLLER_LISTENER_NAMES=CONTROLLER
+        KAFKA_CFG_INTER_BROKER_LISTENER_NAME=CLIENT
+        KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL=PLAIN
+        KAFKA_CLIENT_LISTENER_NAME=CLIENT
+        KAFKA_CLIENT_USERS=shop
+        KAFKA_CLIENT_PASSWORDS=secret
+        KAFKA_CFG_NUM_PARTITIONS=4
+        """,
+        sasl_password="secret",
+    ),
+]
 
 
-def copy_shared_libraries(root: Path) -> None:
-    """Copies the shared libraries that a dynamically linked binary needs from the host."""
-    ldd = ["ldd", str(root / "usr/bin/verdict")]
-    listed = subprocess.run(ldd, check=False, capture_output=True, text=True)
-    for library in re.findall(r"(/\S+) \(0x", listed.stdout):
-        copy = root / library.lstrip("/")
-        copy.parent.mkdir(parents=True, exist_ok=True)
-        copy.write_bytes(Path(library).read_bytes())
-        copy.chmod(0o755)
+def check_defaults(image: Image, network: Network) -> None:
+    with Container(image, network, "verdict") as container:
+        volume = container.mount_volume("/data")
+        assert not container.is_healthy()
+        container.write_file(CONFIG, container.localize((image.root / CONFIG).read_text()))
+        container.start("-o", "num.partitions=2")
+        container.wait_until_healthy()
+        assert container.execute("verdict", "--version") == 0, "the binary is not on the image's PATH"
+        broker = network.endpoint("verdict", 9092)
+        write(broker, "greetings", "hello\n")
+        assert read(broker, "greetings") == ["hello"]
 
-
-def http_get(url: str) -> str:
-    """Returns the response body. Raises an exception on an HTTP error status."""
-    with urllib.request.urlopen(url, timeout=60) as response:
-        body: bytes = response.read()
-    return body.decode()
-
-
-def main(image: str) -> None:
-    with tempfile.TemporaryDirectory() as directory:
-        root = Path(directory)
-        command = unpack(image, root)
-        root.chmod(0o755)
-        copy_shared_libraries(root)
-        # Use free ports, because the defaults may be in use.
-        free_ports = ["-o", "listeners=PLAINTEXT://127.0.0.1:0", "-o", "verdict.http.listen=127.0.0.1:0"]
-        with subprocess.Popen(
-            command + free_ports, env={"PATH": PATH}, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
-        ) as container:
-            assert container.stdout and container.stderr
-            try:
-                listening = re.search(r"listens on (\S+) .* /data\b", container.stdout.readline())
-                assert listening, container.stderr.read()
-                log = iter(container.stderr.readline, "")
-                http_url = next(match[0] for line in log if (match := re.search(r"http://127\.0\.0\.1:\d+", line)))
-                write(listening[1], "greetings", "hello\n")
-                assert read(listening[1], "greetings") == ["hello"]
-                for path in ["ready", "live"]:
-                    http_get(f"{http_url}/{path}")
-                check_dashboard_metrics_exist(http_get(f"{http_url}/metrics"))
-            finally:
-                container.terminate()
-        assert container.returncode == 0, container.returncode
-        assert (root / "data/greetings-0").stat().st_uid != 0
+        metrics = container.metrics()
+        used = set(re.findall(r"(?:kafka|verdict)_\w+", DASHBOARD.read_text()))
+        missing = used - set(exported_metrics(metrics)) - set(re.findall(r"^# TYPE (\w+)", metrics, re.MULTILINE))
+        assert used and not missing, f"the dashboard uses metrics that the broker does not export: {missing}"
+        container.stop()
+        assert (volume / "greetings-1").stat().st_uid != 0
     print("ok the image runs as non-root, accepts clients and reports its health")
+
+
+def check_replaces(service: ComposeService, image: Image, network: Network) -> None:
+    environment = dict(line.split("=", 1) for line in service.environment.split())
+    with Container(image, network, "kafka", environment, published={9092: 9092}) as container:
+        container.user = service.user or container.user
+        container.mount_volume("/data")
+        volume = container.mount_volume(service.volume)
+        container.start()
+        container.wait_until_healthy()
+        broker = network.endpoint("localhost", 9092)
+        config = {}
+        if service.sasl_password:
+            config = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "shop"}
+            error = write_error(broker, "greetings", {**config, "sasl.password": "wrong"})
+            assert "SASL authentication error" in error, error
+            config["sasl.password"] = service.sasl_password
+        write(broker, "greetings", "hello\n", config)
+        assert read(broker, "greetings", config) == ["hello"]
+        assert [entry["name"] for entry in metadata(broker, config)["brokers"]] == [broker]
+        container.stop()
+        assert len(list(volume.rglob("greetings-?"))) == 4, f"the partitions are not in {service.volume}"
+    print(f"ok the image replaces {service.image}, and stores its data in {service.volume}")
+
+
+def main(path: str) -> None:
+    with sandbox() as work:
+        image, network = Image(path, work / "image"), Network(work)
+        check_defaults(image, network)
+        for service in SERVICES:
+            check_replaces(service, image, network)
 
 
 main(*sys.argv[1:])

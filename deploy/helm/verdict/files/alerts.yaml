@@ -1,0 +1,82 @@
+# The chart fills in the label matchers that select the brokers of the release.
+groups:
+  - name: verdict
+    rules:
+      - alert: VerdictBrokerDown
+        expr: up{$SELECTOR} == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus cannot scrape {{ $labels.pod }}.
+      - alert: VerdictNoBrokers
+        expr: absent(up{$SELECTOR})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus has discovered no brokers for {{ $labels.job }}.
+      - alert: VerdictCorruptData
+        expr: verdict_corruption_unresolved{$SELECTOR} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: Data on {{ $labels.pod }} is corrupt or missing. The web console lists the affected ranges.
+      - alert: VerdictOfflinePartitions
+        expr: kafka_controller_kafkacontroller_offlinepartitionscount{$SELECTOR} > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The broker {{ $labels.pod }} reports offline partitions.
+      - alert: VerdictDiskFull
+        expr: verdict_disk_full{$SELECTOR} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: The broker {{ $labels.pod }} rejects Produce requests because its disk is full.
+      - alert: VerdictDiskAlmostFull
+        expr: verdict_disk_free_bytes{$SELECTOR} / verdict_disk_total_bytes{$SELECTOR} < 0.15
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Less than 15% of the disk of {{ $labels.pod }} is free.
+      - alert: VerdictBrokerNotJoined
+        expr: verdict_cluster_joined{$SELECTOR} == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The broker {{ $labels.pod }} has not joined its cluster. Check its access to the bucket.
+      - alert: VerdictBucketSlow
+        expr: verdict_bucket_lag_ms{$SELECTOR} > 2000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Writes on {{ $labels.pod }} wait more than 2 seconds for the bucket.
+      - alert: VerdictTransactionBlocksConsumers
+        expr: max by (namespace, job, topic) (verdict_last_stable_offset_held_seconds{$SELECTOR}) > 900
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A transaction that has been idle for 15 minutes blocks read_committed consumers of {{ $labels.topic }}.
+      - alert: VerdictSaturated
+        expr: rate(verdict_node_busy_seconds_total{$SELECTOR}[5m]) > 0.9
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The request handler of {{ $labels.pod }} is busy more than 90% of the time.
+      - alert: VerdictServerErrors
+        expr: >-
+          rate(kafka_network_requestmetrics_errors_total{$SELECTOR,
+          error=~"KAFKA_STORAGE_ERROR|NOT_ENOUGH_REPLICAS|UNKNOWN_SERVER_ERROR"}[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.request }} requests to {{ $labels.pod }} fail with {{ $labels.error }}."
+      - alert: VerdictFailedAuthentications
+        expr: rate(verdict_failed_authentications_total{$SELECTOR}[5m]) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Clients repeatedly fail to authenticate on the listener {{ $labels.listener }} of {{ $labels.pod }}.
+      - alert: VerdictCertificateExpiresSoon
+        expr: verdict_tls_certificate_expiry_timestamp_seconds{$SELECTOR} - time() < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The certificate {{ $labels.subject }} on {{ $labels.pod }} expires within 14 days.

@@ -1,0 +1,62 @@
+{{- $host := printf "${env:POD_NAME}.%s" (include "verdict.domain" .) -}}
+{{- $plain := "org.apache.kafka.common.security.plain.PlainLoginModule required" -}}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "verdict.fullname" . }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "verdict.labels" . | nindent 4 }}
+data:
+  server.properties: |
+    config.providers=env,dir
+    config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider
+    config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider
+    node.id=${env:POD_INDEX}
+    log.dirs=/data/verdict
+    verdict.http.listen=0.0.0.0:9404
+    {{- if .Values.bucket.url }}
+    verdict.bucket={{ .Values.bucket.url }}
+    listeners=CLIENTS://:9092,BROKERS://:9093
+    advertised.listeners=CLIENTS://{{ $host }}:9092,BROKERS://{{ $host }}:9093
+    listener.security.protocol.map=CLIENTS:{{ include "verdict.clientProtocol" . }},\
+        BROKERS:{{ if .Values.tls.existingSecret }}SASL_SSL{{ else }}SASL_PLAINTEXT{{ end }}
+    inter.broker.listener.name=BROKERS
+    sasl.mechanism.inter.broker.protocol=PLAIN
+    listener.name.brokers.sasl.enabled.mechanisms=PLAIN
+    listener.name.brokers.plain.sasl.jaas.config={{ $plain }} \
+        username="verdict-broker" password="${env:INTER_BROKER_PASSWORD}" \
+        user_verdict-broker="${env:INTER_BROKER_PASSWORD}";
+    {{- else }}
+    listeners=CLIENTS://:9092
+    advertised.listeners=CLIENTS://{{ $host }}:9092
+    listener.security.protocol.map=CLIENTS:{{ include "verdict.clientProtocol" . }}
+    {{- end }}
+    {{- if .Values.tls.existingSecret }}
+    ssl.keystore.type=PEM
+    {{- if .Values.tls.combinedKey }}
+    ssl.keystore.location=/etc/kafka/secrets/{{ .Values.tls.combinedKey }}
+    {{- else }}
+    ssl.keystore.key=${dir:/etc/kafka/secrets:tls.key}
+    ssl.keystore.certificate.chain=${dir:/etc/kafka/secrets:tls.crt}
+    {{- end }}
+    {{- if .Values.bucket.url }}
+    ssl.truststore.type=PEM
+    ssl.truststore.location=/etc/kafka/secrets/ca.crt
+    {{- end }}
+    {{- end }}
+    {{- if .Values.sasl.existingSecret }}
+    listener.name.clients.sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512
+    listener.name.clients.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;
+    listener.name.clients.plain.sasl.jaas.config={{ $plain }}
+        {{- range $index, $user := .Values.sasl.users }} \
+        user_{{ $user }}="${env:SASL_PASSWORD_{{ $index }}}"
+        {{- end }};
+    {{- end }}
+    {{- with .Values.sasl.superUsers }}
+    authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+    super.users=User:{{ join ";User:" . }}{{ if $.Values.bucket.url }};User:verdict-broker{{ end }}
+    {{- end }}
+    {{- /* Helm reads every number as a float. toJson prints it without an exponent. */}}
+    {{- range $name, $value := .Values.config }}
+    {{ $name }}={{ ternary $value (toJson $value) (kindIs "string" $value) | replace "\\" "\\\\" | replace "\n" "\\n" }}
+    {{- end }}

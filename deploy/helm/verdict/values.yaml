@@ -1,0 +1,94 @@
+# See docs/manual/containers.md for examples.
+
+image:
+  repository: localhost/verdict
+  # Defaults to the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+fullnameOverride: ""
+
+# The number of brokers. More than one requires bucket.url.
+replicaCount: 1
+
+# The volume of a standalone broker. Clustered brokers keep only a cache, in an emptyDir volume.
+persistence:
+  size: 20Gi
+  # Defaults to the default storage class.
+  storageClass: ""
+
+bucket:
+  # s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. If set, the brokers form a cluster.
+  url: ""
+  # A Secret whose keys become environment variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  existingSecret: ""
+
+interBroker:
+  # A Secret whose key `password` authenticates the brokers of a cluster to each other. If not set, the
+  # chart generates one. Set it if you deploy the output of `helm template`, as Argo CD does, because
+  # each rendering generates a different password.
+  existingSecret: ""
+
+tls:
+  # A Secret with the keys tls.key and tls.crt, and for a cluster also ca.crt. If set, all Kafka listeners use TLS.
+  existingSecret: ""
+  # A key of that Secret that holds both the private key and the certificate chain, such as cert-manager's
+  # tls-combined.pem. If set, it replaces tls.key and tls.crt, and a renewal needs no restart.
+  combinedKey: ""
+
+sasl:
+  # A Secret that maps each name in `users` to its password. If set, clients must authenticate.
+  existingSecret: ""
+  # The users of the PLAIN mechanism. SCRAM-SHA-512 is also enabled, for users that you create later.
+  users: []
+  # Users that are allowed every operation. If the list is not empty, all other users need ACLs.
+  superUsers: []
+
+# Broker properties, such as `num.partitions: 3`. They override the properties that the chart sets.
+config: {}
+# Environment variables, such as AWS_REGION and AWS_ENDPOINT, in the format of a container's `env`.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# The broker derives verdict.memory.bytes from the memory limit.
+resources:
+  requests:
+    cpu: 500m
+    memory: 1Gi
+  limits:
+    memory: 1Gi
+
+# After SIGTERM, a clustered broker hands over its partitions, and a standalone broker writes a checkpoint.
+terminationGracePeriodSeconds: 60
+
+# Applies only if there is more than one broker.
+podDisruptionBudget:
+  enabled: true
+  maxUnavailable: 1
+
+# Both resources need the Prometheus Operator. The alert rules select the targets of the ServiceMonitor.
+serviceMonitor:
+  enabled: false
+  interval: 30s
+  labels: {}
+prometheusRule:
+  enabled: false
+  labels: {}
+
+clusterDomain: cluster.local
+# An existing service account, for example one with a cloud role that can access the bucket.
+serviceAccountName: ""
+podAnnotations: {}
+podLabels: {}
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+nodeSelector: {}
+tolerations: []
+affinity: {}

@@ -505,6 +505,9 @@ marks! {
     FetchLostItsRecords = "api.fetch.lost_its_records",
     /// A ListOffsets by timestamp read a file.
     ListOffsetsReadsFile = "api.list_offsets.reads_file",
+    // metadata log
+    /// A snapshot of the metadata log was persisted, and replaces the records before it.
+    MetadataSnapshotTaken = "metadata.snapshot.taken",
 }
 
 impl Mark {

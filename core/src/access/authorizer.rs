@@ -96,6 +96,11 @@ impl AclIndex {
         }
     }
 
+    pub(crate) fn get(&self, id: u128) -> Option<&Acl> {
+        let (resource, pattern, name) = self.ids.get(&id)?;
+        self.by_name.get(&(*resource, *pattern))?.get(name)?.get(&id)
+    }
+
     /// Returns all ACLs with their ids, ordered by resource type, pattern type and name.
     pub fn iter(&self) -> impl Iterator<Item = (u128, &Acl)> {
         let names = self.by_name.values().flat_map(BTreeMap::values);

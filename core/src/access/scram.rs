@@ -66,6 +66,18 @@ impl ScramMechanism {
             Self::Sha512 => hmac::<Hmac<Sha512>>(key, data),
         }
     }
+
+    /// Computes the salted password (`Hi` in RFC 5802).
+    #[must_use]
+    pub fn salted_password(self, password: &str, salt: &[u8], iterations: i32) -> Vec<u8> {
+        let mut last = self.hmac(password.as_bytes(), &[salt, &[0, 0, 0, 1]].concat());
+        let mut all = last.clone();
+        for _ in 1..iterations {
+            last = self.hmac(password.as_bytes(), &last);
+            all.iter_mut().zip(&last).for_each(|(one, other)| *one ^= other);
+        }
+        all
+    }
 }
 
 fn hmac<M: Mac + KeyInit>(key: &[u8], data: &[u8]) -> Vec<u8> {
@@ -88,6 +100,22 @@ pub struct ScramCredential {
 }
 
 impl ScramCredential {
+    /// Derives a credential from a password.
+    #[must_use]
+    pub fn of_password(
+        mechanism: ScramMechanism,
+        salt: &[u8],
+        password: &str,
+        iterations: i32,
+    ) -> Self {
+        Self::of_salted(
+            mechanism,
+            salt,
+            &mechanism.salted_password(password, salt, iterations),
+            iterations,
+        )
+    }
+
     /// Derives a credential from a salted password, the form in which clients send it.
     #[must_use]
     pub fn of_salted(

@@ -17,7 +17,7 @@ use super::delayed_request_state::DelayedRequest;
 use super::duplicates::keep_last;
 use super::state::ApiBroker;
 use super::transactions::map_fenced_error;
-use crate::broker::BrokerTimer;
+use crate::broker::{BrokerTimer, names_another_topic};
 use crate::error::ErrorCode;
 use crate::io::RequestId;
 use crate::mark;
@@ -73,6 +73,14 @@ fn process_next(broker: &mut ApiBroker, context: RequestContext, mut add: Delaye
     let version = context.version;
     while let Some(transaction) = add.transactions.get_mut(add.results.len()) {
         let mut partitions = partitions_of(&transaction.topics);
+        // This coordinator would remove the partition from the transaction when it learns of the new
+        // topic, and the records in that topic would never get a marker.
+        if transaction.topics.iter().any(|topic| names_another_topic(&broker.meta, topic)) {
+            add.results.push(
+                partitions.into_iter().map(|to| (to, ErrorCode::CoordinatorNotAvailable)).collect(),
+            );
+            continue;
+        }
         let mut errors = partition_errors(broker, version, &partitions);
         // Per-partition results are reported once per distinct partition. A result for the whole
         // transaction is repeated for every requested entry, including duplicates.

@@ -148,3 +148,13 @@ pub(crate) struct DelayedChange {
     /// The response if the write fails.
     pub(super) failed: Response,
 }
+
+impl DelayedRequest {
+    /// Returns the memory that is reserved for the records of this request.
+    pub(super) const fn memory_bytes(&self) -> usize {
+        match self {
+            Self::Fetch(fetch) => fetch.memory_bytes,
+            _ => 0,
+        }
+    }
+}

@@ -49,15 +49,15 @@ pub(crate) fn describe(
     );
     let groups = request.groups.iter().map(|id| {
         let found = broker.group.describe(id.as_str());
-        // Authorized operations are omitted for a group that cannot be described.
-        let authorized_operations =
-            if found.is_ok() { operations } else { authorized_operations::OMITTED };
         let group_id = id.clone();
         let not_found = || match broker.group.has_consumer_group(id.as_str()) {
             true => format!("Group {} is not a classic group.", id.as_str()),
             false => format!("Group {} not found.", id.as_str()),
         };
         let group = described_group(context.version, found, not_found);
+        // Older versions describe an unknown group without an error, and so with its operations.
+        let authorized_operations =
+            if group.error_code == 0 { operations } else { authorized_operations::OMITTED };
         KafkaGroup { group_id, authorized_operations, ..group }
     });
     let data = DescribeGroupsResponseData { groups: groups.collect(), ..Default::default() };

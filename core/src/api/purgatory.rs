@@ -43,12 +43,15 @@ pub(crate) struct Purgatory {
     pub(super) reads: BTreeMap<ReadId, ReadTarget>,
     /// Requests that wait for a metadata change.
     pub(super) metadata_waiters: Vec<MetadataWaiter>,
+    /// The sum of [`DelayedRequest::memory_bytes`].
+    pub(super) memory_bytes: usize,
 }
 
 impl Purgatory {
     /// Parks a request.
     pub(super) fn insert(&mut self, context: RequestContext, delayed: DelayedRequest) {
         self.connections.insert((context.conn, context.id));
+        self.memory_bytes += delayed.memory_bytes();
         self.requests.insert(context.id, (context, delayed));
     }
 
@@ -56,6 +59,7 @@ impl Purgatory {
     pub(super) fn take(&mut self, id: RequestId) -> Option<(RequestContext, DelayedRequest)> {
         let (context, delayed) = self.requests.remove(&id)?;
         self.connections.remove(&(context.conn, id));
+        self.memory_bytes -= delayed.memory_bytes();
         Some((context, delayed))
     }
 
@@ -118,6 +122,7 @@ impl Purgatory {
         work.add("delayed requests indexed by connection", self.connections.len());
         work.add("requests waiting for verification", self.verifications.len());
         work.add("transactional ids with requests waiting to retry", self.concurrent.len());
+        work.add("bytes reserved by fetches", self.memory_bytes);
         work.add("fetch watchers", self.watchers.len());
         work.add("requests waiting for a read", self.reads.len());
         work.add("requests waiting for metadata", self.metadata_waiters.len());

@@ -105,6 +105,10 @@ impl ApiState {
         self.muted.get(&conn).copied()
     }
 
+    pub(crate) const fn fetch_memory_bytes(&self) -> usize {
+        self.purgatory.memory_bytes
+    }
+
     /// Returns the principal and address of a connection.
     pub(super) fn requester(&self, conn: ConnId) -> &RequestPrincipal {
         self.connections

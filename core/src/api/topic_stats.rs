@@ -60,6 +60,10 @@ impl BrokerTopicStats {
         self.0.get(&topic).copied().unwrap_or_default()
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (TopicId, TopicTraffic)> {
+        self.0.iter().map(|(topic, traffic)| (*topic, *traffic))
+    }
+
     /// Removes the counters of deleted topics.
     pub(super) fn remove_deleted(&mut self, meta: &MetadataImage) {
         // Scan only when there are more counters than topics, which implies a deleted topic.

@@ -144,6 +144,6 @@ pub(super) fn map_fenced_error(since: i16, context: &RequestContext, code: Error
     if code != ErrorCode::ProducerFenced {
         return code;
     }
-    tracing::info!(client = %context.client_id, "producer was fenced by a newer producer with the same transactional id");
+    tracing::info!(client = %context.client_id, "rejected a fenced producer: a newer producer has its transactional id, or its transaction timed out");
     if context.version < since { ErrorCode::InvalidProducerEpoch } else { code }
 }

@@ -94,8 +94,17 @@ impl<L: EventSink> Broker<L> {
                 for record in records {
                     if let Some(value) = &record.value {
                         self.meta.replay(offset_of(record), value).ok()?;
+                        self.snapshot.log_bytes += value.len() as u64;
                     }
                 }
+            }
+            LoadTarget::MetadataSnapshot => {
+                let live = self.snapshot.live.as_mut()?;
+                records
+                    .iter()
+                    .filter_map(|it| it.value.as_ref())
+                    .try_for_each(|it| live.apply(it))
+                    .ok()?;
             }
             LoadTarget::Transactions(partition) => {
                 for record in records {
@@ -138,6 +147,7 @@ impl<L: EventSink> Broker<L> {
                 self.classify_logs();
                 self.prepare_logs();
             }
+            LoadTarget::MetadataSnapshot => self.append_metadata_snapshot(),
             LoadTarget::Transactions(partition) => {
                 self.txn.loaded(self.now, partition);
             }
@@ -148,7 +158,7 @@ impl<L: EventSink> Broker<L> {
     /// Handles a failed read, which the store has reported. A coordinator retries it, because the
     /// file or object may come back.
     fn load_read_failed(&mut self, load: LogLoad, error: StorageError) {
-        if load.into == LoadTarget::Metadata
+        if matches!(load.into, LoadTarget::Metadata | LoadTarget::MetadataSnapshot)
             || !matches!(error, StorageError::Io | StorageError::Corrupt)
         {
             return self.load_failed(load.into, &error);
@@ -169,6 +179,9 @@ impl<L: EventSink> Broker<L> {
     /// Reports a log that cannot be loaded. Its coordinator stays in the loading state, so clients
     /// retry.
     fn load_failed(&mut self, loading: LoadTarget, error: &dyn core::fmt::Display) {
+        if loading == LoadTarget::MetadataSnapshot {
+            return self.metadata_snapshot_failed(error);
+        }
         mark!(LoadFailed);
         self.boot.is_metadata_unreadable |= loading == LoadTarget::Metadata;
         self.report_fatal_error(alloc::format!("failed to load {loading:?}: {error}"));

@@ -22,6 +22,7 @@ mod event;
 mod internal_topics;
 mod log_replay;
 mod message;
+mod metadata_snapshot;
 mod on_persisted;
 mod partitions;
 mod phase;
@@ -38,10 +39,12 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 pub(crate) use self::append_error::AppendRejection;
+pub(crate) use self::cluster::inter_broker_requests::names_another_topic;
 use self::cluster::state::BrokerClusterState;
 use self::deleted_logs::DeletedLogProducers;
 pub(crate) use self::event::BrokerEvent;
 pub(crate) use self::message::{MarkerReply, Message, VerifyRequest};
+use self::metadata_snapshot::SnapshotState;
 pub(crate) use self::on_persisted::OnPersisted;
 pub(crate) use self::partitions::OpenPartitions;
 use self::phase::{BootState, BrokerPhase, LogLoad};
@@ -102,6 +105,7 @@ pub(crate) struct Broker<L> {
     deleted_logs: DeletedLogProducers,
     /// The offset after the last applied metadata record.
     metadata_end: Offset,
+    snapshot: SnapshotState,
     /// Markers of decided transactions that are being held back; `None` if markers are sent
     /// normally.
     held_markers: Option<Vec<Message>>,
@@ -137,6 +141,7 @@ impl<L: EventSink> Broker<L> {
             cleaning_at: None,
             deleted_logs: DeletedLogProducers::default(),
             metadata_end: 0,
+            snapshot: SnapshotState::default(),
             held_markers: None,
             change_in_flight: false,
             static_config: config.clone(),

@@ -23,6 +23,10 @@ pub(crate) enum OnPersisted {
     GroupLog { append: group::AppendId, base_offset: Offset, partition: PartitionId },
     /// Applies metadata log records to the metadata image.
     Metadata { records: Vec<Bytes>, base_offset: Offset },
+    /// Trims the metadata log to a snapshot, which has these offsets and this size.
+    MetadataSnapshot { start: Offset, end: Offset, bytes: u64 },
+    /// Allows the next snapshot.
+    MetadataSnapshotEnded,
     /// Completes a change to configs or partition counts. Follows the `Metadata` action of the
     /// change.
     Change,
@@ -51,6 +55,8 @@ impl OnPersisted {
             | Self::LogCreated { partition }
             | Self::LogStart { partition, .. } => Some(*partition),
             Self::Metadata { .. }
+            | Self::MetadataSnapshot { .. }
+            | Self::MetadataSnapshotEnded
             | Self::Change
             | Self::LogDeleted { .. }
             | Self::Import { .. } => None,

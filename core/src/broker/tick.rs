@@ -29,6 +29,7 @@ impl<L: EventSink> Broker<L> {
                 BrokerTimer::Scrub => self.scrub(),
                 BrokerTimer::Load(partition) => self.retry_load(partition),
                 BrokerTimer::DeleteLog(partition) => self.delete_log_if_unused(partition),
+                BrokerTimer::MetadataSnapshot => self.begin_metadata_snapshot(),
                 BrokerTimer::Clean => self.clean_next(),
                 BrokerTimer::Retention(after) => self.enforce_retention(after),
             }

@@ -34,6 +34,8 @@ pub(crate) enum BrokerTimer {
     Load(PartitionId),
     /// Deletes a log whose deletion failed, or whose load was cancelled.
     DeleteLog(PartitionId),
+    /// Starts a snapshot of the metadata log.
+    MetadataSnapshot,
 }
 
 /// All timers, ordered by deadline, so that a tick visits only the expired ones.

@@ -1,6 +1,6 @@
 //! Topic creation and deletion: appends metadata records and applies them once they are persisted.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -62,8 +62,13 @@ impl<L: EventSink> Broker<L> {
 
     pub(super) fn metadata_persisted(&mut self, records: &[Bytes], base_offset: Offset) {
         let (mut broker, mut topics, mut internal) = (false, BTreeSet::new(), false);
+        let mut grown = BTreeMap::new();
         for (record, offset) in records.iter().zip(base_offset..) {
             self.metadata_end = offset + 1;
+            // At every start, a clustered broker replays all past changes.
+            if self.is_booted() {
+                self.meta.log_change(record);
+            }
             match self.meta.replay(offset, record) {
                 // Each record changes one config, so apply the combined result once, after the
                 // loop.
@@ -74,6 +79,9 @@ impl<L: EventSink> Broker<L> {
                 Ok(change) => {
                     internal |= matches!(&change, MetadataChange::PartitionCreated { topic, .. }
                         if topic.topic.is_internal());
+                    if let MetadataChange::PartitionCreated { topic, .. } = &change {
+                        grown.insert(topic.topic.clone(), topic.partition + 1);
+                    }
                     self.notify_groups(&change, offset);
                     self.metadata_changed(change);
                 }
@@ -81,6 +89,9 @@ impl<L: EventSink> Broker<L> {
                     "failed to apply a corrupt metadata record: {error}"
                 )),
             }
+        }
+        for (topic, partitions) in grown.iter().filter(|_| self.is_booted()) {
+            tracing::info!(%topic, partitions, "set the number of partitions");
         }
         if broker {
             self.broker_configs_changed();

@@ -144,7 +144,12 @@ impl<L: EventSink> Broker<L> {
             }
             OnPersisted::Metadata { records, base_offset } => {
                 self.metadata_persisted(&records, base_offset);
+                self.metadata_log_grew(&records);
             }
+            OnPersisted::MetadataSnapshot { start, end, bytes } => {
+                self.metadata_snapshot_persisted(start, end, bytes);
+            }
+            OnPersisted::MetadataSnapshotEnded => self.end_metadata_snapshot(),
             OnPersisted::Change => self.change_completed(),
             OnPersisted::Marker { partition, marker, reply } => {
                 self.marker_persisted(partition, &marker);
@@ -236,6 +241,9 @@ impl<L: EventSink> Broker<L> {
                 self.group.appended(self.now, append, Err(code));
             }
             OnPersisted::Metadata { records, .. } => self.metadata_failed(&records),
+            OnPersisted::MetadataSnapshot { .. } | OnPersisted::MetadataSnapshotEnded => {
+                self.metadata_snapshot_failed(&"a write failed");
+            }
             OnPersisted::Change => self.change_completed(),
             OnPersisted::Marker { reply, .. } => {
                 let result = Err(code);

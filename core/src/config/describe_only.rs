@@ -214,7 +214,6 @@ pub const DESCRIBE_ONLY_CONFIGS: &[DescribeOnlyConfig] = &[
     row("log.roll.jitter.hours", Int, "0"),
     unset("log.roll.jitter.ms", Long),
     unset("metadata.log.dir", Text),
-    row("metadata.log.max.record.bytes.between.snapshots", Long, "20971520"),
     row("metadata.log.max.snapshot.interval.ms", Long, "3600000"),
     row("metadata.log.segment.ms", Long, "604800000"),
     row("metadata.max.idle.interval.ms", Int, "500"),

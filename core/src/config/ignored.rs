@@ -133,7 +133,6 @@ pub const IGNORED: &[&str] = &[
     "log.roll.jitter.hours",
     "log.roll.jitter.ms",
     "metadata.log.dir",
-    "metadata.log.max.record.bytes.between.snapshots",
     "metadata.log.max.snapshot.interval.ms",
     "metadata.log.segment.ms",
     "metadata.max.idle.interval.ms",
@@ -288,6 +287,10 @@ pub const IGNORED: &[&str] = &[
     "telemetry.max.bytes",
     "unclean.leader.election.interval.ms",
     "verdict.bucket",
+    "verdict.cluster.id",
+    "verdict.console.records",
+    "verdict.memory.bytes",
+    "verdict.scram.users",
 ];
 
 /// Prefixes under which Kafka accepts any name: per-listener and plugin configuration.

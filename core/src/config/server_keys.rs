@@ -53,6 +53,10 @@ pub const SERVER_KEYS: &[(&str, &str)] = &[
     ("ssl.truststore.password", "The password of the truststore file."),
     ("ssl.truststore.type", "The truststore format: `PEM`, `PKCS12` or `JKS` (the default)."),
     ("verdict.bucket", "The bucket shared by the brokers of a cluster: `s3://NAME`, `gs://NAME`, `az://NAME` or a directory."),
+    ("verdict.cluster.id", "The cluster id of a new data directory or bucket. Default: a random id. An existing cluster keeps its id."),
+    ("verdict.console.records", "Whether the [console](monitoring.md#browsing-records) shows the contents of records. Default: `false`."),
+    ("verdict.memory.bytes", "The [memory limit](operations.md#memory) from which the broker derives the sizes of its buffers, in bytes. Default: the limit of the cgroup or the process."),
+    ("verdict.scram.users", "SCRAM users in the syntax of PLAIN's JAAS configuration: `MODULE required user_NAME=\"PASSWORD\";`. A credential in the metadata takes precedence."),
 ];
 
 /// The prefix of config provider properties.

@@ -286,6 +286,10 @@ properties! {
     /// in ms. Creating a topic triggers an earlier refresh.
     group_consumer_regex_refresh_interval_ms: i32 =
         600000, "600000", "group.consumer.regex.refresh.interval.ms", [10000, MAX];
+    /// Growth of the metadata log after which a standalone broker replaces it with a snapshot, in
+    /// bytes. The log must also have doubled, and at least half of it must be obsolete.
+    metadata_log_max_record_bytes_between_snapshots: u64 =
+        20971520, "20971520", "metadata.log.max.record.bytes.between.snapshots", [1, MAX];
     /// Segment size of the metadata log, in bytes.
     metadata_log_segment_bytes: i32 =
         1073741824, "1073741824", "metadata.log.segment.bytes", [8388608, MAX];

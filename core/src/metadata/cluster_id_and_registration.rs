@@ -1,6 +1,6 @@
 //! The cluster id and broker registration.
 //!
-//! The id is generated on the first start and stored as a cluster-wide ConfigRecord named
+//! The id is configured or generated on the first start, and stored as a cluster-wide ConfigRecord named
 //! [`CLUSTER_ID_CONFIG`]. Each start writes a RegisterBrokerRecord whose broker epoch counts the
 //! starts from 1. The leader epoch of every partition is the broker epoch minus one. It therefore
 //! starts at 0 and increases with every restart, which distinguishes the batches written by
@@ -61,11 +61,16 @@ impl MetadataImage {
             records.extend(self.initial_features());
         }
         if self.cluster_id.is_none() {
+            let configured = self.config.static_configs.get(CLUSTER_ID_CONFIG);
+            let id = match configured.map(|id| id.trim()).filter(|id| !id.is_empty()) {
+                Some(id) => Arc::from(id),
+                None => Arc::from(self.ids.next_id().to_kafka().to_string()),
+            };
             records.push(MetadataRecord::Config {
                 resource_type: RESOURCE_TYPE_BROKER,
                 resource: Arc::from(""),
                 name: Arc::from(CLUSTER_ID_CONFIG),
-                value: Some(Arc::from(self.ids.next_id().to_kafka().to_string())),
+                value: Some(id),
             });
         }
         records
@@ -82,8 +87,7 @@ impl MetadataImage {
             .map(|(name, level)| MetadataRecord::FeatureLevel { name: Arc::from(name), level })
     }
 
-    /// Returns the cluster id in Kafka's format (22 characters of URL-safe base64), or `None` until
-    /// the bootstrap records are persisted.
+    /// Returns the cluster id, or `None` until the bootstrap records are persisted.
     #[must_use]
     pub fn cluster_id(&self) -> Option<&str> {
         self.cluster_id.as_deref()

@@ -12,6 +12,7 @@
 
 mod alter;
 pub(crate) mod assignment;
+mod change_log;
 mod client_metrics;
 mod cluster_id_and_registration;
 mod create;
@@ -23,6 +24,7 @@ pub mod fuzz;
 mod group_configs;
 pub mod import;
 mod listener_configs;
+mod live_records;
 pub mod records;
 mod recreated_topics;
 #[cfg(test)]
@@ -52,6 +54,7 @@ pub use self::features::{
 };
 pub use self::group_configs::{GROUP_CONFIGS, GroupConfigKey};
 pub use self::listener_configs::ListenerConfigEntry;
+pub(crate) use self::live_records::LiveRecords;
 use self::records::MetadataRecord;
 use self::recreated_topics::RecreatedTopics;
 pub use self::topic_configs::{

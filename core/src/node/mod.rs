@@ -16,25 +16,28 @@ pub use crate::compat::node::*;
 #[cfg(test)]
 mod tests;
 
+use alloc::vec::Vec;
+
 use self::clustered::ClusterRuntime;
 pub use self::metrics::{
     BlockedPartition, BrokerMetrics, CommittedOffset, GroupMetrics, MetricsScan, PartitionMetrics,
     TopicMetrics,
 };
 use crate::access::AccessImage;
+pub use crate::api::TopicTraffic;
 use crate::api::{self, ApiBroker, ApiState, RequestContext};
 use crate::cluster::{BrokerRegistration, BucketLag};
 use crate::config::{BrokerConfig, LogLevels};
 use crate::damage::DamageLog;
 use crate::io::{ConnId, Input, Output, Ticket};
-use crate::metadata::UnsupportedDelegationTokens;
+use crate::metadata::{DescribedConfig, UnsupportedDelegationTokens};
 pub use crate::outstanding::OutstandingWork;
 use crate::partition::Partition;
 use crate::quota::ClientQuotas;
 use crate::store::{StorePressure, TurnId};
 use crate::time::{Now, Timestamp};
 use crate::txn::TxnCoordinator;
-use crate::types::Offset;
+use crate::types::{Offset, TopicId};
 
 /// A sans-IO broker.
 #[derive(Clone, Debug)]
@@ -184,6 +187,30 @@ impl<'a> NodeView<'a> {
     /// The driver applies those for connections and listeners.
     pub fn dynamic_settings(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
         self.broker.meta.dynamic_configs()
+    }
+
+    /// Returns the cluster id, once the metadata is loaded.
+    #[must_use]
+    pub fn cluster_id(&self) -> Option<&'a str> {
+        self.broker.meta.cluster_id()
+    }
+
+    /// Returns the memory that Fetch requests use while they wait for file reads, in bytes.
+    #[must_use]
+    pub const fn fetch_memory_bytes(&self) -> usize {
+        self.broker.clients.fetch_memory_bytes()
+    }
+
+    /// Returns the effective configs of a topic. Empty if the topic does not exist.
+    #[must_use]
+    pub fn topic_configs(&self, topic: &str) -> Vec<DescribedConfig> {
+        let meta = &self.broker.meta;
+        meta.topic(topic).into_iter().flat_map(|topic| meta.describe_topic(topic)).collect()
+    }
+
+    /// Returns the produce and fetch totals of the topics that have had any traffic.
+    pub fn topic_traffic(&self) -> impl Iterator<Item = (TopicId, TopicTraffic)> {
+        self.broker.clients.topic_stats.iter()
     }
 
     /// Returns the log levels that the driver should apply.

@@ -65,7 +65,7 @@ impl Store {
         let Some(log) = self.logs.by_id.get_mut(&id).filter(|_| is_disk_full) else { return };
         if log.discard_unwritten_below_start() {
             for segment in log.move_start(log.log_start) {
-                self.removals.queue.extend(FileRemoval::segment(&log.dir.name, segment.base));
+                self.removals.queue.extend(FileRemoval::segment(log, segment.base));
             }
             self.segment_written(id);
         }

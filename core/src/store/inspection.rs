@@ -128,13 +128,17 @@ impl SegmentInspection {
         Ok(())
     }
 
+    fn copy_path(&self) -> FilePath {
+        files::metadata_copy(self.span().offsets.start)
+    }
+
     fn read(&mut self, purpose: InspectionOp, path: FilePath, position: u64, length: u32) {
         self.queue.push_back((purpose, FileOp::Read { path, position, length }));
     }
 
     fn walk(&mut self, position: u64, bytes: Bytes) {
         let mut valid = BytesMut::new();
-        let has_copy = matches!(self.other, OtherCopy::Metadata(_));
+        let has_copy = self.other == OtherCopy::Metadata;
         self.walk.feed(bytes, |part| match part {
             // After damage, a valid batch may be a misdirected one, which must not reach the copy.
             SegmentPart::Batch(batch) if has_copy && self.damaged.is_empty() => {
@@ -143,12 +147,10 @@ impl SegmentInspection {
             SegmentPart::Batch(_) => {}
             SegmentPart::Damaged(range) => self.damaged.push(range),
         });
-        if let OtherCopy::Metadata(start) = self.other
-            && !valid.is_empty()
-        {
+        if !valid.is_empty() {
             let length = u32::try_from(valid.len()).expect("the batches are part of one read");
-            let path = FilePath::from(files::METADATA_COPY);
-            self.read(InspectionOp::CompareCopy(valid.freeze()), path, start + position, length);
+            let path = self.copy_path();
+            self.read(InspectionOp::CompareCopy(valid.freeze()), path, position, length);
         }
     }
 
@@ -161,13 +163,13 @@ impl SegmentInspection {
             {
                 self.read(InspectionOp::ReadJournal, files::JOURNAL[0].into(), 0, self.chunk_bytes);
             }
-            OtherCopy::Metadata(start) => {
+            OtherCopy::Metadata => {
                 for DamagedRange { bytes, .. } in
                     self.enclosing_range().into_iter().chain(self.damaged.clone())
                 {
                     let length = u32::try_from(bytes.end - bytes.start).unwrap_or(u32::MAX);
-                    let path = FilePath::from(files::METADATA_COPY);
-                    self.read(InspectionOp::ReadCopy, path, start + bytes.start, length);
+                    let path = self.copy_path();
+                    self.read(InspectionOp::ReadCopy, path, bytes.start, length);
                 }
             }
             OtherCopy::Journal(_) | OtherCopy::None => {}
@@ -235,8 +237,9 @@ impl SegmentInspection {
     /// Returns what the inspection found. `impact` applies to the ranges that are still damaged.
     pub(crate) fn reports(&self, partition: &TopicPartition, impact: Impact) -> Vec<Damage> {
         let file = self.span().path.display_name();
+        let copy_path = self.copy_path();
         let source = match self.other {
-            OtherCopy::Metadata(_) => files::METADATA_COPY,
+            OtherCopy::Metadata => copy_path.as_str(),
             OtherCopy::Journal(_) | OtherCopy::None => "the journal",
         };
         let restored = self.restored.iter().map(|range| {
@@ -254,7 +257,7 @@ impl SegmentInspection {
                 true => "differs from the metadata log, and rewriting it failed; the next start tries again",
                 false => "differs from the metadata log and was rewritten",
             };
-            Damage::new(files::METADATA_COPY, problem, Impact::Recovered)
+            Damage::new(&copy_path, problem, Impact::Recovered)
         });
         restored.chain(damaged).chain(copy).map(|damage| damage.in_partition(partition)).collect()
     }

@@ -78,7 +78,7 @@ impl Store {
         mark!(CopyDropped);
         let segment = log.segments.remove(0);
         log.cleaned.replaced = log.cleaned.replaced.wrapping_add(1);
-        self.removals.queue.extend(FileRemoval::segment(&log.dir.name, segment.base));
+        self.removals.queue.extend(FileRemoval::segment(log, segment.base));
         self.checkpoints.dirty.insert(id);
         Some(segment.size)
     }

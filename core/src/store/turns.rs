@@ -48,6 +48,13 @@ impl Store {
         }
     }
 
+    /// Starts a new segment with the next batch that is persisted.
+    pub(crate) fn roll_at_next_append(&mut self, id: PartitionId) {
+        if let Some(log) = self.logs.by_id.get_mut(&id) {
+            log.limits.roll_next = true;
+        }
+    }
+
     /// Returns the log start offset that `retention.ms` and `retention.bytes` allow (-1 means
     /// unlimited), or `None` if there is nothing to delete. Pass it to [`Store::move_log_start`].
     pub fn retained_from(
@@ -192,7 +199,7 @@ impl Store {
                 let Some(log) = self.logs.by_id.get_mut(&id) else { return };
                 let below = log.move_start(offset);
                 for segment in below {
-                    self.removals.queue.extend(FileRemoval::segment(&log.dir.name, segment.base));
+                    self.removals.queue.extend(FileRemoval::segment(log, segment.base));
                 }
                 let waits = log.segments.get(1).is_some_and(|second| second.base <= log.log_start);
                 self.damage.log.resolve(&log.topic, |damage| {

@@ -167,6 +167,7 @@ impl TxnCoordinator {
             }
             TxnState::Ongoing => {
                 mark!(TxnInitFencesOpen);
+                tracing::info!(transactional_id = %id, "a new producer fences the previous one and aborts its open transaction");
                 self.fence(now, partition, id, EndInitiator::Fence(to))
             }
             TxnState::Empty | TxnState::CompleteCommit | TxnState::CompleteAbort => {

@@ -30,7 +30,9 @@ impl TxnCoordinator {
             if idle {
                 // This fails if a new producer id is needed and none is available. The next sweep
                 // retries.
-                let _ = self.fence(now, partition, &id, EndInitiator::Sweep);
+                if self.fence(now, partition, &id, EndInitiator::Sweep).is_ok() {
+                    tracing::info!(transactional_id = %id, "aborting a transaction that exceeded its transaction.timeout.ms");
+                }
             }
         }
         self.abort_sweep_at = None;

@@ -27,6 +27,7 @@ mod produce;
 mod request;
 mod response;
 mod response_code;
+mod response_errors;
 mod schema;
 #[cfg(test)]
 pub(crate) mod tests;

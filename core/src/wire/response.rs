@@ -138,6 +138,32 @@ pub struct FetchResponse {
     pub files: Vec<(usize, FileRegion)>,
 }
 
+impl FetchResponse {
+    /// Returns the size limit for the records of one response, given the free memory for all of
+    /// them. Responses shrink as the memory fills, so that many consumers can be served at once.
+    #[must_use]
+    pub fn max_bytes_for(free_bytes: usize) -> i32 {
+        i32::try_from(free_bytes / 4).unwrap_or(i32::MAX).max(1)
+    }
+
+    /// Removes the records of the partitions that follow the first `max_bytes`. The client fetches
+    /// them again. The first partition with records is always kept.
+    pub fn truncate(&mut self, max_bytes: usize) {
+        let (mut files, mut total) = (self.files.iter().peekable(), 0_u64);
+        let mut end = usize::MAX;
+        for (number, parts) in self.records.iter_mut().flatten().enumerate() {
+            let in_file = files.next_if(|(at, _)| *at == number).map_or(0, |(_, it)| it.length);
+            let size = in_file + parts.iter().map(|part| part.len() as u64).sum::<u64>();
+            if total > 0 && total + size > max_bytes as u64 {
+                end = end.min(number);
+                parts.clear();
+            }
+            total += size;
+        }
+        self.files.retain(|(number, _)| *number < end);
+    }
+}
+
 impl Response {
     /// Returns the file regions of a Fetch response. See [`FetchResponse::files`].
     #[must_use]

@@ -173,8 +173,12 @@ fn filter_metadata_topic(
             requested.auto_create && topic.error_code == ErrorCode::UnknownTopicOrPartition.code();
         if would_be_created && !permissions.may_create_topic(name.as_str()) {
             topic.error_code = ErrorCode::TopicAuthorizationFailed.code();
+            permissions.log_denial(kafka::ApiKey::Metadata);
         }
         return true;
+    }
+    if !requested.all {
+        permissions.log_denial(kafka::ApiKey::Metadata);
     }
     let (name, topic_id) = match (requested.by_id, version >= METADATA_BY_ID_VERSION) {
         (true, true) => (None, topic.topic_id),

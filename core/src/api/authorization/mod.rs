@@ -13,6 +13,11 @@ mod operations;
 mod request;
 mod resources;
 
+use alloc::string::String;
+use core::cell::RefCell;
+
+use kacrab_protocol::generated::ApiKey;
+
 pub(super) use self::filter_response::{filter_response, set_throttle_time};
 use self::resources::PartiallyAuthorized;
 use super::context::RequestContext;
@@ -30,12 +35,37 @@ pub(super) struct Permissions<'a> {
     authorizer: &'a Authorizer,
     acls: &'a AclIndex,
     requester: &'a RequestPrincipal,
+    /// The last operation that was denied, for the log.
+    denied: RefCell<Option<Denial>>,
+}
+
+#[derive(Debug)]
+struct Denial {
+    operation: Operation,
+    kind: ResourceType,
+    name: String,
 }
 
 impl Permissions<'_> {
     /// Returns whether the client may perform `operation` on the resource.
     pub(super) fn may(&self, operation: Operation, on: AclResource<'_>) -> bool {
-        self.authorizer.may(self.acls, self.requester, operation, on)
+        let may = self.authorizer.may(self.acls, self.requester, operation, on);
+        let mut denied = self.denied.borrow_mut();
+        // A cluster permission is often only tried as an alternative to a specific one.
+        if !may && (denied.is_none() || on.kind != ResourceType::Cluster) {
+            *denied = Some(Denial { operation, kind: on.kind, name: on.name.into() });
+        }
+        may
+    }
+
+    /// Logs the last operation that [`Self::may`] denied. Call this when the client gets an
+    /// authorization error, but not when a resource is only omitted from a list.
+    pub(super) fn log_denial(&self, api: ApiKey) {
+        if let Some(Denial { operation, kind, name }) = self.denied.take() {
+            let RequestPrincipal { principal, host } = self.requester;
+            let principal = principal.as_str();
+            tracing::info!(principal, peer = %host, ?api, ?operation, resource = ?kind, name, "the ACLs denied a request");
+        }
     }
 
     /// Returns whether the client may perform `operation` on at least one resource of the given
@@ -67,6 +97,7 @@ impl ApiBroker {
             authorizer,
             acls,
             requester,
+            denied: RefCell::new(None),
         })
     }
 }
@@ -85,14 +116,17 @@ pub(super) fn authorize(
     let (id, version) = (context.id, context.version);
     if let Some(code) = request::authorization_error(&permissions, &request, version) {
         mark!(RequestWithoutRight);
+        permissions.log_denial(request.api_key());
         reject(broker, context, &request, code);
         return None;
     }
+    let api = request.api_key();
     let requested = filter_response::requested_details(&request, version);
     let PartiallyAuthorized { rest, rejected, is_silent } =
         resources::split(&permissions, &broker.meta, request, version);
     if rejected.is_some() || is_silent {
         mark!(RequestPartWithoutRight);
+        permissions.log_denial(api);
     }
     let Some(rest) = rest else {
         match rejected {

@@ -3,6 +3,7 @@
 
 use alloc::vec::Vec;
 
+use kacrab_protocol::generated::ApiKey;
 use kacrab_protocol::generated::fetch_response::{
     AbortedTransaction, EpochEndOffset, PartitionData,
 };
@@ -23,12 +24,16 @@ use crate::mark;
 use crate::partition::Partition;
 use crate::store::{ReadBatches, ReadId, ReadOutcome, ReadRequest, StorageError, Store};
 use crate::types::{IsolationLevel, PartitionId};
+use crate::wire::FetchResponse;
 
 /// Reads the available records, then responds or waits.
 pub(super) fn evaluate(broker: &mut ApiBroker, context: RequestContext, mut fetch: DelayedFetch) {
     reject_unauthorized(broker, &context, &mut fetch);
     let id = context.id;
-    let mut budget = fetch.max_bytes;
+    let limit = usize::try_from(broker.config.verdict_inflight_bytes).unwrap_or(usize::MAX);
+    let free = limit.saturating_sub(broker.clients.purgatory.memory_bytes);
+    let max_bytes = fetch.max_bytes.min(FetchResponse::max_bytes_for(free));
+    let mut budget = max_bytes;
     let mut total = 0_usize;
     let mut first = true;
     let (isolation, is_follower) = (fetch.isolation, fetch.is_follower);
@@ -77,8 +82,12 @@ pub(super) fn evaluate(broker: &mut ApiBroker, context: RequestContext, mut fetc
     if fetch.pending_reads == 0 && done {
         return finish(broker, context, fetch);
     }
+    fetch.memory_bytes = 0;
     if fetch.pending_reads > 0 {
         mark!(FetchReadsFile);
+        // The first batch is read even if it exceeds the budget.
+        let used = non_negative(max_bytes.saturating_sub(budget));
+        fetch.memory_bytes = used.max(non_negative(broker.config.message_max_bytes)) as usize;
     } else if fetch.watched.is_empty() {
         watch(broker, id, &mut fetch);
     }
@@ -96,6 +105,7 @@ fn reject_unauthorized(broker: &ApiBroker, context: &RequestContext, fetch: &mut
     let named = fetch.topics.iter_mut().filter(|topic| !topic.name.as_str().is_empty());
     for topic in named.filter(|topic| !may_read(topic)) {
         mark!(FetchWithoutRight);
+        permissions.log_denial(ApiKey::Fetch);
         for part in &mut topic.partitions {
             part.id = Err(ErrorCode::TopicAuthorizationFailed);
             (part.batches, part.file_region, part.bytes) = (ReadBatches::default(), None, 0);

@@ -94,6 +94,7 @@ pub(crate) fn handle(broker: &mut ApiBroker, context: RequestContext, request: F
         topics,
         session,
         pending_reads: 0,
+        memory_bytes: 0,
         watched: Vec::new(),
     };
     evaluate(broker, context, fetch);

@@ -25,6 +25,8 @@ pub(crate) struct DelayedFetch {
     pub(super) session: FetchSessionMode,
     /// The number of file reads in flight. The request is not evaluated again until they complete.
     pub(super) pending_reads: usize,
+    /// An upper bound on the records in memory when those reads complete, or 0 if there are none.
+    pub(crate) memory_bytes: usize,
     /// The position of each partition in `topics`, sorted by partition. Empty until the request
     /// starts waiting for data.
     pub(super) watched: Vec<(PartitionId, usize, usize)>,

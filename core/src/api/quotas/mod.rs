@@ -52,7 +52,7 @@ pub(super) fn describe(
         Ok(filter) => {
             let found = broker.meta.quotas().iter().filter(|(entity, _)| filter.matches(entity));
             let entries = found.map(|(entity, limits)| described::EntryData {
-                entity: entity.parts().into_iter().map(part).collect(),
+                entity: described_entity(entity),
                 values: limits.iter().map(value).collect(),
                 ..Default::default()
             });
@@ -63,6 +63,13 @@ pub(super) fn describe(
         }
     };
     broker.respond(context.id, Response::DescribeClientQuotas(data));
+}
+
+/// Lists `client-id` before `user`. The protocol defines no order, but clients rely on Kafka's.
+fn described_entity(entity: &QuotaEntity) -> Vec<described::EntityData> {
+    let mut parts = entity.parts();
+    parts.sort_by_key(|(kind, _)| *kind);
+    parts.into_iter().map(part).collect()
 }
 
 fn part((kind, name): (&'static str, &QuotaEntityName)) -> described::EntityData {
@@ -112,7 +119,8 @@ pub(super) fn alter(
                 entity_name: part.entity_name.clone(),
                 ..Default::default()
             });
-            let entity = entity.collect();
+            let mut entity: Vec<_> = entity.collect();
+            entity.sort_by(|one, other| one.entity_type.as_str().cmp(other.entity_type.as_str()));
             altered::EntryData { error_code, error_message, entity, ..Default::default() }
         });
         let entries = entries.collect();

@@ -10,17 +10,40 @@ use kacrab_protocol::generated::add_partitions_to_txn_request::{
 use kacrab_protocol::generated::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequestData,
 };
+use kacrab_protocol::tagged::RawTaggedField;
 
 use super::state::PeerMarker;
 use crate::broker::VerifyRequest;
-use crate::types::{TopicPartition, TxnDecision};
+use crate::metadata::MetadataImage;
+use crate::types::{TopicId, TopicPartition, TxnDecision};
 
 /// The WriteTxnMarkers version that carries the transaction version.
 pub(super) const MARKERS_V2: i16 = 2;
 /// The WriteTxnMarkers version for brokers that do not support v2.
 pub(super) const MARKERS_V1: i16 = 1;
 
-pub(super) fn transaction(request: VerifyRequest) -> AddPartitionsToTxnTransaction {
+/// The tagged field of an AddPartitionsToTxn topic that has the leader's id for it. Kafka's schema
+/// has only the name, so Kafka and earlier releases ignore the field.
+const TOPIC_ID_TAG: u32 = 10_000;
+
+fn topic_id_field(id: TopicId) -> RawTaggedField {
+    RawTaggedField { tag: TOPIC_ID_TAG, data: id.0.to_be_bytes().to_vec().into() }
+}
+
+/// Returns whether the leader and this broker know different topics under one name, because the
+/// topic was created again and one of them lags.
+pub(crate) fn names_another_topic(meta: &MetadataImage, topic: &AddPartitionsToTxnTopic) -> bool {
+    let theirs = topic._unknown_tagged_fields.iter().find(|field| field.tag == TOPIC_ID_TAG);
+    theirs.is_some_and(|theirs| {
+        meta.topic(topic.name.as_str())
+            .is_some_and(|ours| topic_id_field(ours.id).data != theirs.data)
+    })
+}
+
+pub(super) fn transaction(
+    meta: &MetadataImage,
+    request: VerifyRequest,
+) -> AddPartitionsToTxnTransaction {
     AddPartitionsToTxnTransaction {
         transactional_id: request.transactional_id.into(),
         producer_id: request.producer_id,
@@ -29,9 +52,13 @@ pub(super) fn transaction(request: VerifyRequest) -> AddPartitionsToTxnTransacti
         topics: by_topic(&request.partitions)
             .into_iter()
             .map(|(name, partitions)| AddPartitionsToTxnTopic {
+                _unknown_tagged_fields: meta
+                    .topic(name.as_str())
+                    .map(|it| topic_id_field(it.id))
+                    .into_iter()
+                    .collect(),
                 name,
                 partitions,
-                ..Default::default()
             })
             .collect(),
         ..Default::default()
@@ -99,14 +126,19 @@ mod tests {
     #[test]
     fn verification_without_add_sets_verify_only() {
         for add in [false, true] {
-            let request = transaction(VerifyRequest {
-                verify: VerifyId(1),
-                transactional_id: "x".into(),
-                producer_id: 7,
-                producer_epoch: 3,
-                partitions: ["t", "u"].map(|topic| TopicPartition::new(topic, 1)).to_vec(),
-                add,
-            });
+            let meta =
+                MetadataImage::new(Default::default(), crate::id_generator::IdGenerator::new(0));
+            let request = transaction(
+                &meta,
+                VerifyRequest {
+                    verify: VerifyId(1),
+                    transactional_id: "x".into(),
+                    producer_id: 7,
+                    producer_epoch: 3,
+                    partitions: ["t", "u"].map(|topic| TopicPartition::new(topic, 1)).to_vec(),
+                    add,
+                },
+            );
             assert_eq!(request.verify_only, !add);
             assert_eq!((request.producer_id, request.producer_epoch), (7, 3));
             assert_eq!(request.topics.len(), 2);

@@ -11,7 +11,7 @@
 //!   ([`peers`]).
 
 mod become_leader;
-mod inter_broker_requests;
+pub(super) mod inter_broker_requests;
 mod metadata;
 mod peers;
 mod pipelining;

@@ -150,7 +150,8 @@ impl<L: EventSink> Broker<L> {
         let id =
             |one: &VerifyRequest| (one.verify, KafkaString::from(one.transactional_id.clone()));
         let ids = verifications.iter().map(id).collect();
-        let transactions = verifications.into_iter().map(transaction).collect();
+        let transactions =
+            verifications.into_iter().map(|one| transaction(&self.meta, one)).collect();
         let data = AddPartitionsToTxnRequestData { transactions, ..Default::default() };
         let request = Request::AddPartitionsToTxn(data);
         self.send_request(to, ADD_PARTITIONS, request, PeerRequest::Verifications { to, ids });

@@ -224,7 +224,10 @@ impl ClassicGroup {
         };
         if needs_rebalance {
             self.update(ctx, to, &id, &join);
-            return self.rebalance_or_complete(ctx);
+            return self.rebalance_or_complete(
+                ctx,
+                format_args!("member {id} rejoined as the leader or with new metadata"),
+            );
         }
         crate::mark!(GroupJoinAnsweredAgain);
         let reply = self.join_reply(&id);
@@ -257,8 +260,8 @@ impl ClassicGroup {
         self.remove_pending_join(ctx, &id);
         let key = GroupTimerKey::Session(id.clone());
         ctx.set_timer(&mut member.session_at, key, Some(NEW_MEMBER_JOIN_TIMEOUT_MS));
-        self.insert(id, &join.protocol_type, member);
-        self.rebalance_or_complete(ctx);
+        self.insert(id.clone(), &join.protocol_type, member);
+        self.rebalance_or_complete(ctx, format_args!("member {id} joined"));
     }
 
     /// Updates a rejoining member. Its earlier pending JoinGroup, if any, fails with
@@ -314,7 +317,7 @@ impl ClassicGroup {
             self.joins_waiting += 1;
         }
         // An assignment computed for the old member id cannot be used for the new one.
-        self.rebalance_or_complete(ctx);
+        self.rebalance_or_complete(ctx, format_args!("static member {new} replaced {old}"));
     }
 
     /// Responds to a returning static member after its record is persisted. The member keeps its

@@ -47,7 +47,9 @@ impl ClassicGroup {
         // A member that leaves an empty group was only a pending member, so no rebalance is needed.
         let is_empty = self.state == GroupState::Empty;
         if reply.members.iter().any(|(_, result)| result.is_ok()) && !is_empty {
-            self.rebalance_or_complete(ctx);
+            let left = reply.members.iter().find(|(_, result)| result.is_ok());
+            let left = left.map_or("", |(one, _)| one.instance.as_deref().unwrap_or(&one.id));
+            self.rebalance_or_complete(ctx, format_args!("member {left} left"));
         }
         // If the group became empty, respond only after its record is persisted.
         if let Some((_, AppendPurpose::Emptied { leaving })) = ctx.writes.last_mut() {

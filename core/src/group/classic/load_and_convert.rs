@@ -62,7 +62,10 @@ impl ClassicGroup {
             crate::mark!(GroupLoadedTooLarge);
         }
         if !has_leader || is_too_large {
-            self.prepare_rebalance(ctx);
+            self.prepare_rebalance(
+                ctx,
+                format_args!("the loaded group has no leader or exceeds group.max.size"),
+            );
         }
     }
 
@@ -74,7 +77,10 @@ impl ClassicGroup {
         let rebalances =
             matches!(self.state, GroupState::PreparingRebalance | GroupState::CompletingRebalance);
         if rebalances {
-            self.prepare_rebalance(ctx);
+            self.prepare_rebalance(
+                ctx,
+                format_args!("the upgrade to the consumer protocol failed"),
+            );
         }
     }
 

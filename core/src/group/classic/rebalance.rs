@@ -2,6 +2,7 @@
 //! `completeClassicGroupJoin`).
 
 use alloc::vec::Vec;
+use core::fmt::Arguments;
 
 use bytes::Bytes;
 
@@ -12,17 +13,26 @@ use crate::group::{AppendPurpose, GroupError, GroupState};
 impl ClassicGroup {
     /// Reacts to a membership change: starts a rebalance, or tries to complete the join phase of
     /// the current one.
-    pub(super) fn rebalance_or_complete(&mut self, ctx: &mut GroupContext<'_>) {
+    pub(super) fn rebalance_or_complete(
+        &mut self,
+        ctx: &mut GroupContext<'_>,
+        reason: Arguments<'_>,
+    ) {
         if self.state == GroupState::PreparingRebalance {
             self.complete_if_all_joined(ctx);
         } else {
-            self.prepare_rebalance(ctx);
+            self.prepare_rebalance(ctx, reason);
         }
     }
 
     /// Starts a rebalance, in which all members must rejoin. For an empty group, applies the
     /// initial rebalance delay.
-    pub(in crate::group) fn prepare_rebalance(&mut self, ctx: &mut GroupContext<'_>) {
+    pub(in crate::group) fn prepare_rebalance(
+        &mut self,
+        ctx: &mut GroupContext<'_>,
+        reason: Arguments<'_>,
+    ) {
+        tracing::info!(group = %ctx.group, generation = self.generation, %reason, "rebalance started");
         if self.state == GroupState::CompletingRebalance {
             self.fail_assignment(ctx, GroupError::RebalanceInProgress);
         }
@@ -80,6 +90,7 @@ impl ClassicGroup {
         let not_joined = not_joined.filter(|(_, one)| one.instance.is_none());
         for id in not_joined.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             crate::mark!(GroupMemberDidNotRejoin);
+            tracing::info!(group = %ctx.group, member = %id, "removed a member that did not rejoin within max.poll.interval.ms");
             self.remove(ctx, &id, GroupError::UnknownMember);
         }
         if !self.elect_leader() && !self.members.is_empty() {
@@ -90,6 +101,8 @@ impl ClassicGroup {
             return self.set_join_timer(ctx, Some((timeout_ms, JoinWait::Members)));
         }
         self.generation = self.generation.checked_add(1).unwrap_or(1);
+        let (generation, members) = (self.generation, self.members.len());
+        tracing::info!(group = %ctx.group, generation, members, "rebalance formed a new generation");
         self.pending_syncs.clear();
         self.new_member_added = false;
         if self.members.is_empty() {

@@ -145,7 +145,7 @@ impl ClassicGroup {
         if let Err(error) = outcome {
             crate::mark!(GroupAssignmentNotWritten);
             self.fail_assignment(ctx, error);
-            return self.prepare_rebalance(ctx);
+            return self.prepare_rebalance(ctx, format_args!("the assignment could not be stored"));
         }
         for (id, assigned) in &assignment.members {
             if let Some(member) = self.members.get_mut(id) {

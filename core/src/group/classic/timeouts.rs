@@ -43,7 +43,10 @@ impl ClassicGroup {
         if member.expires_on_session_timeout() {
             crate::mark!(GroupMemberExpired);
             self.remove(ctx, id, GroupError::UnknownMember);
-            self.rebalance_or_complete(ctx);
+            self.rebalance_or_complete(
+                ctx,
+                format_args!("member {id} sent no heartbeat within session.timeout.ms"),
+            );
         }
     }
 
@@ -58,6 +61,9 @@ impl ClassicGroup {
         for id in self.pending_syncs.iter().cloned().collect::<Vec<MemberId>>() {
             self.remove(ctx, &id, GroupError::UnknownMember);
         }
-        self.prepare_rebalance(ctx);
+        self.prepare_rebalance(
+            ctx,
+            format_args!("members sent no SyncGroup within the rebalance timeout"),
+        );
     }
 }

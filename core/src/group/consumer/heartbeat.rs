@@ -166,7 +166,9 @@ impl ConsumerGroupUpdate<'_> {
             || regex_needs_bump
             || *self.group.assignor(self.consumer_config.assignors) != *assignor;
         if bump || self.topics_version < self.topics.version {
-            self.put_epoch(bump);
+            self.put_epoch(
+                bump.then_some(format_args!("a member joined or changed its subscription")),
+            );
         }
         Ok(topics_changed || regex != RegexChange::None)
     }

@@ -81,7 +81,7 @@ impl ConsumerGroupUpdate<'_> {
                 self.put_tombstone(ConsumerKey::Regex(regex));
             }
         }
-        self.put_epoch(true);
+        self.put_epoch(Some(format_args!("members {leaving:?} left or timed out")));
         if is_last {
             let epoch = self.group.epoch;
             self.put(ConsumerKey::TargetEpoch, ConsumerRecord::TargetEpoch { epoch, at_ms: 0 });

@@ -54,7 +54,7 @@ impl ConsumerGroupUpdate<'_> {
             // the member that triggered it may rejoin with the same subscription, which would not
             // bump the epoch. A group loaded from the log is Stable even if its coordinator crashed
             // during a rebalance.
-            self.put_epoch(true);
+            self.put_epoch(Some(format_args!("the group was upgraded to the consumer protocol")));
         }
         Ok(())
     }
@@ -229,7 +229,10 @@ impl GroupCoordinator {
         self.with_classic_group(now, partition, id, |classic, ctx| {
             classic.loaded(ctx);
             if downgrade.rebalance && classic.state == GroupState::Stable {
-                classic.prepare_rebalance(ctx);
+                classic.prepare_rebalance(
+                    ctx,
+                    format_args!("the group was downgraded to the classic protocol"),
+                );
             }
         });
     }

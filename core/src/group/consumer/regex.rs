@@ -90,7 +90,7 @@ impl ConsumerGroupUpdate<'_> {
             let resolved = Arc::new(ResolvedRegex { topics, version, at_ms });
             self.put(ConsumerKey::Regex(pattern), ConsumerRecord::Regex(resolved));
         }
-        self.put_epoch(bump);
+        self.put_epoch(bump.then_some(format_args!("a pattern matches other topics")));
     }
 }
 

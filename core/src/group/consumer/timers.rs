@@ -73,6 +73,7 @@ impl GroupCoordinator {
                     || known.current.state == MemberState::Unrevoked
             });
             if is_late {
+                tracing::info!(group = %id, %member, timeout = ?kind, "removing a member that timed out");
                 match kind {
                     MemberTimeoutKind::Session => crate::mark!(ConsumerSessionOver),
                     MemberTimeoutKind::Rebalance => crate::mark!(ConsumerRebalanceOver),

@@ -5,6 +5,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::fmt::Arguments;
 
 use super::record::{ConsumerKey, ConsumerRecord};
 use super::state::ConsumerGroup;
@@ -110,13 +111,15 @@ impl ConsumerGroupUpdate<'_> {
         self.timer_changes.push((kind, member.clone(), TimerChange::InUnlessSet(ms)));
     }
 
-    /// Bumps the group epoch if `bump` is set or the hash of the subscribed topics changed. Also
+    /// Bumps the group epoch if there is a `reason` or the hash of the subscribed topics changed. Also
     /// deletes the legacy partition metadata record, if there is one.
-    pub(super) fn put_epoch(&mut self, bump: bool) {
+    pub(super) fn put_epoch(&mut self, reason: Option<Arguments<'_>>) {
         let hash = self.topics.hash(&self.group.subscribed());
         self.topics_version = self.topics.version;
-        if bump || hash != self.group.topics_hash {
+        if reason.is_some() || hash != self.group.topics_hash {
             let epoch = self.group.epoch.saturating_add(1);
+            let reason = reason.unwrap_or(format_args!("the subscribed topics changed"));
+            tracing::info!(group = %self.id, epoch, %reason, "rebalance started");
             self.put(ConsumerKey::Group, ConsumerRecord::Group { epoch, topics_hash: hash });
         }
         if self.group.has_topics_record {

@@ -555,3 +555,16 @@ fn log_of_a_cancelled_leader_load_is_deleted_however_long_its_creation_takes() {
     broker.pass_ms(10_000);
     assert!(!broker.inner.broker.store.holds(RECORDS) && !broker.files.has_dir("t-0"));
 }
+
+#[test]
+fn coordinator_that_knows_an_older_topic_of_the_name_does_not_add_its_partition() {
+    let mut pair = TwoBrokers::start();
+    pair.brokers[0] = TestNode::clustered(1, |_| {});
+    pair.topics[1].id = TopicId(0x74);
+    pair.send_placement(0);
+    pair.topics[1].id = RECORDS.topic_id;
+    pair.assign_leader(TRANSACTIONS, 1);
+    let producer = pair.init(1);
+    assert_ne!(pair.write(2, producer, 0).0, 0);
+    assert_eq!(pair.log(RECORDS).len(), 0);
+}

@@ -22,6 +22,7 @@ mod leaks;
 mod log_cleaning;
 mod lost_while_loading;
 mod marker_ordering;
+mod metadata_snapshot;
 mod metrics;
 mod offsets_in_transaction;
 mod old_versions;

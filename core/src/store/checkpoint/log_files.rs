@@ -71,7 +71,9 @@ impl CheckpointedLog {
             if segment.size > live.durable || log.durable.truncated == Some(segment.base) {
                 set.files.push(LogFileKind::Log.path(dir, segment.base));
                 if log.id == PartitionId::METADATA {
-                    set.files.push(files::METADATA_COPY.into());
+                    set.files.push(files::metadata_copy(segment.base));
+                    // The first segment is created with the log, whose directory has the same parent.
+                    set.dirs.extend((segment.base > 0 && live.durable == 0).then(|| "".into()));
                 }
             }
             for (kind, missing) in [

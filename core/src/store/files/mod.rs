@@ -19,7 +19,7 @@ pub(crate) const JOURNAL: [&str; 2] = ["journal-0", "journal-1"];
 pub(crate) const JOURNAL_STATE: &str = "verdict-journal-state";
 /// Replaces a damaged journal until the checkpoint that ends recovery is durable.
 pub(crate) const REBUILT_JOURNAL: &str = "verdict-journal-rebuilt";
-/// A second copy of the metadata log: its segments, concatenated.
+/// A second copy of the first segment of the metadata log. See [`metadata_copy`].
 pub(crate) const METADATA_COPY: &str = "verdict-metadata.copy";
 /// The directory for the bytes that recovery or a repair has removed.
 pub(crate) const QUARANTINE: &str = "quarantine";
@@ -43,6 +43,20 @@ pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 
 /// Suffix of the files that log cleaning writes, until they are renamed into place.
 const CLEANED: &str = ".cleaned";
+
+/// Returns the path of the second copy of a segment of the metadata log.
+pub(crate) fn metadata_copy(base: Offset) -> FilePath {
+    if base == 0 { METADATA_COPY.into() } else { format!("{METADATA_COPY}.{base}").into() }
+}
+
+/// Parses a name from [`metadata_copy`].
+pub(crate) fn parse_metadata_copy(name: &str) -> Option<Offset> {
+    let base = name
+        .strip_prefix(METADATA_COPY)?
+        .strip_prefix('.')
+        .map_or(Some(0), |base| base.parse().ok())?;
+    (metadata_copy(base).as_str() == name).then_some(base)
+}
 
 /// Returns the name of a partition's directory.
 pub(crate) fn dir_name(topic: &TopicPartition) -> String {

@@ -12,8 +12,8 @@ pub(crate) enum OtherCopy {
     None,
     /// In the journal, as batches of this log.
     Journal(PartitionId),
-    /// In the copy of the metadata log, where the segment begins at this position.
-    Metadata(u64),
+    /// In the copy of a segment of the metadata log.
+    Metadata,
 }
 
 impl Log {
@@ -57,17 +57,12 @@ impl Log {
     }
 
     /// Returns where other copies of a local segment's batches may be.
-    pub(crate) fn other_copy(&self, span: &SegmentSpan) -> OtherCopy {
+    pub(crate) fn other_copy(&self) -> OtherCopy {
         if self.id == PartitionId::METADATA {
-            OtherCopy::Metadata(self.bytes_before(span.offsets.start))
+            OtherCopy::Metadata
         } else {
             OtherCopy::Journal(self.id)
         }
-    }
-
-    /// Returns the total size of the segments before the one with this base offset.
-    pub(crate) fn bytes_before(&self, base: Offset) -> u64 {
-        self.segments.iter().take_while(|it| it.base < base).map(|segment| segment.size).sum()
     }
 
     /// Replaces the known damage of a file. A damaged log is not compacted.

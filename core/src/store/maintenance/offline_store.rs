@@ -192,7 +192,7 @@ impl<'a, 'f> OfflineStore<'a, 'f> {
         span: SegmentSpan,
         on_read: &mut dyn FnMut(u64),
     ) -> Result<SegmentInspection, MaintenanceError> {
-        let (other, path) = (self.store.logs.by_id[&id].other_copy(&span), span.path.clone());
+        let (other, path) = (self.store.logs.by_id[&id].other_copy(), span.path.clone());
         let mut inspection =
             SegmentInspection::new(span, other, self.store.config.scan_chunk_bytes);
         while let Some(op) = inspection.next_op() {

@@ -137,7 +137,7 @@ impl Store {
         {
             return same.reads.extend(read);
         }
-        let other = if self.damage.is_cache { OtherCopy::None } else { log.other_copy(&span) };
+        let other = if self.damage.is_cache { OtherCopy::None } else { log.other_copy() };
         let inspection = SegmentInspection::new(span, other, self.config.scan_chunk_bytes);
         let reads = read.into_iter().collect();
         self.damage.inspections.push_back(Box::new(PendingInspection {

@@ -305,6 +305,25 @@ impl RecoveryState {
         removals
     }
 
+    /// Logs what recovery is about to do. Call this before [`Self::plan`].
+    pub(super) fn log_plan(&self) {
+        let logs = self.checkpoint.as_ref().map_or(0, |image| image.logs.len());
+        let (journal_entries, unlisted_logs) = (self.tail.len(), self.found.len());
+        if journal_entries > 0 || unlisted_logs > 0 {
+            tracing::info!(
+                logs,
+                unlisted_logs,
+                journal_entries,
+                "recovery is replaying the journal after the last checkpoint"
+            );
+        } else if logs > 0 {
+            tracing::info!(
+                logs,
+                "recovery is loading the last checkpoint; the journal has nothing to replay"
+            );
+        }
+    }
+
     pub(super) fn next_log(&mut self) {
         if !self.ownership_resolved && self.logs.front().is_some_and(needs_ownership_check) {
             self.step = RecoveryStep::AwaitOwnership;

@@ -45,7 +45,7 @@ impl LogRecovery {
         let path = LogFileKind::Log.path(&self.dir, segment.base);
         let span =
             SegmentSpan { path, size, offsets: segment.base..end, holes_end: image.cleaned_to };
-        let other = self.log.other_copy(&span);
+        let other = self.log.other_copy();
         let inspection = Box::new(SegmentInspection::new(span, other, config.scan_chunk_bytes));
         self.step = LogRecoveryStep::Inspect { inspection, segment: at, is_scanning };
     }

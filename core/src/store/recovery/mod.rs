@@ -59,6 +59,7 @@ use crate::store::events::{StorageError, StoreEvent};
 use crate::store::files;
 use crate::store::journal::end_marker::{JournalState, file_length};
 use crate::store::journal::frame::JournalEntry;
+use crate::store::writing::removals::FileRemoval;
 use crate::time::Timestamp;
 use crate::types::{PartitionId, TopicPartition};
 
@@ -88,6 +89,7 @@ impl Store {
             match result {
                 Ok(true) => {
                     self.phase = StorePhase::Running;
+                    self.remove_obsolete_metadata_copies(&recovery.names);
                     self.removals.durable_count = self.removals.queue.len();
                     self.checkpoints.root_dirty = true;
                     self.out.events.push_back(StoreEvent::Recovered);
@@ -117,6 +119,17 @@ impl Store {
                 }
             }
         }
+    }
+
+    /// Removes the copies of metadata segments that no longer exist. A crash can leave them behind.
+    fn remove_obsolete_metadata_copies(&mut self, names: &[String]) {
+        let Some(log) = self.logs.by_id.get(&PartitionId::METADATA).filter(|log| !log.offline)
+        else {
+            return;
+        };
+        let bases = names.iter().filter_map(|name| files::parse_metadata_copy(name));
+        let obsolete = bases.filter(|base| *base < log.log_start && log.index_of(*base).is_none());
+        self.removals.queue.extend(obsolete.map(files::metadata_copy).map(FileRemoval::file));
     }
 
     /// Handles the result of a file operation of recovery.
@@ -170,6 +183,7 @@ impl Store {
             RecoveryStep::Plan => {
                 self.journal.recovered(recovery.recovered_journal());
                 self.damage.has_rebuilt_journal = recovery.has_rebuilt_file;
+                recovery.log_plan();
                 for removal in recovery.plan() {
                     self.queue_dir_removal(removal);
                 }

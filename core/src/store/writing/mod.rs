@@ -130,7 +130,7 @@ impl Store {
                 advance(log);
                 // Remove segments below the log start offset that were waiting for this write.
                 for segment in log.move_start(log.log_start) {
-                    self.removals.queue.extend(FileRemoval::segment(&log.dir.name, segment.base));
+                    self.removals.queue.extend(FileRemoval::segment(log, segment.base));
                 }
             }
             Some(error) => {
@@ -188,8 +188,8 @@ fn metadata_copy_op(log: &Log, op: &FileOp) -> Option<FileOp> {
     let FileOp::Write { data, .. } = op else { return None };
     let is_segment = log.id == PartitionId::METADATA && log.recent.in_flight > 0;
     let first = log.first_unwritten().filter(|_| is_segment)?;
-    let position = log.bytes_before(first.segment) + first.position;
-    let (path, data) = (files::METADATA_COPY.into(), data.clone());
+    let (path, position, data) =
+        (files::metadata_copy(first.segment), first.position, data.clone());
     Some(FileOp::Write { path, position, data, sync: false, lane: IoQueue::Data })
 }
 

@@ -12,10 +12,11 @@ use super::{FileOpPurpose, Store};
 use crate::io::{FileOp, FilePath, FileResult};
 use crate::mark;
 use crate::store::config::Durability;
-use crate::store::files::SEGMENT_KINDS;
+use crate::store::files::{self, SEGMENT_KINDS};
+use crate::store::log::Log;
 use crate::store::log::sync_set::SyncSet;
 use crate::time::Timestamp;
-use crate::types::{Offset, TopicId};
+use crate::types::{Offset, PartitionId, TopicId};
 
 /// The queue of removals.
 #[derive(Clone, Debug, Default)]
@@ -47,10 +48,17 @@ impl FileRemoval {
     }
 
     /// Creates the removals of a segment's files.
-    pub(crate) fn segment(dir: &str, base: Offset) -> impl Iterator<Item = Self> {
+    pub(crate) fn segment(log: &Log, base: Offset) -> impl Iterator<Item = Self> {
+        let copy = (log.id == PartitionId::METADATA).then(|| files::metadata_copy(base));
         SEGMENT_KINDS
             .into_iter()
-            .map(move |kind| Self { dir: None, op: FileOp::Remove { path: kind.path(dir, base) } })
+            .map(move |kind| kind.path(&log.dir.name, base))
+            .chain(copy)
+            .map(Self::file)
+    }
+
+    pub(crate) const fn file(path: FilePath) -> Self {
+        Self { dir: None, op: FileOp::Remove { path } }
     }
 }
 

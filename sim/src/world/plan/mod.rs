@@ -413,6 +413,10 @@ fn draw_newest_features(
     clients.extend(
         conformance::draw(choices, params.standalone && !params.loses_power).map(Client::Examiner),
     );
+    if params.standalone && choices.below(Label::Property, 3) == 2 {
+        let key = "metadata.log.max.record.bytes.between.snapshots";
+        properties.push((key.to_owned(), "256".to_owned()));
+    }
 }
 
 /// In one world in four, limits the batch size and makes the admin client commit offsets for many

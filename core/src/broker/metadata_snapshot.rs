@@ -1,0 +1,140 @@
+//! Keeps the metadata log of a standalone broker from growing without bound.
+//!
+//! The broker reads the log, appends the records that still have an effect as a snapshot in a new
+//! segment, and then moves the log start offset to the snapshot. Every reader starts at that
+//! offset, so none needs to know about snapshots. A crash or a failed write between the steps
+//! leaves a snapshot that changes nothing.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::phase::LoadTarget;
+use super::{Broker, BrokerTimer, EventSink, OnPersisted};
+use crate::batch::BatchBuilder;
+use crate::mark;
+use crate::metadata::LiveRecords;
+use crate::partition::{AppendOrigin, Partition};
+use crate::types::{Offset, PartitionId};
+
+/// The size at which a batch of a snapshot is closed.
+const BATCH_BYTES: usize = 256 << 10;
+
+/// The state of the snapshots. All sizes are sums of record sizes.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SnapshotState {
+    /// The size of the log from its start offset.
+    pub(super) log_bytes: u64,
+    /// The size of the log after the last attempt.
+    attempted_bytes: u64,
+    /// The records read so far, from the start of an attempt until its snapshot is appended.
+    pub(super) live: Option<LiveRecords>,
+    is_running: bool,
+}
+
+fn size(records: &[Bytes]) -> u64 {
+    records.iter().map(|record| record.len() as u64).sum()
+}
+
+impl<L: EventSink> Broker<L> {
+    /// Accounts for persisted records, and schedules a snapshot if one is due.
+    pub(super) fn metadata_log_grew(&mut self, records: &[Bytes]) {
+        let state = &mut self.snapshot;
+        state.log_bytes += size(records);
+        // Waiting until the log has doubled keeps the cost per record constant.
+        let growth =
+            self.config.metadata_log_max_record_bytes_between_snapshots.max(state.attempted_bytes);
+        if self.cluster.is_none()
+            && !state.is_running
+            && state.log_bytes >= state.attempted_bytes.saturating_add(growth)
+        {
+            state.is_running = true;
+            // The rest of this turn may have more metadata, which a timer does not overtake.
+            self.timers.set(self.now.at, BrokerTimer::MetadataSnapshot);
+        }
+    }
+
+    pub(super) fn begin_metadata_snapshot(&mut self) {
+        let start = self.partitions.get(&PartitionId::METADATA).map_or(0, Partition::log_start);
+        self.snapshot.live = Some(LiveRecords::default());
+        self.continue_load(LoadTarget::MetadataSnapshot, PartitionId::METADATA, start);
+    }
+
+    /// Appends the snapshot, once all persisted records have been read.
+    pub(super) fn append_metadata_snapshot(&mut self) {
+        let Some(mut live) = self.snapshot.live.take().filter(|_| self.is_serving()) else {
+            return self.end_metadata_snapshot();
+        };
+        // These records precede the snapshot in the log, and if their turns fail, so does its turn.
+        let waiting =
+            self.unpersisted.iter().flat_map(|(_, actions)| actions).chain(&self.open_turn);
+        for action in waiting {
+            if let OnPersisted::Metadata { records, .. } = action {
+                records
+                    .iter()
+                    .try_for_each(|record| live.apply(record))
+                    .expect("the broker decodes its own records");
+            }
+        }
+        let groups = live.into_groups();
+        let live_bytes: u64 = groups.iter().map(|group| size(group)).sum();
+        if live_bytes > self.snapshot.log_bytes / 2 {
+            return self.end_metadata_snapshot();
+        }
+        let mut batches: Vec<BatchBuilder> = Vec::new();
+        for group in &groups {
+            if batches.last().is_none_or(|batch| batch.size() >= BATCH_BYTES) {
+                batches.push(BatchBuilder::new(self.now.wall_ms));
+            }
+            let batch = batches.last_mut().expect("a batch was just added");
+            group.iter().for_each(|record| batch.push(None, Some(record), &[]));
+        }
+        let bytes: u64 = batches.iter().map(|batch| batch.size() as u64).sum();
+        if self.store.turn_bytes() + bytes > self.store.max_turn_bytes() / 2 {
+            return self.metadata_snapshot_failed(
+                &"it needs more than half of a journal file; increase verdict.journal.bytes",
+            );
+        }
+        let start = self.partitions.get(&PartitionId::METADATA).map_or(0, Partition::log_end);
+        self.store.roll_at_next_append(PartitionId::METADATA);
+        for batch in batches {
+            if let Err(rejection) =
+                self.append(PartitionId::METADATA, &batch.build(), AppendOrigin::Coordinator, None)
+            {
+                return self.metadata_snapshot_failed(&rejection.message());
+            }
+        }
+        let end = self.partitions.get(&PartitionId::METADATA).map_or(0, Partition::log_end);
+        self.when_persisted(OnPersisted::MetadataSnapshot { start, end, bytes: live_bytes });
+    }
+
+    /// Deletes the records before a persisted snapshot.
+    pub(super) fn metadata_snapshot_persisted(&mut self, start: Offset, end: Offset, bytes: u64) {
+        mark!(MetadataSnapshotTaken);
+        tracing::info!(
+            offset = start,
+            bytes,
+            replaced_bytes = self.snapshot.log_bytes,
+            "replaced the metadata log with a snapshot"
+        );
+        (self.metadata_end, self.snapshot.log_bytes) = (end, bytes);
+        self.move_log_start(PartitionId::METADATA, start);
+        self.when_persisted(OnPersisted::LogStart {
+            partition: PartitionId::METADATA,
+            offset: start,
+        });
+        // The next attempt must not read the records that are being deleted.
+        self.when_persisted(OnPersisted::MetadataSnapshotEnded);
+    }
+
+    pub(super) fn metadata_snapshot_failed(&mut self, reason: &dyn core::fmt::Display) {
+        tracing::warn!(%reason, "failed to snapshot the metadata log; the broker tries again when the log has doubled");
+        self.end_metadata_snapshot();
+    }
+
+    pub(super) fn end_metadata_snapshot(&mut self) {
+        let log_bytes = self.snapshot.log_bytes;
+        self.snapshot =
+            SnapshotState { log_bytes, attempted_bytes: log_bytes, live: None, is_running: false };
+    }
+}

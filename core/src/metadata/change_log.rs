@@ -1,0 +1,72 @@
+//! Logs the metadata changes that an operator may want to look up later.
+
+use super::records::MetadataRecord;
+use super::{MetadataImage, RESOURCE_TYPE_BROKER, RESOURCE_TYPE_GROUP, RESOURCE_TYPE_TOPIC};
+use crate::access::{AccessRecord, Acl};
+use crate::config::PROPERTIES;
+use crate::quota::QuotaLimit;
+
+impl MetadataImage {
+    /// Logs a record that is about to be replayed.
+    pub(crate) fn log_change(&self, record: &[u8]) {
+        match MetadataRecord::decode(record) {
+            Ok(MetadataRecord::Topic { name, id }) => {
+                tracing::info!(topic = %name, id = %id.to_kafka(), "created topic");
+            }
+            Ok(MetadataRecord::RemoveTopic { id }) => {
+                if let Some(topic) = self.topic_by_id(id) {
+                    let (name, partitions) = (&topic.name, topic.partitions);
+                    tracing::info!(topic = %name, id = %id.to_kafka(), partitions, "deleted topic");
+                }
+            }
+            Ok(MetadataRecord::Config { resource_type, resource, name, value }) => {
+                let kind = match resource_type {
+                    RESOURCE_TYPE_TOPIC => "topic",
+                    RESOURCE_TYPE_BROKER => "broker",
+                    RESOURCE_TYPE_GROUP => "group",
+                    _ => "client-metrics",
+                };
+                // The other broker configs include passwords and keys.
+                let is_public = kind != "broker" || PROPERTIES.iter().any(|it| it.name == &*name);
+                let value = value
+                    .as_deref()
+                    .map_or("(default)", |it| if is_public { it } else { "(hidden)" });
+                tracing::info!(kind, %resource, %name, value, "changed configuration");
+            }
+            Ok(MetadataRecord::Access(record)) => self.log_access_change(&record),
+            Ok(MetadataRecord::Quota(quota)) => {
+                let (entity, limit) = (quota.entity.parts(), quota.value.map(QuotaLimit::value));
+                tracing::info!(?entity, key = %quota.key, limit, "changed quota");
+            }
+            Ok(MetadataRecord::FeatureLevel { name, level })
+                if self.features.contains_key(&name) =>
+            {
+                tracing::info!(feature = %name, level, "changed feature level");
+            }
+            // The replay reports a record that cannot be decoded.
+            _ => {}
+        }
+    }
+
+    fn log_access_change(&self, record: &AccessRecord) {
+        match record {
+            AccessRecord::Acl { acl, .. } => log_acl(acl, "created ACL"),
+            AccessRecord::RemoveAcl { id } => {
+                if let Some(acl) = self.access.acls.get(*id) {
+                    log_acl(acl, "deleted ACL");
+                }
+            }
+            AccessRecord::Scram { user, mechanism, .. } => {
+                tracing::info!(%user, mechanism = mechanism.name(), "set SCRAM credential");
+            }
+            AccessRecord::RemoveScram { user, mechanism } => {
+                tracing::info!(%user, mechanism = mechanism.name(), "deleted SCRAM credential");
+            }
+        }
+    }
+}
+
+fn log_acl(acl: &Acl, message: &str) {
+    let Acl { resource, name, pattern, principal, host, operation, permission } = acl;
+    tracing::info!(%principal, %host, ?permission, ?operation, ?resource, %name, ?pattern, "{message}");
+}

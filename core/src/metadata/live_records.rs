@@ -1,0 +1,269 @@
+//! Reduces the records of a metadata log to those that still have an effect.
+//!
+//! The result is a snapshot, which is appended to the same log. Replaying it alone, or after any
+//! suffix of the records that it replaces, yields the same state.
+
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::RESOURCE_TYPE_TOPIC;
+use super::records::MetadataRecord;
+use crate::access::{AccessRecord, ScramMechanism};
+use crate::codec::RecordDecodeError;
+use crate::quota::QuotaEntity;
+use crate::types::{TopicId, TopicName};
+
+/// What a record outside a topic is about. A later record with the same key replaces it. The
+/// features come first, as in every metadata log.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum RecordKey {
+    Feature(Arc<str>),
+    Registration,
+    ProducerIds,
+    Config { resource_type: i8, resource: Arc<str>, name: Arc<str> },
+    Acl(u128),
+    Scram(Arc<str>, ScramMechanism),
+    Quota(QuotaEntity, Arc<str>),
+}
+
+#[derive(Clone, Debug)]
+struct TopicRecords {
+    name: TopicName,
+    creation: Bytes,
+    configs: BTreeMap<Arc<str>, Bytes>,
+    partitions: BTreeMap<i32, Bytes>,
+}
+
+/// The records that still have an effect, unchanged.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LiveRecords {
+    keyed: BTreeMap<RecordKey, Bytes>,
+    topics: BTreeMap<TopicId, TopicRecords>,
+    ids: BTreeMap<TopicName, TopicId>,
+    /// The records that this release does not interpret, in log order.
+    others: Vec<Bytes>,
+}
+
+fn put<K: Ord>(records: &mut BTreeMap<K, Bytes>, key: K, record: Option<Bytes>) {
+    match record {
+        Some(record) => records.insert(key, record),
+        None => records.remove(&key),
+    };
+}
+
+impl LiveRecords {
+    /// Applies the next record of the log.
+    pub(crate) fn apply(&mut self, record: &[u8]) -> Result<(), RecordDecodeError> {
+        // A slice would keep the whole buffer of the read in memory.
+        let bytes = Bytes::copy_from_slice(record);
+        let (key, is_set) = match MetadataRecord::decode(record)? {
+            MetadataRecord::Topic { name, id } => {
+                self.ids.insert(name.clone(), id);
+                let (configs, partitions) = Default::default();
+                self.topics.insert(id, TopicRecords { name, creation: bytes, configs, partitions });
+                return Ok(());
+            }
+            MetadataRecord::RemoveTopic { id } => {
+                self.topics.remove(&id).and_then(|topic| self.ids.remove(&topic.name));
+                return Ok(());
+            }
+            MetadataRecord::Partition(partition) => {
+                if let Some(topic) = self.topics.get_mut(&partition.topic_id) {
+                    topic.partitions.insert(partition.partition, bytes);
+                }
+                return Ok(());
+            }
+            MetadataRecord::Config {
+                resource_type: RESOURCE_TYPE_TOPIC,
+                resource,
+                name,
+                value,
+            } => {
+                if let Some(topic) = self.ids.get(&*resource).and_then(|id| self.topics.get_mut(id))
+                {
+                    put(&mut topic.configs, name, value.map(|_| bytes));
+                }
+                return Ok(());
+            }
+            MetadataRecord::Other(_) => {
+                // An earlier snapshot repeats the record.
+                self.others.retain(|other| *other != bytes);
+                self.others.push(bytes);
+                return Ok(());
+            }
+            MetadataRecord::Config { resource_type, resource, name, value } => {
+                (RecordKey::Config { resource_type, resource, name }, value.is_some())
+            }
+            MetadataRecord::FeatureLevel { name, .. } => (RecordKey::Feature(name), true),
+            // The broker epoch and the next producer id only grow.
+            MetadataRecord::RegisterBroker(_) => (RecordKey::Registration, true),
+            MetadataRecord::ProducerIds { .. } => (RecordKey::ProducerIds, true),
+            MetadataRecord::Access(AccessRecord::Acl { id, .. }) => (RecordKey::Acl(id), true),
+            MetadataRecord::Access(AccessRecord::RemoveAcl { id }) => (RecordKey::Acl(id), false),
+            MetadataRecord::Access(AccessRecord::Scram { user, mechanism, .. }) => {
+                (RecordKey::Scram(user, mechanism), true)
+            }
+            MetadataRecord::Access(AccessRecord::RemoveScram { user, mechanism }) => {
+                (RecordKey::Scram(user, mechanism), false)
+            }
+            MetadataRecord::Quota(quota) => {
+                (RecordKey::Quota(quota.entity, quota.key), quota.value.is_some())
+            }
+        };
+        put(&mut self.keyed, key, is_set.then_some(bytes));
+        Ok(())
+    }
+
+    /// Returns the records in groups that must not be split across batches. Replaying the creation of
+    /// a topic without the rest of its group would remove its partitions.
+    pub(crate) fn into_groups(self) -> Vec<Vec<Bytes>> {
+        let topic = |it: TopicRecords| {
+            [it.creation]
+                .into_iter()
+                .chain(it.configs.into_values())
+                .chain(it.partitions.into_values())
+                .collect()
+        };
+        let keyed = self.keyed.into_values().map(|record| vec![record]);
+        let others = (!self.others.is_empty()).then_some(self.others);
+        keyed.chain(self.topics.into_values().map(topic)).chain(others).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::access::{Acl, Operation, PatternType, Permission, ResourceType, ScramCredential};
+    use crate::id_generator::IdGenerator;
+    use crate::metadata::records::PartitionRecord;
+    use crate::metadata::{MetadataImage, MetadataImageConfig};
+    use crate::quota::{QuotaEntityName, QuotaLimit, QuotaRecord};
+
+    fn acl(name: Arc<str>) -> Acl {
+        let (principal, host) = ("User:a".into(), "*".into());
+        Acl {
+            resource: ResourceType::Topic,
+            name,
+            pattern: PatternType::Literal,
+            principal,
+            host,
+            operation: Operation::Read,
+            permission: Permission::Allow,
+        }
+    }
+
+    /// Builds a valid log from steps of a kind, a small key and whether to set or to remove.
+    fn log(steps: &[(u8, u8, bool)]) -> Vec<Bytes> {
+        let mut topics: BTreeMap<u8, (TopicId, i32)> = BTreeMap::new();
+        let record = |(at, &(kind, key, is_set)): (usize, &(u8, u8, bool))| {
+            let name: Arc<str> = alloc::format!("n{key}").into();
+            let value = is_set.then(|| alloc::format!("{at}").into());
+            let mechanism = ScramMechanism::Sha256;
+            match (kind, topics.get_mut(&key)) {
+                (0..=2, None) => {
+                    topics.insert(key, (TopicId(at as u128 + 9), 0));
+                    MetadataRecord::Topic { name: (*name).into(), id: TopicId(at as u128 + 9) }
+                }
+                (0, Some(_)) => MetadataRecord::RemoveTopic { id: topics.remove(&key).unwrap().0 },
+                (1, Some((topic_id, count))) => {
+                    *count += 1;
+                    let (replicas, directories) = (vec![1], vec![0]);
+                    MetadataRecord::Partition(PartitionRecord {
+                        topic_id: *topic_id,
+                        partition: *count - 1,
+                        replicas,
+                        leader: 1,
+                        leader_epoch: 0,
+                        directories,
+                    })
+                }
+                (2, _) => MetadataRecord::Config {
+                    resource_type: 2,
+                    resource: name,
+                    name: "retention.ms".into(),
+                    value,
+                },
+                (3, _) => MetadataRecord::Config {
+                    resource_type: 32,
+                    resource: name.clone(),
+                    name,
+                    value,
+                },
+                (4, _) if is_set => {
+                    MetadataRecord::Access(AccessRecord::Acl { id: key.into(), acl: acl(name) })
+                }
+                (4, _) => MetadataRecord::Access(AccessRecord::RemoveAcl { id: key.into() }),
+                (5, _) if is_set => MetadataRecord::Access(AccessRecord::Scram {
+                    user: name,
+                    mechanism,
+                    credential: ScramCredential::of_salted(
+                        mechanism,
+                        &at.to_be_bytes(),
+                        b"p",
+                        4_096,
+                    ),
+                }),
+                (5, _) => {
+                    MetadataRecord::Access(AccessRecord::RemoveScram { user: name, mechanism })
+                }
+                (6, _) => {
+                    let entity = QuotaEntity {
+                        user: Some(QuotaEntityName::Is(name)),
+                        ..QuotaEntity::default()
+                    };
+                    MetadataRecord::Quota(QuotaRecord {
+                        entity,
+                        key: "producer_byte_rate".into(),
+                        value: is_set.then(|| QuotaLimit::new(at as f64)),
+                    })
+                }
+                (7, _) => MetadataRecord::FeatureLevel { name, level: is_set.into() },
+                _ => MetadataRecord::ProducerIds { broker_id: 1, broker_epoch: 1, next: at as i64 },
+            }
+        };
+        steps.iter().enumerate().map(record).map(|record| record.encode()).collect()
+    }
+
+    /// Returns the state that the records yield, without the history of deleted topics.
+    fn state<'a>(records: impl Iterator<Item = &'a Bytes>) -> alloc::string::String {
+        let mut image = MetadataImage::new(MetadataImageConfig::default(), IdGenerator::new(0));
+        records.for_each(|record| drop(image.replay(0, record).unwrap()));
+        let acls: Vec<_> = image.access.acls.iter().collect();
+        let users: Vec<_> = (0..3)
+            .map(|key| {
+                image
+                    .access
+                    .scram(&alloc::format!("n{key}"), ScramMechanism::Sha256)
+                    .map(|it| &it.salt)
+            })
+            .collect();
+        let MetadataImage {
+            topics, by_id, group_configs, quotas, features, next_producer_id, ..
+        } = &image;
+        alloc::format!(
+            "{:?}",
+            (topics, by_id, group_configs, quotas, features, next_producer_id, acls, users)
+        )
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(200))]
+        #[test]
+        fn snapshot_yields_the_state_of_the_log_after_any_suffix_of_it(
+            steps in prop::collection::vec((0..9_u8, 0..3_u8, any::<bool>()), 0..60),
+            start in 0..60_usize,
+        ) {
+            let (log, mut live) = (log(&steps), LiveRecords::default());
+            log.iter().for_each(|record| live.apply(record).unwrap());
+            let snapshot = live.into_groups().concat();
+            prop_assert_eq!(state(snapshot.iter()), state(log.iter()));
+            prop_assert_eq!(state(log.iter().skip(start).chain(&snapshot)), state(log.iter()));
+        }
+    }
+}

@@ -51,7 +51,7 @@ async fn client_connects_with_sasl_ssl_and_reports_misconfiguration() {
     for (properties, expected) in [
         (format!("{sasl}\n{trust}\n{}", user("a=b;")), None),
         (format!("{sasl}\n{trust}\n{}", user("b")), Some("Invalid username or password")),
-        (format!("{sasl}\n{}", user("a=b;")), Some("UnknownIssuer")),
+        (format!("{sasl}\n{}", user("a=b;")), Some("is not trusted")),
         (format!("{sasl}\n{trust}"), Some("sasl.jaas.config: is not set")),
         (format!("security.protocol=SSL\n{trust}"), Some("closed")),
         (sasl.replace("PLAIN", "GSSAPI") + &user(""), Some("unsupported SASL mechanism")),
@@ -142,9 +142,29 @@ async fn client_presents_its_certificate_and_verifies_the_hostname_by_default() 
         path("alice.pem")
     );
     let rejected = try_connect(&broker.bootstrap(), &trust).await.expect_err("another name");
-    assert!(rejected.contains("not valid for name"), "{rejected}");
+    assert!(rejected.contains("not valid for the host"), "{rejected}");
     let any_name = format!("{trust}\nssl.endpoint.identification.algorithm=");
     assert_eq!(try_connect(&broker.bootstrap(), &any_name).await, Ok(()));
     let anonymous = any_name.replace("ssl.keystore", "x.keystore");
     assert!(try_connect(&broker.bootstrap(), &anonymous).await.is_err(), "without a certificate");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn version_1_certificates_work_for_the_broker_and_the_client() {
+    let (keystore, truststore) = (path("kinds/version-1.pem"), path("kinds/ca.pem"));
+    let stores = [
+        ("ssl.keystore.type", "PEM"),
+        ("ssl.keystore.location", &keystore),
+        ("ssl.truststore.type", "PEM"),
+        ("ssl.truststore.location", &truststore),
+    ];
+    let listener = [("listeners", "SSL://localhost:0"), ("ssl.client.auth", "required")];
+    let broker = TestBroker::start_with(&[&stores[..], &listener].concat());
+    let stores = stores.map(|(key, value)| format!("{key}={value}")).join("\n");
+    let address = broker.bootstrap().replace("127.0.0.1", "localhost");
+    for version in ["TLSv1.2", "TLSv1.3"] {
+        let properties =
+            format!("security.protocol=SSL\nssl.enabled.protocols={version}\n{stores}");
+        assert_eq!(try_connect(&address, &properties).await, Ok(()), "{version}");
+    }
 }

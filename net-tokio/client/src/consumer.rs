@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::describe_configs_request::{
     DescribeConfigsRequestData, DescribeConfigsResource,
@@ -12,9 +12,10 @@ use kacrab_protocol::generated::fetch_request::{FetchPartition, FetchRequestData
 use kacrab_protocol::generated::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequestData, ListOffsetsTopic,
 };
-use kacrab_protocol::generated::{InitProducerIdRequestData, MetadataRequestData};
+use kacrab_protocol::generated::{ApiKey, InitProducerIdRequestData, MetadataRequestData};
+use verdict_core::batch;
 use verdict_core::types::{Offset, TopicId, TopicPartition};
-use verdict_core::wire::{ApiVersionsRequest, Request, Response};
+use verdict_core::wire::{ApiVersionsRequest, FetchResponse, Request, Response};
 
 use crate::{Client, ClientError, ClientSecurity};
 
@@ -71,6 +72,89 @@ pub struct FetchedPartition {
     pub aborted: Vec<(i64, Offset)>,
     /// The record batches as stored in the log.
     pub batches: Bytes,
+}
+
+impl FetchedPartition {
+    /// Returns the partitions of a response whose records are all in memory.
+    #[must_use]
+    pub fn all_of(response: FetchResponse) -> Vec<Self> {
+        let mut fetched = Vec::new();
+        for (topic, records) in response.data.responses.into_iter().zip(response.records) {
+            for (partition, parts) in topic.partitions.into_iter().zip(records) {
+                let aborted = partition.aborted_transactions.iter().flatten();
+                fetched.push(Self {
+                    topic: TopicPartition::new(topic.topic.as_str(), partition.partition_index),
+                    error_code: partition.error_code,
+                    high_watermark: partition.high_watermark,
+                    last_stable: partition.last_stable_offset,
+                    aborted: aborted.map(|it| (it.producer_id, it.first_offset)).collect(),
+                    batches: batch::join(&parts),
+                });
+            }
+        }
+        fetched
+    }
+}
+
+/// Builds a Fetch request without a session, for version 12 or lower.
+#[must_use]
+pub fn fetch_request(
+    wanted: &[(TopicPartition, Offset)],
+    wait_ms: i32,
+    isolation: IsolationLevel,
+) -> FetchRequestData {
+    let mut topics: Vec<FetchTopic> = Vec::new();
+    for (topic, offset) in wanted {
+        let partition = FetchPartition::default()
+            .with_partition(topic.partition)
+            .with_current_leader_epoch(-1)
+            .with_fetch_offset(*offset)
+            .with_last_fetched_epoch(-1)
+            .with_log_start_offset(-1)
+            .with_partition_max_bytes(PARTITION_BYTES);
+        match topics.last_mut().filter(|last| last.topic.as_str() == topic.topic.as_str()) {
+            Some(last) => last.partitions.push(partition),
+            None => topics.push(
+                FetchTopic::default()
+                    .with_topic(topic.topic.to_kafka())
+                    .with_partitions(vec![partition]),
+            ),
+        }
+    }
+    FetchRequestData::default()
+        .with_replica_id(-1)
+        .with_max_wait_ms(wait_ms)
+        .with_min_bytes(1)
+        .with_max_bytes(FETCH_BYTES)
+        .with_isolation_level(i8::from(isolation == IsolationLevel::Committed))
+        .with_session_epoch(-1)
+        .with_topics(topics)
+}
+
+/// Builds a ListOffsets request for the offset of `timestamp` in each partition.
+#[must_use]
+pub fn list_offsets_request(
+    partitions: &[TopicPartition],
+    timestamp: i64,
+    isolation: IsolationLevel,
+) -> ListOffsetsRequestData {
+    let topic = |same: &[TopicPartition]| {
+        let partition = |it: &TopicPartition| {
+            ListOffsetsPartition::default()
+                .with_partition_index(it.partition)
+                .with_current_leader_epoch(-1)
+                .with_timestamp(timestamp)
+        };
+        ListOffsetsTopic::default()
+            .with_name(same[0].topic.to_kafka())
+            .with_partitions(same.iter().map(partition).collect())
+    };
+    ListOffsetsRequestData::default()
+        .with_replica_id(-1)
+        .with_isolation_level(i8::from(isolation == IsolationLevel::Committed))
+        .with_topics(
+            partitions.chunk_by(|one, other| one.topic == other.topic).map(topic).collect(),
+        )
 }
 
 impl ClusterMetadata {
@@ -137,7 +221,42 @@ impl ClusterReader {
 
     /// Returns the highest version that the broker supports, up to `wanted`.
     fn version(&self, request: &Request, wanted: i16) -> i16 {
-        self.versions.get(&(request.api_key() as i16)).copied().unwrap_or(0).min(wanted)
+        self.max_version(request.api_key()).unwrap_or(0).min(wanted)
+    }
+
+    /// Returns the highest version of an API, or `None` if the broker does not support the API.
+    #[must_use]
+    pub fn max_version(&self, api: ApiKey) -> Option<i16> {
+        self.versions.get(&(api as i16)).copied()
+    }
+
+    /// Records the address of a broker.
+    pub fn add_broker(&mut self, id: i32, address: String) {
+        self.brokers.insert(id, address);
+    }
+
+    /// Returns the address to which [`Self::connection`] connects.
+    #[must_use]
+    pub fn address(&self, broker: Option<i32>) -> &str {
+        broker.and_then(|id| self.brokers.get(&id)).unwrap_or(&self.bootstrap)
+    }
+
+    /// Returns an open connection to a broker, or to the bootstrap address if `broker` is `None`. If a
+    /// request on it fails, the caller must call [`Self::disconnect`].
+    pub async fn connection(&mut self, broker: Option<i32>) -> Result<&mut Client, ClientError> {
+        let address = self.address(broker).to_owned();
+        let is_open = self.connections.get_mut(&address).is_some_and(Client::is_quiet);
+        if !is_open {
+            let client =
+                Client::connect_with_security(&self.security, &address, self.client_id).await?;
+            self.connections.insert(address.clone(), client);
+        }
+        Ok(self.connections.get_mut(&address).expect("the connection was just checked or inserted"))
+    }
+
+    /// Closes all connections.
+    pub fn disconnect(&mut self) {
+        self.connections.clear();
     }
 
     /// Sends a request to a broker, or to the bootstrap address if `broker` is `None`.
@@ -147,8 +266,7 @@ impl ClusterReader {
         version: i16,
         request: &Request,
     ) -> Result<Response, ClientError> {
-        let address =
-            broker.and_then(|id| self.brokers.get(&id)).unwrap_or(&self.bootstrap).clone();
+        let address = self.address(broker).to_owned();
         let mut client = match self.connections.remove(&address) {
             Some(client) => client,
             None => Client::connect_with_security(&self.security, &address, self.client_id).await?,
@@ -220,59 +338,13 @@ impl ClusterReader {
         wait_ms: i32,
         isolation: IsolationLevel,
     ) -> Result<Vec<FetchedPartition>, ClientError> {
-        let mut topics: BTreeMap<&str, Vec<FetchPartition>> = BTreeMap::new();
-        for (topic, offset) in wanted {
-            let partition = FetchPartition::default()
-                .with_partition(topic.partition)
-                .with_current_leader_epoch(-1)
-                .with_fetch_offset(*offset)
-                .with_last_fetched_epoch(-1)
-                .with_log_start_offset(-1)
-                .with_partition_max_bytes(PARTITION_BYTES);
-            topics.entry(topic.topic.as_str()).or_default().push(partition);
-        }
-        let topics = topics.into_iter().map(|(name, partitions)| {
-            let name = KafkaString::from(name.to_owned());
-            FetchTopic::default().with_topic(name).with_partitions(partitions)
-        });
-        let data = FetchRequestData::default()
-            .with_replica_id(-1)
-            .with_max_wait_ms(wait_ms)
-            .with_min_bytes(1)
-            .with_max_bytes(FETCH_BYTES)
-            .with_isolation_level(i8::from(isolation == IsolationLevel::Committed))
-            .with_session_epoch(-1)
-            .with_topics(topics.collect());
-        let request = Request::Fetch(data);
+        let request = Request::Fetch(fetch_request(wanted, wait_ms, isolation));
         // The last version that identifies topics by name.
         let version = self.version(&request, 12);
-        let Response::Fetch(response) = self.call(Some(broker), version, &request).await? else {
-            return Err(ClientError::Protocol(
-                "unexpected response type for a Fetch request".to_owned(),
-            ));
-        };
-        let mut fetched = Vec::new();
-        for (topic, records) in response.data.responses.into_iter().zip(response.records) {
-            let name = topic.topic.to_string();
-            for (partition, parts) in topic.partitions.into_iter().zip(records) {
-                let mut batches = BytesMut::with_capacity(parts.iter().map(Bytes::len).sum());
-                parts.iter().for_each(|part| batches.extend_from_slice(part));
-                fetched.push(FetchedPartition {
-                    topic: TopicPartition::new(&*name, partition.partition_index),
-                    error_code: partition.error_code,
-                    high_watermark: partition.high_watermark,
-                    last_stable: partition.last_stable_offset,
-                    aborted: partition
-                        .aborted_transactions
-                        .iter()
-                        .flatten()
-                        .map(|aborted| (aborted.producer_id, aborted.first_offset))
-                        .collect(),
-                    batches: batches.freeze(),
-                });
-            }
+        match self.call(Some(broker), version, &request).await? {
+            Response::Fetch(response) => Ok(FetchedPartition::all_of(response)),
+            other => Err(unexpected(&other)),
         }
-        Ok(fetched)
     }
 
     /// Returns the log start offset of a partition.
@@ -281,15 +353,11 @@ impl ClusterReader {
         broker: i32,
         topic: &TopicPartition,
     ) -> Result<Offset, ClientError> {
-        let partition = ListOffsetsPartition::default()
-            .with_partition_index(topic.partition)
-            .with_current_leader_epoch(-1)
-            .with_timestamp(EARLIEST);
-        let requested = ListOffsetsTopic::default()
-            .with_name(topic.topic.to_kafka())
-            .with_partitions(vec![partition]);
-        let data =
-            ListOffsetsRequestData::default().with_replica_id(-1).with_topics(vec![requested]);
+        let data = list_offsets_request(
+            std::slice::from_ref(topic),
+            EARLIEST,
+            IsolationLevel::Uncommitted,
+        );
         let request = Request::ListOffsets(data);
         let version = self.version(&request, 5);
         let Response::ListOffsets(response) = self.call(Some(broker), version, &request).await?

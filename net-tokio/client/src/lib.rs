@@ -13,7 +13,10 @@ pub mod consumer;
 mod discovery;
 mod fetch;
 pub mod history_recorder;
+mod partitioner;
 mod producer;
+#[cfg(not(madsim))]
+pub mod records;
 mod sasl;
 mod security;
 pub mod workload;
@@ -30,6 +33,7 @@ use verdict_transport::framing::{FrameError, FrameReader};
 
 pub(crate) use self::cluster_client::ClusterClient;
 pub use self::fetch::{FetchPosition, next_offset};
+pub use self::partitioner::partition_for_key;
 pub use self::producer::{Producer, ProducerOptions, TxnProtocol};
 pub use self::sasl::{SaslClientError, SaslCredentials};
 pub use self::security::{ClientSecurity, SaslClientAuthenticator};
@@ -68,7 +72,7 @@ pub enum ClientError {
 impl From<FrameError> for ClientError {
     fn from(error: FrameError) -> Self {
         match error {
-            FrameError::Io(error) => Self::Io(error),
+            FrameError::Io(error) => Self::Io(verdict_transport::tls::explain(error)),
             FrameError::Truncated => Self::Closed,
             FrameError::Length { .. } => Self::Protocol(error.to_string()),
         }

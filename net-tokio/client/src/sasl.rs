@@ -82,6 +82,11 @@ impl SaslCredentials {
             ("PLAIN", _) => ClientMechanism::Plain,
             (_, Some(scram)) => ClientMechanism::Scram(scram),
             _ => {
+                // A stray line continuation can append the next property, with its password.
+                let mechanism = mechanism
+                    .split(|c: char| !c.is_ascii_alphanumeric() && c != '-')
+                    .next()
+                    .unwrap_or_default();
                 let reason = format!(
                     "unsupported SASL mechanism `{mechanism}`; use PLAIN, SCRAM-SHA-256 or \
                          SCRAM-SHA-512"
@@ -148,7 +153,7 @@ impl ClientExchange {
                 if !(ScramMechanism::ITERATIONS_MIN..=ITERATIONS_MAX).contains(&iterations) {
                     return Err(invalid());
                 }
-                let salted = salted(mechanism, &password, &salt, iterations);
+                let salted = mechanism.salted_password(&password, &salt, iterations);
                 let credential = ScramCredential::of_salted(mechanism, &salt, &salted, iterations);
                 let signed = format!("{bare},{text},c=biws,r={theirs}");
                 let mask = mechanism.hmac(&credential.stored_key, signed.as_bytes());
@@ -174,17 +179,6 @@ impl ClientExchange {
 /// The maximum iteration count. A higher count would let a broker exhaust the client's CPU, and one
 /// below the minimum would make the password easier to guess.
 const ITERATIONS_MAX: i32 = 1_000_000;
-
-/// Computes the salted password (`Hi` in RFC 5802).
-fn salted(mechanism: ScramMechanism, password: &str, salt: &[u8], iterations: i32) -> Vec<u8> {
-    let mut last = mechanism.hmac(password.as_bytes(), &[salt, &[0, 0, 0, 1]].concat());
-    let mut all = last.clone();
-    for _ in 1..iterations {
-        last = mechanism.hmac(password.as_bytes(), &last);
-        all.iter_mut().zip(&last).for_each(|(one, other)| *one ^= other);
-    }
-    all
-}
 
 #[cfg(test)]
 mod tests {

@@ -114,7 +114,12 @@ impl ClientSecurity {
         let (host, _) = host_and_port(address).map_err(std::io::Error::other)?;
         let name = ServerName::try_from(host);
         let name = name.map_err(std::io::Error::other)?;
-        Ok(Box::new(TlsConnector::from(Arc::clone(config)).connect(name, stream).await?))
+        Ok(Box::new(
+            TlsConnector::from(Arc::clone(config))
+                .connect(name, stream)
+                .await
+                .map_err(tls::explain)?,
+        ))
     }
 
     /// Returns the stream unchanged, because TLS cannot be configured in `madsim` builds.

@@ -23,6 +23,7 @@ new -keyout stranger.key -out stranger.crt -subj '/CN=stranger'
 cat stranger.key stranger.crt > stranger.pem
 
 { openssl pkcs8 -topk8 -in server.key -passout "pass:$pass"; cat server.crt; } > encrypted.pem
+{ openssl pkcs8 -topk8 -v1 PBE-SHA1-3DES -in server.key -passout "pass:$pass"; cat server.crt; } > encrypted-3des.pem
 export() { openssl pkcs12 -export -in server.pem -certfile ca.pem -name server -passout "pass:$pass" "$@"; }
 export -out openssl.p12
 export -legacy -out openssl-legacy.p12
@@ -34,14 +35,6 @@ copy -destkeystore keytool.jks -deststoretype JKS
 trust() { keytool -importcert -alias ca -file ca.pem -storepass "$pass" "$@"; }
 trust -keystore trust.p12 -storetype PKCS12
 trust -keystore trust.jks -storetype JKS
-
-# Another CA, followed by a certificate that may sign and one that may not.
-new -keyout usage.key -out key-usage.pem -subj '/CN=usage' -addext basicConstraints=critical,CA:TRUE
-for usage in digitalSignature keyAgreement; do
-    openssl req -new -key usage.key -subj "/CN=$usage" | openssl x509 -req -CA key-usage.pem -CAkey usage.key \
-        -days "$days" -extfile <(echo "keyUsage=$usage") -out "$usage.crt" 2>/dev/null
-done
-cat digitalSignature.crt keyAgreement.crt >> key-usage.pem
 
 new -keyout /dev/null -out name-plus.pem -multivalue-rdn -subj '/O=Ex/CN=a+UID=b+OU=c'
 new -keyout /dev/null -out name-spaces.pem -subj '/C=DE/O=  Ex, "y" ;/emailAddress=a@b.c/CN=#a\\b=<c>#'

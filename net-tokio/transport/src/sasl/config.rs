@@ -1,9 +1,10 @@
 //! The SASL configuration of a listener, read from the `sasl.` properties.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use verdict_core::access::ScramMechanism;
+use verdict_core::access::{ScramCredential, ScramMechanism};
 
 use super::JwksSource;
 use super::jaas::{self, JaasModule};
@@ -12,6 +13,7 @@ use super::oauthbearer::jwt_validator::JwtValidator;
 use super::oauthbearer::unsecured::UnsecuredValidator;
 use super::plain::PlainUsers;
 use crate::config_error::InvalidConfig;
+use crate::entropy::entropy;
 use crate::properties::{Properties, PropertyScope};
 
 /// The SASL configuration of one listener.
@@ -29,6 +31,8 @@ pub struct SaslMechanism {
     /// The mechanism's name in SaslHandshake.
     pub name: &'static str,
     pub(super) verifier: CredentialVerifier,
+    /// The credentials from `verdict.scram.users`, by user.
+    pub(super) scram_users: BTreeMap<String, ScramCredential>,
     /// The interval after which clients must re-authenticate (`connections.max.reauth.ms`). `None`
     /// if they never have to.
     pub max_session_lifetime: Option<Duration>,
@@ -204,8 +208,40 @@ impl SaslMechanism {
         let ms: i64 = scope.parsed("connections.max.reauth.ms", 0)?;
         let max_session_lifetime =
             u64::try_from(ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
-        Ok(Self { name, verifier, max_session_lifetime })
+        let scram_users = match verifier {
+            CredentialVerifier::Scram(mechanism) => scram_users(mechanism, &scope)?,
+            _ => BTreeMap::new(),
+        };
+        Ok(Self { name, verifier, scram_users, max_session_lifetime })
     }
+}
+
+/// Derives the credentials of the users in `verdict.scram.users`.
+fn scram_users(
+    mechanism: ScramMechanism,
+    scope: &PropertyScope<'_>,
+) -> Result<BTreeMap<String, ScramCredential>, InvalidConfig> {
+    let name = "verdict.scram.users";
+    let Some(text) = scope.get(name) else { return Ok(BTreeMap::new()) };
+    let module = jaas::read(text).map_err(|error| scope.invalid(name, error.to_string()))?;
+    let credential = |(user, password): (String, String)| {
+        let salt = entropy().map_err(|error| scope.invalid(name, error.to_string()))?.to_be_bytes();
+        Ok((
+            user,
+            ScramCredential::of_password(
+                mechanism,
+                &salt,
+                &password,
+                ScramMechanism::ITERATIONS_MIN,
+            ),
+        ))
+    };
+    PlainUsers::of(&module)
+        .0
+        .into_iter()
+        .filter(|(_, password)| !password.is_empty())
+        .map(credential)
+        .collect()
 }
 
 /// Reads the JAAS login module of a mechanism on a listener.

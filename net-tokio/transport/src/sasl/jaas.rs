@@ -10,9 +10,27 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JaasModule {
     /// The class name of the module.
-    pub(crate) class: String,
+    pub class: String,
     /// The options of the JAAS module.
     pub options: BTreeMap<String, String>,
+}
+
+impl JaasModule {
+    /// Formats the module as a value of `sasl.jaas.config`.
+    #[must_use]
+    pub fn to_config(&self) -> String {
+        let quoted = |text: &str| {
+            let escaped = text
+                .replace('\\', "\\\\")
+                .replace('"', "\\\"")
+                .replace('\n', "\\n")
+                .replace('\r', "\\r");
+            format!("\"{escaped}\"")
+        };
+        let options =
+            self.options.iter().map(|(name, value)| format!(" {}={}", quoted(name), quoted(value)));
+        format!("{} required{};", quoted(&self.class), options.collect::<String>())
+    }
 }
 
 /// The reason why a JAAS configuration is invalid. The message follows the property name.
@@ -35,6 +53,9 @@ pub enum JaasError {
         /// The flag in upper case.
         flag: String,
     },
+    /// A file does not consist of sections.
+    #[error("expected a section such as `KafkaServer {{ … }};`")]
+    InvalidSection,
     /// The module is not terminated.
     #[error("must end with a semicolon")]
     MissingSemicolon,
@@ -61,6 +82,29 @@ pub fn read(text: &str) -> Result<JaasModule, JaasError> {
         Some(Ok(_)) => Err(JaasError::SeveralModules),
         Some(Err(error)) => Err(error),
     }
+}
+
+/// Parses a JAAS file, which has sections of the form `NAME { MODULE… };`.
+pub fn read_file(text: &str) -> Result<BTreeMap<String, Vec<JaasModule>>, JaasError> {
+    let mut parser =
+        JaasParser { words: JaasTokenizer { has_braces: true, ..JaasTokenizer::new(text) } };
+    let mut sections = BTreeMap::new();
+    while let Some(first) = parser.words.next() {
+        let name = match first {
+            JaasToken::Symbol(';') => continue,
+            JaasToken::Text(name) if parser.words.next() == Some(JaasToken::Symbol('{')) => name,
+            _ => return Err(JaasError::InvalidSection),
+        };
+        let mut modules = Vec::new();
+        loop {
+            match parser.words.next().ok_or(JaasError::InvalidSection)? {
+                JaasToken::Symbol('}') => break,
+                first => modules.push(parser.module(first)?),
+            }
+        }
+        sections.insert(name, modules);
+    }
+    Ok(sections)
 }
 
 struct JaasParser<'a> {
@@ -117,11 +161,13 @@ enum JaasToken {
 
 struct JaasTokenizer<'a> {
     chars: std::iter::Peekable<std::str::Chars<'a>>,
+    /// Whether braces delimit sections. Otherwise they can be part of a word.
+    has_braces: bool,
 }
 
 impl<'a> JaasTokenizer<'a> {
     fn new(text: &'a str) -> Self {
-        Self { chars: text.chars().peekable() }
+        Self { chars: text.chars().peekable(), has_braces: false }
     }
 
     fn skip_line(&mut self) {
@@ -189,6 +235,8 @@ impl Iterator for JaasTokenizer<'_> {
     fn next(&mut self) -> Option<JaasToken> {
         loop {
             let first = self.chars.next()?;
+            let has_braces = self.has_braces;
+            let is_word_char = |c: char| is_word_char(c) && !(has_braces && matches!(c, '{' | '}'));
             match first {
                 '\0'..=' ' => {}
                 '/' => self.skip_comment(),

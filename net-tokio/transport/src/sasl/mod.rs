@@ -11,6 +11,7 @@ mod scram;
 
 pub mod fuzz;
 
+use subtle::ConstantTimeEq;
 use verdict_core::access::{ScramCredential, ScramMechanism};
 
 pub use self::config::{CredentialVerifier, SaslConfig, SaslMechanism};
@@ -54,7 +55,7 @@ pub enum SaslStep {
 /// The server side of one SASL exchange.
 #[derive(Debug)]
 pub struct SaslExchange<'a> {
-    verifier: &'a CredentialVerifier,
+    mechanism: &'a SaslMechanism,
     bearer: BearerExchange,
     challenged: Option<AwaitingProof>,
 }
@@ -62,7 +63,7 @@ pub struct SaslExchange<'a> {
 impl<'a> SaslExchange<'a> {
     /// Starts an exchange with this mechanism.
     pub fn new(mechanism: &'a SaslMechanism) -> Self {
-        Self { verifier: &mechanism.verifier, bearer: BearerExchange::default(), challenged: None }
+        Self { mechanism, bearer: BearerExchange::default(), challenged: None }
     }
 
     /// Processes a token from the client. `credential` looks up a user's SCRAM credential.
@@ -71,7 +72,7 @@ impl<'a> SaslExchange<'a> {
         token: &[u8],
         credential: impl AsyncFnOnce(ScramMechanism, &str) -> Option<ScramCredential>,
     ) -> Result<SaslStep, AuthenticationError> {
-        match self.verifier {
+        match &self.mechanism.verifier {
             CredentialVerifier::Plain(users) => users.check(token).map(SaslStep::Complete),
             CredentialVerifier::Bearer(validator) => {
                 self.bearer.respond(token, validator, wall_ms())
@@ -82,11 +83,50 @@ impl<'a> SaslExchange<'a> {
                     let first =
                         ClientFirstMessage::read(token).ok_or(AuthenticationError::Hidden)?;
                     let stored = credential(*mechanism, &first.user).await;
+                    let stored =
+                        stored.or_else(|| self.mechanism.scram_users.get(&first.user).cloned());
                     let (step, challenged) = first.challenge(*mechanism, stored)?;
                     self.challenged = Some(challenged);
                     Ok(step)
                 }
             },
+        }
+    }
+}
+
+impl SaslMechanism {
+    /// Returns the SCRAM variant, if this is a SCRAM mechanism.
+    pub const fn scram(&self) -> Option<ScramMechanism> {
+        match self.verifier {
+            CredentialVerifier::Scram(mechanism) => Some(mechanism),
+            _ => None,
+        }
+    }
+
+    /// Returns whether this mechanism would accept a user with this password. `stored` is the
+    /// user's SCRAM credential in the metadata.
+    pub fn accepts_password(
+        &self,
+        user: &str,
+        password: &str,
+        stored: Option<&ScramCredential>,
+    ) -> bool {
+        match &self.verifier {
+            CredentialVerifier::Plain(users) => {
+                users.check(format!("\0{user}\0{password}").as_bytes()).is_ok()
+            }
+            CredentialVerifier::Scram(mechanism) => {
+                stored.or_else(|| self.scram_users.get(user)).is_some_and(|stored| {
+                    let given = ScramCredential::of_password(
+                        *mechanism,
+                        &stored.salt,
+                        password,
+                        stored.iterations,
+                    );
+                    given.stored_key.ct_eq(&stored.stored_key).into()
+                })
+            }
+            CredentialVerifier::Bearer(_) => false,
         }
     }
 }

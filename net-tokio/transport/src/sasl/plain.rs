@@ -13,7 +13,7 @@ const USER: &str = "user_";
 
 /// Users and their passwords.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct PlainUsers(BTreeMap<String, String>);
+pub struct PlainUsers(pub(super) BTreeMap<String, String>);
 
 /// Omits the passwords.
 impl fmt::Debug for PlainUsers {

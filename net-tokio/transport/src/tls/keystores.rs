@@ -9,7 +9,7 @@ use rustls::pki_types::{
 
 use super::error::KeyStoreError;
 use super::jks::{self, JksEntry};
-use super::pem;
+use super::{aws_lc, pem};
 
 /// A private key and its certificate chain, leaf first.
 #[derive(Debug)]
@@ -59,10 +59,7 @@ pub(super) fn identity_of_pem(
             "EC PRIVATE KEY" => key = Some(PrivateSec1KeyDer::from(der).into()),
             "ENCRYPTED PRIVATE KEY" => {
                 let password = passwords.key.as_ref().ok_or(KeyStoreError::MissingKeyPassword)?;
-                let encrypted = EncryptedPrivateKeyInfoRef::try_from(&*der)
-                    .map_err(KeyStoreError::InvalidEncryptedKey)?;
-                let plain = encrypted.decrypt(password).map_err(KeyStoreError::KeyDecryption)?;
-                key = Some(PrivatePkcs8KeyDer::from(plain.as_bytes().to_vec()).into());
+                key = Some(PrivatePkcs8KeyDer::from(decrypt_key(&der, password)?).into());
             }
             _ => {}
         }
@@ -72,6 +69,14 @@ pub(super) fn identity_of_pem(
         Some(_) if chain.is_empty() => Err(KeyStoreError::NoPemCertificate),
         Some(key) => Ok(KeyAndChain { key, chain }),
     }
+}
+
+fn decrypt_key(der: &[u8], password: &str) -> Result<Vec<u8>, KeyStoreError> {
+    let plain = match EncryptedPrivateKeyInfoRef::try_from(der) {
+        Ok(encrypted) => encrypted.decrypt(password).ok().map(|plain| plain.as_bytes().to_vec()),
+        Err(_) => aws_lc::decrypt_key(der, password),
+    };
+    plain.ok_or(KeyStoreError::KeyDecryption)
 }
 
 /// Reads all certificates from PEM text.

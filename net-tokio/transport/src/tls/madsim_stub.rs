@@ -79,6 +79,10 @@ impl TrustRoots {
     }
 }
 
+pub fn explain(error: io::Error) -> io::Error {
+    error
+}
+
 pub fn client(_: &PropertyScope<'_>) -> Result<Arc<ClientConfig>, InvalidConfig> {
     Err(InvalidConfig::new("security.protocol", UNSUPPORTED))
 }

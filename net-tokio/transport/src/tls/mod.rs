@@ -6,8 +6,8 @@
 //! Certificates are reloaded when their files change ([`ListenerTls::refresh`]). Existing connections are
 //! not affected.
 
+mod aws_lc;
 mod certificate_selection;
-mod client_verifier;
 mod config;
 mod connector;
 mod distinguished_name;
@@ -21,6 +21,8 @@ mod store_source;
 #[cfg(test)]
 mod tests;
 mod token_signature;
+mod trust;
+mod verifiers;
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -31,12 +33,15 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
 use self::certificate_selection::CertificateResolver;
-use self::client_verifier::ClientVerifier;
 use self::config::{ClientAuth, TlsProperties};
 pub use self::connector::client;
+pub use self::error::explain;
+pub use self::expiry::CertificateExpiry;
 pub(crate) use self::https::{TrustRoots, get};
 use self::store_source::{FileStamp, StoreSource};
 pub(crate) use self::token_signature::PublicKey;
+use self::trust::TrustStore;
+use self::verifiers::ClientVerifier;
 use crate::config_error::InvalidConfig;
 use crate::listeners::SecurityProtocol;
 use crate::properties::PropertyScope;
@@ -55,6 +60,7 @@ pub struct ListenerTls {
 #[derive(Clone, Debug)]
 struct LoadedTlsConfig {
     config: Arc<ServerConfig>,
+    expiries: Vec<CertificateExpiry>,
     /// The stamps of the key store and trust store when they were last read, even if they were
     /// invalid.
     stamps: [FileStamp; 2],
@@ -69,9 +75,7 @@ impl ListenerTls {
         warnings: &mut Vec<String>,
     ) -> Result<Self, InvalidConfig> {
         let properties = TlsProperties::read(listener, scope, protocol, warnings)?;
-        let stamps = stamps(&properties);
-        let config = config(listener, &properties)?;
-        let current = Mutex::new(LoadedTlsConfig { config, stamps });
+        let current = Mutex::new(load(listener, &properties)?);
         Ok(Self { listener: listener.to_owned(), properties, current })
     }
 
@@ -82,7 +86,8 @@ impl ListenerTls {
         stream: TcpStream,
     ) -> Result<(Encrypted, Option<String>), (io::Error, TcpStream)> {
         let config = Arc::clone(&self.current().config);
-        let stream = TlsAcceptor::from(config).accept(stream).into_fallible().await?;
+        let accepted = TlsAcceptor::from(config).accept(stream).into_fallible().await;
+        let stream = accepted.map_err(|(error, stream)| (explain(error), stream))?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         match certificate.map(|certificate| distinguished_name::subject(certificate)) {
             // A client that presents a certificate must never be treated as anonymous.
@@ -106,12 +111,12 @@ impl ListenerTls {
         if stamps == self.current().stamps {
             return;
         }
-        let config = config(&self.listener, &self.properties);
+        let loaded = load(&self.listener, &self.properties);
         let mut current = self.current();
         current.stamps = stamps;
-        match config {
-            Ok(config) => {
-                current.config = config;
+        match loaded {
+            Ok(loaded) => {
+                *current = loaded;
                 tracing::info!(listener = %self.listener, "reloaded TLS certificates");
             }
             Err(error) => tracing::error!(
@@ -124,10 +129,12 @@ impl ListenerTls {
 
     /// Logs a warning for each certificate that expires soon.
     pub fn warn_of_expiry(&self) {
-        if let Ok(identities) = self.properties.identity.identities() {
-            let chains = identities.iter().flat_map(|identity| &identity.chain);
-            expiry::warn(&self.listener, chains.map(AsRef::as_ref));
-        }
+        expiry::warn(&self.listener, &self.expiries());
+    }
+
+    /// Returns the expiry of each certificate that the listener presents.
+    pub fn expiries(&self) -> Vec<CertificateExpiry> {
+        self.current().expiries.clone()
     }
 
     fn current(&self) -> MutexGuard<'_, LoadedTlsConfig> {
@@ -135,24 +142,41 @@ impl ListenerTls {
     }
 }
 
-/// The fuzz target for key store and trust store files.
+/// The fuzz target for key store and trust store files, and for certificates.
 pub(crate) fn fuzz(data: &[u8]) {
     keystores::fuzz(data);
+    // The same bytes as a peer's certificate. Only panics and memory errors matter.
+    let _ = aws_lc::verify_path(&[data], data, 0);
 }
 
 fn stamps(properties: &TlsProperties) -> [FileStamp; 2] {
     [properties.identity.stamp(), properties.trusted.as_ref().and_then(StoreSource::stamp)]
 }
 
+/// Loads a trust store, or the system's if there is no source.
+fn trust_store(source: Option<&StoreSource>) -> Result<TrustStore, InvalidConfig> {
+    let Some(source) = source else {
+        let mut roots = https::system_roots();
+        roots.retain(|root| trust::parse(root).is_ok());
+        let reason =
+            "is not set, and the system has no CA certificates; set it to the file with your CA";
+        return TrustStore::new(roots)
+            .map_err(|_| InvalidConfig::new("ssl.truststore.location", reason));
+    };
+    TrustStore::new(source.trusted()?).map_err(|reason| source.invalid(reason))
+}
+
 /// Loads the files and builds the configuration for new connections.
-fn config(listener: &str, properties: &TlsProperties) -> Result<Arc<ServerConfig>, InvalidConfig> {
+fn load(listener: &str, properties: &TlsProperties) -> Result<LoadedTlsConfig, InvalidConfig> {
+    let stamps = stamps(properties);
     let provider = Arc::new(CryptoProvider {
         cipher_suites: properties.suites.clone(),
         ..aws_lc_rs::default_provider()
     });
     let identities = CertificateResolver::new(properties.identity.identities()?, &provider)
         .map_err(|reason| properties.identity.invalid(reason))?;
-    expiry::warn(listener, identities.certificates());
+    let expiries: Vec<_> = identities.certificates().filter_map(CertificateExpiry::of).collect();
+    expiry::warn(listener, &expiries);
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(&properties.versions)
         .map_err(|error| InvalidConfig::new("ssl.cipher.suites", error.to_string()))?;
@@ -160,14 +184,9 @@ fn config(listener: &str, properties: &TlsProperties) -> Result<Arc<ServerConfig
         builder.with_no_client_auth()
     } else {
         let is_required = properties.client_auth == ClientAuth::Required;
-        let verifier = match &properties.trusted {
-            Some(source) => ClientVerifier::new(source.trusted()?, is_required, &provider)
-                .map_err(|reason| source.invalid(reason))?,
-            None => ClientVerifier::new(https::system_roots(), is_required, &provider).map_err(
-                |error| InvalidConfig::new("ssl.truststore.location", error.to_string()),
-            )?,
-        };
+        let verifier = ClientVerifier::new(trust_store(properties.trusted.as_ref())?, is_required);
         builder.with_client_cert_verifier(Arc::new(verifier))
     };
-    Ok(Arc::new(builder.with_cert_resolver(Arc::new(identities))))
+    let config = Arc::new(builder.with_cert_resolver(Arc::new(identities)));
+    Ok(LoadedTlsConfig { config, expiries, stamps })
 }

@@ -78,14 +78,18 @@ impl StoreSource {
                         parse_store(&file)
                     }
                 });
-                read.map_err(|error| self.invalid(format_args!("{}: {error}", path.display())))
+                read.map_err(|error| self.invalid(error))
             }
         }
     }
 
-    /// Creates an error for the property that configures this store.
+    /// Creates an error that names the property and the file of this store.
     pub(super) fn invalid(&self, reason: impl fmt::Display) -> InvalidConfig {
-        InvalidConfig::new(&self.property, reason.to_string())
+        let reason = match &self.location {
+            StoreLocation::File { path, .. } => format!("{}: {reason}", path.display()),
+            StoreLocation::Text(_) => reason.to_string(),
+        };
+        InvalidConfig::new(&self.property, reason)
     }
 
     /// Returns a value that changes when the file is modified or replaced.

@@ -29,6 +29,7 @@ fn same_key_is_loaded_from_every_format() {
         "keytool-legacy.p12",
         "keytool.jks",
         "encrypted.pem",
+        "encrypted-3des.pem",
     ] {
         let found = if name.ends_with("pem") {
             let key = Some("changeit".to_owned());
@@ -59,6 +60,15 @@ fn wrong_password_or_format_is_reported() {
 }
 
 #[test]
+fn wrong_key_password_is_reported_for_every_cipher() {
+    let passwords = keystores::StorePasswords { store: None, key: Some("change".to_owned()) };
+    for name in ["encrypted.pem", "encrypted-3des.pem"] {
+        let error = keystores::identity_of_pem(&text(name), &passwords).expect_err(name);
+        assert!(error.to_string().contains("check ssl.key.password"), "{name}: {error}");
+    }
+}
+
+#[test]
 fn trusted_certificates_are_loaded_from_keytool_stores() {
     let ca = keystores::trusted_of_pem(&text("ca.pem")).expect("readable");
     for name in ["trust.p12", "trust.jks"] {
@@ -69,23 +79,6 @@ fn trusted_certificates_are_loaded_from_keytool_stores() {
     let certificate =
         keystores::trusted(&file("keytool.jks"), &passwords("changeit")).expect("readable");
     assert_eq!(certificate.len(), 1);
-}
-
-#[test]
-fn client_certificate_whose_key_may_not_sign_is_rejected() {
-    use rustls::server::danger::ClientCertVerifier;
-
-    let certificates = keystores::trusted_of_pem(&text("key-usage.pem")).expect("readable");
-    let [ca, signing, other] = &certificates[..] else { panic!("three certificates") };
-    let provider = Arc::new(aws_lc_rs::default_provider());
-    let verifier = ClientVerifier::new(vec![ca.clone()], true, &provider).expect("a CA");
-    let (_, parsed) = x509_parser::parse_x509_certificate(other).expect("readable");
-    let issued_s = parsed.validity().not_before.timestamp().cast_unsigned();
-    let now =
-        rustls::pki_types::UnixTime::since_unix_epoch(std::time::Duration::from_secs(issued_s));
-    verifier.verify_client_cert(signing, &[], now).expect("it may sign");
-    let error = verifier.verify_client_cert(other, &[], now).expect_err("it may not sign");
-    assert!(error.to_string().contains("lacks digitalSignature"), "{error}");
 }
 
 #[test]
@@ -107,8 +100,8 @@ fn subject_format_matches_java() {
 #[test]
 fn expiry_warning_starts_thirty_days_before_expiry() {
     let certificate = &keystores::trusted_of_pem(&text("server.pem")).expect("readable")[0];
-    let (_, read) = x509_parser::parse_x509_certificate(certificate).expect("readable");
-    let end = read.validity().not_after.timestamp();
+    let certificate = &CertificateExpiry::of(certificate).expect("readable");
+    let end = certificate.not_after_s;
     const DAY_S: i64 = 24 * 60 * 60;
     for (before_s, expected) in [
         (31 * DAY_S, None),
@@ -119,5 +112,42 @@ fn expiry_warning_starts_thirty_days_before_expiry() {
         let warning = expiry::warning(certificate, end - before_s).unwrap_or_default();
         assert!(warning.contains(expected.unwrap_or_default()), "{warning}");
         assert_eq!(warning.is_empty(), expected.is_none(), "{warning}");
+    }
+}
+
+#[test]
+fn client_certificate_is_accepted_or_rejected_by_kind() {
+    use rustls::pki_types::pem::PemObject;
+    use rustls::pki_types::{CertificateDer, UnixTime};
+
+    let read = |name: &str| -> Vec<_> {
+        let pem = file(&format!("kinds/{name}.pem"));
+        CertificateDer::pem_slice_iter(&pem).map(|it| it.expect("a certificate")).collect()
+    };
+    let store = TrustStore::new(read("ca")).expect("a trust store");
+    // 2030-01-01.
+    let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(1_893_456_000));
+    for (kind, problem) in [
+        ("version-1", None),
+        ("rotated", None),
+        ("ca-true", None),
+        ("any-usage", None),
+        ("pss", None),
+        ("below-ca-true", None),
+        ("forged", Some("its chain is invalid")),
+        ("below-version-1", Some("its chain is invalid")),
+        ("below-any-usage", Some("its chain is invalid")),
+        ("server-only", Some("its extendedKeyUsage lacks clientAuth")),
+        ("cannot-sign", Some("its keyUsage lacks digitalSignature")),
+        ("sha-1", Some("is signed with SHA-1")),
+        ("rsa-1024", Some("has 1024 bits")),
+        ("expired", Some("has expired")),
+    ] {
+        let chain = read(kind);
+        let result = store.verify(&chain[0], &chain[1..], trust::Role::Client, now);
+        let message = result.err().map(|error| explain(io::Error::other(error)).to_string());
+        assert_eq!(message.is_some(), problem.is_some(), "{kind}: {message:?}");
+        let message = message.unwrap_or_default();
+        assert!(message.contains(problem.unwrap_or_default()), "{kind}: {message}");
     }
 }

@@ -142,6 +142,11 @@ impl JwksSource {
         }
     }
 
+    /// Returns whether any keys have been loaded. Until then, every token is rejected.
+    pub fn has_keys(&self) -> bool {
+        *self.cache().keys != JsonWebKeySet::default()
+    }
+
     /// Returns whether the keys are fetched from a URL.
     pub(crate) fn is_remote(&self) -> bool {
         matches!(self.location, JwksLocation::JwksEndpoint(_))
@@ -174,7 +179,11 @@ impl JwksSource {
                 Err(error) => {
                     if backoff == *retry {
                         let reason = error.to_string();
-                        tracing::error!(%url, reason, "failed to refresh JWKS; using cached keys");
+                        if self.has_keys() {
+                            tracing::error!(%url, reason, "failed to refresh JWKS; using cached keys");
+                        } else {
+                            tracing::error!(%url, reason, "failed to fetch JWKS; the broker is not ready until a retry succeeds");
+                        }
                     }
                     tokio::time::sleep(backoff).await;
                     // At least 1 ms, so that the backoff grows and the thread does not spin.

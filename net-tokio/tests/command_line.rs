@@ -159,9 +159,9 @@ fn connection_limit_reserves_file_descriptors_for_data() {
         stream.read_exact(&mut [0; 4]).is_ok()
     };
     let mut many: Vec<TcpStream> =
-        (0..45).map(|_| TcpStream::connect(address).expect("connected")).collect();
-    let mut last = many.pop().expect("the 45th");
-    assert!(many.iter_mut().all(ask), "44 of 300 files are for connections");
+        (0..91).map(|_| TcpStream::connect(address).expect("connected")).collect();
+    let mut last = many.pop().expect("the 91st");
+    assert!(many.iter_mut().all(ask), "90 of 300 files are for connections");
     assert!(!ask(&mut last), "the next one waits");
     drop(many);
     assert!(last.read_exact(&mut [0; 4]).is_ok(), "and is served when others leave");

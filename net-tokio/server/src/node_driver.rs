@@ -20,6 +20,7 @@ use verdict_core::io::{ConnId, FileResult, Input, Output, RequestId, Ticket};
 use verdict_core::node::Node;
 use verdict_core::time::{Now, Timestamp};
 use verdict_core::types::Offset;
+use verdict_core::wire::{Request, Response};
 
 use crate::cluster::ClusterIo;
 use crate::config::dynamic::DynamicConfig;
@@ -28,6 +29,7 @@ use crate::dispatch::combiner::{Combiner, StateMachine};
 use crate::dispatch::events::{
     CredentialLookup, NodeEvent, NodeNotice, RequestEnvelope, ScanProgress, UrgentInput,
 };
+use crate::dispatch::fetch_memory::FetchQueue;
 use crate::dispatch::io_workers::{IoWorkers, journal_write_bytes};
 use crate::dispatch::node_clock::NodeClock;
 use crate::dispatch::pending_requests::{PendingRequests, RequestOutcome};
@@ -60,6 +62,9 @@ pub(crate) struct NodeDriver {
     phase: watch::Receiver<LifecycleState>,
     pending_requests: PendingRequests,
     scheduler: RequestScheduler<NodeEvent>,
+    fetches: FetchQueue<Box<RequestEnvelope>>,
+    /// The value of `verdict.cluster.id`.
+    cluster_id: Option<String>,
     /// Results of inline file operations that have not been passed to the node yet.
     inline_results: VecDeque<(Ticket, FileResult)>,
     node_id: NodeId,
@@ -84,6 +89,8 @@ pub(crate) struct NodeDriverParts {
     pub(crate) location: String,
     pub(crate) io_workers: IoWorkers,
     pub(crate) scheduler: RequestScheduler<NodeEvent>,
+    pub(crate) fetches: FetchQueue<Box<RequestEnvelope>>,
+    pub(crate) cluster_id: Option<String>,
     pub(crate) cluster_io: Option<ClusterIo>,
     pub(crate) metrics: Arc<ServerMetrics>,
     pub(crate) notices: mpsc::UnboundedSender<NodeNotice>,
@@ -102,6 +109,8 @@ impl NodeDriver {
             location,
             io_workers,
             scheduler,
+            fetches,
+            cluster_id,
             cluster_io,
             metrics,
             notices,
@@ -124,6 +133,8 @@ impl NodeDriver {
             phase,
             pending_requests: PendingRequests::default(),
             scheduler,
+            fetches,
+            cluster_id,
             inline_results: VecDeque::new(),
             node_id,
             has_authorizer,
@@ -151,15 +162,18 @@ impl NodeDriver {
 
     fn handle_event(&mut self, event: NodeEvent) {
         let input = match event {
+            NodeEvent::RequestEnvelope(envelope)
+                if matches!(envelope.request, Request::Fetch(_)) =>
+            {
+                self.fetches.push(envelope.conn, envelope);
+                self.admit_fetches();
+                return;
+            }
             NodeEvent::RequestEnvelope(envelope) => self.register_request(*envelope),
             NodeEvent::Opened(conn, host) => Input::ConnectionOpened { conn, host },
             NodeEvent::Authenticated(conn, principal) => Input::LoggedIn { conn, principal },
             NodeEvent::Credential(lookup) => return self.look_up_credential(lookup),
-            NodeEvent::Ping(reply) => {
-                // The requester may have given up.
-                let _ = reply.send(());
-                return;
-            }
+            NodeEvent::Inspect(read) => return read(self.node.view()),
             NodeEvent::MetricsScan(mut scan, reply) => {
                 let now = self.clock.now();
                 let is_complete = self.node.view().scan_step(&mut scan);
@@ -175,6 +189,7 @@ impl NodeDriver {
             }
             NodeEvent::Closed(conn) => {
                 self.pending_requests.remove_connection(conn);
+                self.fetches.remove_connection(conn);
                 Input::ConnectionClosed { conn }
             }
         };
@@ -207,6 +222,23 @@ impl NodeDriver {
             self.handle_event(event);
             any = true;
         }
+    }
+
+    /// Passes to the node the Fetch requests for which there is memory. Returns whether there was one.
+    fn admit_fetches(&mut self) -> bool {
+        let mut any = false;
+        while let Some((mut envelope, max_bytes)) =
+            self.fetches.pop(self.node.view().fetch_memory_bytes())
+            && !self.is_over()
+        {
+            if let Request::Fetch(fetch) = &mut envelope.request {
+                fetch.max_bytes = fetch.max_bytes.min(max_bytes);
+            }
+            let input = self.register_request(*envelope);
+            self.feed(input);
+            any = true;
+        }
+        any
     }
 
     /// Handles the result of a file operation. The node starts the next journal write as soon as it
@@ -243,7 +275,11 @@ impl NodeDriver {
 
     fn complete_request(&mut self, id: RequestId, reply: RequestOutcome) {
         let (node, clock) = (&self.node, &self.clock);
-        self.pending_requests.complete(id, reply, |conn| {
+        let memory = match &reply {
+            RequestOutcome::Respond(response, _) => self.fetches.reserve(response),
+            _ => None,
+        };
+        self.pending_requests.complete(id, reply, memory, |conn| {
             let until = node.view().muted_until(conn)?;
             (until > clock.now().at).then(|| clock.instant(until))
         });
@@ -311,14 +347,7 @@ impl NodeDriver {
                 return;
             }
             match output {
-                Output::Respond { id, mut response } => {
-                    disk_usage::fill_in(self.io_workers.files(), &mut response);
-                    let reply = match file_regions::open(self.io_workers.files(), &mut response) {
-                        Ok(opened) => RequestOutcome::Respond(response, opened),
-                        Err(reason) => RequestOutcome::Disconnect(reason),
-                    };
-                    self.complete_request(id, reply);
-                }
+                Output::Respond { id, response } => self.respond(id, response),
                 Output::Silent { id } => self.complete_request(id, RequestOutcome::NoResponse),
                 Output::Disconnect { id, reason } => {
                     self.complete_request(id, RequestOutcome::Disconnect(reason));
@@ -329,15 +358,7 @@ impl NodeDriver {
                     }
                     self.inline_results.extend(self.io_workers.submit(ticket, op, self.starting));
                 }
-                Output::Ready => {
-                    self.starting = false;
-                    std::mem::take(&mut self.lookups)
-                        .into_iter()
-                        .for_each(|one| self.look_up_credential(one));
-                    self.warn_about_unenforced_metadata();
-                    // The server may already have stopped.
-                    let _ = self.notices.send(NodeNotice::Ready);
-                }
+                Output::Ready => self.on_ready(),
                 Output::Job { ticket, job } => self.io_workers.submit_job(ticket, job),
                 Output::Cluster(output) => {
                     let cluster_io = self
@@ -362,6 +383,40 @@ impl NodeDriver {
         }
         self.log_new_damage();
         self.publish_changes(may_change_membership);
+    }
+
+    fn respond(&mut self, id: RequestId, mut response: Response) {
+        let files = self.io_workers.files();
+        disk_usage::fill_in(files, &mut response);
+        let free_bytes = || self.fetches.free_bytes(self.node.view().fetch_memory_bytes());
+        let reply = match file_regions::open(files, &mut response, free_bytes) {
+            Ok(opened) => RequestOutcome::Respond(response, opened),
+            Err(reason) => RequestOutcome::Disconnect(reason),
+        };
+        self.complete_request(id, reply);
+    }
+
+    fn on_ready(&mut self) {
+        self.starting = false;
+        std::mem::take(&mut self.lookups).into_iter().for_each(|one| self.look_up_credential(one));
+        self.warn_about_unenforced_metadata();
+        let cluster_id = self.node.view().cluster_id().unwrap_or_default();
+        if let Some(configured) = self.cluster_id.as_deref().filter(|id| *id != cluster_id) {
+            tracing::warn!(
+                configured,
+                cluster_id,
+                "ignoring verdict.cluster.id (CLUSTER_ID), because the stored data has another id"
+            );
+        }
+        let elapsed_ms = self.clock.at().as_ms();
+        tracing::info!(
+            cluster_id,
+            node_id = self.node_id,
+            elapsed_ms,
+            "the broker has loaded its state"
+        );
+        // The server may already have stopped.
+        let _ = self.notices.send(NodeNotice::Ready);
     }
 
     fn on_fault(&mut self, reason: String) {
@@ -462,7 +517,7 @@ impl StateMachine for NodeDriver {
         }
         let ahead = self.clock.ahead();
         let now = self.clock.at();
-        let admitted = self.admit_queued(now);
+        let admitted = self.admit_queued(now) | self.admit_fetches();
         if admitted && self.is_over() {
             return true;
         }

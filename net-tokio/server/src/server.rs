@@ -28,6 +28,7 @@ use crate::config::listener_security::ListenerSecurity;
 use crate::config::{BoundListener, ServerConfig};
 use crate::dispatch::combiner::Combiner;
 use crate::dispatch::events::{NodeNotice, UrgentInput};
+use crate::dispatch::fetch_memory::FetchQueue;
 use crate::dispatch::io_workers::IoWorkers;
 use crate::dispatch::scheduler::RequestScheduler;
 pub use crate::error::ServeError;
@@ -91,12 +92,14 @@ pub async fn serve_with_hooks(
     let mut doors = Acceptor::open(&settings, &quotas).await?;
     let mut server =
         RunningServer::start(&settings, securities, quotas, &doors.local_addresses, &env, hooks)?;
+    log_start(&settings, &doors.local_addresses);
     let (ready, is_ready) = watch::channel(false);
     let http = match &settings.broker.verdict_http_listen {
         Some(address) => {
             let context = Arc::clone(&server.context);
             let about = bootstrap_info(&settings, &doors.local_addresses);
-            Some(http::start(&address.0, context, is_ready, about).await?)
+            let listeners = server.listeners.clone();
+            Some(http::start(&address.0, context, is_ready, listeners, about).await?)
         }
         None => None,
     };
@@ -142,6 +145,16 @@ pub async fn serve_with_hooks(
     state.fatal_error.map_or(Ok(()), |reason| Err(ServeError::Unusable(reason)))
 }
 
+/// Logs the version and the effective listeners.
+fn log_start(settings: &ServerConfig, local_addresses: &[SocketAddr]) {
+    let (listeners, advertised) = effective_listeners(&settings.bound_listeners(local_addresses));
+    let protocols = settings.listener_protocols().into_iter();
+    let protocols: Vec<_> =
+        protocols.map(|(name, protocol)| format!("{name}:{}", protocol.name())).collect();
+    let (version, protocols) = (env!("CARGO_PKG_VERSION"), protocols.join(","));
+    tracing::info!(version, listeners, advertised, protocols, "starting Verdict");
+}
+
 /// Returns the command-line option that names the broker's bucket or data directory.
 fn storage_option(settings: &ServerConfig) -> String {
     match settings.bucket() {
@@ -158,7 +171,12 @@ fn bootstrap_info(settings: &ServerConfig, local_addresses: &[SocketAddr]) -> Bo
         .guards
         .first()
         .is_none_or(|security| security.protocol == SecurityProtocol::Plaintext);
-    BootstrapInfo { bootstrap: listeners::address(&advertised_address), is_plaintext }
+    BootstrapInfo {
+        bootstrap: listeners::address(&advertised_address),
+        is_plaintext,
+        has_authorizer: settings.broker.authorizer_class_name.is_some(),
+        shows_records: settings.asked.console_shows_records(),
+    }
 }
 
 /// Waits for a free connection slot and then for the next connection. Cancel safe.
@@ -233,6 +251,7 @@ impl RunningServer {
         let cluster_io = cluster_io.transpose().map_err(ServeError::Thread)?;
         let processors = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
         let scheduler = RequestScheduler::new(&broker, io_hints, processors);
+        let inflight_bytes = usize::try_from(broker.verdict_inflight_bytes).unwrap_or(usize::MAX);
         let core = if is_clustered { Node::in_bucket(broker) } else { Node::new(broker) };
         let driver = NodeDriver::new(NodeDriverParts {
             node: core,
@@ -241,6 +260,8 @@ impl RunningServer {
             location: storage_option(settings),
             io_workers,
             scheduler,
+            fetches: FetchQueue::new(inflight_bytes, Arc::clone(&context.response_memory)),
+            cluster_id: settings.asked.cluster_id().map(str::to_owned),
             cluster_io,
             metrics,
             notices: notice,

@@ -6,8 +6,10 @@
 
 pub(crate) mod connection_limits;
 pub(crate) mod dynamic;
+mod environment;
 pub mod listener_security;
 mod providers;
+pub(crate) mod resources;
 mod server_properties;
 mod sources;
 
@@ -25,6 +27,7 @@ use verdict_transport::listeners;
 use verdict_transport::listeners::{HostPort, Listener, ListenerProperties, SecurityProtocol};
 use verdict_transport::properties::Properties;
 
+pub use self::environment::ContainerEnvironment;
 pub use self::server_properties::ServerProperties;
 pub use self::sources::RawProperties;
 use crate::config::listener_security::{AuthRequirement, ListenerSecurity};
@@ -167,6 +170,36 @@ impl ServerConfig {
         if errors.is_empty() { Ok(warnings) } else { Err(errors) }
     }
 
+    /// Fits the buffer sizes and the number of connections to the memory limit and to the open file
+    /// limit of the process. Returns the warnings.
+    pub fn apply_resource_limits(&mut self) -> Vec<String> {
+        let memory = self.asked.memory_bytes().or_else(resources::detect_memory_limit);
+        let mut warnings = Vec::new();
+        if let Some(limit) = memory {
+            warnings = resources::divide_memory(&mut self.broker, limit);
+            let inflight_bytes = self.broker.verdict_inflight_bytes;
+            tracing::info!(limit, inflight_bytes, "sized the buffers for the memory limit");
+        }
+        let caps = [
+            (resources::connections_for_files(self.bucket().is_some()), "open file limit"),
+            (memory.map(resources::connections_for_memory), "memory limit"),
+        ];
+        if let Some((max_connections, limit)) =
+            caps.into_iter().filter_map(|(cap, limit)| Some((cap?, limit))).min()
+        {
+            self.connections_max = usize::try_from(max_connections).unwrap_or(usize::MAX);
+            if u64::try_from(self.broker.max_connections)
+                .is_ok_and(|wanted| wanted > max_connections)
+            {
+                tracing::info!(
+                    max_connections,
+                    "the {limit} caps the number of client connections"
+                );
+            }
+        }
+        warnings
+    }
+
     /// Builds the security configuration of a listener with the given properties overriding the
     /// static ones.
     pub(crate) fn listener_security_with<'a>(
@@ -259,7 +292,8 @@ impl ServerConfig {
                 let advertised = listeners::address(&advertised);
                 format!(
                     "listener {listen} accepts remote clients but advertises the loopback \
-                         address {advertised}, which they cannot use: set advertised.listeners or \
+                         address {advertised}, which works only through a port that is published \
+                         on the client's machine: otherwise set advertised.listeners or \
                          --advertise HOST:PORT"
                 )
             })

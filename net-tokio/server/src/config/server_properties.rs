@@ -3,8 +3,14 @@
 
 use std::path::{Path, PathBuf};
 
+use verdict_core::metadata::CLUSTER_ID_CONFIG;
 use verdict_transport::config_error::InvalidConfig;
 use verdict_transport::properties::Properties;
+
+use super::resources::MEMORY_BYTES_MIN;
+
+const MEMORY: &str = "verdict.memory.bytes";
+const CONSOLE_RECORDS: &str = "verdict.console.records";
 
 /// The properties that were set, with their raw values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,9 +54,42 @@ impl ServerProperties {
         self.get("verdict.bucket")
     }
 
-    /// Returns an error for each property that is unsupported and cannot be ignored.
+    pub(crate) fn cluster_id(&self) -> Option<&str> {
+        self.get(CLUSTER_ID_CONFIG)
+    }
+
+    pub(super) fn memory_bytes(&self) -> Option<u64> {
+        self.get(MEMORY)?.parse().ok().filter(|bytes| *bytes >= MEMORY_BYTES_MIN)
+    }
+
+    pub(crate) fn console_shows_records(&self) -> bool {
+        self.get(CONSOLE_RECORDS).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
+    /// Returns an error for each property that is invalid, or unsupported and cannot be ignored.
     pub(super) fn errors(&self) -> Vec<InvalidConfig> {
         let mut errors = Vec::new();
+        let mut check = |name: &str, is_valid: &dyn Fn(&str) -> bool, expected: &str| {
+            if let Some(value) = self.get(name).filter(|value| !is_valid(value)) {
+                errors.push(InvalidConfig::new(
+                    name,
+                    format!("invalid value {value:?}, expected {expected}"),
+                ));
+            }
+        };
+        check(
+            MEMORY,
+            &|_| self.memory_bytes().is_some(),
+            &format!("a number of bytes of at least {MEMORY_BYTES_MIN}"),
+        );
+        check(
+            CONSOLE_RECORDS,
+            &|value| value.to_lowercase().parse::<bool>().is_ok(),
+            "true or false",
+        );
+        let is_id =
+            |id: &str| id.len() <= 255 && id.chars().all(|c| c.is_ascii_graphic() && c != '\\');
+        check(CLUSTER_ID_CONFIG, &is_id, "an id such as MkU3OEVBNTcwNTJENDM2Qk");
         if self.get("process.roles") == Some("controller") {
             errors.push(InvalidConfig::new(
                 "process.roles",

@@ -1,4 +1,4 @@
-//! Collects properties from a properties file and from command-line overrides.
+//! Collects properties from a properties file, from the environment and from command-line overrides.
 //!
 //! As in Kafka, the sources are merged first, so a value that is overridden is never validated. All
 //! errors are then reported together, each with its origin.
@@ -13,6 +13,7 @@ use verdict_core::config::{
     suggest_property,
 };
 
+use super::environment::{ContainerEnvironment, MappedEnvironment, VariableValue};
 use super::providers::ConfigProviders;
 use super::{InvalidConfig, ServerConfig};
 
@@ -21,6 +22,7 @@ use super::{InvalidConfig, ServerConfig};
 pub struct RawProperties {
     properties: BTreeMap<String, RawProperty>,
     syntax_errors: Vec<(Option<usize>, String)>,
+    warnings: Vec<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -29,10 +31,11 @@ struct RawProperty {
     origin: PropertyOrigin,
 }
 
-/// The file line or command-line option that set a property.
+/// The file line, environment variable or command-line option that set a property.
 #[derive(Clone, Debug)]
 enum PropertyOrigin {
     Line { file: Arc<str>, line: usize },
+    Variable { name: String },
     Option { written: String },
 }
 
@@ -40,6 +43,7 @@ impl fmt::Display for PropertyOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Line { file, line } => write!(f, "{file}, line {line}: "),
+            Self::Variable { name } => write!(f, "{name}: "),
             Self::Option { written } => write!(f, "-o {written}: "),
         }
     }
@@ -79,6 +83,18 @@ impl RawProperties {
         Ok(())
     }
 
+    /// Adds the properties that the variables of Kafka's container images define.
+    pub fn add_environment(&mut self, environment: &ContainerEnvironment) {
+        let values = self.properties.iter().map(|(name, it)| (name.clone(), it.value.clone()));
+        let MappedEnvironment { properties, errors, warnings } = environment.map(values.collect());
+        for (name, VariableValue { variable, value }) in properties {
+            let origin = PropertyOrigin::Variable { name: variable };
+            self.properties.insert(name, RawProperty { value, origin });
+        }
+        self.syntax_errors.extend(errors.into_iter().map(|error| (None, error)));
+        self.warnings.extend(warnings);
+    }
+
     /// Adds a `KEY=VALUE` override from the command line.
     pub fn add_option(&mut self, setting: &str) {
         let (name, value) = split(setting);
@@ -96,8 +112,11 @@ impl RawProperties {
         config: &mut ServerConfig,
         has_data_dir_flag: bool,
     ) -> Result<Vec<String>, Vec<String>> {
-        let mut diagnostics =
-            Diagnostics { errors: self.syntax_errors.clone(), ..Diagnostics::default() };
+        let mut diagnostics = Diagnostics {
+            errors: self.syntax_errors.clone(),
+            warnings: self.warnings.clone(),
+            ..Diagnostics::default()
+        };
         let value = |name: &str| Some(self.properties.get(name)?.value.as_str());
         let (providers, errors) = ConfigProviders::read(value, &|name| {
             let value = std::env::var_os(name)?;
@@ -157,6 +176,15 @@ impl RawProperties {
             {
                 diagnostics.unknown.push(name.to_owned());
             }
+            // Other software also defines KAFKA_ variables, so only a typo in a property is an error.
+            Err(ConfigError::UnknownProperty { .. })
+                if matches!(origin, PropertyOrigin::Variable { .. })
+                    && (!name.contains('.') || may_be_plugin_property(name)) =>
+            {
+                diagnostics
+                    .warnings
+                    .push(format!("{origin}ignored, because {name} is not a broker property"));
+            }
             Err(error) => diagnostics.errors.push((origin.line(), format!("{origin}{error}"))),
         }
     }
@@ -174,7 +202,7 @@ impl PropertyOrigin {
     fn line(&self) -> Option<usize> {
         match self {
             Self::Line { line, .. } => Some(*line),
-            Self::Option { .. } => None,
+            Self::Variable { .. } | Self::Option { .. } => None,
         }
     }
 }

@@ -8,7 +8,7 @@ use verdict_core::access::{Principal, ScramCredential, ScramMechanism};
 use verdict_core::clean::CleanerJobResult;
 use verdict_core::cluster::ClusterInput;
 use verdict_core::io::{ConnId, FileResult, Ticket};
-use verdict_core::node::MetricsScan;
+use verdict_core::node::{MetricsScan, NodeView};
 use verdict_core::wire::Request;
 
 use crate::dispatch::pending_requests::Completion;
@@ -25,8 +25,8 @@ pub(crate) enum NodeEvent {
     Authenticated(ConnId, Principal),
     /// A lookup of a user's SCRAM credential.
     Credential(CredentialLookup),
-    /// A liveness check of the node.
-    Ping(oneshot::Sender<()>),
+    /// A function that reads the node's state.
+    Inspect(Box<dyn FnOnce(NodeView<'_>) + Send>),
     /// A request to advance a metrics scan by one step.
     MetricsScan(Box<MetricsScan>, oneshot::Sender<ScanProgress>),
     /// The connection was closed.
@@ -41,7 +41,7 @@ impl NodeEvent {
             Self::Opened(conn, _) | Self::Authenticated(conn, _) | Self::Closed(conn) => {
                 Some((*conn, SizeClass::Other))
             }
-            Self::Credential(_) | Self::Ping(_) | Self::MetricsScan(..) => None,
+            Self::Credential(_) | Self::Inspect(_) | Self::MetricsScan(..) => None,
         }
     }
 }

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use verdict_core::io::{ConnId, RequestId};
 use verdict_core::wire::Response;
 
+use crate::dispatch::fetch_memory::ResponseReservation;
 use crate::metrics::requests::NodeTimestamps;
 use crate::storage::file_regions::OpenRegions;
 
@@ -27,6 +28,8 @@ pub(crate) struct Completion {
     pub(crate) muted_until: Option<Instant>,
     /// The times at which the node received, handled and completed the request.
     pub(crate) node_times: NodeTimestamps,
+    /// The memory of the records in the response.
+    pub(crate) memory: Option<ResponseReservation>,
 }
 
 impl Completion {
@@ -34,7 +37,7 @@ impl Completion {
     pub(crate) fn immediate(answer: RequestOutcome) -> Self {
         let now = Instant::now();
         let node_times = NodeTimestamps { started: now, handled: now, completed: now };
-        Self { outcome: answer, muted_until: None, node_times }
+        Self { outcome: answer, muted_until: None, node_times, memory: None }
     }
 }
 
@@ -96,6 +99,7 @@ impl PendingRequests {
         &mut self,
         id: RequestId,
         answer: RequestOutcome,
+        memory: Option<ResponseReservation>,
         muted: impl FnOnce(ConnId) -> Option<Instant>,
     ) {
         // There is no entry if the connection closed first.
@@ -112,7 +116,7 @@ impl PendingRequests {
             };
             let muted_until = muted(conn);
             // The connection may be closing.
-            let _ = waiting.send(Completion { outcome: answer, muted_until, node_times });
+            let _ = waiting.send(Completion { outcome: answer, muted_until, node_times, memory });
         }
     }
 

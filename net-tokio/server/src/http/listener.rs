@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use axum::Router;
+use axum::{Extension, Router};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -28,7 +28,7 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 pub(super) async fn serve(listener: TcpListener, routes: Router) {
     let mut open: VecDeque<AbortHandle> = VecDeque::new();
     loop {
-        let Ok((stream, _)) = listener.accept().await else {
+        let Ok((stream, peer)) = listener.accept().await else {
             tokio::time::sleep(ACCEPT_BACKOFF).await;
             continue;
         };
@@ -38,7 +38,8 @@ pub(super) async fn serve(listener: TcpListener, routes: Router) {
         {
             oldest.abort();
         }
-        open.push_back(tokio::spawn(serve_connection(stream, routes.clone())).abort_handle());
+        let routes = routes.clone().layer(Extension(peer));
+        open.push_back(tokio::spawn(serve_connection(stream, routes)).abort_handle());
     }
 }
 

@@ -7,11 +7,14 @@ use verdict_transport::runtime::WorkerHandle;
 
 use crate::error::ServeError;
 use crate::network::connection::ConnectionContext;
+use crate::network::listener_state::ListenerStates;
 
 /// The client connection details that the console shows.
 pub(crate) struct BootstrapInfo {
     pub(crate) bootstrap: String,
     pub(crate) is_plaintext: bool,
+    pub(crate) has_authorizer: bool,
+    pub(crate) shows_records: bool,
 }
 
 /// Always fails, because HTTP is not supported.
@@ -20,6 +23,7 @@ pub(crate) async fn start(
     address: &str,
     _shared: Arc<ConnectionContext>,
     _ready: watch::Receiver<bool>,
+    _listeners: watch::Receiver<ListenerStates>,
     _bootstrap_info: BootstrapInfo,
 ) -> Result<WorkerHandle, ServeError> {
     let error = std::io::Error::from(std::io::ErrorKind::Unsupported);

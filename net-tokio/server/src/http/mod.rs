@@ -8,9 +8,11 @@
 mod console;
 mod exposition;
 mod listener;
+mod local_client;
 mod metrics;
 mod one_minute_rates;
 mod snapshot;
+mod throughput;
 mod ttl_cache;
 
 use std::sync::Arc;
@@ -30,9 +32,11 @@ use verdict_transport::runtime::WorkerHandle;
 
 use self::one_minute_rates::RateSampler;
 use self::snapshot::{BrokerSnapshot, NODE_TIMEOUT};
+use self::throughput::ThroughputHistory;
 use self::ttl_cache::TtlCache;
 use crate::error::ServeError;
 use crate::network::connection::ConnectionContext;
+use crate::network::listener_state::ListenerStates;
 
 /// The client connection details that the console shows.
 pub(crate) struct BootstrapInfo {
@@ -40,6 +44,10 @@ pub(crate) struct BootstrapInfo {
     pub(crate) bootstrap: String,
     /// Whether that listener uses neither TLS nor SASL.
     pub(crate) is_plaintext: bool,
+    /// Whether ACLs are enforced.
+    pub(crate) has_authorizer: bool,
+    /// The value of `verdict.console.records`.
+    pub(crate) shows_records: bool,
 }
 
 /// The state shared by the HTTP handlers.
@@ -49,8 +57,10 @@ struct AppState {
     snapshot: TtlCache<Option<Arc<BrokerSnapshot>>>,
     alive: TtlCache<bool>,
     rates: RateSampler,
+    throughput: ThroughputHistory,
     /// Whether the broker is serving clients.
     ready: watch::Receiver<bool>,
+    listeners: watch::Receiver<ListenerStates>,
     bootstrap_info: Arc<BootstrapInfo>,
 }
 
@@ -62,6 +72,7 @@ pub(crate) async fn start(
     address: &str,
     shared: Arc<ConnectionContext>,
     ready: watch::Receiver<bool>,
+    listeners: watch::Receiver<ListenerStates>,
     bootstrap_info: BootstrapInfo,
 ) -> Result<WorkerHandle, ServeError> {
     let listen_error = |error| ServeError::Listen { address: address.to_owned(), error };
@@ -74,7 +85,7 @@ pub(crate) async fn start(
     let work = async move {
         let Ok(listener) = TcpListener::from_std(listener) else { return };
         let rates = RateSampler::start(Arc::clone(&shared.metrics), network);
-        let routes = routes(shared, rates, ready, bootstrap_info);
+        let routes = routes(shared, rates, ready, listeners, bootstrap_info);
         tokio::select! {
             () = listener::serve(listener, routes) => {}
             // `changed` fails once the sender is dropped.
@@ -91,6 +102,7 @@ fn routes(
     shared: Arc<ConnectionContext>,
     rates: RateSampler,
     ready: watch::Receiver<bool>,
+    listeners: watch::Receiver<ListenerStates>,
     bootstrap_info: BootstrapInfo,
 ) -> Router {
     let for_snapshot = Arc::clone(&shared);
@@ -98,9 +110,11 @@ fn routes(
     let state = AppState {
         snapshot: TtlCache::new(move || BrokerSnapshot::capture(Arc::clone(&for_snapshot))),
         alive: TtlCache::new(move || is_alive(Arc::clone(&for_liveness))),
+        throughput: ThroughputHistory::start(Arc::clone(&shared)),
         shared,
         rates,
         ready,
+        listeners,
         bootstrap_info: Arc::new(bootstrap_info),
     };
     Router::new()
@@ -112,7 +126,7 @@ fn routes(
 }
 
 async fn is_alive(shared: Arc<ConnectionContext>) -> bool {
-    timeout(NODE_TIMEOUT, shared.is_alive()).await.unwrap_or(false)
+    matches!(timeout(NODE_TIMEOUT, shared.inspect(|_| ())).await, Ok(Some(())))
 }
 
 const UNRESPONSIVE: (StatusCode, &str) =
@@ -122,7 +136,13 @@ async fn metrics(State(state): State<AppState>) -> Response {
     match state.snapshot.get().await.flatten() {
         Some(snapshot) => {
             let text = snapshot.metrics_text(|snapshot| {
-                metrics::render(snapshot, &state.shared.metrics, &state.rates.rates_between())
+                let listeners = state.listeners.borrow().clone();
+                metrics::render(
+                    snapshot,
+                    &state.shared.metrics,
+                    &state.rates.rates_between(),
+                    &listeners,
+                )
             });
             ([(CONTENT_TYPE, exposition::CONTENT_TYPE)], text).into_response()
         }
@@ -130,14 +150,15 @@ async fn metrics(State(state): State<AppState>) -> Response {
     }
 }
 
-async fn is_ready(State(state): State<AppState>) -> (StatusCode, &'static str) {
-    if *state.ready.borrow() {
-        (StatusCode::OK, "ready\n")
+async fn is_ready(State(state): State<AppState>) -> (StatusCode, String) {
+    let problem = if *state.ready.borrow() {
+        state.listeners.borrow().problem()
     } else {
-        (
-            StatusCode::SERVICE_UNAVAILABLE,
-            "not ready: the broker is starting, shutting down, or not joined to its cluster\n",
-        )
+        Some("the broker is starting, shutting down, or not joined to its cluster".to_owned())
+    };
+    match problem {
+        None => (StatusCode::OK, "ready\n".to_owned()),
+        Some(problem) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {problem}\n")),
     }
 }
 

@@ -203,8 +203,9 @@ struct PeerVisitor(Option<IpAddr>);
 impl Visit for PeerVisitor {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         if field.name() == "peer" {
-            let peer: Option<SocketAddr> = format!("{value:?}").parse().ok();
-            self.0 = peer.map(|peer| match peer.ip() {
+            let text = format!("{value:?}");
+            let peer = text.parse().map(|peer: SocketAddr| peer.ip()).or_else(|_| text.parse());
+            self.0 = peer.ok().map(|ip| match ip {
                 // A host usually controls a whole /64 prefix, so treat the prefix as one address.
                 IpAddr::V6(address) => {
                     IpAddr::from(Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)))

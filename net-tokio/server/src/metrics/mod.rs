@@ -39,17 +39,18 @@ pub(crate) struct ServerMetrics {
 }
 
 /// The connection counters of one listener.
+#[derive(Default)]
 pub(crate) struct ListenerMetrics {
     pub(crate) name: String,
     opened: AtomicU64,
     closed: AtomicU64,
+    failed_authentications: AtomicU64,
 }
 
 impl ServerMetrics {
     /// Creates zeroed metrics for listeners with the given names.
     pub(crate) fn new(listeners: impl IntoIterator<Item = String>) -> Self {
-        let listener =
-            |name| ListenerMetrics { name, opened: AtomicU64::new(0), closed: AtomicU64::new(0) };
+        let listener = |name| ListenerMetrics { name, ..ListenerMetrics::default() };
         Self {
             requests: RequestMetrics::new(),
             syncs: Histogram::default(),
@@ -86,6 +87,13 @@ impl ServerMetrics {
         }
     }
 
+    /// Records a failed TLS handshake or SASL authentication on a listener.
+    pub(crate) fn record_failed_authentication(&self, listener: usize) {
+        if let Some(listener) = self.listeners.get(listener) {
+            listener.failed_authentications.fetch_add(1, Relaxed);
+        }
+    }
+
     /// Records a closed connection on a listener.
     pub(crate) fn record_closed(&self, listener: usize) {
         if let Some(listener) = self.listeners.get(listener) {
@@ -95,6 +103,10 @@ impl ServerMetrics {
 }
 
 impl ListenerMetrics {
+    pub(crate) fn failed_authentications(&self) -> u64 {
+        self.failed_authentications.load(Relaxed)
+    }
+
     /// Returns the total numbers of opened and closed connections.
     pub(crate) fn counts(&self) -> (u64, u64) {
         // Read `closed` first, so that the result never has more closed than opened connections.

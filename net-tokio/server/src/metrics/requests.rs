@@ -1,12 +1,13 @@
-//! Request latencies by API, split into the same stages as Kafka's `RequestMetrics`.
+//! Request latencies and errors by API, with the same stages as Kafka's `RequestMetrics`.
 
-use std::sync::OnceLock;
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use verdict_core::wire::APIS;
+use verdict_core::wire::{APIS, Response};
 
 use crate::metrics::histogram::{Histogram, HistogramSummary};
 
@@ -87,6 +88,8 @@ struct ApiEntry {
     name: &'static str,
     max_version: i16,
     counters: OnceLock<Box<ApiCounters>>,
+    /// The number of errors by error code. Responses without errors do not take the lock.
+    errors: Mutex<BTreeMap<i16, u64>>,
 }
 
 /// The request metrics of all APIs.
@@ -100,6 +103,8 @@ pub(crate) struct ApiSummary {
     pub(crate) stages: [HistogramSummary; STAGES.len()],
     /// The number of requests for each version that was used.
     pub(crate) versions: Vec<(usize, u64)>,
+    /// The number of errors by error code.
+    pub(crate) errors: BTreeMap<i16, u64>,
 }
 
 impl RequestMetrics {
@@ -109,6 +114,7 @@ impl RequestMetrics {
             name: api.name,
             max_version: api.max,
             counters: OnceLock::new(),
+            errors: Mutex::default(),
         };
         Self(APIS.iter().map(api).collect())
     }
@@ -130,6 +136,17 @@ impl RequestMetrics {
         }
     }
 
+    /// Counts the errors in a response. As in Kafka, each partition's error counts separately.
+    pub(crate) fn add_errors(&self, response: &Response) {
+        response.for_each_error(|code| {
+            if let Ok(at) = self.0.binary_search_by_key(&(response.api_key() as i16), |api| api.key)
+            {
+                let mut errors = self.0[at].errors.lock().unwrap_or_else(PoisonError::into_inner);
+                *errors.entry(code).or_default() += 1;
+            }
+        });
+    }
+
     /// Returns a summary for each API that has received a request.
     pub(crate) fn summaries(&self) -> impl Iterator<Item = ApiSummary> {
         self.0.iter().filter_map(|api| {
@@ -139,6 +156,7 @@ impl RequestMetrics {
                 name: api.name,
                 stages: counters.stages.each_ref().map(Histogram::summary),
                 versions: versions.filter(|(_, count)| *count > 0).collect(),
+                errors: api.errors.lock().unwrap_or_else(PoisonError::into_inner).clone(),
             })
         })
     }

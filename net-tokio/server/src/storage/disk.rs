@@ -19,16 +19,13 @@ use super::{
     FileSystem, IoHints, LockKind, OpenRegion, VolumeUsage, cache_dir, kafka_dir, sync_file_range,
     try_kafka_lock,
 };
+use crate::config::resources;
 
 /// The file that a broker locks while it uses the data directory.
 pub(super) const LOCK_FILE: &str = ".lock";
 
 /// The kernel's limit on the number of buffers per system call (`IOV_MAX`).
 const IO_VECTORS_MAX: usize = 1_024;
-
-/// The maximum number of regions that are open for sending. Each may hold its own file descriptor,
-/// and a slow peer can hold it for a long time.
-const OPEN_REGIONS_MAX: usize = 256;
 
 /// An error that prevents the use of a data directory.
 #[derive(Debug, thiserror::Error)]
@@ -141,6 +138,8 @@ pub struct DiskFiles {
     write_back: Option<WriteBack>,
     /// Each [`OpenRegion`] holds a clone.
     open_regions: Arc<()>,
+    /// Each region may hold its own file descriptor, and a slow peer can hold it for a long time.
+    open_regions_max: u64,
     /// A full disk fails every retry, and the store reports it, so only the first failure is logged.
     has_logged_no_space: AtomicBool,
 }
@@ -156,6 +155,7 @@ impl DiskFiles {
             handles: HandleCache::default(),
             write_back,
             open_regions: Arc::new(()),
+            open_regions_max: resources::open_regions_max(),
             has_logged_no_space: AtomicBool::new(false),
         }
     }
@@ -354,7 +354,7 @@ impl FileSystem for DiskFiles {
     }
 
     fn open(&self, region: &FileRegion) -> Option<OpenRegion> {
-        if Arc::strong_count(&self.open_regions) > OPEN_REGIONS_MAX {
+        if Arc::strong_count(&self.open_regions) as u64 > self.open_regions_max {
             return None;
         }
         let path = region.path.as_str();

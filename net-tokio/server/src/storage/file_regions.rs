@@ -1,7 +1,7 @@
 //! Opens the file regions that a Fetch response refers to instead of copying.
 
 use verdict_core::io::{FileOp, FileOutcome, FileRegion};
-use verdict_core::wire::Response;
+use verdict_core::wire::{FetchResponse, Response};
 
 use crate::storage::{FileSystem, OpenRegion};
 
@@ -9,15 +9,19 @@ use crate::storage::{FileSystem, OpenRegion};
 pub(crate) type OpenRegions = Vec<OpenRegion>;
 
 /// Opens the file regions of a response. Must be called before the node receives another input. If
-/// any region cannot be opened, all of them are read into the response instead.
+/// any region cannot be opened, the response is cut to fit into `free_bytes` of memory and read instead.
 pub(crate) fn open(
     files: &dyn FileSystem,
     response: &mut Response,
+    free_bytes: impl FnOnce() -> usize,
 ) -> Result<OpenRegions, &'static str> {
     let opened: Option<OpenRegions> =
         response.files().iter().map(|(_, region)| files.open(region)).collect();
     if let Some(opened) = opened {
         return Ok(opened);
+    }
+    if let Response::Fetch(fetch) = response {
+        fetch.truncate(FetchResponse::max_bytes_for(free_bytes()).unsigned_abs() as usize);
     }
     let read = response.read_files(|FileRegion { path, position, length }| {
         let length = u32::try_from(*length).ok()?;

@@ -17,12 +17,16 @@ pub(super) fn display_name(name: &str) -> String {
     if name.is_empty() {
         return "(empty)".to_owned();
     }
+    match name.char_indices().nth(NAME_CHARS_MAX) {
+        Some((end, _)) => escape(&name[..end]) + "…",
+        None => escape(name),
+    }
+}
+
+/// Escapes invisible characters.
+pub(super) fn escape(text: &str) -> String {
     let mut escaped = String::new();
-    for (at, character) in name.chars().enumerate() {
-        if at == NAME_CHARS_MAX {
-            escaped.push('…');
-            break;
-        }
+    for character in text.chars() {
         if is_invisible(character) {
             // Writing to a `String` cannot fail.
             let _ = write!(escaped, "\\u{{{:x}}}", u32::from(character));

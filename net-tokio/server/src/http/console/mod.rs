@@ -6,12 +6,15 @@
 //! characters visible.
 
 mod blocking_transactions;
+mod browse;
+mod chart;
 mod format;
 mod group;
 mod groups;
 mod layout;
 mod overview;
 mod query;
+mod records;
 mod shell_quote;
 mod topics;
 mod transactions;
@@ -27,6 +30,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use maud::{Markup, html};
+use verdict_core::metadata::DescribedConfig;
 
 use self::query::PageQuery;
 use super::AppState;
@@ -45,6 +49,8 @@ struct PageContext<'a> {
     state: &'a AppState,
     rates: MinuteRates,
     query: PageQuery,
+    /// The configs of the topic that the page is about.
+    topic_configs: Vec<DescribedConfig>,
 }
 
 /// A function that renders a page's title and content. It returns `None` if the topic or group does
@@ -62,7 +68,8 @@ const PAGES: [(&str, PageRenderer); 6] = [
 
 pub(super) fn routes() -> Router<AppState> {
     let style = || async { ([(CONTENT_TYPE, "text/css"), (CACHE_CONTROL, "max-age=600")], STYLE) };
-    let routes = Router::new().route("/style.css", get(style));
+    let routes =
+        Router::new().route("/style.css", get(style)).route(records::PATH, get(records::respond));
     PAGES.into_iter().fold(routes, |routes, (path, page)| {
         let handler = move |State(state): State<AppState>, uri: Uri| async move {
             respond(&state, &uri, page).await
@@ -85,7 +92,16 @@ async fn respond(state: &AppState, uri: &Uri, page: PageRenderer) -> Response {
         Some(snapshot) => {
             let query = PageQuery::parse(uri.query().unwrap_or(""));
             let rates = state.rates.rates_between();
-            match page(&PageContext { snapshot, state, rates, query }) {
+            let mut topic_configs = Vec::new();
+            if uri.path() == "/topic" {
+                let name = query.name.clone();
+                topic_configs = state
+                    .shared
+                    .inspect(move |view| view.topic_configs(&name))
+                    .await
+                    .unwrap_or_default();
+            }
+            match page(&PageContext { snapshot, state, rates, query, topic_configs }) {
                 Some((title, content)) => (StatusCode::OK, title, content),
                 None => {
                     let content = html! {
@@ -98,8 +114,18 @@ async fn respond(state: &AppState, uri: &Uri, page: PageRenderer) -> Response {
         }
     };
     let wall_ms = snapshot.as_ref().map(|snapshot| snapshot.wall_ms);
-    let document =
-        layout::document(uri, &title, &content, &state.bootstrap_info.bootstrap, wall_ms);
+    html_response(state, uri, status, &title, &content, wall_ms)
+}
+
+fn html_response(
+    state: &AppState,
+    uri: &Uri,
+    status: StatusCode,
+    title: &str,
+    content: &Markup,
+    wall_ms: Option<i64>,
+) -> Response {
+    let document = layout::document(uri, title, content, &state.bootstrap_info.bootstrap, wall_ms);
     let headers = [
         (CONTENT_TYPE, "text/html; charset=utf-8"),
         (CONTENT_SECURITY_POLICY, POLICY),

@@ -16,6 +16,10 @@ pub(super) struct PageQuery {
     pub(super) sort: String,
     /// The zero-based page number.
     pub(super) page: usize,
+    /// The partition whose records to show.
+    pub(super) partition: i32,
+    /// The offset or time of the first record to show.
+    pub(super) from: String,
 }
 
 impl PageQuery {
@@ -27,6 +31,8 @@ impl PageQuery {
                 "name" => page_query.name = value.into_owned(),
                 "search" => page_query.search = value.into_owned(),
                 "sort" => page_query.sort = value.into_owned(),
+                "from" => page_query.from = value.into_owned(),
+                "partition" => page_query.partition = value.parse().unwrap_or(-1),
                 "page" => {
                     page_query.page = value.parse::<usize>().map_or(0, |page| page.max(1) - 1);
                 }
@@ -39,10 +45,18 @@ impl PageQuery {
     /// Encodes the parameters as a query string.
     pub(super) fn encode(&self) -> String {
         let mut query = Serializer::new(String::new());
-        for (key, value) in [("name", &self.name), ("search", &self.search), ("sort", &self.sort)] {
+        for (key, value) in [
+            ("name", &self.name),
+            ("search", &self.search),
+            ("sort", &self.sort),
+            ("from", &self.from),
+        ] {
             if !value.is_empty() {
                 query.append_pair(key, value);
             }
+        }
+        if self.partition != 0 {
+            query.append_pair("partition", &self.partition.to_string());
         }
         if self.page > 0 {
             query.append_pair("page", &(self.page + 1).to_string());
@@ -81,6 +95,8 @@ mod tests {
             search: "100%".to_owned(),
             sort: "lag".to_owned(),
             page: 6,
+            partition: 2,
+            from: "2026-01-31 09:30".to_owned(),
         };
         assert_eq!(PageQuery::parse(&page_query.encode()), page_query);
         assert_eq!(PageQuery::parse("page=0&page=x&%zz=%ff&&="), PageQuery::default());

@@ -1,13 +1,14 @@
 //! The topic list and the page of one topic.
 
 use maud::{Markup, html};
+use verdict_core::metadata::{ConfigSource, DescribedConfig};
 use verdict_core::node::{CommittedOffset, TopicMetrics};
 
-use super::PageContext;
-use super::format::{bytes, number};
+use super::format::{bytes, display_name, number};
 use super::groups::link;
 use super::layout::{pagination, search_form, sort_header, table};
 use super::query::{ROWS_PER_PAGE, detail_url};
+use super::{PageContext, chart, records};
 
 const PATH: &str = "/topics";
 
@@ -81,6 +82,8 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
             (number(records)) " records, " (bytes(size)) " on disk. "
             (number(topic.traffic.messages_in)) " records produced since the broker started."
         }
+        p { a href=(records::url(name, 0, "")) { "Browse records" } }
+        (chart::throughput(&context.state.throughput.of(Some(topic.id))))
         (consumer_groups(context, name))
         h2 { "Partitions" }
         (pagination("/topic", &context.query, rows.len(), "partition", "partitions"))
@@ -94,7 +97,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
             } }
             tbody { @for (index, partition) in context.query.rows(&rows) {
                 tr {
-                    th scope="row" { (index) }
+                    th scope="row" { a href=(records::url(name, i32::try_from(*index).unwrap_or(-1), "")) { (index) } }
                     @if partition.is_led {
                         td.number { (number(partition.log_start)) }
                         td.number {
@@ -107,6 +110,8 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
                         }
                         td.number { (number(partition.high_watermark)) }
                         td.number { (bytes(partition.bytes)) }
+                    } @else if partition.is_led_elsewhere {
+                        td colspan="4" { "Another broker leads this partition." }
                     } @else {
                         td colspan="4" { strong { "Offline" } ": its files are corrupt or missing." }
                     }
@@ -117,8 +122,37 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
             "read_committed consumers can read up to the last stable offset, and other \
                  consumers up to the high watermark."
         }
+        (configuration(&context.topic_configs))
     };
     Some((format!("Topic {name}"), content))
+}
+
+/// Renders the configs that were set, and the defaults on request.
+fn configuration(configs: &[DescribedConfig]) -> Markup {
+    let (defaults, set): (Vec<_>, Vec<_>) =
+        configs.iter().partition(|it| it.source == ConfigSource::Default);
+    let rows = |caption: &str, configs: &[&DescribedConfig]| {
+        table(
+            caption,
+            &html! {
+                thead { tr { @for name in ["Name", "Value", "Source"] { th scope="col" { (name) } } } }
+                tbody { @for config in configs { tr {
+                    th scope="row" title=(config.doc.trim()) { (config.name) }
+                    td { (display_name(config.value.as_deref().unwrap_or_default())) }
+                    td { @match config.source {
+                        ConfigSource::Topic => "topic",
+                        ConfigSource::Default => "default",
+                        _ => "broker",
+                    } }
+                } } }
+            },
+        )
+    };
+    html! {
+        h2 { "Configuration" }
+        @if set.is_empty() { p { "All configs have their default values." } } @else { (rows("Configs that were set", &set)) }
+        details.open { summary { "Defaults" } (rows("Default configs", &defaults)) }
+    }
 }
 
 /// Renders the groups that have committed offsets for a topic.

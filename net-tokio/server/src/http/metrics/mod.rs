@@ -10,6 +10,7 @@ mod groups;
 mod partitions;
 mod process;
 mod requests;
+mod security;
 mod server;
 mod storage;
 mod topics;
@@ -19,6 +20,7 @@ use super::exposition::MetricsWriter;
 use super::one_minute_rates::MinuteRates;
 use super::snapshot::BrokerSnapshot;
 use crate::metrics::ServerMetrics;
+use crate::network::listener_state::ListenerStates;
 
 /// The maximum number of topics, partitions, groups or committed offsets that get their own series
 /// in a metric.
@@ -29,6 +31,7 @@ pub(super) fn render(
     snapshot: &BrokerSnapshot,
     server_metrics: &ServerMetrics,
     rates: &MinuteRates,
+    listeners: &ListenerStates,
 ) -> String {
     let mut out = MetricsWriter::default();
     topics::write(&mut out, &snapshot.broker_metrics);
@@ -39,6 +42,7 @@ pub(super) fn render(
     transactions::write(&mut out, &snapshot.broker_metrics, snapshot.wall_ms);
     requests::write(&mut out, &server_metrics.requests);
     server::write(&mut out, server_metrics, rates);
+    security::write(&mut out, server_metrics, listeners);
     storage::write(&mut out, &server_metrics.storage_health());
     process::write(&mut out);
     out.into_text()

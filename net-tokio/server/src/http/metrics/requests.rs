@@ -1,5 +1,7 @@
 //! Request counts and latencies.
 
+use verdict_core::wire::code_name;
+
 use crate::http::exposition::MetricsWriter;
 use crate::metrics::histogram::{HistogramSummary, QUANTILES};
 use crate::metrics::requests::{ApiSummary, RequestMetrics, STAGES};
@@ -17,6 +19,16 @@ pub(super) fn write(out: &mut MetricsWriter, times: &RequestMetrics) {
         for (version, count) in &api.versions {
             let version = version.to_string();
             out.sample(name, &[("request", api.name), ("version", &version)], count);
+        }
+    }
+    for name in
+        ["kafka_network_requestmetrics_errors_total", "kafka_network_requestmetrics_errorspersec"]
+    {
+        out.family(name, "counter", "Number of errors in responses, by API and error code.");
+        for api in &summaries {
+            for (code, count) in &api.errors {
+                out.sample(name, &[("request", api.name), ("error", &code_name(*code))], count);
+            }
         }
     }
     for (part, (name, help)) in STAGES.iter().enumerate() {

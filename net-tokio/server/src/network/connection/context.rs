@@ -7,13 +7,14 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use verdict_core::access::{ScramCredential, ScramMechanism};
 use verdict_core::config::BrokerConfig;
-use verdict_core::node::BrokerMetrics;
+use verdict_core::node::{BrokerMetrics, NodeView};
 use verdict_core::wire::DecodeLimits;
 
 use super::AUTHENTICATION_TIMEOUT;
 use crate::config::ServerConfig;
 use crate::dispatch::combiner::{Combiner, CombinerClosed};
 use crate::dispatch::events::{CredentialLookup, NodeEvent};
+use crate::dispatch::fetch_memory::ResponseMemory;
 use crate::hooks::Hooks;
 use crate::metrics::ServerMetrics;
 use crate::network::memory_pool::MemoryPool;
@@ -34,7 +35,7 @@ pub(crate) struct ConnectionContext {
     pub(super) request_pool: MemoryPool,
     /// A separate pool for unauthenticated clients, so that they cannot block authenticated ones.
     pub(super) unauthenticated_pool: MemoryPool,
-    pub(super) response_pool: MemoryPool,
+    pub(crate) response_memory: Arc<ResponseMemory>,
     /// Indicates whether small requests are expected.
     pub(super) io_hints: Arc<IoHints>,
     /// The server's metrics.
@@ -58,7 +59,7 @@ impl ConnectionContext {
             max_idle: settings.max_idle(),
             request_pool: MemoryPool::new(inflight),
             unauthenticated_pool: MemoryPool::new(inflight.min(UNAUTHENTICATED_POOL_BYTES)),
-            response_pool: MemoryPool::new(inflight),
+            response_memory: Arc::default(),
             io_hints,
             metrics,
             hooks,
@@ -67,7 +68,7 @@ impl ConnectionContext {
     }
 
     /// Submits an event to the node, and drives the node if no other thread does.
-    pub(super) async fn submit(&self, event: NodeEvent) -> Result<(), CombinerClosed> {
+    pub(crate) async fn submit(&self, event: NodeEvent) -> Result<(), CombinerClosed> {
         self.node.submit(event, CONN_BUDGET).await
     }
 
@@ -77,7 +78,7 @@ impl ConnectionContext {
     }
 
     /// Looks up a user's SCRAM credential.
-    pub(super) async fn credential(
+    pub(crate) async fn credential(
         &self,
         mechanism: ScramMechanism,
         user: &str,
@@ -88,10 +89,16 @@ impl ConnectionContext {
         result.await.ok()?
     }
 
-    /// Returns whether the node handles inputs. It may still be starting.
-    pub(crate) async fn is_alive(&self) -> bool {
+    /// Reads the state of the node, which may still be starting. Returns `None` if it has stopped.
+    pub(crate) async fn inspect<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(NodeView<'_>) -> T + Send + 'static,
+    ) -> Option<T> {
         let (reply, result) = oneshot::channel();
-        self.submit(NodeEvent::Ping(reply)).await.is_ok() && result.await.is_ok()
+        // The requester may have given up.
+        let event = NodeEvent::Inspect(Box::new(move |view| drop(reply.send(read(view)))));
+        self.submit(event).await.ok()?;
+        result.await.ok()
     }
 
     /// Returns the broker's metrics and its wall clock time in milliseconds, or `None` if the node

@@ -27,7 +27,6 @@ use verdict_core::access::Principal;
 use verdict_core::io::ConnId;
 use verdict_core::wire::{self, DecodedRequest, Request, RequestHeader, Response};
 use verdict_transport::framing::{FrameError, FrameReader, READ_AHEAD_BYTES};
-use verdict_transport::listeners::SecurityProtocol;
 
 use self::authenticator::SaslSession;
 use self::close_reason::CloseReason;
@@ -85,16 +84,12 @@ pub(crate) async fn serve(
     // harmless.
     let _ = stream.set_nodelay(true);
     let mut lifecycle = phase.clone();
+    let limit = context.authentication_timeout();
     let handshake = async {
         // The timeout keeps a client from holding a connection slot while the listener is blocked.
-        let listener = timeout(
-            context.authentication_timeout(),
-            wait_for_listener(&mut listener_states, listener_index),
-        )
-        .await
-        .ok()?;
-        let accepted =
-            accept_tls(&listener.security, stream, context.authentication_timeout()).await;
+        let listener = timeout(limit, wait_for_listener(&mut listener_states, listener_index));
+        let listener = listener.await.ok()?;
+        let accepted = accept_tls(&listener.security, stream, limit).await;
         Some((listener, accepted))
     };
     let accepted = tokio::select! {
@@ -104,14 +99,14 @@ pub(crate) async fn serve(
     };
     let Some((listener, accepted)) = accepted else {
         let reason = "the listener's dynamic configuration has not been applied yet";
-        tracing::warn!(%peer, reason, "closed connection");
-        return;
+        return tracing::warn!(%peer, reason, "closed connection");
     };
     let (stream, principal) = match accepted {
         Ok(accepted) => accepted,
         Err(error) => {
-            tracing::warn!(%peer, reason = error.to_string(), "closed connection");
-            return;
+            context.metrics.record_failed_authentication(listener_index);
+            let (listener, reason) = (&listener.name, error.to_string());
+            return tracing::warn!(%peer, listener, reason, "closed connection");
         }
     };
     let host = Arc::from(format!("/{}", peer.ip()));
@@ -152,6 +147,9 @@ pub(crate) async fn serve(
     // Close the socket first, because notifying the node may have to wait.
     drop(conn);
     log_close(peer, last, &close_reason);
+    if matches!(close_reason, CloseReason::AuthenticationFailed(_)) {
+        context.metrics.record_failed_authentication(listener_index);
+    }
     // This fails only if the node has already stopped.
     let _ = context.submit(NodeEvent::Closed(id)).await;
     context.hooks.iter().for_each(|hooks| hooks.connection_closed(id));
@@ -175,13 +173,8 @@ async fn wait_for_listener(
     listener_states: &mut watch::Receiver<ListenerStates>,
     listener_index: usize,
 ) -> Arc<ListenerState> {
-    let is_configured = |listener_states: &ListenerStates| {
-        listener_states.are_configured[listener_index]
-            || listener_states.listeners[listener_index].security.protocol
-                == SecurityProtocol::Plaintext
-    };
     let listener = listener_states
-        .wait_for(is_configured)
+        .wait_for(|states| states.is_open(listener_index))
         .await
         .map(|listener_states| Arc::clone(&listener_states.listeners[listener_index]))
         .ok();
@@ -367,7 +360,7 @@ impl<'s> Connection<'s> {
                 () = self.frames.wait_for_disconnect(&mut self.stream), if !oldest.is_produce => return Err(CloseReason::Peer),
             }
         };
-        let Completion { outcome, muted_until, node_times: in_node } =
+        let Completion { outcome, muted_until, node_times: in_node, memory } =
             outcome.map_err(|_| CloseReason::Shutdown)?;
         let seen = Instant::now();
         if let Some(until) = muted_until {
@@ -380,6 +373,7 @@ impl<'s> Connection<'s> {
         };
         match outcome {
             RequestOutcome::Respond(response, regions) => {
+                self.context.metrics.requests.add_errors(&response);
                 self.respond(oldest.version, oldest.correlation_id, response, regions).await?;
             }
             RequestOutcome::NoResponse => {}
@@ -393,6 +387,10 @@ impl<'s> Connection<'s> {
         };
         self.context.metrics.requests.add(oldest.api_key, oldest.version, &timestamps);
         drop(oldest.reservation);
+        if memory.map(drop).is_some() && self.context.response_memory.has_waiters() {
+            // Any event makes the node check its waiting fetches. It may have stopped.
+            let _ = self.context.submit(NodeEvent::Inspect(Box::new(|_| {}))).await;
+        }
         self.submit_queued().await
     }
 
@@ -542,15 +540,11 @@ impl<'s> Connection<'s> {
         if let Some(advertised) = &self.listener.advertised {
             advertised.rewrite(&mut response);
         }
-        let mut reservation = self.context.response_pool.empty_reservation();
-        reservation.grow_to(record_bytes(&response)).await;
         self.out.reserve(RESPONSE_BUFFER_BYTES);
         let out = wire::encode_response_parts(version, correlation_id, &response, &mut self.out)
             .map_err(CloseReason::Unencodable)?;
         drop(response);
-        self.write(ResponseSend::new(out, regions)).await?;
-        drop(reservation);
-        Ok(())
+        self.write(ResponseSend::new(out, regions)).await
     }
 
     async fn write(&mut self, mut out: ResponseSend) -> Result<(), CloseReason> {
@@ -562,8 +556,8 @@ impl<'s> Connection<'s> {
                 break written;
             }
             let (elapsed, transferred) = (start.elapsed(), bytes - out.remaining());
-            let is_blocking_others =
-                progress.was_slow(elapsed, transferred) && self.context.response_pool.has_waiters();
+            let is_blocking_others = progress.was_slow(elapsed, transferred)
+                && self.context.response_memory.has_waiters();
             if is_blocking_others || elapsed > transfer_timeout(bytes) {
                 return Err(CloseReason::SlowPeer);
             }
@@ -576,14 +570,4 @@ impl<'s> Connection<'s> {
 /// the part of a request that has arrived.
 fn transfer_timeout(bytes: usize) -> Duration {
     TRANSFER_GRACE + Duration::from_secs(bytes as u64 / TRANSFER_BYTES_PER_SECOND)
-}
-
-/// Returns the size of the in-memory records of a Fetch response, or 0 for other responses.
-fn record_bytes(response: &Response) -> usize {
-    match response {
-        Response::Fetch(fetch) => {
-            fetch.records.iter().flatten().flatten().map(Bytes::len).sum::<usize>()
-        }
-        _ => 0,
-    }
 }

@@ -126,12 +126,12 @@ fn region_is_read_into_memory_when_too_many_are_open() {
     let (_dir, files) = disk(&records());
     let held: Vec<_> = std::iter::from_fn(|| files.open(&run())).collect();
     let mut answer = fetch_response(run());
-    assert!(open(&files, &mut answer).is_ok_and(|opened| opened.is_empty()));
+    assert!(open(&files, &mut answer, || usize::MAX).is_ok_and(|opened| opened.is_empty()));
     let Response::Fetch(whole) = answer else { panic!("expected a Fetch response") };
     assert!(whole.files.is_empty() && whole.records[0][0].concat() == records());
     drop(held);
     let mut answer = fetch_response(run());
-    assert!(open(&files, &mut answer).is_ok_and(|opened| opened.len() == 1));
+    assert!(open(&files, &mut answer, || usize::MAX).is_ok_and(|opened| opened.len() == 1));
     assert_eq!(answer.files().len(), 1);
 }
 
@@ -140,7 +140,7 @@ fn opening_a_region_of_a_missing_file_fails() {
     let (_dir, files) = disk(&records());
     for path in ["t-0/1.log", "../elsewhere"] {
         let mut answer = fetch_response(FileRegion { path: path.into(), ..run() });
-        assert!(open(&files, &mut answer).is_err(), "{path}");
+        assert!(open(&files, &mut answer, || usize::MAX).is_err(), "{path}");
     }
 }
 

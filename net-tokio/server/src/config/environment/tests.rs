@@ -1,0 +1,158 @@
+use std::fs;
+
+use super::*;
+use crate::config::{RawProperties, ServerConfig};
+
+/// A container with variables and files.
+struct Container {
+    root: tempfile::TempDir,
+    variables: BTreeMap<String, String>,
+}
+
+impl Container {
+    /// `variables` has one `NAME=VALUE` per line, in which `$ROOT` is the container's root.
+    fn new(variables: &str, files: &[(&str, &str)]) -> Self {
+        let root = tempfile::tempdir().unwrap();
+        for (path, text) in files {
+            let path = root.path().join(path);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text).unwrap();
+        }
+        let variables = variables.replace("$ROOT", &root.path().display().to_string());
+        let pairs = variables.lines().map(|line| line.trim().split_once('=').unwrap());
+        Self { variables: pairs.map(|(name, value)| (name.into(), value.into())).collect(), root }
+    }
+
+    fn environment(&self) -> ContainerEnvironment {
+        ContainerEnvironment {
+            variables: self.variables.clone(),
+            root: self.root.path().to_owned(),
+        }
+    }
+
+    fn properties(&self) -> BTreeMap<String, String> {
+        let mapped = self.environment().map(BTreeMap::new());
+        assert_eq!(mapped.errors, [""; 0]);
+        let root = self.root.path().display().to_string();
+        mapped
+            .properties
+            .into_iter()
+            .map(|(name, it)| (name, it.value.replace(&root, "")))
+            .collect()
+    }
+
+    fn apply(&self) -> Result<Vec<String>, Vec<String>> {
+        let mut raw = RawProperties::default();
+        raw.add_environment(&self.environment());
+        raw.apply(&mut ServerConfig::default(), false)
+    }
+}
+
+#[test]
+fn underscores_become_dots_underscores_and_hyphens() {
+    for (variable, property) in [
+        ("KAFKA_NUM_PARTITIONS", "num.partitions"),
+        ("KAFKA_CFG_NUM_PARTITIONS", "num.partitions"),
+        ("KAFKA_LISTENER_NAME_A__B_X___Y", "listener.name.a_b.x-y"),
+        (
+            "KAFKA_LISTENER_NAME_SASL_SSL_SCRAM_SHA_512_SASL_JAAS_CONFIG",
+            "listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config",
+        ),
+        ("CLUSTER_ID", "verdict.cluster.id"),
+    ] {
+        let properties = Container::new(&format!("{variable}=3"), &[]).properties();
+        assert_eq!(properties, [(property.to_owned(), "3".to_owned())].into());
+    }
+}
+
+#[test]
+fn variables_of_the_jvm_and_of_kubernetes_services_are_not_properties() {
+    let variables =
+        "KAFKA_HEAP_OPTS=-Xmx1g\nKAFKA_JMX_PORT=1\nKAFKA_OPTS=-Da=b\nKAFKA_PORT=tcp://10.0.0.1:9092
+        KAFKA_SERVICE_HOST=h\nKAFKA_UI_SERVICE_HOST=h\nKAFKA_UI_PORT_80_TCP=tcp://h:80\nHOME=/";
+    assert_eq!(Container::new(variables, &[]).properties(), BTreeMap::new());
+}
+
+#[test]
+fn listeners_are_derived_from_the_advertised_ones() {
+    let properties =
+        Container::new("KAFKA_ADVERTISED_LISTENERS=A://kafka:29092, B://[::1]:9092", &[])
+            .properties();
+    assert_eq!(properties["listeners"], "A://0.0.0.0:29092,B://0.0.0.0:9092");
+}
+
+#[test]
+fn invalid_value_and_misspelled_property_name_their_variables() {
+    let errors = Container::new("KAFKA_NUM_PARTITIONS=x\nKAFKA_AUTHORISER_CLASS_NAME=y", &[])
+        .apply()
+        .unwrap_err();
+    assert!(errors[0].starts_with("KAFKA_AUTHORISER_CLASS_NAME: unknown property"), "{errors:?}");
+    assert!(errors[1].starts_with("KAFKA_NUM_PARTITIONS: num.partitions"), "{errors:?}");
+}
+
+#[test]
+fn unknown_variable_is_named_in_a_warning() {
+    let warnings = Container::new("KAFKA_SHOE_SIZE=9", &[]).apply().unwrap();
+    assert_eq!(warnings, ["KAFKA_SHOE_SIZE: ignored, because shoe.size is not a broker property"]);
+}
+
+#[test]
+fn key_store_and_its_password_come_from_the_secrets_directory() {
+    let variables = "KAFKA_SSL_KEYSTORE_FILENAME=a.jks\nKAFKA_SSL_KEYSTORE_CREDENTIALS=password";
+    let properties =
+        Container::new(variables, &[("etc/kafka/secrets/password", "secret\n")]).properties();
+    assert_eq!(properties["ssl.keystore.location"], "/etc/kafka/secrets/a.jks");
+    assert_eq!(properties["ssl.keystore.password"], "secret");
+    let errors = Container::new(variables, &[]).apply().unwrap_err();
+    assert!(errors[0].starts_with("KAFKA_SSL_KEYSTORE_CREDENTIALS: cannot read "), "{errors:?}");
+}
+
+#[test]
+fn jaas_file_provides_the_module_of_each_mechanism() {
+    let file = r#"KafkaServer{ org.apache.kafka.common.security.scram.ScramLoginModule required;
+        org.apache.kafka.common.security.plain.PlainLoginModule required user_a="x\"}"; }; Client { z required; };"#;
+    let variables = "KAFKA_LISTENERS=SASL_PLAINTEXT://127.0.0.1:1\nKAFKA_SASL_ENABLED_MECHANISMS=PLAIN,SCRAM-SHA-256
+        KAFKA_OPTS=-Xmx1g -Djava.security.auth.login.config=$ROOT/jaas";
+    let container = Container::new(variables, &[("jaas", file)]);
+    let plain = &container.properties()["listener.name.sasl_plaintext.plain.sasl.jaas.config"];
+    assert_eq!(verdict_transport::sasl::jaas::read(plain).unwrap().options["user_a"], "x\"}");
+    assert_eq!(container.apply(), Ok(Vec::new()));
+}
+
+#[test]
+fn bitnami_users_need_one_password_each() {
+    let variables = "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://127.0.0.1:1\nKAFKA_CLIENT_USERS=a,b\nKAFKA_CLIENT_PASSWORDS_FILE=$ROOT/p";
+    assert_eq!(Container::new(variables, &[("p", "x,y\n")]).apply(), Ok(Vec::new()));
+    let errors = Container::new(variables, &[("p", "x")]).apply().unwrap_err();
+    assert!(errors[0].contains("must have the same number"), "{errors:?}");
+}
+
+#[test]
+fn bitnami_certificates_require_client_certificates_unless_disabled() {
+    let files = [("opt/bitnami/kafka/config/certs/kafka.keystore.jks", "")];
+    let variables = "KAFKA_CFG_LISTENERS=SSL://:1\nKAFKA_CERTIFICATE_PASSWORD=p";
+    let properties = Container::new(variables, &files).properties();
+    assert_eq!(properties["ssl.keystore.password"], "p");
+    assert_eq!(properties["listener.name.ssl.ssl.client.auth"], "required");
+    let properties =
+        Container::new(&format!("{variables}\nKAFKA_TLS_CLIENT_AUTH=none"), &files).properties();
+    assert_eq!(properties["listener.name.ssl.ssl.client.auth"], "none");
+}
+
+#[test]
+fn data_is_stored_on_the_volume_of_another_image_unless_there_is_data_already() {
+    let mounts = ("proc/self/mountinfo", "36 35 98:0 /v /bitnami rw - ext4 /dev/a rw\n");
+    assert_eq!(Container::new("", &[mounts]).properties()["log.dirs"], "/bitnami/kafka/data");
+    assert_eq!(Container::new("", &[mounts, ("data/.lock", "")]).properties(), BTreeMap::new());
+}
+
+#[test]
+fn unused_security_variables_are_named_in_a_warning() {
+    let warning =
+        |variables| Container::new(variables, &[]).environment().unused_security_warning();
+    assert_eq!(warning("KAFKA_HEAP_OPTS=x\nSSL_CERT_FILE=x"), None);
+    let text =
+        warning("KAFKA_AUTHORIZER_CLASS_NAME=x\nKAFKA_OPTS=-Djava.security.auth.login.config=x")
+            .unwrap();
+    assert!(text.contains("KAFKA_AUTHORIZER_CLASS_NAME, KAFKA_OPTS"), "{text}");
+}

@@ -1,0 +1,151 @@
+//! Divides the memory and the file descriptors of the process among their users.
+
+use std::path::Path;
+
+use rustix::process::{Resource, getrlimit};
+use verdict_core::config::BrokerConfig;
+
+const MIB: u64 = 1 << 20;
+
+/// The smallest supported value of `verdict.memory.bytes`.
+pub(super) const MEMORY_BYTES_MIN: u64 = 64 * MIB;
+
+/// The memory limit that each connection requires, for its read buffer and its TLS state.
+const CONNECTION_BYTES: u64 = 256 * 1024;
+
+/// By default, each of [`BUFFER_SIZES`] is at most the memory limit divided by this number. The rest
+/// is for connections, the state of partitions and groups, and the allocator.
+const SHARES: u64 = 16;
+
+const BUFFER_SIZES: [&str; 6] = [
+    // This limit applies to requests and to responses.
+    "verdict.inflight.bytes",
+    "socket.request.max.bytes",
+    "max.decompressed.message.bytes",
+    "verdict.cache.bytes",
+    // This also limits the unwritten batches, and the block cache of a clustered broker.
+    "verdict.journal.bytes",
+    "log.cleaner.dedupe.buffer.size",
+];
+
+/// The file descriptors for the cache of open files (64), HTTP connections (64), syncs, listeners,
+/// the runtime and logging.
+const BASE_FILES: u64 = 192;
+/// The file descriptors of a clustered broker for its bucket and the other brokers.
+const CLUSTER_FILES: u64 = 192;
+
+/// Returns the lowest memory limit of this process's cgroups and of the process itself.
+pub(super) fn detect_memory_limit() -> Option<u64> {
+    let cgroups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let of_process = [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current);
+    cgroup_limit(Path::new("/sys/fs/cgroup"), &cgroups)
+        .into_iter()
+        .chain(of_process.into_iter().flatten())
+        .min()
+}
+
+/// Returns the lowest limit of the cgroups in `/proc/self/cgroup` and of their ancestors.
+fn cgroup_limit(root: &Path, cgroups: &str) -> Option<u64> {
+    let limit_of = |line: &str| {
+        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+        let (mount, files): (_, &[&str]) = match controllers {
+            "" => (root.to_owned(), &["memory.max", "memory.high"]),
+            "memory" => (root.join("memory"), &["memory.limit_in_bytes"]),
+            _ => return None,
+        };
+        let dirs = Path::new(path.trim_start_matches('/')).ancestors().map(|dir| mount.join(dir));
+        let paths = dirs.flat_map(|dir| files.iter().map(move |file| dir.join(file)));
+        paths.filter_map(|path| std::fs::read_to_string(path).ok()?.trim().parse().ok()).min()
+    };
+    // Version 1 writes "no limit" as a number close to the largest.
+    cgroups.lines().filter_map(limit_of).filter(|limit: &u64| *limit < 1 << 62).min()
+}
+
+/// Lowers the default buffer sizes to their share of `limit`. Returns a warning for each explicit
+/// size that endangers the limit.
+pub(super) fn divide_memory(broker: &mut BrokerConfig, limit: u64) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let share = limit.max(MEMORY_BYTES_MIN) / SHARES;
+    for name in BUFFER_SIZES {
+        let size: u64 = broker.get(name).and_then(|size| size.parse().ok()).unwrap_or(0);
+        if !broker.given.contains(name) && size > share {
+            broker
+                .set(name, &share.to_string())
+                .expect("the share is between the minimum and the default");
+        } else if size > limit / 4 {
+            warnings.push(format!(
+                "{name}: {size} is more than a quarter of the memory limit of {limit} bytes, so the \
+                 broker may run out of memory; remove the property to use {share}"
+            ));
+        }
+    }
+    warnings
+}
+
+/// Returns the number of connections that fit into a memory limit.
+pub(super) const fn connections_for_memory(limit: u64) -> u64 {
+    limit / CONNECTION_BYTES
+}
+
+/// Returns the maximum number of segment files that Fetch responses keep open.
+pub(crate) fn open_regions_max() -> u64 {
+    getrlimit(Resource::Nofile).current.map_or(u64::MAX, |files| files / 16).min(256)
+}
+
+/// Returns the number of connections that leave enough file descriptors for everything else.
+pub(super) fn connections_for_files(is_clustered: bool) -> Option<u64> {
+    let reserved = BASE_FILES + open_regions_max() + if is_clustered { CLUSTER_FILES } else { 0 };
+    Some(getrlimit(Resource::Nofile).current?.saturating_sub(reserved))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn limit_with(cgroups: &str, files: &[(&str, &str)]) -> Option<u64> {
+        let root = tempfile::tempdir().unwrap();
+        for (path, text) in files {
+            let path = root.path().join(path);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, text).unwrap();
+        }
+        cgroup_limit(root.path(), cgroups)
+    }
+
+    #[test]
+    fn lowest_limit_of_the_cgroup_and_its_ancestors_applies() {
+        let nested =
+            [("a/b/memory.max", "max\n"), ("a/memory.max", "700\n"), ("memory.max", "900\n")];
+        assert_eq!(limit_with("0::/a/b\n", &nested), Some(700));
+        assert_eq!(limit_with("0::/\n", &[("memory.max", "max\n")]), None);
+        // A container sees the host's path of its version 1 cgroup, which is mounted at the root.
+        let version_1 = "5:cpu:/docker/x\n4:memory:/docker/x\n";
+        assert_eq!(limit_with(version_1, &[("memory/memory.limit_in_bytes", "300\n")]), Some(300));
+        assert_eq!(
+            limit_with(version_1, &[("memory/memory.limit_in_bytes", "9223372036854771712")]),
+            None
+        );
+    }
+
+    #[test]
+    fn limit_lowers_defaults_and_warns_about_large_explicit_sizes() {
+        let mut broker = BrokerConfig::default();
+        broker.set("verdict.cache.bytes", &(200 * MIB).to_string()).unwrap();
+        let warnings = divide_memory(&mut broker, 320 * MIB);
+        assert_eq!(
+            (broker.verdict_inflight_bytes, broker.verdict_cache_bytes),
+            (20 * MIB, 200 * MIB)
+        );
+        assert!(
+            matches!(&warnings[..], [only] if only.starts_with("verdict.cache.bytes: ")),
+            "{warnings:?}"
+        );
+    }
+
+    #[test]
+    fn large_limit_changes_nothing() {
+        let mut broker = BrokerConfig::default();
+        assert_eq!(divide_memory(&mut broker, 4096 * MIB), [""; 0]);
+        assert_eq!(broker, BrokerConfig::default());
+    }
+}

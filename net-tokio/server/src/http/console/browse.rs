@@ -1,0 +1,270 @@
+//! Reads one page of records for the record browser, as the user who is logged in.
+
+use std::net::SocketAddr;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use axum::http::HeaderMap;
+use axum::http::header::AUTHORIZATION;
+use base64::Engine;
+use bytes::Bytes;
+use verdict_client::consumer::{
+    FetchedPartition, IsolationLevel, fetch_request, list_offsets_request,
+};
+use verdict_client::records::LogEntry;
+use verdict_core::access::Principal;
+use verdict_core::error::ErrorCode;
+use verdict_core::types::{Offset, TopicPartition};
+use verdict_core::wire::{Request, Response, code_name};
+
+use super::query::ROWS_PER_PAGE;
+use crate::http::AppState;
+use crate::http::local_client::LocalClient;
+
+/// The number of bytes of a key, a value or a header that a page shows.
+const FIELD_BYTES_MAX: usize = 2_048;
+/// The number of headers of a record that a page shows.
+const HEADERS_MAX: usize = 20;
+/// The size of one fetch.
+const FETCH_BYTES: i32 = 1 << 20;
+/// The delay before a wrong password is reported, which slows down guessing.
+const FAILED_LOGIN_DELAY: Duration = Duration::from_millis(500);
+
+/// The reason why no records are shown.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum BrowseError {
+    #[error(
+        "The console does not show the contents of records. To enable this, set verdict.console.records=true."
+    )]
+    Disabled,
+    #[error("Log in as a SASL/PLAIN or SASL/SCRAM user that has Read permission on the topic.")]
+    Unauthenticated,
+    #[error("This user has no Read permission on the topic.")]
+    Denied,
+    #[error("The topic or partition does not exist.")]
+    NotFound,
+    #[error("Start at an offset, or at a time in UTC such as 2026-01-31 09:30:00.")]
+    InvalidStart,
+    #[error("This broker does not lead the partition. Open the console of its leader.")]
+    NotLeader,
+    #[error("The records cannot be read: {0}")]
+    Failed(String),
+}
+
+/// The position of the first record on a page.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Start {
+    Newest,
+    Offset(Offset),
+    TimeMs(i64),
+}
+
+impl Start {
+    pub(super) fn parse(text: &str) -> Result<Self, BrowseError> {
+        let text = text.trim().trim_end_matches(" UTC");
+        if text.is_empty() {
+            return Ok(Self::Newest);
+        }
+        if let Ok(offset) = text.replace(',', "").parse() {
+            return Ok(Self::Offset(offset));
+        }
+        let mut completed =
+            ["", ":00", " 00:00:00"].into_iter().map(|rest| format!("{text}{rest}"));
+        let time = completed.find_map(|text| humantime::parse_rfc3339_weak(&text).ok());
+        let since = time.and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
+        since
+            .and_then(|it| it.as_millis().try_into().ok())
+            .map(Self::TimeMs)
+            .ok_or(BrowseError::InvalidStart)
+    }
+}
+
+/// An entry whose fields are cut to the size that a page shows.
+pub(super) struct ShownEntry {
+    pub(super) entry: LogEntry,
+    /// The full size of the key, the value and the headers, if any of them was cut.
+    pub(super) full_bytes: Option<usize>,
+}
+
+/// One page of a partition.
+pub(super) struct RecordPage {
+    pub(super) entries: Vec<ShownEntry>,
+    pub(super) log_start: Offset,
+    pub(super) high_watermark: Offset,
+    pub(super) from: Offset,
+    /// The offset at which the next page starts.
+    pub(super) next: Offset,
+}
+
+/// Returns the principal as which records are read.
+pub(super) async fn authenticate(
+    state: &AppState,
+    peer: SocketAddr,
+    headers: &HeaderMap,
+) -> Result<Principal, BrowseError> {
+    if !state.bootstrap_info.shows_records {
+        return Err(BrowseError::Disabled);
+    }
+    if !state.bootstrap_info.has_authorizer {
+        return Ok(Principal::anonymous());
+    }
+    let (user, password) = basic_credentials(headers).ok_or(BrowseError::Unauthenticated)?;
+    let states = state.listeners.borrow().clone();
+    let open = states.listeners.iter().enumerate().filter(|(index, _)| states.is_open(*index));
+    let mechanisms: Vec<_> = open
+        .filter_map(|(_, it)| it.security.sasl.as_ref())
+        .flat_map(|sasl| &sasl.mechanisms)
+        .collect();
+    for mechanism in mechanisms {
+        let stored = match mechanism.scram() {
+            Some(scram) => state.shared.credential(scram, &user).await,
+            None => None,
+        };
+        if mechanism.accepts_password(&user, &password, stored.as_ref()) {
+            return Ok(Principal::user(&user));
+        }
+    }
+    tracing::warn!(%peer, user, "console authentication failed");
+    tokio::time::sleep(FAILED_LOGIN_DELAY).await;
+    Err(BrowseError::Unauthenticated)
+}
+
+fn basic_credentials(headers: &HeaderMap) -> Option<(String, String)> {
+    let encoded = headers.get(AUTHORIZATION)?.to_str().ok()?.strip_prefix("Basic ")?;
+    let text =
+        String::from_utf8(base64::engine::general_purpose::STANDARD.decode(encoded).ok()?).ok()?;
+    text.split_once(':').map(|(user, password)| (user.to_owned(), password.to_owned()))
+}
+
+/// Reads the entries of one page.
+pub(super) async fn read_page(
+    client: &LocalClient,
+    partition: &TopicPartition,
+    start: Start,
+) -> Result<RecordPage, BrowseError> {
+    let log_start = offset_at(client, partition, -2).await?;
+    let high_watermark = offset_at(client, partition, -1).await?.max(log_start);
+    let from = match start {
+        Start::Newest => high_watermark - ROWS_PER_PAGE as Offset,
+        Start::Offset(offset) => offset,
+        Start::TimeMs(time) => Some(offset_at(client, partition, time).await?)
+            .filter(|it| *it >= 0)
+            .unwrap_or(high_watermark),
+    };
+    let from = from.clamp(log_start, high_watermark);
+    let mut page = RecordPage { entries: Vec::new(), log_start, high_watermark, from, next: from };
+    // Only a read_committed fetch lists the aborted transactions, and only the other kind returns
+    // the unstable records.
+    for isolation in [IsolationLevel::Committed, IsolationLevel::Uncommitted] {
+        loop {
+            let fetched = fetch(client, partition, page.next, isolation).await?;
+            let next = fetched.read_entries(page.next, isolation, |entry| {
+                if page.entries.len() == ROWS_PER_PAGE {
+                    return ControlFlow::Break(());
+                }
+                page.entries.push(shorten(entry));
+                ControlFlow::Continue(())
+            });
+            let next = next.map_err(|error| BrowseError::Failed(error.to_string()))?;
+            let has_advanced = std::mem::replace(&mut page.next, next) < next;
+            if page.entries.len() == ROWS_PER_PAGE || next >= high_watermark {
+                return Ok(page);
+            } else if !has_advanced {
+                break;
+            }
+        }
+    }
+    Ok(page)
+}
+
+/// Copies the part of an entry that is shown, so that its batch does not stay in memory.
+fn shorten(mut entry: LogEntry) -> ShownEntry {
+    let record = &mut entry.record;
+    let (mut full_bytes, mut is_cut) = (0, record.headers.len() > HEADERS_MAX);
+    let headers =
+        record.headers.iter_mut().flat_map(|header| [Some(&mut header.key), header.value.as_mut()]);
+    for field in [record.key.as_mut(), record.value.as_mut()].into_iter().chain(headers).flatten() {
+        full_bytes += field.len();
+        is_cut |= field.len() > FIELD_BYTES_MAX;
+        *field = Bytes::copy_from_slice(&field[..field.len().min(FIELD_BYTES_MAX)]);
+    }
+    record.headers.truncate(HEADERS_MAX);
+    ShownEntry { entry, full_bytes: is_cut.then_some(full_bytes) }
+}
+
+async fn call(
+    client: &LocalClient,
+    version: i16,
+    request: Request,
+) -> Result<Response, BrowseError> {
+    let response = client.call(version, request).await.ok_or_else(no_response)?;
+    let mut error = None;
+    response.for_each_error(|code| error = Some(code));
+    Err(match error.map(ErrorCode::from) {
+        None => return Ok(response),
+        Some(ErrorCode::TopicAuthorizationFailed) => BrowseError::Denied,
+        Some(ErrorCode::UnknownTopicOrPartition) => BrowseError::NotFound,
+        Some(ErrorCode::NotLeaderOrFollower) => BrowseError::NotLeader,
+        Some(other) => BrowseError::Failed(code_name(other.code())),
+    })
+}
+
+pub(super) fn no_response() -> BrowseError {
+    BrowseError::Failed("the broker did not respond".to_owned())
+}
+
+async fn offset_at(
+    client: &LocalClient,
+    partition: &TopicPartition,
+    timestamp: i64,
+) -> Result<Offset, BrowseError> {
+    let request = list_offsets_request(
+        std::slice::from_ref(partition),
+        timestamp,
+        IsolationLevel::Uncommitted,
+    );
+    let Response::ListOffsets(response) = call(client, 5, Request::ListOffsets(request)).await?
+    else {
+        return Err(no_response());
+    };
+    response
+        .topics
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+        .map(|it| it.offset)
+        .next()
+        .ok_or_else(no_response)
+}
+
+async fn fetch(
+    client: &LocalClient,
+    partition: &TopicPartition,
+    offset: Offset,
+    isolation: IsolationLevel,
+) -> Result<FetchedPartition, BrowseError> {
+    let request =
+        fetch_request(&[(partition.clone(), offset)], 0, isolation).with_max_bytes(FETCH_BYTES);
+    let Response::Fetch(response) = call(client, 12, Request::Fetch(request)).await? else {
+        return Err(no_response());
+    };
+    FetchedPartition::all_of(response).pop().ok_or_else(no_response)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn start_is_an_offset_or_a_time_of_any_precision() {
+        for (text, expected) in [
+            (" ", Ok(Start::Newest)),
+            ("1,200", Ok(Start::Offset(1_200))),
+            ("1970-01-02", Ok(Start::TimeMs(86_400_000))),
+            ("1970-01-01 00:01", Ok(Start::TimeMs(60_000))),
+            ("1970-01-01T00:00:01.5Z", Ok(Start::TimeMs(1_500))),
+            ("yesterday", Err(BrowseError::InvalidStart)),
+        ] {
+            assert_eq!(Start::parse(text), expected, "{text}");
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Sends Kafka requests to the node on behalf of a console user, so that the ACLs apply to them.
+
+use std::net::IpAddr;
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use tokio::sync::oneshot;
+use verdict_core::access::Principal;
+use verdict_core::io::ConnId;
+use verdict_core::wire::{Request, Response};
+
+use crate::dispatch::events::{NodeEvent, RequestEnvelope};
+use crate::dispatch::pending_requests::RequestOutcome;
+use crate::dispatch::scheduler::SizeClass;
+use crate::network::connection::ConnectionContext;
+
+/// The ids count down, because those of real connections count up.
+static NEXT_ID: AtomicU64 = AtomicU64::new(u64::MAX);
+
+/// A connection to the node without a socket.
+pub(super) struct LocalClient {
+    context: Arc<ConnectionContext>,
+    conn: ConnId,
+}
+
+impl LocalClient {
+    /// Returns `None` if the node has stopped.
+    pub(super) async fn connect(
+        context: &Arc<ConnectionContext>,
+        address: IpAddr,
+        principal: Principal,
+    ) -> Option<Self> {
+        let conn = ConnId(NEXT_ID.fetch_sub(1, Ordering::Relaxed));
+        let client = Self { context: Arc::clone(context), conn };
+        context
+            .submit(NodeEvent::Opened(conn, format!("/{}", address.to_canonical()).into()))
+            .await
+            .ok()?;
+        context.submit(NodeEvent::Authenticated(conn, principal)).await.ok()?;
+        Some(client)
+    }
+
+    /// Returns `None` if the node has stopped or a segment file cannot be read.
+    pub(super) async fn call(&self, version: i16, request: Request) -> Option<Response> {
+        let (reply, completion) = oneshot::channel();
+        let client_id = Arc::from("verdict-console");
+        let envelope = RequestEnvelope {
+            conn: self.conn,
+            version,
+            client_id,
+            request,
+            size_class: SizeClass::Other,
+            reply,
+        };
+        self.context.submit(NodeEvent::RequestEnvelope(Box::new(envelope))).await.ok()?;
+        let RequestOutcome::Respond(mut response, regions) = completion.await.ok()?.outcome else {
+            return None;
+        };
+        let mut regions = regions.into_iter();
+        let read = response.read_files(|_| {
+            let region = regions.next()?;
+            let mut bytes = vec![0; usize::try_from(region.length).ok()?];
+            region.file.read_exact_at(&mut bytes, region.position).ok()?;
+            Some(bytes.into())
+        });
+        read.ok().map(|()| response)
+    }
+}
+
+impl Drop for LocalClient {
+    fn drop(&mut self) {
+        let (context, conn) = (Arc::clone(&self.context), self.conn);
+        // Without a runtime, the broker is shutting down.
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn(async move { context.submit(NodeEvent::Closed(conn)).await });
+        }
+    }
+}

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use regex::Regex;
 
 /// The top-level directories whose files are checked, and that a cited path can start with.
-const ROOTS: [&str; 7] = ["core", "docs", "kits", "net-tokio", "scenarios", "seeds", "sim"];
+const ROOTS: [&str; 8] =
+    ["core", "deploy", "docs", "kits", "net-tokio", "scenarios", "seeds", "sim"];
 
 fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")

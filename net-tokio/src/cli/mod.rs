@@ -1,9 +1,11 @@
 //! Command-line parsing and exit codes. Each subcommand has its own module.
 
+mod admin;
 mod backup;
 mod bench;
 mod check;
 mod export;
+mod health;
 mod import;
 mod man_pages;
 mod mirror;
@@ -20,6 +22,7 @@ use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
+use self::admin::{acl, group, topic, txn, user};
 use clap::{Parser, Subcommand};
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
@@ -89,6 +92,12 @@ macro_rules! subcommands {
 
 subcommands! {
     Serve(serve): "Run the broker until SIGINT or SIGTERM (the default)",
+    Health(health): "Exit with 0 if a running broker is ready for clients, and with 1 otherwise",
+    Topic(topic): "Manage topics, and produce and consume records",
+    Group(group): "List, describe, reset and delete consumer groups",
+    Txn(txn): "List, describe and abort transactions, and find hanging ones",
+    Acl(acl): "Create, list and delete ACLs",
+    User(user): "Create, list and delete SCRAM users",
     Import(import): "Create a data directory from the log directories of a stopped Kafka cluster",
     Mirror(mirror): "Copy a running Kafka cluster into a data directory, preserving offsets and groups",
     Export(export): "Convert a data directory into an Apache Kafka log directory",
@@ -128,6 +137,22 @@ impl From<ServeError> for CliError {
             ServeError::Unusable(_) | ServeError::Thread(_) => EXIT_FAILURE,
         };
         Self::new(code, error)
+    }
+}
+
+/// Writes text to stdout.
+fn print(text: &str) -> Result<(), CliError> {
+    is_written(std::io::stdout().write_all(text.as_bytes())).map(drop)
+}
+
+/// Returns whether a write to stdout succeeded. It is no error if the reader, such as `head`, has exited.
+fn is_written(result: std::io::Result<()>) -> Result<bool, CliError> {
+    match result {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => {
+            Err(CliError::new(EXIT_FAILURE, format_args!("cannot write to stdout: {error}")))
+        }
     }
 }
 

@@ -62,6 +62,9 @@ fn to_text(report: &RepairReport, apply: bool, option: &str) -> String {
     match (report.actions.is_empty(), apply) {
         (true, _) if report.unrepairable.is_empty() => text + "nothing to repair\n",
         (true, _) => text + "nothing was changed\n",
+        (false, true) if !report.unrepairable.is_empty() => {
+            text + "partly repaired: the damage under \"not repairable\" remains; removed bytes, if any, are kept under `quarantine/`\n"
+        }
         (false, true) => {
             text + "repaired; removed bytes, if any, are kept under `quarantine/`; use `--full` for the next `verdict backup`\n"
         }

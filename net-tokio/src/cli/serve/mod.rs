@@ -13,7 +13,7 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use verdict_migrate::bucket::upload;
-use verdict_server::config::{RawProperties, ServerConfig};
+use verdict_server::config::{ContainerEnvironment, RawProperties, ServerConfig};
 use verdict_server::server::{Env, LifecycleState, ServeError, serve};
 use verdict_server::storage::{DataDir, DiskFiles};
 use verdict_testkit::fault_injection::SETTINGS;
@@ -24,10 +24,6 @@ use crate::cli::systemd;
 
 /// The default data directory.
 const DEFAULT_DATA_DIR: &str = "./verdict-data";
-
-/// The number of file descriptors reserved for data files, listeners, the runtime and logging. This
-/// is four times the number of files that [`DiskFiles`] keeps open.
-const RESERVED_FDS: u64 = 256;
 
 #[derive(Debug, Default, PartialEq, Eq, Args)]
 pub(super) struct Options {
@@ -77,7 +73,11 @@ pub(super) struct ServeFlags {
     /// Properties file in the format of Kafka's server.properties
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Set a broker property, overriding the properties file. Can be repeated
+    /// Also read properties from KAFKA_* and KAFKA_CFG_* environment variables, as Kafka's container
+    /// images do. They override the properties file
+    #[arg(long)]
+    config_from_env: bool,
+    /// Set a broker property, overriding the properties file and the environment. Can be repeated
     #[arg(short = 'o', long = "override", value_name = "KEY=VALUE")]
     pub(super) set: Vec<String>,
 }
@@ -90,13 +90,12 @@ impl From<ServeFlags> for Options {
 
 pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), CliError> {
     let mut config = load_config(file.as_deref().or(args.config.as_deref()), &args)?;
+    apply_resource_limits(&mut config);
     if let Some(control) = &args.control {
-        reserve_file_descriptors(&mut config);
         return control::run(config, control, args.until_stdin_closes);
     }
     let open =
         config.unauthenticated_addresses().map(|addresses| no_authentication_warning(&addresses));
-    reserve_file_descriptors(&mut config);
     // Keep this alive until the end, because dropping it removes the directory.
     let temporary = if args.ephemeral {
         let created = tempfile::Builder::new().prefix("verdict-").tempdir();
@@ -184,28 +183,20 @@ pub(super) fn handle_signals(
     })
 }
 
-/// Raises the open file limit to the hard limit and caps the number of connections, so that clients
-/// cannot use up the file descriptors that the logs need.
-fn reserve_file_descriptors(config: &mut ServerConfig) {
+/// Raises the open file limit to the hard limit, and fits the configuration to the limits of the
+/// process.
+fn apply_resource_limits(config: &mut ServerConfig) {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     if let Err(error) = setrlimit(Resource::Nofile, limit) {
         tracing::warn!(%error, "failed to raise the open file limit");
     }
-    let Some(files) = getrlimit(Resource::Nofile).current else { return };
-    let spare = files.saturating_sub(RESERVED_FDS);
-    config.connections_max = usize::try_from(spare).unwrap_or(usize::MAX);
-    if u64::try_from(config.broker.max_connections).is_ok_and(|wanted| wanted > spare) {
-        tracing::info!(
-            max_connections = spare,
-            open_file_limit = files,
-            reserved = RESERVED_FDS,
-            "the open file limit caps the number of client connections"
-        );
+    for warning in config.apply_resource_limits() {
+        tracing::warn!("{warning}");
     }
 }
 
-/// Builds the configuration from the properties file, `-o` and the dedicated flags, in order of
+/// Builds the configuration from the properties file, the environment, `-o` and the dedicated flags, in order of
 /// increasing precedence.
 fn load_config(file: Option<&Path>, args: &ServeFlags) -> Result<ServerConfig, CliError> {
     let mut source = RawProperties::default();
@@ -219,6 +210,10 @@ fn load_config(file: Option<&Path>, args: &ServeFlags) -> Result<ServerConfig, C
                 format_args!("failed to read properties file {}: {error}", path.display()),
             )
         })?;
+    }
+    let environment = ContainerEnvironment::of_process();
+    if args.config_from_env {
+        source.add_environment(&environment);
     }
     args.set.iter().for_each(|setting| source.add_option(setting));
     let mut config = ServerConfig::default();
@@ -262,31 +257,13 @@ fn load_config(file: Option<&Path>, args: &ServeFlags) -> Result<ServerConfig, C
         // Log this first so that other warnings do not hide it.
         warnings.insert(0, no_authentication_warning(&addresses));
     }
-    let variables = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
-    if let Some(warning) = ignored_variables_warning(variables) {
+    if let Some(warning) = environment.unused_security_warning().filter(|_| !args.config_from_env) {
         warnings.insert(0, warning);
     }
     for warning in warnings {
         tracing::warn!("{warning}");
     }
     Ok(config)
-}
-
-/// Returns a warning if the environment has security settings for Kafka's container images.
-fn ignored_variables_warning(names: impl Iterator<Item = String>) -> Option<String> {
-    const WORDS: [&str; 9] =
-        ["ACL", "AUTHORIZER", "JAAS", "PASSWORDS", "SASL", "SECURITY", "SSL", "TLS", "USERS"];
-    let concerns_security = |name: &String| {
-        name.starts_with("KAFKA_") && name.split('_').any(|word| WORDS.contains(&word))
-    };
-    let mut ignored: Vec<String> = names.filter(concerns_security).collect();
-    ignored.sort();
-    (!ignored.is_empty()).then(|| {
-        format!(
-            "SECURITY SETTINGS IGNORED: the broker does not read {} from the environment; set them in the properties file or with -o",
-            ignored.join(", ")
-        )
-    })
 }
 
 /// Returns the warning for listeners that give unauthenticated clients full access.
@@ -334,16 +311,6 @@ fn data_dir_warnings(configured: &Path, default_dir: &Path) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn security_variables_of_kafka_images_are_named_in_a_warning() {
-        let warning =
-            |names: &[&str]| ignored_variables_warning(names.iter().map(|it| (*it).to_owned()));
-        assert_eq!(warning(&["KAFKA_HEAP_OPTS", "SSL_CERT_FILE"]), None);
-        let text = warning(&["KAFKA_CFG_SSL_CLIENT_AUTH", "KAFKA_AUTHORIZER_CLASS_NAME"])
-            .expect("a warning");
-        assert!(text.contains("KAFKA_AUTHORIZER_CLASS_NAME, KAFKA_CFG_SSL_CLIENT_AUTH"), "{text}");
-    }
 
     #[test]
     fn data_flag_overrides_log_dirs() {

@@ -67,6 +67,17 @@ impl TestRecord {
         Self { key: Some(key.into()), value: Some(value.into()), ..Self::default() }
     }
 
+    /// Returns the fields of the record in the form of an input file.
+    #[must_use]
+    pub fn to_json(&self) -> Map<String, Value> {
+        let mut fields = key_and_value(self.key.as_ref(), self.value.as_ref());
+        let headers = self.headers.iter().map(|it| key_and_value(Some(&it.key), it.value.as_ref()));
+        fields.insert("headers".to_owned(), headers.map(Value::Object).collect());
+        fields.insert("partition".to_owned(), self.partition.into());
+        fields.insert("timestamp".to_owned(), self.timestamp.into());
+        fields
+    }
+
     /// Reads a JSON Lines file with one record per line.
     ///
     /// # Errors
@@ -174,14 +185,8 @@ fn key_and_value(key: Option<&Bytes>, value: Option<&Bytes>) -> Map<String, Valu
 impl ScannedRecord {
     /// Returns the record in the form of an input file, with its offset.
     pub(crate) fn to_json(&self) -> Value {
-        let record = &self.record;
-        let mut fields = key_and_value(record.key.as_ref(), record.value.as_ref());
-        let headers =
-            record.headers.iter().map(|it| key_and_value(Some(&it.key), it.value.as_ref()));
-        fields.insert("headers".to_owned(), headers.map(Value::Object).collect());
-        fields.insert("partition".to_owned(), self.partition.partition.into());
+        let mut fields = TestRecord::from(self.clone()).to_json();
         fields.insert("offset".to_owned(), self.offset.into());
-        fields.insert("timestamp".to_owned(), record.timestamp.into());
         fields.into()
     }
 }

@@ -1,0 +1,292 @@
+//! The `verdict group` subcommand.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::{Buf, Bytes};
+use clap::{Args, Subcommand};
+use kacrab_protocol::generated::{
+    ApiKey, ConsumerGroupDescribeRequestData, ConsumerProtocolAssignmentData,
+    DeleteGroupsRequestData, DescribeGroupsRequestData, ErrorCode, ListGroupsRequestData,
+};
+use serde_json::json;
+use verdict_client::consumer::IsolationLevel;
+use verdict_core::types::TopicPartition;
+
+use super::cluster::{Cluster, Target, call, check};
+use super::offsets::{LATEST, Position};
+use super::output::{Report, Table, row};
+use super::{CommonOptions, failure, names_or_stdin, text};
+use crate::cli::CliError;
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Options {
+    #[command(subcommand)]
+    command: Command,
+    #[command(flatten)]
+    common: CommonOptions,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// List the groups
+    List,
+    /// Show the members of a group, and its offset and lag in each partition
+    Describe { group: String },
+    /// Set the offsets of a group that has no members
+    #[command(alias = "reset-offsets")]
+    Reset(ResetOptions),
+    /// Delete groups that have no members, and their offsets
+    Delete {
+        /// The groups, or - to read their names from stdin
+        #[arg(required = true, value_name = "GROUP")]
+        groups: Vec<String>,
+    },
+}
+
+#[derive(Debug, Args)]
+struct ResetOptions {
+    group: String,
+    /// The new position: beginning, end, an offset, -N for N offsets before the end, a time such as
+    /// 2026-01-31T09:30:00Z, or a time ago such as -15min
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
+    to: Position,
+    /// Reset this topic. Can be repeated [default: the topics for which the group has offsets]
+    #[arg(long, short)]
+    topic: Vec<String>,
+    /// Reset only this partition of the topics. Can be repeated
+    #[arg(long, short, value_name = "N", requires = "topic")]
+    partition: Vec<i32>,
+    /// Only show the new offsets
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// A group of either protocol.
+struct Group {
+    kind: &'static str,
+    state: String,
+    assignor: String,
+    members: Vec<Member>,
+}
+
+struct Member {
+    id: String,
+    instance_id: Option<String>,
+    client_id: String,
+    host: String,
+    partitions: Vec<TopicPartition>,
+}
+
+pub(in crate::cli) fn run(Options { command, common }: Options) -> Result<(), CliError> {
+    common.run(async |cluster| match command {
+        Command::List => list(cluster).await,
+        Command::Describe { group } => describe(cluster, &group).await,
+        Command::Reset(options) => reset(cluster, &options).await,
+        Command::Delete { groups } => delete(cluster, names_or_stdin(&groups)?).await,
+    })
+}
+
+async fn list(cluster: &mut Cluster) -> Result<Report, CliError> {
+    let mut table = Table::new(&["group", "type", "state", "coordinator"]);
+    for broker in cluster.brokers() {
+        let response =
+            call!(cluster, Target::Broker(broker), ListGroups 5, ListGroupsRequestData::default());
+        check(format_args!("broker {broker}"), response.error_code, None)?;
+        for group in response.groups {
+            row!(
+                table,
+                group.group_id.as_str(),
+                group.group_type.as_str().to_lowercase(),
+                group.group_state.as_str(),
+                broker
+            );
+        }
+    }
+    Ok(table.sorted().into())
+}
+
+/// Returns the group, or `None` if it does not exist.
+async fn find(cluster: &mut Cluster, id: &str) -> Result<Option<Group>, CliError> {
+    let (coordinator, subject) = (Target::GroupCoordinator(id.to_owned()), format!("group {id}"));
+    if cluster.supports(ApiKey::ConsumerGroupDescribe) {
+        let request = ConsumerGroupDescribeRequestData::default().with_group_ids(vec![text(id)]);
+        let is_other = |code: i16| {
+            matches!(code.into(), ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion)
+        };
+        let groups = call!(cluster, coordinator.clone(), ConsumerGroupDescribe 0, request).groups;
+        if let Some(group) = groups.into_iter().find(|group| !is_other(group.error_code)) {
+            check(&subject, group.error_code, None)?;
+            let members = group.members.iter().map(|member| Member {
+                id: member.member_id.to_string(),
+                instance_id: member.instance_id.as_ref().map(ToString::to_string),
+                client_id: member.client_id.to_string(),
+                host: member.client_host.to_string(),
+                partitions: member
+                    .assignment
+                    .topic_partitions
+                    .iter()
+                    .flat_map(|it| of_topic(it.topic_name.as_str(), &it.partitions))
+                    .collect(),
+            });
+            let (state, assignor) =
+                (group.group_state.to_string(), group.assignor_name.to_string());
+            return Ok(Some(Group {
+                kind: "consumer",
+                state,
+                assignor,
+                members: members.collect(),
+            }));
+        }
+    }
+    let request = DescribeGroupsRequestData::default().with_groups(vec![text(id)]);
+    let Some(group) = call!(cluster, coordinator, DescribeGroups 5, request).groups.pop() else {
+        return Ok(None);
+    };
+    check(&subject, group.error_code, None)?;
+    let is_consumer = group.protocol_type.as_str() == "consumer";
+    let members = group.members.iter().map(|member| Member {
+        id: member.member_id.to_string(),
+        instance_id: member.group_instance_id.as_ref().map(ToString::to_string),
+        client_id: member.client_id.to_string(),
+        host: member.client_host.to_string(),
+        partitions: is_consumer
+            .then(|| classic_assignment(member.member_assignment.clone()))
+            .flatten()
+            .unwrap_or_default(),
+    });
+    let (state, assignor) = (group.group_state.to_string(), group.protocol_data.to_string());
+    Ok((state != "Dead").then(|| Group {
+        kind: "classic",
+        state,
+        assignor,
+        members: members.collect(),
+    }))
+}
+
+fn of_topic(topic: &str, partitions: &[i32]) -> impl Iterator<Item = TopicPartition> {
+    partitions.iter().map(move |partition| TopicPartition::new(topic, *partition))
+}
+
+/// Decodes an assignment of the consumer protocol. Later versions only append fields.
+fn classic_assignment(mut bytes: Bytes) -> Option<Vec<TopicPartition>> {
+    bytes.try_get_i16().ok()?;
+    let assignment = ConsumerProtocolAssignmentData::read(&mut bytes, 0).ok()?;
+    Some(
+        assignment
+            .assigned_partitions
+            .iter()
+            .flat_map(|it| of_topic(it.topic.as_str(), &it.partitions))
+            .collect(),
+    )
+}
+
+async fn describe(cluster: &mut Cluster, id: &str) -> Result<Report, CliError> {
+    let group = find(cluster, id)
+        .await?
+        .ok_or_else(|| failure(format_args!("group {id} does not exist")))?;
+    let committed = cluster.committed_offsets(id).await?;
+    let owners: BTreeMap<_, _> = group
+        .members
+        .iter()
+        .flat_map(|member| member.partitions.iter().map(move |it| (it, &member.id)))
+        .collect();
+    let partitions: BTreeSet<&TopicPartition> =
+        committed.keys().chain(owners.keys().copied()).collect();
+    // A partition that is deleted or offline has no end offset.
+    let mut readable = cluster.partitions(None).await?;
+    readable.retain(|it| partitions.contains(it) && cluster.has_leader(it));
+    let ends = cluster.list_offsets(&readable, LATEST, IsolationLevel::Uncommitted).await?;
+    let (mut offsets, mut total) =
+        (Table::new(&["topic", "partition", "committed_offset", "end_offset", "lag", "member"]), 0);
+    for key in partitions {
+        let lag = committed.get(key).zip(ends.get(key)).map(|(offset, end)| (end - offset).max(0));
+        total += lag.unwrap_or(0);
+        row!(
+            offsets,
+            key.topic.as_str(),
+            key.partition,
+            committed.get(key),
+            ends.get(key),
+            lag,
+            owners.get(key)
+        );
+    }
+    let mut members = Table::new(&["member", "instance_id", "client_id", "host", "partitions"]);
+    for it in &group.members {
+        row!(
+            members,
+            it.id,
+            it.instance_id,
+            it.client_id,
+            it.host.trim_start_matches('/'),
+            it.partitions.len()
+        );
+    }
+    let fields = vec![
+        ("group", json!(id)),
+        ("type", json!(group.kind)),
+        ("state", json!(group.state)),
+        ("assignor", json!(group.assignor)),
+        ("lag", json!(total)),
+    ];
+    Ok(Report {
+        fields,
+        tables: vec![("offsets", offsets), ("members", members.sorted())],
+        errors: Vec::new(),
+    })
+}
+
+async fn reset(cluster: &mut Cluster, options: &ResetOptions) -> Result<Report, CliError> {
+    let group = &options.group;
+    if find(cluster, group).await?.is_some_and(|found| !found.members.is_empty()) {
+        return Err(failure(format_args!("group {group} has members; stop its consumers first")));
+    }
+    let before = cluster.committed_offsets(group).await?;
+    let mut topics = options.topic.clone();
+    if topics.is_empty() {
+        topics = before.keys().map(|partition| partition.topic.to_string()).collect();
+        topics.dedup();
+    }
+    if topics.is_empty() {
+        return Err(failure(format_args!(
+            "group {group} has no offsets; name the topics with --topic"
+        )));
+    }
+    let partitions = cluster.select_partitions(&topics, &options.partition).await?;
+    let after = cluster.resolve(&partitions, options.to, IsolationLevel::Uncommitted).await?;
+    if !options.dry_run {
+        cluster.commit_offsets(group, &after).await?;
+    }
+    let mut table = Table::new(&["topic", "partition", "old_offset", "new_offset", "result"]);
+    for (key, offset) in &after {
+        row!(
+            table,
+            key.topic.as_str(),
+            key.partition,
+            before.get(key),
+            offset,
+            if options.dry_run { "dry run" } else { "reset" }
+        );
+    }
+    Ok(table.into())
+}
+
+async fn delete(cluster: &mut Cluster, groups: Vec<String>) -> Result<Report, CliError> {
+    let (mut table, mut errors) = (Table::new(&["group", "result"]), Vec::new());
+    for group in groups {
+        let deleted = async {
+            let request = DeleteGroupsRequestData::default().with_groups_names(vec![text(&group)]);
+            let results =
+                call!(cluster, Target::GroupCoordinator(group.clone()), DeleteGroups 2, request)
+                    .results;
+            results.iter().try_for_each(|result| {
+                check(format_args!("group {group}"), result.error_code, None)
+            })
+        };
+        match deleted.await {
+            Ok(()) => row!(table, group, "deleted"),
+            Err(error) => errors.push(error.message),
+        }
+    }
+    Ok(Report::of_changes(table, errors))
+}

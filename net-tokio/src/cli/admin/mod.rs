@@ -1,0 +1,103 @@
+//! The subcommands that manage a running cluster. They use only the Kafka protocol, so they work with
+//! any broker.
+
+pub(super) mod acl;
+mod cluster;
+mod consume;
+pub(super) mod group;
+mod offsets;
+mod output;
+mod produce;
+pub(super) mod topic;
+pub(super) mod txn;
+pub(super) mod user;
+
+use std::fmt::Display;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use kacrab_protocol::KafkaString;
+
+use self::cluster::Cluster;
+use self::output::{Format, Report};
+use super::{CliError, EXIT_CONFIG, EXIT_FAILURE, client_security};
+
+// The options of all these subcommands. This is not a doc comment, because clap would use it as
+// the command's help.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Connection and output")]
+struct CommonOptions {
+    /// Brokers to connect to, separated by commas
+    #[arg(
+        long,
+        short,
+        global = true,
+        alias = "bootstrap-server",
+        value_name = "HOST:PORT",
+        value_delimiter = ',',
+        default_value = "127.0.0.1:9092"
+    )]
+    bootstrap: Vec<String>,
+    /// Client properties for TLS and SASL, as for Kafka's tools
+    #[arg(long, global = true, value_name = "FILE")]
+    command_config: Option<PathBuf>,
+    /// Output format
+    #[arg(long, global = true, value_name = "FORMAT", value_enum, default_value_t)]
+    output: Format,
+    /// How long to retry a request while a leader or a coordinator is unavailable
+    #[arg(long, global = true, value_name = "TIME", default_value = "30s", value_parser = humantime::parse_duration)]
+    timeout: Duration,
+}
+
+impl CommonOptions {
+    /// Connects, runs a command and prints its report.
+    fn run(
+        &self,
+        command: impl AsyncFnOnce(&mut Cluster) -> Result<Report, CliError>,
+    ) -> Result<(), CliError> {
+        let security = client_security(self.command_config.as_deref())?;
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failure)?;
+        let report = runtime.block_on(async {
+            let timeout = self.timeout.min(Duration::from_secs(24 * 60 * 60));
+            command(&mut Cluster::connect(&self.bootstrap, &security, timeout).await?).await
+        })?;
+        super::print(&report.render(self.output))?;
+        if report.errors.is_empty() {
+            Ok(())
+        } else {
+            Err(failure(report.errors.join("\nverdict: ")))
+        }
+    }
+}
+
+fn failure(message: impl Display) -> CliError {
+    CliError::new(EXIT_FAILURE, output::escape_lines(&message.to_string()))
+}
+
+fn usage_error(message: impl Display) -> CliError {
+    CliError::new(EXIT_CONFIG, message)
+}
+
+fn text(text: &str) -> KafkaString {
+    KafkaString::from(text.to_owned())
+}
+
+/// Parses a `KEY=VALUE` option.
+fn key_value(option: &str) -> Result<(String, String), &'static str> {
+    let (key, value) = option.split_once('=').ok_or("expected KEY=VALUE")?;
+    Ok((key.to_owned(), value.to_owned()))
+}
+
+/// Returns the names, or the lines of stdin if the only name is `-`.
+fn names_or_stdin(names: &[String]) -> Result<Vec<String>, CliError> {
+    if names != ["-"] {
+        return Ok(names.to_vec());
+    }
+    let lines: Vec<String> = std::io::stdin()
+        .lines()
+        .collect::<Result<_, _>>()
+        .map_err(|error| failure(format_args!("cannot read stdin: {error}")))?;
+    Ok(lines.into_iter().filter(|line| !line.is_empty()).collect())
+}

@@ -1,0 +1,205 @@
+//! Looks up offsets in logs, and reads and commits the offsets of a group.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+use std::time::UNIX_EPOCH;
+
+use kacrab_protocol::generated::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kacrab_protocol::generated::{OffsetCommitRequestData, OffsetFetchRequestData};
+use verdict_client::consumer::{IsolationLevel, list_offsets_request};
+use verdict_core::types::{Offset, TopicPartition};
+use verdict_core::wire::{Request, Response};
+use verdict_transport::clock::wall_ms;
+
+use super::cluster::{Cluster, Target, call, check};
+use super::{failure, text};
+use crate::cli::CliError;
+
+pub(super) type Offsets = BTreeMap<TopicPartition, Offset>;
+
+/// The timestamps with which ListOffsets selects the start and the end of a log.
+pub(super) const EARLIEST: i64 = -2;
+pub(super) const LATEST: i64 = -1;
+
+/// A position in each partition, as given on the command line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Position {
+    Beginning,
+    End,
+    Offset(Offset),
+    BeforeEnd(Offset),
+    TimeMs(i64),
+}
+
+impl FromStr for Position {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let ms = |time: std::time::Duration| i64::try_from(time.as_millis()).ok();
+        let at =
+            || ms(humantime::parse_rfc3339_weak(text).ok()?.duration_since(UNIX_EPOCH).ok()?);
+        let ago = || {
+            Some((wall_ms() - ms(humantime::parse_duration(text.strip_prefix('-')?).ok()?)?).max(0))
+        };
+        Ok(match (text, text.parse::<Offset>()) {
+            ("beginning" | "earliest", _) => Self::Beginning,
+            ("end" | "latest", _) => Self::End,
+            (_, Ok(offset @ 0..)) => Self::Offset(offset),
+            (_, Ok(negative)) => Self::BeforeEnd(negative.saturating_neg()),
+            _ => Self::TimeMs(at().or_else(ago).ok_or(
+                "expected beginning, end, an offset, -N for N offsets before the end, a time such as \
+                 2026-01-31T09:30:00Z, or a time ago such as -15min",
+            )?),
+        })
+    }
+}
+
+impl Cluster {
+    /// Returns the offset of a timestamp in each partition, or -1 if there is no later record.
+    pub(super) async fn list_offsets(
+        &mut self,
+        partitions: &[TopicPartition],
+        timestamp: i64,
+        isolation: IsolationLevel,
+    ) -> Result<Offsets, CliError> {
+        let mut offsets = Offsets::new();
+        let request = |group: &[TopicPartition]| {
+            Request::ListOffsets(list_offsets_request(group, timestamp, isolation))
+        };
+        let collect = |response| {
+            let (Response::ListOffsets(response), mut failed) = (response, Vec::new()) else {
+                return Vec::new();
+            };
+            for topic in response.topics {
+                for found in topic.partitions {
+                    let partition = TopicPartition::new(topic.name.as_str(), found.partition_index);
+                    match found.error_code {
+                        0 => drop(offsets.insert(partition, found.offset)),
+                        code => failed.push((partition, code)),
+                    }
+                }
+            }
+            failed
+        };
+        self.call_leaders(partitions, 5, request, collect).await?;
+        match partitions.iter().find(|partition| !offsets.contains_key(partition)) {
+            Some(missing) => {
+                Err(failure(format_args!("the broker returned no offset for partition {missing}")))
+            }
+            None => Ok(offsets),
+        }
+    }
+
+    /// Returns the offset of a position in each partition. `isolation` selects the end of the log.
+    pub(super) async fn resolve(
+        &mut self,
+        partitions: &[TopicPartition],
+        position: Position,
+        isolation: IsolationLevel,
+    ) -> Result<Offsets, CliError> {
+        let starts = self.list_offsets(partitions, EARLIEST, isolation).await?;
+        let ends = self.list_offsets(partitions, LATEST, isolation).await?;
+        let by_time = match position {
+            Position::TimeMs(time) => self.list_offsets(partitions, time, isolation).await?,
+            _ => Offsets::new(),
+        };
+        let offset = |partition: &TopicPartition| {
+            let (start, end) = (starts[partition], ends[partition].max(starts[partition]));
+            let offset = match position {
+                Position::Beginning => start,
+                Position::End => end,
+                Position::Offset(offset) => offset,
+                Position::BeforeEnd(count) => end.saturating_sub(count),
+                Position::TimeMs(_) => {
+                    Some(by_time[partition]).filter(|offset| *offset >= 0).unwrap_or(end)
+                }
+            };
+            (partition.clone(), offset.clamp(start, end))
+        };
+        Ok(partitions.iter().map(offset).collect())
+    }
+
+    /// Returns all offsets that a group has committed.
+    pub(super) async fn committed_offsets(&mut self, group: &str) -> Result<Offsets, CliError> {
+        let request =
+            OffsetFetchRequestData::default().with_group_id(text(group)).with_topics(None);
+        let response =
+            call!(self, Target::GroupCoordinator(group.to_owned()), OffsetFetch 7, request);
+        check(format_args!("group {group}"), response.error_code, None)?;
+        let mut offsets = Offsets::new();
+        for topic in response.topics {
+            for found in topic.partitions {
+                let partition = TopicPartition::new(topic.name.as_str(), found.partition_index);
+                check(
+                    format_args!("group {group}, partition {partition}"),
+                    found.error_code,
+                    None,
+                )?;
+                offsets.extend(
+                    (found.committed_offset >= 0).then_some((partition, found.committed_offset)),
+                );
+            }
+        }
+        Ok(offsets)
+    }
+
+    /// Commits offsets for a group that has no members.
+    pub(super) async fn commit_offsets(
+        &mut self,
+        group: &str,
+        offsets: &Offsets,
+    ) -> Result<(), CliError> {
+        let offsets: Vec<_> = offsets.iter().collect();
+        let topic = |same: &[(&TopicPartition, &Offset)]| {
+            let partition = |(partition, offset): &(&TopicPartition, &Offset)| {
+                OffsetCommitRequestPartition::default()
+                    .with_partition_index(partition.partition)
+                    .with_committed_offset(**offset)
+                    .with_committed_metadata(Some(text("")))
+            };
+            OffsetCommitRequestTopic::default()
+                .with_name(same[0].0.topic.to_kafka())
+                .with_partitions(same.iter().map(partition).collect())
+        };
+        let topics =
+            offsets.chunk_by(|(one, _), (other, _)| one.topic == other.topic).map(topic).collect();
+        let request =
+            OffsetCommitRequestData::default().with_group_id(text(group)).with_topics(topics);
+        for topic in
+            call!(self, Target::GroupCoordinator(group.to_owned()), OffsetCommit 8, request).topics
+        {
+            for partition in topic.partitions {
+                check(
+                    format_args!(
+                        "group {group}, partition {}-{}",
+                        topic.name, partition.partition_index
+                    ),
+                    partition.error_code,
+                    None,
+                )?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn position_is_a_name_an_offset_a_count_or_a_time() {
+        for (text, expected) in [
+            ("beginning", Position::Beginning),
+            ("7", Position::Offset(7)),
+            ("-7", Position::BeforeEnd(7)),
+            ("1970-01-01T00:00:02Z", Position::TimeMs(2_000)),
+            ("-900years", Position::TimeMs(0)),
+        ] {
+            assert_eq!(text.parse(), Ok(expected));
+        }
+        assert!("15min".parse::<Position>().is_err());
+    }
+}

@@ -1,0 +1,376 @@
+//! The `verdict topic produce` subcommand: an idempotent producer that reads stdin.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufRead, Read};
+use std::time::Duration;
+
+use bytes::Bytes;
+use clap::{Args, ValueEnum};
+use kacrab_protocol::generated::{
+    AddPartitionsToTxnRequestData, AddPartitionsToTxnTopic, EndTxnRequestData,
+    PartitionProduceData, ProduceRequestData, TopicProduceData,
+};
+use serde_json::{Map, Value, json};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::mpsc;
+use verdict_client::partition_for_key;
+use verdict_core::batch::{BatchBuilder, RecordHeader};
+use verdict_core::types::TopicPartition;
+use verdict_core::wire::Response;
+use verdict_testkit::topics::TestRecord;
+use verdict_transport::clock::wall_ms;
+
+use super::cluster::{Cluster, Message, Target, call, check};
+use super::output::Report;
+use super::txn::ProducerIdentity;
+use super::{failure, key_value, text, usage_error};
+use crate::cli::{CliError, entropy};
+
+/// The size up to which records share a batch.
+const BATCH_BYTES: usize = 256 << 10;
+/// The size of the records that are collected before they are sent.
+const BUFFER_BYTES: usize = 4 << 20;
+/// The longest line. No broker accepts a longer record by default.
+const LINE_BYTES_MAX: u64 = 100 << 20;
+
+#[derive(Debug, Args)]
+pub(super) struct Options {
+    topic: String,
+    /// Write all records in one transaction, and commit it, abort it or leave it open. If the
+    /// command fails or is interrupted, it aborts the transaction
+    #[arg(long, value_name = "OUTCOME", value_enum)]
+    transaction: Option<Outcome>,
+    /// The transactional id. Using an id aborts its open transaction [default: a random id]
+    #[arg(long, value_name = "ID", requires = "transaction")]
+    transactional_id: Option<String>,
+    /// The time after which the broker aborts the transaction
+    #[arg(long, value_name = "TIME", default_value = "1min", value_parser = humantime::parse_duration, requires = "transaction")]
+    transaction_timeout: Duration,
+    /// The partition of all records [default: chosen by the key, as by the Java producer]
+    #[arg(long, short, value_name = "N")]
+    partition: Option<i32>,
+    /// The key of all records
+    #[arg(long, short, conflicts_with = "key_separator")]
+    key: Option<String>,
+    /// Split each line into key and value at the first occurrence of this text
+    #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    key_separator: Option<String>,
+    /// Add a header to all records. Can be repeated
+    #[arg(long, short = 'H', value_name = "KEY=VALUE", value_parser = key_value)]
+    header: Vec<(String, String)>,
+    /// Read one JSON object per line, as `consume --output json` prints them
+    #[arg(long, conflicts_with = "key_separator")]
+    json: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Outcome {
+    Commit,
+    Abort,
+    Open,
+}
+
+impl Options {
+    fn parse_line(&self, line: Bytes) -> Result<TestRecord, String> {
+        let mut record = TestRecord::default();
+        if self.json {
+            let mut fields: Map<String, Value> = serde_json::from_slice(&line)
+                .map_err(|error| format!("invalid JSON object: {error}"))?;
+            if let Some(status) = fields.remove("status").filter(|status| status != "committed") {
+                return Err(format!(
+                    "the status is {status}; only committed records can be copied"
+                ));
+            }
+            fields.retain(|name, _| name != "topic" && name != "producer_id");
+            record = TestRecord::try_from(fields).map_err(|error| error.to_string())?;
+        } else if let Some(separator) = &self.key_separator {
+            let at = line.windows(separator.len()).position(|part| part == separator.as_bytes());
+            let at = at.ok_or_else(|| format!("it has no key separator {separator:?}"))?;
+            (record.key, record.value) =
+                (Some(line.slice(..at)), Some(line.slice(at + separator.len()..)));
+        } else {
+            record.value = Some(line);
+        }
+        record.key = self.key.clone().map(Bytes::from).or(record.key);
+        record.partition = self.partition.or(record.partition);
+        let header = |(key, value): &(String, String)| RecordHeader {
+            key: key.clone().into(),
+            value: Some(value.clone().into()),
+        };
+        record.headers.extend(self.header.iter().map(header));
+        Ok(record)
+    }
+}
+
+/// Reads stdin on a thread. Each message has the lines that were available without waiting.
+fn read_lines() -> mpsc::Receiver<std::io::Result<Vec<Bytes>>> {
+    let (sender, receiver) = mpsc::channel(4);
+    std::thread::spawn(move || {
+        let mut stdin = std::io::BufReader::with_capacity(BATCH_BYTES, std::io::stdin());
+        let mut lines = Vec::new();
+        loop {
+            let mut line = Vec::new();
+            let message = match (&mut stdin).take(LINE_BYTES_MAX).read_until(b'\n', &mut line) {
+                Ok(0) => return,
+                Ok(length) if length as u64 == LINE_BYTES_MAX => {
+                    Err(std::io::Error::other("a line is longer than 100 MiB"))
+                }
+                Ok(_) => {
+                    line.pop_if(|last| *last == b'\n');
+                    lines.push(Bytes::from(line));
+                    if stdin.buffer().contains(&b'\n') {
+                        continue;
+                    }
+                    Ok(std::mem::take(&mut lines))
+                }
+                Err(error) => Err(error),
+            };
+            if sender.blocking_send(message).is_err() {
+                return;
+            }
+        }
+    });
+    receiver
+}
+
+struct Producer<'a> {
+    cluster: &'a mut Cluster,
+    topic: &'a str,
+    partitions: i32,
+    identity: ProducerIdentity,
+    transactional_id: Option<String>,
+    /// The partition of the records without a key. One partition keeps them in order.
+    default_partition: i32,
+    /// The records that have not been sent, and their number, by partition.
+    batches: BTreeMap<i32, (BatchBuilder, u64)>,
+    /// The number of acknowledged records in each partition.
+    written: BTreeMap<i32, u64>,
+    in_transaction: BTreeSet<i32>,
+}
+
+pub(super) async fn run(cluster: &mut Cluster, options: Options) -> Result<Report, CliError> {
+    let partitions = cluster.partitions(Some(std::slice::from_ref(&options.topic))).await?.len();
+    let partitions = i32::try_from(partitions).unwrap_or(i32::MAX).max(1);
+    if let Some(partition) = options.partition.filter(|it| !(0..partitions).contains(it)) {
+        return Err(usage_error(format_args!(
+            "topic {} has no partition {partition}",
+            options.topic
+        )));
+    }
+    let random = entropy().map_err(failure)?;
+    let transactional_id = options.transaction.map(|_| {
+        options
+            .transactional_id
+            .clone()
+            .unwrap_or_else(|| format!("verdict-cli-{:012x}", random >> 80))
+    });
+    let identity =
+        cluster.init_producer(transactional_id.as_deref(), options.transaction_timeout).await?;
+    let default_partition = partition_for_key(&random.to_be_bytes(), partitions);
+    let (batches, written, in_transaction) = Default::default();
+    let mut producer = Producer {
+        cluster,
+        topic: &options.topic,
+        partitions,
+        identity,
+        transactional_id,
+        default_partition,
+        batches,
+        written,
+        in_transaction,
+    };
+    let (mut interrupt, mut terminate) = (
+        signal(SignalKind::interrupt()).map_err(failure)?,
+        signal(SignalKind::terminate()).map_err(failure)?,
+    );
+    let copied = tokio::select! {
+        copied = producer.copy_stdin(&options) => copied,
+        () = async { tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} } } => Err(failure("interrupted")),
+    };
+    let records: u64 = producer.written.values().sum();
+    if let Err(error) = copied {
+        return Err(producer.fail(&error, records).await);
+    }
+    let mut fields = vec![("topic", json!(options.topic)), ("records", json!(records))];
+    if let Some(outcome) = options.transaction {
+        let name = match outcome {
+            _ if records == 0 => "empty",
+            Outcome::Open => "open",
+            Outcome::Commit => producer.end(true).await.map(|()| "committed")?,
+            Outcome::Abort => producer.end(false).await.map(|()| "aborted")?,
+        };
+        fields.extend([
+            ("transaction", json!(name)),
+            ("transactional_id", json!(producer.transactional_id)),
+        ]);
+    }
+    Ok(Report { fields, ..Report::default() })
+}
+
+impl Producer<'_> {
+    async fn copy_stdin(&mut self, options: &Options) -> Result<(), CliError> {
+        let (mut input, mut number) = (read_lines(), 0_u64);
+        while let Some(lines) = input.recv().await {
+            for line in
+                lines.map_err(|error| failure(format_args!("cannot read stdin: {error}")))?
+            {
+                number += 1;
+                if options.json && line.trim_ascii().is_empty() {
+                    continue;
+                }
+                match options
+                    .parse_line(line)
+                    .and_then(|record| Ok((self.partition_of(&record)?, record)))
+                {
+                    Ok((partition, record)) => self.add(partition, &record).await?,
+                    Err(problem) => {
+                        // The user can then continue at this line.
+                        self.flush().await?;
+                        return Err(failure(format_args!("line {number}: {problem}")));
+                    }
+                }
+            }
+            if input.is_empty()
+                || self.batches.values().map(|(batch, _)| batch.size()).sum::<usize>()
+                    >= BUFFER_BYTES
+            {
+                self.flush().await?;
+            }
+        }
+        self.flush().await
+    }
+
+    fn partition_of(&self, record: &TestRecord) -> Result<i32, String> {
+        let by_key = || record.key.as_ref().map(|key| partition_for_key(key, self.partitions));
+        let partition = record.partition.or_else(by_key).unwrap_or(self.default_partition);
+        if partition < self.partitions {
+            Ok(partition)
+        } else {
+            Err(format!("topic {} has no partition {partition}", self.topic))
+        }
+    }
+
+    async fn add(&mut self, partition: i32, record: &TestRecord) -> Result<(), CliError> {
+        let size = record.key.iter().chain(&record.value).map(Bytes::len).sum::<usize>();
+        if self.batches.get(&partition).is_some_and(|(batch, _)| batch.size() + size > BATCH_BYTES)
+        {
+            self.send(partition).await?;
+        }
+        let timestamp = record.timestamp.unwrap_or_else(wall_ms);
+        let (batch, count) =
+            self.batches.remove(&partition).unwrap_or_else(|| (BatchBuilder::new(timestamp), 0));
+        let batch =
+            batch.at(timestamp).record(record.key.clone(), record.value.clone(), &record.headers);
+        self.batches.insert(partition, (batch, count + 1));
+        Ok(())
+    }
+
+    async fn flush(&mut self) -> Result<(), CliError> {
+        while let Some(partition) = self.batches.keys().next() {
+            self.send(*partition).await?;
+        }
+        Ok(())
+    }
+
+    async fn send(&mut self, index: i32) -> Result<(), CliError> {
+        let Some((batch, count)) = self.batches.remove(&index) else { return Ok(()) };
+        let partition = TopicPartition::new(self.topic, index);
+        self.add_to_transaction(&partition).await?;
+        // Sequences wrap around after 31 bits.
+        let sequence = self.written.get(&index).map_or(0, |written| (written % (1 << 31)) as i32);
+        let batch = batch.producer(self.identity.id, self.identity.epoch, sequence);
+        let batch = if self.transactional_id.is_some() { batch.transactional() } else { batch };
+        let records = PartitionProduceData::default()
+            .with_index(index)
+            .with_records(Some(batch.build().bytes().clone()));
+        let request = ProduceRequestData::default()
+            .with_transactional_id(self.transactional_id.as_deref().map(text))
+            .with_acks(-1)
+            .with_timeout_ms(30_000)
+            .with_topic_data(vec![
+                TopicProduceData::default()
+                    .with_name(text(self.topic))
+                    .with_partition_data(vec![records]),
+            ]);
+        let response = self
+            .cluster
+            .call(Target::Leader(partition.clone()), 9, &Message::Produce(&request))
+            .await?;
+        let Response::Produce(response) = response else {
+            unreachable!("a response is decoded as the API of its request")
+        };
+        let result = response.responses.iter().flat_map(|topic| &topic.partition_responses).next();
+        let result = result.ok_or_else(|| failure("the Produce response has no partition"))?;
+        let reason =
+            result.record_errors.first().and_then(|it| it.batch_index_error_message.as_ref());
+        check(
+            format_args!("partition {partition}"),
+            result.error_code,
+            reason.or(result.error_message.as_ref()),
+        )?;
+        *self.written.entry(index).or_default() += count;
+        Ok(())
+    }
+
+    async fn add_to_transaction(&mut self, partition: &TopicPartition) -> Result<(), CliError> {
+        let Some(id) = self
+            .transactional_id
+            .as_ref()
+            .filter(|_| !self.in_transaction.contains(&partition.partition))
+        else {
+            return Ok(());
+        };
+        let topic = AddPartitionsToTxnTopic::default()
+            .with_name(text(self.topic))
+            .with_partitions(vec![partition.partition]);
+        let request = AddPartitionsToTxnRequestData::default()
+            .with_v3_and_below_transactional_id(text(id))
+            .with_v3_and_below_producer_id(self.identity.id)
+            .with_v3_and_below_producer_epoch(self.identity.epoch)
+            .with_v3_and_below_topics(vec![topic]);
+        let response =
+            call!(self.cluster, Target::TxnCoordinator(id.clone()), AddPartitionsToTxn 3, request);
+        for result in
+            response.results_by_topic_v3_and_below.iter().flat_map(|it| &it.results_by_partition)
+        {
+            check(format_args!("partition {partition}"), result.partition_error_code, None)?;
+        }
+        self.in_transaction.insert(partition.partition);
+        Ok(())
+    }
+
+    /// Ends the transaction, and waits until consumers can see the outcome.
+    async fn end(&mut self, commit: bool) -> Result<(), CliError> {
+        let Some(id) = &self.transactional_id else { return Ok(()) };
+        let request = EndTxnRequestData::default()
+            .with_transactional_id(text(id))
+            .with_producer_id(self.identity.id)
+            .with_producer_epoch(self.identity.epoch)
+            .with_committed(commit);
+        let response = call!(self.cluster, Target::TxnCoordinator(id.clone()), EndTxn 3, request);
+        check(format_args!("transactional id {id}"), response.error_code, None)?;
+        let waited = self.cluster.wait_for_markers(id).await;
+        let outcome = if commit { "committed" } else { "aborted" };
+        waited.map_err(|error| {
+            failure(format_args!(
+                "the transaction is {outcome}, but its markers may be missing: {}",
+                error.message
+            ))
+        })
+    }
+
+    /// Aborts the transaction after an error, and returns the error with what became of the records.
+    async fn fail(&mut self, error: &CliError, records: u64) -> CliError {
+        // An interrupt can leave a request in flight.
+        self.cluster.disconnect();
+        let effect = match self.transactional_id {
+            None => format!("{records} records were acknowledged"),
+            Some(_) if self.in_transaction.is_empty() => "nothing was written".to_owned(),
+            Some(_) => match self.end(false).await {
+                Ok(()) => "the transaction was aborted".to_owned(),
+                Err(_) => "the transaction was not committed".to_owned(),
+            },
+        };
+        failure(format_args!("{}; {effect}", error.message))
+    }
+}

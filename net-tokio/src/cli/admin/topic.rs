@@ -1,0 +1,284 @@
+//! The `verdict topic` subcommand.
+
+use clap::{ArgGroup, Args, Subcommand};
+use kacrab_protocol::generated::create_partitions_request::CreatePartitionsTopic;
+use kacrab_protocol::generated::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kacrab_protocol::generated::describe_configs_request::DescribeConfigsResource;
+use kacrab_protocol::generated::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use kacrab_protocol::generated::{
+    CreatePartitionsRequestData, CreateTopicsRequestData, DeleteTopicsRequestData,
+    DescribeConfigsRequestData, ErrorCode, IncrementalAlterConfigsRequestData,
+};
+use verdict_client::consumer::IsolationLevel;
+
+use super::cluster::{Cluster, Target, call, check, name, partitions_of};
+use super::offsets::{EARLIEST, LATEST};
+use super::output::{Report, Table, row};
+use super::{CommonOptions, consume, key_value, names_or_stdin, produce, text};
+use crate::cli::CliError;
+
+/// The `ConfigResource.Type` of a topic.
+const TOPIC_RESOURCE: i8 = 2;
+/// The time for which the controller may wait for a change to be durable.
+const CHANGE_TIMEOUT_MS: i32 = 30_000;
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Options {
+    #[command(subcommand)]
+    command: Command,
+    #[command(flatten)]
+    common: CommonOptions,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Create topics
+    Create(CreateOptions),
+    /// List the topics
+    List {
+        /// Include internal topics
+        #[arg(long)]
+        internal: bool,
+    },
+    /// Show the partitions, offsets and configs of a topic
+    Describe {
+        topic: String,
+        /// Include the configs that are not set for this topic
+        #[arg(long)]
+        all_configs: bool,
+    },
+    /// Change the configs of a topic, or add partitions
+    Alter(AlterOptions),
+    /// Delete topics and all their records
+    Delete {
+        /// The topics, or - to read their names from stdin
+        #[arg(required = true, value_name = "TOPIC")]
+        topics: Vec<String>,
+    },
+    /// Write each line of stdin as a record, optionally in one transaction
+    Produce(produce::Options),
+    /// Print records, optionally with aborted records and transaction markers
+    Consume(consume::Options),
+}
+
+#[derive(Debug, Args)]
+struct CreateOptions {
+    /// The topics, or - to read their names from stdin
+    #[arg(required = true, value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// Number of partitions [default: the broker's num.partitions]
+    #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
+    partitions: Option<i32>,
+    /// Number of replicas [default: the broker's default.replication.factor]
+    #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
+    replication_factor: Option<i16>,
+    /// Set a topic config. Can be repeated
+    #[arg(long, short, value_name = "KEY=VALUE", value_parser = key_value)]
+    config: Vec<(String, String)>,
+    /// Succeed if a topic already exists, without changing it
+    #[arg(long)]
+    if_not_exists: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("change").required(true).multiple(true)))]
+struct AlterOptions {
+    topic: String,
+    /// Increase the number of partitions to N. This changes the partition of most keys
+    #[arg(long, short, group = "change", value_name = "N")]
+    partitions: Option<i32>,
+    /// Set a topic config. Can be repeated
+    #[arg(long, short, group = "change", value_name = "KEY=VALUE", value_parser = key_value)]
+    config: Vec<(String, String)>,
+    /// Restore the default of a topic config. Can be repeated
+    #[arg(long, group = "change", value_name = "KEY")]
+    delete_config: Vec<String>,
+}
+
+pub(in crate::cli) fn run(Options { command, common }: Options) -> Result<(), CliError> {
+    common.run(async |cluster| match command {
+        Command::Create(options) => create(cluster, &options).await,
+        Command::List { internal } => list(cluster, internal).await,
+        Command::Describe { topic, all_configs } => describe(cluster, topic, all_configs).await,
+        Command::Alter(options) => alter(cluster, &options).await,
+        Command::Delete { topics } => delete(cluster, &names_or_stdin(&topics)?).await,
+        Command::Produce(options) => produce::run(cluster, options).await,
+        Command::Consume(options) => consume::run(cluster, &options, common.output).await,
+    })
+}
+
+async fn create(cluster: &mut Cluster, options: &CreateOptions) -> Result<Report, CliError> {
+    let config = |(name, value): &(String, String)| {
+        CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
+    };
+    let topic = |name: &String| {
+        CreatableTopic::default()
+            .with_name(text(name))
+            .with_num_partitions(options.partitions.unwrap_or(-1))
+            .with_replication_factor(options.replication_factor.unwrap_or(-1))
+            .with_configs(options.config.iter().map(config).collect())
+    };
+    let topics = names_or_stdin(&options.topics)?.iter().map(topic).collect();
+    let request =
+        CreateTopicsRequestData::default().with_topics(topics).with_timeout_ms(CHANGE_TIMEOUT_MS);
+    let (mut table, mut errors) = (Table::new(&["topic", "partitions", "result"]), Vec::new());
+    for topic in call!(cluster, Target::Controller, CreateTopics 5, request).topics {
+        let name = topic.name.as_str();
+        match check(format_args!("topic {name}"), topic.error_code, topic.error_message.as_ref()) {
+            Ok(()) => row!(table, name, Some(topic.num_partitions).filter(|it| *it > 0), "created"),
+            Err(_)
+                if options.if_not_exists
+                    && topic.error_code == ErrorCode::TopicAlreadyExists.code() =>
+            {
+                row!(table, name, None::<i32>, "exists");
+            }
+            Err(error) => errors.push(error.message),
+        }
+    }
+    Ok(Report::of_changes(table.sorted(), errors))
+}
+
+async fn list(cluster: &mut Cluster, internal: bool) -> Result<Report, CliError> {
+    let mut table = Table::new(&["topic", "partitions", "replicas"]);
+    for topic in cluster.topics(None).await?.iter().filter(|topic| internal || !topic.is_internal) {
+        row!(
+            table,
+            name(topic),
+            topic.partitions.len(),
+            topic.partitions.first().map(|it| it.replica_nodes.len())
+        );
+    }
+    Ok(table.into())
+}
+
+async fn describe(
+    cluster: &mut Cluster,
+    topic: String,
+    all_configs: bool,
+) -> Result<Report, CliError> {
+    let mut report = Report::default();
+    let mut table = Table::new(&[
+        "partition",
+        "leader",
+        "replicas",
+        "isr",
+        "start_offset",
+        "last_stable_offset",
+        "end_offset",
+    ]);
+    for found in cluster.topics(Some(std::slice::from_ref(&topic))).await? {
+        report.fields =
+            vec![("topic", topic.clone().into()), ("id", found.topic_id.to_string().into())];
+        let all: Vec<_> = partitions_of(&found).zip(&found.partitions).collect();
+        let led: Vec<_> = all
+            .iter()
+            .filter(|(_, it)| it.leader_id >= 0)
+            .map(|(partition, _)| partition.clone())
+            .collect();
+        let starts = cluster.list_offsets(&led, EARLIEST, IsolationLevel::Uncommitted).await?;
+        let stable = cluster.list_offsets(&led, LATEST, IsolationLevel::Committed).await?;
+        let ends = cluster.list_offsets(&led, LATEST, IsolationLevel::Uncommitted).await?;
+        for (key, it) in &all {
+            let leader = Some(it.leader_id).filter(|id| *id >= 0);
+            row!(
+                table,
+                it.partition_index,
+                leader,
+                it.replica_nodes,
+                it.isr_nodes,
+                starts.get(key),
+                stable.get(key),
+                ends.get(key)
+            );
+        }
+    }
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(TOPIC_RESOURCE)
+        .with_resource_name(text(&topic))
+        .with_configuration_keys(None);
+    let request = DescribeConfigsRequestData::default().with_resources(vec![resource]);
+    let mut configs = Table::new(&["config", "value", "source"]);
+    for result in call!(cluster, Target::Controller, DescribeConfigs 4, request).results {
+        let checked = check(format_args!("configs of topic {topic}"), result.error_code, None);
+        report.errors.extend(checked.err().map(|error| error.message));
+        for config in
+            result.configs.iter().filter(|config| all_configs || config.config_source == 1)
+        {
+            let source = match config.config_source {
+                1 => "topic",
+                5 => "default",
+                _ => "broker",
+            };
+            row!(
+                configs,
+                config.name.as_str(),
+                config.value.as_ref().map(ToString::to_string),
+                source
+            );
+        }
+    }
+    report.tables = vec![("partitions", table), ("configs", configs.sorted())];
+    Ok(report)
+}
+
+async fn alter(cluster: &mut Cluster, options: &AlterOptions) -> Result<Report, CliError> {
+    let (topic, subject) = (&options.topic, format!("topic {}", options.topic));
+    let (mut table, mut errors) = (Table::new(&["topic", "setting", "value"]), Vec::new());
+    let sets = options.config.iter().map(|(name, value)| (name, Some(value)));
+    let changes: Vec<_> =
+        sets.chain(options.delete_config.iter().map(|name| (name, None))).collect();
+    if !changes.is_empty() {
+        // The operation is 0 for SET and 1 for DELETE.
+        let config = |(name, value): &(&String, Option<&String>)| {
+            AlterableConfig::default()
+                .with_name(text(name))
+                .with_config_operation(value.is_none().into())
+                .with_value(value.map(|it| text(it)))
+        };
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(TOPIC_RESOURCE)
+            .with_resource_name(text(topic))
+            .with_configs(changes.iter().map(config).collect());
+        let request = IncrementalAlterConfigsRequestData::default().with_resources(vec![resource]);
+        for result in
+            call!(cluster, Target::Controller, IncrementalAlterConfigs 1, request).responses
+        {
+            check(&subject, result.error_code, result.error_message.as_ref())?;
+        }
+        changes.iter().for_each(|(name, value)| row!(table, topic, name, value));
+    }
+    if let Some(count) = options.partitions {
+        let change = CreatePartitionsTopic::default()
+            .with_name(text(topic))
+            .with_count(count)
+            .with_assignments(None);
+        let request = CreatePartitionsRequestData::default()
+            .with_topics(vec![change])
+            .with_timeout_ms(CHANGE_TIMEOUT_MS);
+        for result in call!(cluster, Target::Controller, CreatePartitions 2, request).results {
+            match check(&subject, result.error_code, result.error_message.as_ref()) {
+                Ok(()) => row!(table, topic, "partitions", count.to_string()),
+                Err(error) => errors.push(error.message),
+            }
+        }
+    }
+    Ok(Report::of_changes(table, errors))
+}
+
+async fn delete(cluster: &mut Cluster, topics: &[String]) -> Result<Report, CliError> {
+    let names = topics.iter().map(|name| text(name)).collect();
+    let request = DeleteTopicsRequestData::default()
+        .with_topic_names(names)
+        .with_timeout_ms(CHANGE_TIMEOUT_MS);
+    let (mut table, mut errors) = (Table::new(&["topic", "result"]), Vec::new());
+    for topic in call!(cluster, Target::Controller, DeleteTopics 5, request).responses {
+        let name = topic.name.unwrap_or_default();
+        match check(format_args!("topic {name}"), topic.error_code, None) {
+            Ok(()) => row!(table, name.as_str(), "deleted"),
+            Err(error) => errors.push(error.message),
+        }
+    }
+    Ok(Report::of_changes(table.sorted(), errors))
+}

@@ -1,4 +1,4 @@
-//! Reads one page of records for the record browser, as the user who is logged in.
+//! Reads one page of records for the record browser, as the authenticated user.
 
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
@@ -37,7 +37,9 @@ pub(super) enum BrowseError {
         "The console does not show the contents of records. To enable this, set verdict.console.records=true."
     )]
     Disabled,
-    #[error("Log in as a SASL/PLAIN or SASL/SCRAM user that has Read permission on the topic.")]
+    #[error(
+        "Authenticate as a SASL/PLAIN or SASL/SCRAM user that has Read permission on the topic."
+    )]
     Unauthenticated,
     #[error("This user has no Read permission on the topic.")]
     Denied,

@@ -8,6 +8,7 @@ use crate::error::ErrorCode;
 use crate::group::GroupError;
 use crate::metadata::MetadataError;
 use crate::partition::AppendError;
+use crate::share::ShareError;
 use crate::txn::TxnError;
 
 impl From<&BatchError> for ErrorCode {
@@ -112,6 +113,21 @@ impl From<&GroupError> for ErrorCode {
             GroupError::UnsupportedVersion => Self::UnsupportedVersion,
             GroupError::MetadataTooLarge => Self::OffsetMetadataTooLarge,
             GroupError::Log(code) => offsets_write_code(*code),
+        }
+    }
+}
+
+impl From<&ShareError> for ErrorCode {
+    fn from(error: &ShareError) -> Self {
+        match error {
+            ShareError::Loading => Self::CoordinatorLoadInProgress,
+            ShareError::NotCoordinator => Self::NotCoordinator,
+            ShareError::UnknownPartition => Self::UnknownTopicOrPartition,
+            ShareError::Uninitialized | ShareError::Invalid(_) => Self::InvalidRequest,
+            ShareError::FencedStateEpoch => Self::FencedStateEpoch,
+            ShareError::FencedLeaderEpoch => Self::FencedLeaderEpoch,
+            ShareError::NotAcquired => Self::InvalidRecordState,
+            ShareError::Log(code) => offsets_write_code(*code),
         }
     }
 }

@@ -22,13 +22,35 @@ pub use crate::paths_and_regions::FileRegion;
 pub use crate::paths_and_regions::RemoteFile;
 use crate::wire::{Request, Response};
 
-/// The id of a client connection, assigned by the driver and unique within one run of a node.
+/// The id of a client connection, assigned by the driver and unique within one run of a node. Ids
+/// whose top 16 bits are `0xa000` are reserved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnId(pub u64);
 
-/// The id of a request, assigned by the driver and unique within one run of a node.
+impl ConnId {
+    /// The connection of the requests that a node sends to itself, which are not authorized. A driver
+    /// does not reach this id, whether it counts up from 0 or down from the maximum.
+    pub(crate) const INTERNAL: Self = Self(0xa000 << 48);
+}
+
+/// The id of a request, assigned by the driver and unique within one run of a node. Ids whose top 16
+/// bits are `0xa000` are reserved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
+
+impl RequestId {
+    /// The ids of the requests that a node sends to itself. A driver does not reach them, whether it
+    /// counts up from 0 or down from the maximum.
+    const INTERNAL: core::ops::Range<u64> = 0xa000 << 48..0xa001 << 48;
+
+    pub(crate) const fn internal(number: u64) -> Self {
+        Self(Self::INTERNAL.start + number)
+    }
+
+    pub(crate) const fn is_internal(self) -> bool {
+        Self::INTERNAL.start <= self.0 && self.0 < Self::INTERNAL.end
+    }
+}
 
 /// The id of a file operation or job, assigned by the core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -57,6 +57,7 @@ pub mod partition;
 mod paths_and_regions;
 mod pattern;
 pub mod quota;
+mod share;
 pub mod store;
 #[cfg(test)]
 mod testing;

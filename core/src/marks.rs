@@ -388,6 +388,18 @@ marks! {
     ConsumerClassicMemberToJoin = "group.consumer.classic_to_join",
     /// An offset commit used an epoch from before its partitions were assigned to the member.
     ConsumerCommitOfZombie = "group.consumer.commit.zombie",
+    /// The acquisition lock of a record in a share group expired.
+    ShareLockExpired = "share.lock.expired",
+    /// A share session ended while its member held records.
+    ShareSessionReleased = "share.session.released",
+    /// A member acknowledged records that it no longer held.
+    ShareAcknowledgedLate = "share.acknowledge.late",
+    /// A share group read past the records of an aborted transaction.
+    ShareAbortedSkipped = "share.aborted.skipped",
+    /// Records were written to a dead-letter queue.
+    ShareDeadLettersWritten = "share.dead_letters.written",
+    /// Obsolete records of `__share_group_state` were deleted.
+    ShareStatePruned = "share.state.pruned",
     // meta
     /// Writing a topic creation failed.
     MetaCreationFailed = "meta.create.failed",

@@ -28,6 +28,8 @@ pub const NO_SEQUENCE: i32 = -1;
 pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
 /// The internal topic that stores committed offsets and groups, using Kafka's record schemas.
 pub const CONSUMER_OFFSETS_TOPIC: &str = "__consumer_offsets";
+/// The internal topic that stores the delivery state of share groups, using Kafka's record schemas.
+pub const SHARE_GROUP_STATE_TOPIC: &str = "__share_group_state";
 /// The cluster metadata log. It is not visible to clients as a topic.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
@@ -45,7 +47,10 @@ impl TopicName {
     /// Returns whether this is an internal topic, which only `__admin_client` may write to.
     #[must_use]
     pub fn is_internal(&self) -> bool {
-        matches!(&*self.0, TRANSACTION_STATE_TOPIC | CONSUMER_OFFSETS_TOPIC)
+        matches!(
+            &*self.0,
+            TRANSACTION_STATE_TOPIC | CONSUMER_OFFSETS_TOPIC | SHARE_GROUP_STATE_TOPIC
+        )
     }
 
     /// Converts the name to a wire protocol string.

@@ -19,12 +19,19 @@ use super::reported_controller;
 use super::state::ApiBroker;
 use crate::cluster::BrokerEndpoint;
 use crate::error::ErrorCode;
-use crate::types::{CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, TopicName, TopicPartition};
+use crate::share::ShareKey;
+use crate::types::{
+    CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC, TopicName,
+    TopicPartition,
+};
 use crate::wire::{Request, Response};
 
 /// FindCoordinator's key types.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
+const SHARE: i8 = 2;
+/// The first FindCoordinator version with share coordinators.
+const SHARE_VERSION: i16 = 6;
 /// DescribeCluster's endpoint type for brokers.
 const BROKERS: i8 = 1;
 /// The endpoint type for controllers, which a broker endpoint does not serve.
@@ -39,6 +46,7 @@ pub(crate) fn find_coordinator(
     let topic = match request.key_type {
         GROUP => CONSUMER_OFFSETS_TOPIC,
         TRANSACTION => TRANSACTION_STATE_TOPIC,
+        SHARE if context.version >= SHARE_VERSION => SHARE_GROUP_STATE_TOPIC,
         _ => {
             let data = build_response(broker, &request, batched, ErrorCode::InvalidRequest);
             return broker.respond(context.id, Response::FindCoordinator(data));
@@ -67,6 +75,11 @@ pub(crate) fn find_coordinator(
 fn coordinator(broker: &ApiBroker, key_type: i8, key: &str) -> Option<BrokerEndpoint> {
     let to = if key_type == TRANSACTION {
         TopicPartition::new(TRANSACTION_STATE_TOPIC, broker.txn.partition_of(key))
+    } else if key_type == SHARE {
+        TopicPartition::new(
+            SHARE_GROUP_STATE_TOPIC,
+            broker.share.partition_of(&ShareKey::parse(key)?),
+        )
     } else {
         TopicPartition::new(CONSUMER_OFFSETS_TOPIC, broker.group.partition_of(key))
     };
@@ -81,6 +94,11 @@ fn lookup_key(
     key: &str,
     code: ErrorCode,
 ) -> (ErrorCode, BrokerEndpoint) {
+    let code = if key_type == SHARE && code == ErrorCode::None && ShareKey::parse(key).is_none() {
+        ErrorCode::InvalidRequest
+    } else {
+        code
+    };
     let found = if code == ErrorCode::None { coordinator(broker, key_type, key) } else { None };
     let no_node = BrokerEndpoint { id: -1, host: String::new(), port: -1 };
     match (found, code) {

@@ -13,6 +13,7 @@ use kacrab_protocol::generated::add_partitions_to_txn_request::AddPartitionsToTx
 use super::fetch::partition_state::DelayedFetch;
 use super::list_offsets::partition_state::DelayedListOffsets;
 use super::produce::partition_state::DelayedProduce;
+use super::share::{DelayedShareOffsets, DelayedShareRequest, DelayedShareState};
 use crate::error::ErrorCode;
 use crate::group::{GroupError, GroupId, OffsetCommit, TxnOffsets};
 use crate::metadata::{MetadataError, TopicPlan};
@@ -38,6 +39,11 @@ pub(crate) enum DelayedRequest {
     SyncGroup,
     LeaveGroup,
     ConsumerGroupHeartbeat,
+    ShareGroupHeartbeat(GroupId),
+    /// ShareFetch or ShareAcknowledge.
+    Share(Box<DelayedShareRequest>),
+    ShareState(Box<DelayedShareState>),
+    ShareOffsets(Box<DelayedShareOffsets>),
     /// The distinct groups, in request order.
     DeleteGroups(Vec<(GroupId, Option<Result<(), GroupError>>)>),
     OffsetDelete(Vec<(KafkaString, Vec<(i32, ErrorCode)>)>),
@@ -154,6 +160,7 @@ impl DelayedRequest {
     pub(super) const fn memory_bytes(&self) -> usize {
         match self {
             Self::Fetch(fetch) => fetch.memory_bytes,
+            Self::Share(request) => request.bytes,
             _ => 0,
         }
     }

@@ -26,6 +26,7 @@ use super::quotas;
 use super::reassignments_and_elections;
 use super::sasl_not_enabled;
 use super::scram;
+use super::share;
 use super::state::ApiBroker;
 use super::topics;
 use super::transactions;
@@ -186,7 +187,7 @@ fn resume_admin(broker: &mut ApiBroker, context: RequestContext, request: Reques
         Request::SaslHandshake(_) => sasl_not_enabled::handshake(broker, &context),
         Request::SaslAuthenticate(_) => sasl_not_enabled::authenticate(broker, &context),
         // `resume` handles all other requests.
-        other => reject(broker, &context, &other, ErrorCode::UnknownServerError),
+        other => share::handle(broker, &context, &other),
     }
 }
 
@@ -194,6 +195,7 @@ fn resume_admin(broker: &mut ApiBroker, context: RequestContext, request: Reques
 /// must wait.
 const fn not_serving_code(request: &Request) -> Option<ErrorCode> {
     Some(match request {
+        Request::ShareFetch(_) | Request::ShareAcknowledge(_) => ErrorCode::ShareSessionNotFound,
         Request::Produce(_) | Request::Fetch(_) | Request::ListOffsets(_) => {
             ErrorCode::NotLeaderOrFollower
         }
@@ -210,6 +212,16 @@ const fn not_serving_code(request: &Request) -> Option<ErrorCode> {
         | Request::ConsumerGroupHeartbeat(_)
         | Request::ConsumerGroupDescribe(_)
         | Request::DescribeGroups(_)
+        | Request::ShareGroupHeartbeat(_)
+        | Request::ShareGroupDescribe(_)
+        | Request::DescribeShareGroupOffsets(_)
+        | Request::AlterShareGroupOffsets(_)
+        | Request::DeleteShareGroupOffsets(_)
+        | Request::InitializeShareGroupState(_)
+        | Request::ReadShareGroupState(_)
+        | Request::WriteShareGroupState(_)
+        | Request::DeleteShareGroupState(_)
+        | Request::ReadShareGroupStateSummary(_)
         | Request::ListGroups(_)
         | Request::DeleteGroups(_)
         | Request::OffsetDelete(_) => ErrorCode::CoordinatorLoadInProgress,
@@ -232,7 +244,11 @@ pub(crate) fn disconnected(broker: &mut ApiBroker, conn: ConnId) {
             Some((_, DelayedRequest::AddPartitionsToTxn(add))) => {
                 add_partitions::release(broker, id, &add);
             }
+            Some((_, DelayedRequest::Share(request))) => {
+                share::fetch::release(broker, id, &request);
+            }
             _ => {}
         }
     }
+    share::sessions::disconnected(broker, conn);
 }

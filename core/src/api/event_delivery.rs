@@ -19,15 +19,16 @@ use super::metadata_write;
 use super::offsets;
 use super::produce;
 use super::purgatory::ReadTarget;
+use super::share;
 use super::state::{ApiBroker, ApiState};
 use super::topics;
 use super::transactions;
 use super::txn_offsets;
 use super::write_txn_markers;
-use crate::broker::{BrokerEvent, EventSink};
+use crate::broker::{BrokerEvent, EventSink, PeerCall};
 use crate::error::ErrorCode;
 use crate::group::GroupReply;
-use crate::io::RequestId;
+use crate::io::{ConnId, RequestId};
 use crate::store::{ReadBatches, StorageError};
 use crate::txn::TxnReply;
 
@@ -59,6 +60,7 @@ impl EventSink for ApiState {
             }
             BrokerEvent::PartitionChanged { partition } => {
                 fetch::on_partition_changed(broker, partition);
+                share::on_partition_changed(broker, partition);
             }
             BrokerEvent::ReadDone { read, result } => {
                 if let Some(reader) = broker.clients.purgatory.reads.remove(&read) {
@@ -69,17 +71,43 @@ impl EventSink for ApiState {
                 broker.clients.topic_stats.remove_deleted(&broker.meta);
                 on_metadata_changed(broker);
             }
-            BrokerEvent::Deadline { request } => match broker.clients.purgatory.take(request) {
-                Some((context, DelayedRequest::Produce(produce))) => {
-                    produce::on_timeout(broker, context, produce);
-                }
-                Some((context, DelayedRequest::Fetch(fetch))) => {
-                    fetch::on_timeout(broker, context, fetch);
-                }
-                _ => {}
-            },
+            BrokerEvent::ShareStateReply { to, result } => {
+                share::state::on_reply(broker, to, result);
+            }
+            BrokerEvent::Call(call) => on_call(broker, *call),
+            BrokerEvent::CallDone { id, result } => share::on_call_done(broker, id, result),
+            BrokerEvent::Deadline { request } => on_deadline(broker, request),
             BrokerEvent::VerifyAgain { request } => retry_verification(broker, request),
         }
+    }
+}
+
+/// Handles a request that this broker has sent to itself.
+fn on_call(broker: &mut ApiBroker, PeerCall { id, version, request, .. }: PeerCall) {
+    let (conn, client_id) = (ConnId::INTERNAL, "".into());
+    let context = RequestContext {
+        id,
+        conn,
+        version,
+        client_id,
+        authorized: true,
+        charged: true,
+        resumed: false,
+    };
+    dispatch(broker, context, request);
+}
+
+fn on_deadline(broker: &mut ApiBroker, request: RequestId) {
+    match broker.clients.purgatory.take(request) {
+        Some((context, DelayedRequest::Produce(produce))) => {
+            produce::on_timeout(broker, context, produce);
+        }
+        Some((context, DelayedRequest::Fetch(fetch))) => fetch::on_timeout(broker, context, fetch),
+        Some((context, DelayedRequest::Share(share))) => {
+            share::fetch::resume(broker, context, *share);
+        }
+        None if request.is_internal() => share::on_timer(broker, request),
+        _ => {}
     }
 }
 
@@ -130,6 +158,9 @@ fn on_txn_reply(broker: &mut ApiBroker, request: RequestId, reply: TxnReply) {
 }
 
 fn on_group_reply(broker: &mut ApiBroker, request: RequestId, reply: GroupReply) {
+    if let GroupReply::ShareChanged(result) = reply {
+        return share::on_group_changed(broker, request, result);
+    }
     let Some((context, delayed)) = broker.clients.purgatory.take(request) else { return };
     let response = match (delayed, reply) {
         (DelayedRequest::OffsetCommit(topics), GroupReply::Commit(results)) => {
@@ -149,6 +180,9 @@ fn on_group_reply(broker: &mut ApiBroker, request: RequestId, reply: GroupReply)
         }
         (DelayedRequest::ConsumerGroupHeartbeat, GroupReply::ConsumerHeartbeat(result)) => {
             consumer_groups::heartbeat_response(*result)
+        }
+        (DelayedRequest::ShareGroupHeartbeat(group), GroupReply::ConsumerHeartbeat(result)) => {
+            share::groups::heartbeat_response(broker, &group, *result)
         }
         (DelayedRequest::DeleteGroups(groups), GroupReply::Deleted(group, result)) => {
             return group_admin::on_group_deleted(broker, context, groups, &group, result);
@@ -178,8 +212,18 @@ fn on_read_done(
     reader: ReadTarget,
     result: Result<ReadBatches, StorageError>,
 ) {
-    let (ReadTarget::Fetch { request, .. } | ReadTarget::ListOffsets { request, .. }) = reader;
+    let request = match reader {
+        ReadTarget::DeadLetters { id, first } => {
+            return share::on_dead_letters_read(broker, id, first, result);
+        }
+        ReadTarget::Fetch { request, .. }
+        | ReadTarget::ListOffsets { request, .. }
+        | ReadTarget::ShareFetch { request } => request,
+    };
     match (broker.clients.purgatory.take(request), reader) {
+        (Some((context, DelayedRequest::Share(share))), _) => {
+            share::fetch::on_read_done(broker, context, *share, result);
+        }
         (
             Some((context, DelayedRequest::Fetch(fetch))),
             ReadTarget::Fetch { topic, partition, .. },

@@ -143,10 +143,16 @@ pub(crate) fn delete(
     let mut seen = BTreeSet::new();
     let groups = request.groups_names.iter().map(|id| Arc::from(id.as_str()));
     let groups: Vec<GroupId> = groups.filter(|id: &GroupId| seen.insert(id.clone())).collect();
-    for group in &groups {
-        broker.group.delete_group(broker.now, context.id, group);
-    }
-    respond_or_wait(broker, context, groups.into_iter().map(|group| (group, None)).collect());
+    let start = |group: GroupId| {
+        if broker.group.is_share_group(&group) {
+            let failure = super::share::offsets::delete_group(broker, context.id, &group).err();
+            return (group, failure.map(Err));
+        }
+        broker.group.delete_group(broker.now, context.id, &group);
+        (group, None)
+    };
+    let groups = groups.into_iter().map(start).collect();
+    respond_or_wait(broker, context, groups);
 }
 
 pub(crate) fn delete_offsets(

@@ -30,6 +30,8 @@ pub(super) fn merge(response: &mut Response, other: Response) {
         AddPartitionsToTxn results_by_topic_v3_and_below,
         DescribeGroups groups,
         ConsumerGroupDescribe groups,
+        ShareGroupDescribe groups,
+        DescribeShareGroupOffsets groups,
         DeleteGroups results,
         OffsetFetch groups,
         DescribeTransactions transaction_states,

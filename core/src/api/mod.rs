@@ -42,6 +42,7 @@ mod reported_controller;
 mod respond;
 mod sasl_not_enabled;
 mod scram;
+mod share;
 mod state;
 mod topic_stats;
 mod topics;

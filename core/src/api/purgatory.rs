@@ -25,6 +25,10 @@ pub(super) enum ReadTarget {
     Fetch { request: RequestId, topic: usize, partition: usize },
     /// One partition of a ListOffsets by timestamp.
     ListOffsets { request: RequestId, part: usize },
+    /// The current partition of a ShareFetch.
+    ShareFetch { request: RequestId },
+    /// The records of a share partition, from offset `first` on, for its dead-letter queue.
+    DeadLetters { id: RequestId, first: crate::types::Offset },
 }
 
 /// All delayed requests.

@@ -8,6 +8,9 @@ use crate::wire::Response;
 impl ApiBroker {
     /// Filters a response by the client's permissions and sends it.
     pub(super) fn respond(&mut self, id: RequestId, mut response: Response) {
+        if id.is_internal() {
+            return self.send(crate::broker::Message::CallDone { id, result: Ok(response.into()) });
+        }
         filter_response(self, id, &mut response);
         self.output(Output::Respond { id, response });
     }

@@ -6,6 +6,7 @@ use alloc::sync::Arc;
 use super::fetch::sessions::FetchSessionCache;
 use super::pending_authorization::PendingAuthorization;
 use super::purgatory::Purgatory;
+use super::share::ShareApiState;
 use super::topic_stats::BrokerTopicStats;
 use crate::access::{Authorizer, Principal, RequestPrincipal};
 use crate::broker;
@@ -41,6 +42,7 @@ impl Default for ConnectionInfo {
 pub(crate) struct ApiState {
     pub(super) purgatory: Purgatory,
     pub(super) fetch_sessions: FetchSessionCache,
+    pub(super) share: ShareApiState,
     pub(super) quota_meters: QuotaMeters,
     pub(crate) topic_stats: BrokerTopicStats,
     /// The log levels for the driver to apply.
@@ -63,6 +65,7 @@ impl ApiState {
         Self {
             purgatory: Purgatory::default(),
             fetch_sessions: FetchSessionCache::new(config.entropy),
+            share: ShareApiState::default(),
             quota_meters: QuotaMeters::new(),
             topic_stats: BrokerTopicStats::new(),
             log_levels: config.log_levels.clone(),
@@ -120,6 +123,7 @@ impl ApiState {
         work.add("connections", self.connections.len() + self.muted.len());
         work.add("pending authorizations", self.pending_authorizations.len());
         self.purgatory.count_outstanding(work);
+        self.share.count_outstanding(work);
     }
 }
 

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use super::internal_topics::metadata_log_config;
 use super::{AppendRejection, Broker, BrokerEvent, EventSink, OnPersisted, component_configs};
 use crate::config::{check_names, check_value, is_dynamic};
+use crate::group::GroupKind;
 use crate::io::RequestId;
 use crate::partition::LogConfig;
 use crate::types::{METADATA_TOPIC, PartitionId, TopicName};
@@ -84,6 +85,8 @@ impl<L: EventSink> Broker<L> {
     pub(super) fn group_config_changed(&mut self, group: &Arc<str>) {
         let own = self.meta.group_overrides(&self.config, group);
         self.group.settings_changed(group, own);
+        let own = self.meta.membership_overrides(&self.config, group, GroupKind::Share.name());
+        self.group.set_overrides(GroupKind::Share, group, own);
     }
 
     /// Applies changed dynamic broker configs to the broker and to its topics.
@@ -106,6 +109,7 @@ impl<L: EventSink> Broker<L> {
             }
         }
         self.group.set_assignment_interval(config.group_consumer_assignment_interval_ms);
+        self.group.set_share_assignment_interval(config.group_share_assignment_interval_ms);
         self.config = config;
     }
 }

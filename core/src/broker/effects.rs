@@ -43,6 +43,8 @@ impl<L: EventSink> Broker<L> {
             self.txn_effect(effect);
         } else if let Some(effect) = self.group.poll_effect() {
             self.group_effect(effect);
+        } else if let Some(effect) = self.share.poll_effect() {
+            self.share_effect(effect);
         } else {
             return false;
         }
@@ -168,7 +170,7 @@ impl<L: EventSink> Broker<L> {
         }
     }
 
-    fn append_internal(
+    pub(super) fn append_internal(
         &mut self,
         topic: &str,
         partition: i32,
@@ -203,6 +205,10 @@ impl<L: EventSink> Broker<L> {
             }
             Message::Verified { verify, whole, results } => {
                 L::notify(self, BrokerEvent::Verified { verify, whole, results });
+            }
+            Message::Call(call) => L::notify(self, BrokerEvent::Call(call)),
+            Message::CallDone { id, result } => {
+                L::notify(self, BrokerEvent::CallDone { id, result });
             }
             Message::WriteMarker { to, marker, reply } => self.write_marker(&to, &marker, reply),
             Message::MarkerWritten { reply: MarkerReply::Coordinator(token), result } => {
@@ -261,7 +267,7 @@ impl<L: EventSink> Broker<L> {
 }
 
 /// Builds a batch of coordinator records: no producer, not transactional, CreateTime.
-fn coordinator_batch(now_ms: i64, records: Vec<(Bytes, Option<Bytes>)>) -> CheckedBatch {
+pub(super) fn coordinator_batch(now_ms: i64, records: Vec<(Bytes, Option<Bytes>)>) -> CheckedBatch {
     let mut batch = BatchBuilder::new(now_ms);
     for (key, value) in &records {
         batch.push(Some(key), value.as_deref(), &[]);

@@ -1,14 +1,18 @@
 //! Events that the broker reports to the API layer.
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use super::PeerCall;
 use crate::error::ErrorCode;
 use crate::group::GroupReply;
 use crate::io::RequestId;
+use crate::share::{ShareError, ShareState, StateReplyTo};
 use crate::store::{ReadBatches, ReadId, StorageError};
 use crate::txn::{TxnReply, VerifyId};
 use crate::types::{PartitionId, TopicPartition};
+use crate::wire::Response;
 
 /// An event that a pending request may be waiting for.
 #[derive(Debug)]
@@ -31,6 +35,12 @@ pub(crate) enum BrokerEvent {
     ReadDone { read: ReadId, result: Result<ReadBatches, StorageError> },
     /// A topic creation, topic deletion or config change completed or failed.
     MetadataChanged,
+    /// The share coordinator's reply to a part of a request.
+    ShareStateReply { to: StateReplyTo, result: Result<Option<ShareState>, ShareError> },
+    /// This broker has sent a request to itself.
+    Call(Box<PeerCall>),
+    /// A request that this broker has sent got a response, or failed.
+    CallDone { id: RequestId, result: Result<Box<Response>, ErrorCode> },
     /// The deadline of a request has passed.
     Deadline { request: RequestId },
     /// A request may retry its verification with the transaction coordinator.

@@ -7,7 +7,7 @@ use super::component_configs::{TOMBSTONE_BATCH_BYTES, log_config};
 use super::{AppendRejection, Broker, EventSink};
 use crate::batch::BatchHeader;
 use crate::partition::{AppendError, LogConfig};
-use crate::types::{CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use crate::types::{CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 
 /// The maximum size of one metadata change (Kafka's `KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).
 const METADATA_BATCH_BYTES_MAX: i32 = 8 << 20;
@@ -35,6 +35,9 @@ impl<L: EventSink> Broker<L> {
     /// Passes the partition count and batch size limit of each internal topic to its coordinator.
     /// An existing topic may differ from what the current configuration would create.
     pub(super) fn internal_topics_changed(&mut self) {
+        if let Some(topic) = self.meta.topic(SHARE_GROUP_STATE_TOPIC) {
+            self.share.partitions = topic.partitions;
+        }
         for name in [TRANSACTION_STATE_TOPIC, CONSUMER_OFFSETS_TOPIC] {
             let Some(topic) = self.meta.topic(name) else { continue };
             let partitions = topic.partitions;

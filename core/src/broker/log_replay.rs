@@ -113,6 +113,18 @@ impl<L: EventSink> Broker<L> {
                     }
                 }
             }
+            LoadTarget::ShareState(partition) => {
+                for record in records {
+                    self.share
+                        .load_record(
+                            partition,
+                            offset_of(record),
+                            record.key.as_ref()?,
+                            record.value.as_deref(),
+                        )
+                        .ok()?;
+                }
+            }
             LoadTarget::Offsets(partition) => {
                 let all: Vec<_> = records
                     .iter()
@@ -151,6 +163,7 @@ impl<L: EventSink> Broker<L> {
             LoadTarget::Transactions(partition) => {
                 self.txn.loaded(self.now, partition);
             }
+            LoadTarget::ShareState(partition) => self.share_state_loaded(partition),
             LoadTarget::Offsets(partition) => self.group.loaded(self.now, partition),
         }
     }

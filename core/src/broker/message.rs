@@ -4,6 +4,7 @@
 //! the same messages are sent as Kafka's inter-broker requests (AddPartitionsToTxn v4+,
 //! WriteTxnMarkers).
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -11,6 +12,7 @@ use crate::error::ErrorCode;
 use crate::io::RequestId;
 use crate::txn::{MarkerToken, VerifyId};
 use crate::types::{ProducerEpoch, ProducerId, TopicPartition, TxnMarker};
+use crate::wire::{Request, Response};
 
 /// The recipient of the result of a marker write.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -35,6 +37,15 @@ pub(crate) struct VerifyRequest {
     pub(crate) add: bool,
 }
 
+/// A request to the leader of a partition, which may be this broker.
+#[derive(Clone, Debug)]
+pub(crate) struct PeerCall {
+    pub(crate) id: RequestId,
+    pub(crate) to: TopicPartition,
+    pub(crate) version: i16,
+    pub(crate) request: Request,
+}
+
 /// A message between state machines.
 #[derive(Clone, Debug)]
 pub(crate) enum Message {
@@ -48,4 +59,8 @@ pub(crate) enum Message {
     WriteMarker { to: TopicPartition, marker: TxnMarker, reply: MarkerReply },
     /// Leader to coordinator: the result of the marker write.
     MarkerWritten { reply: MarkerReply, result: Result<(), ErrorCode> },
+    /// A request of the API layer, for a share group.
+    Call(Box<PeerCall>),
+    /// The response to a call, or the reason why there is none.
+    CallDone { id: RequestId, result: Result<Box<Response>, ErrorCode> },
 }

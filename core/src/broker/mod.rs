@@ -27,6 +27,7 @@ mod on_persisted;
 mod partitions;
 mod phase;
 mod retention;
+mod share;
 mod startup_and_shutdown;
 mod tick;
 mod timers;
@@ -43,7 +44,7 @@ pub(crate) use self::cluster::inter_broker_requests::names_another_topic;
 use self::cluster::state::BrokerClusterState;
 use self::deleted_logs::DeletedLogProducers;
 pub(crate) use self::event::BrokerEvent;
-pub(crate) use self::message::{MarkerReply, Message, VerifyRequest};
+pub(crate) use self::message::{MarkerReply, Message, PeerCall, VerifyRequest};
 use self::metadata_snapshot::SnapshotState;
 pub(crate) use self::on_persisted::OnPersisted;
 pub(crate) use self::partitions::OpenPartitions;
@@ -56,6 +57,7 @@ use crate::id_generator::IdGenerator;
 use crate::io::Output;
 use crate::metadata::MetadataImage;
 use crate::outstanding::OutstandingWork;
+use crate::share::ShareCoordinator;
 use crate::store::{ReadId, Store, TurnId};
 use crate::time::{Now, Timestamp};
 use crate::txn::{TxnCoordinator, VerifyId};
@@ -85,6 +87,9 @@ pub(crate) struct Broker<L> {
     pub(crate) partitions: OpenPartitions,
     pub(crate) txn: TxnCoordinator,
     pub(crate) group: GroupCoordinator,
+    pub(crate) share: ShareCoordinator,
+    /// Whether the timer that prunes `__share_group_state` is set.
+    is_pruning: bool,
     pub(crate) store: Store,
     messages: VecDeque<Message>,
     outputs: VecDeque<Output>,
@@ -128,6 +133,11 @@ impl<L: EventSink> Broker<L> {
             partitions: OpenPartitions::default(),
             txn: TxnCoordinator::new(component_configs::txn(&config)),
             group: GroupCoordinator::new(component_configs::group(&config)),
+            share: ShareCoordinator::new(
+                config.share_coordinator_state_topic_num_partitions,
+                config.share_coordinator_snapshot_update_records_per_snapshot,
+            ),
+            is_pruning: false,
             store: Store::new(component_configs::store(&config)),
             messages: VecDeque::new(),
             outputs: VecDeque::new(),
@@ -251,6 +261,7 @@ impl<L: EventSink> Broker<L> {
         self.timers.count_outstanding(work);
         self.txn.count_outstanding(work);
         self.group.count_outstanding(work);
+        self.share.count_outstanding(work);
         self.store.count_outstanding(work);
         self.partitions.values().for_each(|partition| partition.count_outstanding(work));
         self.cluster.iter().for_each(|cluster| cluster.count_outstanding(work));

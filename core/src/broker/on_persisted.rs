@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::message::MarkerReply;
 use crate::io::RequestId;
+use crate::share::ShareKey;
 use crate::types::{Offset, PartitionId, TxnMarker};
 use crate::{group, txn};
 
@@ -21,6 +22,8 @@ pub(crate) enum OnPersisted {
     TxnLog { append: txn::AppendId, key: Bytes, partition: PartitionId },
     /// Lets the group coordinator apply offsets log records to its in-memory state.
     GroupLog { append: group::AppendId, base_offset: Offset, partition: PartitionId },
+    /// Lets the share coordinator apply the records of a share partition.
+    ShareLog { key: alloc::boxed::Box<ShareKey>, base_offset: Offset, partition: PartitionId },
     /// Applies metadata log records to the metadata image.
     Metadata { records: Vec<Bytes>, base_offset: Offset },
     /// Trims the metadata log to a snapshot, which has these offsets and this size.
@@ -51,6 +54,7 @@ impl OnPersisted {
             | Self::Part { partition, .. }
             | Self::TxnLog { partition, .. }
             | Self::GroupLog { partition, .. }
+            | Self::ShareLog { partition, .. }
             | Self::Marker { partition, .. }
             | Self::LogCreated { partition }
             | Self::LogStart { partition, .. } => Some(*partition),

@@ -62,6 +62,8 @@ pub(super) enum LoadTarget {
     Transactions(i32),
     /// A partition of the group coordinator.
     Offsets(i32),
+    /// A partition of the share coordinator.
+    ShareState(i32),
     /// The records of a snapshot of the metadata log.
     MetadataSnapshot,
 }

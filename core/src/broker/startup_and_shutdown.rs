@@ -22,7 +22,8 @@ use crate::mark;
 use crate::partition::{LogConfig, Partition};
 use crate::store::{LogSnapshot, RecoveredLog};
 use crate::types::{
-    CONSUMER_OFFSETS_TOPIC, METADATA_TOPIC, PartitionId, TRANSACTION_STATE_TOPIC, TopicPartition,
+    CONSUMER_OFFSETS_TOPIC, METADATA_TOPIC, PartitionId, SHARE_GROUP_STATE_TOPIC,
+    TRANSACTION_STATE_TOPIC, TopicPartition,
 };
 
 /// The delay before a failed log creation is retried, in ms.
@@ -259,6 +260,7 @@ impl<L: EventSink> Broker<L> {
         match topic.topic.as_str() {
             TRANSACTION_STATE_TOPIC => self.txn.resign(topic.partition),
             CONSUMER_OFFSETS_TOPIC => self.group.resign(topic.partition),
+            SHARE_GROUP_STATE_TOPIC => self.share.resign(topic.partition),
             _ => {}
         }
     }
@@ -321,6 +323,10 @@ impl<L: EventSink> Broker<L> {
             CONSUMER_OFFSETS_TOPIC => {
                 self.group.load(topic.partition);
                 self.continue_load(LoadTarget::Offsets(topic.partition), id, start);
+            }
+            SHARE_GROUP_STATE_TOPIC => {
+                self.share.load(topic.partition);
+                self.continue_load(LoadTarget::ShareState(topic.partition), id, start);
             }
             _ => L::notify(self, BrokerEvent::PartitionChanged { partition: id }),
         }

@@ -36,6 +36,8 @@ pub(crate) enum BrokerTimer {
     DeleteLog(PartitionId),
     /// Starts a snapshot of the metadata log.
     MetadataSnapshot,
+    /// Deletes obsolete records of `__share_group_state`.
+    PruneShareState,
 }
 
 /// All timers, ordered by deadline, so that a tick visits only the expired ones.

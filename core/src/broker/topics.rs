@@ -12,8 +12,8 @@ use crate::mark;
 use crate::metadata::{MetadataChange, MetadataError, TRANSACTION_VERSION, TopicPlan};
 use crate::partition::{AppendOrigin, Partition};
 use crate::types::{
-    CONSUMER_OFFSETS_TOPIC, METADATA_TOPIC, Offset, PartitionId, TRANSACTION_STATE_TOPIC, TopicId,
-    TopicName, TopicPartition,
+    CONSUMER_OFFSETS_TOPIC, METADATA_TOPIC, Offset, PartitionId, SHARE_GROUP_STATE_TOPIC,
+    TRANSACTION_STATE_TOPIC, TopicId, TopicName, TopicPartition,
 };
 
 impl<L: EventSink> Broker<L> {
@@ -196,6 +196,10 @@ impl<L: EventSink> Broker<L> {
                 self.group.load(partition);
                 self.group.loaded(self.now, partition);
             }
+            SHARE_GROUP_STATE_TOPIC => {
+                self.share.load(partition);
+                self.share_state_loaded(partition);
+            }
             _ => {}
         }
     }
@@ -239,6 +243,10 @@ impl<L: EventSink> Broker<L> {
             TRANSACTION_STATE_TOPIC => self.meta.transaction_state_spec(
                 self.config.transaction_state_log_num_partitions,
                 self.config.transaction_state_log_segment_bytes,
+            ),
+            SHARE_GROUP_STATE_TOPIC => crate::metadata::MetadataImage::share_group_state_spec(
+                self.config.share_coordinator_state_topic_num_partitions,
+                self.config.share_coordinator_state_topic_segment_bytes,
             ),
             _ => self.meta.consumer_offsets_spec(
                 self.config.offsets_topic_num_partitions,

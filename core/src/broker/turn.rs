@@ -142,6 +142,9 @@ impl<L: EventSink> Broker<L> {
             OnPersisted::GroupLog { append, base_offset, .. } => {
                 self.group.appended(self.now, append, Ok(base_offset));
             }
+            OnPersisted::ShareLog { key, base_offset, partition } => {
+                self.share.appended(self.now.wall_ms, partition.partition, *key, Ok(base_offset));
+            }
             OnPersisted::Metadata { records, base_offset } => {
                 self.metadata_persisted(&records, base_offset);
                 self.metadata_log_grew(&records);
@@ -239,6 +242,9 @@ impl<L: EventSink> Broker<L> {
             }
             OnPersisted::GroupLog { append, .. } => {
                 self.group.appended(self.now, append, Err(code));
+            }
+            OnPersisted::ShareLog { key, partition, .. } => {
+                self.share.appended(self.now.wall_ms, partition.partition, *key, Err(code));
             }
             OnPersisted::Metadata { records, .. } => self.metadata_failed(&records),
             OnPersisted::MetadataSnapshot { .. } | OnPersisted::MetadataSnapshotEnded => {

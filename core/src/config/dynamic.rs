@@ -17,7 +17,9 @@ const CLIENT_AUTH: &str = "ssl.client.auth";
 /// Dynamic properties that take effect immediately, sorted by name.
 pub const DYNAMIC: &[&str] = &[
     "compression.type",
+    "errors.deadletterqueue.topic.name.prefix",
     "group.consumer.assignment.interval.ms",
+    "group.share.assignment.interval.ms",
     "log.cleaner.backoff.ms",
     "log.cleaner.dedupe.buffer.size",
     "log.cleaner.delete.retention.ms",
@@ -51,11 +53,9 @@ const DYNAMIC_WITHOUT_EFFECT: &[&str] = &[
     "compression.zstd.level",
     "cordoned.log.dirs",
     "errors.deadletterqueue.auto.create.topics.enable",
-    "errors.deadletterqueue.topic.name.prefix",
     "follower.fetch.last.tiered.offset.enable",
     "follower.replication.throttled.rate",
     "group.coordinator.cached.buffer.max.bytes",
-    "group.share.assignment.interval.ms",
     "group.streams.assignment.interval.ms",
     "leader.replication.throttled.rate",
     "log.cleaner.io.buffer.load.factor",

@@ -11,6 +11,7 @@ use alloc::string::String;
 use super::authorizer::{AuthorizerClass, Principals};
 use super::per_address::ConnectionLimitOverrides;
 use super::properties_macro::properties;
+use super::value::Text;
 use super::value::{
     Assignors, CleanupPolicy, CompressionType, Durability, HostPort, MessageTimestampType,
     MigrationPolicy, Ratio,
@@ -286,6 +287,84 @@ properties! {
     /// in ms. Creating a topic triggers an earlier refresh.
     group_consumer_regex_refresh_interval_ms: i32 =
         600000, "600000", "group.consumer.regex.refresh.interval.ms", [10000, MAX];
+    /// Session timeout for members of share groups, in ms.
+    group_share_session_timeout_ms: i32 =
+        45000, "45000", "group.share.session.timeout.ms", [1, MAX];
+    /// Minimum `share.session.timeout.ms` that a group may set.
+    group_share_min_session_timeout_ms: i32 =
+        45000, "45000", "group.share.min.session.timeout.ms", [1, MAX];
+    /// Maximum `share.session.timeout.ms` that a group may set.
+    group_share_max_session_timeout_ms: i32 =
+        60000, "60000", "group.share.max.session.timeout.ms", [1, MAX];
+    /// Heartbeat interval for members of share groups, in ms.
+    group_share_heartbeat_interval_ms: i32 =
+        5000, "5000", "group.share.heartbeat.interval.ms", [1, MAX];
+    /// Minimum `share.heartbeat.interval.ms` that a group may set.
+    group_share_min_heartbeat_interval_ms: i32 =
+        5000, "5000", "group.share.min.heartbeat.interval.ms", [1, MAX];
+    /// Maximum `share.heartbeat.interval.ms` that a group may set.
+    group_share_max_heartbeat_interval_ms: i32 =
+        15000, "15000", "group.share.max.heartbeat.interval.ms", [1, MAX];
+    /// Minimum interval between two assignment computations for a share group, in ms.
+    group_share_assignment_interval_ms: i32 =
+        1000, "1000", "group.share.assignment.interval.ms", [0, MAX];
+    /// Minimum `share.assignment.interval.ms` that a group may set.
+    group_share_min_assignment_interval_ms: i32 =
+        0, "0", "group.share.min.assignment.interval.ms", [0, MAX];
+    /// Maximum `share.assignment.interval.ms` that a group may set.
+    group_share_max_assignment_interval_ms: i32 =
+        15000, "15000", "group.share.max.assignment.interval.ms", [0, MAX];
+    /// Time for which a member of a share group holds a record that it has acquired, in ms.
+    group_share_record_lock_duration_ms: i32 =
+        30000, "30000", "group.share.record.lock.duration.ms", [1000, 3600000];
+    /// Minimum `share.record.lock.duration.ms` that a group may set.
+    group_share_min_record_lock_duration_ms: i32 =
+        15000, "15000", "group.share.min.record.lock.duration.ms", [1000, 30000];
+    /// Maximum `share.record.lock.duration.ms` that a group may set.
+    group_share_max_record_lock_duration_ms: i32 =
+        60000, "60000", "group.share.max.record.lock.duration.ms", [30000, 3600000];
+    /// Number of deliveries after which a share group archives a record.
+    group_share_delivery_count_limit: i32 =
+        5, "5", "group.share.delivery.count.limit", [2, 10];
+    /// Minimum `share.delivery.count.limit` that a group may set.
+    group_share_min_delivery_count_limit: i32 =
+        2, "2", "group.share.min.delivery.count.limit", [2, 5];
+    /// Maximum `share.delivery.count.limit` that a group may set.
+    group_share_max_delivery_count_limit: i32 =
+        10, "10", "group.share.max.delivery.count.limit", [5, 25];
+    /// Maximum number of records in flight in one partition of a share group.
+    group_share_partition_max_record_locks: i32 =
+        2000, "2000", "group.share.partition.max.record.locks", [100, 10000];
+    /// Minimum `share.partition.max.record.locks` that a group may set.
+    group_share_min_partition_max_record_locks: i32 =
+        100, "100", "group.share.min.partition.max.record.locks", [100, 2000];
+    /// Maximum `share.partition.max.record.locks` that a group may set.
+    group_share_max_partition_max_record_locks: i32 =
+        4000, "4000", "group.share.max.partition.max.record.locks", [2000, 10000];
+    /// Maximum number of members in a share group.
+    group_share_max_size: i32 =
+        200, "200", "group.share.max.size", [1, 1000];
+    /// Maximum number of share sessions on a broker.
+    group_share_max_share_sessions: i32 =
+        2000, "2000", "group.share.max.share.sessions", [1, MAX];
+    /// Number of partitions of `__share_group_state`, when it is created.
+    share_coordinator_state_topic_num_partitions: i32 =
+        50, "50", "share.coordinator.state.topic.num.partitions", [1, MAX];
+    /// Segment size of `__share_group_state`, in bytes, when it is created.
+    share_coordinator_state_topic_segment_bytes: i32 =
+        104857600, "104857600", "share.coordinator.state.topic.segment.bytes", [1, MAX];
+    /// Interval at which obsolete records of `__share_group_state` are deleted, in ms.
+    share_coordinator_state_topic_prune_interval_ms: i32 =
+        300000, "300000", "share.coordinator.state.topic.prune.interval.ms", [1, MAX];
+    /// Number of updates after which the whole state of a share partition is written.
+    share_coordinator_snapshot_update_records_per_snapshot: i32 =
+        500, "500", "share.coordinator.snapshot.update.records.per.snapshot", [0, 500];
+    /// Time for which a request to an unavailable share coordinator is retried, in ms.
+    share_coordinator_write_timeout_ms: i32 =
+        5000, "5000", "share.coordinator.write.timeout.ms", [1, MAX];
+    /// Prefix that the name of a dead-letter topic must have.
+    errors_deadletterqueue_topic_name_prefix: Text =
+        Text::Borrowed("dlq."), "dlq.", "errors.deadletterqueue.topic.name.prefix", [MIN, MAX];
     /// Growth of the metadata log after which a standalone broker replaces it with a snapshot, in
     /// bytes. The log must also have doubled, and at least half of it must be obsolete.
     metadata_log_max_record_bytes_between_snapshots: u64 =

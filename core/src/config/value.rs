@@ -69,6 +69,21 @@ impl<V: ConfigValue> ConfigValue for Option<V> {
     }
 }
 
+/// A string whose default is a constant.
+pub(super) type Text = alloc::borrow::Cow<'static, str>;
+
+impl ConfigValue for Text {
+    const KIND: &'static str = "string";
+
+    fn parse(text: &str) -> Option<Self> {
+        Some(String::from(text).into())
+    }
+
+    fn to_text(&self) -> String {
+        self.to_string()
+    }
+}
+
 impl ConfigValue for bool {
     const KIND: &'static str = "boolean";
 

@@ -47,11 +47,7 @@ impl GroupCoordinator {
             None => alloc::vec![GroupKey::Classic(group.clone())],
             Some(consumer) => {
                 let keys = consumer.keys().into_iter();
-                keys.map(|consumer_key| GroupKey::Consumer {
-                    group: group.clone(),
-                    what: consumer_key,
-                })
-                .collect()
+                keys.map(|key| GroupKey::of(consumer.kind, group, key)).collect()
             }
         };
         let group_keys = group_keys.into_iter().map(|key| GroupRecord { key, value: None });
@@ -100,6 +96,9 @@ impl GroupCoordinator {
             return Err(GroupError::InvalidGroupId);
         }
         let (partition, found) = self.live_group(group)?;
+        if self.is_share_group(group) {
+            return Err(GroupError::GroupIdNotFound);
+        }
         let classic = &found.classic;
         if classic.state != GroupState::Empty && !classic.uses_consumer_protocol_type() {
             return Err(GroupError::NonEmptyGroup);

@@ -79,7 +79,10 @@ impl GroupCoordinator {
         epoch: i32,
     ) -> Result<(), GroupError> {
         let found = self.find(group)?;
-        match found.and_then(Group::persisted_consumer) {
+        match found
+            .and_then(Group::persisted_consumer)
+            .filter(|it| it.kind == super::GroupKind::Consumer)
+        {
             Some(consumer) => consumer.check_fetch(member, epoch),
             None => Ok(()),
         }
@@ -107,7 +110,7 @@ impl GroupCoordinator {
         Ok(all.filter(|(_, offset)| *offset != FetchedOffset::None).collect())
     }
 
-    fn find(&self, group: &str) -> Result<Option<&Group>, GroupError> {
+    pub(super) fn find(&self, group: &str) -> Result<Option<&Group>, GroupError> {
         let partition = self.coordinator_for(group)?;
         match self.shards.get(&partition) {
             Some(ShardState::Active(shard)) => Ok(shard.group(group)),

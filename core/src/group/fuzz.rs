@@ -21,6 +21,13 @@ pub fn read_any_record(data: &[u8]) {
             assert_eq!(again, Ok(record), "consumer group record does not round-trip");
         }
     }
+    if let Ok(GroupKey::Share { what, .. }) = GroupKey::decode(data)
+        && let Ok(record) = ConsumerRecord::decode_share(&what, data.get(2..).unwrap_or_default())
+    {
+        let again = ConsumerRecord::decode_share(&what, &record.encode_share());
+        assert_eq!(again, Ok(record), "share group record does not round-trip");
+    }
+    crate::share::fuzz_records(data);
     if let Ok(group) = GroupMetadata::decode(data) {
         let again = GroupMetadata::decode(&group.encode());
         assert_eq!(again, Ok(group), "group metadata does not round-trip");

@@ -74,7 +74,9 @@ impl GroupCoordinator {
     /// Returns the members of a group, or none if the group no longer exists.
     pub(crate) fn member_views(&self, group: &GroupView) -> Vec<MemberView> {
         if group.is_consumer {
-            let found = self.describe_consumer(&group.id);
+            let found = self
+                .describe_consumer(&group.id)
+                .or_else(|_| self.describe_kind(&group.id, super::GroupKind::Share));
             let members = found.into_iter().flat_map(|found| found.members);
             let views = members.map(|member| MemberView {
                 id: member.id,

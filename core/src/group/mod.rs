@@ -60,13 +60,14 @@ pub use self::consumer::{
     DescribedConsumer, DescribedConsumerGroup, GroupConfigOverrides, PartitionsByTopicId,
 };
 use self::consumer::{ConsumerRecord, GroupTopicsImage};
+pub(crate) use self::consumer::{GroupKind, ShareChange, ShareHeartbeat};
 pub use self::error::GroupError;
 pub use self::fetch::{FetchedOffset, FetchedPartition};
 pub use self::inspect::{GroupView, MemberView};
 use self::metadata_record::GroupMetadata;
 use self::records::{GroupKey, OffsetValue};
 use self::shard_state::Group;
-use self::shard_state::GroupShard;
+use self::shard_state::{GroupShard, load_into};
 use crate::batch::BatchHeader;
 use crate::codec::RecordDecodeError;
 use crate::error::ErrorCode;
@@ -109,6 +110,8 @@ pub struct GroupConfig {
     pub members_max: usize,
     /// Configuration of consumer groups (KIP-848).
     pub consumer: ConsumerConfig,
+    /// Configuration of the membership of share groups (KIP-932).
+    pub share: ConsumerConfig,
     /// Seed for generating member ids. Differs in each run of a node.
     pub entropy: u128,
 }
@@ -125,6 +128,7 @@ impl Default for GroupConfig {
             session_timeout_max_ms: 1_800_000,
             members_max: i32::MAX as usize,
             consumer: ConsumerConfig::default(),
+            share: ConsumerConfig { members_max: 200, ..ConsumerConfig::default() },
             entropy: 0,
         }
     }
@@ -176,6 +180,8 @@ pub enum GroupReply {
     Leave(Box<LeaveReply>),
     /// Response to [`GroupCoordinator::consumer_heartbeat`].
     ConsumerHeartbeat(Box<Result<ConsumerHeartbeatReply, GroupError>>),
+    /// The group epoch after a change to the partitions of a share group.
+    ShareChanged(Result<i32, GroupError>),
 }
 
 impl GroupReply {
@@ -189,6 +195,7 @@ impl GroupReply {
                 Self::Leave(Box::new(LeaveReply { result: Err(error), members: Vec::new() }))
             }
             Self::ConsumerHeartbeat(_) => Self::ConsumerHeartbeat(Box::new(Err(error))),
+            Self::ShareChanged(_) => Self::ShareChanged(Err(error)),
             Self::Commit(_) | Self::Deleted(..) | Self::OffsetsDeleted(_) => self,
         }
     }
@@ -273,7 +280,8 @@ impl GroupRecord {
         match &self.key {
             GroupKey::Offset { group: other, .. }
             | GroupKey::Classic(other)
-            | GroupKey::Consumer { group: other, .. } => **other == *group,
+            | GroupKey::Consumer { group: other, .. }
+            | GroupKey::Share { group: other, .. } => **other == *group,
             GroupKey::Other(_) => false,
         }
     }
@@ -356,7 +364,7 @@ pub struct GroupCoordinator {
     ids: IdGenerator,
     topics: GroupTopicsImage,
     /// Per-group configuration overrides.
-    config_overrides: BTreeMap<GroupId, GroupConfigOverrides>,
+    config_overrides: BTreeMap<(GroupKind, GroupId), GroupConfigOverrides>,
 }
 
 impl GroupCoordinator {
@@ -480,11 +488,24 @@ impl GroupCoordinator {
 
     /// Replaces the configuration overrides of a group. Running timers keep their deadlines.
     pub fn settings_changed(&mut self, group: &GroupId, overrides: GroupConfigOverrides) {
+        self.set_overrides(GroupKind::Consumer, group, overrides);
+    }
+
+    pub(crate) fn set_overrides(
+        &mut self,
+        kind: GroupKind,
+        group: &GroupId,
+        overrides: GroupConfigOverrides,
+    ) {
         if overrides == GroupConfigOverrides::default() {
-            self.config_overrides.remove(group);
+            self.config_overrides.remove(&(kind, group.clone()));
         } else {
-            self.config_overrides.insert(group.clone(), overrides);
+            self.config_overrides.insert((kind, group.clone()), overrides);
         }
+    }
+
+    pub(crate) const fn set_share_assignment_interval(&mut self, ms: i32) {
+        self.config.share.assignment_interval_ms = ms;
     }
 
     /// Sets the minimum interval between target assignments, for consumer groups that do not
@@ -493,10 +514,13 @@ impl GroupCoordinator {
         self.config.consumer.assignment_interval_ms = ms;
     }
 
-    /// Returns the effective configuration of a consumer group.
-    fn consumer_config(&self, group: &str) -> ConsumerConfig {
-        let overrides = self.config_overrides.get(group);
-        overrides.map_or(self.config.consumer, |overrides| self.config.consumer.with(overrides))
+    /// Returns the effective configuration of a consumer group or a share group.
+    fn membership_config(&self, kind: GroupKind, group: &GroupId) -> ConsumerConfig {
+        let defaults =
+            if kind == GroupKind::Share { self.config.share } else { self.config.consumer };
+        self.config_overrides
+            .get(&(kind, group.clone()))
+            .map_or(defaults, |overrides| defaults.with(overrides))
     }
 
     fn state_of(&self, group: &str, found: &Group) -> GroupState {
@@ -585,6 +609,11 @@ impl GroupCoordinator {
             let value = entry.value.as_ref().map(|value| match value {
                 GroupRecordValue::Offset(offset) => offset.encode(),
                 GroupRecordValue::Group(group) => group.encode(),
+                GroupRecordValue::Consumer(record)
+                    if matches!(entry.key, GroupKey::Share { .. }) =>
+                {
+                    record.encode_share()
+                }
                 GroupRecordValue::Consumer(record) => record.encode(),
             });
             (entry.key.encode(), value)
@@ -689,45 +718,4 @@ impl GroupCoordinator {
     fn reply(&mut self, to: RequestId, reply: GroupReply) {
         self.effects.push_back(GroupEffect::Reply { to, reply });
     }
-}
-
-fn load_into(
-    shard: &mut GroupShard,
-    header: &BatchHeader,
-    batch: LoadedBatch<'_>,
-) -> Result<(), RecordDecodeError> {
-    match batch {
-        LoadedBatch::Marker(decision) => shard.marker(header.producer_id, decision),
-        LoadedBatch::Records(records) => {
-            let transactional = header.is_transactional() && header.has_producer();
-            let producer = transactional.then_some(header.producer_id);
-            for (offset, key, value) in records {
-                let Some(key) = key else { continue };
-                let key = GroupKey::decode(key)?;
-                match (&key, value) {
-                    (GroupKey::Offset { .. }, Some(value)) => {
-                        let value = OffsetValue::decode(value)?;
-                        shard.replay(*offset, producer, &key, Some(&value));
-                    }
-                    (GroupKey::Classic(group), Some(value)) => {
-                        shard.load_group(
-                            group,
-                            ClassicGroup::from_record(GroupMetadata::decode(value)?),
-                        );
-                    }
-                    (GroupKey::Classic(group), None) => {
-                        shard.load_group(group, ClassicGroup::default());
-                        shard.replay(*offset, producer, &key, None);
-                    }
-                    (GroupKey::Consumer { group, what: consumer_key }, Some(value)) => {
-                        let value = ConsumerRecord::decode(consumer_key, value)?;
-                        shard.replay_consumer(group, consumer_key, Some(&value));
-                    }
-                    (_, None) => shard.replay(*offset, producer, &key, None),
-                    (GroupKey::Other(_), Some(_)) => {}
-                }
-            }
-        }
-    }
-    Ok(())
 }

@@ -2,7 +2,7 @@
 //! (types 0 and 1), `OffsetCommitValue` (versions 0 to 4) and `GroupMetadataKey` (type 2). See
 //! `docs/protocol.md` §9.3. Consumer group records are in [`super::consumer`].
 //!
-//! These formats are persisted: never renumber. Other key types belong to share and streams groups.
+//! These formats are persisted: never renumber. Other key types belong to streams groups.
 //! They are decoded as [`GroupKey::Other`] and ignored.
 
 use alloc::sync::Arc;
@@ -10,7 +10,7 @@ use alloc::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::GroupId;
-use super::consumer::ConsumerKey;
+use super::consumer::{ConsumerKey, GroupKind};
 use crate::codec::{RecordDecodeError, RecordReader, put_compact_string, put_string, put_uvarint};
 use crate::types::{Offset, TopicId, TopicPartition};
 
@@ -46,9 +46,32 @@ pub enum GroupKey {
     },
     /// A key type that this release ignores.
     Other(i16),
+    /// A share group record.
+    Share {
+        /// The group.
+        group: GroupId,
+        /// The key of the corresponding consumer group record.
+        what: ConsumerKey,
+    },
 }
 
 impl GroupKey {
+    pub(super) fn of(kind: GroupKind, group: &GroupId, what: ConsumerKey) -> Self {
+        match kind {
+            GroupKind::Consumer => Self::Consumer { group: group.clone(), what },
+            GroupKind::Share => Self::Share { group: group.clone(), what },
+        }
+    }
+
+    /// The inverse of [`Self::of`].
+    pub(super) const fn parts(&self) -> Option<(GroupKind, &GroupId, &ConsumerKey)> {
+        match self {
+            Self::Consumer { group, what } => Some((GroupKind::Consumer, group, what)),
+            Self::Share { group, what } => Some((GroupKind::Share, group, what)),
+            _ => None,
+        }
+    }
+
     /// Encodes the key. Strings longer than 32767 bytes have already been rejected.
     ///
     /// [`GroupKey::Other`] is never written to the log; only its type is encoded.
@@ -66,8 +89,12 @@ impl GroupKey {
                 out.put_i16(GROUP_METADATA);
                 put_string(&mut out, group);
             }
-            Self::Consumer { group, what } => {
-                out.put_i16(what.kind());
+            Self::Consumer { group, what } | Self::Share { group, what } => {
+                out.put_i16(if matches!(self, Self::Share { .. }) {
+                    what.share_kind()
+                } else {
+                    what.kind()
+                });
                 put_string(&mut out, group);
                 if let Some(text) = what.text() {
                     put_string(&mut out, text);
@@ -94,7 +121,13 @@ impl GroupKey {
                 let group = Arc::from(reader.string()?);
                 Self::Consumer { group, what: ConsumerKey::read(kind, &mut reader)? }
             }
-            other => Self::Other(other),
+            other => match ConsumerKey::kind_of_share(other) {
+                Some(kind) => Self::Share {
+                    group: Arc::from(reader.string()?),
+                    what: ConsumerKey::read(kind, &mut reader)?,
+                },
+                None => Self::Other(other),
+            },
         })
     }
 }

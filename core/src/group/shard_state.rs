@@ -10,11 +10,14 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 
-use super::GroupId;
 use super::classic::{ClassicGroup, MemberId};
-use super::consumer::{ConsumerGroup, ConsumerKey, ConsumerRecord, RollbackState, apply};
+use super::consumer::{ConsumerGroup, ConsumerRecord, RollbackState, apply};
+use super::metadata_record::GroupMetadata;
 use super::records::{GroupKey, OffsetValue};
 use super::timers::MemberTimeoutKind;
+use super::{GroupId, LoadedBatch};
+use crate::batch::BatchHeader;
+use crate::codec::RecordDecodeError;
 use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
 use crate::types::{Offset, ProducerId, TopicPartition, TxnDecision};
@@ -101,24 +104,23 @@ impl GroupShard {
             }
             (GroupKey::Offset { group, tp }, None) => self.remove_offset(group, tp),
             (GroupKey::Classic(group), None) => self.remove_classic_group(group),
-            (GroupKey::Consumer { group, what: consumer_key }, None) => {
-                self.replay_consumer(group, consumer_key, None);
-            }
-            (GroupKey::Classic(_) | GroupKey::Other(_) | GroupKey::Consumer { .. }, _) => {}
+            (_, None) => self.replay_consumer(key, None),
+            (_, Some(_)) => {}
         }
     }
 
-    /// Applies a consumer group record.
-    pub(super) fn replay_consumer(
-        &mut self,
-        group: &GroupId,
-        consumer_key: &ConsumerKey,
-        value: Option<&ConsumerRecord>,
-    ) {
+    /// Applies a record of a consumer group or a share group.
+    fn replay_consumer(&mut self, key: &GroupKey, value: Option<&ConsumerRecord>) {
+        let Some((kind, group, consumer_key)) = key.parts() else { return };
         if value.is_some() {
-            apply(&mut self.groups.entry(group.clone()).or_default().consumer, consumer_key, value);
+            apply(
+                &mut self.groups.entry(group.clone()).or_default().consumer,
+                kind,
+                consumer_key,
+                value,
+            );
         } else if let Some(found) = self.groups.get_mut(group) {
-            apply(&mut found.consumer, consumer_key, None);
+            apply(&mut found.consumer, kind, consumer_key, None);
             self.drop_unused(group);
         }
     }
@@ -221,4 +223,51 @@ impl GroupShard {
             );
         }
     }
+}
+
+/// Replays one batch of a partition that is being loaded.
+pub(super) fn load_into(
+    shard: &mut GroupShard,
+    header: &BatchHeader,
+    batch: LoadedBatch<'_>,
+) -> Result<(), RecordDecodeError> {
+    match batch {
+        LoadedBatch::Marker(decision) => shard.marker(header.producer_id, decision),
+        LoadedBatch::Records(records) => {
+            let transactional = header.is_transactional() && header.has_producer();
+            let producer = transactional.then_some(header.producer_id);
+            for (offset, key, value) in records {
+                let Some(key) = key else { continue };
+                let key = GroupKey::decode(key)?;
+                match (&key, value) {
+                    (GroupKey::Offset { .. }, Some(value)) => {
+                        let value = OffsetValue::decode(value)?;
+                        shard.replay(*offset, producer, &key, Some(&value));
+                    }
+                    (GroupKey::Classic(group), Some(value)) => {
+                        shard.load_group(
+                            group,
+                            ClassicGroup::from_record(GroupMetadata::decode(value)?),
+                        );
+                    }
+                    (GroupKey::Classic(group), None) => {
+                        shard.load_group(group, ClassicGroup::default());
+                        shard.replay(*offset, producer, &key, None);
+                    }
+                    (GroupKey::Consumer { what, .. }, Some(value)) => {
+                        shard.replay_consumer(&key, Some(&ConsumerRecord::decode(what, value)?));
+                    }
+                    (GroupKey::Share { what, .. }, Some(value)) => {
+                        shard.replay_consumer(
+                            &key,
+                            Some(&ConsumerRecord::decode_share(what, value)?),
+                        );
+                    }
+                    (_, None) => shard.replay(*offset, producer, &key, None),
+                    (GroupKey::Other(_), Some(_)) => {}
+                }
+            }
+        }
+    }
+    Ok(())
 }

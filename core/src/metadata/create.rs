@@ -384,6 +384,19 @@ impl MetadataImage {
             ],
         )
     }
+
+    /// Returns the spec of `__share_group_state`, with the configs that Kafka uses.
+    pub(crate) fn share_group_state_spec(partitions: i32, segment_bytes: i32) -> TopicSpec {
+        let segment_bytes = alloc::format!("{segment_bytes}");
+        let configs = [
+            ("cleanup.policy", "delete"),
+            ("compression.type", "producer"),
+            ("min.insync.replicas", "1"),
+            ("retention.ms", "-1"),
+            ("segment.bytes", &segment_bytes),
+        ];
+        internal_topic(crate::types::SHARE_GROUP_STATE_TOPIC, partitions, &configs)
+    }
 }
 
 fn internal_topic(name: &str, partitions: i32, configs: &[(&str, &str)]) -> TopicSpec {

@@ -1,6 +1,6 @@
-//! Consumer group configs (KIP-848): the values that a group can override, and the bounds that the
-//! broker sets for them (Kafka's `GroupConfig` and `GroupConfigManager`). Configs of share and
-//! streams groups are not supported and are rejected as unknown.
+//! The configs that a consumer group or a share group can override, and the bounds that the broker
+//! sets for them (Kafka's `GroupConfig` and `GroupConfigManager`). Configs of streams groups are not
+//! supported and are rejected as unknown.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -14,57 +14,168 @@ use super::alter::{AlterConfigOp, ConfigMap, apply, config_records, to_config_ma
 use super::describe::{
     ConfigSource, ConfigSynonym, DescribedConfig, default_synonym, property_entry,
 };
-use super::{MetadataError, MetadataImage, RESOURCE_TYPE_GROUP};
+use super::{MetadataError, MetadataImage, RESOURCE_TYPE_GROUP, SHARE_VERSION};
 use crate::config::{BrokerConfig, PROPERTIES};
 use crate::group::GroupConfigOverrides;
+use crate::share::{OffsetReset, ShareConfig};
+use crate::types::IsolationLevel;
 
-/// The definition of a group config. All values are integers in milliseconds.
+/// The definition of a group config.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupConfigKey {
     /// The config name.
     pub name: &'static str,
-    /// The broker config that applies if the group has no override.
+    /// The broker config that applies if the group has no override, or "".
     pub broker_synonym: &'static str,
-    /// Returns the range that the broker allows.
-    bounds: fn(&BrokerConfig) -> RangeInclusive<i32>,
+    values: Values,
     /// The description.
     pub doc: &'static str,
 }
 
-const ASSIGNMENT_INTERVAL: &str = "consumer.assignment.interval.ms";
-const HEARTBEAT_INTERVAL: &str = "consumer.heartbeat.interval.ms";
-const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
+/// The valid values of a group config.
+#[derive(Clone, Copy, Debug)]
+enum Values {
+    /// The integers in a range that the broker's configuration defines.
+    Bounded(fn(&BrokerConfig) -> RangeInclusive<i32>),
+    Text {
+        type_id: i8,
+        default: &'static str,
+        is_valid: fn(&str) -> bool,
+    },
+}
+
+/// The types in a DescribeConfigs response.
+const BOOLEAN: i8 = 1;
+const STRING: i8 = 2;
+
+impl GroupConfigKey {
+    /// Returns the range that the broker allows, if the config is a number.
+    pub(crate) fn bounds(&self, broker: &BrokerConfig) -> Option<RangeInclusive<i32>> {
+        if let Values::Bounded(bounds) = self.values { Some(bounds(broker)) } else { None }
+    }
+}
+
+fn is_boolean(text: &str) -> bool {
+    ["true", "false"].iter().any(|value| text.eq_ignore_ascii_case(value))
+}
+
+macro_rules! bounded {
+    ($name:literal, $min:ident, $max:ident, $doc:literal) => {
+        GroupConfigKey {
+            name: $name,
+            broker_synonym: concat!("group.", $name),
+            values: Values::Bounded(|config| config.$min..=config.$max),
+            doc: $doc,
+        }
+    };
+}
 
 /// All group configs, sorted by name.
-pub const GROUP_CONFIGS: [GroupConfigKey; 3] = [
+pub const GROUP_CONFIGS: [GroupConfigKey; 14] = [
+    bounded!(
+        "consumer.assignment.interval.ms",
+        group_consumer_min_assignment_interval_ms,
+        group_consumer_max_assignment_interval_ms,
+        "Minimum interval between two assignment computations for the group, in ms."
+    ),
+    bounded!(
+        "consumer.heartbeat.interval.ms",
+        group_consumer_min_heartbeat_interval_ms,
+        group_consumer_max_heartbeat_interval_ms,
+        "Heartbeat interval for members of the group, in ms."
+    ),
+    bounded!(
+        "consumer.session.timeout.ms",
+        group_consumer_min_session_timeout_ms,
+        group_consumer_max_session_timeout_ms,
+        "Time without a heartbeat after which a member is removed from the group, in ms."
+    ),
     GroupConfigKey {
-        name: ASSIGNMENT_INTERVAL,
-        broker_synonym: "group.consumer.assignment.interval.ms",
-        bounds: |config| {
-            config.group_consumer_min_assignment_interval_ms
-                ..=config.group_consumer_max_assignment_interval_ms
-        },
-        doc: "Minimum interval between two assignment computations for the group, in ms.",
+        name: "errors.deadletterqueue.copy.record.enable",
+        broker_synonym: "",
+        values: Values::Text { type_id: BOOLEAN, default: "false", is_valid: is_boolean },
+        doc: "Whether a dead letter has the key, the value and the headers of its record.",
     },
     GroupConfigKey {
-        name: HEARTBEAT_INTERVAL,
-        broker_synonym: "group.consumer.heartbeat.interval.ms",
-        bounds: |config| {
-            config.group_consumer_min_heartbeat_interval_ms
-                ..=config.group_consumer_max_heartbeat_interval_ms
+        name: "errors.deadletterqueue.topic.name",
+        broker_synonym: "",
+        values: Values::Text {
+            type_id: STRING,
+            default: "",
+            is_valid: |text| {
+                text.is_empty()
+                    || (!text.starts_with("__") && super::check_topic_name(text).is_ok())
+            },
         },
-        doc: "Heartbeat interval for members of the group, in ms.",
+        doc: "The topic for rejected and undeliverable records.",
     },
+    bounded!(
+        "share.assignment.interval.ms",
+        group_share_min_assignment_interval_ms,
+        group_share_max_assignment_interval_ms,
+        "Minimum interval between two assignment computations for the group, in ms."
+    ),
     GroupConfigKey {
-        name: SESSION_TIMEOUT,
-        broker_synonym: "group.consumer.session.timeout.ms",
-        bounds: |config| {
-            config.group_consumer_min_session_timeout_ms
-                ..=config.group_consumer_max_session_timeout_ms
+        name: "share.auto.offset.reset",
+        broker_synonym: "",
+        values: Values::Text {
+            type_id: STRING,
+            default: "latest",
+            is_valid: |text| OffsetReset::parse(text).is_some(),
         },
-        doc: "Time without a heartbeat after which a member is removed from the group, in ms.",
+        doc: "Where the group starts in a new topic: latest, earliest or by_duration:PnDTnHnMn.nS.",
     },
+    bounded!(
+        "share.delivery.count.limit",
+        group_share_min_delivery_count_limit,
+        group_share_max_delivery_count_limit,
+        "Number of deliveries after which a record is archived."
+    ),
+    bounded!(
+        "share.heartbeat.interval.ms",
+        group_share_min_heartbeat_interval_ms,
+        group_share_max_heartbeat_interval_ms,
+        "Heartbeat interval for members of the group, in ms."
+    ),
+    GroupConfigKey {
+        name: "share.isolation.level",
+        broker_synonym: "",
+        values: Values::Text {
+            type_id: STRING,
+            default: "read_uncommitted",
+            is_valid: |text| matches!(text, "read_committed" | "read_uncommitted"),
+        },
+        doc: "Whether records of open and aborted transactions are delivered.",
+    },
+    bounded!(
+        "share.partition.max.record.locks",
+        group_share_min_partition_max_record_locks,
+        group_share_max_partition_max_record_locks,
+        "Maximum number of records in flight in one partition."
+    ),
+    bounded!(
+        "share.record.lock.duration.ms",
+        group_share_min_record_lock_duration_ms,
+        group_share_max_record_lock_duration_ms,
+        "Time for which a member holds a record that it has acquired, in ms."
+    ),
+    GroupConfigKey {
+        name: "share.renew.acknowledge.enable",
+        broker_synonym: "",
+        values: Values::Text { type_id: BOOLEAN, default: "true", is_valid: is_boolean },
+        doc: "Whether members may renew their locks.",
+    },
+    bounded!(
+        "share.session.timeout.ms",
+        group_share_min_session_timeout_ms,
+        group_share_max_session_timeout_ms,
+        "Time without a heartbeat after which a member is removed from the group, in ms."
+    ),
 ];
+
+fn key_of(name: &str) -> Option<&'static GroupConfigKey> {
+    GROUP_CONFIGS.iter().find(|key| key.name == name)
+}
 
 impl MetadataImage {
     /// Returns the records that incrementally alter a group's configs.
@@ -111,16 +222,60 @@ impl MetadataImage {
     /// Returns a group's overrides, clamped to the broker's current bounds.
     #[must_use]
     pub fn group_overrides(&self, broker: &BrokerConfig, group: &str) -> GroupConfigOverrides {
-        let own = |name: &str| -> Option<i32> {
-            let key = GROUP_CONFIGS.iter().find(|key| key.name == name)?;
-            let value: i32 = self.group_configs.get(group)?.get(name)?.parse().ok()?;
-            let bounds = (key.bounds)(broker);
-            Some(value.max(*bounds.start()).min(*bounds.end()))
-        };
+        self.membership_overrides(broker, group, "consumer")
+    }
+
+    /// Like [`Self::group_overrides`], for the configs with the prefix of a group type.
+    pub(crate) fn membership_overrides(
+        &self,
+        broker: &BrokerConfig,
+        group: &str,
+        kind: &str,
+    ) -> GroupConfigOverrides {
+        let own =
+            |name: &str| number(broker, self.group_configs.get(group)?, &format!("{kind}.{name}"));
         GroupConfigOverrides {
-            session_timeout_ms: own(SESSION_TIMEOUT),
-            heartbeat_interval_ms: own(HEARTBEAT_INTERVAL),
-            assignment_interval_ms: own(ASSIGNMENT_INTERVAL),
+            session_timeout_ms: own("session.timeout.ms"),
+            heartbeat_interval_ms: own("heartbeat.interval.ms"),
+            assignment_interval_ms: own("assignment.interval.ms"),
+        }
+    }
+
+    pub(crate) fn share_config(&self, broker: &BrokerConfig, group: &str) -> ShareConfig {
+        let own = self.group_configs.get(group);
+        let number = |name: &str, default: i32| {
+            own.and_then(|own| number(broker, own, name)).unwrap_or(default)
+        };
+        let text = |name: &str| own.and_then(|own| own.get(name)).map_or("", |text| text.trim());
+        let dead_letter_topic = Some(text("errors.deadletterqueue.topic.name"))
+            .filter(|name| !name.is_empty() && self.feature_level(SHARE_VERSION) >= 2);
+        let is_committed = text("share.isolation.level") == "read_committed";
+        ShareConfig {
+            lock_ms: number(
+                "share.record.lock.duration.ms",
+                broker.group_share_record_lock_duration_ms,
+            ),
+            delivery_limit: i16::try_from(number(
+                "share.delivery.count.limit",
+                broker.group_share_delivery_count_limit,
+            ))
+            .unwrap_or(i16::MAX),
+            locks_max: number(
+                "share.partition.max.record.locks",
+                broker.group_share_partition_max_record_locks,
+            )
+            .into(),
+            reset: OffsetReset::parse(text("share.auto.offset.reset"))
+                .unwrap_or(OffsetReset::Latest),
+            isolation: if is_committed {
+                IsolationLevel::ReadCommitted
+            } else {
+                IsolationLevel::ReadUncommitted
+            },
+            allows_renewal: !text("share.renew.acknowledge.enable").eq_ignore_ascii_case("false"),
+            dead_letter_topic: dead_letter_topic.map(Arc::from),
+            copies_dead_letters: text("errors.deadletterqueue.copy.record.enable")
+                .eq_ignore_ascii_case("true"),
         }
     }
 
@@ -140,9 +295,24 @@ impl MetadataImage {
             let value = String::from(&**value);
             synonyms.push(ConfigSynonym { name: key.name, value, source: ConfigSource::Group });
         }
+        if let Values::Text { type_id, default, .. } = key.values {
+            let (value, source) =
+                synonyms.first().map_or((default.into(), ConfigSource::Default), |it| {
+                    (it.value.clone(), it.source)
+                });
+            return DescribedConfig {
+                name: key.name,
+                value: Some(value),
+                source,
+                type_id,
+                read_only: false,
+                doc: key.doc,
+                synonyms,
+            };
+        }
         synonyms.extend(self.broker_synonyms(key.broker_synonym));
         let property = PROPERTIES.iter().find(|property| property.name == key.broker_synonym);
-        let property = property.expect("every group config has a broker synonym");
+        let property = property.expect("every number has a broker synonym");
         synonyms.extend(default_synonym(key.broker_synonym, property.default));
         let read_only = false;
         DescribedConfig {
@@ -154,33 +324,51 @@ impl MetadataImage {
     }
 }
 
+/// Returns a group's value for a number, clamped to the broker's current bounds.
+fn number(broker: &BrokerConfig, own: &ConfigMap, name: &str) -> Option<i32> {
+    let value: i32 = own.get(name)?.trim().parse().ok()?;
+    let bounds = key_of(name)?.bounds(broker)?;
+    Some(value.max(*bounds.start()).min(*bounds.end()))
+}
+
 /// Validates group configs with Kafka's order and messages: first the names, then each value.
 fn check(broker: &BrokerConfig, values: &ConfigMap) -> Result<(), MetadataError> {
-    let key_of = |name: &str| GROUP_CONFIGS.iter().find(|key| key.name == name);
     if let Some(name) = values.keys().find(|name| key_of(name).is_none()) {
         return Err(MetadataError::Config(format!("Unknown group config name: {name}").into()));
     }
     for (name, text) in values {
-        let Some(key) = key_of(name) else { continue };
+        let bounds = match key_of(name).map(|key| key.values) {
+            Some(Values::Bounded(bounds)) => bounds(broker),
+            Some(Values::Text { is_valid, .. }) if !is_valid(text.trim()) => {
+                return Err(MetadataError::Config(
+                    format!("Invalid value {text} for configuration {name}").into(),
+                ));
+            }
+            _ => continue,
+        };
         let Ok(value) = text.trim().parse::<i32>() else {
             let message =
                 format!("Invalid value {text} for configuration {name}: Not a number of type INT");
             return Err(MetadataError::Config(message.into()));
         };
-        let bounds = (key.bounds)(broker);
         if !bounds.contains(&value) {
             let (min, max) = bounds.into_inner();
             let message = format!("{name} must be in the range {min} to {max} inclusive.");
             return Err(MetadataError::Config(message.into()));
         }
     }
-    let effective = |name: &str, broker_default: i32| {
-        values.get(name).and_then(|text| text.trim().parse().ok()).unwrap_or(broker_default)
-    };
-    let heartbeat = effective(HEARTBEAT_INTERVAL, broker.group_consumer_heartbeat_interval_ms);
-    if effective(SESSION_TIMEOUT, broker.group_consumer_session_timeout_ms) <= heartbeat {
-        let message = format!("{SESSION_TIMEOUT} must be greater than {HEARTBEAT_INTERVAL}");
-        return Err(MetadataError::Config(message.into()));
+    for kind in ["consumer", "share"] {
+        let [heartbeat, session] =
+            ["heartbeat.interval.ms", "session.timeout.ms"].map(|name| format!("{kind}.{name}"));
+        let effective = |name: &str| {
+            number(broker, values, name)
+                .or_else(|| broker.get(&format!("group.{name}"))?.parse().ok())
+        };
+        if effective(&session) <= effective(&heartbeat) {
+            return Err(MetadataError::Config(
+                format!("{session} must be greater than {heartbeat}").into(),
+            ));
+        }
     }
     Ok(())
 }

@@ -109,7 +109,6 @@ pub const UNIMPLEMENTED_TOPIC_CONFIGS: &[&str] = &[
     "compression.gzip.level",
     "compression.lz4.level",
     "compression.zstd.level",
-    "errors.deadletterqueue.group.enable",
     "file.delete.delay.ms",
     "flush.messages",
     "flush.ms",

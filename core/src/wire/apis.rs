@@ -81,6 +81,18 @@ pub const APIS: &[ApiRange] = &[
     api(69, "ConsumerGroupDescribe", 0, 1),
     api(74, "ListConfigResources", 0, 1),
     api(75, "DescribeTopicPartitions", 0, 0),
+    api(76, "ShareGroupHeartbeat", 1, 1),
+    api(77, "ShareGroupDescribe", 1, 1),
+    api(78, "ShareFetch", 1, 2),
+    api(79, "ShareAcknowledge", 1, 2),
+    api(83, "InitializeShareGroupState", 0, 0),
+    api(84, "ReadShareGroupState", 0, 0),
+    api(85, "WriteShareGroupState", 0, 1),
+    api(86, "DeleteShareGroupState", 0, 0),
+    api(87, "ReadShareGroupStateSummary", 0, 1),
+    api(90, "DescribeShareGroupOffsets", 0, 1),
+    api(91, "AlterShareGroupOffsets", 0, 0),
+    api(92, "DeleteShareGroupOffsets", 0, 0),
 ];
 
 pub(super) const PRODUCE: i16 = 0;

@@ -58,6 +58,18 @@ macro_rules! generated_messages {
             SaslAuthenticate SaslAuthenticateRequestData SaslAuthenticateResponseData,
             ListConfigResources ListConfigResourcesRequestData ListConfigResourcesResponseData,
             DescribeTopicPartitions DescribeTopicPartitionsRequestData DescribeTopicPartitionsResponseData,
+            ShareGroupHeartbeat ShareGroupHeartbeatRequestData ShareGroupHeartbeatResponseData,
+            ShareGroupDescribe ShareGroupDescribeRequestData ShareGroupDescribeResponseData,
+            ShareFetch ShareFetchRequestData ShareFetchResponseData,
+            ShareAcknowledge ShareAcknowledgeRequestData ShareAcknowledgeResponseData,
+            InitializeShareGroupState InitializeShareGroupStateRequestData InitializeShareGroupStateResponseData,
+            ReadShareGroupState ReadShareGroupStateRequestData ReadShareGroupStateResponseData,
+            WriteShareGroupState WriteShareGroupStateRequestData WriteShareGroupStateResponseData,
+            DeleteShareGroupState DeleteShareGroupStateRequestData DeleteShareGroupStateResponseData,
+            ReadShareGroupStateSummary ReadShareGroupStateSummaryRequestData ReadShareGroupStateSummaryResponseData,
+            DescribeShareGroupOffsets DescribeShareGroupOffsetsRequestData DescribeShareGroupOffsetsResponseData,
+            AlterShareGroupOffsets AlterShareGroupOffsetsRequestData AlterShareGroupOffsetsResponseData,
+            DeleteShareGroupOffsets DeleteShareGroupOffsetsRequestData DeleteShareGroupOffsetsResponseData,
         }
     };
 }

@@ -122,6 +122,30 @@ pub enum Request {
     ListConfigResources(kafka::ListConfigResourcesRequestData),
     /// DescribeTopicPartitions.
     DescribeTopicPartitions(kafka::DescribeTopicPartitionsRequestData),
+    /// ShareGroupHeartbeat.
+    ShareGroupHeartbeat(kafka::ShareGroupHeartbeatRequestData),
+    /// ShareGroupDescribe.
+    ShareGroupDescribe(kafka::ShareGroupDescribeRequestData),
+    /// ShareFetch.
+    ShareFetch(kafka::ShareFetchRequestData),
+    /// ShareAcknowledge.
+    ShareAcknowledge(kafka::ShareAcknowledgeRequestData),
+    /// InitializeShareGroupState.
+    InitializeShareGroupState(kafka::InitializeShareGroupStateRequestData),
+    /// ReadShareGroupState.
+    ReadShareGroupState(kafka::ReadShareGroupStateRequestData),
+    /// WriteShareGroupState.
+    WriteShareGroupState(kafka::WriteShareGroupStateRequestData),
+    /// DeleteShareGroupState.
+    DeleteShareGroupState(kafka::DeleteShareGroupStateRequestData),
+    /// ReadShareGroupStateSummary.
+    ReadShareGroupStateSummary(kafka::ReadShareGroupStateSummaryRequestData),
+    /// DescribeShareGroupOffsets.
+    DescribeShareGroupOffsets(kafka::DescribeShareGroupOffsetsRequestData),
+    /// AlterShareGroupOffsets.
+    AlterShareGroupOffsets(kafka::AlterShareGroupOffsetsRequestData),
+    /// DeleteShareGroupOffsets.
+    DeleteShareGroupOffsets(kafka::DeleteShareGroupOffsetsRequestData),
 }
 
 /// ApiVersions, v0 to v5.

@@ -123,6 +123,30 @@ pub enum Response {
     ListConfigResources(kafka::ListConfigResourcesResponseData),
     /// DescribeTopicPartitions.
     DescribeTopicPartitions(kafka::DescribeTopicPartitionsResponseData),
+    /// ShareGroupHeartbeat.
+    ShareGroupHeartbeat(kafka::ShareGroupHeartbeatResponseData),
+    /// ShareGroupDescribe.
+    ShareGroupDescribe(kafka::ShareGroupDescribeResponseData),
+    /// ShareFetch.
+    ShareFetch(kafka::ShareFetchResponseData),
+    /// ShareAcknowledge.
+    ShareAcknowledge(kafka::ShareAcknowledgeResponseData),
+    /// InitializeShareGroupState.
+    InitializeShareGroupState(kafka::InitializeShareGroupStateResponseData),
+    /// ReadShareGroupState.
+    ReadShareGroupState(kafka::ReadShareGroupStateResponseData),
+    /// WriteShareGroupState.
+    WriteShareGroupState(kafka::WriteShareGroupStateResponseData),
+    /// DeleteShareGroupState.
+    DeleteShareGroupState(kafka::DeleteShareGroupStateResponseData),
+    /// ReadShareGroupStateSummary.
+    ReadShareGroupStateSummary(kafka::ReadShareGroupStateSummaryResponseData),
+    /// DescribeShareGroupOffsets.
+    DescribeShareGroupOffsets(kafka::DescribeShareGroupOffsetsResponseData),
+    /// AlterShareGroupOffsets.
+    AlterShareGroupOffsets(kafka::AlterShareGroupOffsetsResponseData),
+    /// DeleteShareGroupOffsets.
+    DeleteShareGroupOffsets(kafka::DeleteShareGroupOffsetsResponseData),
 }
 
 /// A Fetch response whose record data is kept outside the message. A partition's records consist of

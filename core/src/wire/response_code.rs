@@ -69,6 +69,14 @@ pub fn code_of(response: &Response) -> i16 {
             first(data.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code))
         }
         Response::ConsumerGroupDescribe(data) => first(data.groups.iter().map(|g| g.error_code)),
+        Response::ShareGroupHeartbeat(_)
+        | Response::ShareFetch(_)
+        | Response::ShareAcknowledge(_)
+        | Response::DescribeShareGroupOffsets(_) => {
+            let mut first = None;
+            response.for_each_error(|code| _ = first.get_or_insert(code));
+            first.unwrap_or(0)
+        }
         _ => 0,
     }
 }

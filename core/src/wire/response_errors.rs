@@ -22,6 +22,11 @@ macro_rules! error_paths {
                     visit!(each, fetch.data, []);
                     visit!(each, fetch.data, [responses.partitions]);
                 }
+                Response::ShareFetch(data) => {
+                    each(data.error_code);
+                    let partitions = data.responses.iter().flat_map(|topic| &topic.partitions);
+                    partitions.flat_map(|it| [it.error_code, it.acknowledge_error_code]).for_each(each);
+                }
                 Response::TxnOffsetCommit(data) => {
                     let partitions = data.topics.iter().flat_map(|topic| &topic.partitions);
                     partitions.for_each(|(_, code)| each(code.code()));
@@ -91,6 +96,17 @@ error_paths! {
     DescribeTransactions [transaction_states];
     ConsumerGroupDescribe [groups];
     DescribeTopicPartitions [topics] [topics.partitions];
+    ShareGroupHeartbeat [];
+    ShareGroupDescribe [groups];
+    ShareAcknowledge [] [responses.partitions];
+    InitializeShareGroupState [results.partitions];
+    ReadShareGroupState [results.partitions];
+    WriteShareGroupState [results.partitions];
+    DeleteShareGroupState [results.partitions];
+    ReadShareGroupStateSummary [results.partitions];
+    DescribeShareGroupOffsets [groups] [groups.topics.partitions];
+    AlterShareGroupOffsets [] [responses.partitions];
+    DeleteShareGroupOffsets [] [responses];
 }
 
 impl Response {

@@ -163,7 +163,7 @@ impl NodeDriver {
     fn handle_event(&mut self, event: NodeEvent) {
         let input = match event {
             NodeEvent::RequestEnvelope(envelope)
-                if matches!(envelope.request, Request::Fetch(_)) =>
+                if matches!(envelope.request, Request::Fetch(_) | Request::ShareFetch(_)) =>
             {
                 self.fetches.push(envelope.conn, envelope);
                 self.admit_fetches();
@@ -231,8 +231,12 @@ impl NodeDriver {
             self.fetches.pop(self.node.view().fetch_memory_bytes())
             && !self.is_over()
         {
-            if let Request::Fetch(fetch) = &mut envelope.request {
-                fetch.max_bytes = fetch.max_bytes.min(max_bytes);
+            match &mut envelope.request {
+                Request::Fetch(fetch) => fetch.max_bytes = fetch.max_bytes.min(max_bytes),
+                Request::ShareFetch(fetch) => {
+                    fetch.max_bytes = fetch.max_bytes.min(max_bytes.max(1));
+                }
+                _ => {}
             }
             let input = self.register_request(*envelope);
             self.feed(input);

@@ -90,7 +90,7 @@ impl ApiBroker {
 
     /// Returns the permissions of a connection's client, or `None` if every operation is allowed.
     pub(super) fn permissions(&self, conn: ConnId) -> Option<Permissions<'_>> {
-        let authorizer = self.clients.authorizer.as_ref()?;
+        let authorizer = self.clients.authorizer.as_ref().filter(|_| conn != ConnId::INTERNAL)?;
         let requester = self.clients.requester(conn);
         let acls = &self.meta.access().acls;
         (!authorizer.is_super_user(requester)).then_some(Permissions {

@@ -7,7 +7,7 @@ use crate::api::authorized_operations::OMITTED;
 impl Permissions<'_> {
     /// Clears the bits of the operations that the client may not perform. A mask that was not
     /// requested is left unchanged.
-    pub(super) fn restrict_mask(&self, mask: &mut i32, on: AclResource<'_>) {
+    pub(in crate::api) fn restrict_mask(&self, mask: &mut i32, on: AclResource<'_>) {
         if *mask == OMITTED {
             return;
         }

@@ -1,5 +1,9 @@
 //! Request-level authorization: checks that reject a whole request.
 
+use alloc::vec::Vec;
+
+use kacrab_protocol::KafkaString;
+
 use super::Permissions;
 use crate::access::Operation::{
     Alter, AlterConfigs, ClusterAction, Delete, Describe, DescribeConfigs, IdempotentWrite, Read,
@@ -29,6 +33,12 @@ pub(super) fn authorization_error(
         let may = permissions.may(Write, AclResource::transactional_id(id));
         (!may).then_some(ErrorCode::TransactionalIdAuthorizationFailed)
     };
+    let subscription = |id: &str, topics: Option<&Vec<KafkaString>>| {
+        let may = |name: &KafkaString| permissions.may(Describe, AclResource::topic(name.as_str()));
+        group(Read, id).or_else(|| {
+            (!topics.into_iter().flatten().all(may)).then_some(ErrorCode::TopicAuthorizationFailed)
+        })
+    };
     match request {
         Request::JoinGroup(request) => group(Read, request.group_id.as_str()),
         Request::SyncGroup(request) => group(Read, request.group_id.as_str()),
@@ -36,14 +46,16 @@ pub(super) fn authorization_error(
         Request::LeaveGroup(request) => group(Read, request.group_id.as_str()),
         Request::OffsetCommit(request) => group(Read, request.group_id.as_str()),
         Request::OffsetDelete(request) => group(Delete, request.group_id.as_str()),
-        Request::ConsumerGroupHeartbeat(request) => {
-            group(Read, request.group_id.as_str()).or_else(|| {
-                let mut topics = request.subscribed_topic_names.iter().flatten();
-                let may =
-                    topics.all(|name| permissions.may(Describe, AclResource::topic(name.as_str())));
-                (!may).then_some(ErrorCode::TopicAuthorizationFailed)
-            })
+        Request::ConsumerGroupHeartbeat(it) => {
+            subscription(it.group_id.as_str(), it.subscribed_topic_names.as_ref())
         }
+        Request::ShareGroupHeartbeat(it) => {
+            subscription(it.group_id.as_str(), it.subscribed_topic_names.as_ref())
+        }
+        Request::ShareFetch(request) => group(Read, request.group_id.as_ref()?.as_str()),
+        Request::ShareAcknowledge(request) => group(Read, request.group_id.as_ref()?.as_str()),
+        Request::AlterShareGroupOffsets(request) => group(Read, request.group_id.as_str()),
+        Request::DeleteShareGroupOffsets(request) => group(Delete, request.group_id.as_str()),
         Request::OffsetFetch(request) if request.groups.is_empty() => {
             group(Describe, request.group_id.as_str())
         }
@@ -89,7 +101,12 @@ pub(super) fn authorization_error(
 /// Returns the cluster operations of which a request needs at least one. Empty if it needs none.
 const fn required_cluster_operations(request: &Request) -> &'static [Operation] {
     match request {
-        Request::AddPartitionsToTxn(_) => &[ClusterAction],
+        Request::AddPartitionsToTxn(_)
+        | Request::InitializeShareGroupState(_)
+        | Request::ReadShareGroupState(_)
+        | Request::WriteShareGroupState(_)
+        | Request::DeleteShareGroupState(_)
+        | Request::ReadShareGroupStateSummary(_) => &[ClusterAction],
         Request::WriteTxnMarkers(_) => &[Alter, ClusterAction],
         Request::CreateAcls(_)
         | Request::DeleteAcls(_)

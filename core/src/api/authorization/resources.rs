@@ -100,6 +100,8 @@ pub(super) fn split(
             |topic| !to.may(Describe, &topic.name);
         DescribeGroups.groups GroupAuthorizationFailed |name| group(Describe, name);
         ConsumerGroupDescribe.group_ids GroupAuthorizationFailed |name| group(Describe, name);
+        ShareGroupDescribe.group_ids GroupAuthorizationFailed |name| group(Describe, name);
+        DescribeShareGroupOffsets.groups GroupAuthorizationFailed |one| group(Describe, &one.group_id);
         DeleteGroups.groups_names GroupAuthorizationFailed |name| group(Delete, name);
         OffsetFetch.groups GroupAuthorizationFailed |one| group(Describe, &one.group_id);
         DescribeTransactions.transactional_ids TransactionalIdAuthorizationFailed

@@ -14,6 +14,17 @@ impl ApiBroker {
         limit.map_or(0, |(entity_key, limit)| self.charge(context, key, entity_key, limit, bytes))
     }
 
+    /// Like [`Self::charge_produce`], for a ShareFetch. Its records are acquired, so they are never withheld.
+    pub(in crate::api) fn charge_share_fetch(
+        &mut self,
+        context: &RequestContext,
+        bytes: usize,
+    ) -> i32 {
+        let key = QuotaKey::ConsumerByteRate;
+        let limit = self.quota_for(context, key);
+        limit.map_or(0, |(entity_key, limit)| self.charge(context, key, entity_key, limit, bytes))
+    }
+
     /// Charges fetched bytes to the client's quota. Returns the throttle time in ms and whether the
     /// records must be withheld, in which case they are not charged.
     ///
@@ -61,7 +72,7 @@ impl ApiBroker {
         key: QuotaKey,
     ) -> Option<(QuotaEntityKey, f64)> {
         let quotas = self.meta.quotas();
-        if quotas.is_empty() {
+        if quotas.is_empty() || context.id.is_internal() {
             return None;
         }
         quotas.of(key, self.clients.requester(context.conn).principal.name(), &context.client_id)

@@ -19,9 +19,7 @@ use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::io::ConnId;
 use crate::metadata::{MetadataError, TopicImage, TopicSpec};
-use crate::types::{
-    CONSUMER_OFFSETS_TOPIC, PartitionId, TRANSACTION_STATE_TOPIC, TopicId, TopicName,
-};
+use crate::types::{PartitionId, TopicId, TopicName};
 use crate::wire::{Request, Response};
 
 /// The first version with the `allow_auto_topic_creation` field.
@@ -77,7 +75,7 @@ fn create_one(broker: &mut ApiBroker, name: &str) -> Result<(), MetadataError> {
     if broker.meta.is_being_created(name) {
         return Ok(());
     }
-    if matches!(name, TRANSACTION_STATE_TOPIC | CONSUMER_OFFSETS_TOPIC) {
+    if TopicName::from(name).is_internal() {
         return broker.create_internal_topic(name);
     }
     let plan = broker.meta.plan_create(&TopicSpec::named(name), false)?;

@@ -31,7 +31,9 @@ use crate::damage::Impact;
 use crate::io::Output;
 use crate::mark;
 use crate::partition::Partition;
-use crate::types::{CONSUMER_OFFSETS_TOPIC, Offset, PartitionId, TRANSACTION_STATE_TOPIC};
+use crate::types::{
+    CONSUMER_OFFSETS_TOPIC, Offset, PartitionId, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC,
+};
 
 impl<L: EventSink> Broker<L> {
     /// Creates a clustered broker, which leads only the partitions assigned to it.
@@ -184,6 +186,7 @@ impl<L: EventSink> Broker<L> {
         match partition.topic().topic.as_str() {
             TRANSACTION_STATE_TOPIC => self.txn.resign(partition.topic().partition),
             CONSUMER_OFFSETS_TOPIC => self.group.resign(partition.topic().partition),
+            SHARE_GROUP_STATE_TOPIC => self.share.resign(partition.topic().partition),
             _ => {}
         }
         for action in self.take_waiting_for(id) {

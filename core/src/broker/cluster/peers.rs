@@ -17,7 +17,7 @@ use super::inter_broker_requests::MARKERS_V1;
 use super::inter_broker_requests::MARKERS_V2;
 use super::inter_broker_requests::markers_request;
 use super::inter_broker_requests::transaction;
-use super::state::{PeerMarker, PeerRequest};
+use super::state::{ChannelKind, PeerMarker, PeerRequest};
 use crate::broker::{Broker, EventSink, MarkerReply, Message, VerifyRequest};
 use crate::cluster::{ClusterOutput, NodeId, PeerError, PeerRequestId};
 use crate::error::ErrorCode;
@@ -40,7 +40,7 @@ impl<L: EventSink> Broker<L> {
             return Some(message);
         }
         match &message {
-            Message::Verify(_) => {}
+            Message::Verify(_) | Message::Call(_) => {}
             // A marker for a deleted topic is handled locally.
             Message::WriteMarker { to, reply: MarkerReply::Coordinator(_), .. }
                 if self.meta.partition_id(to).is_some() => {}
@@ -87,7 +87,10 @@ impl<L: EventSink> Broker<L> {
                 TopicPartition::new(TRANSACTION_STATE_TOPIC, partition)
             }
             Message::WriteMarker { to, .. } => to.clone(),
-            Message::Verified { .. } | Message::MarkerWritten { .. } => return None,
+            Message::Call(call) => call.to.clone(),
+            Message::Verified { .. } | Message::MarkerWritten { .. } | Message::CallDone { .. } => {
+                return None;
+            }
         };
         Some(self.leader_of(self.meta.partition_id(&to)?)?.node)
     }
@@ -100,7 +103,9 @@ impl<L: EventSink> Broker<L> {
             Message::WriteMarker { reply, .. } => {
                 self.send(Message::MarkerWritten { reply, result: Err(code) });
             }
-            Message::Verified { .. } | Message::MarkerWritten { .. } => {}
+            Message::Call(call) => self.send(Message::CallDone { id: call.id, result: Err(code) }),
+            Message::Verified { .. } | Message::MarkerWritten { .. } | Message::CallDone { .. } => {
+            }
         }
     }
 
@@ -108,10 +113,22 @@ impl<L: EventSink> Broker<L> {
     /// broker.
     fn send_to_peer(&mut self, to: NodeId, message: Message) {
         let marker = matches!(message, Message::WriteMarker { .. });
-        let channel =
-            self.cluster.as_mut().and_then(|own| own.peers.channels.get_mut(&(to, marker)));
+        let kind = match message {
+            Message::WriteMarker { .. } => ChannelKind::Markers,
+            Message::Call(_) => ChannelKind::Calls,
+            _ => ChannelKind::Verifications,
+        };
+        let channel = self.cluster.as_mut().and_then(|own| own.peers.channels.get_mut(&(to, kind)));
         if let Some((IN_FLIGHT_MAX.., waiting)) = channel {
             return waiting.push(message);
+        }
+        if let Message::Call(call) = message {
+            return self.send_request(
+                to,
+                call.version,
+                call.request,
+                PeerRequest::Call { to, id: call.id },
+            );
         }
         let mut batch = alloc::vec![message];
         let queued = core::mem::take(&mut self.messages);
@@ -216,6 +233,12 @@ impl<L: EventSink> Broker<L> {
                     let whole = ErrorCode::NetworkException;
                     self.send(Message::Verified { verify, whole, results: Vec::new() });
                 }
+            }
+            (Some(PeerRequest::Call { id, .. }), result) => {
+                self.send(Message::CallDone {
+                    id,
+                    result: result.map(Box::new).or(Err(ErrorCode::NetworkException)),
+                });
             }
             (None, _) => {}
         }

@@ -166,20 +166,30 @@ pub(super) struct PeerRequests {
 pub(super) enum PeerRequest {
     Markers { to: NodeId, markers: Vec<PeerMarker> },
     Verifications { to: NodeId, ids: Vec<(VerifyId, KafkaString)> },
+    Call { to: NodeId, id: crate::io::RequestId },
 }
 
 impl PeerRequest {
     pub(super) const fn channel(&self) -> PeerChannel {
         match self {
-            Self::Markers { to, .. } => (*to, true),
-            Self::Verifications { to, .. } => (*to, false),
+            Self::Markers { to, .. } => (*to, ChannelKind::Markers),
+            Self::Verifications { to, .. } => (*to, ChannelKind::Verifications),
+            Self::Call { to, .. } => (*to, ChannelKind::Calls),
         }
     }
 }
 
-/// A destination broker, and whether the requests are markers. Markers have their own channel
-/// because verifications may wait for markers and so must not block them.
-pub(super) type PeerChannel = (NodeId, bool);
+/// A destination broker and a kind of requests.
+pub(super) type PeerChannel = (NodeId, ChannelKind);
+
+/// Each kind has its own channel. For example, verifications may wait for markers and so must not
+/// block them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum ChannelKind {
+    Verifications,
+    Markers,
+    Calls,
+}
 
 /// A marker for a partition that another broker leads.
 #[derive(Clone, Debug)]

@@ -7,7 +7,6 @@ use bytes::Bytes;
 
 use super::MemberId;
 use super::state::ClassicGroup;
-use crate::group::ids::CONSUMER;
 use crate::group::shard_state::Group;
 use crate::group::{GroupCoordinator, GroupError, GroupId, GroupState, ShardState};
 
@@ -107,8 +106,8 @@ impl GroupCoordinator {
             Some(consumer) => ListedGroup {
                 id,
                 state: consumer.state().name(),
-                protocol_type: Arc::from(CONSUMER),
-                kind: CONSUMER,
+                protocol_type: Arc::from(consumer.kind.name()),
+                kind: consumer.kind.name(),
             },
             None => ListedGroup {
                 state: self.state_of(&id, found).name(),

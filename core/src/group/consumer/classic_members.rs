@@ -29,7 +29,10 @@ impl GroupCoordinator {
     /// JoinGroup replaces an empty consumer group with a classic group.
     pub(in crate::group) fn is_consumer_group(&self, partition: i32, id: &str) -> bool {
         let Some(ShardState::Active(shard)) = self.shards.get(&partition) else { return false };
-        shard.group(id).is_some_and(|found| found.consumer.is_some())
+        shard
+            .group(id)
+            .and_then(|found| found.consumer.as_ref())
+            .is_some_and(|it| it.kind == super::GroupKind::Consumer)
     }
 
     /// Deletes the consumer group if it has no members.

@@ -57,7 +57,18 @@ impl GroupCoordinator {
     /// Returns [`GroupError::GroupIdNotFound`] if the group does not exist or is a classic group.
     /// Also fails if its partition is loading or is not served by this node.
     pub fn describe_consumer(&self, group: &str) -> Result<DescribedConsumerGroup, GroupError> {
-        let found = self.persisted_consumer(group)?.ok_or(GroupError::GroupIdNotFound)?;
+        self.describe_kind(group, super::GroupKind::Consumer)
+    }
+
+    pub(crate) fn describe_kind(
+        &self,
+        group: &str,
+        kind: super::GroupKind,
+    ) -> Result<DescribedConsumerGroup, GroupError> {
+        let found = self
+            .persisted_consumer(group)?
+            .filter(|found| found.kind == kind)
+            .ok_or(GroupError::GroupIdNotFound)?;
         let members =
             found.members.iter().map(|(id, member)| self.describe_member(found, id, member));
         Ok(DescribedConsumerGroup {

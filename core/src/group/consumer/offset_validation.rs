@@ -17,6 +17,9 @@ impl ConsumerGroup {
         commit: &OffsetCommit,
         transactional: bool,
     ) -> Result<(), GroupError> {
+        if self.kind == super::GroupKind::Share {
+            return Err(GroupError::GroupIdNotFound);
+        }
         if commit.generation < 0 && self.members.is_empty() {
             return Ok(());
         }

@@ -58,8 +58,7 @@ impl GroupCoordinator {
         let before = found.consumer.take();
         let before_classic = downgraded.as_ref().map(|_| Box::new(found.classic.clone()));
         let is_deleted = entries.iter().any(|entry| {
-            matches!(&entry.key, GroupKey::Consumer { what: ConsumerKey::Group, .. })
-                && entry.value.is_none()
+            matches!(entry.key.parts(), Some((_, _, ConsumerKey::Group))) && entry.value.is_none()
         });
         found.consumer = Some(group).filter(|_| !is_deleted);
         found.topics_version = topics_version;
@@ -196,7 +195,7 @@ impl GroupCoordinator {
         let Some(ShardState::Active(shard)) = self.shards.get(&partition) else { return };
         let Some(found) = shard.group(id) else { return };
         let Some(consumer) = &found.consumer else { return };
-        let session_ms = self.consumer_config(id).session_timeout_ms;
+        let session_ms = self.membership_config(consumer.kind, id).session_timeout_ms;
         let mut timers: Vec<(MemberTimeoutKind, MemberId, i32)> = vec![];
         for (member, known) in &consumer.members {
             timers.push((MemberTimeoutKind::Session, member.clone(), session_ms));
@@ -218,14 +217,14 @@ impl GroupCoordinator {
 impl RollbackState {
     fn apply_persisted(&mut self, entries: &[GroupRecord]) {
         for entry in entries {
+            if let Some((kind, _, consumer_key)) = entry.key.parts() {
+                let value = match &entry.value {
+                    Some(GroupRecordValue::Consumer(value)) => Some(&**value),
+                    _ => None,
+                };
+                apply(&mut self.consumer, kind, consumer_key, value);
+            }
             match (&entry.key, &entry.value) {
-                (GroupKey::Consumer { what: consumer_key, .. }, value) => {
-                    let value = match value {
-                        Some(GroupRecordValue::Consumer(value)) => Some(&**value),
-                        _ => None,
-                    };
-                    apply(&mut self.consumer, consumer_key, value);
-                }
                 (GroupKey::Classic(_), None) => {
                     if let Some(classic) = &mut self.classic {
                         **classic = ClassicGroup::default();

@@ -27,7 +27,7 @@ use crate::types::{TopicId, TopicName};
 pub enum ConsumerKey {
     /// The group's epoch (type 3).
     Group,
-    /// The partition metadata that Kafka wrote before 4.1 (type 4).
+    /// The partition metadata that Kafka wrote before 4.1 (type 4), or that of a share group.
     Topics,
     /// A member's subscription (type 5).
     Member(MemberId),
@@ -107,6 +107,7 @@ pub(in crate::group) enum ConsumerRecord {
     Target(Arc<PartitionsByTopicId>),
     Current(Arc<CurrentAssignment>),
     Regex(Arc<ResolvedRegex>),
+    SharePartitions(Arc<super::share::SharePartitions>),
 }
 
 impl ConsumerRecord {
@@ -128,19 +129,14 @@ impl ConsumerRecord {
                 put_tagged_i64(&mut out, *topics_hash);
             }
             // Never written to the log. Encoded as an empty list.
-            Self::Topics => out.put_slice(&[1, 0]),
+            Self::Topics | Self::SharePartitions(_) => out.put_slice(&[1, 0]),
             Self::Member(member_metadata) => put_member_metadata(&mut out, member_metadata),
             Self::TargetEpoch { epoch, at_ms } => {
                 out.put_i32(*epoch);
                 put_tagged_i64(&mut out, *at_ms);
             }
             Self::Target(partitions) => {
-                put_compact_length(&mut out, partitions.len());
-                for (topic, partitions) in partitions.iter() {
-                    out.put_u128(topic.0);
-                    put_numbers(&mut out, partitions.iter());
-                    put_uvarint(&mut out, 0);
-                }
+                put_partitions(&mut out, partitions);
                 put_uvarint(&mut out, 0);
             }
             Self::Current(current) => put_current_assignment(&mut out, current),
@@ -175,14 +171,7 @@ impl ConsumerRecord {
                 let epoch = reader.i32()?;
                 Self::TargetEpoch { epoch, at_ms: tagged_i64(&mut reader)? }
             }
-            ConsumerKey::Target(_) => {
-                let topics = reader.compact_array(|reader| {
-                    let topic = (TopicId(reader.uuid()?), numbers(reader)?.into_iter().collect());
-                    reader.tagged_fields(|_, _| Ok(()))?;
-                    Ok(topic)
-                })?;
-                Self::Target(Arc::new(topics.into_iter().collect()))
-            }
+            ConsumerKey::Target(_) => Self::Target(Arc::new(read_partitions(&mut reader)?)),
             ConsumerKey::Current(_) => {
                 Self::Current(Arc::new(read_current_assignment(&mut reader)?))
             }
@@ -215,27 +204,49 @@ fn tagged_i64(reader: &mut RecordReader<'_>) -> Result<i64, RecordDecodeError> {
     Ok(value)
 }
 
-fn put_names(out: &mut BytesMut, names: &BTreeSet<TopicName>) {
+pub(super) fn put_names(out: &mut BytesMut, names: &BTreeSet<TopicName>) {
     put_compact_length(out, names.len());
     for name in names {
         put_compact_string(out, name.as_str());
     }
 }
 
-fn names(reader: &mut RecordReader<'_>) -> Result<BTreeSet<TopicName>, RecordDecodeError> {
+pub(super) fn names(
+    reader: &mut RecordReader<'_>,
+) -> Result<BTreeSet<TopicName>, RecordDecodeError> {
     let names = reader.compact_array(|reader| reader.compact_string().map(TopicName::from))?;
     Ok(names.into_iter().collect())
 }
 
-fn put_numbers<'a>(out: &mut BytesMut, numbers: impl ExactSizeIterator<Item = &'a i32>) {
+pub(super) fn put_numbers<'a>(out: &mut BytesMut, numbers: impl ExactSizeIterator<Item = &'a i32>) {
     put_compact_length(out, numbers.len());
     for number in numbers {
         out.put_i32(*number);
     }
 }
 
-fn numbers(reader: &mut RecordReader<'_>) -> Result<Vec<i32>, RecordDecodeError> {
+pub(super) fn numbers(reader: &mut RecordReader<'_>) -> Result<Vec<i32>, RecordDecodeError> {
     reader.compact_array(RecordReader::i32)
+}
+
+pub(super) fn put_partitions(out: &mut BytesMut, partitions: &PartitionsByTopicId) {
+    put_compact_length(out, partitions.len());
+    for (topic, partitions) in partitions {
+        out.put_u128(topic.0);
+        put_numbers(out, partitions.iter());
+        put_uvarint(out, 0);
+    }
+}
+
+pub(super) fn read_partitions(
+    reader: &mut RecordReader<'_>,
+) -> Result<PartitionsByTopicId, RecordDecodeError> {
+    let topics = reader.compact_array(|reader| {
+        let topic = (TopicId(reader.uuid()?), numbers(reader)?.into_iter().collect());
+        reader.tagged_fields(|_, _| Ok(()))?;
+        Ok(topic)
+    })?;
+    Ok(topics.into_iter().collect())
 }
 
 fn put_blob(out: &mut BytesMut, bytes: &[u8]) {

@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 
 use super::record::{ConsumerKey, ConsumerRecord};
-use super::state::ConsumerGroup;
+use super::state::{ConsumerGroup, GroupKind};
 use crate::group::AppendId;
 use crate::group::classic::ClassicGroup;
 
@@ -23,9 +23,17 @@ pub(in crate::group) struct RollbackState {
 /// Applies a record to an optional consumer group, creating or deleting the group as needed.
 pub(in crate::group) fn apply(
     group: &mut Option<Arc<ConsumerGroup>>,
+    kind: GroupKind,
     key: &ConsumerKey,
     value: Option<&ConsumerRecord>,
 ) {
+    if group.as_ref().is_some_and(|group| group.kind != kind) {
+        // An earlier release ignored the records of share groups, and may have reused the id.
+        if value.is_none() {
+            return;
+        }
+        *group = None;
+    }
     match (key, value) {
         (ConsumerKey::Group, None) => *group = None,
         (_, None) => {
@@ -33,6 +41,9 @@ pub(in crate::group) fn apply(
                 Arc::make_mut(group).replay(key, None);
             }
         }
-        (_, Some(_)) => Arc::make_mut(group.get_or_insert_default()).replay(key, value),
+        (_, Some(_)) => {
+            Arc::make_mut(group.get_or_insert_with(|| Arc::new(ConsumerGroup::new(kind))))
+                .replay(key, value);
+        }
     }
 }

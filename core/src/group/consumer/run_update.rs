@@ -1,11 +1,21 @@
 //! Runs an update of a consumer group and submits its records and timer changes.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use super::state::{ConsumerGroup, GroupKind};
 use super::update::{ConsumerGroupUpdate, FinishedGroupUpdate, GroupUpdateResult};
 use crate::group::{GroupCoordinator, GroupError, GroupId, ShardState};
 use crate::io::RequestId;
 use crate::time::Now;
+
+/// The kind of group that an update expects, and the request that waits for it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct GroupAccess {
+    pub(super) kind: GroupKind,
+    pub(super) create: bool,
+    pub(super) to: Option<RequestId>,
+}
 
 impl GroupCoordinator {
     /// Runs `work` to update a consumer group. With `create`, a missing group is created and a
@@ -20,13 +30,34 @@ impl GroupCoordinator {
         to: Option<RequestId>,
         work: impl FnOnce(&mut ConsumerGroupUpdate<'_>) -> GroupUpdateResult,
     ) -> Result<(), GroupError> {
+        self.update_group(
+            now,
+            partition,
+            id,
+            GroupAccess { kind: GroupKind::Consumer, create, to },
+            work,
+        )
+    }
+
+    /// Like [`Self::update_consumer_group`], for either kind of group. A share group replaces no other.
+    pub(super) fn update_group(
+        &mut self,
+        now: Now,
+        partition: i32,
+        id: &GroupId,
+        GroupAccess { kind, create, to }: GroupAccess,
+        work: impl FnOnce(&mut ConsumerGroupUpdate<'_>) -> GroupUpdateResult,
+    ) -> Result<(), GroupError> {
         let Some(ShardState::Active(shard)) = self.shards.get(&partition) else {
             return Err(GroupError::NotCoordinator);
         };
         let found = shard.group(id);
         let known = found.and_then(|found| found.consumer.clone());
         let upgrades = known.is_none();
-        if upgrades && !create {
+        let is_taken = known
+            .as_ref()
+            .map_or(kind == GroupKind::Share && found.is_some(), |it| it.kind != kind);
+        if is_taken || (upgrades && !create) {
             return Err(GroupError::GroupIdNotFound);
         }
         let mut update = ConsumerGroupUpdate {
@@ -34,10 +65,10 @@ impl GroupCoordinator {
             id,
             topics: &self.topics,
             config: &self.config,
-            consumer_config: self.consumer_config(id),
+            consumer_config: self.membership_config(kind, id),
             ids: &mut self.ids,
             topics_version: found.map_or(0, |found| found.topics_version),
-            group: known.unwrap_or_default(),
+            group: known.unwrap_or_else(|| Arc::new(ConsumerGroup::new(kind))),
             refresh_regexes: false,
             downgraded: None,
             timer_changes: Vec::new(),

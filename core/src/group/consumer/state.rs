@@ -11,6 +11,7 @@ use super::member::{
     ConsumerGroupMember, CurrentAssignment, LEAVE_GROUP_MEMBER_EPOCH, PartitionsByTopicId,
 };
 use super::record::{ConsumerKey, ConsumerRecord, ResolvedRegex};
+use super::share::SharePartitions;
 use super::subscription_counts::SubscriptionCounts;
 use super::topic_metadata::GroupTopicsImage;
 use crate::config::Assignors;
@@ -43,9 +44,29 @@ impl ConsumerState {
     }
 }
 
-/// A consumer group.
+/// The protocol of a group whose assignment the coordinator computes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum GroupKind {
+    Consumer,
+    Share,
+}
+
+impl GroupKind {
+    /// Returns the group type, which is also the protocol type and the prefix of the group's configs.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Consumer => crate::group::ids::CONSUMER,
+            Self::Share => "share",
+        }
+    }
+}
+
+/// A consumer group or a share group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::group) struct ConsumerGroup {
+    pub(in crate::group) kind: GroupKind,
+    /// Empty in a consumer group.
+    pub(super) share_partitions: Arc<SharePartitions>,
     /// The group epoch, bumped by every change that requires a new assignment.
     pub(in crate::group) epoch: i32,
     pub(in crate::group) topics_hash: i64,
@@ -66,9 +87,11 @@ pub(in crate::group) struct ConsumerGroup {
     owners: BTreeMap<(TopicId, i32), MemberId>,
 }
 
-impl Default for ConsumerGroup {
-    fn default() -> Self {
+impl ConsumerGroup {
+    pub(super) fn new(kind: GroupKind) -> Self {
         Self {
+            kind,
+            share_partitions: Arc::default(),
             epoch: 1,
             topics_hash: 0,
             members: BTreeMap::new(),
@@ -82,9 +105,7 @@ impl Default for ConsumerGroup {
             owners: BTreeMap::new(),
         }
     }
-}
 
-impl ConsumerGroup {
     /// Applies a record. The caller must handle the group's own tombstone, which deletes the whole
     /// group.
     pub(in crate::group) fn replay(&mut self, key: &ConsumerKey, value: Option<&ConsumerRecord>) {
@@ -92,6 +113,12 @@ impl ConsumerGroup {
             (_, Some(ConsumerRecord::Group { epoch, topics_hash })) => {
                 self.epoch = *epoch;
                 self.topics_hash = *topics_hash;
+            }
+            (_, Some(ConsumerRecord::SharePartitions(partitions))) => {
+                self.share_partitions = partitions.clone();
+            }
+            (ConsumerKey::Topics, None) if self.kind == GroupKind::Share => {
+                self.share_partitions = Arc::default();
             }
             (ConsumerKey::Topics, value) => self.has_topics_record = value.is_some(),
             (_, Some(ConsumerRecord::TargetEpoch { epoch, at_ms })) => {
@@ -179,6 +206,8 @@ impl ConsumerGroup {
     pub(in crate::group) fn state(&self) -> ConsumerState {
         if self.members.is_empty() {
             ConsumerState::Empty
+        } else if self.kind == GroupKind::Share {
+            ConsumerState::Stable
         } else if self.epoch > self.target_epoch {
             ConsumerState::Assigning
         } else if self.members.values().all(|one| one.current.is_reconciled_to(self.target_epoch)) {
@@ -242,7 +271,10 @@ impl ConsumerGroup {
 
     /// Returns the assignor that most members prefer, or else the first configured one.
     pub(super) fn assignor(&self, assignors: Assignors) -> &str {
-        self.counts.assignor().unwrap_or(assignors.names()[0])
+        match self.kind {
+            GroupKind::Consumer => self.counts.assignor().unwrap_or(assignors.names()[0]),
+            GroupKind::Share => "simple",
+        }
     }
 
     /// Returns the keys of all the group's records, in the order in which to write their

@@ -1,18 +1,30 @@
 //! Computes a group's target assignment and reconciles members towards it.
 
+use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 
 use super::assign;
 use super::member::{ConsumerGroupMember, CurrentAssignment, MemberState, PartitionsByTopicId};
 use super::reconcile::{OwnedPartitions, ReconcileStep};
 use super::record::{ConsumerKey, ConsumerRecord};
+use super::topic_metadata::GroupTopicsImage;
 use super::update::{ConsumerGroupUpdate, MemberTimeoutKind};
 use crate::group::{GroupError, MemberId};
+use crate::types::TopicId;
 
 impl ConsumerGroupUpdate<'_> {
     /// Computes the target assignment if the group epoch is ahead of it, at most once per
     /// `group.consumer.assignment.interval.ms`.
     pub(super) fn assign(&mut self) {
+        self.assign_with(GroupTopicsImage::partitions, assign::assign);
+    }
+
+    /// Like [`Self::assign`], given the number of partitions of each topic and the assignor.
+    pub(super) fn assign_with(
+        &mut self,
+        partitions: impl Fn(&GroupTopicsImage, TopicId) -> i32,
+        assignor: fn(&str, &assign::GroupSpec) -> BTreeMap<MemberId, PartitionsByTopicId>,
+    ) {
         if self.group.target_epoch >= self.group.epoch || !self.may_assign_now() {
             return;
         }
@@ -20,15 +32,13 @@ impl ConsumerGroupUpdate<'_> {
         for (id, member) in &self.group.members {
             let topics = self.group.topic_ids_of(member, self.topics);
             for topic in &topics {
-                group.partitions.entry(*topic).or_insert_with(|| self.topics.partitions(*topic));
+                group.partitions.entry(*topic).or_insert_with(|| partitions(self.topics, *topic));
             }
             let instance = member.metadata.instance.clone();
             let target = self.group.target(id);
             group.members.insert(id.clone(), assign::MemberSpec { instance, topics, target });
         }
-        for (id, target) in
-            assign::assign(self.group.assignor(self.consumer_config.assignors), &group)
-        {
+        for (id, target) in assignor(self.group.assignor(self.consumer_config.assignors), &group) {
             let is_same = self.group.targets.get(&id).is_some_and(|former| **former == target);
             if !is_same {
                 self.put(ConsumerKey::Target(id), ConsumerRecord::Target(Arc::new(target)));

@@ -61,12 +61,13 @@ impl GroupCoordinator {
         kind: MemberTimeoutKind,
         member: &MemberId,
     ) {
-        if let Some(found) = active_group_mut(&mut self.shards, partition, id) {
-            found.member_deadlines.remove(&(kind, member.clone()));
-        }
+        let Some(found) = active_group_mut(&mut self.shards, partition, id) else { return };
+        found.member_deadlines.remove(&(kind, member.clone()));
+        let Some(group) = &found.consumer else { return };
+        let access = super::GroupAccess { kind: group.kind, create: false, to: None };
         // No request waits for the result, and there is nothing to do if the group or member no
         // longer exists.
-        let _ = self.update_consumer_group(now, partition, id, false, None, |update| {
+        let _ = self.update_group(now, partition, id, access, |update| {
             let known = update.group.members.get(member);
             let is_late = known.is_some_and(|known| {
                 kind != MemberTimeoutKind::Rebalance

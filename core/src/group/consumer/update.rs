@@ -83,7 +83,7 @@ impl ConsumerGroupUpdate<'_> {
     }
 
     fn push(&mut self, consumer_key: ConsumerKey, value: Option<ConsumerRecord>) {
-        let key = GroupKey::Consumer { group: self.id.clone(), what: consumer_key };
+        let key = GroupKey::of(self.group.kind, self.id, consumer_key);
         let value = value.map(|value| GroupRecordValue::Consumer(Box::new(value)));
         self.entries.push(GroupRecord { key, value });
     }

@@ -468,7 +468,7 @@ fn group_config_is_limited_by_the_broker_bounds() {
         (session, "60001"),
         (session, "x"),
         ("consumer.heartbeat.interval.ms", "15001"),
-        ("share.session.timeout.ms", "45000"),
+        ("share.session.timeout.ms", "44999"),
         ("nosuch", "1"),
     ] {
         let code = node.alter(GROUP, "g", &[(name, SET, Some(value))]);

@@ -33,6 +33,7 @@ mod requests;
 mod retention;
 mod retention_vs_producers;
 mod sequence_order;
+mod share_groups;
 mod standalone_admin;
 mod startup;
 mod topic_deletion;

@@ -11,8 +11,8 @@ use crate::store::files::checkpoint::{CheckpointImage, LogImage};
 use crate::store::journal::frame::{JournalEntry, JournalFrame};
 use crate::store::writing::removals::FileRemoval;
 use crate::types::{
-    CONSUMER_OFFSETS_TOPIC, METADATA_TOPIC, PartitionId, TRANSACTION_STATE_TOPIC, TopicId,
-    TopicPartition,
+    CONSUMER_OFFSETS_TOPIC, METADATA_TOPIC, PartitionId, SHARE_GROUP_STATE_TOPIC,
+    TRANSACTION_STATE_TOPIC, TopicId, TopicPartition,
 };
 
 /// Segment size of a log that is known only from its files: Apache Kafka's default.
@@ -143,7 +143,7 @@ fn rank(topic: &TopicPartition) -> u8 {
     match topic.topic.as_str() {
         METADATA_TOPIC => 0,
         TRANSACTION_STATE_TOPIC => 1,
-        CONSUMER_OFFSETS_TOPIC => 2,
+        CONSUMER_OFFSETS_TOPIC | SHARE_GROUP_STATE_TOPIC => 2,
         _ => 3,
     }
 }

@@ -5,7 +5,6 @@ use std::vec::Vec;
 
 use super::definition::SchemaFieldType;
 use super::generate::{FieldValues, SplitMix64, body};
-use super::{requests, responses};
 
 /// The way bytes fields are filled.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -18,7 +17,7 @@ enum BytesFieldMode {
 
 pub(in crate::wire) fn request(key: i16, version: i16, random: &mut SplitMix64) -> Vec<u8> {
     body(
-        requests::SHAPES,
+        super::REQUESTS,
         key,
         version,
         &mut CanonicalValues { random, blobs: BytesFieldMode::Null },
@@ -28,7 +27,7 @@ pub(in crate::wire) fn request(key: i16, version: i16, random: &mut SplitMix64) 
 
 pub(in crate::wire) fn response(key: i16, version: i16, random: &mut SplitMix64) -> Vec<u8> {
     body(
-        responses::SHAPES,
+        super::RESPONSES,
         key,
         version,
         &mut CanonicalValues { random, blobs: BytesFieldMode::Present },
@@ -43,7 +42,7 @@ pub(in crate::wire) fn populated_request(
     random: &mut SplitMix64,
 ) -> Vec<u8> {
     let mut values = PopulatedValues(CanonicalValues { random, blobs: BytesFieldMode::Null });
-    body(requests::SHAPES, key, version, &mut values).0
+    body(super::REQUESTS, key, version, &mut values).0
 }
 
 struct PopulatedValues<'a>(CanonicalValues<'a>);

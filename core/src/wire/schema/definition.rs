@@ -79,7 +79,7 @@ impl SchemaField {
 macro_rules! shapes {
     ($($api:ident flexible $since:tt { $($fields:tt)* })*) => {
         /// One schema per API.
-        pub(super) const SHAPES: &[MessageSchema] = &[$(
+        pub(in crate::wire::schema) const SHAPES: &[MessageSchema] = &[$(
             MessageSchema::new(ApiKey::$api, shapes!(@since $since), shapes!(@fields $($fields)*)),
         )*];
     };

@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 
 use bytes::BytesMut;
 
-use super::definition::{MessageSchema, SchemaField, SchemaFieldType};
-use super::{find_schema, requests};
+use super::definition::{SchemaField, SchemaFieldType};
+use super::find_schema;
 use crate::codec::put_uvarint;
 
 /// SplitMix64, a small generator that is good enough for tests and identical on every platform.
@@ -94,11 +94,11 @@ pub(in crate::wire) fn request(
     version: i16,
     values: &mut impl FieldValues,
 ) -> (Vec<u8>, Vec<FieldSpan>) {
-    body(requests::SHAPES, key, version, values)
+    body(super::REQUESTS, key, version, values)
 }
 
 pub(super) fn body(
-    schemas: &'static [MessageSchema],
+    schemas: super::Schemas,
     key: i16,
     version: i16,
     values: &mut impl FieldValues,

@@ -12,14 +12,21 @@ pub(super) mod definition;
 pub(super) mod generate;
 mod requests;
 mod responses;
+mod share;
 
 use thiserror::Error;
 
 use self::definition::{MAX, MessageSchema, SchemaField, SchemaFieldType};
 use crate::codec::read_varint;
 
-fn find_schema(schemas: &'static [MessageSchema], key: i16) -> Option<&'static MessageSchema> {
-    schemas.iter().find(|schema| schema.key == key)
+/// The schemas of all requests or of all responses.
+type Schemas = [&'static [MessageSchema]; 2];
+
+const REQUESTS: Schemas = [requests::SHAPES, share::requests::SHAPES];
+const RESPONSES: Schemas = [responses::SHAPES, share::responses::SHAPES];
+
+fn find_schema(schemas: Schemas, key: i16) -> Option<&'static MessageSchema> {
+    schemas.into_iter().flatten().find(|schema| schema.key == key)
 }
 
 /// A mismatch between a message body and its schema.
@@ -49,7 +56,7 @@ pub(super) fn check_request(
     body: &[u8],
     elements: usize,
 ) -> Result<(), SchemaError> {
-    check(requests::SHAPES, key, version, body, elements)
+    check(REQUESTS, key, version, body, elements)
 }
 
 /// Validates a response body.
@@ -59,16 +66,16 @@ pub(super) fn check_response(
     body: &[u8],
     elements: usize,
 ) -> Result<(), SchemaError> {
-    check(responses::SHAPES, key, version, body, elements)
+    check(RESPONSES, key, version, body, elements)
 }
 
 /// Returns the first flexible version of an API.
 pub(super) fn flexible_from(key: i16) -> Option<i16> {
-    find_schema(requests::SHAPES, key).map(|schema| schema.flexible)
+    find_schema(REQUESTS, key).map(|schema| schema.flexible)
 }
 
 fn check(
-    schemas: &'static [MessageSchema],
+    schemas: Schemas,
     key: i16,
     version: i16,
     body: &[u8],

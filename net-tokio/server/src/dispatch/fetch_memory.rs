@@ -90,8 +90,16 @@ impl<R> FetchQueue<R> {
 
     /// Accounts for the records that a response has in memory, if it has any.
     pub(crate) fn reserve(&self, response: &Response) -> Option<ResponseReservation> {
-        let Response::Fetch(fetch) = response else { return None };
-        let bytes: usize = fetch.records.iter().flatten().flatten().map(Bytes::len).sum();
+        let bytes: usize = match response {
+            Response::Fetch(fetch) => {
+                fetch.records.iter().flatten().flatten().map(Bytes::len).sum()
+            }
+            Response::ShareFetch(data) => {
+                let partitions = data.responses.iter().flat_map(|topic| &topic.partitions);
+                partitions.filter_map(|it| it.records.as_ref()).map(Bytes::len).sum()
+            }
+            _ => 0,
+        };
         (bytes > 0).then(|| {
             self.memory.bytes.fetch_add(bytes, SeqCst);
             ResponseReservation { memory: Arc::clone(&self.memory), bytes }

@@ -1,0 +1,146 @@
+//! The state that the share group APIs keep between requests.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use crate::error::ErrorCode;
+use crate::group::{GroupId, MemberId};
+use crate::io::{ConnId, RequestId};
+use crate::outstanding::OutstandingWork;
+use crate::share::{ShareKey, SharePartition, StateBatch};
+use crate::time::Timestamp;
+use crate::types::{Offset, PartitionId, TopicId, TopicPartition};
+use crate::wire::Request;
+
+/// The state of the share group APIs.
+#[derive(Clone, Debug, Default)]
+pub(in crate::api) struct ShareApiState {
+    pub(super) sessions: BTreeMap<SessionKey, ShareSession>,
+    /// The share partitions that this broker leads and that are in use.
+    pub(super) partitions: BTreeMap<RequestId, LeaderState>,
+    pub(super) partition_ids: BTreeMap<PartitionId, BTreeMap<GroupId, RequestId>>,
+    pub(super) calls: BTreeMap<RequestId, Call>,
+    pub(super) tasks: BTreeMap<RequestId, Task>,
+    /// The groups whose state a task changes. Each has at most one such task.
+    pub(super) changing: BTreeSet<GroupId>,
+    pub(super) last_id: u64,
+}
+
+impl ShareApiState {
+    /// Returns a new id for a call, a task or a share partition. Their timers use it, too.
+    pub(super) const fn next_id(&mut self) -> RequestId {
+        self.last_id += 1;
+        RequestId::internal(self.last_id)
+    }
+
+    pub(super) fn partition_id(&self, key: &ShareKey) -> Option<RequestId> {
+        self.partition_ids.get(&key.partition)?.get(&key.group).copied()
+    }
+
+    pub(in crate::api) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        work.add("share sessions", self.sessions.len());
+        work.add("share partitions in use", self.partitions.len() + self.partition_ids.len());
+        work.add("share group requests between brokers", self.calls.len());
+        work.add("share group changes", self.tasks.len() + self.changing.len());
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct SessionKey {
+    pub(super) group: GroupId,
+    pub(super) member: MemberId,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct ShareSession {
+    pub(super) conn: ConnId,
+    /// The epoch that the next request must have.
+    pub(super) epoch: i32,
+    /// The last request. An earlier one that still waits acquires nothing.
+    pub(super) request: RequestId,
+    pub(super) partitions: BTreeSet<PartitionId>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct LeaderState {
+    pub(super) key: ShareKey,
+    pub(super) leader_epoch: i32,
+    pub(super) state_epoch: i32,
+    /// `None` until the state has been loaded.
+    pub(super) delivery: Option<SharePartition>,
+    /// Whether the state is being loaded, or compared with the stored state. No record is acquired then.
+    pub(super) is_loading: bool,
+    /// The members whose sessions have the partition.
+    pub(super) members: BTreeSet<MemberId>,
+    pub(super) writes: usize,
+    pub(super) is_writing_dead_letters: bool,
+    pub(super) timer: Option<Timestamp>,
+    /// The size of a record in the last read, from which the next read is sized.
+    pub(super) record_bytes: u64,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Destination {
+    ShareCoordinator(ShareKey),
+    Leader(TopicPartition),
+}
+
+/// The recipient of a result. The id is that of a share partition or of a task.
+#[derive(Clone, Debug)]
+pub(super) enum Purpose {
+    Load(RequestId),
+    FindStart(RequestId),
+    StoreStart(RequestId, Offset),
+    Write { id: RequestId, changes: Vec<StateBatch>, waiter: Option<(RequestId, PartitionId)> },
+    DeadLetters(RequestId, StateBatch),
+    Task(RequestId, PartitionId),
+}
+
+/// A request in flight, or between two attempts. Every call ends with a result.
+#[derive(Clone, Debug)]
+pub(super) struct Call {
+    pub(super) to: Destination,
+    pub(super) version: i16,
+    pub(super) request: Request,
+    pub(super) purpose: Purpose,
+    pub(super) deadline: Timestamp,
+    pub(super) retry_ms: u64,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum TaskKind {
+    /// Creates the state of partitions, so that they can be assigned.
+    Initialize,
+    /// Sets start offsets.
+    Alter(Vec<(PartitionId, Offset)>),
+    Delete(Vec<TopicId>),
+    /// Reads the start offset and the high watermark of partitions.
+    Describe,
+}
+
+/// The results for one partition.
+#[derive(Clone, Debug)]
+pub(super) struct PartitionResult {
+    pub(super) error: Option<ErrorCode>,
+    pub(super) start: Offset,
+    pub(super) leader_epoch: i32,
+    pub(super) complete: i32,
+    pub(super) high_watermark: Option<Offset>,
+}
+
+impl Default for PartitionResult {
+    fn default() -> Self {
+        Self { error: None, start: -1, leader_epoch: 0, complete: -1, high_watermark: None }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Task {
+    pub(super) group: GroupId,
+    pub(super) kind: TaskKind,
+    /// The request that waits for the task, and the part of it.
+    pub(super) waiter: Option<(RequestId, usize)>,
+    pub(super) results: BTreeMap<PartitionId, PartitionResult>,
+    pub(super) pending: usize,
+    pub(super) has_called: bool,
+}

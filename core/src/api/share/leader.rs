@@ -1,0 +1,149 @@
+//! The lifetime of a share partition on its leader: loading its state, storing changes and expiring
+//! locks. A share partition stays in memory while a session has it or while records are in flight.
+
+use alloc::vec::Vec;
+
+use super::api_state::{LeaderState, Purpose};
+use super::{calls, dead_letters};
+use crate::api::state::ApiBroker;
+use crate::broker::BrokerTimer;
+use crate::error::ErrorCode;
+use crate::group::MemberId;
+use crate::io::RequestId;
+use crate::mark;
+use crate::share::{ShareConfig, ShareKey, SharePartition, StateBatch, StateOperation};
+use crate::time::Timestamp;
+use crate::types::PartitionId;
+
+/// Returns the id of a share partition for a member's fetch, and loads its state if necessary.
+pub(super) fn attach(
+    broker: &mut ApiBroker,
+    key: &ShareKey,
+    member: &MemberId,
+) -> Result<RequestId, ErrorCode> {
+    let log = broker.partitions.get(&key.partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
+    let (leader_epoch, share) = (log.leader_epoch(), &mut broker.clients.share);
+    let id = share.partition_id(key).unwrap_or_else(|| {
+        let id = share.next_id();
+        share.partition_ids.entry(key.partition).or_default().insert(key.group.clone(), id);
+        id
+    });
+    let state = share.partitions.entry(id).or_insert_with(|| LeaderState {
+        key: key.clone(),
+        leader_epoch,
+        state_epoch: -1,
+        delivery: None,
+        is_loading: false,
+        members: alloc::collections::BTreeSet::new(),
+        writes: 0,
+        is_writing_dead_letters: false,
+        timer: None,
+        record_bytes: 1_024,
+    });
+    // The group's offset may have been set while it was empty, so each new member checks the state epoch.
+    if !state.members.contains(member)
+        && state.members.insert(member.clone())
+        && !core::mem::replace(&mut state.is_loading, true)
+    {
+        calls::to_coordinator(
+            broker,
+            key.clone(),
+            StateOperation::Read { leader_epoch },
+            Purpose::Load(id),
+        );
+    }
+    Ok(id)
+}
+
+/// Removes a share partition from a member's session.
+pub(super) fn detach(broker: &mut ApiBroker, id: RequestId, member: &MemberId) {
+    if let Some(state) = broker.clients.share.partitions.get_mut(&id) {
+        state.members.remove(member);
+        settle(broker, id);
+    }
+}
+
+pub(super) fn remove(broker: &mut ApiBroker, id: RequestId) -> Option<ShareKey> {
+    let share = &mut broker.clients.share;
+    let LeaderState { key, timer, .. } = share.partitions.remove(&id)?;
+    let groups = share.partition_ids.get_mut(&key.partition)?;
+    groups.remove(&key.group);
+    if groups.is_empty() {
+        share.partition_ids.remove(&key.partition);
+    }
+    timer.into_iter().for_each(|at| broker.timers.cancel(at, BrokerTimer::Deadline(id)));
+    Some(key)
+}
+
+/// Stores changes. `waiter` is the request that has made them, with the partition.
+pub(super) fn write(
+    broker: &mut ApiBroker,
+    id: RequestId,
+    changes: Vec<StateBatch>,
+    waiter: Option<(RequestId, PartitionId)>,
+) {
+    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
+    let Some(delivery) = &mut state.delivery else { return };
+    let update = delivery.update(state.leader_epoch, &changes);
+    state.writes += 1;
+    let (key, operation) =
+        (state.key.clone(), StateOperation::Write { state_epoch: state.state_epoch, update });
+    calls::to_coordinator(broker, key, operation, Purpose::Write { id, changes, waiter });
+}
+
+/// Releases the records whose holder and deadline match. Returns whether there are any.
+pub(super) fn release(
+    broker: &mut ApiBroker,
+    id: RequestId,
+    matches: impl Fn(&MemberId, Timestamp) -> bool,
+) -> bool {
+    let Some(config) = config_of(broker, id) else { return false };
+    let delivery = broker.clients.share.partitions.get_mut(&id).and_then(|it| it.delivery.as_mut());
+    let changes = delivery.map(|it| it.release(matches, &config)).unwrap_or_default();
+    let has_changes = !changes.is_empty();
+    if has_changes {
+        write(broker, id, changes, None);
+    }
+    has_changes
+}
+
+pub(super) fn config_of(broker: &ApiBroker, id: RequestId) -> Option<ShareConfig> {
+    Some(broker.share_config(&broker.clients.share.partitions.get(&id)?.key.group))
+}
+
+pub(super) fn on_timer(broker: &mut ApiBroker, id: RequestId) {
+    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
+    state.timer = None;
+    let now = broker.now.at;
+    if release(broker, id, |_, deadline| deadline <= now) {
+        mark!(ShareLockExpired);
+    }
+    settle(broker, id);
+}
+
+/// Starts the work that a change has made necessary, or drops a share partition that is no longer in use.
+pub(super) fn settle(broker: &mut ApiBroker, id: RequestId) {
+    dead_letters::start(broker, id);
+    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
+    let deadline = state.delivery.as_ref().and_then(SharePartition::next_deadline);
+    if let Some(at) = deadline.filter(|at| state.timer.is_none_or(|set| *at < set)) {
+        state
+            .timer
+            .replace(at)
+            .into_iter()
+            .for_each(|set| broker.timers.cancel(set, BrokerTimer::Deadline(id)));
+        broker.timers.set(at, BrokerTimer::Deadline(id));
+    }
+    if state.writes > 0 {
+        return;
+    }
+    if state.delivery.as_ref().is_some_and(SharePartition::is_dirty) {
+        write(broker, id, Vec::new(), None);
+    } else if state.members.is_empty()
+        && deadline.is_none()
+        && !state.is_loading
+        && !state.is_writing_dead_letters
+    {
+        remove(broker, id);
+    }
+}

@@ -1,0 +1,175 @@
+//! Handles the share coordinator's results for a share partition, and the loss of its leadership.
+
+use alloc::vec::Vec;
+
+use super::api_state::Purpose;
+use super::calls::{self, CallResult};
+use super::{acknowledge, fetch, leader};
+use crate::api::state::ApiBroker;
+use crate::error::ErrorCode;
+use crate::io::RequestId;
+use crate::partition::Partition;
+use crate::share::{OffsetReset, SharePartition, StateBatch, StateOperation};
+use crate::types::{Offset, PartitionId};
+use crate::wire::Response;
+
+pub(super) fn on_loaded(broker: &mut ApiBroker, id: RequestId, result: CallResult) {
+    let stored = result.and_then(|response| match response {
+        Response::ReadShareGroupState(mut data) => data
+            .results
+            .pop()
+            .and_then(|mut it| it.partitions.pop())
+            .ok_or(ErrorCode::UnknownServerError),
+        _ => Err(ErrorCode::UnknownServerError),
+    });
+    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
+    let stored = match stored {
+        Ok(stored) => stored,
+        Err(code) if state.delivery.is_none() || is_fenced(code) => return fail(broker, id, code),
+        // The members keep their records, and the next write checks the epochs.
+        Err(_) => return on_ready(broker, id),
+    };
+    if state.delivery.is_some() {
+        if stored.state_epoch == state.state_epoch {
+            return on_ready(broker, id);
+        }
+        // The next fetch loads the new state under a new id, which the writes in flight do not have.
+        let partition = state.key.partition;
+        leader::remove(broker, id);
+        return fetch::wake(broker, partition);
+    }
+    state.state_epoch = stored.state_epoch;
+    if stored.start_offset >= 0 {
+        let batches = stored.state_batches.iter().filter_map(|it| {
+            StateBatch::from_fields(
+                it.first_offset,
+                it.last_offset,
+                it.delivery_state,
+                it.delivery_count,
+            )
+        });
+        state.delivery = Some(SharePartition::new(stored.start_offset, batches));
+        return on_ready(broker, id);
+    }
+    let key = state.key.clone();
+    let Some(log) = broker.partitions.get(&key.partition) else { return };
+    match broker.share_config(&key.group).reset {
+        // Loading it again has the same result, so this offset need not be stored.
+        OffsetReset::Earliest => on_start_stored(broker, id, Ok(log.log_start())),
+        OffsetReset::Latest => store_start(broker, id, log.high_watermark()),
+        OffsetReset::ByDurationMs(age) => {
+            let since = broker.now.wall_ms.saturating_sub(age).max(0);
+            calls::list_offset(broker, log.topic().clone(), since, Purpose::FindStart(id));
+        }
+    }
+}
+
+pub(super) fn on_start_found(broker: &mut ApiBroker, id: RequestId, result: CallResult) {
+    let state = broker.clients.share.partitions.get(&id);
+    let Some(end) = state
+        .and_then(|it| broker.partitions.get(&it.key.partition))
+        .map(Partition::high_watermark)
+    else {
+        return;
+    };
+    match result {
+        Ok(response) => store_start(broker, id, calls::listed_offset(&response).unwrap_or(end)),
+        Err(code) => fail(broker, id, code),
+    }
+}
+
+/// Stores the first start offset. Another leader would otherwise choose a later one, and skip records
+/// that were delivered but not acknowledged.
+fn store_start(broker: &mut ApiBroker, id: RequestId, start: Offset) {
+    let Some(state) = broker.clients.share.partitions.get(&id) else { return };
+    let update = SharePartition::new(start, []).update(state.leader_epoch, &[]);
+    let operation = StateOperation::Write { state_epoch: state.state_epoch, update };
+    calls::to_coordinator(broker, state.key.clone(), operation, Purpose::StoreStart(id, start));
+}
+
+pub(super) fn on_start_stored(
+    broker: &mut ApiBroker,
+    id: RequestId,
+    result: Result<Offset, ErrorCode>,
+) {
+    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
+    match result {
+        Ok(start) => state.delivery = Some(SharePartition::new(start, [])),
+        Err(code) => return fail(broker, id, code),
+    }
+    on_ready(broker, id);
+}
+
+fn on_ready(broker: &mut ApiBroker, id: RequestId) {
+    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
+    state.is_loading = false;
+    let partition = state.key.partition;
+    leader::settle(broker, id);
+    fetch::wake(broker, partition);
+}
+
+/// Returns whether an error of the share coordinator means that this broker's copy of the state is void.
+const fn is_fenced(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::FencedStateEpoch | ErrorCode::FencedLeaderEpoch | ErrorCode::InvalidRequest
+    )
+}
+
+/// Translates an error of the share coordinator for a consumer.
+const fn client_code(code: ErrorCode) -> ErrorCode {
+    match code {
+        ErrorCode::FencedStateEpoch | ErrorCode::FencedLeaderEpoch => {
+            ErrorCode::NotLeaderOrFollower
+        }
+        ErrorCode::CoordinatorNotAvailable | ErrorCode::UnknownTopicOrPartition => code,
+        _ => ErrorCode::UnknownServerError,
+    }
+}
+
+/// Drops a share partition, and reports the error to the fetches that wait for it.
+fn fail(broker: &mut ApiBroker, id: RequestId, code: ErrorCode) {
+    let Some(key) = leader::remove(broker, id) else { return };
+    let (group, partition) = (&key.group, key.partition.partition);
+    let topic =
+        broker.meta.topic_by_id(key.partition.topic_id).map_or("(deleted)", |it| it.name.as_str());
+    tracing::warn!(%group, topic, partition, error = ?code, "the share coordinator rejected the state of a share partition");
+    fetch::fail_partition(broker, &key, client_code(code));
+}
+
+/// Drops the share partitions of a partition that this broker no longer leads.
+pub(super) fn drop_if_deposed(broker: &mut ApiBroker, partition: PartitionId) {
+    let (epoch, share) =
+        (broker.partitions.get(&partition).map(Partition::leader_epoch), &broker.clients.share);
+    let ids =
+        share.partition_ids.get(&partition).into_iter().flat_map(|groups| groups.values().copied());
+    let deposed: Vec<_> =
+        ids.filter(|id| share.partitions.get(id).map(|it| it.leader_epoch) != epoch).collect();
+    for id in deposed {
+        leader::remove(broker, id);
+    }
+}
+
+pub(super) fn on_written(
+    broker: &mut ApiBroker,
+    id: RequestId,
+    changes: &[StateBatch],
+    waiter: Option<(RequestId, PartitionId)>,
+    result: Result<(), ErrorCode>,
+) {
+    let key = broker.clients.share.partitions.get(&id).map(|state| state.key.clone());
+    // Only an unavailable coordinator is worth another attempt.
+    if let Some(code) = result.err().filter(|code| *code != ErrorCode::CoordinatorNotAvailable) {
+        fail(broker, id, code);
+    } else if let Some(key) = key {
+        let config = broker.share_config(&key.group);
+        let state = broker.clients.share.partitions.get_mut(&id).expect("it was just found");
+        state.writes -= 1;
+        state.delivery.iter_mut().for_each(|it| it.written(changes, result.is_ok(), &config));
+        leader::settle(broker, id);
+        fetch::wake(broker, key.partition);
+    }
+    if let Some((request, partition)) = waiter {
+        acknowledge::on_stored(broker, request, partition, result.map_err(client_code));
+    }
+}

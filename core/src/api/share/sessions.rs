@@ -1,0 +1,103 @@
+//! Share sessions, which remember the partitions that a member fetches from this broker.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use kacrab_protocol::KafkaString;
+
+use super::api_state::{SessionKey, ShareSession};
+use super::leader;
+use crate::api::context::RequestContext;
+use crate::api::state::ApiBroker;
+use crate::error::ErrorCode;
+use crate::group::ShareHeartbeat;
+use crate::io::ConnId;
+use crate::mark;
+use crate::share::ShareKey;
+use crate::types::PartitionId;
+
+/// The session epoch that opens a session, and the one that closes it.
+pub(super) const OPEN: i32 = 0;
+pub(super) const CLOSE: i32 = -1;
+
+/// The maximum number of partitions in a session, including those that do not exist.
+pub(super) const PARTITIONS_MAX: usize = 100_000;
+
+impl SessionKey {
+    pub(super) fn new(
+        group: Option<&KafkaString>,
+        member: Option<&KafkaString>,
+    ) -> Result<Self, ErrorCode> {
+        let member = member.filter(|member| ShareHeartbeat::is_member_id(member.as_str()));
+        let (group, member) = group.zip(member).ok_or(ErrorCode::InvalidRequest)?;
+        Ok(Self { group: group.as_str().into(), member: member.as_str().into() })
+    }
+
+    pub(super) fn share_key(&self, partition: PartitionId) -> ShareKey {
+        ShareKey { group: self.group.clone(), partition }
+    }
+}
+
+/// Opens a session, or checks the epoch of a request in an open one.
+pub(super) fn advance(
+    broker: &mut ApiBroker,
+    context: &RequestContext,
+    key: &SessionKey,
+    epoch: i32,
+) -> Result<(), ErrorCode> {
+    let sessions = &mut broker.clients.share.sessions;
+    if epoch != OPEN {
+        let session = sessions.get_mut(key).ok_or(ErrorCode::ShareSessionNotFound)?;
+        if epoch != CLOSE && epoch != session.epoch {
+            return Err(ErrorCode::InvalidShareSessionEpoch);
+        }
+        (session.epoch, session.request) = (session.epoch.checked_add(1).unwrap_or(1), context.id);
+        return Ok(());
+    }
+    if !sessions.contains_key(key)
+        && sessions.len() >= broker.config.group_share_max_share_sessions.unsigned_abs() as usize
+    {
+        return Err(ErrorCode::ShareSessionLimitReached);
+    }
+    let session = ShareSession {
+        conn: context.conn,
+        epoch: 1,
+        request: context.id,
+        partitions: BTreeSet::new(),
+    };
+    for partition in
+        sessions.insert(key.clone(), session).into_iter().flat_map(|old| old.partitions)
+    {
+        forget(broker, key, partition);
+    }
+    Ok(())
+}
+
+/// Handles the removal of a partition from a session. The member keeps the records that it has acquired.
+pub(super) fn forget(broker: &mut ApiBroker, key: &SessionKey, partition: PartitionId) {
+    if let Some(id) = broker.clients.share.partition_id(&key.share_key(partition)) {
+        leader::detach(broker, id, &key.member);
+    }
+}
+
+/// Ends a session and releases the records of its member.
+pub(super) fn close(broker: &mut ApiBroker, key: &SessionKey) {
+    let share = &mut broker.clients.share;
+    share.sessions.remove(key);
+    let of_group: Vec<_> =
+        share.partition_ids.values().filter_map(|groups| groups.get(&key.group).copied()).collect();
+    for id in of_group {
+        if leader::release(broker, id, |holder, _| *holder == key.member) {
+            mark!(ShareSessionReleased);
+        }
+        leader::detach(broker, id, &key.member);
+    }
+}
+
+pub(in crate::api) fn disconnected(broker: &mut ApiBroker, conn: ConnId) {
+    let of_connection =
+        broker.clients.share.sessions.iter().filter(|(_, session)| session.conn == conn);
+    for key in of_connection.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+        close(broker, &key);
+    }
+}

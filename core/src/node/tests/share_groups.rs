@@ -1,0 +1,242 @@
+//! Tests share groups through their requests.
+
+use alloc::vec;
+use alloc::vec::Vec;
+
+use kacrab_protocol::generated as kafka;
+
+use super::requests::{find_coordinator, text};
+use crate::io::{ConnId, FileError, Input};
+use crate::node::testing::{FailingOps, TestNode};
+use crate::types::{SHARE_GROUP_STATE_TOPIC, TopicPartition};
+use crate::wire::{Request, Response};
+
+const ACCEPT: i8 = 1;
+const REJECT: i8 = 3;
+
+/// The first offset, the last offset and the delivery count of acquired records.
+type Delivered = Vec<(i64, i64, i16)>;
+
+/// Starts a node whose topic `t` has three records and has been assigned to a member of group `g`.
+fn start(configs: &[(&str, &str)]) -> TestNode {
+    use kafka::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+    let mut node =
+        TestNode::open_with(|config| config.share_coordinator_state_topic_num_partitions = 1);
+    node.topic("t", 1);
+    node.plain("t-0", 3);
+    let configs = configs.iter().map(|(name, value)| {
+        AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)))
+    });
+    let group = AlterConfigsResource::default()
+        .with_resource_type(32)
+        .with_resource_name(text("g"))
+        .with_configs(configs.collect());
+    node.succeed(
+        1,
+        Request::IncrementalAlterConfigs(
+            kafka::IncrementalAlterConfigsRequestData::default().with_resources(vec![group]),
+        ),
+    );
+    node.succeed(4, find_coordinator("g", 0));
+    node.share_heartbeat(0);
+    node.pass_ms(1_000);
+    assert!(node.share_heartbeat(0).assignment.is_some_and(|it| it.topic_partitions.len() == 1));
+    node
+}
+
+const EARLIEST: (&str, &str) = ("share.auto.offset.reset", "earliest");
+
+impl TestNode {
+    fn succeed(&mut self, version: i16, request: Request) -> Response {
+        let response = self.call(version, request);
+        response.for_each_error(|code| panic!("error {code} in {response:?}"));
+        response
+    }
+
+    fn share_heartbeat(&mut self, epoch: i32) -> kafka::ShareGroupHeartbeatResponseData {
+        let request = kafka::ShareGroupHeartbeatRequestData::default()
+            .with_group_id(text("g"))
+            .with_member_id(text("m"));
+        let request =
+            request.with_member_epoch(epoch).with_subscribed_topic_names(Some(vec![text("t")]));
+        let Response::ShareGroupHeartbeat(data) =
+            self.succeed(1, Request::ShareGroupHeartbeat(request))
+        else {
+            panic!()
+        };
+        data
+    }
+
+    /// Opens a session on connection `conn`, for a member of that name, and fetches.
+    fn share_fetch(&mut self, conn: u64) -> Delivered {
+        use kafka::share_fetch_request::{FetchPartition, FetchTopic};
+        let topic_id = self.inner.broker.meta.topic("t").unwrap().id.to_kafka();
+        let request = kafka::ShareFetchRequestData {
+            group_id: Some(text("g")),
+            member_id: Some(text(&alloc::format!("{conn}"))),
+            max_wait_ms: 100,
+            max_bytes: 1 << 20,
+            max_records: 500,
+            batch_size: 500,
+            topics: vec![
+                FetchTopic::default()
+                    .with_topic_id(topic_id)
+                    .with_partitions(vec![FetchPartition::default()]),
+            ],
+            ..Default::default()
+        };
+        let id = self.send_over(conn, 2, Request::ShareFetch(request));
+        let Response::ShareFetch(data) = self.await_response(id) else { panic!() };
+        let partition = &data.responses[0].partitions[0];
+        assert_eq!(partition.error_code, 0);
+        partition
+            .acquired_records
+            .iter()
+            .map(|it| (it.first_offset, it.last_offset, it.delivery_count))
+            .collect()
+    }
+
+    /// Acknowledges the records from offset `first` on after [`Self::share_fetch`], and returns the error code.
+    fn share_acknowledge(&mut self, conn: u64, first: i64, types: &[i8]) -> i16 {
+        use kafka::share_acknowledge_request::{
+            AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
+        };
+        let topic_id = self.inner.broker.meta.topic("t").unwrap().id.to_kafka();
+        let last_offset = first + i64::try_from(types.len()).unwrap() - 1;
+        let batch = AcknowledgementBatch {
+            first_offset: first,
+            last_offset,
+            acknowledge_types: types.to_vec(),
+            ..Default::default()
+        };
+        let partitions =
+            vec![AcknowledgePartition::default().with_acknowledgement_batches(vec![batch])];
+        let request = kafka::ShareAcknowledgeRequestData {
+            group_id: Some(text("g")),
+            member_id: Some(text(&alloc::format!("{conn}"))),
+            share_session_epoch: 1,
+            topics: vec![
+                AcknowledgeTopic::default().with_topic_id(topic_id).with_partitions(partitions),
+            ],
+            ..Default::default()
+        };
+        let id = self.send_over(conn, 2, Request::ShareAcknowledge(request));
+        self.pass_ms(6_000);
+        let Response::ShareAcknowledge(data) = self.await_response(id) else { panic!() };
+        data.responses[0].partitions[0].error_code
+    }
+
+    /// Returns the start and the end of the share coordinator's log.
+    fn share_state_offsets(&self) -> (i64, i64) {
+        let id = self
+            .inner
+            .broker
+            .meta
+            .partition_id(&TopicPartition::new(SHARE_GROUP_STATE_TOPIC, 0))
+            .unwrap();
+        let log = self.inner.broker.partitions.get(&id).unwrap();
+        (log.log_start(), log.log_end())
+    }
+}
+
+#[test]
+fn crash_keeps_acknowledgements_and_frees_the_other_records() {
+    let mut node = start(&[EARLIEST]);
+    assert_eq!(node.share_fetch(1), [(0, 2, 1)]);
+    assert_eq!(node.share_acknowledge(1, 1, &[ACCEPT]), 0);
+    assert_eq!(node.crash().share_fetch(2), [(0, 0, 1), (2, 2, 1)]);
+}
+
+#[test]
+fn crash_before_the_first_acknowledgement_skips_no_record() {
+    let mut node = start(&[]);
+    assert_eq!(node.share_fetch(1), []);
+    node.plain("t-0", 2);
+    assert_eq!(node.share_fetch(1), [(3, 4, 1)]);
+    assert_eq!(node.crash().share_fetch(2), [(3, 4, 1)]);
+}
+
+#[test]
+fn reset_by_duration_skips_older_records() {
+    let mut node = start(&[("share.auto.offset.reset", "by_duration:PT10S")]);
+    node.pass_ms(20_000);
+    let batch = crate::batch::BatchBuilder::new(node.wall_ms()).record(None, None, &[]).build();
+    node.succeed(
+        11,
+        super::requests::produce(11, None, "t-0", crate::batch::ValidatedRecords::Batch(batch)),
+    );
+    assert_eq!(node.share_fetch(1), [(3, 3, 1)]);
+}
+
+#[test]
+fn closed_connection_releases_its_records() {
+    let mut node = start(&[EARLIEST]);
+    assert_eq!(node.share_fetch(1), [(0, 2, 1)]);
+    assert_eq!(node.share_fetch(2), []);
+    node.input(Input::ConnectionClosed { conn: ConnId(1) });
+    assert_eq!(node.share_fetch(2), [(0, 2, 2)]);
+}
+
+#[test]
+fn acknowledgement_that_cannot_be_stored_fails_and_its_records_return() {
+    let mut node = start(&[EARLIEST]);
+    node.share_fetch(1);
+    node.files.fail(FailingOps::Journal, FileError::NoSpace, None);
+    assert_ne!(node.share_acknowledge(1, 0, &[ACCEPT; 3]), 0);
+    node.files.clear_fault();
+    node.pass_ms(6_000);
+    assert_eq!(node.share_fetch(2), [(0, 2, 2)]);
+}
+
+#[test]
+fn altered_offset_applies_although_an_old_session_is_still_open() {
+    use kafka::alter_share_group_offsets_request as alter;
+    let mut node = start(&[EARLIEST]);
+    node.share_fetch(1);
+    node.share_acknowledge(1, 0, &[ACCEPT; 3]);
+    node.share_heartbeat(-1);
+    let partitions =
+        vec![alter::AlterShareGroupOffsetsRequestPartition::default().with_start_offset(1)];
+    let topic = alter::AlterShareGroupOffsetsRequestTopic::default()
+        .with_topic_name(text("t"))
+        .with_partitions(partitions);
+    let request = alter::AlterShareGroupOffsetsRequestData::default()
+        .with_group_id(text("g"))
+        .with_topics(vec![topic]);
+    node.succeed(0, Request::AlterShareGroupOffsets(request));
+    assert_eq!(node.share_fetch(2), [(1, 2, 1)]);
+}
+
+#[test]
+fn only_the_rejected_record_becomes_a_dead_letter() {
+    let mut node = start(&[EARLIEST, ("errors.deadletterqueue.topic.name", "dlq.t")]);
+    node.topic_with("dlq.t", 1, &[("errors.deadletterqueue.group.enable", "true")]);
+    node.share_fetch(1);
+    assert_eq!(node.share_acknowledge(1, 0, &[ACCEPT, REJECT, ACCEPT]), 0);
+    let mut node = node.crash();
+    assert_eq!(node.share_fetch(2), []);
+    assert_eq!(node.ends("dlq.t-0"), (1, 1));
+}
+
+#[test]
+fn pruning_leaves_one_snapshot_that_has_the_whole_state() {
+    let mut node = start(&[EARLIEST]);
+    for offset in [2, 1] {
+        node.share_fetch(1);
+        assert_eq!(node.share_acknowledge(1, offset, &[ACCEPT]), 0);
+    }
+    node.pass_ms(700_000);
+    let (start, end) = node.share_state_offsets();
+    assert_eq!(end - start, 1);
+    assert_eq!(node.crash().share_fetch(2), [(0, 0, 2)]);
+}
+
+#[test]
+fn state_of_a_deleted_topic_is_deleted() {
+    let mut node = start(&[EARLIEST]);
+    node.share_fetch(1);
+    node.delete_topic("t");
+    node.pass_ms(1_000_000);
+    let (start, end) = node.share_state_offsets();
+    assert_eq!(start, end);
+}

@@ -1,5 +1,7 @@
 //! The `verdict group` subcommand.
 
+mod share;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Buf, Bytes};
@@ -61,7 +63,7 @@ struct ResetOptions {
     dry_run: bool,
 }
 
-/// A group of either protocol.
+/// A group of any type.
 struct Group {
     kind: &'static str,
     state: String,
@@ -138,6 +140,9 @@ async fn find(cluster: &mut Cluster, id: &str) -> Result<Option<Group>, CliError
             }));
         }
     }
+    if let Some(group) = share::find(cluster, id).await? {
+        return Ok(Some(group));
+    }
     let request = DescribeGroupsRequestData::default().with_groups(vec![text(id)]);
     let Some(group) = call!(cluster, coordinator, DescribeGroups 5, request).groups.pop() else {
         return Ok(None);
@@ -184,7 +189,10 @@ async fn describe(cluster: &mut Cluster, id: &str) -> Result<Report, CliError> {
     let group = find(cluster, id)
         .await?
         .ok_or_else(|| failure(format_args!("group {id} does not exist")))?;
-    let committed = cluster.committed_offsets(id).await?;
+    let (committed, share_lags) = match group.kind {
+        share::KIND => share::offsets(cluster, id).await?,
+        _ => (cluster.committed_offsets(id).await?, BTreeMap::new()),
+    };
     let owners: BTreeMap<_, _> = group
         .members
         .iter()
@@ -200,6 +208,7 @@ async fn describe(cluster: &mut Cluster, id: &str) -> Result<Report, CliError> {
         (Table::new(&["topic", "partition", "committed_offset", "end_offset", "lag", "member"]), 0);
     for key in partitions {
         let lag = committed.get(key).zip(ends.get(key)).map(|(offset, end)| (end - offset).max(0));
+        let lag = share_lags.get(key).copied().or(lag);
         total += lag.unwrap_or(0);
         row!(
             offsets,
@@ -238,10 +247,16 @@ async fn describe(cluster: &mut Cluster, id: &str) -> Result<Report, CliError> {
 
 async fn reset(cluster: &mut Cluster, options: &ResetOptions) -> Result<Report, CliError> {
     let group = &options.group;
-    if find(cluster, group).await?.is_some_and(|found| !found.members.is_empty()) {
+    let found = find(cluster, group).await?;
+    if found.as_ref().is_some_and(|found| !found.members.is_empty()) {
         return Err(failure(format_args!("group {group} has members; stop its consumers first")));
     }
-    let before = cluster.committed_offsets(group).await?;
+    let is_share = found.is_some_and(|found| found.kind == share::KIND);
+    let before = if is_share {
+        share::offsets(cluster, group).await?.0
+    } else {
+        cluster.committed_offsets(group).await?
+    };
     let mut topics = options.topic.clone();
     if topics.is_empty() {
         topics = before.keys().map(|partition| partition.topic.to_string()).collect();
@@ -254,7 +269,9 @@ async fn reset(cluster: &mut Cluster, options: &ResetOptions) -> Result<Report, 
     }
     let partitions = cluster.select_partitions(&topics, &options.partition).await?;
     let after = cluster.resolve(&partitions, options.to, IsolationLevel::Uncommitted).await?;
-    if !options.dry_run {
+    if !options.dry_run && is_share {
+        share::alter(cluster, group, &after).await?;
+    } else if !options.dry_run {
         cluster.commit_offsets(group, &after).await?;
     }
     let mut table = Table::new(&["topic", "partition", "old_offset", "new_offset", "result"]);

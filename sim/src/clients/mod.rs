@@ -19,6 +19,7 @@ mod producer_ops;
 mod reader;
 pub(crate) mod records;
 mod restricted_client;
+pub(crate) mod share_consumer;
 #[cfg(test)]
 mod tests;
 mod timeline_labels;
@@ -49,6 +50,7 @@ pub(crate) use self::producer_ops::insert_sleep;
 pub use self::producer_ops::parse_op;
 pub use self::reader::SimpleConsumer;
 pub use self::restricted_client::RestrictedClient;
+pub use self::share_consumer::ShareConsumer;
 pub use self::two_phase::TwoPhaseClient;
 pub use crate::client_requests::SIDE_TOPIC;
 pub use crate::client_requests::TOPIC;
@@ -87,6 +89,8 @@ pub enum Client {
     Auditor(Auditor),
     /// Runs the conformance checks after the workload has finished.
     Examiner(ConformanceClient),
+    /// A member of a share group.
+    Share(Box<ShareConsumer>),
     /// A placeholder for a client that shrinking removed. It keeps the client IDs stable.
     Gone,
 }
@@ -108,6 +112,7 @@ impl Client {
             Self::Admin(client) => client.wake(env),
             Self::Guest(client) => client.wake(env),
             Self::Guard(client) => client.wake(env),
+            Self::Share(client) => client.wake(env),
             Self::Member(client) => client.wake(env),
             Self::TwoPhase(client) => client.wake(env),
             Self::Examiner(_) | Self::Gone => {}
@@ -125,6 +130,7 @@ impl Client {
             Self::Admin(client) => client.on_response(env, conn, corr, response),
             Self::Guest(client) => client.on_response(env, conn, corr, response),
             Self::Guard(client) => client.on_response(env, conn, corr, response),
+            Self::Share(client) => client.on_response(env, conn, corr, response),
             Self::Member(client) => client.on_response(env, conn, corr, response),
             Self::TwoPhase(client) => client.on_response(env, conn, corr, response),
             Self::Examiner(client) => client.on_response(conn, corr, response),
@@ -143,6 +149,7 @@ impl Client {
             Self::Admin(client) => client.on_disconnect(env, conn),
             Self::Guest(client) => client.on_disconnect(env, conn),
             Self::Guard(client) => client.on_disconnect(env, conn),
+            Self::Share(client) => client.on_disconnect(env, conn),
             Self::Member(client) => client.on_disconnect(env, conn),
             Self::TwoPhase(client) => client.on_disconnect(env, conn),
             Self::Examiner(client) => client.on_disconnect(conn),
@@ -162,6 +169,7 @@ impl Client {
             Self::Admin(client) => client.is_done(),
             Self::Guest(client) => client.is_done(),
             Self::Guard(client) => client.is_done(),
+            Self::Share(client) => client.is_done(),
             Self::Member(client) => client.is_done(),
             Self::TwoPhase(client) => client.is_done(),
             Self::Examiner(_) | Self::Gone => true,
@@ -181,7 +189,7 @@ impl Client {
             Self::Member(client) => client.crash(env),
             // Worlds with power loss do not have these clients. An external database would keep
             // what the broker may lose, and ACLs cannot be checked if they may be lost.
-            Self::TwoPhase(_) | Self::Guest(_) | Self::Guard(_) => {}
+            Self::TwoPhase(_) | Self::Guest(_) | Self::Guard(_) | Self::Share(_) => {}
             Self::Examiner(_) | Self::Gone => {}
         }
     }
@@ -208,7 +216,11 @@ impl Client {
             Self::Guard(client) => client.heal(env),
             Self::Member(client) => client.heal(env),
             Self::TwoPhase(client) => client.heal(env),
-            Self::Follower(_) | Self::Auditor(_) | Self::Examiner(_) | Self::Gone => {}
+            Self::Follower(_)
+            | Self::Share(_)
+            | Self::Auditor(_)
+            | Self::Examiner(_)
+            | Self::Gone => {}
         }
     }
 
@@ -222,6 +234,7 @@ impl Client {
             Self::Reader(_) => "is waiting for its last fetch".to_owned(),
             Self::Offsets(_) => "is waiting for its last offset request".to_owned(),
             Self::Guest(_) | Self::Guard(_) => "is waiting for its last request".to_owned(),
+            Self::Share(_) => "is waiting for the lag of its share group to reach 0".to_owned(),
             Self::Admin(client) => client.waits_for(),
             Self::Auditor(client) => client.waits_for(),
             Self::Member(client) => client.waits_for(),

@@ -40,6 +40,10 @@ pub(crate) fn api_name(request: &Request) -> &'static str {
         Request::DescribeCluster(_) => "DescribeCluster",
         Request::UpdateFeatures(_) => "UpdateFeatures",
         Request::AlterPartitionReassignments(_) => "AlterPartitionReassignments",
+        Request::ShareGroupHeartbeat(_) => "ShareGroupHeartbeat",
+        Request::ShareFetch(_) => "ShareFetch",
+        Request::ShareAcknowledge(_) => "ShareAcknowledge",
+        Request::DescribeShareGroupOffsets(_) => "DescribeShareGroupOffsets",
         _ => "?",
     }
 }

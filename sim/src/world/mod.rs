@@ -592,6 +592,9 @@ impl World {
                 Client::Member(member) if member.survives() => {
                     return member.start_liveness_check(&mut self.env);
                 }
+                // Otherwise compaction or retention could remove a record after the final read has
+                // seen it, but before the share group has received it.
+                Client::Share(consumer) => return consumer.drain(&mut self.env),
                 _ => {}
             }
         }
@@ -613,8 +616,10 @@ impl World {
         let Client::Auditor(auditor) = &self.clients[0] else { return };
         let ends = auditor.ends().to_vec();
         for client in &mut self.clients {
-            if let Client::Follower(follower) = client {
-                follower.catch_up(&mut self.env, &ends);
+            match client {
+                Client::Follower(follower) => follower.catch_up(&mut self.env, &ends),
+                Client::Share(consumer) => consumer.drain(&mut self.env),
+                _ => {}
             }
         }
     }

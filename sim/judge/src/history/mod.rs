@@ -23,6 +23,7 @@ mod json;
 mod keys;
 mod power_loss;
 mod read_committed_filter;
+mod share;
 
 use serde::{Deserialize, Serialize};
 
@@ -31,6 +32,7 @@ pub use self::json::HistoryParseError;
 pub use self::keys::{is_tombstone, key_of};
 pub use self::read_committed_filter::DeliveredRecord;
 pub use self::read_committed_filter::deliver;
+pub use self::share::ShareEvent;
 #[deprecated]
 #[doc(hidden)]
 pub use crate::compat::history::*;
@@ -483,6 +485,8 @@ pub enum Event {
     Served,
     /// Fault injection stopped. All open operations must now complete.
     Healed,
+    /// An observation of a member of the share group.
+    Share(ShareEvent),
     /// A conformance check, which has exclusive use of the resources that it tests, got an
     /// unexpected response.
     Misanswered {

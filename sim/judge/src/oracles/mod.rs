@@ -36,6 +36,7 @@
 //! | O23 | leaks | an idle broker releases its requests, timers, files and objects |
 //! | O24 | expiration | offsets, producers and transactional ids expire if and only if they are idle |
 //! | O25 | leases | a broker with a bucket serves a partition only while no other broker can have taken over |
+//! | O26 | share-groups | a share group delivers each committed record until it is finished, to one member at a time |
 
 mod authorization;
 mod compaction;
@@ -58,6 +59,7 @@ mod liveness;
 mod lso;
 mod order;
 mod shadow_recovery;
+mod share;
 mod spurious_errors;
 #[deprecated]
 #[doc(hidden)]
@@ -75,7 +77,7 @@ pub use self::history_index::HistoryIndex;
 use crate::history::History;
 
 /// The names of the oracles, starting with O1.
-const NAMES: [&str; 25] = [
+const NAMES: [&str; 26] = [
     "durability",
     "duplicates",
     "ordering",
@@ -101,6 +103,7 @@ const NAMES: [&str; 25] = [
     "leaks",
     "expiration",
     "leases",
+    "share-groups",
 ];
 
 /// A violated guarantee.
@@ -209,6 +212,7 @@ fn run_oracles(
     unknown_files::check(&index, &mut violations);
     internal_records::check(&index, &mut violations);
     authorization::check(&index, &mut violations);
+    share::check(&index, &mut violations);
     conformance::check(&index, &mut violations);
     coordinator::check(&index, &mut violations);
     liveness::check(&index, &mut violations);

@@ -320,6 +320,12 @@ impl SimCluster {
                 let topic = fetch.topics.first()?;
                 (topic.topic.as_str(), topic.partitions.first()?.partition)
             }
+            Request::ShareFetch(fetch) => {
+                (TOPIC, fetch.topics.first()?.partitions.first()?.partition_index)
+            }
+            Request::ShareAcknowledge(it) => {
+                (TOPIC, it.topics.first()?.partitions.first()?.partition_index)
+            }
             Request::ListOffsets(list) => {
                 let topic = list.topics.first()?;
                 (topic.name.as_str(), topic.partitions.first()?.partition_index)

@@ -18,8 +18,8 @@ use super::conformance;
 use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};
 use crate::clients::{
     AclAdmin, AdminClient, Client, ClientOp, FetchSessionConsumer, OffsetClient, Producer,
-    ProducerKind, RestrictedClient, SimpleConsumer, TxnWorkload, draw_sends, draw_transactions,
-    insert_sleep,
+    ProducerKind, RestrictedClient, ShareConsumer, SimpleConsumer, TxnWorkload, draw_sends,
+    draw_transactions, insert_sleep, share_consumer,
 };
 use crate::env::cluster::SimCluster;
 use crate::history::{ClientId, PartitionNumber};
@@ -277,6 +277,9 @@ impl Plan {
         let work_us = if txn.forgets_producers { 25_000_000 } else { u64::from(work_ms) * 1_000 };
         let late_groups = draw_late_groups(choices, standalone && !pipeline);
         draw_newest_features(choices, &params, &mut properties, &mut clients);
+        if (standalone || brokers.bucket) && !loses_power {
+            draw_share_group(choices, parts, &mut properties, &mut clients);
+        }
         // AddOffsetsToTxn can precede the offsets topic, and then relies on its configured size.
         properties.retain(|(key, _)| !late_groups || key != "later.offsets.topic.num.partitions");
         // With `durability=os`, a power loss almost always leaves holes.
@@ -416,6 +419,24 @@ fn draw_newest_features(
     if params.standalone && choices.below(Label::Property, 3) == 2 {
         let key = "metadata.log.max.record.bytes.between.snapshots";
         properties.push((key.to_owned(), "256".to_owned()));
+    }
+}
+
+/// In one world in six, adds two members of a share group.
+fn draw_share_group(
+    choices: &mut ChoiceSource,
+    parts: PartitionNumber,
+    properties: &mut Vec<(String, String)>,
+    clients: &mut Vec<Client>,
+) {
+    let first = clients.len() as ClientId + 1;
+    if choices.of(first).below(Label::ClientKind, 6) == 5 {
+        properties.extend(
+            share_consumer::PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned())),
+        );
+        clients.extend(
+            [first, first + 1].map(|id| Client::Share(ShareConsumer::new(id, parts).into())),
+        );
     }
 }
 

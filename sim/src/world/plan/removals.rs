@@ -123,6 +123,7 @@ impl Plan {
             | Client::Member(_)
             | Client::TwoPhase(_)
             | Client::Guest(_)
+            | Client::Share(_)
             | Client::Guard(_)
             | Client::Examiner(_) => 1,
             Client::Reader(_) | Client::Follower(_) | Client::Auditor(_) | Client::Gone => 0,

@@ -241,7 +241,9 @@ impl World {
                     return Err(format!("the state of producer {id} in {log} remains, {REASON}"));
                 }
             }
-            let mut groups = node.metrics().group_figures.into_iter().map(|it| it.group.id);
+            // As in Kafka, a share group exists until it is deleted.
+            let groups = node.metrics().group_figures.into_iter().map(|it| it.group.id);
+            let mut groups = groups.filter(|id| &**id != crate::clients::share_consumer::GROUP);
             if let Some(id) = groups.find(|id| Some(&**id) != live_group.as_deref()) {
                 return Err(format!("group {id:.40} remains, {REASON}"));
             }

@@ -1,0 +1,402 @@
+//! A member of a share group that reads the main topic with `read_committed`. It accepts, releases,
+//! rejects and renews records, and also stalls, crashes and acknowledges late.
+
+use kacrab_protocol::generated as k;
+use kacrab_protocol::{KafkaString, KafkaUuid};
+use verdict_core::io::ConnId;
+use verdict_core::wire::{Request, Response};
+
+use super::connections::ClientSession;
+use super::error_codes::{NONE, TOPIC_ALREADY_EXISTS};
+use super::{TOPIC, find_coordinator, metadata, text};
+use crate::choices::{Choices, Label};
+use crate::env::Env;
+use crate::history::{ClientId, Event, PartitionNumber, ShareEvent, parse_batches};
+
+pub(crate) const GROUP: &str = "queue";
+const DEAD_LETTERS: &str = "dlq.queue";
+const LOCK_MS: u64 = 1_000;
+const HEARTBEAT_US: u64 = 600_000;
+
+const ACCEPT: i8 = 1;
+const RELEASE: i8 = 2;
+const REJECT: i8 = 3;
+const RENEW: i8 = 4;
+
+/// The broker properties of a world with share consumers.
+pub(crate) const PROPERTIES: [(&str, &str); 10] = [
+    ("group.share.min.record.lock.duration.ms", "1000"),
+    ("group.share.record.lock.duration.ms", "1000"),
+    ("group.share.min.heartbeat.interval.ms", "600"),
+    ("group.share.heartbeat.interval.ms", "600"),
+    ("group.share.min.session.timeout.ms", "2500"),
+    ("group.share.session.timeout.ms", "2500"),
+    ("group.share.assignment.interval.ms", "0"),
+    ("share.coordinator.state.topic.num.partitions", "2"),
+    ("share.coordinator.state.topic.prune.interval.ms", "1700"),
+    ("share.coordinator.snapshot.update.records.per.snapshot", "3"),
+];
+
+/// The requests that precede the first heartbeat.
+const SETUP_STEPS: u8 = 4;
+
+#[derive(Clone, Debug)]
+enum ShareCall {
+    Setup,
+    Heartbeat,
+    Fetch(PartitionNumber),
+    Acknowledge(PartitionNumber, Vec<(i64, i8)>),
+    Lag,
+}
+
+/// A member of a share group.
+#[derive(Clone, Debug)]
+pub struct ShareConsumer {
+    client: ClientId,
+    session: ClientSession<ShareCall>,
+    setup_step: u8,
+    topic: KafkaUuid,
+    member_epoch: i32,
+    was_assigned: bool,
+    heartbeat_us: u64,
+    /// The next epoch of the share session for each partition. Each session has its own member id.
+    epochs: Vec<i32>,
+    held: Option<(PartitionNumber, Vec<i64>)>,
+    next_us: u64,
+    /// The partitions whose last fetch was empty, once the member is finishing the remaining records.
+    draining: Option<Vec<bool>>,
+    done: bool,
+}
+
+impl ShareConsumer {
+    pub(crate) fn new(client: ClientId, parts: PartitionNumber) -> Self {
+        Self {
+            client,
+            session: ClientSession::new(client, 1).with_request_timeout(3_000_000),
+            setup_step: 0,
+            topic: KafkaUuid::default(),
+            member_epoch: 0,
+            was_assigned: false,
+            heartbeat_us: 0,
+            epochs: vec![0; usize::from(parts)],
+            held: None,
+            next_us: 0,
+            draining: None,
+            done: false,
+        }
+    }
+
+    pub(super) const fn is_done(&self) -> bool {
+        self.done
+    }
+
+    /// Accepts all remaining records, until the group has no lag.
+    pub(crate) fn drain(&mut self, env: &mut Env) {
+        (self.draining, self.done) = (Some(vec![false; self.epochs.len()]), false);
+        env.wake(self.client, env.now_us);
+    }
+
+    pub(super) fn wake(&mut self, env: &mut Env) {
+        if let Some(call) = self.session.wake(env) {
+            self.on_lost(env, &call.kind);
+        }
+        if self.done || !self.session.is_idle() || env.now_us < self.next_us {
+            return;
+        }
+        if self.held.is_some() && env.client_faults(self.client) {
+            env.note_client_crash(self.client);
+            self.session.abandon(env);
+            self.held = None;
+            self.epochs.fill(0);
+        }
+        let (kind, version, request) = if self.setup_step < SETUP_STEPS {
+            let (version, request) = setup_request(self.setup_step, env.is_cluster());
+            (ShareCall::Setup, version, request)
+        } else if let Some((part, offsets)) = self.held.take() {
+            self.acknowledge(env, part, &offsets)
+        } else if !self.was_assigned || env.now_us >= self.heartbeat_us {
+            (ShareCall::Heartbeat, 1, self.heartbeat())
+        } else if self.draining.as_ref().is_some_and(|empty| empty.iter().all(|it| *it)) {
+            (ShareCall::Lag, 1, describe_offsets())
+        } else {
+            self.fetch(env)
+        };
+        self.session.call_within(env, kind, version, request, 0);
+    }
+
+    fn member(&self, part: PartitionNumber) -> KafkaString {
+        text(&format!("c{}-{part}", self.client))
+    }
+
+    fn heartbeat(&self) -> Request {
+        Request::ShareGroupHeartbeat(k::ShareGroupHeartbeatRequestData {
+            group_id: text(GROUP),
+            member_id: self.member(0),
+            member_epoch: self.member_epoch,
+            subscribed_topic_names: Some(vec![text(TOPIC)]),
+            ..Default::default()
+        })
+    }
+
+    fn fetch(&self, env: &mut Env) -> (ShareCall, i16, Request) {
+        use k::share_fetch_request::{FetchPartition, FetchTopic};
+        let mut draw = |label, bound| env.choices.of(self.client).below(label, bound) as usize;
+        let unfinished = self.draining.as_ref().and_then(|empty| empty.iter().position(|it| !it));
+        let part = unfinished.unwrap_or_else(|| draw(Label::Target, self.epochs.len() as u32))
+            as PartitionNumber;
+        let max_records =
+            if unfinished.is_some() { 500 } else { [20, 3, 1][draw(Label::Count, 3)] };
+        let partitions =
+            vec![FetchPartition { partition_index: part.into(), ..Default::default() }];
+        let request = k::ShareFetchRequestData {
+            group_id: Some(text(GROUP)),
+            member_id: Some(self.member(part)),
+            share_session_epoch: self.epochs[usize::from(part)],
+            max_wait_ms: 200,
+            min_bytes: 1,
+            max_bytes: 1 << 20,
+            max_records,
+            batch_size: 4,
+            share_acquire_mode: draw(Label::Operation, 2) as i8,
+            topics: vec![FetchTopic { topic_id: self.topic, partitions, ..Default::default() }],
+            ..Default::default()
+        };
+        (ShareCall::Fetch(part), 2, Request::ShareFetch(request))
+    }
+
+    fn acknowledge(
+        &self,
+        env: &mut Env,
+        part: PartitionNumber,
+        offsets: &[i64],
+    ) -> (ShareCall, i16, Request) {
+        use k::share_acknowledge_request::{
+            AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
+        };
+        let kinds: &[i8] = if self.draining.is_some() {
+            &[ACCEPT]
+        } else {
+            &[ACCEPT, ACCEPT, ACCEPT, RELEASE, RELEASE, REJECT, RENEW]
+        };
+        let mut kind = || {
+            kinds[env.choices.of(self.client).below(Label::Operation, kinds.len() as u32) as usize]
+        };
+        let chosen: Vec<(i64, i8)> = offsets.iter().map(|offset| (*offset, kind())).collect();
+        let finishing = chosen.iter().filter(|(_, kind)| [ACCEPT, REJECT].contains(kind));
+        env.note(
+            self.client,
+            Event::Share(ShareEvent::Finishing {
+                part,
+                offsets: finishing.map(|(offset, _)| *offset).collect(),
+            }),
+        );
+        let batches = chosen.iter().map(|&(offset, kind)| AcknowledgementBatch {
+            first_offset: offset,
+            last_offset: offset,
+            acknowledge_types: vec![kind],
+            ..Default::default()
+        });
+        let partitions = vec![AcknowledgePartition {
+            partition_index: part.into(),
+            acknowledgement_batches: batches.collect(),
+            ..Default::default()
+        }];
+        let request = k::ShareAcknowledgeRequestData {
+            group_id: Some(text(GROUP)),
+            member_id: Some(self.member(part)),
+            share_session_epoch: self.epochs[usize::from(part)],
+            is_renew_ack: true,
+            topics: vec![AcknowledgeTopic {
+                topic_id: self.topic,
+                partitions,
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        (ShareCall::Acknowledge(part, chosen), 2, Request::ShareAcknowledge(request))
+    }
+
+    pub(super) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
+        self.session.on_disconnect(env, conn);
+    }
+
+    fn on_lost(&mut self, env: &mut Env, call: &ShareCall) {
+        if let ShareCall::Fetch(part) | ShareCall::Acknowledge(part, _) = *call {
+            self.epochs[usize::from(part)] = 0;
+        }
+        if let ShareCall::Fetch(part) = *call {
+            env.note(self.client, Event::Share(ShareEvent::FetchLost { part }));
+        }
+    }
+
+    pub(super) fn on_response(
+        &mut self,
+        env: &mut Env,
+        conn: ConnId,
+        corr: u32,
+        response: Response,
+    ) {
+        let Some((_, call)) = self.session.take(conn, corr) else { return };
+        let mut code = NONE;
+        response.for_each_error(|error| code = error);
+        let mut think_ms = env.choices.of(self.client).between(Label::Think, 1, 60);
+        if code != NONE {
+            self.session.invalidate_route(env, &call);
+        }
+        match (call.kind, response) {
+            (ShareCall::Setup, response) if [NONE, TOPIC_ALREADY_EXISTS].contains(&code) => {
+                if let Response::Metadata(data) = response {
+                    self.topic = data.topics[0].topic_id;
+                }
+                self.setup_step += 1;
+            }
+            (ShareCall::Heartbeat, Response::ShareGroupHeartbeat(data)) => {
+                (self.member_epoch, self.heartbeat_us) =
+                    (data.member_epoch, env.now_us + HEARTBEAT_US);
+                self.was_assigned |=
+                    data.assignment.is_some_and(|it| !it.topic_partitions.is_empty());
+            }
+            (ShareCall::Fetch(part), Response::ShareFetch(data)) => {
+                self.advance_session(part, data.error_code);
+                self.on_records(env, part, &data, call.asked_us);
+                self.draining.iter_mut().for_each(|empty| {
+                    empty[usize::from(part)] = code == NONE && self.held.is_none();
+                });
+                if self.held.is_some()
+                    && self.draining.is_none()
+                    && env.choices.of(self.client).below(Label::Think, 12) == 11
+                {
+                    think_ms += LOCK_MS;
+                }
+            }
+            (ShareCall::Acknowledge(part, chosen), Response::ShareAcknowledge(data)) => {
+                self.advance_session(part, data.error_code);
+                let of = |kinds: &[i8]| {
+                    chosen
+                        .iter()
+                        .filter(|(_, it)| kinds.contains(it))
+                        .map(|(offset, _)| *offset)
+                        .collect::<Vec<_>>()
+                };
+                if code == NONE {
+                    let (finished, asked_us) = (of(&[ACCEPT, REJECT]), call.asked_us);
+                    let held = of(&[ACCEPT, RELEASE, REJECT, RENEW]);
+                    env.note(
+                        self.client,
+                        Event::Share(ShareEvent::Acknowledged { part, held, finished, asked_us }),
+                    );
+                    self.held =
+                        Some((part, of(&[RENEW]))).filter(|(_, renewed)| !renewed.is_empty());
+                }
+            }
+            (ShareCall::Lag, Response::DescribeShareGroupOffsets(data)) => {
+                let mut partitions =
+                    data.groups.iter().flat_map(|it| &it.topics).flat_map(|it| &it.partitions);
+                self.done = code == NONE && partitions.all(|it| it.lag <= 0);
+                self.draining.iter_mut().for_each(|empty| empty.fill(false));
+            }
+            _ => {}
+        }
+        self.next_us = env.now_us + think_ms * 1_000;
+        env.wake(self.client, self.next_us);
+    }
+
+    fn advance_session(&mut self, part: PartitionNumber, code: i16) {
+        let epoch = &mut self.epochs[usize::from(part)];
+        *epoch = if code == NONE { *epoch + 1 } else { 0 };
+    }
+
+    fn on_records(
+        &mut self,
+        env: &mut Env,
+        part: PartitionNumber,
+        data: &k::ShareFetchResponseData,
+        asked_us: u64,
+    ) {
+        let Some(data) = data.responses.first().and_then(|topic| topic.partitions.first()) else {
+            return;
+        };
+        let acquired = data.acquired_records.iter().flat_map(|it| {
+            (it.first_offset..=it.last_offset).map(|offset| (offset, it.delivery_count))
+        });
+        let acquired: Vec<_> = acquired.collect();
+        if acquired.is_empty() {
+            return;
+        }
+        self.held = Some((part, acquired.iter().map(|(offset, _)| *offset).collect()));
+        let batches = parse_batches(data.records.clone().unwrap_or_default()).unwrap_or_default();
+        env.note(
+            self.client,
+            Event::Share(ShareEvent::Delivered { part, acquired, batches, asked_us }),
+        );
+    }
+}
+
+fn describe_offsets() -> Request {
+    let group = k::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup {
+        group_id: text(GROUP),
+        topics: None,
+        ..Default::default()
+    };
+    Request::DescribeShareGroupOffsets(k::DescribeShareGroupOffsetsRequestData {
+        groups: vec![group],
+        ..Default::default()
+    })
+}
+
+fn setup_request(step: u8, is_cluster: bool) -> (i16, Request) {
+    use k::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+    use k::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+    match step {
+        0 => (12, metadata(TOPIC)),
+        1 => (4, find_coordinator(GROUP, 0)),
+        2 => {
+            let enable = CreatableTopicConfig {
+                name: text("errors.deadletterqueue.group.enable"),
+                value: Some(text("true")),
+                ..Default::default()
+            };
+            let topic = CreatableTopic {
+                name: text(DEAD_LETTERS),
+                num_partitions: 1 + i32::from(is_cluster),
+                replication_factor: 1,
+                configs: vec![enable],
+                ..Default::default()
+            };
+            (
+                7,
+                Request::CreateTopics(k::CreateTopicsRequestData {
+                    topics: vec![topic],
+                    timeout_ms: 5_000,
+                    ..Default::default()
+                }),
+            )
+        }
+        _ => {
+            let configs = [
+                ("share.auto.offset.reset", "earliest"),
+                ("share.isolation.level", "read_committed"),
+                ("errors.deadletterqueue.topic.name", DEAD_LETTERS),
+                ("errors.deadletterqueue.copy.record.enable", "true"),
+            ];
+            let configs = configs.map(|(name, value)| AlterableConfig {
+                name: text(name),
+                value: Some(text(value)),
+                ..Default::default()
+            });
+            let group = AlterConfigsResource {
+                resource_type: 32,
+                resource_name: text(GROUP),
+                configs: configs.into(),
+                ..Default::default()
+            };
+            (
+                1,
+                Request::IncrementalAlterConfigs(k::IncrementalAlterConfigsRequestData {
+                    resources: vec![group],
+                    ..Default::default()
+                }),
+            )
+        }
+    }
+}

@@ -91,6 +91,8 @@ impl TrustStore {
                 Err(PathError::Malformed) => CertificateProblem::Malformed,
                 Err(PathError::Expired) => CertificateProblem::Expired,
                 Err(PathError::NotYetValid) => CertificateProblem::NotYetValid,
+                // The signature fails for every other CA of that name, which says less.
+                Err(_) if !matches!(problem, CertificateProblem::UnknownIssuer { .. }) => continue,
                 Err(PathError::Other(reason)) => CertificateProblem::InvalidChain { reason },
             };
         }

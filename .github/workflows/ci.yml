@@ -20,7 +20,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [lint, test, kits, package, sim]
+        stage: [lint, test, kits, package, sim, builds]
     env:
       # The minimum supported version, `rust-version` in Cargo.toml.
       RUSTUP_TOOLCHAIN: "1.95"

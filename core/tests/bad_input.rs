@@ -123,7 +123,7 @@ impl Fixture {
             self.count("refused");
             return self.close();
         };
-        let key = decoded.request.api_key() as i16;
+        let key = decoded.request.key();
         let version = decoded.header.version;
         let id = self.driver.send(self.next_conn, version, decoded.request);
         let timeout_ms = if MAY_WAIT.contains(&key) { 100 } else { REQUEST_TIMEOUT_MS };
@@ -278,7 +278,7 @@ fn well_formed_generated_requests_decode_for_every_api() {
             let frame = Bytes::from(generator.well_formed(api));
             let decoded = decode_request(frame.clone(), &fixture.limits);
             let decoded = decoded.unwrap_or_else(|error| panic!("{}: {error}", api.name));
-            assert_eq!(decoded.request.api_key() as i16, api.key);
+            assert_eq!(decoded.request.key(), api.key);
             assert!(!matches!(decoded.request, Request::ApiVersionsUnsupported));
         }
     }

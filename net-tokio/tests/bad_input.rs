@@ -120,7 +120,7 @@ fn call(stream: &mut TcpStream, version: i16, request: &Request) -> Response {
     let frame = client::encode_request(request, version, 1, Some("good")).expect("encodable");
     stream.write_all(&frame).expect("written");
     let response = read_frame(stream).expect("a response");
-    client::decode_response(request.api_key() as i16, version, response).expect("readable").1
+    client::decode_response(request.key(), version, response).expect("readable").1
 }
 
 /// A well-behaved producer whose records must survive.
@@ -282,7 +282,7 @@ impl MalformedSender<'_> {
         match read_frame(&mut stream) {
             Ok(response) => {
                 if let (false, Ok(decoded)) = (lies, decode_request(frame, &self.limits)) {
-                    let (key, version) = (decoded.request.api_key() as i16, decoded.header.version);
+                    let (key, version) = (decoded.request.key(), decoded.header.version);
                     client::decode_response(key, version, response)
                         .unwrap_or_else(|error| panic!("{} v{version}: {error}", api.name));
                 }

@@ -18,12 +18,14 @@ use kacrab_protocol::generated::{
     ConsumerGroupHeartbeatRequestData, ConsumerGroupHeartbeatResponseData,
 };
 
+use super::authorization::Permissions;
 use super::authorized_operations;
 use super::classic_groups::kafka_string;
 use super::context::RequestContext;
 use super::delayed_request_state::DelayedRequest;
 use super::offsets::optional_str;
 use super::state::ApiBroker;
+use crate::access::{AclResource, Operation};
 use crate::error::ErrorCode;
 use crate::group::{
     ConsumerHeartbeat, ConsumerHeartbeatReply, DescribedConsumer, DescribedConsumerGroup,
@@ -73,7 +75,13 @@ pub(crate) fn heartbeat(
         client_id: context.client_id.clone(),
         client_host: broker.clients.host(context.conn),
     };
-    broker.group.consumer_heartbeat(broker.now, context.id, &beat);
+    let permissions = Permissions::of(&broker.clients, &broker.meta, context.conn);
+    let may_describe = |topic: &TopicName| {
+        permissions
+            .as_ref()
+            .is_none_or(|it| it.may(Operation::Describe, AclResource::topic(topic.as_str())))
+    };
+    broker.group.consumer_heartbeat_as(broker.now, context.id, &beat, &may_describe);
     broker.clients.purgatory.insert(context, DelayedRequest::ConsumerGroupHeartbeat);
 }
 

@@ -39,6 +39,7 @@ pub(crate) enum DelayedRequest {
     SyncGroup,
     LeaveGroup,
     ConsumerGroupHeartbeat,
+    StreamsGroupHeartbeat,
     ShareGroupHeartbeat(GroupId),
     /// ShareFetch or ShareAcknowledge.
     Share(Box<DelayedShareRequest>),

@@ -28,6 +28,7 @@ use super::sasl_not_enabled;
 use super::scram;
 use super::share;
 use super::state::ApiBroker;
+use super::streams_groups;
 use super::topics;
 use super::transactions;
 use super::txn_admin;
@@ -134,6 +135,11 @@ fn resume_admin(broker: &mut ApiBroker, context: RequestContext, request: Reques
         Request::ConsumerGroupDescribe(request) => {
             consumer_groups::describe(broker, &context, &request);
         }
+        Request::StreamsGroupHeartbeat(_)
+        | Request::StreamsGroupDescribe(_)
+        | Request::StreamsGroupTopologyDescriptionUpdate(_) => {
+            streams_groups::handle(broker, context, &request);
+        }
         Request::DescribeProducers(request) => {
             txn_admin::describe_producers(broker, &context, &request);
         }
@@ -212,6 +218,8 @@ const fn not_serving_code(request: &Request) -> Option<ErrorCode> {
         | Request::ConsumerGroupHeartbeat(_)
         | Request::ConsumerGroupDescribe(_)
         | Request::DescribeGroups(_)
+        | Request::StreamsGroupHeartbeat(_)
+        | Request::StreamsGroupDescribe(_)
         | Request::ShareGroupHeartbeat(_)
         | Request::ShareGroupDescribe(_)
         | Request::DescribeShareGroupOffsets(_)

@@ -181,6 +181,9 @@ fn on_group_reply(broker: &mut ApiBroker, request: RequestId, reply: GroupReply)
         (DelayedRequest::ConsumerGroupHeartbeat, GroupReply::ConsumerHeartbeat(result)) => {
             consumer_groups::heartbeat_response(*result)
         }
+        (DelayedRequest::StreamsGroupHeartbeat, GroupReply::StreamsHeartbeat(result)) => {
+            super::streams_groups::heartbeat_response(broker, context.conn, *result)
+        }
         (DelayedRequest::ShareGroupHeartbeat(group), GroupReply::ConsumerHeartbeat(result)) => {
             share::groups::heartbeat_response(broker, &group, *result)
         }

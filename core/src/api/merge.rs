@@ -31,6 +31,7 @@ pub(super) fn merge(response: &mut Response, other: Response) {
         DescribeGroups groups,
         ConsumerGroupDescribe groups,
         ShareGroupDescribe groups,
+        StreamsGroupDescribe groups,
         DescribeShareGroupOffsets groups,
         DeleteGroups results,
         OffsetFetch groups,

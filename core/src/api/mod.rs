@@ -44,6 +44,7 @@ mod sasl_not_enabled;
 mod scram;
 mod share;
 mod state;
+mod streams_groups;
 mod topic_stats;
 mod topics;
 mod transactions;

@@ -54,6 +54,13 @@ pub(super) fn group(config: &BrokerConfig) -> GroupConfig {
         session_timeout_max_ms: config.group_max_session_timeout_ms,
         members_max: usize::try_from(config.group_max_size).unwrap_or(0),
         consumer: consumer(config),
+        streams: ConsumerConfig {
+            session_timeout_ms: config.group_streams_session_timeout_ms,
+            heartbeat_interval_ms: config.group_streams_heartbeat_interval_ms,
+            members_max: usize::try_from(config.group_streams_max_size).unwrap_or(0),
+            assignment_interval_ms: config.group_streams_assignment_interval_ms,
+            ..ConsumerConfig::default()
+        },
         share: ConsumerConfig {
             session_timeout_ms: config.group_share_session_timeout_ms,
             heartbeat_interval_ms: config.group_share_heartbeat_interval_ms,

@@ -85,8 +85,10 @@ impl<L: EventSink> Broker<L> {
     pub(super) fn group_config_changed(&mut self, group: &Arc<str>) {
         let own = self.meta.group_overrides(&self.config, group);
         self.group.settings_changed(group, own);
-        let own = self.meta.membership_overrides(&self.config, group, GroupKind::Share.name());
-        self.group.set_overrides(GroupKind::Share, group, own);
+        for kind in [GroupKind::Share, GroupKind::Streams] {
+            let own = self.meta.membership_overrides(&self.config, group, kind.name());
+            self.group.set_overrides(kind, group, own);
+        }
     }
 
     /// Applies changed dynamic broker configs to the broker and to its topics.
@@ -110,6 +112,7 @@ impl<L: EventSink> Broker<L> {
         }
         self.group.set_assignment_interval(config.group_consumer_assignment_interval_ms);
         self.group.set_share_assignment_interval(config.group_share_assignment_interval_ms);
+        self.group.set_streams_assignment_interval(config.group_streams_assignment_interval_ms);
         self.config = config;
     }
 }

@@ -365,6 +365,63 @@ properties! {
     /// Prefix that the name of a dead-letter topic must have.
     errors_deadletterqueue_topic_name_prefix: Text =
         Text::Borrowed("dlq."), "dlq.", "errors.deadletterqueue.topic.name.prefix", [MIN, MAX];
+    /// Time without a heartbeat after which a member is removed from a streams group, in ms.
+    group_streams_session_timeout_ms: i32 =
+        45000, "45000", "group.streams.session.timeout.ms", [1, MAX];
+    /// Minimum `streams.session.timeout.ms` that a group may set.
+    group_streams_min_session_timeout_ms: i32 =
+        45000, "45000", "group.streams.min.session.timeout.ms", [1, MAX];
+    /// Maximum `streams.session.timeout.ms` that a group may set.
+    group_streams_max_session_timeout_ms: i32 =
+        60000, "60000", "group.streams.max.session.timeout.ms", [1, MAX];
+    /// Heartbeat interval for members of streams groups, in ms.
+    group_streams_heartbeat_interval_ms: i32 =
+        5000, "5000", "group.streams.heartbeat.interval.ms", [1, MAX];
+    /// Minimum `streams.heartbeat.interval.ms` that a group may set.
+    group_streams_min_heartbeat_interval_ms: i32 =
+        5000, "5000", "group.streams.min.heartbeat.interval.ms", [1, MAX];
+    /// Maximum `streams.heartbeat.interval.ms` that a group may set.
+    group_streams_max_heartbeat_interval_ms: i32 =
+        15000, "15000", "group.streams.max.heartbeat.interval.ms", [1, MAX];
+    /// Minimum interval between two assignment computations for a streams group, in ms.
+    group_streams_assignment_interval_ms: i32 =
+        1000, "1000", "group.streams.assignment.interval.ms", [0, MAX];
+    /// Minimum `streams.assignment.interval.ms` that a group may set.
+    group_streams_min_assignment_interval_ms: i32 =
+        0, "0", "group.streams.min.assignment.interval.ms", [0, MAX];
+    /// Maximum `streams.assignment.interval.ms` that a group may set.
+    group_streams_max_assignment_interval_ms: i32 =
+        15000, "15000", "group.streams.max.assignment.interval.ms", [0, MAX];
+    /// Maximum number of members in a streams group.
+    group_streams_max_size: i32 =
+        2147483647, "2147483647", "group.streams.max.size", [1, MAX];
+    /// Number of standbys for each stateful task of a streams group.
+    group_streams_num_standby_replicas: i32 =
+        0, "0", "group.streams.num.standby.replicas", [0, MAX];
+    /// Maximum `streams.num.standby.replicas` that a group may set.
+    group_streams_max_standby_replicas: i32 =
+        2, "2", "group.streams.max.standby.replicas", [0, MAX];
+    /// Time for which an empty streams group waits for more members before it assigns tasks, in ms.
+    group_streams_initial_rebalance_delay_ms: i32 =
+        3000, "3000", "group.streams.initial.rebalance.delay.ms", [0, MAX];
+    /// Interval at which members of streams groups report the offsets of their tasks, in ms.
+    group_streams_task_offset_interval_ms: i32 =
+        60000, "60000", "group.streams.task.offset.interval.ms", [1, MAX];
+    /// Minimum `streams.task.offset.interval.ms` that a group may set.
+    group_streams_min_task_offset_interval_ms: i32 =
+        15000, "15000", "group.streams.min.task.offset.interval.ms", [1, MAX];
+    /// Accepted and reported. As in Apache Kafka 4.4.0, no warm-up tasks are assigned.
+    group_streams_num_warmup_replicas: i32 =
+        2, "2", "group.streams.num.warmup.replicas", [0, MAX];
+    /// Maximum `streams.num.warmup.replicas` that a group may set.
+    group_streams_max_warmup_replicas: i32 =
+        20, "20", "group.streams.max.warmup.replicas", [0, MAX];
+    /// Lag up to which members of streams groups are told to regard a state store as caught up, in records.
+    group_streams_acceptable_recovery_lag: i64 =
+        10000, "10000", "group.streams.acceptable.recovery.lag", [0, MAX];
+    /// Client tags, separated by commas, in which the copies of a streams task should differ.
+    group_streams_rack_aware_assignment_tags: Text =
+        Text::Borrowed(""), "", "group.streams.rack.aware.assignment.tags", [MIN, MAX];
     /// Growth of the metadata log after which a standalone broker replaces it with a snapshot, in
     /// bytes. The log must also have doubled, and at least half of it must be obsolete.
     metadata_log_max_record_bytes_between_snapshots: u64 =

@@ -4,6 +4,7 @@
 /// The names of the unimplemented properties, sorted.
 pub const UNIMPLEMENTED: &[&str] = &[
     "default.replication.factor",
+    "group.streams.num.warmup.replicas",
     "log.index.size.max.bytes",
     "log.segment.delete.delay.ms",
     "metadata.log.segment.bytes",

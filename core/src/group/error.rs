@@ -76,6 +76,12 @@ pub enum GroupError {
     /// The offset metadata is longer than `offset.metadata.max.bytes`.
     #[error("the offset metadata is too large")]
     MetadataTooLarge,
+    /// A StreamsGroupHeartbeat request breaks the rule that this names.
+    #[error("{0}")]
+    InvalidHeartbeat(&'static str),
+    /// The topology of a streams group cannot be used, for the reason that this names.
+    #[error("the topology is not valid: {0}")]
+    InvalidTopology(&'static str),
     /// The append or the transaction verification failed with this code. The code is translated
     /// before it is returned to the client.
     #[error("failed to write to __consumer_offsets: {0:?}")]

@@ -27,6 +27,16 @@ pub fn read_any_record(data: &[u8]) {
         let again = ConsumerRecord::decode_share(&what, &record.encode_share());
         assert_eq!(again, Ok(record), "share group record does not round-trip");
     }
+    if let Ok(GroupKey::Streams { what, .. }) = GroupKey::decode(data)
+        && let Ok(record) = ConsumerRecord::decode_streams(&what, data.get(2..).unwrap_or_default())
+    {
+        // Tasks are written only if the topology has them, so the first encoding may drop some.
+        let topology = crate::wire::streams::Topology::default();
+        let bytes = record.encode_streams(&topology);
+        let again =
+            ConsumerRecord::decode_streams(&what, &bytes).map(|it| it.encode_streams(&topology));
+        assert_eq!(again, Ok(bytes), "streams group record does not round-trip");
+    }
     crate::share::fuzz_records(data);
     if let Ok(group) = GroupMetadata::decode(data) {
         let again = GroupMetadata::decode(&group.encode());

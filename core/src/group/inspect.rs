@@ -59,7 +59,7 @@ impl GroupCoordinator {
             GroupView {
                 id: id.clone(),
                 state: match consumer {
-                    Some(consumer) => consumer.state().name(),
+                    Some(consumer) => consumer.state_name(),
                     None => self.state_of(id, found).name(),
                 },
                 is_consumer: consumer.is_some(),
@@ -73,6 +73,9 @@ impl GroupCoordinator {
 
     /// Returns the members of a group, or none if the group no longer exists.
     pub(crate) fn member_views(&self, group: &GroupView) -> Vec<MemberView> {
+        if let Some(views) = self.streams_member_views(&group.id) {
+            return views;
+        }
         if group.is_consumer {
             let found = self
                 .describe_consumer(&group.id)

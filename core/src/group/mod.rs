@@ -58,9 +58,12 @@ pub use self::commit::{CommitPartition, OffsetCommit, TxnOffsets};
 pub use self::consumer::{
     ConsumerConfig, ConsumerHeartbeat, ConsumerHeartbeatReply, ConsumerKey, ConsumerState,
     DescribedConsumer, DescribedConsumerGroup, GroupConfigOverrides, PartitionsByTopicId,
+    StreamsHeartbeatReply,
 };
 use self::consumer::{ConsumerRecord, GroupTopicsImage};
-pub(crate) use self::consumer::{GroupKind, ShareChange, ShareHeartbeat};
+pub(crate) use self::consumer::{
+    GroupKind, ShareChange, ShareHeartbeat, StreamsHeartbeat, StreamsSettings,
+};
 pub use self::error::GroupError;
 pub use self::fetch::{FetchedOffset, FetchedPartition};
 pub use self::inspect::{GroupView, MemberView};
@@ -112,6 +115,8 @@ pub struct GroupConfig {
     pub consumer: ConsumerConfig,
     /// Configuration of the membership of share groups (KIP-932).
     pub share: ConsumerConfig,
+    /// Configuration of the membership of streams groups (KIP-1071).
+    pub streams: ConsumerConfig,
     /// Seed for generating member ids. Differs in each run of a node.
     pub entropy: u128,
 }
@@ -129,6 +134,7 @@ impl Default for GroupConfig {
             members_max: i32::MAX as usize,
             consumer: ConsumerConfig::default(),
             share: ConsumerConfig { members_max: 200, ..ConsumerConfig::default() },
+            streams: ConsumerConfig::default(),
             entropy: 0,
         }
     }
@@ -182,6 +188,8 @@ pub enum GroupReply {
     ConsumerHeartbeat(Box<Result<ConsumerHeartbeatReply, GroupError>>),
     /// The group epoch after a change to the partitions of a share group.
     ShareChanged(Result<i32, GroupError>),
+    /// Response to a StreamsGroupHeartbeat request.
+    StreamsHeartbeat(Box<Result<StreamsHeartbeatReply, GroupError>>),
 }
 
 impl GroupReply {
@@ -195,6 +203,7 @@ impl GroupReply {
                 Self::Leave(Box::new(LeaveReply { result: Err(error), members: Vec::new() }))
             }
             Self::ConsumerHeartbeat(_) => Self::ConsumerHeartbeat(Box::new(Err(error))),
+            Self::StreamsHeartbeat(_) => Self::StreamsHeartbeat(Box::new(Err(error))),
             Self::ShareChanged(_) => Self::ShareChanged(Err(error)),
             Self::Commit(_) | Self::Deleted(..) | Self::OffsetsDeleted(_) => self,
         }
@@ -281,7 +290,8 @@ impl GroupRecord {
             GroupKey::Offset { group: other, .. }
             | GroupKey::Classic(other)
             | GroupKey::Consumer { group: other, .. }
-            | GroupKey::Share { group: other, .. } => **other == *group,
+            | GroupKey::Share { group: other, .. }
+            | GroupKey::Streams { group: other, .. } => **other == *group,
             GroupKey::Other(_) => false,
         }
     }
@@ -508,16 +518,23 @@ impl GroupCoordinator {
         self.config.share.assignment_interval_ms = ms;
     }
 
+    pub(crate) const fn set_streams_assignment_interval(&mut self, ms: i32) {
+        self.config.streams.assignment_interval_ms = ms;
+    }
+
     /// Sets the minimum interval between target assignments, for consumer groups that do not
     /// override it.
     pub const fn set_assignment_interval(&mut self, ms: i32) {
         self.config.consumer.assignment_interval_ms = ms;
     }
 
-    /// Returns the effective configuration of a consumer group or a share group.
+    /// Returns the effective configuration of a consumer, share or streams group.
     fn membership_config(&self, kind: GroupKind, group: &GroupId) -> ConsumerConfig {
-        let defaults =
-            if kind == GroupKind::Share { self.config.share } else { self.config.consumer };
+        let defaults = match kind {
+            GroupKind::Consumer => self.config.consumer,
+            GroupKind::Share => self.config.share,
+            GroupKind::Streams => self.config.streams,
+        };
         self.config_overrides
             .get(&(kind, group.clone()))
             .map_or(defaults, |overrides| defaults.with(overrides))
@@ -609,19 +626,21 @@ impl GroupCoordinator {
             let value = entry.value.as_ref().map(|value| match value {
                 GroupRecordValue::Offset(offset) => offset.encode(),
                 GroupRecordValue::Group(group) => group.encode(),
-                GroupRecordValue::Consumer(record)
-                    if matches!(entry.key, GroupKey::Share { .. }) =>
-                {
-                    record.encode_share()
-                }
-                GroupRecordValue::Consumer(record) => record.encode(),
+                GroupRecordValue::Consumer(record) => match &entry.key {
+                    GroupKey::Share { .. } => record.encode_share(),
+                    GroupKey::Streams { group, .. } => {
+                        record.encode_streams(&self.topology_of(in_flight.partition, group))
+                    }
+                    _ => record.encode(),
+                },
             });
             (entry.key.encode(), value)
         };
+        let records = in_flight.entries.iter().map(encode).collect();
         self.effects.push_back(GroupEffect::Append {
             id,
             partition: in_flight.partition,
-            records: in_flight.entries.iter().map(encode).collect(),
+            records,
             txn: in_flight.txn,
         });
         if let AppendPurpose::Delete { group, .. } = &in_flight.purpose {

@@ -2,8 +2,7 @@
 //! (types 0 and 1), `OffsetCommitValue` (versions 0 to 4) and `GroupMetadataKey` (type 2). See
 //! `docs/protocol.md` §9.3. Consumer group records are in [`super::consumer`].
 //!
-//! These formats are persisted: never renumber. Other key types belong to streams groups.
-//! They are decoded as [`GroupKey::Other`] and ignored.
+//! These formats are persisted: never renumber. Unknown key types are decoded as [`GroupKey::Other`] and ignored.
 
 use alloc::sync::Arc;
 
@@ -53,13 +52,26 @@ pub enum GroupKey {
         /// The key of the corresponding consumer group record.
         what: ConsumerKey,
     },
+    /// A streams group record.
+    Streams {
+        /// The group.
+        group: GroupId,
+        /// The key of the corresponding consumer group record.
+        what: ConsumerKey,
+    },
 }
+
+/// The type of each consumer group record, and those of the share group and streams group records
+/// with the same key.
+const KINDS: [[i16; 3]; 6] =
+    [[3, 11, 17], [4, 15, 23], [5, 10, 19], [6, 12, 20], [7, 13, 21], [8, 14, 22]];
 
 impl GroupKey {
     pub(super) fn of(kind: GroupKind, group: &GroupId, what: ConsumerKey) -> Self {
         match kind {
             GroupKind::Consumer => Self::Consumer { group: group.clone(), what },
             GroupKind::Share => Self::Share { group: group.clone(), what },
+            GroupKind::Streams => Self::Streams { group: group.clone(), what },
         }
     }
 
@@ -68,6 +80,7 @@ impl GroupKey {
         match self {
             Self::Consumer { group, what } => Some((GroupKind::Consumer, group, what)),
             Self::Share { group, what } => Some((GroupKind::Share, group, what)),
+            Self::Streams { group, what } => Some((GroupKind::Streams, group, what)),
             _ => None,
         }
     }
@@ -89,12 +102,14 @@ impl GroupKey {
                 out.put_i16(GROUP_METADATA);
                 put_string(&mut out, group);
             }
-            Self::Consumer { group, what } | Self::Share { group, what } => {
-                out.put_i16(if matches!(self, Self::Share { .. }) {
-                    what.share_kind()
-                } else {
-                    what.kind()
-                });
+            Self::Consumer { group, what }
+            | Self::Share { group, what }
+            | Self::Streams { group, what } => {
+                let row = KINDS.iter().find(|row| row[0] == what.kind());
+                out.put_i16(
+                    row.zip(self.parts())
+                        .map_or(what.kind(), |(row, (kind, ..))| row[kind as usize]),
+                );
                 put_string(&mut out, group);
                 if let Some(text) = what.text() {
                     put_string(&mut out, text);
@@ -121,11 +136,15 @@ impl GroupKey {
                 let group = Arc::from(reader.string()?);
                 Self::Consumer { group, what: ConsumerKey::read(kind, &mut reader)? }
             }
-            other => match ConsumerKey::kind_of_share(other) {
-                Some(kind) => Self::Share {
-                    group: Arc::from(reader.string()?),
-                    what: ConsumerKey::read(kind, &mut reader)?,
-                },
+            other => match KINDS.iter().find(|row| row.contains(&other)) {
+                Some([consumer, share, _]) => {
+                    let kind = if other == *share { GroupKind::Share } else { GroupKind::Streams };
+                    Self::of(
+                        kind,
+                        &Arc::from(reader.string()?),
+                        ConsumerKey::read(*consumer, &mut reader)?,
+                    )
+                }
                 None => Self::Other(other),
             },
         })

@@ -109,7 +109,7 @@ impl GroupShard {
         }
     }
 
-    /// Applies a record of a consumer group or a share group.
+    /// Applies a record of a consumer, share or streams group.
     fn replay_consumer(&mut self, key: &GroupKey, value: Option<&ConsumerRecord>) {
         let Some((kind, group, consumer_key)) = key.parts() else { return };
         if value.is_some() {
@@ -261,6 +261,12 @@ pub(super) fn load_into(
                         shard.replay_consumer(
                             &key,
                             Some(&ConsumerRecord::decode_share(what, value)?),
+                        );
+                    }
+                    (GroupKey::Streams { what, .. }, Some(value)) => {
+                        shard.replay_consumer(
+                            &key,
+                            Some(&ConsumerRecord::decode_streams(what, value)?),
                         );
                     }
                     (_, None) => shard.replay(*offset, producer, &key, None),

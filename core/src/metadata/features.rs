@@ -12,6 +12,8 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// The feature that gates consumer groups (KIP-848): 0 or 1.
 pub const GROUP_VERSION: &str = "group.version";
 
+/// The feature that gates streams groups (KIP-1071).
+pub(crate) const STREAMS_VERSION: &str = "streams.version";
 /// The feature that gates share groups (KIP-932) at level 1, and their dead-letter queues at level 2.
 pub(crate) const SHARE_VERSION: &str = "share.version";
 
@@ -39,7 +41,7 @@ pub const SUPPORTED_FEATURES: &[SupportedFeature] = &[
     feature(GROUP_VERSION, 0, 1, 1),
     feature("kraft.version", 0, 1, 0),
     feature(SHARE_VERSION, 0, 2, 2),
-    feature("streams.version", 0, 1, 1),
+    feature(STREAMS_VERSION, 0, 1, 1),
     feature(TRANSACTION_VERSION, 0, 2, 2),
 ];
 

@@ -1,6 +1,5 @@
-//! The configs that a consumer group or a share group can override, and the bounds that the broker
-//! sets for them (Kafka's `GroupConfig` and `GroupConfigManager`). Configs of streams groups are not
-//! supported and are rejected as unknown.
+//! The configs that a consumer, share or streams group can override, and the bounds that the broker
+//! sets for them (Kafka's `GroupConfig` and `GroupConfigManager`).
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -16,7 +15,7 @@ use super::describe::{
 };
 use super::{MetadataError, MetadataImage, RESOURCE_TYPE_GROUP, SHARE_VERSION};
 use crate::config::{BrokerConfig, PROPERTIES};
-use crate::group::GroupConfigOverrides;
+use crate::group::{GroupConfigOverrides, StreamsSettings};
 use crate::share::{OffsetReset, ShareConfig};
 use crate::types::IsolationLevel;
 
@@ -47,6 +46,8 @@ enum Values {
 /// The types in a DescribeConfigs response.
 const BOOLEAN: i8 = 1;
 const STRING: i8 = 2;
+const LONG: i8 = 5;
+const LIST: i8 = 7;
 
 impl GroupConfigKey {
     /// Returns the range that the broker allows, if the config is a number.
@@ -61,17 +62,20 @@ fn is_boolean(text: &str) -> bool {
 
 macro_rules! bounded {
     ($name:literal, $min:ident, $max:ident, $doc:literal) => {
+        bounded!($name, |config| config.$min..=config.$max, $doc)
+    };
+    ($name:literal, $bounds:expr, $doc:literal) => {
         GroupConfigKey {
             name: $name,
             broker_synonym: concat!("group.", $name),
-            values: Values::Bounded(|config| config.$min..=config.$max),
+            values: Values::Bounded($bounds),
             doc: $doc,
         }
     };
 }
 
 /// All group configs, sorted by name.
-pub const GROUP_CONFIGS: [GroupConfigKey; 14] = [
+pub const GROUP_CONFIGS: [GroupConfigKey; 24] = [
     bounded!(
         "consumer.assignment.interval.ms",
         group_consumer_min_assignment_interval_ms,
@@ -170,6 +174,74 @@ pub const GROUP_CONFIGS: [GroupConfigKey; 14] = [
         group_share_min_session_timeout_ms,
         group_share_max_session_timeout_ms,
         "Time without a heartbeat after which a member is removed from the group, in ms."
+    ),
+    GroupConfigKey {
+        name: "streams.acceptable.recovery.lag",
+        broker_synonym: "group.streams.acceptable.recovery.lag",
+        values: Values::Text {
+            type_id: LONG,
+            default: "10000",
+            is_valid: |text| text.parse::<i64>().is_ok_and(|lag| lag >= 0),
+        },
+        doc: "Lag up to which a state store counts as caught up, in records.",
+    },
+    bounded!(
+        "streams.assignment.interval.ms",
+        group_streams_min_assignment_interval_ms,
+        group_streams_max_assignment_interval_ms,
+        "Minimum interval between two assignment computations for the group, in ms."
+    ),
+    GroupConfigKey {
+        name: "streams.assignor.name",
+        broker_synonym: "",
+        values: Values::Text {
+            type_id: STRING,
+            default: "sticky",
+            is_valid: |text| text == "sticky",
+        },
+        doc: "The task assignor.",
+    },
+    bounded!(
+        "streams.heartbeat.interval.ms",
+        group_streams_min_heartbeat_interval_ms,
+        group_streams_max_heartbeat_interval_ms,
+        "Heartbeat interval for members of the group, in ms."
+    ),
+    bounded!(
+        "streams.initial.rebalance.delay.ms",
+        |_| 0..=i32::MAX,
+        "Time for which the empty group waits for more members, in ms."
+    ),
+    bounded!(
+        "streams.num.standby.replicas",
+        |config| 0..=config.group_streams_max_standby_replicas,
+        "Number of standbys for each stateful task."
+    ),
+    bounded!(
+        "streams.num.warmup.replicas",
+        |config| 0..=config.group_streams_max_warmup_replicas,
+        "Has no effect, because no warm-up tasks are assigned."
+    ),
+    GroupConfigKey {
+        name: "streams.rack.aware.assignment.tags",
+        broker_synonym: "group.streams.rack.aware.assignment.tags",
+        values: Values::Text {
+            type_id: LIST,
+            default: "",
+            is_valid: |text| text.is_empty() || text.split(',').all(|tag| !tag.trim().is_empty()),
+        },
+        doc: "Client tags in which the copies of a task should differ.",
+    },
+    bounded!(
+        "streams.session.timeout.ms",
+        group_streams_min_session_timeout_ms,
+        group_streams_max_session_timeout_ms,
+        "Time without a heartbeat after which a member is removed from the group, in ms."
+    ),
+    bounded!(
+        "streams.task.offset.interval.ms",
+        |config| config.group_streams_min_task_offset_interval_ms..=i32::MAX,
+        "Interval at which members report the offsets of their tasks, in ms."
     ),
 ];
 
@@ -279,6 +351,31 @@ impl MetadataImage {
         }
     }
 
+    pub(crate) fn streams_settings(&self, broker: &BrokerConfig, group: &str) -> StreamsSettings {
+        let own = self.group_configs.get(group);
+        let number = |name: &str| number(broker, own?, name);
+        let text = |name: &str| Some(own?.get(name)?.trim());
+        let tags = text("streams.rack.aware.assignment.tags")
+            .unwrap_or(&broker.group_streams_rack_aware_assignment_tags);
+        StreamsSettings {
+            standby_replicas: number("streams.num.standby.replicas")
+                .unwrap_or(broker.group_streams_num_standby_replicas),
+            initial_delay_ms: number("streams.initial.rebalance.delay.ms")
+                .unwrap_or(broker.group_streams_initial_rebalance_delay_ms),
+            task_offset_interval_ms: number("streams.task.offset.interval.ms")
+                .unwrap_or(broker.group_streams_task_offset_interval_ms),
+            acceptable_recovery_lag: text("streams.acceptable.recovery.lag")
+                .and_then(|lag| lag.parse().ok())
+                .unwrap_or(broker.group_streams_acceptable_recovery_lag),
+            rack_tags: tags
+                .split(',')
+                .map(str::trim)
+                .filter(|tag| !tag.is_empty())
+                .map(Arc::from)
+                .collect(),
+        }
+    }
+
     /// Describes all configs of a group. The group does not have to exist.
     pub fn describe_group<'a>(&'a self, group: &str) -> impl Iterator<Item = DescribedConfig> + 'a {
         let own = self.group_configs.get(group);
@@ -295,6 +392,7 @@ impl MetadataImage {
             let value = String::from(&**value);
             synonyms.push(ConfigSynonym { name: key.name, value, source: ConfigSource::Group });
         }
+        synonyms.extend(self.broker_synonyms(key.broker_synonym));
         if let Values::Text { type_id, default, .. } = key.values {
             let (value, source) =
                 synonyms.first().map_or((default.into(), ConfigSource::Default), |it| {
@@ -310,7 +408,6 @@ impl MetadataImage {
                 synonyms,
             };
         }
-        synonyms.extend(self.broker_synonyms(key.broker_synonym));
         let property = PROPERTIES.iter().find(|property| property.name == key.broker_synonym);
         let property = property.expect("every number has a broker synonym");
         synonyms.extend(default_synonym(key.broker_synonym, property.default));
@@ -357,7 +454,7 @@ fn check(broker: &BrokerConfig, values: &ConfigMap) -> Result<(), MetadataError>
             return Err(MetadataError::Config(message.into()));
         }
     }
-    for kind in ["consumer", "share"] {
+    for kind in ["consumer", "share", "streams"] {
         let [heartbeat, session] =
             ["heartbeat.interval.ms", "session.timeout.ms"].map(|name| format!("{kind}.{name}"));
         let effective = |name: &str| {

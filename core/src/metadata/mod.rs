@@ -49,10 +49,10 @@ pub use self::create::{PARTITIONS_PER_REQUEST_MAX, TopicPlan, TopicSpec, check_t
 pub use self::delegation_tokens::UnsupportedDelegationTokens;
 pub use self::describe::{ConfigSource, ConfigSynonym, DescribedConfig};
 pub use self::error::MetadataError;
-pub(crate) use self::features::SHARE_VERSION;
 pub use self::features::{
     FinalizedFeatures, GROUP_VERSION, SUPPORTED_FEATURES, SupportedFeature, TRANSACTION_VERSION,
 };
+pub(crate) use self::features::{SHARE_VERSION, STREAMS_VERSION};
 pub use self::group_configs::{GROUP_CONFIGS, GroupConfigKey};
 pub use self::listener_configs::ListenerConfigEntry;
 pub(crate) use self::live_records::LiveRecords;

@@ -90,9 +90,12 @@ pub const APIS: &[ApiRange] = &[
     api(85, "WriteShareGroupState", 0, 1),
     api(86, "DeleteShareGroupState", 0, 0),
     api(87, "ReadShareGroupStateSummary", 0, 1),
+    api(88, "StreamsGroupHeartbeat", 0, 1),
+    api(89, "StreamsGroupDescribe", 0, 1),
     api(90, "DescribeShareGroupOffsets", 0, 1),
     api(91, "AlterShareGroupOffsets", 0, 0),
     api(92, "DeleteShareGroupOffsets", 0, 0),
+    api(93, "StreamsGroupTopologyDescriptionUpdate", 0, 0),
 ];
 
 pub(super) const PRODUCE: i16 = 0;

@@ -10,7 +10,7 @@ use super::frame::{skip_tagged, write_frame};
 use super::generated_apis::generated_messages;
 use super::{
     DecodeLimits, DeleteGroupsResponse, FetchResponse, Request, Response, TxnOffsetCommitResponse,
-    WireError, delete_groups, schema,
+    WireError, delete_groups, flexible, schema, streams,
 };
 
 /// Encodes a request as a size-prefixed frame. A `None` client id is written as null.
@@ -30,7 +30,7 @@ pub fn encode_request(
     if let Request::Produce(produce) = request {
         return encode_produce(&produce.to_generated()?, version, correlation_id, client_id);
     }
-    let api_key = request.api_key() as i16;
+    let api_key = request.key();
     let unencodable = |source| WireError::Unencodable { api_key, version, source };
     frame(api_key, version, correlation_id, client_id, |out| {
         write_body(version, request, out).map_err(unencodable)
@@ -96,6 +96,9 @@ fn write_body(
             match request {
                 $(Request::$name(data) => data.write(out, version),)*
                 Request::Fetch(data) => data.write(out, version),
+                Request::StreamsGroupHeartbeat(data) => flexible::write(&**data, out, version),
+                Request::StreamsGroupDescribe(data) => flexible::write(data, out, version),
+                Request::StreamsGroupTopologyDescriptionUpdate(data) => flexible::write(data, out, version),
                 Request::TxnOffsetCommit(data) => data.write(out, version),
                 Request::DeleteGroups(data) => {
                     data.write(out, version.min(delete_groups::GENERATED))
@@ -141,8 +144,20 @@ pub fn decode_response(
 fn read_body(api_key: i16, version: i16, mut body: Bytes) -> Result<Response, WireError> {
     schema::check_response(api_key, version, &body, DecodeLimits::MAX_ELEMENTS)
         .map_err(|fault| WireError::BadShape { api_key, version, fault })?;
-    let Some(key) = ApiKey::from_i16(api_key) else {
-        return Err(WireError::UnknownApi { api_key });
+    let key = match (ApiKey::from_i16(api_key), api_key) {
+        (_, streams::HEARTBEAT) => {
+            return Ok(flexible::read(&body, version)
+                .map(|it| Response::StreamsGroupHeartbeat(alloc::boxed::Box::new(it)))?);
+        }
+        (_, streams::DESCRIBE) => {
+            return Ok(flexible::read(&body, version).map(Response::StreamsGroupDescribe)?);
+        }
+        (_, streams::DESCRIPTION_UPDATE) => {
+            return Ok(flexible::read(&body, version)
+                .map(Response::StreamsGroupTopologyDescriptionUpdate)?);
+        }
+        (Some(key), _) => key,
+        (None, _) => return Err(WireError::UnknownApi { api_key }),
     };
     let body = &mut body;
 

@@ -8,7 +8,7 @@ use super::frame::{HeaderKind, read_header};
 use super::generated_apis::generated_messages;
 use super::{
     ApiVersionsRequest, DecodeLimits, ProduceRequest, Request, RequestHeader,
-    TxnOffsetCommitRequest, WireError, delete_groups, schema,
+    TxnOffsetCommitRequest, WireError, delete_groups, flexible, schema, streams,
 };
 
 /// A decoded request and its header.
@@ -51,8 +51,20 @@ fn decode_body(
     schema::check_request(api_key, version, &body, limits.max_elements)
         .map_err(|fault| WireError::BadShape { api_key, version, fault })?;
     let bad_body = |source| WireError::BadBody { api_key, version, source };
-    let Some(key) = ApiKey::from_i16(api_key) else {
-        return Err(WireError::UnknownApi { api_key });
+    let key = match (ApiKey::from_i16(api_key), api_key) {
+        (_, streams::HEARTBEAT) => {
+            return Ok(flexible::read(&body, version)
+                .map(|it| Request::StreamsGroupHeartbeat(alloc::boxed::Box::new(it)))?);
+        }
+        (_, streams::DESCRIBE) => {
+            return Ok(flexible::read(&body, version).map(Request::StreamsGroupDescribe)?);
+        }
+        (_, streams::DESCRIPTION_UPDATE) => {
+            return Ok(flexible::read(&body, version)
+                .map(Request::StreamsGroupTopologyDescriptionUpdate)?);
+        }
+        (Some(key), _) => key,
+        (None, _) => return Err(WireError::UnknownApi { api_key }),
     };
 
     macro_rules! read {

@@ -8,6 +8,7 @@ use kacrab_protocol::generated::ApiVersionsResponseData;
 
 use super::apis::has_tagged_response_header;
 use super::fetch::ZeroCopyParts;
+use super::flexible;
 use super::frame::{SIZE_BYTES, write_frame};
 use super::generated_apis::generated_messages;
 use super::{Response, WireError};
@@ -83,7 +84,7 @@ fn encode(
     out: &mut BytesMut,
     shared: &mut ZeroCopyParts<'_>,
 ) -> Result<(), WireError> {
-    let api_key = response.api_key() as i16;
+    let api_key = response.key();
     let unencodable = |source| WireError::Unencodable { api_key, version, source };
     if let Response::Fetch(fetch) = response {
         out.reserve(fetch.max_frame_bytes(version, shared).map_err(unencodable)?);
@@ -120,6 +121,9 @@ fn write_body(
                 $(Response::$name(data) => data.write(out, version),)*
                 Response::Produce(data) => data.write(out, version),
                 Response::Fetch(fetch) => fetch.write(out, version, shared),
+                Response::StreamsGroupHeartbeat(data) => flexible::write(&**data, out, version),
+                Response::StreamsGroupDescribe(data) => flexible::write(data, out, version),
+                Response::StreamsGroupTopologyDescriptionUpdate(data) => flexible::write(data, out, version),
                 Response::TxnOffsetCommit(data) => data.write(out, version),
                 Response::DeleteGroups(data) => data.write(out, version),
                 Response::ApiVersions(data) => {

@@ -62,6 +62,9 @@ pub enum WireError {
         /// The decoder's error.
         source: ProtocolError,
     },
+    /// A field of a streams group message cannot be decoded.
+    #[error("failed to decode a streams group message: {0}")]
+    BadField(#[from] crate::codec::RecordDecodeError),
     /// An outgoing message cannot be represented in the requested version. This is a bug in the
     /// caller.
     #[error("failed to encode message for API key {api_key} version {version}: {source}")]

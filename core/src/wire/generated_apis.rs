@@ -3,7 +3,7 @@
 
 use kacrab_protocol::generated::ApiKey;
 
-use super::{Request, Response};
+use super::{Request, Response, streams};
 
 /// Invokes a macro with one line for each API whose request and response types are both generated.
 macro_rules! generated_messages {
@@ -78,7 +78,8 @@ pub(super) use generated_messages;
 macro_rules! api_keys {
     ($($name:ident $request:ident $response:ident,)*) => {
         impl Request {
-            /// Returns the API key of this request.
+            /// Returns the API key of this request. [`ApiKey`] lacks StreamsGroupTopologyDescriptionUpdate,
+            /// which counts as StreamsGroupHeartbeat here. [`Self::key`] tells them apart.
             #[must_use]
             pub const fn api_key(&self) -> ApiKey {
                 match self {
@@ -87,13 +88,27 @@ macro_rules! api_keys {
                     Self::Fetch(_) => ApiKey::Fetch,
                     Self::TxnOffsetCommit(_) => ApiKey::TxnOffsetCommit,
                     Self::DeleteGroups(_) => ApiKey::DeleteGroups,
+                    Self::StreamsGroupHeartbeat(_) | Self::StreamsGroupTopologyDescriptionUpdate(_) => {
+                        ApiKey::StreamsGroupHeartbeat
+                    }
+                    Self::StreamsGroupDescribe(_) => ApiKey::StreamsGroupDescribe,
                     $(Self::$name(_) => ApiKey::$name,)*
+                }
+            }
+
+            /// Returns the number of the API in the wire protocol.
+            #[must_use]
+            pub const fn key(&self) -> i16 {
+                match self {
+                    Self::StreamsGroupTopologyDescriptionUpdate(_) => streams::DESCRIPTION_UPDATE,
+                    other => other.api_key() as i16,
                 }
             }
         }
 
         impl Response {
-            /// Returns the API key of this response.
+            /// Returns the API key of this response. [`ApiKey`] lacks StreamsGroupTopologyDescriptionUpdate,
+            /// which counts as StreamsGroupHeartbeat here. [`Self::key`] tells them apart.
             #[must_use]
             pub const fn api_key(&self) -> ApiKey {
                 match self {
@@ -102,7 +117,20 @@ macro_rules! api_keys {
                     Self::Fetch(_) => ApiKey::Fetch,
                     Self::TxnOffsetCommit(_) => ApiKey::TxnOffsetCommit,
                     Self::DeleteGroups(_) => ApiKey::DeleteGroups,
+                    Self::StreamsGroupHeartbeat(_) | Self::StreamsGroupTopologyDescriptionUpdate(_) => {
+                        ApiKey::StreamsGroupHeartbeat
+                    }
+                    Self::StreamsGroupDescribe(_) => ApiKey::StreamsGroupDescribe,
                     $(Self::$name(_) => ApiKey::$name,)*
+                }
+            }
+
+            /// Returns the number of the API in the wire protocol.
+            #[must_use]
+            pub const fn key(&self) -> i16 {
+                match self {
+                    Self::StreamsGroupTopologyDescriptionUpdate(_) => streams::DESCRIPTION_UPDATE,
+                    other => other.api_key() as i16,
                 }
             }
         }

@@ -18,6 +18,7 @@ mod encode;
 mod error;
 mod error_response;
 mod fetch;
+mod flexible;
 mod frame;
 pub mod fuzz;
 mod generated_apis;
@@ -29,6 +30,7 @@ mod response;
 mod response_code;
 mod response_errors;
 mod schema;
+pub mod streams;
 #[cfg(test)]
 pub(crate) mod tests;
 mod txn_offset_commit;
@@ -38,6 +40,7 @@ pub use self::decode::{DecodedRequest, decode_request};
 pub use self::encode::{FrameParts, encode_response, encode_response_parts};
 pub use self::error::WireError;
 pub use self::error_response::error_response;
+pub(crate) use self::flexible::Field;
 pub use self::frame::{RequestHeader, SIZE_BYTES, split_frame};
 pub use self::limits::DecodeLimits;
 pub use self::request::{

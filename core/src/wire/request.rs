@@ -122,6 +122,12 @@ pub enum Request {
     ListConfigResources(kafka::ListConfigResourcesRequestData),
     /// DescribeTopicPartitions.
     DescribeTopicPartitions(kafka::DescribeTopicPartitionsRequestData),
+    /// StreamsGroupHeartbeat.
+    StreamsGroupHeartbeat(alloc::boxed::Box<super::streams::HeartbeatRequest>),
+    /// StreamsGroupDescribe.
+    StreamsGroupDescribe(super::streams::DescribeRequest),
+    /// StreamsGroupTopologyDescriptionUpdate.
+    StreamsGroupTopologyDescriptionUpdate(super::streams::DescriptionUpdateRequest),
     /// ShareGroupHeartbeat.
     ShareGroupHeartbeat(kafka::ShareGroupHeartbeatRequestData),
     /// ShareGroupDescribe.

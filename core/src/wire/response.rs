@@ -123,6 +123,12 @@ pub enum Response {
     ListConfigResources(kafka::ListConfigResourcesResponseData),
     /// DescribeTopicPartitions.
     DescribeTopicPartitions(kafka::DescribeTopicPartitionsResponseData),
+    /// StreamsGroupHeartbeat.
+    StreamsGroupHeartbeat(alloc::boxed::Box<super::streams::HeartbeatResponse>),
+    /// StreamsGroupDescribe.
+    StreamsGroupDescribe(super::streams::DescribeResponse),
+    /// StreamsGroupTopologyDescriptionUpdate.
+    StreamsGroupTopologyDescriptionUpdate(super::streams::DescriptionUpdateResponse),
     /// ShareGroupHeartbeat.
     ShareGroupHeartbeat(kafka::ShareGroupHeartbeatResponseData),
     /// ShareGroupDescribe.

@@ -70,6 +70,8 @@ pub fn code_of(response: &Response) -> i16 {
         }
         Response::ConsumerGroupDescribe(data) => first(data.groups.iter().map(|g| g.error_code)),
         Response::ShareGroupHeartbeat(_)
+        | Response::StreamsGroupHeartbeat(_)
+        | Response::StreamsGroupDescribe(_)
         | Response::ShareFetch(_)
         | Response::ShareAcknowledge(_)
         | Response::DescribeShareGroupOffsets(_) => {

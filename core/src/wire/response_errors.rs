@@ -96,6 +96,9 @@ error_paths! {
     DescribeTransactions [transaction_states];
     ConsumerGroupDescribe [groups];
     DescribeTopicPartitions [topics] [topics.partitions];
+    StreamsGroupHeartbeat [];
+    StreamsGroupDescribe [groups];
+    StreamsGroupTopologyDescriptionUpdate [];
     ShareGroupHeartbeat [];
     ShareGroupDescribe [groups];
     ShareAcknowledge [] [responses.partitions];

@@ -253,7 +253,7 @@ impl BlockingConnection {
         request: &Request,
     ) -> Result<Response, ConnectionError> {
         let answer = self.receive()?;
-        let (_, response) = client::decode_response(request.api_key() as i16, version, answer)?;
+        let (_, response) = client::decode_response(request.key(), version, answer)?;
         Ok(response)
     }
 }

@@ -198,7 +198,7 @@ impl Client {
         self.correlation_id += 1;
         let id = Some(self.client_id.as_str());
         let frame = client::encode_request(request, version, self.correlation_id, id)?;
-        self.exchange(request.api_key() as i16, version, frame).await
+        self.exchange(request.key(), version, frame).await
     }
 
     /// Sends a Produce request with its record bytes unchanged.

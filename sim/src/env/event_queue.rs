@@ -95,7 +95,7 @@ impl ScheduledEvent {
                     | Request::EndTxn(_)
                     | Request::WriteTxnMarkers(_)
             )
-            .then(|| request.api_key() as i16),
+            .then(|| request.key()),
             _ => None,
         };
         let event_kind = match self {

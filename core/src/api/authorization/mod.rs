@@ -23,10 +23,11 @@ use self::resources::PartiallyAuthorized;
 use super::context::RequestContext;
 use super::error_response::reject;
 use super::pending_authorization::PendingAuthorization;
-use super::state::ApiBroker;
+use super::state::{ApiBroker, ApiState};
 use crate::access::{AclIndex, AclResource, Authorizer, Operation, RequestPrincipal, ResourceType};
 use crate::io::{ConnId, Output};
 use crate::mark;
+use crate::metadata::MetadataImage;
 use crate::wire::Request;
 
 /// The permissions of one client.
@@ -90,9 +91,16 @@ impl ApiBroker {
 
     /// Returns the permissions of a connection's client, or `None` if every operation is allowed.
     pub(super) fn permissions(&self, conn: ConnId) -> Option<Permissions<'_>> {
-        let authorizer = self.clients.authorizer.as_ref().filter(|_| conn != ConnId::INTERNAL)?;
-        let requester = self.clients.requester(conn);
-        let acls = &self.meta.access().acls;
+        Permissions::of(&self.clients, &self.meta, conn)
+    }
+}
+
+impl<'a> Permissions<'a> {
+    /// Like [`ApiBroker::permissions`], but leaves the other parts of the broker free to be changed.
+    pub(super) fn of(clients: &'a ApiState, meta: &'a MetadataImage, conn: ConnId) -> Option<Self> {
+        let authorizer = clients.authorizer.as_ref().filter(|_| conn != ConnId::INTERNAL)?;
+        let requester = clients.requester(conn);
+        let acls = &meta.access().acls;
         (!authorizer.is_super_user(requester)).then_some(Permissions {
             authorizer,
             acls,

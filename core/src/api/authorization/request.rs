@@ -52,6 +52,15 @@ pub(super) fn authorization_error(
         Request::ShareGroupHeartbeat(it) => {
             subscription(it.group_id.as_str(), it.subscribed_topic_names.as_ref())
         }
+        Request::StreamsGroupHeartbeat(it) => group(Read, &it.group_id).or_else(|| {
+            let may = it
+                .topology
+                .as_ref()?
+                .topics()
+                .all(|name| permissions.may(Describe, AclResource::topic(name)));
+            (!may).then_some(ErrorCode::TopicAuthorizationFailed)
+        }),
+        Request::StreamsGroupTopologyDescriptionUpdate(it) => group(Read, &it.group_id),
         Request::ShareFetch(request) => group(Read, request.group_id.as_ref()?.as_str()),
         Request::ShareAcknowledge(request) => group(Read, request.group_id.as_ref()?.as_str()),
         Request::AlterShareGroupOffsets(request) => group(Read, request.group_id.as_str()),

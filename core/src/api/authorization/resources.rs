@@ -101,6 +101,8 @@ pub(super) fn split(
         DescribeGroups.groups GroupAuthorizationFailed |name| group(Describe, name);
         ConsumerGroupDescribe.group_ids GroupAuthorizationFailed |name| group(Describe, name);
         ShareGroupDescribe.group_ids GroupAuthorizationFailed |name| group(Describe, name);
+        StreamsGroupDescribe.group_ids GroupAuthorizationFailed
+            |name| !permissions.may(Describe, AclResource::group(name));
         DescribeShareGroupOffsets.groups GroupAuthorizationFailed |one| group(Describe, &one.group_id);
         DeleteGroups.groups_names GroupAuthorizationFailed |name| group(Delete, name);
         OffsetFetch.groups GroupAuthorizationFailed |one| group(Describe, &one.group_id);

@@ -53,7 +53,7 @@ pub struct ListedGroup {
     pub state: &'static str,
     /// The protocol type; "" for a simple group.
     pub protocol_type: Arc<str>,
-    /// The group type: `classic` or `consumer`.
+    /// The group type: `classic`, `consumer`, `share` or `streams`.
     pub kind: &'static str,
 }
 
@@ -105,7 +105,7 @@ impl GroupCoordinator {
         match found.persisted_consumer() {
             Some(consumer) => ListedGroup {
                 id,
-                state: consumer.state().name(),
+                state: consumer.state_name(),
                 protocol_type: Arc::from(consumer.kind.name()),
                 kind: consumer.kind.name(),
             },

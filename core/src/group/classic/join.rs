@@ -37,12 +37,12 @@ impl GroupCoordinator {
             Err(error) => return self.reject_join(to, &join.member, error),
         };
         let group = join.group.clone();
-        if self.is_share_group(&group) {
-            return self.reject_join(to, &join.member, GroupError::InconsistentProtocol);
-        }
         self.drop_empty_consumer_group(now, partition, &group);
         if self.is_consumer_group(partition, &group) {
             return self.join_consumer_group(now, partition, to, &join);
+        }
+        if self.kind_of(partition, &group).is_some() {
+            return self.reject_join(to, &join.member, GroupError::InconsistentProtocol);
         }
         let id = self.id_for(&join);
         let Some(ShardState::Active(shard)) = self.shards.get_mut(&partition) else { return };

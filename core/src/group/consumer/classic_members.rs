@@ -14,6 +14,7 @@ use super::member::{
     MemberState, without_epochs,
 };
 use super::update::{ConsumerGroupUpdate, GroupUpdateResult, LeavingMemberIds, MemberTimeoutKind};
+use super::{GroupAccess, GroupKind};
 use crate::config::MigrationPolicy;
 use crate::group::ids::CONSUMER;
 use crate::group::{
@@ -28,30 +29,41 @@ impl GroupCoordinator {
     /// Returns whether the group is a consumer group, for routing classic-protocol requests. A
     /// JoinGroup replaces an empty consumer group with a classic group.
     pub(in crate::group) fn is_consumer_group(&self, partition: i32, id: &str) -> bool {
-        let Some(ShardState::Active(shard)) = self.shards.get(&partition) else { return false };
-        shard
-            .group(id)
-            .and_then(|found| found.consumer.as_ref())
-            .is_some_and(|it| it.kind == super::GroupKind::Consumer)
+        self.kind_of(partition, id) == Some(GroupKind::Consumer)
     }
 
-    /// Deletes the consumer group if it has no members.
+    /// Returns the kind of a group whose assignment the coordinator computes.
+    pub(in crate::group) fn kind_of(&self, partition: i32, id: &str) -> Option<GroupKind> {
+        let Some(ShardState::Active(shard)) = self.shards.get(&partition) else { return None };
+        Some(shard.group(id)?.consumer.as_ref()?.kind)
+    }
+
+    /// Deletes a consumer group or a streams group if it has no members.
     pub(in crate::group) fn drop_empty_consumer_group(
         &mut self,
         now: Now,
         partition: i32,
         id: &GroupId,
     ) {
-        // The only error is that there is no such consumer group, and no request waits for the
-        // result.
-        let _ = self.update_consumer_group(now, partition, id, false, None, |update| {
-            if update.group.members.is_empty() {
-                for key in update.group.keys() {
-                    update.put_tombstone(key);
+        let Some(kind) = self.kind_of(partition, id).filter(|kind| *kind != GroupKind::Share)
+        else {
+            return;
+        };
+        // The group exists, and no request waits for the result.
+        let _ = self.update_group(
+            now,
+            partition,
+            id,
+            GroupAccess { kind, create: false, to: None },
+            |update| {
+                if update.group.members.is_empty() {
+                    for key in update.group.keys() {
+                        update.put_tombstone(key);
+                    }
                 }
-            }
-            Ok(None)
-        });
+                Ok(None)
+            },
+        );
     }
 
     pub(in crate::group) fn join_consumer_group(

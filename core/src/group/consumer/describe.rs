@@ -86,7 +86,10 @@ impl GroupCoordinator {
         self.persisted_consumer(group).is_ok_and(|found| found.is_some())
     }
 
-    fn persisted_consumer(&self, group: &str) -> Result<Option<&Arc<ConsumerGroup>>, GroupError> {
+    pub(super) fn persisted_consumer(
+        &self,
+        group: &str,
+    ) -> Result<Option<&Arc<ConsumerGroup>>, GroupError> {
         let partition = self.coordinator_for(group)?;
         let Some(ShardState::Active(shard)) = self.shards.get(&partition) else {
             return Err(GroupError::NotCoordinator);

@@ -18,17 +18,56 @@ use super::update::{ConsumerGroupUpdate, GroupUpdateResult, MemberTimeoutKind};
 use crate::group::{GroupCoordinator, GroupError, GroupReply, MemberId};
 use crate::io::RequestId;
 use crate::time::Now;
+use crate::types::TopicName;
 
 impl GroupCoordinator {
     /// Handles a ConsumerGroupHeartbeat request. Responds with [`GroupReply::ConsumerHeartbeat`]
     /// once the state in the response is persisted.
     pub fn consumer_heartbeat(&mut self, now: Now, to: RequestId, request: &ConsumerHeartbeat) {
+        self.consumer_heartbeat_as(now, to, request, &|_| true);
+    }
+
+    /// Like [`Self::consumer_heartbeat`]. If the heartbeat resolves the group's patterns, they match
+    /// only the topics that its client may describe.
+    pub(crate) fn consumer_heartbeat_as(
+        &mut self,
+        now: Now,
+        to: RequestId,
+        request: &ConsumerHeartbeat,
+        may_describe: &dyn Fn(&TopicName) -> bool,
+    ) {
         let done = request.check(self.config.consumer.assignors).and_then(|()| {
             let partition = self.membership_partition(&request.group)?;
             let create = request.joins();
-            self.update_consumer_group(now, partition, &request.group, create, Some(to), |update| {
-                if request.epoch < 0 { update.leave(request) } else { update.heartbeat(request) }
-            })
+            let mut refresh = false;
+            self.update_consumer_group(
+                now,
+                partition,
+                &request.group,
+                create,
+                Some(to),
+                |update| {
+                    if request.epoch < 0 {
+                        return update.leave(request);
+                    }
+                    update.heartbeat(request).inspect(|_| refresh = update.needs_regex_refresh())
+                },
+            )?;
+            if refresh {
+                // A separate update, for which no request waits.
+                self.update_consumer_group(
+                    now,
+                    partition,
+                    &request.group,
+                    false,
+                    None,
+                    |update| {
+                        update.resolve_regexes(may_describe);
+                        Ok(None)
+                    },
+                )?;
+            }
+            Ok(())
         });
         if let Err(error) = done {
             self.reply(to, GroupReply::ConsumerHeartbeat(Box::new(Err(error))));
@@ -38,15 +77,11 @@ impl GroupCoordinator {
 
 impl ConsumerGroupUpdate<'_> {
     fn heartbeat(&mut self, request: &ConsumerHeartbeat) -> GroupUpdateResult {
-        self.check_max_size(&request.member, request.instance.as_deref())?;
         let id = match &*request.member {
             "" => Arc::from(self.ids.next_id().to_kafka().to_string()),
             _ => request.member.clone(),
         };
-        let before = match &request.instance {
-            None => self.dynamic_member(&id, request)?,
-            Some(instance) => self.static_member_of(instance, &id, request)?,
-        };
+        let before = self.heartbeating_member(&id, request)?;
         let metadata =
             metadata_from_heartbeat(before.as_ref().map(|member| &member.metadata), request);
         let before = before.unwrap_or_default();
@@ -66,6 +101,19 @@ impl ConsumerGroupUpdate<'_> {
             assignment: send_assignment.then(|| without_epochs(&now.assigned)),
         };
         Ok(Some(GroupReply::ConsumerHeartbeat(Box::new(Ok(reply)))))
+    }
+
+    /// Checks the identity and the epoch of a heartbeat, and returns its member unless that is new.
+    pub(super) fn heartbeating_member(
+        &mut self,
+        id: &MemberId,
+        request: &ConsumerHeartbeat,
+    ) -> Result<Option<ConsumerGroupMember>, GroupError> {
+        self.check_max_size(id, request.instance.as_deref())?;
+        match &request.instance {
+            None => self.dynamic_member(id, request),
+            Some(instance) => self.static_member_of(instance, id, request),
+        }
     }
 
     pub(super) fn check_max_size(
@@ -175,7 +223,7 @@ impl ConsumerGroupUpdate<'_> {
 }
 
 /// Returns the member's metadata, updated from a heartbeat.
-fn metadata_from_heartbeat(
+pub(super) fn metadata_from_heartbeat(
     before: Option<&ConsumerMemberMetadata>,
     request: &ConsumerHeartbeat,
 ) -> ConsumerMemberMetadata {

@@ -13,7 +13,7 @@ use crate::group::{GroupError, GroupReply, MemberId};
 
 impl ConsumerGroupUpdate<'_> {
     /// Handles a heartbeat with member epoch -1 or -2.
-    pub(super) fn leave(&mut self, request: &ConsumerHeartbeat) -> GroupUpdateResult {
+    pub(super) fn remove_leaving(&mut self, request: &ConsumerHeartbeat) -> Result<(), GroupError> {
         let id = match &request.instance {
             None if self.group.members.contains_key(&request.member) => request.member.clone(),
             None => return Err(GroupError::UnknownMember),
@@ -24,6 +24,11 @@ impl ConsumerGroupUpdate<'_> {
         } else {
             self.fence(&LeavingMemberIds::from([id]))?;
         }
+        Ok(())
+    }
+
+    pub(super) fn leave(&mut self, request: &ConsumerHeartbeat) -> GroupUpdateResult {
+        self.remove_leaving(request)?;
         let reply = ConsumerHeartbeatReply {
             member: request.member.clone(),
             epoch: request.epoch,

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 
 use crate::group::JoinProtocol;
 use crate::types::{TopicId, TopicName};
+use crate::wire::streams::{Endpoint, KeyValue};
 
 /// Partitions by topic id. Topics without partitions are omitted.
 pub type PartitionsByTopicId = BTreeMap<TopicId, BTreeSet<i32>>;
@@ -75,6 +76,24 @@ pub(in crate::group) struct ConsumerMemberMetadata {
     pub(in crate::group) assignor: Option<Arc<str>>,
     /// Set while the member uses the classic protocol.
     pub(in crate::group) classic: Option<ClassicMemberMetadata>,
+    /// Set in a streams group.
+    pub(in crate::group) streams: Option<Arc<StreamsMemberMetadata>>,
+}
+
+/// The metadata that only members of streams groups have.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(in crate::group) struct StreamsMemberMetadata {
+    pub(super) topology_epoch: i32,
+    /// The application instance. Its members are its stream threads.
+    pub(super) process: Arc<str>,
+    pub(super) endpoint: Option<Endpoint>,
+    pub(super) tags: Vec<KeyValue>,
+}
+
+impl StreamsMemberMetadata {
+    pub(super) fn tag(&self, key: &str) -> Option<&str> {
+        self.tags.iter().find(|tag| *tag.key == *key).map(|tag| &*tag.value)
+    }
 }
 
 impl Default for ConsumerMemberMetadata {
@@ -89,11 +108,16 @@ impl Default for ConsumerMemberMetadata {
             rebalance_timeout_ms: -1,
             assignor: None,
             classic: None,
+            streams: None,
         }
     }
 }
 
 impl ConsumerMemberMetadata {
+    pub(super) fn streams(&self) -> Arc<StreamsMemberMetadata> {
+        self.streams.clone().unwrap_or_default()
+    }
+
     /// Returns the subscribed regular expression, if any.
     pub(in crate::group) fn regex(&self) -> Option<&Arc<str>> {
         self.regex.as_ref().filter(|regex| !regex.is_empty())

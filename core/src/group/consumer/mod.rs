@@ -33,6 +33,7 @@ mod rollback;
 mod run_update;
 mod share;
 mod state;
+mod streams;
 mod subscription_counts;
 mod target_assignment;
 #[cfg(test)]
@@ -55,4 +56,6 @@ pub(crate) use self::share::{ShareChange, ShareHeartbeat};
 pub(super) use self::state::ConsumerGroup;
 pub use self::state::ConsumerState;
 pub(crate) use self::state::GroupKind;
+pub use self::streams::StreamsHeartbeatReply;
+pub(crate) use self::streams::{StreamsHeartbeat, StreamsSettings};
 pub(super) use self::topic_metadata::GroupTopicsImage;

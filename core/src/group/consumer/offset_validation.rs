@@ -39,7 +39,8 @@ impl ConsumerGroup {
         }
         let is_older = epoch < member.current.epoch;
         let was_assigned_by_epoch = |one: &crate::group::CommitPartition| {
-            let since = member.current.assignment_epoch(one.topic_id, one.tp.partition);
+            let key = self.assignment_key(&one.tp.topic, one.topic_id);
+            let since = key.and_then(|key| member.current.assignment_epoch(key, one.tp.partition));
             since.is_some_and(|since| since <= epoch)
         };
         if is_older && !commit.partitions.iter().all(was_assigned_by_epoch) {

@@ -27,7 +27,8 @@ use crate::types::{TopicId, TopicName};
 pub enum ConsumerKey {
     /// The group's epoch (type 3).
     Group,
-    /// The partition metadata that Kafka wrote before 4.1 (type 4), or that of a share group.
+    /// The partition metadata that Kafka wrote before 4.1 (type 4), that of a share group, or the
+    /// topology of a streams group.
     Topics,
     /// A member's subscription (type 5).
     Member(MemberId),
@@ -108,6 +109,8 @@ pub(in crate::group) enum ConsumerRecord {
     Current(Arc<CurrentAssignment>),
     Regex(Arc<ResolvedRegex>),
     SharePartitions(Arc<super::share::SharePartitions>),
+    StreamsGroup { epoch: i32, topics_hash: i64, inputs: super::streams::AssignmentInputs },
+    Topology(Arc<crate::wire::streams::Topology>),
 }
 
 impl ConsumerRecord {
@@ -124,12 +127,12 @@ impl ConsumerRecord {
         let mut out = BytesMut::new();
         out.put_i16(0);
         match self {
-            Self::Group { epoch, topics_hash } => {
+            Self::Group { epoch, topics_hash } | Self::StreamsGroup { epoch, topics_hash, .. } => {
                 out.put_i32(*epoch);
                 put_tagged_i64(&mut out, *topics_hash);
             }
             // Never written to the log. Encoded as an empty list.
-            Self::Topics | Self::SharePartitions(_) => out.put_slice(&[1, 0]),
+            Self::Topics | Self::SharePartitions(_) | Self::Topology(_) => out.put_slice(&[1, 0]),
             Self::Member(member_metadata) => put_member_metadata(&mut out, member_metadata),
             Self::TargetEpoch { epoch, at_ms } => {
                 out.put_i32(*epoch);
@@ -303,6 +306,7 @@ fn read_member_metadata(
         rebalance_timeout_ms: reader.i32()?,
         assignor: text(reader)?,
         classic: None,
+        streams: None,
     };
     reader.tagged_fields(|tag, mut field| {
         // A nullable struct starts with 1 if present and 0 if null.
@@ -333,10 +337,7 @@ fn put_current_assignment(out: &mut BytesMut, current: &CurrentAssignment) {
         put_compact_length(out, epochs.len());
         for (topic, partitions) in epochs {
             out.put_u128(topic.0);
-            put_numbers(out, partitions.keys());
-            let mut field = BytesMut::new();
-            put_numbers(&mut field, partitions.values());
-            put_tagged(out, &field);
+            put_assigned(out, partitions);
         }
     }
     put_uvarint(out, 0);
@@ -355,34 +356,41 @@ fn read_current_assignment(
     })
 }
 
-/// Reads partitions with their assignment epochs. Records from before Kafka 4.4 have none and get
-/// `default`.
 fn epochs(
     reader: &mut RecordReader<'_>,
     default: i32,
 ) -> Result<AssignmentEpochs, RecordDecodeError> {
-    let topics = reader.compact_array(|reader| {
-        let topic = TopicId(reader.uuid()?);
-        let partitions = numbers(reader)?;
-        let mut stored_epochs = None;
-        reader.tagged_fields(|tag, mut field| {
-            if tag == 0 {
-                let mut epochs = field;
-                // A null array is a single 0 byte.
-                stored_epochs =
-                    if epochs.uvarint()? == 0 { None } else { Some(numbers(&mut field)?) };
-            }
-            Ok(())
-        })?;
-        let stored_epochs =
-            stored_epochs.filter(|stored_epochs| stored_epochs.len() == partitions.len());
-        let by_partition: BTreeMap<i32, i32> = match stored_epochs {
-            Some(stored_epochs) => partitions.into_iter().zip(stored_epochs).collect(),
-            None => partitions.into_iter().map(|partition| (partition, default)).collect(),
-        };
-        Ok((topic, by_partition))
-    })?;
+    let topics = reader
+        .compact_array(|reader| Ok((TopicId(reader.uuid()?), read_assigned(reader, default)?)))?;
     Ok(topics.into_iter().filter(|(_, by_partition)| !by_partition.is_empty()).collect())
+}
+
+/// Writes partitions with their assignment epochs, and ends the struct.
+pub(super) fn put_assigned(out: &mut BytesMut, partitions: &BTreeMap<i32, i32>) {
+    put_numbers(out, partitions.keys());
+    let mut field = BytesMut::new();
+    put_numbers(&mut field, partitions.values());
+    put_tagged(out, &field);
+}
+
+/// Reads partitions with their assignment epochs. Records from before Kafka 4.4 have none and get
+/// `default`.
+pub(super) fn read_assigned(
+    reader: &mut RecordReader<'_>,
+    default: i32,
+) -> Result<BTreeMap<i32, i32>, RecordDecodeError> {
+    let partitions = numbers(reader)?;
+    let mut stored_epochs = None;
+    reader.tagged_fields(|tag, mut field| {
+        if tag == 0 {
+            stored_epochs = <Option<Vec<i32>> as crate::wire::Field>::read(&mut field, 0)?;
+        }
+        Ok(())
+    })?;
+    Ok(match stored_epochs.filter(|stored_epochs| stored_epochs.len() == partitions.len()) {
+        Some(stored_epochs) => partitions.into_iter().zip(stored_epochs).collect(),
+        None => partitions.into_iter().map(|partition| (partition, default)).collect(),
+    })
 }
 
 #[cfg(test)]

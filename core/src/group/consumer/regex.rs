@@ -8,9 +8,9 @@ use alloc::sync::Arc;
 
 use super::record::{ConsumerKey, ConsumerRecord, ResolvedRegex};
 use super::update::ConsumerGroupUpdate;
-use crate::group::{GroupCoordinator, GroupError, GroupId};
+use crate::group::GroupError;
 use crate::pattern::compile_full_match;
-use crate::time::Now;
+use crate::types::TopicName;
 
 /// Minimum time between two resolutions of a group's patterns, in ms.
 const REFRESH_MIN_MS: i64 = 10_000;
@@ -52,11 +52,10 @@ impl ConsumerGroupUpdate<'_> {
                 None => change = RegexChange::Resolved,
             }
         }
-        self.refresh_regexes = self.needs_regex_refresh();
         Ok(change)
     }
 
-    fn needs_regex_refresh(&self) -> bool {
+    pub(super) fn needs_regex_refresh(&self) -> bool {
         let patterns = self.group.pattern_count();
         if patterns == 0 {
             return false;
@@ -73,7 +72,7 @@ impl ConsumerGroupUpdate<'_> {
             || !(0..=refresh_ms).contains(&age_ms)
     }
 
-    fn resolve_regexes(&mut self) {
+    pub(super) fn resolve_regexes(&mut self, may_describe: &dyn Fn(&TopicName) -> bool) {
         let mut bump = false;
         for pattern in self.group.patterns() {
             // An invalid pattern can only come from a loaded record, and matches nothing.
@@ -81,6 +80,7 @@ impl ConsumerGroupUpdate<'_> {
             let names = self.topics.all_names();
             let topics: BTreeSet<_> = names
                 .filter(|name| matcher.as_ref().is_some_and(|one| one.is_match(name.as_str())))
+                .filter(|name| may_describe(name))
                 .cloned()
                 .collect();
             let former = self.group.regexes.get(&pattern);
@@ -91,16 +91,5 @@ impl ConsumerGroupUpdate<'_> {
             self.put(ConsumerKey::Regex(pattern), ConsumerRecord::Regex(resolved));
         }
         self.put_epoch(bump.then_some(format_args!("a pattern matches other topics")));
-    }
-}
-
-impl GroupCoordinator {
-    /// Resolves a group's patterns in a separate update, after the update that requested it.
-    pub(super) fn refresh_regexes(&mut self, now: Now, partition: i32, id: &GroupId) {
-        // The group exists, and no request waits for the result.
-        let _ = self.update_consumer_group(now, partition, id, false, None, |update| {
-            update.resolve_regexes();
-            Ok(None)
-        });
     }
 }

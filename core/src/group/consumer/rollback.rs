@@ -28,7 +28,7 @@ pub(in crate::group) fn apply(
     value: Option<&ConsumerRecord>,
 ) {
     if group.as_ref().is_some_and(|group| group.kind != kind) {
-        // An earlier release ignored the records of share groups, and may have reused the id.
+        // An earlier release ignored the records of share and streams groups, and may have reused the id.
         if value.is_none() {
             return;
         }

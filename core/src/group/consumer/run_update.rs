@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use super::state::{ConsumerGroup, GroupKind};
 use super::update::{ConsumerGroupUpdate, FinishedGroupUpdate, GroupUpdateResult};
-use crate::group::{GroupCoordinator, GroupError, GroupId, ShardState};
+use crate::group::{GroupCoordinator, GroupError, GroupId, GroupState, ShardState};
 use crate::io::RequestId;
 use crate::time::Now;
 
@@ -39,7 +39,8 @@ impl GroupCoordinator {
         )
     }
 
-    /// Like [`Self::update_consumer_group`], for either kind of group. A share group replaces no other.
+    /// Like [`Self::update_consumer_group`], for any kind of group. A share group replaces no other,
+    /// and a streams group only a classic group without members.
     pub(super) fn update_group(
         &mut self,
         now: Now,
@@ -54,9 +55,14 @@ impl GroupCoordinator {
         let found = shard.group(id);
         let known = found.and_then(|found| found.consumer.clone());
         let upgrades = known.is_none();
-        let is_taken = known
-            .as_ref()
-            .map_or(kind == GroupKind::Share && found.is_some(), |it| it.kind != kind);
+        let is_taken = match (&known, kind) {
+            (Some(known), _) => known.kind != kind,
+            (None, GroupKind::Consumer) => false,
+            (None, GroupKind::Share) => found.is_some(),
+            (None, GroupKind::Streams) => {
+                found.is_some_and(|it| it.classic.state != GroupState::Empty)
+            }
+        };
         if is_taken || (upgrades && !create) {
             return Err(GroupError::GroupIdNotFound);
         }
@@ -69,7 +75,6 @@ impl GroupCoordinator {
             ids: &mut self.ids,
             topics_version: found.map_or(0, |found| found.topics_version),
             group: known.unwrap_or_else(|| Arc::new(ConsumerGroup::new(kind))),
-            refresh_regexes: false,
             downgraded: None,
             timer_changes: Vec::new(),
             entries: Vec::new(),
@@ -79,13 +84,7 @@ impl GroupCoordinator {
         }
         let reply = work(&mut update)?;
         let ConsumerGroupUpdate {
-            group,
-            topics_version,
-            refresh_regexes,
-            downgraded,
-            timer_changes,
-            entries,
-            ..
+            group, topics_version, downgraded, timer_changes, entries, ..
         } = update;
         if upgrades {
             self.save_classic_for_upgrade(now, partition, id);
@@ -95,9 +94,6 @@ impl GroupCoordinator {
         self.commit_update(now, partition, id, finished, response);
         for (kind, member, change) in timer_changes {
             self.set_member_timer(now, partition, id, kind, &member, change);
-        }
-        if refresh_regexes {
-            self.refresh_regexes(now, partition, id);
         }
         Ok(())
     }

@@ -12,6 +12,7 @@ use super::member::{
 };
 use super::record::{ConsumerKey, ConsumerRecord, ResolvedRegex};
 use super::share::SharePartitions;
+use super::streams::{Role, StreamsState, copies_of};
 use super::subscription_counts::SubscriptionCounts;
 use super::topic_metadata::GroupTopicsImage;
 use crate::config::Assignors;
@@ -49,6 +50,7 @@ impl ConsumerState {
 pub(crate) enum GroupKind {
     Consumer,
     Share,
+    Streams,
 }
 
 impl GroupKind {
@@ -57,16 +59,19 @@ impl GroupKind {
         match self {
             Self::Consumer => crate::group::ids::CONSUMER,
             Self::Share => "share",
+            Self::Streams => "streams",
         }
     }
 }
 
-/// A consumer group or a share group.
+/// A consumer group, a share group or a streams group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::group) struct ConsumerGroup {
     pub(in crate::group) kind: GroupKind,
     /// Empty in a consumer group.
     pub(super) share_partitions: Arc<SharePartitions>,
+    /// Empty unless this is a streams group.
+    pub(in crate::group) streams: Arc<StreamsState>,
     /// The group epoch, bumped by every change that requires a new assignment.
     pub(in crate::group) epoch: i32,
     pub(in crate::group) topics_hash: i64,
@@ -92,6 +97,7 @@ impl ConsumerGroup {
         Self {
             kind,
             share_partitions: Arc::default(),
+            streams: Arc::default(),
             epoch: 1,
             topics_hash: 0,
             members: BTreeMap::new(),
@@ -119,6 +125,16 @@ impl ConsumerGroup {
             }
             (ConsumerKey::Topics, None) if self.kind == GroupKind::Share => {
                 self.share_partitions = Arc::default();
+            }
+            (_, Some(ConsumerRecord::StreamsGroup { epoch, topics_hash, inputs })) => {
+                (self.epoch, self.topics_hash) = (*epoch, *topics_hash);
+                Arc::make_mut(&mut self.streams).inputs = inputs.clone();
+            }
+            (_, Some(ConsumerRecord::Topology(topology))) => {
+                Arc::make_mut(&mut self.streams).topology = Some(topology.clone());
+            }
+            (ConsumerKey::Topics, None) if self.kind == GroupKind::Streams => {
+                Arc::make_mut(&mut self.streams).topology = None;
             }
             (ConsumerKey::Topics, value) => self.has_topics_record = value.is_some(),
             (_, Some(ConsumerRecord::TargetEpoch { epoch, at_ms })) => {
@@ -217,6 +233,48 @@ impl ConsumerGroup {
         }
     }
 
+    /// Returns the name of the state in the wire protocol. Only streams groups can be NotReady.
+    pub(in crate::group) fn state_name(&self) -> &'static str {
+        let lacks_topics = self.kind == GroupKind::Streams && !self.streams.is_ready();
+        if lacks_topics && !self.members.is_empty() { "NotReady" } else { self.state().name() }
+    }
+
+    /// Returns a predicate for the partitions or tasks that `id` cannot get until another member has
+    /// revoked them. An active task is exclusive in the group, and any copy within a process.
+    pub(super) fn held_by_others(&self, id: &MemberId) -> impl Fn(TopicId, i32) -> bool {
+        let process =
+            |member: &ConsumerGroupMember| Some(member.metadata.streams.as_ref()?.process.clone());
+        let mut siblings = Vec::new();
+        let own_process = self.members.get(id).and_then(|member| process(member));
+        if own_process.is_some() {
+            siblings.extend(
+                self.members
+                    .iter()
+                    .filter(|(other, member)| *other != id && process(member) == own_process),
+            );
+        }
+        move |key, at| {
+            let is_exclusive = own_process.is_none() || Role::Active.is_role_of(key);
+            let has_copy = |member: &ConsumerGroupMember| {
+                copies_of(key)
+                    .iter()
+                    .any(|copy| member.current.assignment_epoch(*copy, at).is_some())
+            };
+            (is_exclusive && self.owner(key, at).is_some_and(|owner| owner != id))
+                || siblings.iter().any(|(_, member)| has_copy(member))
+        }
+    }
+
+    /// Returns the key under which an assignment has the partitions of a topic that the group reads.
+    pub(super) fn assignment_key(&self, name: &TopicName, id: TopicId) -> Option<TopicId> {
+        let Some(topology) = &self.streams.topology else { return Some(id) };
+        let reader = topology
+            .subtopologies
+            .iter()
+            .find(|it| it.inputs().any(|input| **input == *name.as_str()))?;
+        Some(Role::Active.key(&reader.subtopology_id))
+    }
+
     pub(in crate::group) fn static_member(&self, instance: &str) -> Option<&MemberId> {
         self.static_members.get(instance)
     }
@@ -250,21 +308,39 @@ impl ConsumerGroup {
         topics
     }
 
+    /// Returns the keys that a member's assignment may have.
     pub(super) fn topic_ids_of(
         &self,
         member: &ConsumerGroupMember,
         topics: &GroupTopicsImage,
     ) -> BTreeSet<TopicId> {
-        topics.ids(&self.topics_of(member))
+        let Some(topology) = &self.streams.topology else {
+            return topics.ids(&self.topics_of(member));
+        };
+        topology
+            .subtopologies
+            .iter()
+            .flat_map(|it| copies_of(Role::Active.key(&it.subtopology_id)))
+            .collect()
     }
 
-    /// Returns all topics that any member subscribes to.
+    /// Returns all topics that any member subscribes to, or that the topology names.
     pub(in crate::group) fn subscribed(&self) -> BTreeSet<TopicName> {
         let by_regex = self.regexes.values().flat_map(|resolved| &resolved.topics);
-        self.counts.topics().chain(by_regex).cloned().collect()
+        let by_topology = self
+            .streams
+            .topology
+            .iter()
+            .flat_map(|it| it.topics())
+            .map(|name| TopicName::from(&**name));
+        self.counts.topics().chain(by_regex).cloned().chain(by_topology).collect()
     }
 
     pub(in crate::group) fn is_subscribed(&self, topic: &TopicName) -> bool {
+        if self.streams.topology.is_some() {
+            return !self.members.is_empty()
+                && self.assignment_key(topic, TopicId::default()).is_some();
+        }
         self.counts.has_topic(topic)
             || self.regexes.values().any(|resolved| resolved.topics.contains(topic))
     }
@@ -274,6 +350,7 @@ impl ConsumerGroup {
         match self.kind {
             GroupKind::Consumer => self.counts.assignor().unwrap_or(assignors.names()[0]),
             GroupKind::Share => "simple",
+            GroupKind::Streams => "sticky",
         }
     }
 

@@ -38,7 +38,12 @@ impl ConsumerGroupUpdate<'_> {
             let target = self.group.target(id);
             group.members.insert(id.clone(), assign::MemberSpec { instance, topics, target });
         }
-        for (id, target) in assignor(self.group.assignor(self.consumer_config.assignors), &group) {
+        self.put_targets(assignor(self.group.assignor(self.consumer_config.assignors), &group));
+    }
+
+    /// Stores a new target assignment for the current group epoch.
+    pub(super) fn put_targets(&mut self, targets: BTreeMap<MemberId, PartitionsByTopicId>) {
+        for (id, target) in targets {
             let is_same = self.group.targets.get(&id).is_some_and(|former| **former == target);
             if !is_same {
                 self.put(ConsumerKey::Target(id), ConsumerRecord::Target(Arc::new(target)));
@@ -101,7 +106,7 @@ impl ConsumerGroupUpdate<'_> {
             subscribed: &group.topic_ids_of(member, self.topics),
             subscription_changed,
             owned,
-            is_held: &|topic, at| group.owner(topic, at).is_some_and(|owner| owner != id),
+            is_held: &group.held_by_others(id),
         };
         step.next(&member.current)
     }

@@ -63,6 +63,10 @@ impl GroupTopicsImage {
         known.map_or(0, |(_, partitions)| *partitions)
     }
 
+    pub(super) fn partitions_of(&self, name: &str) -> Option<i32> {
+        self.by_name.get(name).map(|(_, partitions)| *partitions)
+    }
+
     pub(in crate::group) fn ids(&self, names: &BTreeSet<TopicName>) -> BTreeSet<TopicId> {
         names.iter().filter_map(|name| self.id(name)).collect()
     }

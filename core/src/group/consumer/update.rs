@@ -8,7 +8,8 @@ use alloc::vec::Vec;
 use core::fmt::Arguments;
 
 use super::record::{ConsumerKey, ConsumerRecord};
-use super::state::ConsumerGroup;
+use super::state::{ConsumerGroup, GroupKind};
+use super::streams::AssignmentInputs;
 use super::topic_metadata::GroupTopicsImage;
 use crate::group::classic::ClassicGroup;
 use crate::group::records::GroupKey;
@@ -33,8 +34,6 @@ pub(super) struct ConsumerGroupUpdate<'a> {
     pub(super) group: Arc<ConsumerGroup>,
     /// The topic metadata version that the group last processed.
     pub(super) topics_version: u64,
-    /// Whether the group's regular expressions must be resolved again.
-    pub(super) refresh_regexes: bool,
     /// The resulting classic group, if this update is a downgrade.
     pub(super) downgraded: Option<DowngradedGroup>,
     /// Timers to set or cancel.
@@ -114,13 +113,31 @@ impl ConsumerGroupUpdate<'_> {
     /// Bumps the group epoch if there is a `reason` or the hash of the subscribed topics changed. Also
     /// deletes the legacy partition metadata record, if there is one.
     pub(super) fn put_epoch(&mut self, reason: Option<Arguments<'_>>) {
+        let streams = self.group.streams.clone();
+        self.put_epoch_with(reason, &streams.inputs);
+    }
+
+    /// Like [`Self::put_epoch`], with the inputs that a streams group stores with its epoch.
+    pub(super) fn put_epoch_with(
+        &mut self,
+        reason: Option<Arguments<'_>>,
+        inputs: &AssignmentInputs,
+    ) {
         let hash = self.topics.hash(&self.group.subscribed());
         self.topics_version = self.topics.version;
         if reason.is_some() || hash != self.group.topics_hash {
             let epoch = self.group.epoch.saturating_add(1);
             let reason = reason.unwrap_or(format_args!("the subscribed topics changed"));
             tracing::info!(group = %self.id, epoch, %reason, "rebalance started");
-            self.put(ConsumerKey::Group, ConsumerRecord::Group { epoch, topics_hash: hash });
+            let record = match self.group.kind {
+                GroupKind::Streams => ConsumerRecord::StreamsGroup {
+                    epoch,
+                    topics_hash: hash,
+                    inputs: inputs.clone(),
+                },
+                _ => ConsumerRecord::Group { epoch, topics_hash: hash },
+            };
+            self.put(ConsumerKey::Group, record);
         }
         if self.group.has_topics_record {
             crate::mark!(ConsumerTopicsRecordDropped);

@@ -56,9 +56,19 @@ impl TestNode {
 
     /// Creates an ACL that allows bob an operation on a topic.
     fn allow(&mut self, operation: Operation, topic: &str) {
+        self.allow_on(operation, 2, topic);
+    }
+
+    /// Lets bob join group `g`, and creates the offsets topic.
+    fn allow_group(&mut self) {
+        self.allow_on(Operation::Read, 3, "g");
+        self.call(4, super::requests::find_coordinator("g", 0));
+    }
+
+    fn allow_on(&mut self, operation: Operation, resource_type: i8, name: &str) {
         let creation = AclCreation {
-            resource_type: 2,
-            resource_name: text(topic),
+            resource_type,
+            resource_name: text(name),
             resource_pattern_type: 3,
             principal: text("User:bob"),
             host: text("*"),
@@ -167,6 +177,46 @@ fn metadata_lists_only_topics_with_describe_permission() {
         topic_codes,
         [(String::from("orders"), 0), (String::from("others"), TOPIC_AUTHORIZATION_FAILED)]
     );
+}
+
+#[test]
+fn pattern_subscription_matches_only_topics_with_describe_permission() {
+    let mut node = with_authorizer();
+    node.allow_group();
+    node.allow(Operation::Describe, "orders");
+    let join = kacrab_protocol::generated::ConsumerGroupHeartbeatRequestData {
+        group_id: text("g"),
+        member_id: text("m"),
+        rebalance_timeout_ms: 1_000,
+        subscribed_topic_regex: Some(text("o.*")),
+        topic_partitions: Some(vec![]),
+        ..Default::default()
+    };
+    node.as_bob(1, Request::ConsumerGroupHeartbeat(join.clone()));
+    node.pass_ms(2_000);
+    let Response::ConsumerGroupHeartbeat(reply) =
+        node.as_bob(1, Request::ConsumerGroupHeartbeat(join))
+    else {
+        panic!()
+    };
+    let assigned: Vec<_> =
+        reply.assignment.unwrap().topic_partitions.iter().map(|it| it.topic_id).collect();
+    assert_eq!(assigned, [node.inner.broker.meta.topic("orders").unwrap().id.to_kafka()]);
+}
+
+#[test]
+fn internal_topic_of_a_streams_group_is_created_only_with_create_permission() {
+    let mut node = with_authorizer();
+    node.allow_group();
+    node.allow(Operation::Describe, "*");
+    let join =
+        Request::StreamsGroupHeartbeat(super::streams_groups::join("m", "p", "orders").into());
+    for is_allowed in [false, true] {
+        node.as_bob(1, join.clone());
+        node.pass_ms(100);
+        assert_eq!(node.inner.broker.meta.topic("store").is_some(), is_allowed);
+        node.allow(Operation::Create, "store");
+    }
 }
 
 #[test]

@@ -36,6 +36,7 @@ mod sequence_order;
 mod share_groups;
 mod standalone_admin;
 mod startup;
+mod streams_groups;
 mod topic_deletion;
 mod transaction_version;
 mod two_phase;

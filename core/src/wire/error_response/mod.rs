@@ -7,6 +7,7 @@ mod admin;
 mod groups;
 mod quotas_and_scram;
 mod share;
+mod streams;
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -71,6 +72,7 @@ pub fn error_response(request: &Request, version: i16, error: ErrorCode) -> Opti
         other => {
             return per_item(other, version, code)
                 .or_else(|| quotas_and_scram::error_response(other, error))
+                .or_else(|| streams::error_response(other, code))
                 .or_else(|| share::error_response(other, code))
                 .or_else(|| admin::error_response(other, version, error));
         }

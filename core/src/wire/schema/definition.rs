@@ -30,7 +30,7 @@ pub(in crate::wire) struct SchemaField {
 }
 
 /// The schema of one message.
-pub(super) struct MessageSchema {
+pub(in crate::wire) struct MessageSchema {
     pub(super) key: i16,
     /// The first flexible version.
     pub(super) flexible: i16,
@@ -41,6 +41,11 @@ impl MessageSchema {
     pub(super) const fn new(api: ApiKey, flexible: i16, fields: &'static [SchemaField]) -> Self {
         Self { key: api as i16, flexible, fields }
     }
+
+    /// Returns the schema of a message that is flexible in every version.
+    pub(in crate::wire) const fn flexible(key: i16, fields: &'static [SchemaField]) -> Self {
+        Self { key, flexible: 0, fields }
+    }
 }
 
 impl SchemaField {
@@ -48,11 +53,19 @@ impl SchemaField {
         Self { name, kind, first: 0, last: MAX, null_from: MAX, tag: None }
     }
 
-    pub(super) const fn from(self, first: i16) -> Self {
+    pub(in crate::wire) const fn of(
+        name: &'static str,
+        kind: SchemaFieldType,
+        is_nullable: bool,
+    ) -> Self {
+        Self { null_from: if is_nullable { 0 } else { MAX }, ..Self::new(name, kind) }
+    }
+
+    pub(in crate::wire) const fn from(self, first: i16) -> Self {
         Self { first, ..self }
     }
 
-    pub(super) const fn to(self, last: i16) -> Self {
+    pub(in crate::wire) const fn to(self, last: i16) -> Self {
         Self { last, ..self }
     }
 

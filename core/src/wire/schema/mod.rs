@@ -17,13 +17,14 @@ mod share;
 use thiserror::Error;
 
 use self::definition::{MAX, MessageSchema, SchemaField, SchemaFieldType};
+use super::streams;
 use crate::codec::read_varint;
 
 /// The schemas of all requests or of all responses.
-type Schemas = [&'static [MessageSchema]; 2];
+type Schemas = [&'static [MessageSchema]; 3];
 
-const REQUESTS: Schemas = [requests::SHAPES, share::requests::SHAPES];
-const RESPONSES: Schemas = [responses::SHAPES, share::responses::SHAPES];
+const REQUESTS: Schemas = [requests::SHAPES, share::requests::SHAPES, streams::REQUESTS];
+const RESPONSES: Schemas = [responses::SHAPES, share::responses::SHAPES, streams::RESPONSES];
 
 fn find_schema(schemas: Schemas, key: i16) -> Option<&'static MessageSchema> {
     schemas.into_iter().flatten().find(|schema| schema.key == key)

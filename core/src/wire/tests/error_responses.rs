@@ -31,7 +31,7 @@ fn every_request_version_has_an_encodable_error_response() {
             encode_response(version, 7, &response, &mut out)
                 .unwrap_or_else(|error| panic!("{} v{version}: {error}", api.name));
             let read = client::decode_response(api.key, version, out.split_off(4).freeze());
-            assert_eq!(read.unwrap().1.api_key() as i16, api.key);
+            assert_eq!(read.unwrap().1.key(), api.key);
         }
     }
 }

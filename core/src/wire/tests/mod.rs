@@ -39,7 +39,7 @@ pub(crate) fn decoded_errors(version: i16, response: &Response) -> Vec<i16> {
     let mut out = BytesMut::new();
     encode_response(version, 7, response, &mut out).unwrap();
     let frame = out.split_off(4).freeze();
-    let (_, decoded) = client::decode_response(response.api_key() as i16, version, frame).unwrap();
+    let (_, decoded) = client::decode_response(response.key(), version, frame).unwrap();
     // TxnOffsetCommit holds an `ErrorCode`; all others hold numbers in fields named `*error_code`.
     let text = format!("{decoded:?}");
     let fields = text.split("error_code: ").skip(1).map(|at| at.split(',').next().unwrap());

@@ -28,7 +28,7 @@ fn request_round_trip(key: i16, version: i16, body: &[u8], limits: &DecodeLimits
     let frame = request_frame(key, version, body);
     let decoded = decode_request(frame.clone(), limits)
         .unwrap_or_else(|error| panic!("api {key} v{version}: {error}"));
-    assert_eq!(decoded.request.api_key() as i16, key);
+    assert_eq!(decoded.request.key(), key);
     assert_eq!(&*decoded.header.client_id, "tst");
     assert_eq!(decoded.header.correlation_id, 7);
     let written = client::encode_request(&decoded.request, version, 7, Some("tst")).unwrap();
@@ -40,7 +40,7 @@ fn response_round_trip(key: i16, version: i16, body: &[u8]) {
     let (correlation_id, response) = client::decode_response(key, version, frame.clone())
         .unwrap_or_else(|error| panic!("api {key} v{version}: {error}"));
     assert_eq!(correlation_id, 7);
-    assert_eq!(response.api_key() as i16, key);
+    assert_eq!(response.key(), key);
     let mut out = BytesMut::new();
     encode_response(version, 7, &response, &mut out).unwrap();
     assert_eq!(out, sized(&frame), "api {key} v{version}");

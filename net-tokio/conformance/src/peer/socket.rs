@@ -78,7 +78,7 @@ impl Peer for SocketPeer<'_> {
         let is_silent = matches!(request, Request::Produce(produce) if produce.acks == 0);
         let conn = self.conn(conn)?;
         conn.stream.write_all(&frame)?;
-        conn.in_flight.push_back((!is_silent).then_some((request.api_key() as i16, version)));
+        conn.in_flight.push_back((!is_silent).then_some((request.key(), version)));
         Ok(())
     }
 

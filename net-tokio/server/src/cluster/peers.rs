@@ -156,7 +156,7 @@ impl PeerPool {
             Some(connection) => connection,
             None => self.connect(context).await?,
         };
-        let versions = connection.api_versions.get(&(request.api_key() as i16));
+        let versions = connection.api_versions.get(&(request.key()));
         if !versions.is_some_and(|(from, to)| (*from..=*to).contains(&version)) {
             self.state().idle.push(connection);
             return Err(PeerError::UnsupportedVersion);

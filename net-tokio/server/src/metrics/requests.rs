@@ -139,8 +139,7 @@ impl RequestMetrics {
     /// Counts the errors in a response. As in Kafka, each partition's error counts separately.
     pub(crate) fn add_errors(&self, response: &Response) {
         response.for_each_error(|code| {
-            if let Ok(at) = self.0.binary_search_by_key(&(response.api_key() as i16), |api| api.key)
-            {
+            if let Ok(at) = self.0.binary_search_by_key(&(response.key()), |api| api.key) {
                 let mut errors = self.0[at].errors.lock().unwrap_or_else(PoisonError::into_inner);
                 *errors.entry(code).or_default() += 1;
             }

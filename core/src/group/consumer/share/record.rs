@@ -19,21 +19,6 @@ use crate::group::consumer::record::{
 use crate::group::consumer::{ConsumerKey, ConsumerRecord};
 use crate::types::TopicId;
 
-/// The type of each share group record, and that of the consumer group record with the same key.
-const KINDS: [(i16, i16); 6] = [(10, 5), (11, 3), (12, 6), (13, 7), (14, 8), (15, 4)];
-
-impl ConsumerKey {
-    pub(in crate::group) fn share_kind(&self) -> i16 {
-        let found = KINDS.iter().find(|(_, consumer)| *consumer == self.kind());
-        found.expect("a share group has no regular expressions").0
-    }
-
-    /// Returns the consumer group key type for a share group key type.
-    pub(in crate::group) fn kind_of_share(kind: i16) -> Option<i16> {
-        KINDS.iter().find(|(share, _)| *share == kind).map(|(_, consumer)| *consumer)
-    }
-}
-
 impl ConsumerRecord {
     pub(in crate::group) fn encode_share(&self) -> Bytes {
         let mut out = BytesMut::new();

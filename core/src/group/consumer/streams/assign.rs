@@ -1,0 +1,188 @@
+//! The `sticky` task assignor.
+//!
+//! # Invariants
+//! * Every task is active in exactly one member, and the members' counts differ by at most one.
+//! * No process has two copies of a task. A task has fewer standbys if there are too few processes.
+//! * Within that balance, a task stays with its member, or else moves to a member that has its standby.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec;
+use alloc::vec::Vec;
+
+use super::tasks::Role;
+use crate::group::consumer::member::PartitionsByTopicId;
+use crate::types::TopicId;
+
+/// A member, as input to the assignor.
+#[derive(Clone, Debug, Default)]
+pub(super) struct MemberSpec<'a> {
+    pub(super) process: &'a str,
+    /// Its value for each of the group's rack-aware tags.
+    pub(super) tags: Vec<Option<&'a str>>,
+    pub(super) previous: PartitionsByTopicId,
+}
+
+/// A subtopology, as input to the assignor.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SubtopologySpec {
+    /// The key of its active tasks.
+    pub(super) key: TopicId,
+    pub(super) tasks: i32,
+    /// The number of standbys for each task.
+    pub(super) standbys: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Task {
+    key: TopicId,
+    partition: i32,
+}
+
+impl Task {
+    const fn in_role(self, role: Role) -> Self {
+        Self { key: role.of_same_subtopology(self.key), ..self }
+    }
+}
+
+/// A member's position in the order in which members receive tasks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Load {
+    tasks: usize,
+    /// The member's index within its process, which makes consecutive tasks go to different processes.
+    rank: usize,
+    member: usize,
+}
+
+struct Assignor<'a> {
+    members: &'a [MemberSpec<'a>],
+    /// The members that had each task, by role.
+    previous: BTreeMap<Task, Vec<usize>>,
+    loads: Vec<Load>,
+    by_load: BTreeSet<Load>,
+    /// The members that have each task in any role. The key is that of the active task.
+    holders: BTreeMap<Task, Vec<usize>>,
+    targets: Vec<PartitionsByTopicId>,
+}
+
+/// Returns the target assignment of each member.
+pub(super) fn assign(
+    members: &[MemberSpec<'_>],
+    subtopologies: &[SubtopologySpec],
+) -> Vec<PartitionsByTopicId> {
+    if members.is_empty() {
+        return Vec::new();
+    }
+    let mut assignor = Assignor::new(members);
+    let tasks_of = |it: &SubtopologySpec| {
+        let key = it.key;
+        (0..it.tasks).map(move |partition| Task { key, partition })
+    };
+    assignor.assign_active(&subtopologies.iter().flat_map(tasks_of).collect::<Vec<_>>());
+    let processes: BTreeSet<&str> = members.iter().map(|member| member.process).collect();
+    let standbys = subtopologies.iter().flat_map(|it| {
+        let copies = it.standbys.min(processes.len() - 1);
+        tasks_of(it).flat_map(move |task| core::iter::repeat_n(task, copies))
+    });
+    assignor.assign_standbys(standbys.collect());
+    assignor.targets
+}
+
+impl<'a> Assignor<'a> {
+    fn new(members: &'a [MemberSpec<'a>]) -> Self {
+        let mut previous: BTreeMap<Task, Vec<usize>> = BTreeMap::new();
+        let mut process_sizes: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut loads = Vec::new();
+        for (member, spec) in members.iter().enumerate() {
+            let rank = process_sizes.entry(spec.process).or_default();
+            loads.push(Load { tasks: 0, rank: *rank, member });
+            *rank += 1;
+            for (&key, partitions) in &spec.previous {
+                for &partition in partitions {
+                    previous.entry(Task { key, partition }).or_default().push(member);
+                }
+            }
+        }
+        let (by_load, targets) =
+            (loads.iter().copied().collect(), vec![PartitionsByTopicId::new(); members.len()]);
+        Self { members, previous, loads, by_load, holders: BTreeMap::new(), targets }
+    }
+
+    fn give(&mut self, member: usize, task: Task, role: Role) {
+        self.by_load.remove(&self.loads[member]);
+        self.loads[member].tasks += 1;
+        self.by_load.insert(self.loads[member]);
+        self.holders.entry(task).or_default().push(member);
+        self.targets[member].entry(task.in_role(role).key).or_default().insert(task.partition);
+    }
+
+    fn had(&self, task: Task, role: Role) -> impl Iterator<Item = usize> {
+        self.previous.get(&task.in_role(role)).into_iter().flatten().copied()
+    }
+
+    fn assign_active(&mut self, tasks: &[Task]) {
+        let share = tasks.len() / self.members.len();
+        // The number of members that may still get one task more than their share.
+        let mut extra = tasks.len() % self.members.len();
+        // In this order, a member that must give up tasks keeps some of each subtopology.
+        let mut by_partition = tasks.to_vec();
+        by_partition.sort_by_key(|task| task.partition);
+        for role in [Role::Active, Role::Standby] {
+            by_partition.retain(|task| {
+                let least = self.had(*task, role).map(|member| self.loads[member]).min();
+                let Some(load) = least.filter(|load| load.tasks < share + usize::from(extra > 0))
+                else {
+                    return true;
+                };
+                extra -= usize::from(load.tasks == share);
+                self.give(load.member, *task, Role::Active);
+                false
+            });
+        }
+        for task in tasks {
+            if let Some(least) = self.by_load.first().filter(|_| !self.holders.contains_key(task)) {
+                self.give(least.member, *task, Role::Active);
+            }
+        }
+    }
+
+    /// Returns how many tag values a member shares with the holders of a task, or `None` if its
+    /// process has the task.
+    fn overlap(&self, member: usize, task: Task) -> Option<usize> {
+        let own = &self.members[member];
+        let mut holders =
+            self.holders.get(&task).into_iter().flatten().map(|holder| &self.members[*holder]);
+        holders.try_fold(0, |sum, holder| {
+            let same =
+                own.tags.iter().zip(&holder.tags).filter(|(own, other)| own == other).count();
+            (holder.process != own.process).then_some(sum + same)
+        })
+    }
+
+    /// Returns the least loaded member among those with the least overlap, and that overlap.
+    fn best_for_standby(&self, task: Task) -> Option<(usize, Load)> {
+        let mut candidates =
+            self.by_load.iter().filter_map(|load| Some((self.overlap(load.member, task)?, *load)));
+        candidates.clone().find(|(overlap, _)| *overlap == 0).or_else(|| candidates.by_ref().min())
+    }
+
+    fn assign_standbys(&mut self, mut standbys: Vec<Task>) {
+        let quota = (self.holders.len() + standbys.len()).div_ceil(self.members.len());
+        standbys.retain(|task| {
+            let least_overlap = self.best_for_standby(*task).map(|(overlap, _)| overlap);
+            let is_suitable = |member: &usize| {
+                self.loads[*member].tasks < quota && self.overlap(*member, *task) == least_overlap
+            };
+            let former = self
+                .had(*task, Role::Standby)
+                .chain(self.had(*task, Role::Active))
+                .find(is_suitable);
+            former.inspect(|member| self.give(*member, *task, Role::Standby)).is_none()
+        });
+        for task in standbys {
+            let (_, load) = self
+                .best_for_standby(task)
+                .expect("a task has no more copies than there are processes");
+            self.give(load.member, task, Role::Standby);
+        }
+    }
+}

@@ -1,6 +1,7 @@
 //! The `verdict group` subcommand.
 
 mod share;
+mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -141,6 +142,9 @@ async fn find(cluster: &mut Cluster, id: &str) -> Result<Option<Group>, CliError
         }
     }
     if let Some(group) = share::find(cluster, id).await? {
+        return Ok(Some(group));
+    }
+    if let Some(group) = streams::find(cluster, id).await? {
         return Ok(Some(group));
     }
     let request = DescribeGroupsRequestData::default().with_groups(vec![text(id)]);

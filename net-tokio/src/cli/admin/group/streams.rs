@@ -1,0 +1,50 @@
+//! The requests of `verdict group` for a streams group.
+
+use kacrab_protocol::generated::{ApiKey, ErrorCode};
+use verdict_core::wire::streams::DescribeRequest;
+
+use super::{CliError, Cluster, Group, Member, Target, call, check, of_topic};
+
+/// Returns the group, or `None` if it is not a streams group. The partitions of a member are the
+/// source partitions of its active tasks.
+pub(super) async fn find(cluster: &mut Cluster, id: &str) -> Result<Option<Group>, CliError> {
+    if !cluster.supports(ApiKey::StreamsGroupDescribe) {
+        return Ok(None);
+    }
+    let request = DescribeRequest { group_ids: vec![id.into()], ..Default::default() };
+    let groups =
+        call!(cluster, Target::GroupCoordinator(id.to_owned()), StreamsGroupDescribe 1, request)
+            .groups;
+    let is_other = |code: i16| {
+        matches!(code.into(), ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion)
+    };
+    let Some(group) = groups.into_iter().find(|group| !is_other(group.error_code)) else {
+        return Ok(None);
+    };
+    check(format_args!("group {id}"), group.error_code, None)?;
+    let subtopologies = group.topology.and_then(|it| it.subtopologies).unwrap_or_default();
+    // A source topic can have fewer partitions than its subtopology has tasks.
+    let existing =
+        cluster.partitions(None).await?.into_iter().collect::<std::collections::BTreeSet<_>>();
+    let members = group.members.iter().map(|member| {
+        let partitions = member.assignment.active_tasks.iter().flat_map(|tasks| {
+            let own = subtopologies.iter().filter(|it| it.subtopology_id == tasks.subtopology_id);
+            let topics = own.flat_map(|it| {
+                it.source_topics
+                    .iter()
+                    .chain(it.repartition_source_topics.iter().map(|topic| &topic.name))
+            });
+            topics.flat_map(|topic| of_topic(topic, &tasks.partitions))
+        });
+        Member {
+            id: member.member_id.to_string(),
+            instance_id: member.instance_id.as_deref().map(str::to_owned),
+            client_id: member.client_id.to_string(),
+            host: member.client_host.to_string(),
+            partitions: partitions.filter(|it| existing.contains(it)).collect(),
+        }
+    });
+    let (state, assignor) =
+        (group.group_state.to_string(), group.assignor_name.as_deref().unwrap_or("").to_owned());
+    Ok(Some(Group { kind: "streams", state, assignor, members: members.collect() }))
+}

@@ -20,6 +20,7 @@ mod reader;
 pub(crate) mod records;
 mod restricted_client;
 pub(crate) mod share_consumer;
+pub(crate) mod streams_member;
 #[cfg(test)]
 mod tests;
 mod timeline_labels;
@@ -51,6 +52,7 @@ pub use self::producer_ops::parse_op;
 pub use self::reader::SimpleConsumer;
 pub use self::restricted_client::RestrictedClient;
 pub use self::share_consumer::ShareConsumer;
+pub use self::streams_member::StreamsMember;
 pub use self::two_phase::TwoPhaseClient;
 pub use crate::client_requests::SIDE_TOPIC;
 pub use crate::client_requests::TOPIC;
@@ -91,6 +93,8 @@ pub enum Client {
     Examiner(ConformanceClient),
     /// A member of a share group.
     Share(Box<ShareConsumer>),
+    /// A member of a streams group.
+    Streams(Box<StreamsMember>),
     /// A placeholder for a client that shrinking removed. It keeps the client IDs stable.
     Gone,
 }
@@ -113,6 +117,7 @@ impl Client {
             Self::Guest(client) => client.wake(env),
             Self::Guard(client) => client.wake(env),
             Self::Share(client) => client.wake(env),
+            Self::Streams(client) => client.wake(env),
             Self::Member(client) => client.wake(env),
             Self::TwoPhase(client) => client.wake(env),
             Self::Examiner(_) | Self::Gone => {}
@@ -131,6 +136,7 @@ impl Client {
             Self::Guest(client) => client.on_response(env, conn, corr, response),
             Self::Guard(client) => client.on_response(env, conn, corr, response),
             Self::Share(client) => client.on_response(env, conn, corr, response),
+            Self::Streams(client) => client.on_response(env, conn, corr, response),
             Self::Member(client) => client.on_response(env, conn, corr, response),
             Self::TwoPhase(client) => client.on_response(env, conn, corr, response),
             Self::Examiner(client) => client.on_response(conn, corr, response),
@@ -150,6 +156,7 @@ impl Client {
             Self::Guest(client) => client.on_disconnect(env, conn),
             Self::Guard(client) => client.on_disconnect(env, conn),
             Self::Share(client) => client.on_disconnect(env, conn),
+            Self::Streams(client) => client.on_disconnect(env, conn),
             Self::Member(client) => client.on_disconnect(env, conn),
             Self::TwoPhase(client) => client.on_disconnect(env, conn),
             Self::Examiner(client) => client.on_disconnect(conn),
@@ -170,6 +177,7 @@ impl Client {
             Self::Guest(client) => client.is_done(),
             Self::Guard(client) => client.is_done(),
             Self::Share(client) => client.is_done(),
+            Self::Streams(client) => client.is_done(),
             Self::Member(client) => client.is_done(),
             Self::TwoPhase(client) => client.is_done(),
             Self::Examiner(_) | Self::Gone => true,
@@ -189,7 +197,11 @@ impl Client {
             Self::Member(client) => client.crash(env),
             // Worlds with power loss do not have these clients. An external database would keep
             // what the broker may lose, and ACLs cannot be checked if they may be lost.
-            Self::TwoPhase(_) | Self::Guest(_) | Self::Guard(_) | Self::Share(_) => {}
+            Self::TwoPhase(_)
+            | Self::Guest(_)
+            | Self::Guard(_)
+            | Self::Share(_)
+            | Self::Streams(_) => {}
             Self::Examiner(_) | Self::Gone => {}
         }
     }
@@ -216,6 +228,7 @@ impl Client {
             Self::Guard(client) => client.heal(env),
             Self::Member(client) => client.heal(env),
             Self::TwoPhase(client) => client.heal(env),
+            Self::Streams(client) => client.heal(),
             Self::Follower(_)
             | Self::Share(_)
             | Self::Auditor(_)
@@ -234,6 +247,7 @@ impl Client {
             Self::Reader(_) => "is waiting for its last fetch".to_owned(),
             Self::Offsets(_) => "is waiting for its last offset request".to_owned(),
             Self::Guest(_) | Self::Guard(_) => "is waiting for its last request".to_owned(),
+            Self::Streams(_) => "is waiting for its streams group to have all its tasks".to_owned(),
             Self::Share(_) => "is waiting for the lag of its share group to reach 0".to_owned(),
             Self::Admin(client) => client.waits_for(),
             Self::Auditor(client) => client.waits_for(),

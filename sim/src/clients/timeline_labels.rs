@@ -31,6 +31,7 @@ impl Client {
                 ("producer", "a producer that runs two-phase commit with an external database")
             }
             Self::Admin(_) => ("admin", "an admin client"),
+            Self::Streams(_) => ("stream thread", "a member of a streams group"),
             Self::Share(_) => ("share consumer", "a member of a share group"),
             Self::Guest(_) => ("restricted", "a client whose ACLs change during the run"),
             Self::Guard(_) => ("acl admin", "grants and revokes the ACLs of the restricted client"),

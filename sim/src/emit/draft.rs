@@ -142,6 +142,7 @@ fn producer(
         Client::TwoPhase(_) => "a two-phase commit client with random behavior",
         Client::Admin(_) => "an admin client with random requests",
         Client::Guest(_) | Client::Guard(_) => "ACL changes",
+        Client::Streams(_) => "a member of a streams group",
         Client::Share(_) => "a member of a share group",
         Client::Examiner(_) => "conformance checks",
     };

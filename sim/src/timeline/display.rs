@@ -41,6 +41,8 @@ pub(crate) fn api_name(request: &Request) -> &'static str {
         Request::UpdateFeatures(_) => "UpdateFeatures",
         Request::AlterPartitionReassignments(_) => "AlterPartitionReassignments",
         Request::ShareGroupHeartbeat(_) => "ShareGroupHeartbeat",
+        Request::StreamsGroupHeartbeat(_) => "StreamsGroupHeartbeat",
+        Request::StreamsGroupDescribe(_) => "StreamsGroupDescribe",
         Request::ShareFetch(_) => "ShareFetch",
         Request::ShareAcknowledge(_) => "ShareAcknowledge",
         Request::DescribeShareGroupOffsets(_) => "DescribeShareGroupOffsets",

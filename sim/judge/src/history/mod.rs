@@ -24,6 +24,7 @@ mod keys;
 mod power_loss;
 mod read_committed_filter;
 mod share;
+mod streams;
 
 use serde::{Deserialize, Serialize};
 
@@ -33,6 +34,7 @@ pub use self::keys::{is_tombstone, key_of};
 pub use self::read_committed_filter::DeliveredRecord;
 pub use self::read_committed_filter::deliver;
 pub use self::share::ShareEvent;
+pub use self::streams::{RunningTask, StreamsHeartbeat};
 #[deprecated]
 #[doc(hidden)]
 pub use crate::compat::history::*;
@@ -487,6 +489,8 @@ pub enum Event {
     Healed,
     /// An observation of a member of the share group.
     Share(ShareEvent),
+    /// A successful heartbeat of a member of the streams group.
+    Streams(StreamsHeartbeat),
     /// A conformance check, which has exclusive use of the resources that it tests, got an
     /// unexpected response.
     Misanswered {

@@ -37,6 +37,7 @@
 //! | O24 | expiration | offsets, producers and transactional ids expire if and only if they are idle |
 //! | O25 | leases | a broker with a bucket serves a partition only while no other broker can have taken over |
 //! | O26 | share-groups | a share group delivers each committed record until it is finished, to one member at a time |
+//! | O27 | streams-groups | a task is active in one member at a time, and a process has one copy of it |
 
 mod authorization;
 mod compaction;
@@ -61,6 +62,7 @@ mod order;
 mod shadow_recovery;
 mod share;
 mod spurious_errors;
+mod streams;
 #[deprecated]
 #[doc(hidden)]
 pub use crate::compat::oracles::*;
@@ -77,7 +79,7 @@ pub use self::history_index::HistoryIndex;
 use crate::history::History;
 
 /// The names of the oracles, starting with O1.
-const NAMES: [&str; 26] = [
+const NAMES: [&str; 27] = [
     "durability",
     "duplicates",
     "ordering",
@@ -104,6 +106,7 @@ const NAMES: [&str; 26] = [
     "expiration",
     "leases",
     "share-groups",
+    "streams-groups",
 ];
 
 /// A violated guarantee.
@@ -213,6 +216,7 @@ fn run_oracles(
     internal_records::check(&index, &mut violations);
     authorization::check(&index, &mut violations);
     share::check(&index, &mut violations);
+    streams::check(&index, &mut violations);
     conformance::check(&index, &mut violations);
     coordinator::check(&index, &mut violations);
     liveness::check(&index, &mut violations);

@@ -83,6 +83,8 @@ pub(super) fn coordinator_key(request: &Request) -> Option<(i8, &str)> {
         Request::Heartbeat(heartbeat) => (GROUP, heartbeat.group_id.as_str()),
         Request::LeaveGroup(leave) => (GROUP, leave.group_id.as_str()),
         Request::ConsumerGroupHeartbeat(heartbeat) => (GROUP, heartbeat.group_id.as_str()),
+        Request::StreamsGroupHeartbeat(heartbeat) => (GROUP, &*heartbeat.group_id),
+        Request::StreamsGroupDescribe(describe) => (GROUP, &**describe.group_ids.first()?),
         Request::ShareGroupHeartbeat(heartbeat) => (GROUP, heartbeat.group_id.as_str()),
         Request::DescribeShareGroupOffsets(describe) => {
             (GROUP, describe.groups.first()?.group_id.as_str())

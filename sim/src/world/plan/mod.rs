@@ -18,8 +18,8 @@ use super::conformance;
 use crate::choices::{ChoiceSource, Choices, Fault, FaultProfile, Label};
 use crate::clients::{
     AclAdmin, AdminClient, Client, ClientOp, FetchSessionConsumer, OffsetClient, Producer,
-    ProducerKind, RestrictedClient, ShareConsumer, SimpleConsumer, TxnWorkload, draw_sends,
-    draw_transactions, insert_sleep, share_consumer,
+    ProducerKind, RestrictedClient, ShareConsumer, SimpleConsumer, StreamsMember, TxnWorkload,
+    draw_sends, draw_transactions, insert_sleep, share_consumer, streams_member,
 };
 use crate::env::cluster::SimCluster;
 use crate::history::{ClientId, PartitionNumber};
@@ -279,6 +279,7 @@ impl Plan {
         draw_newest_features(choices, &params, &mut properties, &mut clients);
         if (standalone || brokers.bucket) && !loses_power {
             draw_share_group(choices, parts, &mut properties, &mut clients);
+            draw_streams_group(choices, &mut properties, &mut clients);
         }
         // AddOffsetsToTxn can precede the offsets topic, and then relies on its configured size.
         properties.retain(|(key, _)| !late_groups || key != "later.offsets.topic.num.partitions");
@@ -438,6 +439,25 @@ fn draw_share_group(
             [first, first + 1].map(|id| Client::Share(ShareConsumer::new(id, parts).into())),
         );
     }
+}
+
+/// In one world in eight, adds three or four members of a streams group.
+fn draw_streams_group(
+    choices: &mut ChoiceSource,
+    properties: &mut Vec<(String, String)>,
+    clients: &mut Vec<Client>,
+) {
+    let first = clients.len() as ClientId + 1;
+    let members = match choices.of(first).below(Label::ClientKind, 16) {
+        14 => 3,
+        15 => 4,
+        _ => return,
+    };
+    properties
+        .extend(streams_member::PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    clients.extend((0..members).map(|index| {
+        Client::Streams(StreamsMember::new(first + ClientId::from(index), index).into())
+    }));
 }
 
 /// In one world in four, limits the batch size and makes the admin client commit offsets for many

@@ -124,6 +124,7 @@ impl Plan {
             | Client::TwoPhase(_)
             | Client::Guest(_)
             | Client::Share(_)
+            | Client::Streams(_)
             | Client::Guard(_)
             | Client::Examiner(_) => 1,
             Client::Reader(_) | Client::Follower(_) | Client::Auditor(_) | Client::Gone => 0,

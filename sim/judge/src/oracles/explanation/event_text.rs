@@ -222,6 +222,7 @@ fn harness_text(event: &Event) -> String {
                 result(outcome)
             )
         }
+        Event::Streams(ref event) => event.to_string(),
         Event::Share(ref event) => event.to_string(),
         Event::Tried { write, refused, .. } => {
             format!("a {} is {}", access(write), if refused { "denied" } else { "served" })

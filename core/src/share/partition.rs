@@ -127,6 +127,10 @@ impl SharePartition {
         self.records.set(offsets, Delivery { status, count: batch.count });
     }
 
+    pub(crate) const fn start(&self) -> Offset {
+        self.start
+    }
+
     fn end(&self) -> Offset {
         self.records.end().unwrap_or(self.start)
     }
@@ -138,15 +142,13 @@ impl SharePartition {
         found.map_or_else(|| self.end(), |(offsets, _)| offsets.start)
     }
 
-    /// Drops the state of the records that the log no longer has. Returns whether there are any.
-    pub(crate) fn truncate(&mut self, log_start: Offset) -> bool {
-        let has_moved = log_start > self.start;
-        if has_moved {
+    /// Drops the state of the records that the log no longer has.
+    pub(crate) fn truncate(&mut self, log_start: Offset) {
+        if log_start > self.start {
             (self.start, self.is_dirty) = (log_start, true);
             self.records.remove_below(log_start);
             self.advance();
         }
-        has_moved
     }
 
     /// Moves the start offset past the records that are final.

@@ -74,6 +74,8 @@ pub(super) struct LeaderState {
     pub(super) members: BTreeSet<MemberId>,
     pub(super) writes: usize,
     pub(super) is_writing_dead_letters: bool,
+    /// The time at which a failed read for the dead-letter queue is repeated.
+    pub(super) dead_letter_retry: Option<Timestamp>,
     pub(super) timer: Option<Timestamp>,
     /// The size of a record in the last read, from which the next read is sized.
     pub(super) record_bytes: u64,

@@ -21,6 +21,8 @@ use crate::wire::{ProduceRequest, ProduceTopic, Request};
 
 /// The size of one read, and the size of a batch of dead letters above which no record is added.
 const BATCH_BYTES: u32 = 64 << 10;
+/// The backoff after a failed read.
+const READ_RETRY_MS: u64 = 1_000;
 const ENABLE_CONFIG: &str = "errors.deadletterqueue.group.enable";
 
 /// Starts to write the next dead letters of a share partition, if it has any.
@@ -30,12 +32,15 @@ pub(super) fn start(broker: &mut ApiBroker, id: RequestId) {
     else {
         return;
     };
-    let Some(batch) = state.delivery.as_ref().and_then(SharePartition::next_dead_letters) else {
-        return;
-    };
+    state.dead_letter_retry = state.dead_letter_retry.filter(|at| *at > broker.now.at);
+    let next = state.delivery.as_ref().and_then(SharePartition::next_dead_letters);
+    let Some(batch) = next.filter(|_| state.dead_letter_retry.is_none()) else { return };
     let Some(log) = broker.partitions.get(&state.key.partition) else { return };
     state.is_writing_dead_letters = true;
     let first = batch.offsets.start;
+    if !broker.meta.share_config(&broker.config, &state.key.group).copies_dead_letters {
+        return write(broker, id, first, None);
+    }
     match broker.store.read(log.id(), ReadRequest::all(first, log.high_watermark(), BATCH_BYTES)) {
         ReadOutcome::Ready(found) => on_read_done(broker, id, first, Ok(found)),
         ReadOutcome::Error(error) => on_read_done(broker, id, first, Err(error)),
@@ -45,13 +50,41 @@ pub(super) fn start(broker: &mut ApiBroker, id: RequestId) {
     }
 }
 
-/// Produces the dead letters from offset `first` on.
+/// Handles the result of reading the records from offset `first` on.
 pub(in crate::api) fn on_read_done(
     broker: &mut ApiBroker,
     id: RequestId,
     first: Offset,
     read: Result<ReadBatches, StorageError>,
 ) {
+    let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
+    let Some(log) = broker.partitions.get(&state.key.partition) else {
+        return write(broker, id, first, None);
+    };
+    let missing_until = |end| ReadBatches { end, ..ReadBatches::default() };
+    let (found, cause) = match read {
+        Ok(found) => (found, "compaction has removed them"),
+        Err(StorageError::BelowLogStart) => (missing_until(log.log_start()), "they were deleted"),
+        Err(StorageError::Corrupt) => (missing_until(first + 1), "they are corrupt"),
+        Err(error) => {
+            tracing::warn!(group = %state.key.group, partition = %log.topic(), from = first, %error, "failed to read records for the dead-letter queue; retrying");
+            state.dead_letter_retry = Some(broker.now.at.after_ms(READ_RETRY_MS));
+            state.is_writing_dead_letters = false;
+            return leader::settle(broker, id);
+        }
+    };
+    write(broker, id, first, Some(Originals { found, cause }));
+}
+
+/// The records to copy into dead letters.
+struct Originals {
+    found: ReadBatches,
+    /// The reason why a record below `found.end` is not among them.
+    cause: &'static str,
+}
+
+/// Produces the dead letters from offset `first` on. Without `originals`, they have only the context.
+fn write(broker: &mut ApiBroker, id: RequestId, first: Offset, originals: Option<Originals>) {
     let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
     let pending = state.delivery.as_ref().and_then(|it| it.dead_letters_at(first));
     let (Some(mut pending), Some(log)) = (pending, broker.partitions.get(&state.key.partition))
@@ -71,21 +104,19 @@ pub(in crate::api) fn on_read_done(
             return leader::settle(broker, id);
         }
     };
-    // A record that has been deleted or cannot be read gets a dead letter that has only the context.
-    let found = read.unwrap_or_default();
-    let mut records = originals(&found).filter(|(offset, _)| *offset >= first).peekable();
+    let end = originals.as_ref().map_or(Offset::MAX, |it| it.found.end);
+    let records = originals.iter().flat_map(|it| records_of(&it.found));
+    let mut records = records.filter(|(offset, _)| *offset >= first).peekable();
     let is_exhausted = pending.count >= config.delivery_limit;
     let message = if is_exhausted {
         "The delivery count limit was reached."
     } else {
         "A consumer rejected the record."
     };
-    let mut letters = BatchBuilder::new(broker.now.wall_ms);
+    let (mut letters, mut missing) = (BatchBuilder::new(broker.now.wall_ms), 0_u64);
     for offset in pending.offsets.clone() {
-        let record = records
-            .next_if(|(at, _)| *at == offset)
-            .map(|(_, record)| record)
-            .filter(|_| config.copies_dead_letters);
+        let record = records.next_if(|(at, _)| *at == offset).map(|(_, record)| record);
+        let is_missing = record.is_none();
         let context = [
             ("topic", source.topic.to_string()),
             ("partition", source.partition.to_string()),
@@ -102,12 +133,15 @@ pub(in crate::api) fn on_read_done(
             record.map(|it| (it.key, it.value, it.headers)).unwrap_or_default();
         headers.extend(context.map(header));
         let bytes = key.iter().chain(&value).map(bytes::Bytes::len).sum::<usize>();
-        if offset > first && (offset >= found.end || letters.size() + bytes > BATCH_BYTES as usize)
-        {
+        if offset > first && (offset >= end || letters.size() + bytes > BATCH_BYTES as usize) {
             pending.offsets.end = offset;
             break;
         }
         letters.push(key.as_deref(), value.as_deref(), &headers);
+        missing += u64::from(is_missing);
+    }
+    if let Some(Originals { cause, .. }) = originals.as_ref().filter(|_| missing > 0) {
+        tracing::warn!(%group, partition = %source, offsets = ?pending.offsets, missing, cause, "writing dead letters without the contents of their records");
     }
     let partitions = vec![(to.partition, ValidatedRecords::Batch(letters.build()))];
     let topics =
@@ -118,7 +152,7 @@ pub(in crate::api) fn on_read_done(
     calls::start(broker, Destination::Leader(to), 11, request, Purpose::DeadLetters(id, pending));
 }
 
-fn originals(found: &ReadBatches) -> impl Iterator<Item = (Offset, Record)> {
+fn records_of(found: &ReadBatches) -> impl Iterator<Item = (Offset, Record)> {
     batch::batches(batch::join(&found.parts)).map_while(Result::ok).flat_map(|batch| {
         let base = batch.header().base_offset;
         batch::records(&batch)

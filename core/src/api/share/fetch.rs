@@ -264,7 +264,13 @@ fn visit(
     let Some(delivery) = state.delivery.as_mut().filter(|_| !state.is_loading) else {
         return Ok(());
     };
-    if delivery.truncate(log.log_start()) {
+    if delivery.start() < log.log_start() {
+        if let Some(lost) =
+            delivery.next_dead_letters().filter(|it| it.offsets.start < log.log_start())
+        {
+            tracing::warn!(group = %state.key.group, partition = %log.topic(), from = lost.offsets.start, log_start = log.log_start(), "records were deleted before their dead letters were written");
+        }
+        delivery.truncate(log.log_start());
         fetch.is_stale = true;
         leader::settle(broker, id);
         return Ok(());

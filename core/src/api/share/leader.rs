@@ -37,6 +37,7 @@ pub(super) fn attach(
         members: alloc::collections::BTreeSet::new(),
         writes: 0,
         is_writing_dead_letters: false,
+        dead_letter_retry: None,
         timer: None,
         record_bytes: 1_024,
     });
@@ -126,6 +127,7 @@ pub(super) fn settle(broker: &mut ApiBroker, id: RequestId) {
     dead_letters::start(broker, id);
     let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
     let deadline = state.delivery.as_ref().and_then(SharePartition::next_deadline);
+    let deadline = deadline.into_iter().chain(state.dead_letter_retry).min();
     if let Some(at) = deadline.filter(|at| state.timer.is_none_or(|set| *at < set)) {
         state
             .timer

@@ -240,3 +240,42 @@ fn state_of_a_deleted_topic_is_deleted() {
     let (start, end) = node.share_state_offsets();
     assert_eq!(start, end);
 }
+
+/// Starts a node on which a member holds three records that are no longer cached.
+fn start_with_dead_letter_copies() -> TestNode {
+    let mut node = start(&[
+        EARLIEST,
+        ("errors.deadletterqueue.topic.name", "dlq.t"),
+        ("errors.deadletterqueue.copy.record.enable", "true"),
+    ]);
+    node.topic_with("dlq.t", 1, &[("errors.deadletterqueue.group.enable", "true")]);
+    let mut node = node.restart();
+    assert_eq!(node.share_fetch(1), [(0, 2, 1)]);
+    node
+}
+
+#[test]
+fn dead_letter_waits_until_its_record_can_be_read() {
+    let mut expected = start_with_dead_letter_copies();
+    expected.share_acknowledge(1, 0, &[REJECT; 3]);
+    let mut node = start_with_dead_letter_copies();
+    node.files.fail(FailingOps::Reads, FileError::Io, None);
+    assert_eq!(node.share_acknowledge(1, 0, &[REJECT; 3]), 0);
+    assert_eq!(node.ends("dlq.t-0"), (0, 0));
+    node.files.clear_fault();
+    node.pass_ms(2_000);
+    assert_eq!(node.ends("dlq.t-0"), (3, 3));
+    assert_eq!(node.log_bytes("dlq.t"), expected.log_bytes("dlq.t"));
+}
+
+#[test]
+fn corrupt_record_gets_a_dead_letter_without_contents() {
+    let mut node = start_with_dead_letter_copies();
+    let flip_last_bit = |mut bytes: Vec<u8>| {
+        *bytes.last_mut().unwrap() ^= 1;
+        Some(bytes)
+    };
+    assert_eq!(node.files.tamper("t-0/00000000000000000000.log", flip_last_bit), 1);
+    assert_eq!(node.share_acknowledge(1, 0, &[REJECT; 3]), 0);
+    assert_eq!(node.ends("dlq.t-0"), (3, 3));
+}

@@ -68,3 +68,4 @@ pub mod wire;
 #[deprecated]
 #[doc(hidden)]
 pub use crate::compat::root::*;
+pub use crate::share::share_state_leader_epoch;

@@ -51,6 +51,17 @@ pub(super) enum ShareRecord {
     Tombstone,
 }
 
+/// Returns the leader epoch in a record of `__share_group_state`. The share coordinator fences a
+/// leader with a lower epoch, so a migration must start the partitions above it.
+#[must_use]
+pub fn share_state_leader_epoch(key: &[u8], value: Option<&[u8]>) -> Option<i32> {
+    match ShareRecord::decode(key, value).ok()?.1 {
+        ShareRecord::Snapshot { state, .. } => Some(state.leader_epoch),
+        ShareRecord::Update { update, .. } => Some(update.leader_epoch),
+        ShareRecord::Tombstone => None,
+    }
+}
+
 impl ShareRecord {
     /// Returns the key and the value. The group id has at most 32767 bytes.
     pub(super) fn encode(&self, key: &ShareKey, now_ms: i64) -> (Bytes, Option<Bytes>) {

@@ -12,7 +12,9 @@ use kacrab_protocol::generated::fetch_request::{FetchPartition, FetchRequestData
 use kacrab_protocol::generated::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequestData, ListOffsetsTopic,
 };
-use kacrab_protocol::generated::{ApiKey, InitProducerIdRequestData, MetadataRequestData};
+use kacrab_protocol::generated::{
+    ApiKey, InitProducerIdRequestData, ListConfigResourcesRequestData, MetadataRequestData,
+};
 use verdict_core::batch;
 use verdict_core::types::{Offset, TopicId, TopicPartition};
 use verdict_core::wire::{ApiVersionsRequest, FetchResponse, Request, Response};
@@ -23,6 +25,9 @@ use crate::{Client, ClientError, ClientSecurity};
 const TOPIC: i8 = 2;
 /// The `ConfigSource` of a topic-level override.
 const TOPIC_CONFIG_SOURCE: i8 = 1;
+/// The `ConfigResource.Type` of a group, and the `ConfigSource` of its overrides.
+const GROUP: i8 = 32;
+const GROUP_CONFIG_SOURCE: i8 = 8;
 /// The ListOffsets timestamp that selects the log start offset.
 const EARLIEST: i64 = -2;
 /// The Fetch size limits for one partition and for the whole response.
@@ -37,6 +42,9 @@ pub struct PartitionLeader {
     /// The id of the leader, or -1 if there is none.
     pub leader: i32,
 }
+
+/// The config overrides by group id and config name.
+pub type GroupConfigs = BTreeMap<String, BTreeMap<String, String>>;
 
 /// The metadata of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -378,9 +386,39 @@ impl ClusterReader {
 
     /// Returns the configuration overrides of a topic.
     pub async fn configs(&mut self, topic: &str) -> Result<BTreeMap<String, String>, ClientError> {
+        self.overrides(TOPIC, topic, TOPIC_CONFIG_SOURCE).await
+    }
+
+    /// Returns the config overrides of all groups. A broker before Apache Kafka 4.1 cannot list them,
+    /// and the result is empty.
+    pub async fn group_configs(&mut self) -> Result<GroupConfigs, ClientError> {
+        let mut configs = GroupConfigs::new();
+        if self.max_version(ApiKey::ListConfigResources) < Some(1) {
+            return Ok(configs);
+        }
+        let data = ListConfigResourcesRequestData::default().with_resource_types(vec![GROUP]);
+        let response = self.call(None, 1, &Request::ListConfigResources(data)).await?;
+        let Response::ListConfigResources(response) = response else {
+            return Err(crate::unexpected(&response));
+        };
+        crate::check(response.error_code)?;
+        for resource in response.config_resources {
+            let group = resource.resource_name.to_string();
+            let overrides = self.overrides(GROUP, &group, GROUP_CONFIG_SOURCE).await?;
+            configs.insert(group, overrides);
+        }
+        Ok(configs)
+    }
+
+    async fn overrides(
+        &mut self,
+        resource_type: i8,
+        name: &str,
+        source: i8,
+    ) -> Result<BTreeMap<String, String>, ClientError> {
         let resource = DescribeConfigsResource::default()
-            .with_resource_type(TOPIC)
-            .with_resource_name(KafkaString::from(topic.to_owned()))
+            .with_resource_type(resource_type)
+            .with_resource_name(KafkaString::from(name.to_owned()))
             .with_configuration_keys(None);
         let data = DescribeConfigsRequestData::default().with_resources(vec![resource]);
         let request = Request::DescribeConfigs(data);
@@ -394,7 +432,7 @@ impl ClusterReader {
             return Err(ClientError::Refused(failed.error_code.into()));
         }
         let results = response.results.iter().flat_map(|result| &result.configs);
-        let overrides = results.filter(|config| config.config_source == TOPIC_CONFIG_SOURCE);
+        let overrides = results.filter(|config| config.config_source == source);
         Ok(overrides
             .filter_map(|config| {
                 Some((config.name.to_string(), config.value.as_ref()?.to_string()))

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use super::{FixtureBroker, SETTINGS, assert_fixture_data, contents, open, restore, unpack};
 
 /// A clustered broker that uses the subdirectories `bucket` and `data` of its root directory.
-struct ClusteredBroker {
+pub(super) struct ClusteredBroker {
     root: PathBuf,
     address: String,
     process: Child,
@@ -35,7 +35,7 @@ fn error_output(root: &Path, words: &str) -> String {
 const SERVE: &str = "serve --bucket bucket --data data --node-id 1";
 
 impl ClusteredBroker {
-    fn start(root: &Path) -> Self {
+    pub(super) fn start(root: &Path) -> Self {
         let free = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
         let address = free.expect("a free port").to_string();
         Self { process: Self::serve(root, &address), root: root.to_owned(), address }

@@ -8,6 +8,7 @@
 #![cfg(not(madsim))]
 
 mod buckets;
+mod share_groups;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

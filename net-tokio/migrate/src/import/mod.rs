@@ -101,7 +101,8 @@ impl Importer {
             target.import_missing_log(&log)?;
             logs.push(log);
         }
-        let leader_epoch = logs.iter().map(|log| log.leader_epoch).max().unwrap_or(-1);
+        let leader_epoch =
+            logs.iter().map(|log| log.leader_epoch).fold(report.leader_epoch(), i32::max);
         logs.push(target.write_metadata(&metadata, leader_epoch)?);
         target.finish(&logs)?;
         if self.check {

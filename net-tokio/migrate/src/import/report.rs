@@ -7,10 +7,12 @@ use std::path::Path;
 
 use verdict_core::batch;
 use verdict_core::group::summary::GroupSummary;
+use verdict_core::share_state_leader_epoch;
 use verdict_core::store::import::{ImportedLog, folder_name, log_name};
 use verdict_core::txn::summary::TxnSummary;
 use verdict_core::types::{
-    CONSUMER_OFFSETS_TOPIC, METADATA_TOPIC, TRANSACTION_STATE_TOPIC, TopicPartition,
+    CONSUMER_OFFSETS_TOPIC, METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC,
+    TopicPartition,
 };
 use verdict_transport::clock::wall_ms;
 
@@ -94,6 +96,8 @@ pub struct MigrationReport {
     topics: BTreeMap<String, TopicTotals>,
     groups: GroupSummary,
     transactions: TxnSummary,
+    /// The highest leader epoch in the logs and in the state of share groups.
+    leader_epoch: Option<i32>,
     /// Warnings and hints for the operator.
     notes: Vec<String>,
     /// Differences that a comparison found.
@@ -191,7 +195,10 @@ impl MigrationReport {
         count.offsets += log.log_end - log.log_start;
         count.bytes += log.segments.iter().map(|segment| segment.size).sum::<u64>();
         let name = log.topic.topic.as_str();
-        if ![CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC].contains(&name) {
+        self.leader_epoch = self.leader_epoch.max(Some(log.leader_epoch));
+        if ![CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC]
+            .contains(&name)
+        {
             return Ok(());
         }
         let partition_dir = root.join(folder_name(&log.topic));
@@ -210,6 +217,9 @@ impl MigrationReport {
                     let Some(key) = &record.key else { continue };
                     if name == CONSUMER_OFFSETS_TOPIC {
                         self.groups.replay(key, record.value.as_ref());
+                    } else if name == SHARE_GROUP_STATE_TOPIC {
+                        let epoch = share_state_leader_epoch(key, record.value.as_deref());
+                        self.leader_epoch = self.leader_epoch.max(epoch);
                     } else {
                         self.transactions.replay(key, record.value.as_ref());
                     }
@@ -217,6 +227,16 @@ impl MigrationReport {
             }
         }
         Ok(())
+    }
+
+    /// Returns the highest leader epoch in the added logs, including the epochs that the state of a
+    /// share group has seen although their leaders wrote no record.
+    pub(crate) fn leader_epoch(&self) -> i32 {
+        self.leader_epoch.unwrap_or(-1)
+    }
+
+    pub(crate) fn add_note(&mut self, note: &str) {
+        self.notes.push(note.to_owned());
     }
 
     /// Records the number of matching records of a partition and its first difference, if any.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kacrab_protocol::generated::ErrorCode;
 use verdict_client::ClientError;
-use verdict_client::consumer::{ClusterMetadata, ClusterReader};
+use verdict_client::consumer::{ClusterMetadata, ClusterReader, GroupConfigs};
 use verdict_core::metadata::SUPPORTED_FEATURES;
 use verdict_core::metadata::import::KafkaMetadata;
 use verdict_core::metadata::records::{MetadataRecord, PartitionRecord};
@@ -18,6 +18,8 @@ use crate::import::{ImportFailure, MigratedMetadata, MigrationReport, TargetDir}
 
 /// `ConfigResource.Type` of topics.
 const TOPIC: i8 = 2;
+/// `ConfigResource.Type` of groups.
+const GROUP: i8 = 32;
 /// The number of producer ids to skip, because brokers may have reserved ids that they have not
 /// used yet.
 const PRODUCER_ID_GAP: i64 = 1_000_000;
@@ -26,6 +28,8 @@ const PRODUCER_ID_GAP: i64 = 1_000_000;
 pub(super) struct CutoverState {
     /// The config overrides of each topic.
     configs: BTreeMap<TopicId, BTreeMap<String, String>>,
+    /// `None` if the user may not read them.
+    group_configs: Option<GroupConfigs>,
     log_starts: BTreeMap<TopicPartition, Offset>,
     next_producer_id: i64,
 }
@@ -44,7 +48,25 @@ pub(super) async fn check_permissions(
     for topic in topics.into_iter().take(MAX_CHECKED_TOPICS) {
         check_authorized(source.configs(topic).await)?;
     }
+    if matches!(group_configs(source).await, Ok(None)) {
+        tracing::warn!("{GROUP_CONFIGS_DENIED}");
+    }
     check_authorized(source.producer_id().await)
+}
+
+const GROUP_CONFIGS_DENIED: &str = "group configs, such as share.isolation.level, are not migrated \
+    because the user lacks DESCRIBE_CONFIGS on the cluster or on a group; set them again before the \
+    clients start";
+
+/// Returns the group configs, or `None` if the user may not read them.
+async fn group_configs(source: &mut ClusterReader) -> Result<Option<GroupConfigs>, ClientError> {
+    use ErrorCode::{ClusterAuthorizationFailed, GroupAuthorizationFailed};
+    match source.group_configs().await {
+        Err(ClientError::Refused(ClusterAuthorizationFailed | GroupAuthorizationFailed)) => {
+            Ok(None)
+        }
+        result => result.map(Some),
+    }
 }
 
 /// Fails only on authorization errors. Other errors may be transient: for example, a broker that
@@ -57,6 +79,15 @@ fn check_authorized<T>(result: Result<T, ClientError>) -> Result<(), ClientError
         }
         _ => Ok(()),
     }
+}
+
+fn config_record(
+    resource_type: i8,
+    resource: &str,
+    (name, value): (String, String),
+) -> MetadataRecord {
+    let (resource, name, value) = (resource.into(), name.into(), Some(value.into()));
+    MetadataRecord::Config { resource_type, resource, name, value }
 }
 
 impl CutoverState {
@@ -74,7 +105,8 @@ impl CutoverState {
             log_starts.insert(topic.clone(), source.log_start(leader, topic).await?);
         }
         let next_producer_id = source.producer_id().await?.saturating_add(PRODUCER_ID_GAP);
-        Ok(Self { configs, log_starts, next_producer_id })
+        let group_configs = group_configs(source).await?;
+        Ok(Self { configs, group_configs, log_starts, next_producer_id })
     }
 
     /// Completes every copy and writes single-node metadata with the copied topics.
@@ -106,14 +138,8 @@ impl CutoverState {
             // once.
             if let Some(configs) = self.configs.remove(&id.topic_id) {
                 apply(MetadataRecord::Topic { name: topic.topic.clone(), id: id.topic_id });
-                for (key, value) in configs {
-                    apply(MetadataRecord::Config {
-                        resource_type: TOPIC,
-                        resource: topic.topic.as_str().into(),
-                        name: key.into(),
-                        value: Some(value.into()),
-                    });
-                }
+                let name = topic.topic.as_str();
+                configs.into_iter().for_each(|it| apply(config_record(TOPIC, name, it)));
             }
             apply(MetadataRecord::Partition(PartitionRecord {
                 topic_id: id.topic_id,
@@ -127,11 +153,16 @@ impl CutoverState {
             report.add(target.root(), &log)?;
             logs.push(log);
         }
+        if self.group_configs.is_none() {
+            report.add_note(GROUP_CONFIGS_DENIED);
+        }
+        for (group, configs) in self.group_configs.unwrap_or_default() {
+            configs.into_iter().for_each(|it| apply(config_record(GROUP, &group, it)));
+        }
         let next = self.next_producer_id;
         apply(MetadataRecord::ProducerIds { broker_id: 1, broker_epoch: 0, next });
         let metadata = MigratedMetadata { kafka, node_id: 1, cluster_id: cluster_id.to_owned() };
-        let epoch = logs.iter().map(|log| log.leader_epoch).max().unwrap_or(-1);
-        logs.push(target.write_metadata(&metadata, epoch)?);
+        logs.push(target.write_metadata(&metadata, report.leader_epoch())?);
         target.finish(&logs)?;
         Ok(report)
     }

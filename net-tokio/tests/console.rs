@@ -4,6 +4,7 @@
 #[path = "support/http.rs"]
 mod http;
 
+use std::process::Command;
 use std::time::Duration;
 
 use rdkafka::ClientConfig;
@@ -12,7 +13,7 @@ use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use verdict_testkit::test_broker::TestBroker;
 
-use self::http::{broker, get};
+use self::http::{broker, broker_with, get};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -116,4 +117,26 @@ fn console_loads_no_external_resources() {
     }
     assert!(!page.body.contains("http://") && !page.body.contains("https://"), "{}", page.body);
     assert!(get(&address, "/style.css").head.contains("content-type: text/css"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn console_and_metrics_show_the_start_offset_and_lag_of_a_share_group() {
+    let (mut broker, address) = broker_with(&[("log.retention.ms", "-1")]);
+    broker.restart_after(|data| {
+        std::fs::remove_dir_all(data).and_then(|()| std::fs::create_dir(data)).expect("emptied");
+        let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/share-groups/killed.tgz");
+        let unpacked = Command::new("tar").args(["-xzf", archive, "-C"]).arg(data).status();
+        assert!(unpacked.expect("tar runs").success());
+    });
+    let page = wait_for_text(&address, "/group?name=workers", "Total lag: 2.").await;
+    assert!(page.contains("<h1>Share group ") && page.contains("Start offset"), "{page}");
+    assert!(get(&address, "/groups").body.contains("Share group. <strong>Not consuming"));
+    let metrics = get(&address, "/metrics").body;
+    for (name, value) in [("start_offset", 1), ("lag", 2)] {
+        let labels = r#"{group="workers",topic="jobs",partition="0"}"#;
+        assert!(
+            metrics.contains(&format!("kafka_sharegroup_{name}{labels} {value}\n")),
+            "{metrics}"
+        );
+    }
 }

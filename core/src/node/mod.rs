@@ -26,6 +26,7 @@ pub use self::metrics::{
 use crate::access::AccessImage;
 pub use crate::api::TopicTraffic;
 use crate::api::{self, ApiBroker, ApiState, RequestContext};
+pub use crate::api::{ShareCounters, ShareMetrics, SharePartitionMetrics};
 use crate::cluster::{BrokerRegistration, BucketLag};
 use crate::config::{BrokerConfig, LogLevels};
 use crate::damage::DamageLog;

@@ -265,6 +265,15 @@ impl ShareCoordinator {
         Some(needed)
     }
 
+    /// Returns the first loaded partition from `from` on, with its persisted states.
+    pub(crate) fn states_from(
+        &self,
+        from: i32,
+    ) -> Option<(i32, impl Iterator<Item = (&ShareKey, &ShareState)>)> {
+        let (partition, shard) = self.shards.range(from..).find(|(_, shard)| shard.is_loaded)?;
+        Some((*partition, shard.stored.iter().map(|(key, stored)| (key, &stored.state))))
+    }
+
     pub(crate) fn count_outstanding(&self, work: &mut OutstandingWork) {
         work.add(
             "appends of the share coordinator",

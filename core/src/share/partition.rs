@@ -158,9 +158,24 @@ impl SharePartition {
         self.records.remove_below(self.start);
     }
 
+    /// Returns the number of offsets from the start offset to the last delivered record.
+    pub(crate) fn in_flight(&self) -> i64 {
+        self.end() - self.start
+    }
+
+    /// Returns the number of records in flight that need no further delivery.
+    pub(crate) fn complete(&self) -> i64 {
+        let is_complete = |status: &Status| matches!(status, Status::Settled(it) if *it != DeliveryState::Available);
+        self.records
+            .iter()
+            .filter(|(_, it)| is_complete(&it.status))
+            .map(|(it, _)| length(&it))
+            .sum()
+    }
+
     /// Returns how many new records may be acquired.
     fn free_locks(&self, config: &ShareConfig) -> i64 {
-        config.locks_max - (self.end() - self.start)
+        config.locks_max - self.in_flight()
     }
 
     /// Returns the first offset that can be acquired, or `None` while too many records are in flight.
@@ -247,7 +262,8 @@ impl SharePartition {
     ) -> Result<Vec<StateBatch>, ShareError> {
         let (mut changes, mut renewals, mut previous_end) = (Vec::new(), Vec::new(), self.start);
         for Acknowledgement { offsets, kind } in acknowledgements {
-            if offsets.end > self.end() {
+            // Kafka reports an invalid record state instead if no record is in flight.
+            if offsets.end > self.end() && self.in_flight() > 0 {
                 return Err(ShareError::Invalid("the offsets have not been fetched"));
             }
             for (offsets, delivery) in

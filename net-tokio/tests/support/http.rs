@@ -14,10 +14,17 @@ pub(crate) struct HttpResponse {
 
 /// Starts a broker, and returns it with the address of its HTTP endpoint.
 pub(crate) fn broker() -> (TestBroker, String) {
+    broker_with(&[])
+}
+
+/// Like [`broker`], with further broker properties.
+pub(crate) fn broker_with(properties: &[(&str, &str)]) -> (TestBroker, String) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
     let address = listener.local_addr().expect("it has one").to_string();
     drop(listener);
-    (TestBroker::start_with(&[("verdict.http.listen", &address)]), address)
+    let broker =
+        TestBroker::start_with(&[properties, &[("verdict.http.listen", &address)]].concat());
+    (broker, address)
 }
 
 /// Sends a GET request.

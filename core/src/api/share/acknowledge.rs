@@ -116,10 +116,13 @@ pub(super) fn apply(
                 .partition_id(&request.session.share_key(partition))
                 .ok_or(ErrorCode::UnknownTopicOrPartition)?;
             let delivery = share.partitions.get_mut(&id).and_then(|it| it.delivery.as_mut());
+            let start = delivery.as_ref().map_or(0, |it| it.start());
             let changes = delivery
                 .ok_or(ShareError::NotAcquired)
                 .and_then(|it| it.acknowledge(&request.session.member, &parsed, deadline, &config));
-            Ok((id, changes.map_err(|error| ErrorCode::from(&error))?))
+            let changes = changes.map_err(|error| ErrorCode::from(&error))?;
+            parsed.iter().for_each(|it| share.counters.add(it, start));
+            Ok((id, changes))
         });
         request.outcomes.entry(partition).or_default().acknowledge_error =
             result.as_ref().err().copied();

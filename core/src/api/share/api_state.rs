@@ -3,6 +3,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
+use super::counters::ShareCounters;
 use crate::error::ErrorCode;
 use crate::group::{GroupId, MemberId};
 use crate::io::{ConnId, RequestId};
@@ -24,6 +25,7 @@ pub(in crate::api) struct ShareApiState {
     /// The groups whose state a task changes. Each has at most one such task.
     pub(super) changing: BTreeSet<GroupId>,
     pub(super) last_id: u64,
+    pub(super) counters: ShareCounters,
 }
 
 impl ShareApiState {

@@ -92,20 +92,20 @@ pub(super) fn write(
     calls::to_coordinator(broker, key, operation, Purpose::Write { id, changes, waiter });
 }
 
-/// Releases the records whose holder and deadline match. Returns whether there are any.
+/// Releases the records whose holder and deadline match. Returns their number.
 pub(super) fn release(
     broker: &mut ApiBroker,
     id: RequestId,
     matches: impl Fn(&MemberId, Timestamp) -> bool,
-) -> bool {
-    let Some(config) = config_of(broker, id) else { return false };
+) -> u64 {
+    let Some(config) = config_of(broker, id) else { return 0 };
     let delivery = broker.clients.share.partitions.get_mut(&id).and_then(|it| it.delivery.as_mut());
     let changes = delivery.map(|it| it.release(matches, &config)).unwrap_or_default();
-    let has_changes = !changes.is_empty();
-    if has_changes {
+    let records = changes.iter().map(|it| it.offsets.end.abs_diff(it.offsets.start)).sum();
+    if records > 0 {
         write(broker, id, changes, None);
     }
-    has_changes
+    records
 }
 
 pub(super) fn config_of(broker: &ApiBroker, id: RequestId) -> Option<ShareConfig> {
@@ -116,7 +116,9 @@ pub(super) fn on_timer(broker: &mut ApiBroker, id: RequestId) {
     let Some(state) = broker.clients.share.partitions.get_mut(&id) else { return };
     state.timer = None;
     let now = broker.now.at;
-    if release(broker, id, |_, deadline| deadline <= now) {
+    let expired = release(broker, id, |_, deadline| deadline <= now);
+    broker.clients.share.counters.expired += expired;
+    if expired > 0 {
         mark!(ShareLockExpired);
     }
     settle(broker, id);

@@ -6,12 +6,14 @@
 mod acknowledge;
 mod api_state;
 mod calls;
+mod counters;
 mod dead_letters;
 mod delayed;
 pub(super) mod fetch;
 pub(super) mod groups;
 mod leader;
 mod leader_events;
+mod metrics;
 pub(super) mod offsets;
 mod response;
 pub(super) mod sessions;
@@ -22,8 +24,10 @@ use alloc::boxed::Box;
 
 use self::api_state::Purpose;
 pub(super) use self::api_state::ShareApiState;
+pub use self::counters::ShareCounters;
 pub(super) use self::dead_letters::on_read_done as on_dead_letters_read;
 pub(super) use self::delayed::{DelayedShareOffsets, DelayedShareRequest, DelayedShareState};
+pub use self::metrics::{ShareMetrics, SharePartitionMetrics};
 pub(super) use self::tasks::on_group_changed;
 use super::context::RequestContext;
 use super::error_response::reject;

@@ -87,7 +87,7 @@ pub(super) fn close(broker: &mut ApiBroker, key: &SessionKey) {
     let of_group: Vec<_> =
         share.partition_ids.values().filter_map(|groups| groups.get(&key.group).copied()).collect();
     for id in of_group {
-        if leader::release(broker, id, |holder, _| *holder == key.member) {
+        if leader::release(broker, id, |holder, _| *holder == key.member) > 0 {
             mark!(ShareSessionReleased);
         }
         leader::detach(broker, id, &key.member);

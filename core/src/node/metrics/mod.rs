@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 
 pub use self::scan::MetricsScan;
 use super::NodeView;
-use crate::api::TopicTraffic;
+use crate::api::{ShareMetrics, TopicTraffic};
 use crate::group::{GroupView, MemberView};
 use crate::partition::ProducerDescription;
 use crate::txn::OpenTransaction;
@@ -76,6 +76,8 @@ pub struct GroupMetrics {
     pub offsets: Vec<CommittedOffset>,
     /// Whether members or offsets were omitted because the limit across all groups was reached.
     pub is_cut: bool,
+    /// Whether this is a share group. Its progress is in [`BrokerMetrics::share`].
+    pub is_share: bool,
 }
 
 /// An offset that a group has committed.
@@ -115,6 +117,8 @@ pub struct BrokerMetrics {
     pub knows_groups: bool,
     /// The metrics of each group.
     pub group_figures: Vec<GroupMetrics>,
+    /// The deliveries to share groups.
+    pub share: ShareMetrics,
     /// The number of transactional ids that this broker coordinates.
     pub transactional_ids: usize,
     /// Whether the transaction metrics are complete, that is, all partitions of

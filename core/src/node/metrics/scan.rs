@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use super::{
     BlockedPartition, BrokerMetrics, CommittedOffset, GroupMetrics, PartitionMetrics, TopicMetrics,
 };
+use crate::io::RequestId;
 use crate::node::NodeView;
 use crate::partition::{Partition, ProducerDescription};
 use crate::txn::TxnState;
@@ -28,6 +29,10 @@ enum ScanStage {
     Groups(i32),
     /// At the members and offsets of the group with this index.
     Group(usize),
+    /// At the share partition in use that has this id.
+    UsedSharePartitions(RequestId),
+    /// At the share partitions in this partition of `__share_group_state`.
+    StoredSharePartitions(i32),
     /// At the transactional ids of this partition of `__transaction_state`.
     Transactions(i32),
     /// At the blocked partition with this index. It is checked again, because its transaction may
@@ -68,6 +73,8 @@ impl NodeView<'_> {
                 ScanStage::Topics => self.next_partitions(&mut scan.metrics, left),
                 ScanStage::Groups(from) => self.next_groups(scan, from),
                 ScanStage::Group(at) => self.next_group_details(scan, at, left),
+                ScanStage::UsedSharePartitions(from) => self.next_used_shares(scan, from, left),
+                ScanStage::StoredSharePartitions(from) => self.next_stored_shares(scan, from),
                 ScanStage::Transactions(from) => self.next_transactions(scan, from),
                 ScanStage::Blocked(at) => self.recheck_blocked(&mut scan.metrics, at),
                 ScanStage::Done => break,
@@ -152,8 +159,9 @@ impl NodeView<'_> {
         };
         scan.group_logs += 1;
         let before = metrics.group_figures.len();
-        let seen = group.group_views(partition).map(|group| GroupMetrics {
-            group,
+        let seen = group.group_views(partition).map(|view| GroupMetrics {
+            is_share: view.is_consumer && group.is_share_group(&view.id),
+            group: view,
             members: Vec::new(),
             offsets: Vec::new(),
             is_cut: false,
@@ -171,7 +179,7 @@ impl NodeView<'_> {
     ) -> (ScanStage, usize) {
         let broker = self.broker;
         let Some(found) = scan.metrics.group_figures.get_mut(at) else {
-            return (ScanStage::Transactions(0), 1);
+            return (ScanStage::UsedSharePartitions(RequestId(0)), 1);
         };
         let capacity = GROUP_ITEMS_MAX.saturating_sub(scan.group_items);
         let mut scanned = 1;
@@ -198,6 +206,28 @@ impl NodeView<'_> {
             Some(CommittedOffset { partition, offset: offset?, end: log.high_watermark() })
         }));
         (ScanStage::Group(if is_all { at + 1 } else { at }), scanned)
+    }
+
+    fn next_used_shares(
+        &self,
+        scan: &mut MetricsScan,
+        from: RequestId,
+        left: usize,
+    ) -> (ScanStage, usize) {
+        match self.broker.scan_used_share_partitions(&mut scan.metrics.share, from, left) {
+            Some(next) => (ScanStage::UsedSharePartitions(next), left),
+            None => (ScanStage::StoredSharePartitions(0), 1),
+        }
+    }
+
+    fn next_stored_shares(&self, scan: &mut MetricsScan, from: i32) -> (ScanStage, usize) {
+        let share = &mut scan.metrics.share;
+        let before = share.partitions.len();
+        let stage = match self.broker.scan_stored_share_partitions(share, from) {
+            Some(partition) => ScanStage::StoredSharePartitions(partition.saturating_add(1)),
+            None => ScanStage::Transactions(0),
+        };
+        (stage, 1 + share.partitions.len() - before)
     }
 
     fn next_transactions(&self, scan: &mut MetricsScan, from: i32) -> (ScanStage, usize) {

@@ -7,6 +7,7 @@ use kacrab_protocol::generated as kafka;
 
 use super::requests::{find_coordinator, text};
 use crate::io::{ConnId, FileError, Input};
+use crate::node::ShareCounters;
 use crate::node::testing::{FailingOps, TestNode};
 use crate::types::{SHARE_GROUP_STATE_TOPIC, TopicPartition};
 use crate::wire::{Request, Response};
@@ -278,4 +279,28 @@ fn corrupt_record_gets_a_dead_letter_without_contents() {
     assert_eq!(node.files.tamper("t-0/00000000000000000000.log", flip_last_bit), 1);
     assert_eq!(node.share_acknowledge(1, 0, &[REJECT; 3]), 0);
     assert_eq!(node.ends("dlq.t-0"), (3, 3));
+}
+
+#[test]
+fn metrics_count_acknowledged_records_and_expired_locks() {
+    let mut node = start(&[EARLIEST]);
+    node.share_fetch(1);
+    node.share_acknowledge(1, 1, &[ACCEPT, REJECT]);
+    node.pass_ms(30_000);
+    let share = node.inner.view().metrics().share;
+    let expected = ShareCounters { accepted: 1, rejected: 1, expired: 1, ..Default::default() };
+    assert_eq!((share.counters, share.sessions), (expected, 1));
+}
+
+#[test]
+fn metrics_have_the_same_lag_with_and_without_a_session() {
+    let progress = |node: &TestNode| {
+        let partitions = node.inner.view().metrics().share.partitions;
+        partitions.iter().map(|it| (it.start, it.lag(), it.in_flight)).collect::<Vec<_>>()
+    };
+    let mut node = start(&[EARLIEST]);
+    node.share_fetch(1);
+    node.share_acknowledge(1, 1, &[ACCEPT]);
+    assert_eq!(progress(&node), [(0, 2, 3)]);
+    assert_eq!(progress(&node.crash()), [(0, 2, 0)]);
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::timeout;
-use verdict_core::node::{BrokerMetrics, CommittedOffset, GroupMetrics};
+use verdict_core::node::{BrokerMetrics, CommittedOffset, GroupMetrics, SharePartitionMetrics};
 use verdict_core::types::{Offset, TopicPartition};
 
 use crate::network::connection::ConnectionContext;
@@ -24,6 +24,15 @@ pub(super) struct GroupLag {
     pub(super) blocked_partitions: usize,
 }
 
+/// Returns the share partitions of a group. The metrics must be those of a [`BrokerSnapshot`].
+pub(super) fn share_partitions<'a>(
+    broker_metrics: &'a BrokerMetrics,
+    group: &GroupMetrics,
+) -> &'a [SharePartitionMetrics] {
+    let (all, id) = (&broker_metrics.share.partitions, &group.group.id);
+    &all[all.partition_point(|it| it.group < *id)..all.partition_point(|it| it.group <= *id)]
+}
+
 fn group_lags(broker_metrics: &BrokerMetrics) -> Vec<GroupLag> {
     let blocked: BTreeMap<&TopicPartition, Offset> = broker_metrics
         .held
@@ -31,6 +40,10 @@ fn group_lags(broker_metrics: &BrokerMetrics) -> Vec<GroupLag> {
         .map(|blocked| (&blocked.partition, blocked.last_stable_offset))
         .collect();
     let group_lag = |group: &GroupMetrics| {
+        if group.is_share {
+            let lags = share_partitions(broker_metrics, group).iter().map(|it| it.lag());
+            return GroupLag { lag: lags.map(i64::unsigned_abs).sum(), blocked_partitions: 0 };
+        }
         let is_blocked = |offset: &&CommittedOffset| {
             let stable = blocked.get(&offset.partition);
             offset.lag() > 0 && stable.is_some_and(|stable| offset.offset >= *stable)
@@ -75,6 +88,11 @@ impl BrokerSnapshot {
         let (mut broker_metrics, wall_ms) =
             timeout(NODE_TIMEOUT, shared.scan_metrics()).await.ok()??;
         broker_metrics.group_figures.sort_by(|one, other| one.group.id.cmp(&other.group.id));
+        let shares = &mut broker_metrics.share.partitions;
+        shares.sort_by(|one, other| {
+            (&one.group, &one.partition).cmp(&(&other.group, &other.partition))
+        });
+        shares.dedup_by(|one, other| one.group == other.group && one.partition == other.partition);
         let behind = group_lags(&broker_metrics);
         Some(Arc::new(Self {
             broker_metrics,

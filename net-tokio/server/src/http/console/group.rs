@@ -1,4 +1,4 @@
-//! The page of one consumer group: its members, and its offset and lag in each partition.
+//! The page of one group: its members, and its offset and lag in each partition.
 
 use std::collections::BTreeMap;
 
@@ -12,15 +12,17 @@ use super::format::{display_name, number, offset};
 use super::groups::lag_reason;
 use super::layout::{pagination, table};
 use super::query::ROWS_PER_PAGE;
+use crate::http::snapshot::share_partitions;
 
 /// A group's progress in one partition.
 #[derive(Default)]
 struct PartitionProgress<'a> {
-    /// The committed offset, or `None` if the partition is assigned but has no committed offset.
+    /// The committed offset or the start offset, or `None` if an assigned partition has none.
     committed: Option<i64>,
     lag: u64,
     end: Option<i64>,
-    consumer: Option<&'a MemberView>,
+    /// The members to which the partition is assigned. Only a share group has several.
+    consumers: Vec<&'a MemberView>,
     is_blocked: bool,
 }
 
@@ -32,7 +34,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
     let name = display_name(&group.group.id);
     let rows = partition_progress(context, group);
     let content = html! {
-        h1 { "Group " bdi { (name) } }
+        h1 { @if group.is_share { "Share group " } @else { "Group " } bdi { (name) } }
         p {
             strong { "Total lag: " (number(group_lag.lag)) ". " } (lag_reason(group, group_lag)) ". "
             "State: " (group.group.state) "."
@@ -46,7 +48,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
             p { "The group has no assigned partitions and no committed offsets." }
         } @else {
             (pagination("/group", &context.query, rows.len(), "partition", "partitions"))
-            (partition_table(context.query.rows(&rows)))
+            (partition_table(context.query.rows(&rows), group.is_share))
         }
         (members(group))
     };
@@ -70,6 +72,15 @@ fn partition_progress<'a>(
         };
         rows.insert(offset.partition.clone(), progress);
     }
+    for it in share_partitions(&context.snapshot.broker_metrics, group) {
+        let progress = PartitionProgress {
+            committed: Some(it.start),
+            lag: it.lag().unsigned_abs(),
+            end: Some(it.end),
+            ..PartitionProgress::default()
+        };
+        rows.insert(it.partition.clone(), progress);
+    }
     for member in &group.members {
         for (topic, partition) in
             member.partitions.iter().flat_map(|(t, at)| at.iter().map(move |p| (t, p)))
@@ -77,11 +88,11 @@ fn partition_progress<'a>(
             let partition = TopicPartition { topic: topic.clone(), partition: *partition };
             let end = high_watermark(context, &partition);
             let progress = rows.entry(partition).or_default();
-            progress.consumer = Some(member);
+            progress.consumers.push(member);
             progress.end = progress.end.or(end);
         }
     }
-    for blocked in &context.snapshot.broker_metrics.held {
+    for blocked in context.snapshot.broker_metrics.held.iter().filter(|_| !group.is_share) {
         if let Some(progress) = rows.get_mut(&blocked.partition) {
             let is_stalled =
                 |committed| progress.lag > 0 && committed >= blocked.last_stable_offset;
@@ -101,14 +112,14 @@ fn high_watermark(context: &PageContext<'_>, partition: &TopicPartition) -> Opti
     partitions.get(usize::try_from(partition.partition).ok()?).map(|one| one.high_watermark)
 }
 
-fn partition_table(rows: &[(TopicPartition, PartitionProgress<'_>)]) -> Markup {
+fn partition_table(rows: &[(TopicPartition, PartitionProgress<'_>)], is_share: bool) -> Markup {
     table(
         "Partitions",
         &html! {
             thead { tr {
                 th scope="col" { "Partition" }
                 th.number scope="col" { "Lag" }
-                th.number scope="col" { "Committed offset" }
+                th.number scope="col" { @if is_share { "Start offset" } @else { "Committed offset" } }
                 th.number scope="col" { "End offset" }
             } }
             tbody { @for (partition, place) in rows {
@@ -116,9 +127,10 @@ fn partition_table(rows: &[(TopicPartition, PartitionProgress<'_>)]) -> Markup {
                     th scope="row" {
                         (partition)
                         div.why {
-                            @match place.consumer {
-                                Some(member) => { "assigned to " bdi { (display_name(&member.client_id)) } }
-                                None => { "unassigned" }
+                            @match place.consumers.as_slice() {
+                                [] => { "unassigned" }
+                                [member] => { "assigned to " bdi { (display_name(&member.client_id)) } }
+                                members => { "assigned to " (members.len()) " members" }
                             }
                             @if place.is_blocked {
                             ", blocked by " strong { a href="/#held" { "an open transaction" } }

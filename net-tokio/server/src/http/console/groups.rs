@@ -72,7 +72,7 @@ pub(super) fn table(rows: &[GroupRow<'_>], caption: &str, headers: &Markup) -> M
                 tr {
                     th scope="row" {
                         (link(group))
-                        div.why { (lag_reason(group, *behind)) }
+                        div.why { @if group.is_share { "Share group. " } (lag_reason(group, *behind)) }
                     }
                     td.number { @if group.is_cut { "≥ " } (number(behind.lag)) }
                     td.number { (number(group.group.members as u64)) }

@@ -12,6 +12,7 @@ mod process;
 mod requests;
 mod security;
 mod server;
+mod share_groups;
 mod storage;
 mod topics;
 mod transactions;
@@ -39,6 +40,7 @@ pub(super) fn render(
     bucket::write(&mut out, &server_metrics.bucket);
     partitions::write(&mut out, &snapshot.broker_metrics, snapshot.wall_ms);
     groups::write(&mut out, &snapshot.broker_metrics);
+    share_groups::write(&mut out, &snapshot.broker_metrics.share);
     transactions::write(&mut out, &snapshot.broker_metrics, snapshot.wall_ms);
     requests::write(&mut out, &server_metrics.requests);
     server::write(&mut out, server_metrics, rates);

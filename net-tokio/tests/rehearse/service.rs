@@ -1,4 +1,4 @@
-//! Service mode, with the service in `examples/receipts.rs`.
+//! Service mode, with the services in `examples/receipts.rs` and `examples/share_receipts.rs`.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -36,8 +36,12 @@ impl Rehearsed {
 
 impl Project {
     fn new(mode: &str) -> Self {
+        Self::of("receipts", mode)
+    }
+
+    fn of(service: &str, mode: &str) -> Self {
         let project = Self(tempfile::tempdir().expect("a temporary directory"));
-        std::os::unix::fs::symlink(example("receipts"), project.path("service")).expect("linked");
+        std::os::unix::fs::symlink(example(service), project.path("service")).expect("linked");
         let order = |number| format!(r#"{{"key": "order-{number}", "value": {{"cents": 1}}}}"#);
         project.write("orders.jsonl", &[0, 1].map(order).join("\n"));
         let options = "service = true\nenv = { BROKERS = '{bootstrap}' }\ntopic = 'receipts'\ninput = { orders = 'orders.jsonl' }";
@@ -308,4 +312,19 @@ fn invalid_options_are_rejected_with_the_cause() {
     ] {
         project.rehearse(&options).assert(2, &[cause]);
     }
+}
+
+#[test]
+fn share_consumer_that_accepts_after_its_output_is_at_least_once() {
+    let project = Project::of("share_receipts", "correct");
+    let result = project.rehearse(&["--expect", "at-least-once", "--runs", "4", "--jobs", "3"]);
+    result.assert(0, &["killed just before ShareFetch #1", "killed just after ShareFetch #1"]);
+    assert_eq!(result.statuses(), ["passed"; 4]);
+}
+
+#[test]
+fn share_consumer_that_accepts_before_its_output_loses_a_record() {
+    let project = Project::of("share_receipts", "accept-first");
+    let result = project.rehearse(&["--expect", "at-least-once", "--violations", "1"]);
+    result.assert(129, &["`order-0`", "before the output is acknowledged"]);
 }

@@ -178,6 +178,8 @@ fn load_config(set: &[String], is_service: bool) -> Result<ServerConfig, CliErro
     if is_service && !set.iter().any(|setting| setting.contains("heartbeat.interval.ms")) {
         raw.add_option("group.consumer.min.heartbeat.interval.ms=500");
         raw.add_option("group.consumer.heartbeat.interval.ms=500");
+        raw.add_option("group.share.min.heartbeat.interval.ms=500");
+        raw.add_option("group.share.heartbeat.interval.ms=500");
     }
     set.iter().for_each(|setting| raw.add_option(setting));
     let mut settings = ServerConfig::default();

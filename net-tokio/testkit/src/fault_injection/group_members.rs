@@ -12,11 +12,19 @@ use super::INJECTOR_CLIENT_ID;
 
 const CONSUMER_GROUP_DESCRIBE_VERSION: i16 = 0;
 const CONSUMER_GROUP_HEARTBEAT_VERSION: i16 = 0;
+const SHARE_GROUP_VERSION: i16 = 1;
 const DESCRIBE_GROUPS_VERSION: i16 = 5;
 const LEAVE_GROUP_VERSION: i16 = 5;
 
-/// The member epoch with which a member leaves a consumer group (KIP-848).
+/// The member epoch with which a member leaves a consumer group (KIP-848) or a share group.
 const LEAVE_GROUP_MEMBER_EPOCH: i32 = -1;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum GroupType {
+    Classic,
+    Consumer,
+    Share,
+}
 
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -26,7 +34,7 @@ pub(crate) struct GroupMember {
     /// The member's `client.id`.
     pub(crate) client: String,
     #[serde(skip)]
-    is_classic: bool,
+    group_type: GroupType,
 }
 
 /// Returns the members of a group. The list is empty if the group does not exist.
@@ -64,22 +72,41 @@ async fn members(
         && response.groups.iter().all(|group| group.error_code == 0)
     {
         let all = response.groups.into_iter().flat_map(|group| group.members);
-        return Ok(all.map(|one| member(&one.member_id, &one.client_id, false)).collect());
+        return Ok(all
+            .map(|one| member(&one.member_id, &one.client_id, GroupType::Consumer))
+            .collect());
+    }
+    let data = kafka::ShareGroupDescribeRequestData::default().with_group_ids(vec![group.clone()]);
+    let response = client.call(SHARE_GROUP_VERSION, &Request::ShareGroupDescribe(data)).await?;
+    if let Response::ShareGroupDescribe(response) = response
+        && response.groups.iter().all(|group| group.error_code == 0)
+    {
+        let all = response.groups.into_iter().flat_map(|group| group.members);
+        return Ok(all
+            .map(|one| member(&one.member_id, &one.client_id, GroupType::Share))
+            .collect());
     }
     let data = kafka::DescribeGroupsRequestData::default().with_groups(vec![group.clone()]);
     let response = client.call(DESCRIBE_GROUPS_VERSION, &Request::DescribeGroups(data)).await?;
     let Response::DescribeGroups(response) = response else { return Ok(Vec::new()) };
     let all = response.groups.into_iter().flat_map(|group| group.members);
-    Ok(all.map(|one| member(&one.member_id, &one.client_id, true)).collect())
+    Ok(all.map(|one| member(&one.member_id, &one.client_id, GroupType::Classic)).collect())
 }
 
-fn member(member: &KafkaString, client: &KafkaString, is_classic: bool) -> GroupMember {
-    GroupMember { member: member.to_string(), client: client.to_string(), is_classic }
+fn member(member: &KafkaString, client: &KafkaString, group_type: GroupType) -> GroupMember {
+    GroupMember { member: member.to_string(), client: client.to_string(), group_type }
 }
 
 fn leave_request(group: &KafkaString, member: &GroupMember) -> (i16, Request) {
     let id = name(&member.member);
-    if member.is_classic {
+    if member.group_type == GroupType::Share {
+        let data = kafka::ShareGroupHeartbeatRequestData::default()
+            .with_group_id(group.clone())
+            .with_member_id(id)
+            .with_member_epoch(LEAVE_GROUP_MEMBER_EPOCH);
+        return (SHARE_GROUP_VERSION, Request::ShareGroupHeartbeat(data));
+    }
+    if member.group_type == GroupType::Classic {
         let identity = MemberIdentity::default().with_member_id(id);
         let data = kafka::LeaveGroupRequestData::default()
             .with_group_id(group.clone())

@@ -29,6 +29,9 @@ impl FaultInjector {
         request: &Request,
     ) -> (TrackedRequest, Disposition) {
         let info = self.state().events.request(connection, message);
+        if let Some(work) = self.observer.as_ref().and_then(|observer| observer.prepare(&info)) {
+            work.await;
+        }
         let treatment = self.observer.as_ref().map_or(RequestTreatment::Counted, |observer| {
             observer.on_request(self.now_us(), &info, request)
         });

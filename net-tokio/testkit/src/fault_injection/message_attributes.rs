@@ -43,6 +43,9 @@ impl MessageAttributes {
             Request::Heartbeat(data) => (None, text(&data.group_id)),
             Request::LeaveGroup(data) => (None, text(&data.group_id)),
             Request::ConsumerGroupHeartbeat(data) => (None, text(&data.group_id)),
+            Request::ShareGroupHeartbeat(data) => (None, text(&data.group_id)),
+            Request::ShareFetch(data) => (None, data.group_id.as_ref().and_then(text)),
+            Request::ShareAcknowledge(data) => (None, data.group_id.as_ref().and_then(text)),
             Request::OffsetFetch(data) => {
                 let group = data.groups.first().map_or(&data.group_id, |group| &group.group_id);
                 (None, text(group))

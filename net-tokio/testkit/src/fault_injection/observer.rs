@@ -23,6 +23,9 @@ pub(crate) trait TrafficObserver: Send + Sync {
 
     fn on_disconnected(&self, connection: u64);
 
+    /// Returns the work that must be done before the broker sees a request, if there is any.
+    fn prepare<'a>(&'a self, info: &'a RequestInfo) -> Option<HookFuture<'a, ()>>;
+
     /// Called when a request arrives, before any fault fires.
     fn on_request(&self, at_us: u64, info: &RequestInfo, request: &Request) -> RequestTreatment;
 

@@ -17,6 +17,7 @@ use super::error::RunError;
 use super::outcome::BrokerSnapshot;
 use super::plan::RehearsalPlan;
 use super::process::{Launch, Process, ProcessLog, ProcessRole};
+use super::share_groups;
 use super::traffic::{FiredFault, Traffic, TrafficTap};
 use crate::control;
 use crate::fault_injection::{FaultInjector, supervise};
@@ -88,6 +89,7 @@ impl RunBroker {
                 _ => "it stopped before it became ready".to_owned(),
             }));
         };
+        broker.tap.set_broker(address);
         broker.addresses = [vec![address], injector.further_addresses()].concat();
         let broker_error = |error: std::io::Error| RunError::Broker(error.to_string());
         let listener = TcpListener::bind("127.0.0.1:0").await.map_err(broker_error)?;
@@ -159,7 +161,12 @@ impl RunBroker {
         let topics: Vec<String> = reader.topics().await?.into_keys().collect();
         let groups = self.traffic().groups.clone();
         // In this order, the records include all output that precedes the offsets.
-        let offsets = reader.offsets(&groups).await?;
+        let mut offsets = reader.offsets(&groups).await?;
+        let share_groups = self.traffic().share_groups.clone();
+        for group in share_groups {
+            let starts = share_groups::start_offsets(self.address(), &group).await?;
+            offsets.insert(group, starts);
+        }
         Ok(BrokerSnapshot { records: reader.records(&topics).await?, offsets })
     }
 

@@ -43,6 +43,10 @@ const FAULT_TEMPLATES: &[(&str, FaultTiming, &str, Scope)] = &[
     ("Produce", Before, "kill", Service),
     ("EndTxn", Before, "kill", Service),
     ("OffsetCommit", After, "kill", Service),
+    ("ShareAcknowledge", Before, "kill", Service),
+    ("ShareFetch", Before, "kill", Service),
+    ("ShareAcknowledge", After, "kill", Service),
+    ("ShareFetch", After, "kill", Service),
     (INPUT, Before, "aborted-input", Service),
     ("EndTxn", Before, "zombie", Service),
     ("Produce", Before, "reject MESSAGE_TOO_LARGE", Service),
@@ -73,6 +77,14 @@ const FAULT_TEMPLATES: &[(&str, FaultTiming, &str, Scope)] = &[
     ("OffsetCommit", Before, EXPIRE_SESSION, AnyProgram),
     ("TxnOffsetCommit", Before, EXPIRE_SESSION, AnyProgram),
     ("OffsetCommit", Before, "drop", AnyProgram),
+    ("ShareAcknowledge", Before, "drop", AnyProgram),
+    ("ShareFetch", Before, "drop", AnyProgram),
+    ("ShareAcknowledge", After, "drop", AnyProgram),
+    ("ShareFetch", After, "drop", AnyProgram),
+    ("ShareAcknowledge", Before, "crash", AnyProgram),
+    ("ShareFetch", Before, "crash", AnyProgram),
+    ("ShareAcknowledge", Before, EXPIRE_SESSION, AnyProgram),
+    ("ShareFetch", Before, EXPIRE_SESSION, AnyProgram),
     ("Produce", After, "reject REQUEST_TIMED_OUT", AnyProgram),
     ("EndTxn", Before, "reject NOT_COORDINATOR", AnyProgram),
     ("InitProducerId", After, "drop", AnyProgram),
@@ -84,6 +96,7 @@ const FAULT_TEMPLATES: &[(&str, FaultTiming, &str, Scope)] = &[
     ("JoinGroup", After, "drop", AnyProgram),
     ("SyncGroup", After, "drop", AnyProgram),
     ("ConsumerGroupHeartbeat", After, "drop", AnyProgram),
+    ("ShareGroupHeartbeat", After, "drop", AnyProgram),
     ("Heartbeat", Before, EXPIRE_SESSION, AnyProgram),
     ("ConsumerGroupHeartbeat", Before, EXPIRE_SESSION, AnyProgram),
     ("OffsetFetch", After, "drop", AnyProgram),
@@ -226,8 +239,10 @@ fn class_of(request: &RequestInfo, traffic: &Traffic) -> Option<RequestClass> {
     let write = &traffic.writes[index];
     let mut earlier = traffic.writes[..index].iter().rev().map(|it| it.request.api);
     // The first iteration follows InitProducerId, and the others follow the end of an iteration.
-    let previous =
-        earlier.next().filter(|api| !["InitProducerId", "EndTxn", "OffsetCommit"].contains(api));
+    let previous = earlier.next().filter(|api| {
+        !["InitProducerId", "EndTxn", "OffsetCommit", "ShareAcknowledge", "ShareFetch"]
+            .contains(api)
+    });
     Some((
         previous.unwrap_or_default(),
         write.batches().iter().map(|it| it.partition.topic.to_string()).collect(),

@@ -26,6 +26,7 @@ mod run;
 mod schedule;
 mod search;
 mod service;
+mod share_groups;
 mod timeline;
 mod traffic;
 mod violation;

@@ -196,8 +196,7 @@ impl<'a> Examination<'a> {
                 });
             }
             self.evidence.push("that transaction was not committed".to_owned());
-            let has_outside_commit =
-                writes.iter().any(|it| it.request.api == "OffsetCommit" && it.has_succeeded());
+            let has_outside_commit = writes.iter().any(Write::is_plain_commit);
             return Some(if has_outside_commit && commit.is_none_or(|commit| commit < index) {
                 Cause::CommitBeforeOutput
             } else {
@@ -227,13 +226,11 @@ impl<'a> Examination<'a> {
     /// Explains a record that was never sent. `commit` is the write that passed its input, if known.
     fn explain_unsent(&mut self, commit: Option<usize>) -> Option<Cause> {
         let writes = self.writes();
-        let is_outside_commit =
-            |write: &Write| write.request.api == "OffsetCommit" && write.has_succeeded();
         let commit = commit.or_else(|| {
-            writes.iter().rposition(|it| is_outside_commit(it) && self.was_replaced(it.process))
+            writes.iter().rposition(|it| it.is_plain_commit() && self.was_replaced(it.process))
         })?;
         let write = &writes[commit];
-        if is_outside_commit(write) && self.was_replaced(write.process) {
+        if write.is_plain_commit() && self.was_replaced(write.process) {
             self.evidence.push(format!("process {} ended after {}", write.process, label(write)));
             return Some(Cause::CommitBeforeOutput);
         }

@@ -204,9 +204,7 @@ impl<'a> Examination<'a> {
         }
         let last_write_of_killed =
             self.writes().iter().rfind(|write| self.was_replaced(write.process));
-        if let Some(write) =
-            last_write_of_killed.filter(|it| it.request.api == "OffsetCommit" && it.has_succeeded())
-        {
+        if let Some(write) = last_write_of_killed.filter(|it| it.is_plain_commit()) {
             let offsets = write.offsets().into_iter().flatten().take(FACTS_MAX);
             let offsets: Vec<String> = offsets
                 .map(|(partition, offset)| format!("offset {offset} of {partition}"))

@@ -47,7 +47,8 @@ impl SentBatch {
 #[derive(Clone, Debug)]
 pub(super) enum WriteContents {
     Produce(Vec<SentBatch>),
-    /// OffsetCommit or TxnOffsetCommit.
+    /// OffsetCommit or TxnOffsetCommit. For ShareAcknowledge and ShareFetch, the offset after the
+    /// last accepted or rejected record.
     Offsets(BTreeMap<TopicPartition, Offset>),
     EndTxn {
         is_commit: bool,
@@ -74,6 +75,11 @@ pub(super) struct Write {
 impl Write {
     pub(super) fn has_succeeded(&self) -> bool {
         matches!(self.response, Some((_, 0)))
+    }
+
+    /// Returns whether this request has recorded progress outside a transaction.
+    pub(super) fn is_plain_commit(&self) -> bool {
+        self.offsets().is_some() && self.request.id.is_none() && self.has_succeeded()
     }
 
     pub(super) fn batches(&self) -> &[SentBatch] {
@@ -146,7 +152,9 @@ pub(super) struct Traffic {
     pub(super) listeners: BTreeMap<usize, ProcessNumber>,
     /// The groups whose offsets the program has fetched or committed.
     pub(super) groups: BTreeSet<String>,
-    /// The topics whose committed offsets it has fetched.
+    /// The share groups that it has joined.
+    pub(super) share_groups: BTreeSet<String>,
+    /// The topics whose committed offsets it has fetched, or that it has read in a share group.
     looked_up_topics: BTreeSet<String>,
     /// The name and version of each client library that reports them.
     pub(super) software: BTreeSet<(String, String)>,

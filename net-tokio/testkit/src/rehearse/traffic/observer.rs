@@ -1,8 +1,10 @@
 //! Builds the record of the traffic from the fault injector's callbacks.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
+use kacrab_protocol::generated::ShareFetchResponseData;
 use tokio::sync::{mpsc, oneshot};
 use verdict_core::batch::ValidatedRecords;
 use verdict_core::error::ErrorCode;
@@ -13,6 +15,11 @@ use verdict_server::hooks::{Disposition, HookFuture};
 use super::{ClientConnection, SentBatch, Traffic, Write, WriteContents, key_of};
 use crate::fault_injection::{RequestInfo, RequestTreatment, TrafficObserver};
 use crate::rehearse::process::ProcessNumber;
+use crate::rehearse::share_groups;
+
+/// The acknowledgement types that finish a record.
+const ACCEPT: i8 = 1;
+const REJECT: i8 = 3;
 
 /// A fault of service mode whose trigger has occurred.
 pub(in crate::rehearse) struct FiredFault {
@@ -25,6 +32,7 @@ pub(in crate::rehearse) struct FiredFault {
 /// The observer of one run.
 pub(in crate::rehearse) struct TrafficTap {
     traffic: Mutex<Traffic>,
+    broker: OnceLock<SocketAddr>,
     /// Holds at most one message for each fault of the schedule.
     fired: mpsc::UnboundedSender<FiredFault>,
 }
@@ -32,7 +40,11 @@ pub(in crate::rehearse) struct TrafficTap {
 impl TrafficTap {
     pub(in crate::rehearse) fn new() -> (Self, mpsc::UnboundedReceiver<FiredFault>) {
         let (fired, receiver) = mpsc::unbounded_channel();
-        (Self { traffic: Mutex::default(), fired }, receiver)
+        (Self { traffic: Mutex::default(), broker: OnceLock::new(), fired }, receiver)
+    }
+
+    pub(in crate::rehearse) fn set_broker(&self, address: SocketAddr) {
+        self.broker.get_or_init(|| address);
     }
 
     pub(in crate::rehearse) fn traffic(&self) -> MutexGuard<'_, Traffic> {
@@ -53,6 +65,17 @@ impl TrafficObserver for TrafficTap {
 
     fn on_disconnected(&self, connection: u64) {
         self.traffic().connections.remove(&connection);
+    }
+
+    fn prepare<'a>(&'a self, info: &'a RequestInfo) -> Option<HookFuture<'a, ()>> {
+        let group = info.group.as_ref().filter(|_| info.api == "ShareGroupHeartbeat")?;
+        let broker = *self.broker.get().filter(|_| !self.traffic().share_groups.contains(group))?;
+        Some(Box::pin(async move {
+            // After an error, the next heartbeat tries again.
+            if share_groups::start_at_earliest(broker, group).await.is_ok() {
+                self.traffic().share_groups.insert(group.clone());
+            }
+        }))
     }
 
     fn on_request(&self, at_us: u64, info: &RequestInfo, request: &Request) -> RequestTreatment {
@@ -94,7 +117,30 @@ impl TrafficObserver for TrafficTap {
     }
 }
 
+/// Returns the offset after the last accepted or rejected record of an acknowledgement batch, which has
+/// one type for all its offsets or one for each.
+fn finished_end(last: Offset, types: &[i8]) -> Option<Offset> {
+    let unfinished = types.iter().rev().position(|it| [ACCEPT, REJECT].contains(it))?;
+    Some(last.saturating_add(1).saturating_sub_unsigned(unfinished as u64))
+}
+
 impl Traffic {
+    /// Records the offsets that a process has acquired.
+    fn add_acquired(&mut self, process: ProcessNumber, data: &ShareFetchResponseData) {
+        for topic in &data.responses {
+            let name = self.topic_name("", topic.topic_id);
+            let fetched = &mut self.processes.entry(process).or_default().fetched;
+            for partition in &topic.partitions {
+                for it in &partition.acquired_records {
+                    let entry =
+                        fetched.entry(TopicPartition::new(&*name, partition.partition_index));
+                    let (first, end) = entry.or_insert((it.first_offset, 0));
+                    (*first, *end) = (it.first_offset.min(*first), (it.last_offset + 1).max(*end));
+                }
+            }
+        }
+    }
+
     /// Returns the name of a topic that a request identifies by name or by id.
     fn topic_name(&self, name: &str, id: impl Into<TopicId>) -> String {
         match self.topic_names.get(&id.into().0) {
@@ -124,6 +170,7 @@ impl Traffic {
         };
         let group = info.group.clone().unwrap_or_default();
         // Clients that commit on a timer repeat their offsets, as often as the run's duration allows.
+        // The same holds for share fetches that finish no record.
         let is_repeated = |(partition, offset): (&TopicPartition, &Offset)| {
             *offset == self.committed.get(&(group.clone(), partition.clone())).copied().unwrap_or(0)
         };
@@ -162,6 +209,17 @@ impl Traffic {
                 let process = self.processes.entry(process).or_default();
                 process.members.entry(info.group.clone().unwrap_or_default()).or_default();
                 process.is_rebalancing |= matches!(request, Request::JoinGroup(_));
+            }
+            Request::ShareGroupHeartbeat(data) => {
+                let members = &mut self.processes.entry(process).or_default().members;
+                let ids = members.entry(data.group_id.to_string()).or_default();
+                ids.insert(data.member_id.to_string());
+            }
+            Request::ShareFetch(data) => {
+                self.connections.entry(info.connection).and_modify(|it| it.has_fetched = true);
+                let names: Vec<_> =
+                    data.topics.iter().map(|it| self.topic_name("", it.topic_id)).collect();
+                self.looked_up_topics.extend(names);
             }
             Request::LeaveGroup(_) => {
                 self.processes.entry(process).or_default().is_rebalancing = false;
@@ -202,7 +260,24 @@ impl Traffic {
 
     fn contents_of(&self, request: &Request) -> Option<WriteContents> {
         let mut offsets = BTreeMap::new();
+        // The two APIs define acknowledgements alike, but with their own types.
+        macro_rules! finished {
+            ($data:expr) => {{
+                for topic in &$data.topics {
+                    let name = self.topic_name("", topic.topic_id);
+                    offsets.extend(topic.partitions.iter().filter_map(|it| {
+                        let batches = it.acknowledgement_batches.iter();
+                        let ends = batches
+                            .filter_map(|it| finished_end(it.last_offset, &it.acknowledge_types));
+                        Some((TopicPartition::new(&*name, it.partition_index), ends.max()?))
+                    }));
+                }
+                WriteContents::Offsets(offsets)
+            }};
+        }
         Some(match request {
+            Request::ShareFetch(data) => finished!(data),
+            Request::ShareAcknowledge(data) => finished!(data),
             Request::Produce(data) => {
                 let mut batches = Vec::new();
                 for topic in &data.topics {
@@ -253,7 +328,10 @@ impl Traffic {
             });
             self.topic_names.extend(named);
         }
-        if let Some(connection) = self.connections.get(&info.connection) {
+        if let Some(&connection) = self.connections.get(&info.connection) {
+            if let Response::ShareFetch(data) = response {
+                self.add_acquired(connection.process, data);
+            }
             let process = self.processes.entry(connection.process).or_default();
             let member = match response {
                 Response::JoinGroup(data) => Some(&data.member_id),
@@ -266,6 +344,7 @@ impl Traffic {
             let is_assignment = match response {
                 Response::SyncGroup(data) => data.error_code == 0,
                 Response::ConsumerGroupHeartbeat(data) => data.assignment.is_some(),
+                Response::ShareGroupHeartbeat(data) => data.assignment.is_some(),
                 _ => false,
             };
             if is_assignment {

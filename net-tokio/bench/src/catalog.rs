@@ -8,7 +8,7 @@ use super::produce::ProduceWorkload;
 use super::sample::RunSample;
 use super::transactions::TransactionWorkload;
 use super::transform::TransformWorkload;
-use super::{latency_under_load, open_transaction};
+use super::{latency_under_load, open_transaction, share};
 use crate::connection::ConnectionError;
 use crate::produce_template::BatchShape;
 use crate::run_context::RunContext;
@@ -24,6 +24,7 @@ pub(super) enum WorkloadKind {
     Paced(PacedWorkload),
     LatencyUnderLoad(PacedWorkload),
     OpenTransaction,
+    Share,
     Scaling(ScalingWorkload),
 }
 
@@ -43,7 +44,10 @@ impl Workload {
 
     /// Returns whether the workload runs only when it is selected by name.
     pub(super) const fn is_opt_in(&self) -> bool {
-        matches!(self.kind, WorkloadKind::Scaling(_) | WorkloadKind::LatencyUnderLoad(_))
+        matches!(
+            self.kind,
+            WorkloadKind::Scaling(_) | WorkloadKind::LatencyUnderLoad(_) | WorkloadKind::Share
+        )
     }
 
     pub(super) fn run(&self, run: &mut RunContext<'_>) -> Result<RunSample, ConnectionError> {
@@ -55,6 +59,7 @@ impl Workload {
             WorkloadKind::Paced(paced) => paced.run(run),
             WorkloadKind::LatencyUnderLoad(paced) => latency_under_load::run(paced, run),
             WorkloadKind::OpenTransaction => open_transaction::run(run),
+            WorkloadKind::Share => share::run(run),
             WorkloadKind::Scaling(scaling) => scaling.run(run),
         }
     }
@@ -115,6 +120,7 @@ pub(super) fn all() -> Vec<Workload> {
             WorkloadKind::LatencyUnderLoad(paced),
         ));
     }
+    list.push(Workload::new("share-100x100p", "record", WorkloadKind::Share));
     list.extend(scaling_workloads());
     list
 }

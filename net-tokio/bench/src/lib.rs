@@ -34,6 +34,7 @@ mod report;
 mod run_context;
 mod sample;
 mod setup;
+mod share;
 mod socket;
 mod transactions;
 mod transform;

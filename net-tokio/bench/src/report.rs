@@ -82,14 +82,15 @@ pub(super) fn header() -> String {
 /// Formats one row of the table.
 pub(super) fn row(workload: &str, broker: &str, results: &WorkloadResults) -> String {
     let mut row = format!("| {workload} | {broker} |");
+    let cpu = |us: Option<f64>| (us, if us < Some(1.0) { 3 } else { 1 });
     for (value, digits) in [
         (Some(results.rate), 0),
         (Some(results.mb_per_second), 1),
         (Some(results.p50_ms), 3),
         (Some(results.p99_ms), 3),
         (Some(results.p999_ms), 3),
-        (results.cpu_us, 1),
-        (results.client_cpu_us, 1),
+        cpu(results.cpu_us),
+        cpu(results.client_cpu_us),
         (results.resident_mib, 0),
     ] {
         cell(&mut row, value, digits);

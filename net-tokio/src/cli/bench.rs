@@ -32,7 +32,7 @@ pub(super) struct Options {
     /// Duration of each round, per workload and broker, in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 3.0)]
     seconds: f64,
-    /// Regular expression that selects the workloads. The growth-* and beside-* workloads run only
+    /// Regular expression that selects the workloads. The growth-*, beside-* and share-* workloads run only
     /// if selected explicitly
     #[arg(long, value_name = "REGEX", default_value = "")]
     workloads: regex::Regex,

@@ -20,6 +20,7 @@ mod reader;
 pub(crate) mod records;
 mod restricted_client;
 pub(crate) mod share_consumer;
+pub(crate) mod share_script;
 pub(crate) mod streams_member;
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,8 @@
 //! A member of a share group that reads the main topic with `read_committed`. It accepts, releases,
 //! rejects and renews records, and also stalls, crashes and acknowledges late.
 
+use std::collections::VecDeque;
+
 use kacrab_protocol::generated as k;
 use kacrab_protocol::{KafkaString, KafkaUuid};
 use verdict_core::io::ConnId;
@@ -8,6 +10,7 @@ use verdict_core::wire::{Request, Response};
 
 use super::connections::ClientSession;
 use super::error_codes::{NONE, TOPIC_ALREADY_EXISTS};
+use super::share_script::{ACCEPT, REJECT, RELEASE, RENEW, ShareOp};
 use super::{TOPIC, find_coordinator, metadata, text};
 use crate::choices::{Choices, Label};
 use crate::env::Env;
@@ -17,11 +20,6 @@ pub(crate) const GROUP: &str = "queue";
 const DEAD_LETTERS: &str = "dlq.queue";
 const LOCK_MS: u64 = 1_000;
 const HEARTBEAT_US: u64 = 600_000;
-
-const ACCEPT: i8 = 1;
-const RELEASE: i8 = 2;
-const REJECT: i8 = 3;
-const RENEW: i8 = 4;
 
 /// The broker properties of a world with share consumers.
 pub(crate) const PROPERTIES: [(&str, &str); 10] = [
@@ -66,6 +64,8 @@ pub struct ShareConsumer {
     /// The partitions whose last fetch was empty, once the member is finishing the remaining records.
     draining: Option<Vec<bool>>,
     done: bool,
+    /// The remaining operations in a scenario. Without them, the member draws its operations.
+    script: Option<VecDeque<ShareOp>>,
 }
 
 impl ShareConsumer {
@@ -83,7 +83,16 @@ impl ShareConsumer {
             next_us: 0,
             draining: None,
             done: false,
+            script: None,
         }
+    }
+
+    pub(crate) fn with_script(self, ops: VecDeque<ShareOp>) -> Self {
+        Self { script: Some(ops), ..self }
+    }
+
+    pub(crate) fn has_scripted_work(&self) -> bool {
+        self.script.as_ref().is_some_and(|ops| !ops.is_empty() || !self.session.is_idle())
     }
 
     pub(super) const fn is_done(&self) -> bool {
@@ -92,6 +101,7 @@ impl ShareConsumer {
 
     /// Accepts all remaining records, until the group has no lag.
     pub(crate) fn drain(&mut self, env: &mut Env) {
+        self.script = None;
         (self.draining, self.done) = (Some(vec![false; self.epochs.len()]), false);
         env.wake(self.client, env.now_us);
     }
@@ -104,24 +114,56 @@ impl ShareConsumer {
             return;
         }
         if self.held.is_some() && env.client_faults(self.client) {
-            env.note_client_crash(self.client);
-            self.session.abandon(env);
-            self.held = None;
-            self.epochs.fill(0);
+            self.crash(env);
         }
         let (kind, version, request) = if self.setup_step < SETUP_STEPS {
             let (version, request) = setup_request(self.setup_step, env.is_cluster());
             (ShareCall::Setup, version, request)
+        } else if self.script.is_some() && self.was_assigned {
+            let Some(call) = self.next_scripted(env) else { return };
+            call
         } else if let Some((part, offsets)) = self.held.take() {
-            self.acknowledge(env, part, &offsets)
+            let chosen = self.draw_acknowledgements(env, &offsets);
+            self.acknowledge(env, part, chosen)
         } else if !self.was_assigned || env.now_us >= self.heartbeat_us {
             (ShareCall::Heartbeat, 1, self.heartbeat())
         } else if self.draining.as_ref().is_some_and(|empty| empty.iter().all(|it| *it)) {
             (ShareCall::Lag, 1, describe_offsets())
         } else {
-            self.fetch(env)
+            self.draw_fetch(env)
         };
         self.session.call_within(env, kind, version, request, 0);
+    }
+
+    fn crash(&mut self, env: &mut Env) {
+        env.note_client_crash(self.client);
+        self.session.abandon(env);
+        self.held = None;
+        self.epochs.fill(0);
+    }
+
+    /// Runs the script up to its next request. A fetch stays in the script until it has succeeded.
+    fn next_scripted(&mut self, env: &mut Env) -> Option<(ShareCall, i16, Request)> {
+        loop {
+            let script = self.script.as_mut()?;
+            match *script.front()? {
+                ShareOp::Fetch(part) => return Some(self.fetch(part, 500, 0)),
+                ShareOp::Until(ms) if env.now_us < ms * 1_000 => {
+                    env.wake(self.client, ms * 1_000);
+                    return None;
+                }
+                _ => {}
+            }
+            match (script.pop_front()?, self.held.clone()) {
+                (ShareOp::Crash, _) => self.crash(env),
+                (ShareOp::Acknowledge { kind, offset }, Some((part, held))) => {
+                    let offsets = offset.map_or(held, |offset| vec![offset]);
+                    let chosen = offsets.into_iter().map(|offset| (offset, kind)).collect();
+                    return Some(self.acknowledge(env, part, chosen));
+                }
+                _ => {}
+            }
+        }
     }
 
     fn member(&self, part: PartitionNumber) -> KafkaString {
@@ -138,14 +180,23 @@ impl ShareConsumer {
         })
     }
 
-    fn fetch(&self, env: &mut Env) -> (ShareCall, i16, Request) {
-        use k::share_fetch_request::{FetchPartition, FetchTopic};
+    fn draw_fetch(&self, env: &mut Env) -> (ShareCall, i16, Request) {
         let mut draw = |label, bound| env.choices.of(self.client).below(label, bound) as usize;
         let unfinished = self.draining.as_ref().and_then(|empty| empty.iter().position(|it| !it));
         let part = unfinished.unwrap_or_else(|| draw(Label::Target, self.epochs.len() as u32))
             as PartitionNumber;
         let max_records =
             if unfinished.is_some() { 500 } else { [20, 3, 1][draw(Label::Count, 3)] };
+        self.fetch(part, max_records, draw(Label::Operation, 2) as i8)
+    }
+
+    fn fetch(
+        &self,
+        part: PartitionNumber,
+        max_records: i32,
+        mode: i8,
+    ) -> (ShareCall, i16, Request) {
+        use k::share_fetch_request::{FetchPartition, FetchTopic};
         let partitions =
             vec![FetchPartition { partition_index: part.into(), ..Default::default() }];
         let request = k::ShareFetchRequestData {
@@ -157,22 +208,14 @@ impl ShareConsumer {
             max_bytes: 1 << 20,
             max_records,
             batch_size: 4,
-            share_acquire_mode: draw(Label::Operation, 2) as i8,
+            share_acquire_mode: mode,
             topics: vec![FetchTopic { topic_id: self.topic, partitions, ..Default::default() }],
             ..Default::default()
         };
         (ShareCall::Fetch(part), 2, Request::ShareFetch(request))
     }
 
-    fn acknowledge(
-        &self,
-        env: &mut Env,
-        part: PartitionNumber,
-        offsets: &[i64],
-    ) -> (ShareCall, i16, Request) {
-        use k::share_acknowledge_request::{
-            AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
-        };
+    fn draw_acknowledgements(&self, env: &mut Env, offsets: &[i64]) -> Vec<(i64, i8)> {
         let kinds: &[i8] = if self.draining.is_some() {
             &[ACCEPT]
         } else {
@@ -181,7 +224,18 @@ impl ShareConsumer {
         let mut kind = || {
             kinds[env.choices.of(self.client).below(Label::Operation, kinds.len() as u32) as usize]
         };
-        let chosen: Vec<(i64, i8)> = offsets.iter().map(|offset| (*offset, kind())).collect();
+        offsets.iter().map(|offset| (*offset, kind())).collect()
+    }
+
+    fn acknowledge(
+        &self,
+        env: &mut Env,
+        part: PartitionNumber,
+        chosen: Vec<(i64, i8)>,
+    ) -> (ShareCall, i16, Request) {
+        use k::share_acknowledge_request::{
+            AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
+        };
         let finishing = chosen.iter().filter(|(_, kind)| [ACCEPT, REJECT].contains(kind));
         env.note(
             self.client,
@@ -259,6 +313,9 @@ impl ShareConsumer {
             (ShareCall::Fetch(part), Response::ShareFetch(data)) => {
                 self.advance_session(part, data.error_code);
                 self.on_records(env, part, &data, call.asked_us);
+                if let Some(script) = self.script.as_mut().filter(|_| code == NONE) {
+                    script.pop_front();
+                }
                 self.draining.iter_mut().for_each(|empty| {
                     empty[usize::from(part)] = code == NONE && self.held.is_none();
                 });
@@ -271,22 +328,8 @@ impl ShareConsumer {
             }
             (ShareCall::Acknowledge(part, chosen), Response::ShareAcknowledge(data)) => {
                 self.advance_session(part, data.error_code);
-                let of = |kinds: &[i8]| {
-                    chosen
-                        .iter()
-                        .filter(|(_, it)| kinds.contains(it))
-                        .map(|(offset, _)| *offset)
-                        .collect::<Vec<_>>()
-                };
                 if code == NONE {
-                    let (finished, asked_us) = (of(&[ACCEPT, REJECT]), call.asked_us);
-                    let held = of(&[ACCEPT, RELEASE, REJECT, RENEW]);
-                    env.note(
-                        self.client,
-                        Event::Share(ShareEvent::Acknowledged { part, held, finished, asked_us }),
-                    );
-                    self.held =
-                        Some((part, of(&[RENEW]))).filter(|(_, renewed)| !renewed.is_empty());
+                    self.on_acknowledged(env, part, &chosen, call.asked_us);
                 }
             }
             (ShareCall::Lag, Response::DescribeShareGroupOffsets(data)) => {
@@ -299,6 +342,33 @@ impl ShareConsumer {
         }
         self.next_us = env.now_us + think_ms * 1_000;
         env.wake(self.client, self.next_us);
+    }
+
+    fn on_acknowledged(
+        &mut self,
+        env: &mut Env,
+        part: PartitionNumber,
+        chosen: &[(i64, i8)],
+        asked_us: u64,
+    ) {
+        let of = |kinds: &[i8]| {
+            chosen
+                .iter()
+                .filter(|(_, it)| kinds.contains(it))
+                .map(|(offset, _)| *offset)
+                .collect::<Vec<_>>()
+        };
+        let finished = of(&[ACCEPT, REJECT]);
+        let held = of(&[ACCEPT, RELEASE, REJECT, RENEW]);
+        env.note(
+            self.client,
+            Event::Share(ShareEvent::Acknowledged { part, held, finished, asked_us }),
+        );
+        let kept = self.held.take().into_iter().flat_map(|(_, held)| held);
+        let kept = kept.filter(|it| chosen.iter().all(|(offset, _)| offset != it));
+        let mut kept: Vec<_> = kept.chain(of(&[RENEW])).collect();
+        kept.sort_unstable();
+        self.held = (!kept.is_empty()).then_some((part, kept));
     }
 
     fn advance_session(&mut self, part: PartitionNumber, code: i16) {

@@ -9,10 +9,10 @@ use super::clients::{NamedOp, ScenarioClients};
 use super::cluster::ClusterSettings;
 use super::format::{CheckEntry, NumberOrName, PointEntry, Text};
 use super::source::{MS_MAX, ParseError, ParseResult, line_of, mark, number, resolve};
-use crate::clients::ClientOp;
+use crate::clients::{Client, ClientOp};
 use crate::env::observations::{CheckPoint, OpKey};
 use crate::env::snapshot::GroupPartition;
-use crate::history::PartitionNumber;
+use crate::history::{ClientId, PartitionNumber};
 
 /// The results of an operation other than an error code.
 pub(super) const OK: &str = "ok";
@@ -63,6 +63,7 @@ pub(super) enum Expected {
     Rejected { op: OpKey, code: String },
     Records(OpKey, Visibility),
     ProcessedOnce(OpKey),
+    Deliveries(OpKey, Vec<ClientId>),
     Transaction(TxnState),
     LastStableOffset(PartitionNumber, i64),
     HighWatermark(PartitionNumber, i64),
@@ -102,8 +103,12 @@ impl CheckParser<'_> {
         {
             return Err(ParseError::at(nth, "nth applies only to a check at a mark"));
         }
-        let mut final_only =
-            entry.results.keys().chain(entry.rejected.keys()).chain(&entry.processed_once);
+        let mut final_only = entry
+            .results
+            .keys()
+            .chain(entry.rejected.keys())
+            .chain(&entry.processed_once)
+            .chain(entry.deliveries.keys());
         if let Some(name) = final_only.next().filter(|_| point != CheckPoint::End) {
             return Err(ParseError::at(
                 name,
@@ -112,6 +117,7 @@ impl CheckParser<'_> {
         }
         self.add_results(entry)?;
         self.add_records(entry)?;
+        self.add_deliveries(entry)?;
         self.add_states(entry)?;
         self.add_group_offsets(entry)?;
         if self.expectations.is_empty() {
@@ -203,6 +209,28 @@ impl CheckParser<'_> {
                 ));
             }
             self.add(name, Expected::ProcessedOnce(self.records(name)?));
+        }
+        Ok(())
+    }
+
+    fn add_deliveries(&mut self, entry: &CheckEntry) -> ParseResult<()> {
+        for (name, consumers) in &entry.deliveries {
+            if !self.cluster.has_share_group {
+                return Err(ParseError::at(
+                    name,
+                    "deliveries needs a client with kind = \"share\"",
+                ));
+            }
+            let clients = consumers.iter().map(|it| {
+                let id =
+                    self.clients.find(it.get_ref()).map_err(|error| ParseError::at(it, error))?;
+                match usize::from(id).checked_sub(1).and_then(|at| self.clients.clients.get(at)) {
+                    Some(Client::Share(_)) => Ok(id),
+                    _ => Err(ParseError::at(it, "this client is not a share consumer")),
+                }
+            });
+            let clients = clients.collect::<ParseResult<_>>()?;
+            self.add(name, Expected::Deliveries(self.records(name)?, clients));
         }
         Ok(())
     }

@@ -7,9 +7,10 @@ use super::format::{ClientEntry, Text};
 use super::source::{MS_MAX, ParseError, ParseResult, invalid_form, look_up, number, resolve};
 use super::{ScenarioError, members};
 use crate::clients::admin_script::AdminOp;
+use crate::clients::share_script::ShareOp;
 use crate::clients::{
     AdminClient, Client, ClientOp, FetchSessionConsumer, InvalidOpReason, OpError, Producer,
-    ProducerKind, SimpleConsumer, TwoPhaseClient, check_ops, parse_op,
+    ProducerKind, ShareConsumer, SimpleConsumer, TwoPhaseClient, check_ops, parse_op,
 };
 use crate::env::observations::OpKey;
 use crate::history::ClientId;
@@ -52,9 +53,10 @@ enum ClientKind {
     Member,
     Admin,
     Consumer,
+    Share,
 }
 
-const KINDS: [(&str, ClientKind); 7] = [
+const KINDS: [(&str, ClientKind); 8] = [
     ("v2", ClientKind::Producer(ProducerKind::V2)),
     ("classic", ClientKind::Producer(ProducerKind::Classic)),
     ("idempotent", ClientKind::Producer(ProducerKind::Idempotent)),
@@ -62,6 +64,7 @@ const KINDS: [(&str, ClientKind); 7] = [
     (members::KIND, ClientKind::Member),
     ("admin", ClientKind::Admin),
     ("consumer", ClientKind::Consumer),
+    (members::SHARE_KIND, ClientKind::Share),
 ];
 
 /// An operation that was given a name with `as NAME`.
@@ -138,6 +141,7 @@ impl ScenarioClients {
             ClientKind::TwoPhase => two_phase(id, entry, cluster)?,
             ClientKind::Admin => admin(id, entry, cluster)?,
             ClientKind::Consumer => consumer(id, entry, cluster)?,
+            ClientKind::Share => share_consumer(id, entry, cluster)?,
             ClientKind::Member => {
                 let before = self.clients.iter().filter(|it| matches!(it, Client::Member(_)));
                 members::member(id, before.count() as u32, entry, cluster)?
@@ -219,7 +223,7 @@ fn check_keys(entry: &ClientEntry, kind: ClientKind) -> ParseResult<()> {
         .map(|key| ParseError::at(key, FOR_MEMBERS))
         .chain(entry.instance.iter().map(|key| ParseError::at(key, FOR_MEMBERS)))
         .find(|_| kind != ClientKind::Member);
-    let has_no_id = matches!(kind, ClientKind::Admin | ClientKind::Consumer);
+    let has_no_id = matches!(kind, ClientKind::Admin | ClientKind::Consumer | ClientKind::Share);
     let is_transactional = matches!(kind, ClientKind::Producer(_)) && !is_idempotent;
     let error = error.or_else(|| {
         let length = entry.id_length.as_ref().filter(|_| !is_transactional)?;
@@ -289,6 +293,38 @@ fn admin(client: ClientId, entry: &ClientEntry, cluster: ClusterSettings) -> Par
     });
     let ops = ops.collect::<ParseResult<_>>()?;
     Ok(Client::Admin(AdminClient::new(client, partitions, false).with_script(ops)))
+}
+
+fn share_consumer(
+    client: ClientId,
+    entry: &ClientEntry,
+    cluster: ClusterSettings,
+) -> ParseResult<Client> {
+    if cluster.is_clustered() && !cluster.has_bucket {
+        return Err(ParseError::at(
+            &entry.kind,
+            "a share consumer needs a single broker or a bucket",
+        ));
+    }
+    let mut has_fetched = false;
+    let ops = entry.ops.iter().map(|text| {
+        let checked = match ShareOp::parse(text.get_ref()) {
+            Some(ShareOp::Until(ms)) if ms > MS_MAX => {
+                Err(format!("the time must be at most {MS_MAX}"))
+            }
+            Some(op @ ShareOp::Fetch(part)) => {
+                has_fetched = true;
+                cluster.partition(&format!("p{part}")).map(|_| op)
+            }
+            Some(ShareOp::Acknowledge { .. }) if !has_fetched => {
+                Err("the consumer has not fetched any records".to_owned())
+            }
+            op => op.ok_or_else(|| invalid_form("operation", text.get_ref(), &ShareOp::FORMS)),
+        };
+        checked.map_err(|message| op_error(text, message))
+    });
+    let consumer = ShareConsumer::new(client, cluster.all_partitions());
+    Ok(Client::Share(Box::new(consumer.with_script(ops.collect::<ParseResult<_>>()?))))
 }
 
 /// Builds a read_committed consumer that fetches all partitions in one fetch session.

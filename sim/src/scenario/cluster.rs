@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::format::{ClusterEntry, ScenarioFile};
 use super::members;
 use super::source::{MS_MAX, ParseError, ParseResult, number, numbered};
-use crate::clients::Client;
+use crate::clients::{Client, share_consumer};
 use crate::history::PartitionNumber;
 use crate::world::{BrokerPlan, Plan, base_properties, broker_config};
 
@@ -24,6 +24,7 @@ pub(super) struct ClusterSettings {
     pub(super) session_ms: i32,
     pub(super) has_bucket: bool,
     pub(super) has_members: bool,
+    pub(super) has_share_group: bool,
     work_ms: u64,
 }
 
@@ -39,6 +40,7 @@ impl ClusterSettings {
             work_ms: number(entry.work_ms.as_ref(), 60_000, 1..=MS_MAX)?,
             has_bucket: entry.bucket,
             has_members: file.clients.iter().any(|client| client.kind.get_ref() == members::KIND),
+            has_share_group: file.clients.iter().any(|it| it.kind.get_ref() == members::SHARE_KIND),
         })
     }
 
@@ -68,6 +70,11 @@ impl ClusterSettings {
         let mut properties = base_properties();
         if self.has_members {
             properties.extend(members::properties(self.session_ms));
+        }
+        if self.has_share_group {
+            properties.extend(
+                share_consumer::PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned())),
+            );
         }
         properties.extend(checked_properties(entry)?);
         let legacy = entry.legacy_brokers.iter();

@@ -103,7 +103,7 @@ pub(super) struct ClusterEntry {
 pub(super) struct ClientEntry {
     /// The name by which faults refer to the client.
     pub(super) name: Option<Text>,
-    /// `v2`, `classic`, `idempotent`, `two-phase`, `member`, `admin` or `consumer`.
+    /// `v2`, `classic`, `idempotent`, `two-phase`, `member`, `share`, `admin` or `consumer`.
     pub(super) kind: Text,
     /// The transactional ID.
     pub(super) id: Option<Text>,
@@ -172,6 +172,8 @@ pub(super) struct CheckEntry {
     pub(super) hidden: Vec<Text>,
     pub(super) absent: Vec<Text>,
     pub(super) processed_once: Vec<Text>,
+    /// The names of the share consumers that receive the records, in order.
+    pub(super) deliveries: BTreeMap<Text, Vec<Text>>,
     /// The states, by transactional ID.
     pub(super) transactions: BTreeMap<Text, Text>,
     /// The offsets, by partition.

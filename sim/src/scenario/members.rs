@@ -12,6 +12,8 @@ use crate::history::{ClientId, GroupProtocol};
 
 /// The value of `kind` for a group member.
 pub(super) const KIND: &str = "member";
+/// The value of `kind` for a member of a share group.
+pub(super) const SHARE_KIND: &str = "share";
 /// The number of the first member's transactional ID, well above those of the producers.
 const FIRST_ID: u32 = 1_000;
 

@@ -9,7 +9,9 @@ use super::checks::{
 };
 use crate::env::observations::{CheckPoint, Observations, ObservedOp, OpKey};
 use crate::env::snapshot::{PartitionSnapshot, Snapshot};
-use crate::history::{BatchKind, Event, ObservedFetch, PartitionNumber, deliver};
+use crate::history::{
+    BatchKind, ClientId, Event, ObservedBatch, ObservedFetch, PartitionNumber, ShareEvent, deliver,
+};
 use crate::world::World;
 
 /// A record that was sent.
@@ -25,6 +27,8 @@ struct SentRecord {
     is_in_final_log: bool,
     /// The records that group members produced from it.
     outputs: Vec<u64>,
+    /// The share consumers that acquired it, in order.
+    deliveries: Vec<ClientId>,
 }
 
 /// The records, responses and snapshots of a finished run.
@@ -45,6 +49,9 @@ impl<'w> ScenarioOutcome<'w> {
                 Event::Sent { app, part, .. } => outcome.record(app).part = part,
                 Event::Derived { app, from, .. } => outcome.record(from).outputs.push(app),
                 Event::Fetched(ref fetch) => outcome.add_fetch(fetch),
+                Event::Share(ShareEvent::Delivered { ref acquired, ref batches, .. }) => {
+                    outcome.add_deliveries(entry.client, acquired, batches);
+                }
                 _ => {}
             }
         }
@@ -53,6 +60,14 @@ impl<'w> ScenarioOutcome<'w> {
 
     fn record(&mut self, app: u64) -> &mut SentRecord {
         self.records.entry(app).or_default()
+    }
+
+    fn add_deliveries(&mut self, to: ClientId, acquired: &[(i64, i16)], batches: &[ObservedBatch]) {
+        for (offset, app) in batches.iter().flat_map(ObservedBatch::records) {
+            if acquired.iter().any(|(at, _)| *at == offset) {
+                self.record(app).deliveries.push(to);
+            }
+        }
     }
 
     fn add_fetch(&mut self, fetch: &ObservedFetch) {
@@ -130,6 +145,10 @@ impl<'w> ScenarioOutcome<'w> {
                 let outputs = record.outputs.iter().map(|app| self.records.get(app));
                 let visible: usize = outputs.flatten().map(|output| output.committed_reads).sum();
                 equal("the number of committed outputs for a record of", &1, &visible)
+            }),
+            Expected::Deliveries(op, clients) => self.sent_by(*op, subject)?.try_for_each(|it| {
+                let [expected, observed] = [clients, &it.deliveries].map(|ids| format!("{ids:?}"));
+                equal("the clients that acquired a record of", &expected, &observed)
             }),
             Expected::Transaction(state) => {
                 let observed = at

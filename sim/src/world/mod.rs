@@ -559,6 +559,7 @@ impl World {
                 admin.has_scripted_work()
                     || (self.phase > RunPhase::Work && admin.changes_txn_version())
             }
+            Client::Share(consumer) => consumer.has_scripted_work(),
             _ => false,
         }
     }

@@ -9,6 +9,7 @@ use crate::history::{
 mod compaction;
 mod explanations;
 mod leader_epochs;
+mod share;
 mod streams;
 mod two_phase;
 

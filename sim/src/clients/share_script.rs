@@ -1,0 +1,49 @@
+//! The operations of a share consumer in a scenario.
+
+use crate::history::PartitionNumber;
+
+pub(super) const ACCEPT: i8 = 1;
+pub(super) const RELEASE: i8 = 2;
+pub(super) const REJECT: i8 = 3;
+pub(super) const RENEW: i8 = 4;
+
+/// An operation of a scripted share consumer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ShareOp {
+    /// Fetches until a request succeeds, even if it acquires nothing.
+    Fetch(PartitionNumber),
+    /// Acknowledges one offset, or all that the last fetch acquired. The request is not retried.
+    Acknowledge { kind: i8, offset: Option<i64> },
+    /// Closes the connections and forgets the acquired records.
+    Crash,
+    /// Waits until this time, in milliseconds.
+    Until(u64),
+}
+
+impl ShareOp {
+    pub(crate) const FORMS: [&str; 7] = [
+        "fetch pN",
+        "accept [OFFSET]",
+        "release [OFFSET]",
+        "reject [OFFSET]",
+        "renew [OFFSET]",
+        "crash",
+        "until MS",
+    ];
+
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let (word, argument) = text.split_once(' ').map_or((text, None), |(a, b)| (a, Some(b)));
+        let kind = match (word, argument) {
+            ("fetch", Some(part)) => return part.strip_prefix('p')?.parse().ok().map(Self::Fetch),
+            ("until", Some(ms)) => return ms.parse().ok().map(Self::Until),
+            ("crash", None) => return Some(Self::Crash),
+            ("accept", _) => ACCEPT,
+            ("release", _) => RELEASE,
+            ("reject", _) => REJECT,
+            ("renew", _) => RENEW,
+            _ => return None,
+        };
+        let offset = argument.map(str::parse::<u32>).transpose().ok()?;
+        Some(Self::Acknowledge { kind, offset: offset.map(i64::from) })
+    }
+}

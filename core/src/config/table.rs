@@ -416,7 +416,7 @@ properties! {
     /// Maximum `streams.num.warmup.replicas` that a group may set.
     group_streams_max_warmup_replicas: i32 =
         20, "20", "group.streams.max.warmup.replicas", [0, MAX];
-    /// Lag up to which members of streams groups are told to regard a state store as caught up, in records.
+    /// Lag up to which members of streams groups regard a state store as caught up, in records.
     group_streams_acceptable_recovery_lag: i64 =
         10000, "10000", "group.streams.acceptable.recovery.lag", [0, MAX];
     /// Client tags, separated by commas, in which the copies of a streams task should differ.

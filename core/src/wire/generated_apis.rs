@@ -79,7 +79,7 @@ macro_rules! api_keys {
     ($($name:ident $request:ident $response:ident,)*) => {
         impl Request {
             /// Returns the API key of this request. [`ApiKey`] lacks StreamsGroupTopologyDescriptionUpdate,
-            /// which counts as StreamsGroupHeartbeat here. [`Self::key`] tells them apart.
+            /// which counts as StreamsGroupHeartbeat here. [`Self::key`] distinguishes them.
             #[must_use]
             pub const fn api_key(&self) -> ApiKey {
                 match self {
@@ -108,7 +108,7 @@ macro_rules! api_keys {
 
         impl Response {
             /// Returns the API key of this response. [`ApiKey`] lacks StreamsGroupTopologyDescriptionUpdate,
-            /// which counts as StreamsGroupHeartbeat here. [`Self::key`] tells them apart.
+            /// which counts as StreamsGroupHeartbeat here. [`Self::key`] distinguishes them.
             #[must_use]
             pub const fn api_key(&self) -> ApiKey {
                 match self {

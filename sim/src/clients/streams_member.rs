@@ -58,6 +58,8 @@ pub struct StreamsMember {
     running: Vec<RunningTask>,
     /// The latest assignment, until the member has applied it.
     assigned: Option<Vec<RunningTask>>,
+    /// The time until which a scenario makes the member keep its first tasks.
+    hold_until_us: u64,
     healed: bool,
     done: bool,
 }
@@ -74,9 +76,18 @@ impl StreamsMember {
             epoch: 0,
             running: Vec::new(),
             assigned: None,
+            hold_until_us: 0,
             healed: false,
             done: false,
         }
+    }
+
+    pub(crate) const fn start_at(&mut self, ms: u64) {
+        self.next_us = ms * 1_000;
+    }
+
+    pub(crate) const fn hold_until(&mut self, ms: u64) {
+        self.hold_until_us = ms * 1_000;
     }
 
     pub(super) const fn is_done(&self) -> bool {
@@ -95,7 +106,13 @@ impl StreamsMember {
 
     pub(super) fn wake(&mut self, env: &mut Env) {
         self.session.wake(env);
-        if self.done || !self.session.is_idle() || env.now_us < self.next_us {
+        if self.done || !self.session.is_idle() {
+            return;
+        }
+        if env.now_us < self.next_us {
+            if matches!(self.next, StreamsCall::FindCoordinator) {
+                env.wake(self.client, self.next_us);
+            }
             return;
         }
         if !self.running.is_empty() && env.client_faults(self.client) {
@@ -217,6 +234,7 @@ impl StreamsMember {
         let mut one_in =
             |count| env.choices.of(self.client).below(Label::Operation, count) == count - 1;
         let (is_slow, leaves) = (one_in(2), one_in(12));
+        let is_slow = is_slow || (env.now_us < self.hold_until_us && !self.running.is_empty());
         if let Some(assigned) = self.assigned.take_if(|_| self.healed || !is_slow) {
             let known = |task: RunningTask| {
                 self.running.iter().find(|it| RunningTask { since_us: 0, ..**it } == task).copied()

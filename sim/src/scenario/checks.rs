@@ -64,6 +64,7 @@ pub(super) enum Expected {
     Records(OpKey, Visibility),
     ProcessedOnce(OpKey),
     Deliveries(OpKey, Vec<ClientId>),
+    TaskOwners(Vec<ClientId>),
     Transaction(TxnState),
     LastStableOffset(PartitionNumber, i64),
     HighWatermark(PartitionNumber, i64),
@@ -108,7 +109,8 @@ impl CheckParser<'_> {
             .keys()
             .chain(entry.rejected.keys())
             .chain(&entry.processed_once)
-            .chain(entry.deliveries.keys());
+            .chain(entry.deliveries.keys())
+            .chain(entry.task_owners.keys());
         if let Some(name) = final_only.next().filter(|_| point != CheckPoint::End) {
             return Err(ParseError::at(
                 name,
@@ -221,18 +223,38 @@ impl CheckParser<'_> {
                     "deliveries needs a client with kind = \"share\"",
                 ));
             }
-            let clients = consumers.iter().map(|it| {
-                let id =
-                    self.clients.find(it.get_ref()).map_err(|error| ParseError::at(it, error))?;
-                match usize::from(id).checked_sub(1).and_then(|at| self.clients.clients.get(at)) {
-                    Some(Client::Share(_)) => Ok(id),
-                    _ => Err(ParseError::at(it, "this client is not a share consumer")),
-                }
-            });
-            let clients = clients.collect::<ParseResult<_>>()?;
+            let clients =
+                self.clients_of(consumers, "share consumer", |it| matches!(it, Client::Share(_)))?;
             self.add(name, Expected::Deliveries(self.records(name)?, clients));
         }
+        for (task, members) in &entry.task_owners {
+            if members.is_empty() {
+                return Err(ParseError::at(task, "name at least one streams member"));
+            }
+            let clients =
+                self.clients_of(members, "streams member", |it| matches!(it, Client::Streams(_)))?;
+            self.add(task, Expected::TaskOwners(clients));
+        }
         Ok(())
+    }
+
+    /// Resolves the names of clients that must be of one kind.
+    fn clients_of(
+        &self,
+        names: &[Text],
+        kind: &str,
+        is_kind: fn(&Client) -> bool,
+    ) -> ParseResult<Vec<ClientId>> {
+        let clients = names.iter().map(|name| {
+            let id =
+                self.clients.find(name.get_ref()).map_err(|error| ParseError::at(name, error))?;
+            let client = usize::from(id).checked_sub(1).and_then(|at| self.clients.clients.get(at));
+            client
+                .is_some_and(is_kind)
+                .then_some(id)
+                .ok_or_else(|| ParseError::at(name, format!("this client is not a {kind}")))
+        });
+        clients.collect()
     }
 
     fn partition(&self, name: &Text) -> ParseResult<PartitionNumber> {

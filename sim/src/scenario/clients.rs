@@ -54,9 +54,10 @@ enum ClientKind {
     Admin,
     Consumer,
     Share,
+    Streams,
 }
 
-const KINDS: [(&str, ClientKind); 8] = [
+const KINDS: [(&str, ClientKind); 9] = [
     ("v2", ClientKind::Producer(ProducerKind::V2)),
     ("classic", ClientKind::Producer(ProducerKind::Classic)),
     ("idempotent", ClientKind::Producer(ProducerKind::Idempotent)),
@@ -65,6 +66,7 @@ const KINDS: [(&str, ClientKind); 8] = [
     ("admin", ClientKind::Admin),
     ("consumer", ClientKind::Consumer),
     (members::SHARE_KIND, ClientKind::Share),
+    (members::STREAMS_KIND, ClientKind::Streams),
 ];
 
 /// An operation that was given a name with `as NAME`.
@@ -142,6 +144,10 @@ impl ScenarioClients {
             ClientKind::Admin => admin(id, entry, cluster)?,
             ClientKind::Consumer => consumer(id, entry, cluster)?,
             ClientKind::Share => share_consumer(id, entry, cluster)?,
+            ClientKind::Streams => {
+                let before = self.clients.iter().filter(|it| matches!(it, Client::Streams(_)));
+                members::streams_member(id, before.count(), entry, cluster)?
+            }
             ClientKind::Member => {
                 let before = self.clients.iter().filter(|it| matches!(it, Client::Member(_)));
                 members::member(id, before.count() as u32, entry, cluster)?
@@ -223,7 +229,10 @@ fn check_keys(entry: &ClientEntry, kind: ClientKind) -> ParseResult<()> {
         .map(|key| ParseError::at(key, FOR_MEMBERS))
         .chain(entry.instance.iter().map(|key| ParseError::at(key, FOR_MEMBERS)))
         .find(|_| kind != ClientKind::Member);
-    let has_no_id = matches!(kind, ClientKind::Admin | ClientKind::Consumer | ClientKind::Share);
+    let has_no_id = matches!(
+        kind,
+        ClientKind::Admin | ClientKind::Consumer | ClientKind::Share | ClientKind::Streams
+    );
     let is_transactional = matches!(kind, ClientKind::Producer(_)) && !is_idempotent;
     let error = error.or_else(|| {
         let length = entry.id_length.as_ref().filter(|_| !is_transactional)?;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::format::{ClusterEntry, ScenarioFile};
 use super::members;
 use super::source::{MS_MAX, ParseError, ParseResult, number, numbered};
-use crate::clients::{Client, share_consumer};
+use crate::clients::{Client, share_consumer, streams_member};
 use crate::history::PartitionNumber;
 use crate::world::{BrokerPlan, Plan, base_properties, broker_config};
 
@@ -25,6 +25,7 @@ pub(super) struct ClusterSettings {
     pub(super) has_bucket: bool,
     pub(super) has_members: bool,
     pub(super) has_share_group: bool,
+    has_streams_group: bool,
     work_ms: u64,
 }
 
@@ -41,6 +42,10 @@ impl ClusterSettings {
             has_bucket: entry.bucket,
             has_members: file.clients.iter().any(|client| client.kind.get_ref() == members::KIND),
             has_share_group: file.clients.iter().any(|it| it.kind.get_ref() == members::SHARE_KIND),
+            has_streams_group: file
+                .clients
+                .iter()
+                .any(|it| it.kind.get_ref() == members::STREAMS_KIND),
         })
     }
 
@@ -74,6 +79,11 @@ impl ClusterSettings {
         if self.has_share_group {
             properties.extend(
                 share_consumer::PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned())),
+            );
+        }
+        if self.has_streams_group {
+            properties.extend(
+                streams_member::PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned())),
             );
         }
         properties.extend(checked_properties(entry)?);

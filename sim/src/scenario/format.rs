@@ -103,7 +103,7 @@ pub(super) struct ClusterEntry {
 pub(super) struct ClientEntry {
     /// The name by which faults refer to the client.
     pub(super) name: Option<Text>,
-    /// `v2`, `classic`, `idempotent`, `two-phase`, `member`, `share`, `admin` or `consumer`.
+    /// `v2`, `classic`, `idempotent`, `two-phase`, `member`, `share`, `streams`, `admin` or `consumer`.
     pub(super) kind: Text,
     /// The transactional ID.
     pub(super) id: Option<Text>,
@@ -174,6 +174,8 @@ pub(super) struct CheckEntry {
     pub(super) processed_once: Vec<Text>,
     /// The names of the share consumers that receive the records, in order.
     pub(super) deliveries: BTreeMap<Text, Vec<Text>>,
+    /// The names of the streams members in which a task is active, in order.
+    pub(super) task_owners: BTreeMap<Text, Vec<Text>>,
     /// The states, by transactional ID.
     pub(super) transactions: BTreeMap<Text, Text>,
     /// The offsets, by partition.

@@ -6,14 +6,18 @@ use std::collections::BTreeMap;
 use super::clients::op_error;
 use super::cluster::ClusterSettings;
 use super::format::{ClientEntry, Text};
-use super::source::{MS_MAX, ParseResult, resolve};
-use crate::clients::{Client, Member, MemberPlan, MemberScript, MemberTimeouts, ProducerKind};
+use super::source::{MS_MAX, ParseError, ParseResult, invalid_form, resolve};
+use crate::clients::{
+    Client, Member, MemberPlan, MemberScript, MemberTimeouts, ProducerKind, StreamsMember,
+};
 use crate::history::{ClientId, GroupProtocol};
 
 /// The value of `kind` for a group member.
 pub(super) const KIND: &str = "member";
 /// The value of `kind` for a member of a share group.
 pub(super) const SHARE_KIND: &str = "share";
+/// The value of `kind` for a member of a streams group.
+pub(super) const STREAMS_KIND: &str = "streams";
 /// The number of the first member's transactional ID, well above those of the producers.
 const FIRST_ID: u32 = 1_000;
 
@@ -82,4 +86,39 @@ fn script(ops: &[Text]) -> ParseResult<MemberScript> {
         script = parsed.ok_or_else(|| op_error(op, EXPECTED))?;
     }
     Ok(script)
+}
+
+/// Builds the member of a streams group that follows `before` others. Each is a process of its own.
+pub(super) fn streams_member(
+    client: ClientId,
+    before: usize,
+    entry: &ClientEntry,
+    cluster: ClusterSettings,
+) -> ParseResult<Client> {
+    if cluster.is_clustered() && !cluster.has_bucket {
+        return Err(ParseError::at(
+            &entry.kind,
+            "a streams member needs a single broker or a bucket",
+        ));
+    }
+    let index = u8::try_from(2 * before + 1)
+        .map_err(|_| ParseError::at(&entry.kind, "there are too many streams members"))?;
+    let mut member = StreamsMember::new(client, index);
+    for text in &entry.ops {
+        let op = text
+            .get_ref()
+            .split_once(' ')
+            .and_then(|(word, ms)| Some((word, ms.parse().ok().filter(|ms| *ms <= MS_MAX)?)));
+        match op {
+            Some(("from", ms)) => member.start_at(ms),
+            Some(("hold", ms)) => member.hold_until(ms),
+            _ => {
+                return Err(ParseError::at(
+                    text,
+                    invalid_form("operation", text.get_ref(), &["from MS", "hold MS"]),
+                ));
+            }
+        }
+    }
+    Ok(Client::Streams(Box::new(member)))
 }

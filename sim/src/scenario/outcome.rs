@@ -38,16 +38,36 @@ pub(super) struct ScenarioOutcome<'w> {
     records: BTreeMap<u64, SentRecord>,
     /// The partitions that the final read has read with both isolation levels.
     read: BTreeSet<(PartitionNumber, bool)>,
+    /// The streams members in which each task was active before the workload ended.
+    task_owners: BTreeMap<String, Vec<ClientId>>,
 }
 
 impl<'w> ScenarioOutcome<'w> {
     pub(super) fn of(world: &'w World) -> Self {
         let observations = world.observations();
-        let mut outcome = Self { observations, records: BTreeMap::new(), read: BTreeSet::new() };
+        let mut outcome = Self {
+            observations,
+            records: BTreeMap::new(),
+            read: BTreeSet::new(),
+            task_owners: BTreeMap::new(),
+        };
+        let mut is_working = true;
         for entry in &world.observed_history().entries {
             match entry.event {
                 Event::Sent { app, part, .. } => outcome.record(app).part = part,
                 Event::Derived { app, from, .. } => outcome.record(from).outputs.push(app),
+                Event::Healed => is_working = false,
+                Event::Streams(ref beat) if is_working => {
+                    for task in beat.tasks.iter().filter(|task| task.active) {
+                        let owners = outcome
+                            .task_owners
+                            .entry(format!("{}_{}", task.subtopology, task.partition))
+                            .or_default();
+                        if owners.last() != Some(&entry.client) {
+                            owners.push(entry.client);
+                        }
+                    }
+                }
                 Event::Fetched(ref fetch) => outcome.add_fetch(fetch),
                 Event::Share(ShareEvent::Delivered { ref acquired, ref batches, .. }) => {
                     outcome.add_deliveries(entry.client, acquired, batches);
@@ -150,6 +170,14 @@ impl<'w> ScenarioOutcome<'w> {
                 let [expected, observed] = [clients, &it.deliveries].map(|ids| format!("{ids:?}"));
                 equal("the clients that acquired a record of", &expected, &observed)
             }),
+            Expected::TaskOwners(clients) => {
+                let observed = self.task_owners.get(subject).cloned().unwrap_or_default();
+                equal(
+                    "the clients that ran task",
+                    &format!("{clients:?}"),
+                    &format!("{observed:?}"),
+                )
+            }
             Expected::Transaction(state) => {
                 let observed = at
                     .transactions

@@ -125,6 +125,18 @@ fn run_verifier(
     }
 }
 
+/// Returns whether the key of `issuer` signed `certificate`.
+pub(super) fn is_signed_by(certificate: &[u8], issuer: &[u8]) -> bool {
+    let (Some(certificate), Some(issuer)) = (parse(certificate), parse(issuer)) else {
+        return false;
+    };
+    // SAFETY: both certificates are owned by locals, and the key is borrowed from the issuer.
+    unsafe {
+        let key = sys::X509_get0_pubkey(issuer.get());
+        !key.is_null() && sys::X509_verify(certificate.get(), key) == 1
+    }
+}
+
 /// Accepts a trust anchor outside its validity period, as Java and RFC 5280 do.
 unsafe extern "C" fn ignore_dates_of_anchor(ok: c_int, context: *mut sys::X509_STORE_CTX) -> c_int {
     // SAFETY: the verifier passes its own context, whose chain ends with the anchor.

@@ -4,6 +4,9 @@
 use std::fs;
 use std::path::Path;
 
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, UnixTime};
+
 use super::*;
 
 fn file(name: &str) -> Vec<u8> {
@@ -115,18 +118,35 @@ fn expiry_warning_starts_thirty_days_before_expiry() {
     }
 }
 
-#[test]
-fn client_certificate_is_accepted_or_rejected_by_kind() {
-    use rustls::pki_types::pem::PemObject;
-    use rustls::pki_types::{CertificateDer, UnixTime};
+fn certificates_of_kind(kind: &str) -> Vec<CertificateDer<'static>> {
+    let pem = file(&format!("kinds/{kind}.pem"));
+    CertificateDer::pem_slice_iter(&pem).map(|it| it.expect("a certificate")).collect()
+}
 
-    let read = |name: &str| -> Vec<_> {
-        let pem = file(&format!("kinds/{name}.pem"));
-        CertificateDer::pem_slice_iter(&pem).map(|it| it.expect("a certificate")).collect()
-    };
-    let store = TrustStore::new(read("ca")).expect("a trust store");
+/// Returns the error message if a trust store with these CAs rejects a kind of client certificate.
+fn rejection_of(kind: &str, cas: &[CertificateDer<'static>]) -> Option<String> {
+    let store = TrustStore::new(cas.to_vec()).expect("a trust store");
     // 2030-01-01.
     let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(1_893_456_000));
+    let chain = certificates_of_kind(kind);
+    let result = store.verify(&chain[0], &chain[1..], trust::Role::Client, now);
+    result.err().map(|error| explain(io::Error::other(error)).to_string())
+}
+
+#[test]
+fn rejection_is_explained_by_the_issuer_and_not_by_another_ca_of_the_same_name() {
+    let [issuer, other] = certificates_of_kind("ca").try_into().expect("two CAs");
+    for kind in ["below-any-usage", "below-version-1", "sha-1", "expired"] {
+        let expected = rejection_of(kind, std::slice::from_ref(&issuer)).expect("rejected");
+        for cas in [[issuer.clone(), other.clone()], [other.clone(), issuer.clone()]] {
+            assert_eq!(rejection_of(kind, &cas).as_ref(), Some(&expected), "{kind}");
+        }
+    }
+}
+
+#[test]
+fn client_certificate_is_accepted_or_rejected_by_kind() {
+    let cas = certificates_of_kind("ca");
     for (kind, problem) in [
         ("version-1", None),
         ("rotated", None),
@@ -143,9 +163,7 @@ fn client_certificate_is_accepted_or_rejected_by_kind() {
         ("rsa-1024", Some("has 1024 bits")),
         ("expired", Some("has expired")),
     ] {
-        let chain = read(kind);
-        let result = store.verify(&chain[0], &chain[1..], trust::Role::Client, now);
-        let message = result.err().map(|error| explain(io::Error::other(error)).to_string());
+        let message = rejection_of(kind, &cas);
         assert_eq!(message.is_some(), problem.is_some(), "{kind}: {message:?}");
         let message = message.unwrap_or_default();
         assert!(message.contains(problem.unwrap_or_default()), "{kind}: {message}");

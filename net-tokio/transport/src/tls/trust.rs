@@ -83,7 +83,7 @@ impl TrustStore {
         let issuer = parsed.last().map(|last| last.issuer().to_string()).unwrap_or_default();
         let mut problem = CertificateProblem::UnknownIssuer { issuer };
         for anchor in self.anchors.iter().filter(is_issuer) {
-            problem = match aws_lc::verify_path(chain, &anchor.certificate, now_s) {
+            let found = match aws_lc::verify_path(chain, &anchor.certificate, now_s) {
                 Ok(path) => match check_strength(&path) {
                     Ok(()) => return Ok(()),
                     Err(problem) => problem,
@@ -91,10 +91,14 @@ impl TrustStore {
                 Err(PathError::Malformed) => CertificateProblem::Malformed,
                 Err(PathError::Expired) => CertificateProblem::Expired,
                 Err(PathError::NotYetValid) => CertificateProblem::NotYetValid,
-                // The signature fails for every other CA of that name, which says less.
-                Err(_) if !matches!(problem, CertificateProblem::UnknownIssuer { .. }) => continue,
                 Err(PathError::Other(reason)) => CertificateProblem::InvalidChain { reason },
             };
+            // The failure for a CA that only shares the issuer's name would suggest the wrong remedy.
+            if matches!(problem, CertificateProblem::UnknownIssuer { .. })
+                || chain.iter().any(|it| aws_lc::is_signed_by(it, &anchor.certificate))
+            {
+                problem = found;
+            }
         }
         Err(problem)
     }

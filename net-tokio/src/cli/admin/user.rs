@@ -40,7 +40,8 @@ enum Command {
         #[arg(long, value_name = "N", default_value_t = 4_096, value_parser = clap::value_parser!(i32).range(4_096..=16_384))]
         iterations: i32,
     },
-    /// List the users and their mechanisms
+    /// List the SCRAM users in the cluster metadata and their mechanisms. Users that a broker's
+    /// configuration defines (verdict.scram.users, PLAIN) are not listed
     List,
     /// Delete the credentials of a user. Its ACLs and its open connections remain
     Delete { user: String },

@@ -162,8 +162,9 @@ impl RawProperties {
             }
         };
         if has_effect && value.contains("${") {
+            // The warning omits the value, which may be a secret.
             let warning = format!(
-                "{origin}{name}: no config provider resolved the reference, so {value} is \
+                "{origin}{name}: no config provider resolved the reference, so the value is \
                      used literally"
             );
             diagnostics.warnings.push(warning);

@@ -8,10 +8,12 @@ use bytes::Bytes;
 
 use crate::access::{Acl, AclFilter};
 use crate::cluster::{BucketOp, BucketOutcome};
+use crate::codec::RecordDecodeError;
 use crate::config::BrokerConfig;
 use crate::group::{GroupConfigOverrides, GroupError, JoinReply, MemberId};
 use crate::in_memory::InMemoryBucket;
 use crate::metadata::MetadataImage;
+use crate::metadata::import::KafkaMetadata;
 use crate::node::{BrokerMetrics, MetricsScan, NodeView};
 use crate::partition::{InitialSequences, Partition};
 use crate::store::Store;
@@ -40,6 +42,7 @@ pub(crate) mod root {
     #[deprecated]
     #[doc(hidden)]
     pub mod meta {
+        pub use crate::compat::Unenforced;
         pub use crate::metadata::{
             AlterConfigOp as AlterOp, AlterConfigOpType as AlterOpKind,
             BrokerConfigPlan as BrokerPlan, CLUSTER_ID_CONFIG, ConfigSource,
@@ -51,8 +54,8 @@ pub(crate) mod root {
             NewPartitions, PARTITIONS_PER_REQUEST_MAX, PRODUCER_ID_BLOCK,
             SUPPORTED_FEATURES as SUPPORTED, SupportedFeature, TOPIC_CONFIGS, TRANSACTION_VERSION,
             TopicConfigDef as TopicConfig, TopicConfigType as ConfigKind, TopicImage as Topic,
-            TopicPlan, TopicSpec, UNIMPLEMENTED_TOPIC_CONFIGS as TOPIC_PENDING,
-            UnsupportedDelegationTokens as Unenforced, check_topic_name, topic_config,
+            TopicPlan, TopicSpec, UNIMPLEMENTED_TOPIC_CONFIGS as TOPIC_PENDING, check_topic_name,
+            topic_config,
         };
 
         #[deprecated]
@@ -332,5 +335,59 @@ impl RequestFuzzer {
     #[doc(hidden)]
     pub fn broken(&mut self, api: &ApiRange) -> Vec<u8> {
         self.malformed(api)
+    }
+}
+
+/// The metadata that Apache Kafka would enforce but this release does not. There is none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct Unenforced;
+
+impl Unenforced {
+    /// Ignores a record.
+    ///
+    /// # Errors
+    /// Never fails.
+    pub const fn replay(&mut self, _record: &[u8]) -> Result<(), RecordDecodeError> {
+        Ok(())
+    }
+
+    /// Returns true.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        true
+    }
+}
+
+impl core::fmt::Display for Unenforced {
+    fn fmt(&self, _: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        Ok(())
+    }
+}
+
+impl MetadataImage {
+    #[deprecated = "all metadata is enforced"]
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn unenforced(&self) -> &'static Unenforced {
+        &Unenforced
+    }
+}
+
+impl KafkaMetadata {
+    #[deprecated = "all metadata is enforced"]
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn unenforced(&self) -> &'static Unenforced {
+        &Unenforced
+    }
+}
+
+impl NodeView<'_> {
+    #[deprecated = "all metadata is enforced"]
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn unenforced(&self) -> &'static Unenforced {
+        &Unenforced
     }
 }

@@ -93,6 +93,14 @@ pub enum Input {
         /// The authenticated principal.
         principal: Principal,
     },
+    /// Like [`Self::LoggedIn`], for a client that presented a delegation token. Such a client
+    /// cannot manage tokens.
+    TokenAuthenticated {
+        /// The connection.
+        conn: ConnId,
+        /// The owner of the token.
+        owner: Principal,
+    },
     /// A connection was closed. Its pending requests no longer need a response.
     ConnectionClosed {
         /// The connection.

@@ -1,4 +1,5 @@
-//! ACLs, their evaluation (following Apache Kafka's `StandardAuthorizer`), and SCRAM credentials.
+//! ACLs, their evaluation (following Apache Kafka's `StandardAuthorizer`), SCRAM credentials and
+//! delegation tokens.
 //!
 //! # Rules
 //! * The state in this module is an image of the metadata log. It changes only in
@@ -8,6 +9,7 @@
 
 mod acl;
 mod authorizer;
+mod delegation_token;
 mod host;
 mod principal;
 mod records;
@@ -25,24 +27,26 @@ pub use self::acl::{
     Acl, AclFilter, CLUSTER_NAME, Operation, PatternFilter, PatternType, Permission, ResourceType,
 };
 pub use self::authorizer::{AclIndex, AclResource, Authorizer, RequestPrincipal};
+pub use self::delegation_token::DelegationToken;
 pub use self::host::is_host_pattern;
 pub use self::principal::Principal;
 pub use self::records::{AccessRecord, handles};
 pub use self::scram::{ScramCredential, ScramMechanism};
 
-/// The ACLs and SCRAM credentials recorded in the metadata log.
+/// The ACLs, SCRAM credentials and delegation tokens recorded in the metadata log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct AccessImage {
     /// The ACLs.
     pub acls: AclIndex,
     users: BTreeMap<(Arc<str>, ScramMechanism), ScramCredential>,
+    tokens: BTreeMap<Arc<str>, DelegationToken>,
 }
 
 impl AccessImage {
     /// Creates an image with no ACLs and no credentials.
     #[must_use]
     pub const fn new() -> Self {
-        Self { acls: AclIndex::new(), users: BTreeMap::new() }
+        Self { acls: AclIndex::new(), users: BTreeMap::new(), tokens: BTreeMap::new() }
     }
 
     /// Applies a persisted record.
@@ -56,6 +60,8 @@ impl AccessImage {
             AccessRecord::RemoveScram { user, mechanism } => {
                 self.users.remove(&(user, mechanism));
             }
+            AccessRecord::Token(token) => drop(self.tokens.insert(token.id.clone(), token)),
+            AccessRecord::RemoveToken { id } => drop(self.tokens.remove(&id)),
         }
     }
 
@@ -63,6 +69,16 @@ impl AccessImage {
     #[must_use]
     pub fn scram(&self, user: &str, mechanism: ScramMechanism) -> Option<&ScramCredential> {
         self.users.get(&(Arc::from(user), mechanism))
+    }
+
+    pub(crate) fn token(&self, id: &str) -> Option<&DelegationToken> {
+        self.tokens.get(id)
+    }
+
+    /// Returns all delegation tokens in order of id, including expired ones that have not been
+    /// removed yet.
+    pub fn tokens(&self) -> impl ExactSizeIterator<Item = &DelegationToken> {
+        self.tokens.values()
     }
 
     /// Returns all SCRAM credentials, ordered by user name and mechanism.

@@ -27,6 +27,17 @@ impl Principal {
         text.find(':').is_some_and(|at| at > 0).then(|| Self(Arc::from(text)))
     }
 
+    /// Joins a type and a name. Unlike [`Self::parse`], this accepts an empty type, as Kafka's
+    /// requests and records do.
+    pub(crate) fn new(kind: &str, name: &str) -> Self {
+        Self(Arc::from(format!("{kind}:{name}")))
+    }
+
+    /// Returns the type without the name.
+    pub(crate) fn kind(&self) -> &str {
+        self.0.split_once(':').map_or("", |(kind, _)| kind)
+    }
+
     /// Returns the full `<type>:<name>` string.
     #[must_use]
     pub fn as_str(&self) -> &str {

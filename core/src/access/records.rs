@@ -1,24 +1,27 @@
-//! ACL and SCRAM records of the metadata log, in Kafka's KRaft schemas. The record type numbers are
-//! persisted and must never change.
+//! ACL, SCRAM and delegation token records of the metadata log, in Kafka's KRaft schemas. The record
+//! type numbers are persisted and must never change.
 
 use alloc::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
-    Acl, Operation, PatternType, Permission, ResourceType, ScramCredential, ScramMechanism,
+    Acl, DelegationToken, Operation, PatternType, Permission, Principal, ResourceType,
+    ScramCredential, ScramMechanism,
 };
 use crate::codec::{
     RecordDecodeError, RecordReader, put_compact_length, put_compact_string, put_uvarint,
 };
 
 const FRAME_VERSION: u32 = 1;
+const TOKEN: u32 = 10;
 const SCRAM: u32 = 11;
 const ACL: u32 = 18;
 const REMOVE_ACL: u32 = 19;
 const REMOVE_SCRAM: u32 = 22;
+const REMOVE_TOKEN: u32 = 26;
 
-/// An ACL or SCRAM metadata record. All records have version 0.
+/// An ACL, SCRAM or delegation token metadata record. All records have version 0.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum AccessRecord {
     /// Kafka's `AccessControlEntryRecord`.
@@ -49,12 +52,19 @@ pub enum AccessRecord {
         /// The SCRAM mechanism.
         mechanism: ScramMechanism,
     },
+    /// Kafka's `DelegationTokenRecord`, which creates a token or replaces the one with the same id.
+    Token(DelegationToken),
+    /// Kafka's `RemoveDelegationTokenRecord`.
+    RemoveToken {
+        /// The token id.
+        id: Arc<str>,
+    },
 }
 
 /// Returns whether `api_key` is the record type of an [`AccessRecord`].
 #[must_use]
 pub const fn handles(api_key: u32) -> bool {
-    matches!(api_key, SCRAM | ACL | REMOVE_ACL | REMOVE_SCRAM)
+    matches!(api_key, SCRAM | ACL | REMOVE_ACL | REMOVE_SCRAM | TOKEN | REMOVE_TOKEN)
 }
 
 impl AccessRecord {
@@ -68,6 +78,8 @@ impl AccessRecord {
             Self::RemoveAcl { .. } => REMOVE_ACL,
             Self::Scram { .. } => SCRAM,
             Self::RemoveScram { .. } => REMOVE_SCRAM,
+            Self::Token(_) => TOKEN,
+            Self::RemoveToken { .. } => REMOVE_TOKEN,
         };
         put_uvarint(&mut out, api_key);
         put_uvarint(&mut out, 0);
@@ -96,6 +108,8 @@ impl AccessRecord {
                 put_compact_string(&mut out, user);
                 out.put_i8(mechanism.code());
             }
+            Self::Token(token) => put_token(&mut out, token),
+            Self::RemoveToken { id } => put_compact_string(&mut out, id),
         }
         put_uvarint(&mut out, 0);
         out.freeze()
@@ -115,6 +129,8 @@ impl AccessRecord {
         let record = match api_key {
             ACL => Self::Acl { id: reader.uuid()?, acl: read_acl(&mut reader)? },
             REMOVE_ACL => Self::RemoveAcl { id: reader.uuid()? },
+            TOKEN => Self::Token(read_token(&mut reader)?),
+            REMOVE_TOKEN => Self::RemoveToken { id: Arc::from(reader.compact_string()?) },
             _ => {
                 let user = Arc::from(reader.compact_string()?);
                 let mechanism = decode_code(reader.i8()?, ScramMechanism::from_code)?;
@@ -156,4 +172,35 @@ fn read_credential(reader: &mut RecordReader<'_>) -> Result<ScramCredential, Rec
     };
     let (salt, stored_key, server_key) = (bytes()?, bytes()?, bytes()?);
     Ok(ScramCredential { salt, stored_key, server_key, iterations: reader.i32()? })
+}
+
+fn put_token(out: &mut BytesMut, token: &DelegationToken) {
+    put_compact_string(out, token.owner.as_str());
+    put_compact_string(out, token.requester.as_str());
+    put_compact_length(out, token.renewers.len());
+    for renewer in &token.renewers {
+        put_compact_string(out, renewer.as_str());
+    }
+    for time_ms in [token.issued_ms, token.max_ms, token.expiry_ms] {
+        out.put_i64(time_ms);
+    }
+    put_compact_string(out, &token.id);
+}
+
+fn read_token(reader: &mut RecordReader<'_>) -> Result<DelegationToken, RecordDecodeError> {
+    Ok(DelegationToken {
+        owner: read_principal(reader)?,
+        requester: read_principal(reader)?,
+        renewers: reader.compact_array(read_principal)?,
+        issued_ms: reader.i64()?,
+        max_ms: reader.i64()?,
+        expiry_ms: reader.i64()?,
+        id: Arc::from(reader.compact_string()?),
+    })
+}
+
+fn read_principal(reader: &mut RecordReader<'_>) -> Result<Principal, RecordDecodeError> {
+    let text = reader.compact_string()?;
+    let (kind, name) = text.split_once(':').unwrap_or(("", text));
+    Ok(Principal::new(kind, name))
 }

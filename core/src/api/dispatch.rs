@@ -10,6 +10,7 @@ use super::configs;
 use super::consumer_groups;
 use super::context::RequestContext;
 use super::delayed_request_state::DelayedRequest;
+use super::delegation_tokens;
 use super::delete_records;
 use super::error_response::reject;
 use super::fetch;
@@ -18,6 +19,7 @@ use super::leader_epochs;
 use super::list_offsets;
 use super::log_dirs;
 use super::metadata_wait::MetadataWaiter;
+use super::node_admin;
 use super::offsets;
 use super::precheck;
 use super::produce;
@@ -87,6 +89,9 @@ pub(super) fn resume(broker: &mut ApiBroker, mut context: RequestContext, reques
         | Request::CreateAcls(_)
         | Request::DeleteAcls(_)
         | Request::AlterUserScramCredentials(_)
+        | Request::CreateDelegationToken(_)
+        | Request::RenewDelegationToken(_)
+        | Request::ExpireDelegationToken(_)
         | Request::AlterClientQuotas(_)
             if broker.has_external_metadata() =>
         {
@@ -126,7 +131,7 @@ pub(super) fn resume(broker: &mut ApiBroker, mut context: RequestContext, reques
     }
 }
 
-/// Runs the handlers for the consumer group protocol (KIP-848), the admin APIs and SASL.
+/// Runs the handlers for the consumer group protocol (KIP-848) and the admin APIs.
 fn resume_admin(broker: &mut ApiBroker, context: RequestContext, request: Request) {
     match request {
         Request::ConsumerGroupHeartbeat(request) => {
@@ -181,6 +186,18 @@ fn resume_admin(broker: &mut ApiBroker, context: RequestContext, request: Reques
         Request::UpdateFeatures(request) => {
             quorum_and_features::update_features(broker, context, request);
         }
+        Request::UnregisterBroker(request) => {
+            node_admin::unregister_broker(broker, &context, &request)
+        }
+        Request::AddRaftVoter(request) => node_admin::add_voter(broker, &context, &request),
+        Request::RemoveRaftVoter(request) => node_admin::remove_voter(broker, &context, &request),
+        other => resume_security(broker, context, other),
+    }
+}
+
+/// Runs the handlers for ACLs, quotas, credentials and SASL.
+fn resume_security(broker: &mut ApiBroker, context: RequestContext, request: Request) {
+    match request {
         Request::DescribeAcls(request) => acls::describe(broker, &context, &request),
         Request::CreateAcls(request) => acls::create(broker, context, request),
         Request::DeleteAcls(request) => acls::delete(broker, context, request),
@@ -190,6 +207,18 @@ fn resume_admin(broker: &mut ApiBroker, context: RequestContext, request: Reques
             scram::describe(broker, &context, &request);
         }
         Request::AlterUserScramCredentials(request) => scram::alter(broker, context, request),
+        Request::CreateDelegationToken(request) => {
+            delegation_tokens::create(broker, context, request)
+        }
+        Request::RenewDelegationToken(request) => {
+            delegation_tokens::renew(broker, context, request)
+        }
+        Request::ExpireDelegationToken(request) => {
+            delegation_tokens::expire(broker, context, request)
+        }
+        Request::DescribeDelegationToken(request) => {
+            delegation_tokens::describe(broker, &context, &request)
+        }
         Request::SaslHandshake(_) => sasl_not_enabled::handshake(broker, &context),
         Request::SaslAuthenticate(_) => sasl_not_enabled::authenticate(broker, &context),
         // `resume` handles all other requests.

@@ -25,6 +25,8 @@ struct ConnectionInfo {
     /// The client address in Kafka's format: `/127.0.0.1`.
     host: Arc<str>,
     requester: RequestPrincipal,
+    /// Whether the client authenticated with a delegation token.
+    uses_token: bool,
 }
 
 impl Default for ConnectionInfo {
@@ -33,6 +35,7 @@ impl Default for ConnectionInfo {
         Self {
             requester: RequestPrincipal { principal: Principal::anonymous(), host: host.clone() },
             host,
+            uses_token: false,
         }
     }
 }
@@ -86,7 +89,22 @@ impl ApiState {
 
     /// Records the principal of a connection that has authenticated.
     pub(crate) fn authenticated(&mut self, conn: ConnId, principal: Principal) {
-        self.connections.entry(conn).or_default().requester.principal = principal;
+        let connection = self.connections.entry(conn).or_default();
+        (connection.requester.principal, connection.uses_token) = (principal, false);
+    }
+
+    /// Records the principal of a connection that has authenticated with a delegation token.
+    pub(crate) fn token_authenticated(&mut self, conn: ConnId, owner: Principal) {
+        let connection = self.connections.entry(conn).or_default();
+        (connection.requester.principal, connection.uses_token) = (owner, true);
+    }
+
+    /// Returns whether the client has authenticated, and not with a delegation token. Otherwise a
+    /// stolen token could be used to extend its own lifetime.
+    pub(super) fn may_send_token_requests(&self, conn: ConnId) -> bool {
+        self.connections.get(&conn).is_some_and(|connection| {
+            !connection.uses_token && connection.requester.principal != Principal::anonymous()
+        })
     }
 
     pub(super) fn disconnected(&mut self, conn: ConnId) {

@@ -15,6 +15,7 @@ mod append_error;
 mod cleaning;
 mod cluster;
 mod component_configs;
+mod delegation_tokens;
 mod deleted_logs;
 mod dynamic_config;
 mod effects;

@@ -26,6 +26,7 @@ impl<L: EventSink> Broker<L> {
                 BrokerTimer::Boot => self.write_boot_record(),
                 BrokerTimer::ExpireProducers => self.expire_producers(),
                 BrokerTimer::ExpireOffsets => self.expire_offsets(),
+                BrokerTimer::ExpireTokens => self.remove_expired_tokens(),
                 BrokerTimer::Scrub => self.scrub(),
                 BrokerTimer::Load(partition) => self.retry_load(partition),
                 BrokerTimer::DeleteLog(partition) => self.delete_log_if_unused(partition),
@@ -40,9 +41,10 @@ impl<L: EventSink> Broker<L> {
         self.store.tick(self.now);
     }
 
-    /// Schedules the periodic tasks that expire idle producers, offsets and old segments.
+    /// Schedules the periodic tasks that expire idle producers, offsets, tokens and old segments.
     pub(super) fn start_expiry(&mut self) {
         self.schedule_producer_expiry();
+        self.start_token_expiry();
         self.schedule_offset_expiry();
         let delay_ms = u64::try_from(self.config.log_initial_task_delay_ms).unwrap_or(0);
         self.timers.set(self.now.at.after_ms(delay_ms), BrokerTimer::Retention(None));

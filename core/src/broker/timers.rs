@@ -24,6 +24,8 @@ pub(crate) enum BrokerTimer {
     ExpireProducers,
     /// Expires committed offsets (`offsets.retention.minutes`).
     ExpireOffsets,
+    /// Removes expired delegation tokens (`delegation.token.expiry.check.interval.ms`).
+    ExpireTokens,
     /// Searches for a log to clean (`log.cleaner.backoff.ms`).
     Clean,
     /// Enforces retention on the logs that sort after this one.

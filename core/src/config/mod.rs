@@ -55,7 +55,7 @@ pub use self::unrecognized_by_kafka::is_foreign;
 use self::value::ValueError;
 pub use self::value::{
     Assignors, CleanupPolicy, CompressionType, Durability, HostPort, MessageTimestampType,
-    MigrationPolicy, Ratio,
+    MigrationPolicy, Password, Ratio,
 };
 
 /// The documented name of a property, and the released name that DescribeConfigs reports.

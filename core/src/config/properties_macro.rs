@@ -28,6 +28,7 @@ impl PropertyDef {
             "short" => 4,
             "long" => 5,
             "double between 0 and 1" => 6,
+            "password" => 9,
             _ if self.is_list() => 7,
             _ => 2,
         }

@@ -14,7 +14,7 @@ use super::properties_macro::properties;
 use super::value::Text;
 use super::value::{
     Assignors, CleanupPolicy, CompressionType, Durability, HostPort, MessageTimestampType,
-    MigrationPolicy, Ratio,
+    MigrationPolicy, Password, Ratio,
 };
 
 const MIN: i64 = i64::MIN;
@@ -29,6 +29,18 @@ properties! {
     /// Whether all principals may access a resource that has no ACLs.
     allow_everyone_if_no_acl_found: bool =
         false, "false", "allow.everyone.if.no.acl.found", [MIN, MAX];
+    /// The key from which the HMAC of each delegation token is derived. It must be the same on all
+    /// brokers. If not set, delegation tokens are disabled.
+    delegation_token_secret_key: Option<Password> = None, "", "delegation.token.secret.key", [MIN, MAX];
+    /// Time after its creation beyond which a delegation token cannot be renewed, in ms.
+    delegation_token_max_lifetime_ms: i64 =
+        604800000, "604800000", "delegation.token.max.lifetime.ms", [1, MAX];
+    /// Time for which a delegation token is valid after its creation or renewal, in ms.
+    delegation_token_expiry_time_ms: i64 =
+        86400000, "86400000", "delegation.token.expiry.time.ms", [1, MAX];
+    /// Interval at which expired delegation tokens are removed, in ms.
+    delegation_token_expiry_check_interval_ms: u64 =
+        3600000, "3600000", "delegation.token.expiry.check.interval.ms", [1, MAX];
     /// Number of sample windows used to measure client rates for quotas.
     quota_window_num: i32 = 11, "11", "quota.window.num", [1, MAX];
     /// Length of each client quota window, in seconds.

@@ -270,6 +270,28 @@ impl ConfigValue for Assignors {
     }
 }
 
+/// A secret value, which DescribeConfigs and the log omit.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct Password(String);
+
+impl core::fmt::Debug for Password {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.write_str("(hidden)")
+    }
+}
+
+impl ConfigValue for Password {
+    const KIND: &'static str = "password";
+
+    fn parse(text: &str) -> Option<Self> {
+        Some(Self(String::from(text)))
+    }
+
+    fn to_text(&self) -> String {
+        self.0.clone()
+    }
+}
+
 /// An address in `HOST:PORT` form.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct HostPort(pub String);

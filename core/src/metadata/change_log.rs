@@ -2,7 +2,7 @@
 
 use super::records::MetadataRecord;
 use super::{MetadataImage, RESOURCE_TYPE_BROKER, RESOURCE_TYPE_GROUP, RESOURCE_TYPE_TOPIC};
-use crate::access::{AccessRecord, Acl};
+use crate::access::{AccessRecord, Acl, DelegationToken};
 use crate::config::PROPERTIES;
 use crate::quota::QuotaLimit;
 
@@ -27,7 +27,8 @@ impl MetadataImage {
                     _ => "client-metrics",
                 };
                 // The other broker configs include passwords and keys.
-                let is_public = kind != "broker" || PROPERTIES.iter().any(|it| it.name == &*name);
+                let is_public = kind != "broker"
+                    || PROPERTIES.iter().any(|it| it.name == &*name && it.kind != "password");
                 let value = value
                     .as_deref()
                     .map_or("(default)", |it| if is_public { it } else { "(hidden)" });
@@ -61,6 +62,19 @@ impl MetadataImage {
             }
             AccessRecord::RemoveScram { user, mechanism } => {
                 tracing::info!(%user, mechanism = mechanism.name(), "deleted SCRAM credential");
+            }
+            AccessRecord::Token(token) => {
+                let DelegationToken { id, owner, requester, expiry_ms, .. } = token;
+                if self.access.token(id).is_some() {
+                    tracing::info!(token_id = %id, %owner, expiry_ms, "changed expiry of delegation token");
+                } else {
+                    tracing::info!(token_id = %id, %owner, %requester, expiry_ms, "created delegation token");
+                }
+            }
+            AccessRecord::RemoveToken { id } => {
+                if let Some(token) = self.access.token(id) {
+                    tracing::info!(token_id = %id, owner = %token.owner, "removed delegation token");
+                }
             }
         }
     }

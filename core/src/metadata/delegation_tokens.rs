@@ -1,96 +1,55 @@
-//! Tracks the delegation tokens in metadata imported from Apache Kafka. This release does not
-//! support them, and counts them so that it can warn the operator.
+//! The HMACs of delegation tokens. As in Kafka, a token's HMAC is the HMAC-SHA-512 of its id under
+//! `delegation.token.secret.key`, so imported and exported tokens stay valid.
 
-use alloc::collections::BTreeSet;
-use alloc::string::{String, ToString};
-use core::fmt;
+use alloc::string::ToString;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
 
-use crate::codec::{RecordDecodeError, RecordReader};
+use super::{MetadataImage, SUPPORTED_FEATURES};
+use crate::access::ScramMechanism::{Sha256, Sha512};
+use crate::access::{AccessRecord, DelegationToken};
 
-const DELEGATION_TOKEN: u32 = 10;
-const REMOVE_DELEGATION_TOKEN: u32 = 26;
+/// `metadata.version` 3.6-IV2, the first that has delegation token records.
+const METADATA_VERSION_MIN: i16 = 14;
 
-/// Delegation tokens that are preserved in the metadata but not supported.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct UnsupportedDelegationTokens {
-    tokens: BTreeSet<String>,
-}
-
-impl UnsupportedDelegationTokens {
-    pub(super) const fn new() -> Self {
-        Self { tokens: BTreeSet::new() }
+impl MetadataImage {
+    fn token_secret_key(&self) -> Option<&str> {
+        let key = self.config.static_configs.get("delegation.token.secret.key");
+        key.map(|key| &**key).filter(|key| !key.is_empty())
     }
 
-    /// Applies a record. Records of other types are ignored.
-    ///
-    /// # Errors
-    /// Fails if a delegation token record cannot be decoded.
-    pub fn replay(&mut self, record: &[u8]) -> Result<(), RecordDecodeError> {
-        let mut reader = RecordReader::new(record);
-        reader.uvarint()?;
-        let kind = reader.uvarint()?;
-        reader.uvarint()?;
-        match kind {
-            DELEGATION_TOKEN => {
-                reader.compact_string()?;
-                reader.compact_string()?;
-                reader.compact_array(|reader| reader.compact_string().map(drop))?;
-                for _time in 0..3 {
-                    reader.i64()?;
-                }
-                self.tokens.insert(reader.compact_string()?.to_string());
-            }
-            REMOVE_DELEGATION_TOKEN => drop(self.tokens.remove(reader.compact_string()?)),
-            _ => {}
-        }
-        Ok(())
+    /// Returns whether Kafka could read a delegation token record from this log after an export.
+    pub(crate) fn supports_token_records(&self) -> bool {
+        self.features
+            .get(SUPPORTED_FEATURES[0].name)
+            .is_none_or(|level| *level >= METADATA_VERSION_MIN)
     }
 
-    /// Returns whether there are no delegation tokens.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-}
-
-impl fmt::Display for UnsupportedDelegationTokens {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.tokens.is_empty() {
-            return Ok(());
-        }
-        write!(f, "{} delegation tokens", self.tokens.len())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use alloc::format;
-    use alloc::vec::Vec;
-
-    use super::*;
-
-    fn bytes(hex: &str) -> Vec<u8> {
-        let digits: Vec<u8> =
-            hex.bytes().filter_map(|digit| (digit as char).to_digit(16)).map(|d| d as u8).collect();
-        digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect()
+    /// Returns the HMAC of a token, or `None` if delegation tokens are disabled.
+    pub(crate) fn token_hmac(&self, id: &str) -> Option<Vec<u8>> {
+        Some(Sha512.hmac(self.token_secret_key()?.as_bytes(), id.as_bytes()))
     }
 
-    #[test]
-    fn removed_token_is_not_counted() {
-        let time = "0000000000000001";
-        let token = format!("010a00 02 61 02 62 01 {time} {time} {time} 03 6964 00");
-        let mut tokens = UnsupportedDelegationTokens::default();
-        tokens.replay(&bytes(&token)).expect("valid token record");
-        assert_eq!(tokens.to_string(), "1 delegation tokens");
-        tokens.replay(&bytes("011a00 03 6964 00")).expect("valid removal record");
-        assert!(tokens.is_empty());
+    pub(crate) fn token_by_hmac(&self, hmac: &[u8]) -> Option<&DelegationToken> {
+        self.access.token(self.token_ids.get(&Sha256.hash(hmac))?)
     }
 
-    #[test]
-    fn truncated_records_are_errors() {
-        for kind in ["0a", "1a"] {
-            let truncated = bytes(&format!("01{kind}00 05"));
-            assert!(UnsupportedDelegationTokens::default().replay(&truncated).is_err(), "{kind}");
+    pub(crate) fn new_token_id(&mut self) -> Arc<str> {
+        self.ids.next_id().to_kafka().to_string().into()
+    }
+
+    /// Updates `token_ids` for a record that is about to be replayed.
+    pub(super) fn index_token(&mut self, record: &AccessRecord) {
+        let (id, exists) = match record {
+            AccessRecord::Token(token) => (&token.id, true),
+            AccessRecord::RemoveToken { id } => (id, false),
+            _ => return,
+        };
+        let Some(digest) = self.token_hmac(id).map(|hmac| Sha256.hash(&hmac)) else { return };
+        if exists {
+            self.token_ids.insert(digest, id.clone());
+        } else {
+            self.token_ids.remove(&digest);
         }
     }
 }

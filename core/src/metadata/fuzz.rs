@@ -11,7 +11,7 @@ pub fn read_any_record(data: &[u8]) {
     read(data);
     let Some((kind, rest)) = data.split_first() else { return };
     let kinds = [(0, 4), (2, 0), (3, 2), (4, 0), (9, 0), (12, 0), (15, 0)];
-    let access_and_quota_kinds = [(11, 0), (14, 0), (18, 0), (19, 0), (22, 0)];
+    let access_and_quota_kinds = [(10, 0), (11, 0), (14, 0), (18, 0), (19, 0), (22, 0), (26, 0)];
     let at = usize::from(*kind) % (kinds.len() + access_and_quota_kinds.len());
     let (kind, version) = *kinds
         .iter()

@@ -4,16 +4,16 @@
 //! Records for ACLs, quotas, SCRAM credentials and delegation tokens are copied unchanged, so that
 //! they also survive an export back to Kafka.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
 use super::assignment::PARTITION_CHANGE;
-use super::delegation_tokens::UnsupportedDelegationTokens;
 use super::records::{MetadataRecord, PartitionRecord, RegisterBrokerRecord};
 use super::{CLUSTER_ID_CONFIG, RESOURCE_TYPE_BROKER, RESOURCE_TYPE_TOPIC, SUPPORTED_FEATURES};
+use crate::access::AccessRecord;
 use crate::codec::{RecordDecodeError, RecordReader};
 use crate::types::{ProducerId, TopicId, TopicName};
 
@@ -56,7 +56,7 @@ pub struct KafkaMetadata {
     broker_epoch: i64,
     node_id: i32,
     passthrough: Vec<Bytes>,
-    unenforced: UnsupportedDelegationTokens,
+    token_ids: BTreeSet<Arc<str>>,
     /// The records of an open metadata transaction, which are applied atomically when it ends.
     pending: Option<Vec<Bytes>>,
 }
@@ -117,11 +117,15 @@ impl KafkaMetadata {
             }
             MetadataRecord::Other(PARTITION_CHANGE) => self.change_partition(record)?,
             MetadataRecord::Other(kind) if NODE_RECORD_TYPES.contains(&kind) => {}
-            MetadataRecord::Access(_) | MetadataRecord::Quota(_) => {
+            MetadataRecord::Access(AccessRecord::Token(token)) => {
+                self.token_ids.insert(token.id);
                 self.passthrough.push(record.clone());
             }
-            MetadataRecord::Other(_) => {
-                self.unenforced.replay(record)?;
+            MetadataRecord::Access(AccessRecord::RemoveToken { id }) => {
+                self.token_ids.remove(&id);
+                self.passthrough.push(record.clone());
+            }
+            MetadataRecord::Access(_) | MetadataRecord::Quota(_) | MetadataRecord::Other(_) => {
                 self.passthrough.push(record.clone());
             }
         }
@@ -206,10 +210,10 @@ impl KafkaMetadata {
         self.configs.get(&key).map_or("", |id| &**id)
     }
 
-    /// Returns the delegation tokens, which Apache Kafka accepts but this release does not support.
+    /// Returns the number of delegation tokens.
     #[must_use]
-    pub const fn unenforced(&self) -> &UnsupportedDelegationTokens {
-        &self.unenforced
+    pub fn delegation_token_count(&self) -> usize {
+        self.token_ids.len()
     }
 
     /// Returns the name and level of a finalized feature that this release does not support, if

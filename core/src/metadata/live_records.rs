@@ -28,6 +28,7 @@ enum RecordKey {
     Acl(u128),
     Scram(Arc<str>, ScramMechanism),
     Quota(QuotaEntity, Arc<str>),
+    Token(Arc<str>),
 }
 
 #[derive(Clone, Debug)]
@@ -53,6 +54,18 @@ fn put<K: Ord>(records: &mut BTreeMap<K, Bytes>, key: K, record: Option<Bytes>) 
         Some(record) => records.insert(key, record),
         None => records.remove(&key),
     };
+}
+
+/// Returns the key of a record, and whether the record sets the key instead of removing it.
+fn access_key(record: AccessRecord) -> (RecordKey, bool) {
+    match record {
+        AccessRecord::Acl { id, .. } => (RecordKey::Acl(id), true),
+        AccessRecord::RemoveAcl { id } => (RecordKey::Acl(id), false),
+        AccessRecord::Scram { user, mechanism, .. } => (RecordKey::Scram(user, mechanism), true),
+        AccessRecord::RemoveScram { user, mechanism } => (RecordKey::Scram(user, mechanism), false),
+        AccessRecord::Token(token) => (RecordKey::Token(token.id), true),
+        AccessRecord::RemoveToken { id } => (RecordKey::Token(id), false),
+    }
 }
 
 impl LiveRecords {
@@ -102,14 +115,7 @@ impl LiveRecords {
             // The broker epoch and the next producer id only grow.
             MetadataRecord::RegisterBroker(_) => (RecordKey::Registration, true),
             MetadataRecord::ProducerIds { .. } => (RecordKey::ProducerIds, true),
-            MetadataRecord::Access(AccessRecord::Acl { id, .. }) => (RecordKey::Acl(id), true),
-            MetadataRecord::Access(AccessRecord::RemoveAcl { id }) => (RecordKey::Acl(id), false),
-            MetadataRecord::Access(AccessRecord::Scram { user, mechanism, .. }) => {
-                (RecordKey::Scram(user, mechanism), true)
-            }
-            MetadataRecord::Access(AccessRecord::RemoveScram { user, mechanism }) => {
-                (RecordKey::Scram(user, mechanism), false)
-            }
+            MetadataRecord::Access(record) => access_key(record),
             MetadataRecord::Quota(quota) => {
                 (RecordKey::Quota(quota.entity, quota.key), quota.value.is_some())
             }
@@ -139,7 +145,10 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::access::{Acl, Operation, PatternType, Permission, ResourceType, ScramCredential};
+    use crate::access::{
+        Acl, DelegationToken, Operation, PatternType, Permission, Principal, ResourceType,
+        ScramCredential,
+    };
     use crate::id_generator::IdGenerator;
     use crate::metadata::records::PartitionRecord;
     use crate::metadata::{MetadataImage, MetadataImageConfig};
@@ -156,6 +165,20 @@ mod tests {
             operation: Operation::Read,
             permission: Permission::Allow,
         }
+    }
+
+    /// Returns the record that sets the expiry of a token, or removes the token.
+    fn token_record(id: Arc<str>, expiry_ms: Option<i64>) -> AccessRecord {
+        let Some(expiry_ms) = expiry_ms else { return AccessRecord::RemoveToken { id } };
+        AccessRecord::Token(DelegationToken {
+            id,
+            owner: Principal::user("a"),
+            requester: Principal::user("b"),
+            renewers: vec![],
+            issued_ms: 0,
+            max_ms: 100,
+            expiry_ms,
+        })
     }
 
     /// Builds a valid log from steps of a kind, a small key and whether to set or to remove.
@@ -224,6 +247,7 @@ mod tests {
                     })
                 }
                 (7, _) => MetadataRecord::FeatureLevel { name, level: is_set.into() },
+                (8, _) => MetadataRecord::Access(token_record(name, is_set.then_some(at as i64))),
                 _ => MetadataRecord::ProducerIds { broker_id: 1, broker_epoch: 1, next: at as i64 },
             }
         };
@@ -235,6 +259,7 @@ mod tests {
         let mut image = MetadataImage::new(MetadataImageConfig::default(), IdGenerator::new(0));
         records.for_each(|record| drop(image.replay(0, record).unwrap()));
         let acls: Vec<_> = image.access.acls.iter().collect();
+        let tokens: Vec<_> = image.access.tokens().collect();
         let users: Vec<_> = (0..3)
             .map(|key| {
                 image
@@ -248,7 +273,7 @@ mod tests {
         } = &image;
         alloc::format!(
             "{:?}",
-            (topics, by_id, group_configs, quotas, features, next_producer_id, acls, users)
+            (topics, by_id, group_configs, quotas, features, next_producer_id, acls, users, tokens)
         )
     }
 
@@ -256,7 +281,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(200))]
         #[test]
         fn snapshot_yields_the_state_of_the_log_after_any_suffix_of_it(
-            steps in prop::collection::vec((0..9_u8, 0..3_u8, any::<bool>()), 0..60),
+            steps in prop::collection::vec((0..10_u8, 0..3_u8, any::<bool>()), 0..60),
             start in 0..60_usize,
         ) {
             let (log, mut live) = (log(&steps), LiveRecords::default());

@@ -46,7 +46,6 @@ pub(crate) use self::create::NAME_BYTES_MAX;
 #[cfg(test)]
 pub(crate) use self::create::topic_records;
 pub use self::create::{PARTITIONS_PER_REQUEST_MAX, TopicPlan, TopicSpec, check_topic_name};
-pub use self::delegation_tokens::UnsupportedDelegationTokens;
 pub use self::describe::{ConfigSource, ConfigSynonym, DescribedConfig};
 pub use self::error::MetadataError;
 pub use self::features::{
@@ -206,7 +205,9 @@ pub struct MetadataImage {
     subscriptions: ClientMetricsSubscriptions,
     access: AccessImage,
     quotas: ClientQuotas,
-    unenforced: UnsupportedDelegationTokens,
+    /// The ids of the delegation tokens, by the hash of their HMACs. With the HMAC itself as the
+    /// key, the duration of a lookup would reveal parts of it.
+    token_ids: BTreeMap<Vec<u8>, Arc<str>>,
     features: BTreeMap<Arc<str>, i16>,
     features_epoch: Offset,
     cluster_id: Option<Arc<str>>,
@@ -258,7 +259,7 @@ impl MetadataImage {
             subscriptions: ClientMetricsSubscriptions::new(),
             access: AccessImage::new(),
             quotas: ClientQuotas::new(),
-            unenforced: UnsupportedDelegationTokens::new(),
+            token_ids: BTreeMap::new(),
             features: BTreeMap::new(),
             features_epoch: -1,
             cluster_id: None,
@@ -303,6 +304,7 @@ impl MetadataImage {
             }
             MetadataRecord::ProducerIds { next, .. } => self.replay_producer_ids(next),
             MetadataRecord::Access(record) => {
+                self.index_token(&record);
                 self.access.replay(record);
                 MetadataChange::Other
             }
@@ -310,10 +312,7 @@ impl MetadataImage {
                 self.quotas.replay(record);
                 MetadataChange::Other
             }
-            MetadataRecord::Other(_) => {
-                self.unenforced.replay(record)?;
-                MetadataChange::Other
-            }
+            MetadataRecord::Other(_) => MetadataChange::Other,
         })
     }
 
@@ -336,7 +335,7 @@ impl MetadataImage {
         self.ignores_dynamic_configs = true;
     }
 
-    /// Returns the ACLs and SCRAM credentials.
+    /// Returns the ACLs, SCRAM credentials and delegation tokens.
     #[must_use]
     pub const fn access(&self) -> &AccessImage {
         &self.access
@@ -346,13 +345,6 @@ impl MetadataImage {
     #[must_use]
     pub const fn quotas(&self) -> &ClientQuotas {
         &self.quotas
-    }
-
-    /// Returns the delegation tokens, which Apache Kafka would accept but this release does not
-    /// support.
-    #[must_use]
-    pub const fn unenforced(&self) -> &UnsupportedDelegationTokens {
-        &self.unenforced
     }
 
     fn replay_topic(&mut self, name: TopicName, id: TopicId) -> MetadataChange {

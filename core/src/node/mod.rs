@@ -23,7 +23,7 @@ pub use self::metrics::{
     BlockedPartition, BrokerMetrics, CommittedOffset, GroupMetrics, MetricsScan, PartitionMetrics,
     TopicMetrics,
 };
-use crate::access::AccessImage;
+use crate::access::{AccessImage, DelegationToken};
 pub use crate::api::TopicTraffic;
 use crate::api::{self, ApiBroker, ApiState, RequestContext};
 pub use crate::api::{ShareCounters, ShareMetrics, SharePartitionMetrics};
@@ -31,7 +31,7 @@ use crate::cluster::{BrokerRegistration, BucketLag};
 use crate::config::{BrokerConfig, LogLevels};
 use crate::damage::DamageLog;
 use crate::io::{ConnId, Input, Output, Ticket};
-use crate::metadata::{DescribedConfig, UnsupportedDelegationTokens};
+use crate::metadata::DescribedConfig;
 pub use crate::outstanding::OutstandingWork;
 use crate::partition::Partition;
 use crate::quota::ClientQuotas;
@@ -135,6 +135,9 @@ fn route_input(broker: &mut ApiBroker, input: Input) {
         }
         Input::ConnectionOpened { conn, host } => broker.clients.connected(conn, host),
         Input::LoggedIn { conn, principal } => broker.clients.authenticated(conn, principal),
+        Input::TokenAuthenticated { conn, owner } => {
+            broker.clients.token_authenticated(conn, owner)
+        }
         Input::ConnectionClosed { conn } => api::disconnected(broker, conn),
         Input::FileDone { ticket, result } => broker.store.done(now, ticket, result),
         Input::JobDone { ticket, done } => broker.store.job_done(ticket, done),
@@ -171,10 +174,27 @@ impl<'a> NodeView<'a> {
         self.broker.store.turns()
     }
 
-    /// Returns the ACLs and SCRAM credentials.
+    /// Returns the ACLs, SCRAM credentials and delegation tokens.
     #[must_use]
     pub const fn access(&self) -> &'a AccessImage {
         self.broker.meta.access()
+    }
+
+    /// Returns whether `delegation.token.secret.key` is set.
+    #[must_use]
+    pub const fn accepts_delegation_tokens(&self) -> bool {
+        self.broker.config.delegation_token_secret_key.is_some()
+    }
+
+    /// Returns a delegation token and its HMAC, if a client can authenticate with it at `wall_ms`.
+    #[must_use]
+    pub fn valid_delegation_token(
+        &self,
+        id: &str,
+        wall_ms: i64,
+    ) -> Option<(&'a DelegationToken, Vec<u8>)> {
+        let token = self.access().token(id).filter(|token| !token.is_expired(wall_ms))?;
+        Some((token, self.broker.meta.token_hmac(id)?))
     }
 
     /// Returns the end offset of the metadata log. The metadata is unchanged as long as this offset
@@ -232,12 +252,6 @@ impl<'a> NodeView<'a> {
     #[must_use]
     pub fn muted_until(&self, conn: ConnId) -> Option<Timestamp> {
         self.broker.clients.muted_until(conn)
-    }
-
-    /// Returns the metadata that Apache Kafka would enforce but this release does not.
-    #[must_use]
-    pub const fn unenforced(&self) -> &'a UnsupportedDelegationTokens {
-        self.broker.meta.unenforced()
     }
 
     /// Returns the live brokers, including this one. Empty if the node does not use a bucket or has

@@ -110,6 +110,20 @@ pub enum Request {
     DescribeUserScramCredentials(kafka::DescribeUserScramCredentialsRequestData),
     /// AlterUserScramCredentials.
     AlterUserScramCredentials(kafka::AlterUserScramCredentialsRequestData),
+    /// CreateDelegationToken.
+    CreateDelegationToken(kafka::CreateDelegationTokenRequestData),
+    /// RenewDelegationToken.
+    RenewDelegationToken(kafka::RenewDelegationTokenRequestData),
+    /// ExpireDelegationToken.
+    ExpireDelegationToken(kafka::ExpireDelegationTokenRequestData),
+    /// DescribeDelegationToken.
+    DescribeDelegationToken(kafka::DescribeDelegationTokenRequestData),
+    /// UnregisterBroker.
+    UnregisterBroker(kafka::UnregisterBrokerRequestData),
+    /// AddRaftVoter.
+    AddRaftVoter(kafka::AddRaftVoterRequestData),
+    /// RemoveRaftVoter.
+    RemoveRaftVoter(kafka::RemoveRaftVoterRequestData),
     /// DescribeQuorum.
     DescribeQuorum(kafka::DescribeQuorumRequestData),
     /// UpdateFeatures.

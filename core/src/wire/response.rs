@@ -111,6 +111,20 @@ pub enum Response {
     DescribeUserScramCredentials(kafka::DescribeUserScramCredentialsResponseData),
     /// AlterUserScramCredentials.
     AlterUserScramCredentials(kafka::AlterUserScramCredentialsResponseData),
+    /// CreateDelegationToken.
+    CreateDelegationToken(kafka::CreateDelegationTokenResponseData),
+    /// RenewDelegationToken.
+    RenewDelegationToken(kafka::RenewDelegationTokenResponseData),
+    /// ExpireDelegationToken.
+    ExpireDelegationToken(kafka::ExpireDelegationTokenResponseData),
+    /// DescribeDelegationToken.
+    DescribeDelegationToken(kafka::DescribeDelegationTokenResponseData),
+    /// UnregisterBroker.
+    UnregisterBroker(kafka::UnregisterBrokerResponseData),
+    /// AddRaftVoter.
+    AddRaftVoter(kafka::AddRaftVoterResponseData),
+    /// RemoveRaftVoter.
+    RemoveRaftVoter(kafka::RemoveRaftVoterResponseData),
     /// DescribeQuorum.
     DescribeQuorum(kafka::DescribeQuorumResponseData),
     /// UpdateFeatures.

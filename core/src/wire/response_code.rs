@@ -79,6 +79,19 @@ pub fn code_of(response: &Response) -> i16 {
             response.for_each_error(|code| _ = first.get_or_insert(code));
             first.unwrap_or(0)
         }
+        other => token_or_node_code(other),
+    }
+}
+
+const fn token_or_node_code(response: &Response) -> i16 {
+    match response {
+        Response::CreateDelegationToken(data) => data.error_code,
+        Response::RenewDelegationToken(data) => data.error_code,
+        Response::ExpireDelegationToken(data) => data.error_code,
+        Response::DescribeDelegationToken(data) => data.error_code,
+        Response::UnregisterBroker(data) => data.error_code,
+        Response::AddRaftVoter(data) => data.error_code,
+        Response::RemoveRaftVoter(data) => data.error_code,
         _ => 0,
     }
 }

@@ -60,6 +60,13 @@ error_paths! {
     ListTransactions [];
     ListPartitionReassignments [];
     ListConfigResources [];
+    CreateDelegationToken [];
+    RenewDelegationToken [];
+    ExpireDelegationToken [];
+    DescribeDelegationToken [];
+    UnregisterBroker [];
+    AddRaftVoter [];
+    RemoveRaftVoter [];
     SaslHandshake [];
     SaslAuthenticate [];
     Produce [responses.partition_responses];

@@ -17,6 +17,8 @@ pub struct SaslCredentials {
     client_mechanism: ClientMechanism,
     user: String,
     password: String,
+    /// Whether the user and the password are the id and the HMAC of a delegation token.
+    is_token: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,6 +99,8 @@ impl SaslCredentials {
         let text = scope.get(JAAS).ok_or_else(|| scope.invalid(JAAS, "is not set"))?;
         let mut module =
             jaas::read(text).map_err(|error| scope.invalid(JAAS, error.to_string()))?;
+        let is_token =
+            module.options.get("tokenauth").is_some_and(|it| it.eq_ignore_ascii_case("true"));
         let mut option = |name: &str| {
             let value = module.options.remove(name);
             value.ok_or_else(|| scope.invalid(JAAS, format!("is missing the `{name}` option")))
@@ -105,6 +109,7 @@ impl SaslCredentials {
             client_mechanism: kind,
             user: option("username")?,
             password: option("password")?,
+            is_token,
         })
     }
 
@@ -117,7 +122,7 @@ impl SaslCredentials {
 
     /// Returns the first token and the state of the exchange.
     pub(crate) fn begin(&self) -> std::io::Result<(Vec<u8>, ClientExchange)> {
-        let Self { client_mechanism: kind, user, password } = self;
+        let Self { client_mechanism: kind, user, password, is_token } = self;
         Ok(match kind {
             ClientMechanism::Plain => {
                 (format!("\0{user}\0{password}").into_bytes(), ClientExchange::End)
@@ -125,7 +130,8 @@ impl SaslCredentials {
             ClientMechanism::Scram(mechanism) => {
                 let nonce = format!("{:032x}", entropy()?);
                 let user = user.replace('=', "=3D").replace(',', "=2C");
-                let bare = format!("n={user},r={nonce}");
+                let extension = if *is_token { ",tokenauth=true" } else { "" };
+                let bare = format!("n={user},r={nonce}{extension}");
                 let (mechanism, password) = (*mechanism, password.clone());
                 let first = format!("n,,{bare}").into_bytes();
                 (first, ClientExchange::Challenge { mechanism, password, bare, nonce })

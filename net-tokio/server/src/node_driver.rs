@@ -172,6 +172,7 @@ impl NodeDriver {
             NodeEvent::RequestEnvelope(envelope) => self.register_request(*envelope),
             NodeEvent::Opened(conn, host) => Input::ConnectionOpened { conn, host },
             NodeEvent::Authenticated(conn, principal) => Input::LoggedIn { conn, principal },
+            NodeEvent::TokenAuthenticated(conn, owner) => Input::TokenAuthenticated { conn, owner },
             NodeEvent::Credential(lookup) => return self.look_up_credential(lookup),
             NodeEvent::Inspect(read) => return read(self.node.view()),
             NodeEvent::MetricsScan(mut scan, reply) => {
@@ -271,10 +272,7 @@ impl NodeDriver {
         if self.starting {
             return self.lookups.push(lookup);
         }
-        let CredentialLookup { mechanism, user, reply } = lookup;
-        let credential = self.node.view().access().scram(&user, mechanism);
-        // The connection may have closed.
-        let _ = reply.send(credential.cloned());
+        lookup(self.node.view());
     }
 
     fn complete_request(&mut self, id: RequestId, reply: RequestOutcome) {
@@ -289,21 +287,21 @@ impl NodeDriver {
         });
     }
 
-    /// Warns about ACLs and other metadata that are not enforced, because the operator may assume
-    /// that they are.
+    /// Warns about ACLs and delegation tokens that have no effect, because the operator may assume
+    /// that they do.
     fn warn_about_unenforced_metadata(&self) {
-        let (entries, unenforced) =
-            (self.node.view().access().acls.len(), self.node.view().unenforced());
+        let view = self.node.view();
+        let (entries, tokens) = (view.access().acls.len(), view.access().tokens().len());
         if entries > 0 && !self.has_authorizer {
             tracing::warn!(
                 acls = entries,
                 "ACLs are not enforced because authorizer.class.name is not set"
             );
         }
-        if !unenforced.is_empty() {
+        if tokens > 0 && !view.accepts_delegation_tokens() {
             tracing::warn!(
-                entries = %unenforced,
-                "the metadata contains entries that this version stores but does not enforce"
+                tokens,
+                "delegation tokens are not accepted because delegation.token.secret.key is not set"
             );
         }
     }

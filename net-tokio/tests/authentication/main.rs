@@ -7,6 +7,7 @@
 
 #[path = "../support/connection.rs"]
 mod connection;
+mod delegation_tokens;
 mod tokens;
 
 use std::io::{self, Read, Write};

@@ -122,6 +122,9 @@ const fn required_cluster_operations(request: &Request) -> &'static [Operation] 
         | Request::AlterUserScramCredentials(_)
         | Request::AlterReplicaLogDirs(_)
         | Request::ElectLeaders(_)
+        | Request::UnregisterBroker(_)
+        | Request::AddRaftVoter(_)
+        | Request::RemoveRaftVoter(_)
         | Request::AlterPartitionReassignments(_)
         | Request::UpdateFeatures(_) => &[Alter],
         Request::DescribeAcls(_)

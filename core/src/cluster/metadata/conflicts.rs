@@ -7,12 +7,15 @@ use alloc::string::String;
 use bytes::Bytes;
 
 use super::brokers_and_leaders::ClusterMetadata;
+use crate::access::AccessRecord;
 use crate::metadata::records::MetadataRecord;
 
 /// Kafka's `ConfigResource.Type` for topics.
 const TOPIC: i8 = 2;
 /// A resource type for feature levels, which Kafka does not use for any resource.
 const FEATURES: i8 = 0;
+/// A resource type for delegation tokens, which Kafka does not use either.
+const DELEGATION_TOKEN: i8 = -1;
 
 /// Returns the resources that `records` modify, by type and name. ACLs, SCRAM credentials, quotas
 /// and assignments never conflict: the last write wins.
@@ -28,6 +31,13 @@ pub(crate) fn touched(state: &ClusterMetadata, records: &[Bytes]) -> BTreeSet<(i
             Some((resource_type, (*resource).into()))
         }
         MetadataRecord::FeatureLevel { .. } => Some((FEATURES, String::new())),
+        // A renewal must not restore a token that another broker has just removed.
+        MetadataRecord::Access(AccessRecord::Token(token)) => {
+            Some((DELEGATION_TOKEN, (*token.id).into()))
+        }
+        MetadataRecord::Access(AccessRecord::RemoveToken { id }) => {
+            Some((DELEGATION_TOKEN, (*id).into()))
+        }
         _ => None,
     };
     records.iter().filter_map(of).collect()

@@ -4,7 +4,9 @@
 //! field if the response has one, and otherwise on every requested topic, partition or key.
 
 mod admin;
+mod delegation_tokens;
 mod groups;
+mod nodes;
 mod quotas_and_scram;
 mod share;
 mod streams;
@@ -74,6 +76,8 @@ pub fn error_response(request: &Request, version: i16, error: ErrorCode) -> Opti
                 .or_else(|| quotas_and_scram::error_response(other, error))
                 .or_else(|| streams::error_response(other, code))
                 .or_else(|| share::error_response(other, code))
+                .or_else(|| delegation_tokens::error_response(other, version, code))
+                .or_else(|| nodes::error_response(other, error))
                 .or_else(|| admin::error_response(other, version, error));
         }
     })

@@ -370,6 +370,25 @@ shapes! {
             salted_password: bytes,
         }],
     }
+    CreateDelegationToken flexible 2 {
+        owner_principal_type: string from 3 null,
+        owner_principal_name: string from 3 null,
+        renewers: [{ principal_type: string, principal_name: string }],
+        max_lifetime_ms: int64,
+    }
+    RenewDelegationToken flexible 2 { hmac: bytes, renew_period_ms: int64 }
+    ExpireDelegationToken flexible 2 { hmac: bytes, expiry_time_period_ms: int64 }
+    DescribeDelegationToken flexible 2 { owners: [{ principal_type: string, principal_name: string }] null }
+    UnregisterBroker flexible 0 { broker_id: int32 }
+    AddRaftVoter flexible 0 {
+        cluster_id: string null,
+        timeout_ms: int32,
+        voter_id: int32,
+        voter_directory_id: uuid,
+        listeners: [{ name: string, host: string, port: int16 }],
+        ack_when_committed: int8 from 1,
+    }
+    RemoveRaftVoter flexible 0 { cluster_id: string null, voter_id: int32, voter_directory_id: uuid }
     DescribeQuorum flexible 0 {
         topics: [{
             topic_name: string,

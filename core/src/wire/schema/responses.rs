@@ -501,6 +501,40 @@ shapes! {
         throttle_time_ms: int32,
         results: [{ user: string, error_code: int16, error_message: string null }],
     }
+    CreateDelegationToken flexible 2 {
+        error_code: int16,
+        principal_type: string,
+        principal_name: string,
+        token_requester_principal_type: string from 3,
+        token_requester_principal_name: string from 3,
+        issue_timestamp_ms: int64,
+        expiry_timestamp_ms: int64,
+        max_timestamp_ms: int64,
+        token_id: string,
+        hmac: bytes,
+        throttle_time_ms: int32,
+    }
+    RenewDelegationToken flexible 2 { error_code: int16, expiry_timestamp_ms: int64, throttle_time_ms: int32 }
+    ExpireDelegationToken flexible 2 { error_code: int16, expiry_timestamp_ms: int64, throttle_time_ms: int32 }
+    DescribeDelegationToken flexible 2 {
+        error_code: int16,
+        tokens: [{
+            principal_type: string,
+            principal_name: string,
+            token_requester_principal_type: string from 3,
+            token_requester_principal_name: string from 3,
+            issue_timestamp: int64,
+            expiry_timestamp: int64,
+            max_timestamp: int64,
+            token_id: string,
+            hmac: bytes,
+            renewers: [{ principal_type: string, principal_name: string }],
+        }],
+        throttle_time_ms: int32,
+    }
+    UnregisterBroker flexible 0 { throttle_time_ms: int32, error_code: int16, error_message: string null }
+    AddRaftVoter flexible 0 { throttle_time_ms: int32, error_code: int16, error_message: string null }
+    RemoveRaftVoter flexible 0 { throttle_time_ms: int32, error_code: int16, error_message: string null }
     DescribeQuorum flexible 0 {
         error_code: int16,
         error_message: string from 2 null,

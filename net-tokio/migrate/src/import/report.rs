@@ -113,10 +113,10 @@ impl MigrationReport {
         missing: &[MissingPartition],
     ) -> Self {
         let mut notes = Vec::new();
-        if !metadata.kafka.unenforced().is_empty() {
+        let tokens = metadata.kafka.delegation_token_count();
+        if tokens > 0 {
             notes.push(format!(
-                "not supported by this release, but preserved for `verdict export`: {}",
-                metadata.kafka.unenforced()
+                "delegation tokens: {tokens}; they stay valid only if delegation.token.secret.key is unchanged"
             ));
         }
         let mut missing_by_topic: BTreeMap<(bool, &str, &[i32]), Vec<i32>> = BTreeMap::new();

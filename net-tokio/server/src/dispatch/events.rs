@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
-use verdict_core::access::{Principal, ScramCredential, ScramMechanism};
+use verdict_core::access::Principal;
 use verdict_core::clean::CleanerJobResult;
 use verdict_core::cluster::ClusterInput;
 use verdict_core::io::{ConnId, FileResult, Ticket};
@@ -23,7 +23,9 @@ pub(crate) enum NodeEvent {
     Opened(ConnId, Arc<str>),
     /// A connection authenticated as this principal.
     Authenticated(ConnId, Principal),
-    /// A lookup of a user's SCRAM credential.
+    /// A connection authenticated with a delegation token of this owner.
+    TokenAuthenticated(ConnId, Principal),
+    /// Like `Inspect`, but waits until the node has loaded its metadata.
     Credential(CredentialLookup),
     /// A function that reads the node's state.
     Inspect(Box<dyn FnOnce(NodeView<'_>) + Send>),
@@ -38,9 +40,10 @@ impl NodeEvent {
     pub(crate) fn origin(&self) -> Option<(ConnId, SizeClass)> {
         match self {
             Self::RequestEnvelope(envelope) => Some((envelope.conn, envelope.size_class)),
-            Self::Opened(conn, _) | Self::Authenticated(conn, _) | Self::Closed(conn) => {
-                Some((*conn, SizeClass::Other))
-            }
+            Self::Opened(conn, _)
+            | Self::Authenticated(conn, _)
+            | Self::TokenAuthenticated(conn, _)
+            | Self::Closed(conn) => Some((*conn, SizeClass::Other)),
             Self::Credential(_) | Self::Inspect(_) | Self::MetricsScan(..) => None,
         }
     }
@@ -55,12 +58,8 @@ pub(crate) struct ScanProgress {
     pub(crate) wall_ms: i64,
 }
 
-/// A SCRAM credential lookup and the channel for its result.
-pub(crate) struct CredentialLookup {
-    pub(crate) mechanism: ScramMechanism,
-    pub(crate) user: Arc<str>,
-    pub(crate) reply: oneshot::Sender<Option<ScramCredential>>,
-}
+/// A function that reads a credential from the node's metadata.
+pub(crate) type CredentialLookup = Box<dyn FnOnce(NodeView<'_>) + Send>;
 
 /// A request and the channel for its response.
 pub(crate) struct RequestEnvelope {

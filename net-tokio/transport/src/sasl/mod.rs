@@ -41,6 +41,19 @@ pub struct Authenticated {
     /// The time at which the credential expires, in milliseconds since the Unix epoch. `None` if it
     /// does not expire.
     pub ends_at_ms: Option<i64>,
+    /// Whether the client presented a delegation token. `user` is then the token's owner.
+    pub is_delegation_token: bool,
+}
+
+/// The SCRAM credential of a valid delegation token.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TokenCredential {
+    /// The credential that is derived from the token's HMAC.
+    pub credential: ScramCredential,
+    /// The user name of the token's owner.
+    pub owner: String,
+    /// The time at which the token expires, in milliseconds since the Unix epoch.
+    pub expiry_ms: i64,
 }
 
 /// The result of processing a client's token.
@@ -66,11 +79,13 @@ impl<'a> SaslExchange<'a> {
         Self { mechanism, bearer: BearerExchange::default(), challenged: None }
     }
 
-    /// Processes a token from the client. `credential` looks up a user's SCRAM credential.
+    /// Processes a token from the client. `credential` looks up a user's SCRAM credential, and
+    /// `delegation_token` looks up that of a delegation token by its id.
     pub async fn respond(
         &mut self,
         token: &[u8],
         credential: impl AsyncFnOnce(ScramMechanism, &str) -> Option<ScramCredential>,
+        delegation_token: impl AsyncFnOnce(ScramMechanism, &str) -> Option<TokenCredential>,
     ) -> Result<SaslStep, AuthenticationError> {
         match &self.mechanism.verifier {
             CredentialVerifier::Plain(users) => users.check(token).map(SaslStep::Complete),
@@ -82,10 +97,15 @@ impl<'a> SaslExchange<'a> {
                 None => {
                     let first =
                         ClientFirstMessage::read(token).ok_or(AuthenticationError::Hidden)?;
-                    let stored = credential(*mechanism, &first.user).await;
-                    let stored =
-                        stored.or_else(|| self.mechanism.scram_users.get(&first.user).cloned());
-                    let (step, challenged) = first.challenge(*mechanism, stored)?;
+                    let (step, challenged) = if first.is_token {
+                        let stored = delegation_token(*mechanism, &first.user).await;
+                        first.challenge_token(*mechanism, stored)?
+                    } else {
+                        let stored = credential(*mechanism, &first.user).await;
+                        let stored =
+                            stored.or_else(|| self.mechanism.scram_users.get(&first.user).cloned());
+                        first.challenge(*mechanism, stored)?
+                    };
                     self.challenged = Some(challenged);
                     Ok(step)
                 }

@@ -59,7 +59,12 @@ impl PlainUsers {
         if !authorization_id.is_empty() && authorization_id != user {
             return reject("Client requested an authorization id that is different from username");
         }
-        Ok(Authenticated { answer: Vec::new(), user: user.to_owned(), ends_at_ms: None })
+        Ok(Authenticated {
+            answer: Vec::new(),
+            user: user.to_owned(),
+            ends_at_ms: None,
+            is_delegation_token: false,
+        })
     }
 }
 

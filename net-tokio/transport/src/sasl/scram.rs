@@ -11,7 +11,7 @@ use regex::Regex;
 use subtle::ConstantTimeEq;
 use verdict_core::access::{ScramCredential, ScramMechanism};
 
-use super::{Authenticated, AuthenticationError, SaslStep};
+use super::{Authenticated, AuthenticationError, SaslStep, TokenCredential};
 use crate::base64_engines::LENIENT;
 use crate::entropy::entropy;
 
@@ -25,7 +25,7 @@ pub(crate) struct ClientFirstMessage {
     /// The client-first-message-bare, which is the part that the proof covers.
     bare: String,
     /// Whether the user name is the id of a delegation token.
-    is_token: bool,
+    pub(super) is_token: bool,
 }
 
 const NAME: &str = r"(?:[\x01-\x7f&&[^=,]]|=2C|=3D)+";
@@ -66,7 +66,7 @@ impl ClientFirstMessage {
         mechanism: ScramMechanism,
         credential: Option<ScramCredential>,
     ) -> Result<(SaslStep, AwaitingProof), AuthenticationError> {
-        let Some(credential) = credential.filter(|_| !self.is_token) else {
+        let Some(credential) = credential else {
             return Err(AuthenticationError::Hidden);
         };
         if !self.authorization_id.is_empty() && self.authorization_id != self.user {
@@ -83,7 +83,29 @@ impl ClientFirstMessage {
         let challenge = format!("r={nonce},s={salt},i={iterations}");
         let signed = format!("{},{challenge}", self.bare);
         let step = SaslStep::Challenge(challenge.into_bytes());
-        Ok((step, AwaitingProof { mechanism, user: self.user, nonce, signed, credential }))
+        Ok((
+            step,
+            AwaitingProof {
+                mechanism,
+                user: self.user,
+                token_expiry_ms: None,
+                nonce,
+                signed,
+                credential,
+            },
+        ))
+    }
+
+    /// Creates the challenge for a delegation token. A valid proof authenticates the token's owner.
+    pub(super) fn challenge_token(
+        self,
+        mechanism: ScramMechanism,
+        token: Option<TokenCredential>,
+    ) -> Result<(SaslStep, AwaitingProof), AuthenticationError> {
+        let TokenCredential { credential, owner, expiry_ms } =
+            token.ok_or(AuthenticationError::Hidden)?;
+        let (step, awaiting) = self.challenge(mechanism, Some(credential))?;
+        Ok((step, AwaitingProof { user: owner, token_expiry_ms: Some(expiry_ms), ..awaiting }))
     }
 }
 
@@ -92,6 +114,8 @@ impl ClientFirstMessage {
 pub(crate) struct AwaitingProof {
     mechanism: ScramMechanism,
     user: String,
+    /// The expiry time of the delegation token, if the client presents one.
+    token_expiry_ms: Option<i64>,
     nonce: String,
     /// The part of the auth message that has been exchanged so far.
     signed: String,
@@ -128,7 +152,12 @@ impl AwaitingProof {
         }
         let signature = self.mechanism.hmac(&self.credential.server_key, signed.as_bytes());
         let server_final = format!("v={}", LENIENT.encode(signature)).into_bytes();
-        Ok(Authenticated { answer: server_final, user: self.user, ends_at_ms: None })
+        Ok(Authenticated {
+            answer: server_final,
+            user: self.user,
+            ends_at_ms: self.token_expiry_ms,
+            is_delegation_token: self.token_expiry_ms.is_some(),
+        })
     }
 }
 

@@ -4,6 +4,7 @@ mod admin;
 mod backup;
 mod commits;
 mod damage;
+mod delegation_tokens;
 mod logs;
 mod maintenance;
 mod membership;

@@ -254,7 +254,9 @@ impl<'s> Connection<'s> {
             let context = self.context;
             let credential =
                 async |mechanism, user: &str| context.credential(mechanism, user).await;
-            let reason = match exchange.respond(&token, credential).await {
+            let delegation_token =
+                async |mechanism, id: &str| context.token_credential(mechanism, id).await;
+            let reason = match exchange.respond(&token, credential, delegation_token).await {
                 Ok(SaslStep::Challenge(reply)) => {
                     self.send_token(framing, reply, Duration::ZERO).await?;
                     continue;
@@ -333,10 +335,12 @@ impl<'s> Connection<'s> {
         let lifetime = remaining.into_iter().chain(mechanism.max_session_lifetime).min();
         // A lifetime that overflows the clock never expires.
         let expires_at = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
-        self.context
-            .submit(NodeEvent::Authenticated(self.id, principal.clone()))
-            .await
-            .map_err(|_| CloseReason::Shutdown)?;
+        let event = if authenticated.is_delegation_token {
+            NodeEvent::TokenAuthenticated(self.id, principal.clone())
+        } else {
+            NodeEvent::Authenticated(self.id, principal.clone())
+        };
+        self.context.submit(event).await.map_err(|_| CloseReason::Shutdown)?;
         self.send_token(framing, authenticated.answer, lifetime.unwrap_or_default()).await?;
         Ok(SaslSession {
             principal,

@@ -9,11 +9,14 @@ use verdict_core::access::{ScramCredential, ScramMechanism};
 use verdict_core::config::BrokerConfig;
 use verdict_core::node::{BrokerMetrics, NodeView};
 use verdict_core::wire::DecodeLimits;
+use verdict_transport::clock::wall_ms;
+use verdict_transport::sasl::TokenCredential;
 
 use super::AUTHENTICATION_TIMEOUT;
+use super::token_credentials::TokenCredentialCache;
 use crate::config::ServerConfig;
 use crate::dispatch::combiner::{Combiner, CombinerClosed};
-use crate::dispatch::events::{CredentialLookup, NodeEvent};
+use crate::dispatch::events::NodeEvent;
 use crate::dispatch::fetch_memory::ResponseMemory;
 use crate::hooks::Hooks;
 use crate::metrics::ServerMetrics;
@@ -32,6 +35,7 @@ pub(crate) struct ConnectionContext {
     pub(super) limits: DecodeLimits,
     pub(super) max_idle: Option<Duration>,
     node: Arc<Combiner<NodeDriver>>,
+    token_credentials: TokenCredentialCache,
     pub(super) request_pool: MemoryPool,
     /// A separate pool for unauthenticated clients, so that they cannot block authenticated ones.
     pub(super) unauthenticated_pool: MemoryPool,
@@ -63,6 +67,7 @@ impl ConnectionContext {
             io_hints,
             metrics,
             hooks,
+            token_credentials: TokenCredentialCache::default(),
             node,
         }
     }
@@ -83,9 +88,35 @@ impl ConnectionContext {
         mechanism: ScramMechanism,
         user: &str,
     ) -> Option<ScramCredential> {
+        let user = user.to_owned();
+        self.look_up(move |view| view.access().scram(&user, mechanism).cloned()).await
+    }
+
+    /// Looks up the SCRAM credential of a delegation token that has not expired.
+    pub(super) async fn token_credential(
+        &self,
+        mechanism: ScramMechanism,
+        id: &str,
+    ) -> Option<TokenCredential> {
+        let owned_id = id.to_owned();
+        let lookup = self.look_up(move |view| {
+            let (token, hmac) = view.valid_delegation_token(&owned_id, wall_ms())?;
+            Some((token.owner.name().to_owned(), token.expiry_ms, hmac))
+        });
+        let (owner, expiry_ms, hmac) = lookup.await?;
+        let credential = self.token_credentials.get_or_derive(mechanism, id, &hmac);
+        Some(TokenCredential { credential, owner, expiry_ms })
+    }
+
+    /// Reads from the node's metadata, once the node has loaded it.
+    async fn look_up<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(NodeView<'_>) -> Option<T> + Send + 'static,
+    ) -> Option<T> {
         let (reply, result) = oneshot::channel();
-        let lookup = CredentialLookup { mechanism, user: Arc::from(user), reply };
-        self.submit(NodeEvent::Credential(lookup)).await.ok()?;
+        // The connection may have closed.
+        let event = NodeEvent::Credential(Box::new(move |view| drop(reply.send(read(view)))));
+        self.submit(event).await.ok()?;
         result.await.ok()?
     }
 

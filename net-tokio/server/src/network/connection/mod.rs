@@ -13,6 +13,7 @@ mod authenticator;
 mod close_reason;
 mod context;
 mod interception;
+mod token_credentials;
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;

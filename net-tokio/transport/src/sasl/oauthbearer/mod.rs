@@ -115,6 +115,7 @@ impl BearerExchange {
             )));
         }
         Ok(SaslStep::Complete(Authenticated {
+            is_delegation_token: false,
             answer: Vec::new(),
             user,
             ends_at_ms: Some(expires_at_ms),

@@ -1,0 +1,52 @@
+//! Removes expired delegation tokens from the metadata. Every broker of a cluster does this, and
+//! conflict detection drops a removal that races with another change to the token.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::timers::BrokerTimer;
+use super::{Broker, EventSink, OnPersisted};
+use crate::access::AccessRecord;
+
+/// The maximum number of removals in one metadata change.
+const REMOVALS_MAX: usize = 1_000;
+/// The delay before the next attempt if expired tokens remain, in ms.
+const CONTINUE_MS: u64 = 1_000;
+
+impl<L: EventSink> Broker<L> {
+    pub(super) fn start_token_expiry(&mut self) {
+        if self.config.delegation_token_secret_key.is_some() && !self.has_external_metadata() {
+            self.schedule_token_expiry(self.config.delegation_token_expiry_check_interval_ms);
+        }
+    }
+
+    fn schedule_token_expiry(&mut self, delay_ms: u64) {
+        self.timers.set(self.now.at.after_ms(delay_ms), BrokerTimer::ExpireTokens);
+    }
+
+    pub(super) fn remove_expired_tokens(&mut self) {
+        let interval_ms = self.config.delegation_token_expiry_check_interval_ms;
+        // The change in flight may be a renewal.
+        if self.is_changing() || !self.is_serving() {
+            return self.schedule_token_expiry(interval_ms.min(CONTINUE_MS));
+        }
+        let expired =
+            self.meta.access().tokens().filter(|token| token.is_expired(self.now.wall_ms));
+        let records: Vec<Bytes> = expired
+            .take(REMOVALS_MAX)
+            .map(|token| AccessRecord::RemoveToken { id: token.id.clone() }.encode())
+            .collect();
+        let has_more = records.len() == REMOVALS_MAX;
+        self.schedule_token_expiry(if has_more {
+            interval_ms.min(CONTINUE_MS)
+        } else {
+            interval_ms
+        });
+        // A failed append is logged, and the next check repeats it.
+        if !records.is_empty() && self.append_metadata(records).is_ok() {
+            self.change_in_flight = true;
+            self.when_changed(OnPersisted::Change);
+        }
+    }
+}

@@ -7,7 +7,7 @@ use alloc::sync::Arc;
 use crate::batch::{Compression, TimestampType};
 use crate::config::{BrokerConfig, Durability};
 use crate::group::{ConsumerConfig, GroupConfig};
-use crate::metadata::{EffectiveTopicConfig, MetadataImageConfig};
+use crate::metadata::{EffectiveTopicConfig, MetadataImageConfig, fallback_values};
 use crate::partition::LogConfig;
 use crate::store::{self, StoreConfig};
 use crate::txn::TxnConfig;
@@ -118,9 +118,7 @@ fn direct_write_bytes_min(config: &BrokerConfig) -> u64 {
     }
 }
 
-/// Returns the configs that were set explicitly or differ from their defaults. A duration that can
-/// be set in several units is listed under its `ms` name, which is the one that topics fall back
-/// to.
+/// Returns the configs that were set explicitly or differ from their defaults.
 fn static_configs(config: &BrokerConfig) -> BTreeMap<Arc<str>, Arc<str>> {
     let defaults = BrokerConfig::default();
     let mut configs: BTreeMap<Arc<str>, Arc<str>> = config
@@ -133,14 +131,11 @@ fn static_configs(config: &BrokerConfig) -> BTreeMap<Arc<str>, Arc<str>> {
             configs.insert(Arc::from(*name), Arc::from(value));
         }
     }
-    let in_ms = [
-        ("log.retention.ms", BrokerConfig::effective_log_retention_ms as fn(&BrokerConfig) -> i64),
-        ("log.roll.ms", BrokerConfig::effective_log_roll_ms),
-    ];
-    for (name, ms) in in_ms {
-        if ms(config) != ms(&defaults) {
-            configs.insert(Arc::from(name), Arc::from(ms(config).to_string().as_str()));
-        }
+    // A duration that is set to "" is not set, so that its other units apply.
+    configs.retain(|name, value| !(value.is_empty() && name.ends_with(".ms")));
+    // Any negative retention time means no limit, which a topic expresses as -1.
+    if let Some(ms) = configs.get_mut("log.retention.ms") {
+        *ms = Arc::from(config.effective_log_retention_ms().to_string());
     }
     configs
 }
@@ -156,6 +151,7 @@ pub(super) fn meta(config: &BrokerConfig) -> MetadataImageConfig {
         num_partitions: config.num_partitions,
         transaction_version: config.transaction_version,
         directory_id: 0,
+        fallback_values: fallback_values(&static_configs),
         static_configs,
     }
 }
@@ -311,8 +307,8 @@ mod tests {
         assert!(static_configs(&BrokerConfig::default()).is_empty());
         let config = BrokerConfig { log_roll_hours: 1, ..BrokerConfig::default() };
         let configs = static_configs(&config);
-        assert_eq!(configs.get("log.roll.ms").map(|ms| &**ms), Some("3600000"));
-        assert_eq!(configs.get("log.retention.ms"), None);
+        assert_eq!(configs.get("log.roll.hours").map(|hours| &**hours), Some("1"));
+        assert_eq!(configs.len(), 1);
     }
 
     #[test]

@@ -72,6 +72,7 @@ const DYNAMIC_WITHOUT_EFFECT: &[&str] = &[
     "log.remote.copy.lag.ms",
     "log.roll.jitter.ms",
     "log.segment.delete.delay.ms",
+    "metric.reporters",
     "num.io.threads",
     "num.network.threads",
     "num.recovery.threads.per.data.dir",
@@ -123,10 +124,15 @@ pub fn is_dynamic(name: &str) -> bool {
     DYNAMIC.binary_search(&name).is_ok()
         || DYNAMIC_WITHOUT_EFFECT.binary_search(&name).is_ok()
         || strip_listener_prefix(name).is_some_and(|unprefixed| {
-            is_dynamic_tls_key(unprefixed)
-                || PER_LISTENER_KEYS.contains(&unprefixed)
+            is_dynamic_per_listener(unprefixed)
                 || PER_MECHANISM_KEYS.iter().any(|known| has_key_suffix(unprefixed, known))
         })
+}
+
+/// Returns whether DescribeConfigs reports a property as writable because it can be changed with a
+/// listener prefix. Kafka does not count `connections.max.reauth.ms`.
+pub(crate) fn is_dynamic_per_listener(name: &str) -> bool {
+    is_dynamic_tls_key(name) || PER_LISTENER_KEYS.contains(&name) || name == "sasl.jaas.config"
 }
 
 /// Strips the `listener.name.NAME.` prefix. Returns `None` if the name does not have one.

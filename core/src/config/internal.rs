@@ -11,6 +11,7 @@ const INTERNAL: &[&str] = &[
     "log.initial.task.delay.ms",
     "producer.id.expiration.check.interval.ms",
     "replica.alter.log.dirs.io.max.bytes.per.second",
+    "share.coordinator.state.topic.prune.interval.ms",
     "super.users",
     "unstable.api.versions.enable",
     "unstable.feature.versions.enable",

@@ -39,7 +39,7 @@ pub use self::describe_only::{
 };
 pub use self::dynamic::{DYNAMIC, dynamic_without_effect, is_dynamic};
 pub(crate) use self::dynamic::{
-    check_names, check_value, find_describe_only, strip_listener_prefix,
+    check_names, check_value, find_describe_only, is_dynamic_per_listener, strip_listener_prefix,
 };
 pub use self::file::{PropertyEntry, decode, entries, load, split};
 pub use self::ignored::{IGNORED, is_ignored};

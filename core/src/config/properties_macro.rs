@@ -29,6 +29,8 @@ impl PropertyDef {
             "long" => 5,
             "double between 0 and 1" => 6,
             "password" => 9,
+            // Kafka defines this list as a string.
+            _ if self.name == "max.connections.per.ip.overrides" => 2,
             _ if self.is_list() => 7,
             _ => 2,
         }

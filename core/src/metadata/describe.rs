@@ -6,10 +6,12 @@ use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
+use super::synonyms::{MIN_INSYNC_REPLICAS, normalized, with_fallbacks};
 use super::topic_configs::INTERNAL_SEGMENT_BYTES;
 use super::{MetadataImage, TOPIC_CONFIGS, TopicConfigDef, TopicImage};
 use crate::config::{
-    DESCRIBE_ONLY_CONFIGS, DescribeOnlyConfig, PROPERTIES, PropertyDef, is_dynamic, is_internal,
+    DESCRIBE_ONLY_CONFIGS, DescribeOnlyConfig, PROPERTIES, PropertyDef, is_dynamic,
+    is_dynamic_per_listener, is_internal,
 };
 
 /// Kafka's `ConfigSource`, with its wire ids.
@@ -64,17 +66,51 @@ impl MetadataImage {
         resource.parse() == Ok(self.config.node_id)
     }
 
+    /// Returns the value that one source has for a broker config.
+    pub(super) fn broker_value(&self, source: ConfigSource, name: &str) -> Option<&str> {
+        let values = match source {
+            ConfigSource::DynamicBroker => &self.broker_configs,
+            ConfigSource::DynamicDefaultBroker => &self.cluster_configs,
+            ConfigSource::StaticBroker => &self.config.static_configs,
+            ConfigSource::Default => return broker_default(name),
+            ConfigSource::Topic | ConfigSource::Group => return None,
+        };
+        values.get(name).map(|value| &**value).or_else(|| {
+            // Kafka's controller copies this config to the cluster-wide defaults (KIP-966).
+            (source == ConfigSource::DynamicDefaultBroker && name == MIN_INSYNC_REPLICAS)
+                .then(|| self.broker_value(ConfigSource::StaticBroker, name))?
+                .or_else(|| broker_default(name))
+        })
+    }
+
     /// Returns the values of a broker config in order of precedence, without the default.
-    fn broker_values<'a>(
+    fn broker_values<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (ConfigSource, &'a str)> {
+        let configured = BROKER_SOURCES.into_iter().filter(|it| *it != ConfigSource::Default);
+        configured.filter_map(move |source| Some((source, self.broker_value(source, name)?)))
+    }
+
+    /// Returns all values of `names`, by source and then by name. As in Kafka, the list starts at
+    /// the first value of the first name, so it is empty if that name has no value.
+    pub(super) fn candidates<'a>(
         &'a self,
-        name: &'a str,
-    ) -> impl Iterator<Item = (ConfigSource, &'a Arc<str>)> {
-        let layers = [
-            (ConfigSource::DynamicBroker, &self.broker_configs),
-            (ConfigSource::DynamicDefaultBroker, &self.cluster_configs),
-            (ConfigSource::StaticBroker, &self.config.static_configs),
-        ];
-        layers.into_iter().filter_map(move |(source, values)| Some((source, values.get(name)?)))
+        names: &[&'a str],
+    ) -> Vec<(&'a str, &'a str, ConfigSource)> {
+        let all = BROKER_SOURCES.into_iter().flat_map(|source| {
+            names
+                .iter()
+                .filter_map(move |name| Some((*name, self.broker_value(source, name)?, source)))
+        });
+        all.skip_while(|(name, ..)| Some(name) != names.first()).collect()
+    }
+
+    /// Returns the synonyms of a broker config, including its fallbacks and the defaults.
+    fn all_synonyms(&self, name: &'static str) -> Vec<ConfigSynonym> {
+        let names = with_fallbacks(name);
+        let synonym = |(found, value, source): (&str, &str, _)| {
+            let name = names.iter().find(|name| **name == found)?;
+            Some(ConfigSynonym { name, value: String::from(value), source })
+        };
+        self.candidates(&names).into_iter().filter_map(synonym).collect()
     }
 
     /// Returns the values of a broker config as synonyms, in order of precedence and without the
@@ -86,9 +122,14 @@ impl MetadataImage {
         let of_broker = self.broker_values(name);
         of_broker.map(move |(source, value)| ConfigSynonym {
             name,
-            value: String::from(&**value),
+            value: String::from(value),
             source,
         })
+    }
+
+    /// Returns the value in ms that a broker config takes from its fallbacks.
+    fn fallback_value(&self, name: &str) -> Option<&str> {
+        self.config.fallback_values.get(name).map(|value| &**value)
     }
 
     /// Returns the topic's override if it has one, and otherwise the configured value of the broker
@@ -102,11 +143,11 @@ impl MetadataImage {
             let effective = |source: &ConfigSource| {
                 !self.ignores_dynamic_configs || *source == ConfigSource::StaticBroker
             };
-            let values = self.broker_values(config.broker_synonym?);
-            let mut values = values.filter(|(source, _)| effective(source));
-            values.next().map(|(_, value)| value)
+            let name = config.broker_synonym?;
+            let mut values = self.broker_values(name).filter(|(source, _)| effective(source));
+            values.next().map(|(_, value)| value).or_else(|| self.fallback_value(name))
         };
-        topic.configs.get(config.name).or_else(of_broker).map(|value| &**value)
+        topic.configs.get(config.name).map(|value| &**value).or_else(of_broker)
     }
 
     /// Describes all configs of a topic.
@@ -144,19 +185,13 @@ impl MetadataImage {
                 source: ConfigSource::Topic,
             });
         }
-        if let Some(name) = config.broker_synonym {
-            synonyms.extend(self.broker_synonyms(name));
-            let property = PROPERTIES.iter().find(|property| property.name == name);
-            let other = DESCRIBE_ONLY_CONFIGS.iter().find(|other| other.name == name);
-            let default = property.map(|property| property.default);
-            let default = default.or_else(|| other.map(|other| other.default));
-            synonyms.extend(default_synonym(name, default.unwrap_or(config.default)));
-        }
+        synonyms.extend(config.broker_synonym.into_iter().flat_map(|name| self.all_synonyms(name)));
         let effective = synonyms.first();
-        let value = effective.map_or(config.default, |synonym| &synonym.value);
+        let value = effective.map(|synonym| synonym.value.as_str());
+        let value = value.or_else(|| self.fallback_value(config.broker_synonym?));
         DescribedConfig {
             name: config.name,
-            value: Some(String::from(value)),
+            value: Some(normalized(config.type_id(), value.unwrap_or(config.default))),
             source: effective.map_or(ConfigSource::Default, |synonym| synonym.source),
             type_id: config.type_id(),
             read_only: false,
@@ -171,11 +206,9 @@ impl MetadataImage {
         &'a self,
         actual: &'a [(&'static str, String)],
     ) -> impl Iterator<Item = DescribedConfig> + 'a {
-        let known = PROPERTIES.iter().map(|property| {
-            let mut synonyms: Vec<_> = self.broker_synonyms(property.name).collect();
-            synonyms.extend(default_synonym(property.name, property.default));
-            property_entry(property, synonyms)
-        });
+        let known = PROPERTIES
+            .iter()
+            .map(|property| property_entry(property, self.all_synonyms(property.name)));
         let others = DESCRIBE_ONLY_CONFIGS.iter().map(|other| {
             let actual = actual.iter().find(|(name, _)| *name == other.name);
             self.describe_unused_config(other, actual.map(|(_, value)| value))
@@ -191,20 +224,11 @@ impl MetadataImage {
         other: &'static DescribeOnlyConfig,
         actual: Option<&String>,
     ) -> DescribedConfig {
-        let default = other.has_default.then(|| ConfigSynonym {
-            name: other.name,
-            value: String::from(other.default),
-            source: ConfigSource::Default,
-        });
-        let actual = actual.map(|value| ConfigSynonym {
-            name: other.name,
-            value: value.clone(),
-            source: ConfigSource::StaticBroker,
-        });
-        let configured = self.broker_synonyms(other.name).filter(|_| actual.is_none());
-        let mut synonyms: Vec<_> = configured.chain(default).collect();
-        if let Some(actual) = actual {
-            synonyms.insert(0, actual);
+        let mut synonyms = self.all_synonyms(other.name);
+        if let Some(value) = actual.cloned() {
+            synonyms.retain(|synonym| synonym.source == ConfigSource::Default);
+            let source = ConfigSource::StaticBroker;
+            synonyms.insert(0, ConfigSynonym { name: other.name, value, source });
         }
         describe_only_entry(other, synonyms)
     }
@@ -212,10 +236,10 @@ impl MetadataImage {
     /// Describes the dynamic cluster-wide defaults.
     pub fn describe_cluster_defaults(&self) -> impl Iterator<Item = DescribedConfig> + '_ {
         let configured = |property: &'static PropertyDef| {
-            let value = self.cluster_configs.get(property.name)?;
+            let value = self.broker_value(ConfigSource::DynamicDefaultBroker, property.name)?;
             let configured = ConfigSynonym {
                 name: property.name,
-                value: String::from(&**value),
+                value: String::from(value),
                 source: ConfigSource::DynamicDefaultBroker,
             };
             Some(property_entry(property, vec![configured]))
@@ -241,12 +265,38 @@ impl MetadataImage {
     }
 }
 
+/// The sources of a broker config, in order of precedence.
+const BROKER_SOURCES: [ConfigSource; 4] = [
+    ConfigSource::DynamicBroker,
+    ConfigSource::DynamicDefaultBroker,
+    ConfigSource::StaticBroker,
+    ConfigSource::Default,
+];
+
+/// Returns the default of a broker config, if it has one.
+fn broker_default(name: &str) -> Option<&'static str> {
+    match PROPERTIES.iter().find(|property| property.name == name) {
+        Some(property) => is_default(name, property.default).then_some(property.default),
+        None => {
+            let other = DESCRIBE_ONLY_CONFIGS.iter().find(|other| other.name == name)?;
+            other.has_default.then_some(other.default)
+        }
+    }
+}
+
+/// "" means no default, except for the configs whose default is the empty string.
+fn is_default(name: &str, text: &str) -> bool {
+    !text.is_empty() || matches!(name, "authorizer.class.name" | "max.connections.per.ip.overrides")
+}
+
 /// Returns the synonym for a default value, or `None` if the config has no default.
 pub(super) fn default_synonym(name: &'static str, default: &str) -> Option<ConfigSynonym> {
     let value = String::from(default);
-    // "" means no default, except for the one config whose default is the empty string.
-    let has_default = !default.is_empty() || name == "authorizer.class.name";
-    has_default.then_some(ConfigSynonym { name, value, source: ConfigSource::Default })
+    is_default(name, default).then_some(ConfigSynonym {
+        name,
+        value,
+        source: ConfigSource::Default,
+    })
 }
 
 fn describe_only_entry(
@@ -256,10 +306,10 @@ fn describe_only_entry(
     let effective = synonyms.first();
     DescribedConfig {
         name: other.name,
-        value: effective.map(|synonym| synonym.value.clone()),
+        value: effective.map(|synonym| normalized(other.kind as i8, &synonym.value)),
         source: effective.map_or(ConfigSource::Default, |synonym| synonym.source),
         type_id: other.kind as i8,
-        read_only: !is_dynamic(other.name),
+        read_only: !is_dynamic(other.name) && !is_dynamic_per_listener(other.name),
         doc: "An Apache Kafka config. See Verdict's configuration reference for whether it has \
              an effect.",
         synonyms,
@@ -273,7 +323,7 @@ pub(super) fn property_entry(
     let effective = synonyms.first();
     DescribedConfig {
         name: property.name,
-        value: effective.map(|synonym| synonym.value.clone()),
+        value: effective.map(|synonym| normalized(property.type_id(), &synonym.value)),
         source: effective.map_or(ConfigSource::Default, |synonym| synonym.source),
         type_id: property.type_id(),
         read_only: !property.is_dynamic(),

@@ -13,6 +13,7 @@ use super::alter::{AlterConfigOp, ConfigMap, apply, config_records, to_config_ma
 use super::describe::{
     ConfigSource, ConfigSynonym, DescribedConfig, default_synonym, property_entry,
 };
+use super::synonyms::normalized;
 use super::{MetadataError, MetadataImage, RESOURCE_TYPE_GROUP, SHARE_VERSION};
 use crate::config::{BrokerConfig, PROPERTIES};
 use crate::group::{GroupConfigOverrides, StreamsSettings};
@@ -394,10 +395,9 @@ impl MetadataImage {
         }
         synonyms.extend(self.broker_synonyms(key.broker_synonym));
         if let Values::Text { type_id, default, .. } = key.values {
-            let (value, source) =
-                synonyms.first().map_or((default.into(), ConfigSource::Default), |it| {
-                    (it.value.clone(), it.source)
-                });
+            let (value, source) = (default.into(), ConfigSource::Default);
+            synonyms.push(ConfigSynonym { name: key.name, value, source });
+            let (value, source) = (normalized(type_id, &synonyms[0].value), synonyms[0].source);
             return DescribedConfig {
                 name: key.name,
                 value: Some(value),

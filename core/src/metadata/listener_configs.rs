@@ -3,6 +3,7 @@
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use super::{ConfigSource, MetadataImage};
 use crate::config::{
@@ -24,6 +25,17 @@ pub struct ListenerConfigEntry<'a> {
 }
 
 impl MetadataImage {
+    /// Returns the name, value and source of each synonym of a prefixed config: its own values and
+    /// those of the unprefixed config.
+    pub(crate) fn unlisted_synonyms<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> Vec<(&'a str, &'a str, ConfigSource)> {
+        let unprefixed = strip_listener_prefix(name)
+            .map(|rest| find_describe_only(name).map_or(rest, |other| other.name));
+        self.candidates(&core::iter::once(name).chain(unprefixed).collect::<Vec<_>>())
+    }
+
     /// Describes the prefixed configs of this broker. If `cluster_defaults_only` is true, describes
     /// only the dynamic cluster-wide defaults.
     pub fn describe_unlisted(

@@ -27,6 +27,7 @@ mod listener_configs;
 mod live_records;
 pub mod records;
 mod recreated_topics;
+mod synonyms;
 #[cfg(test)]
 mod tests;
 mod topic_configs;
@@ -57,6 +58,7 @@ pub use self::listener_configs::ListenerConfigEntry;
 pub(crate) use self::live_records::LiveRecords;
 use self::records::MetadataRecord;
 use self::recreated_topics::RecreatedTopics;
+pub(crate) use self::synonyms::fallback_values;
 pub use self::topic_configs::{
     EffectiveTopicConfig, TOPIC_CONFIGS, TopicConfigDef, TopicConfigType,
     UNIMPLEMENTED_TOPIC_CONFIGS, topic_config,
@@ -92,9 +94,10 @@ pub struct MetadataImageConfig {
     pub transaction_version: i16,
     /// The log directory id for registration and partition records, or 0 if unassigned.
     pub directory_id: u128,
-    /// The broker's validated static configs that differ from their defaults. Durations configured
-    /// in hours or minutes are converted to ms.
+    /// The broker's validated static configs that differ from their defaults.
     pub static_configs: BTreeMap<Arc<str>, Arc<str>>,
+    /// The durations that are configured in another unit, converted to ms, by their `ms` name.
+    pub fallback_values: BTreeMap<&'static str, Arc<str>>,
 }
 
 impl Default for MetadataImageConfig {
@@ -107,6 +110,7 @@ impl Default for MetadataImageConfig {
             transaction_version: 2,
             directory_id: 0,
             static_configs: BTreeMap::new(),
+            fallback_values: BTreeMap::new(),
         }
     }
 }

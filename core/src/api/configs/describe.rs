@@ -145,23 +145,29 @@ fn listener_configs(
     requested: &DescribeConfigsResource,
     options: DescribeConfigsOptions,
 ) -> impl Iterator<Item = DescribeConfigsResourceResult> {
-    let all = broker.meta.describe_unlisted(requested.resource_name.is_empty());
+    let is_cluster_default = requested.resource_name.is_empty();
+    let all = broker.meta.describe_unlisted(is_cluster_default);
     all.filter(|one| is_requested(requested, one.name)).map(move |one| {
         let is_sensitive = one.type_id == ConfigDefType::Password as i8;
-        let value = (!is_sensitive).then(|| KafkaString::from(String::from(one.value)));
-        let own = DescribeConfigsSynonym {
-            name: KafkaString::from(String::from(one.name)),
-            value: value.clone(),
-            source: one.source as i8,
-            ..Default::default()
+        let value = |value: &str| (!is_sensitive).then(|| KafkaString::from(String::from(value)));
+        let synonyms = match (options.synonyms, is_cluster_default) {
+            (false, _) => Vec::new(),
+            (true, true) => alloc::vec![(one.name, one.value, one.source)],
+            (true, false) => broker.meta.unlisted_synonyms(one.name),
         };
+        let synonyms = synonyms.into_iter().map(|(name, text, source)| DescribeConfigsSynonym {
+            name: KafkaString::from(String::from(name)),
+            value: value(text),
+            source: source as i8,
+            ..Default::default()
+        });
         DescribeConfigsResourceResult {
-            name: own.name.clone(),
-            value,
+            name: KafkaString::from(String::from(one.name)),
+            value: value(one.value),
             read_only: true,
             config_source: one.source as i8,
             is_sensitive,
-            synonyms: if options.synonyms { alloc::vec![own] } else { Vec::new() },
+            synonyms: synonyms.collect(),
             config_type: one.type_id,
             ..Default::default()
         }

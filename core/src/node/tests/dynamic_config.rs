@@ -400,7 +400,7 @@ fn static_broker_config_is_reported_as_the_source() {
     node.topic("t", 1);
     assert_eq!(node.describe_config(TOPIC, "t", "max.message.bytes"), (Some("777".into()), 4));
     assert_eq!(node.describe_config(BROKER, "1", "message.max.bytes"), (Some("777".into()), 4));
-    assert_eq!(node.describe_config(TOPIC, "t", "retention.ms"), (Some("3600000".into()), 4));
+    assert_eq!(node.describe_config(BROKER, "1", "log.retention.hours"), (Some("1".into()), 4));
 }
 
 #[test]

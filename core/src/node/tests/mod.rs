@@ -7,6 +7,7 @@ mod coordinator_failover;
 mod crash_recovery;
 mod dedup_window;
 mod delegation_tokens;
+mod describe_configs;
 mod diverging_epoch;
 mod duplicate_partitions;
 mod dynamic_config;

@@ -69,7 +69,7 @@ impl<L: EventSink> Broker<L> {
         set.iter().try_for_each(|(name, value)| check_value(name, value))?;
         let mut config = self.static_config.clone();
         for (name, value) in values {
-            match config.set(name, value) {
+            match config.set_exact(name, value) {
                 // An older release may have accepted a value that this one rejects.
                 Err(error) if set.contains_key(name) => return Err(error.to_string()),
                 _ => {}

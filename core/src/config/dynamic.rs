@@ -163,7 +163,9 @@ pub(crate) fn check_value(name: &str, value: &str) -> Result<(), String> {
     let other = find_describe_only(name);
     if other.is_none() && general != name {
         // A property that exists both per listener and broker-wide.
-        return BrokerConfig::default().set(general, value).map_err(|error| error.to_string());
+        return BrokerConfig::default()
+            .set_exact(general, value)
+            .map_err(|error| error.to_string());
     }
     let is_unknown = general == CLIENT_AUTH
         && !["required", "requested", "none"].iter().any(|known| known.eq_ignore_ascii_case(value));

@@ -9,6 +9,7 @@ mod authorizer;
 mod describe_only;
 mod dynamic;
 mod file;
+mod formerly_ignored;
 mod ignored;
 mod internal;
 mod log_levels;
@@ -42,6 +43,7 @@ pub(crate) use self::dynamic::{
     check_names, check_value, find_describe_only, is_dynamic_per_listener, strip_listener_prefix,
 };
 pub use self::file::{PropertyEntry, decode, entries, load, split};
+pub use self::formerly_ignored::ConfigAdjustment;
 pub use self::ignored::{IGNORED, is_ignored};
 pub(crate) use self::internal::is_internal;
 pub use self::log_levels::{LOGGERS, LogLevel, LogLevels, ROOT_LOGGER};
@@ -140,13 +142,23 @@ pub struct ConfigWarning {
 
 impl BrokerConfig {
     /// Sets one property. A Kafka property that the core does not use ([`is_ignored`]) is only
-    /// stored, so that DescribeConfigs can report it.
+    /// stored, so that DescribeConfigs can report it. If an earlier release ignored the property,
+    /// an invalid value is replaced and reported in [`Self::adjustments`].
     ///
     /// # Errors
     ///
     /// Fails if the property is unknown or the value is invalid. The configuration is then
     /// unchanged.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
+        self.set_exact(name, value).or_else(|error| self.set_nearest(name, value, error))
+    }
+
+    /// Like [`Self::set`], but never replaces a value.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the property is unknown or the value is invalid.
+    pub fn set_exact(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
         let canonical =
             ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |pair| pair.1);
         match self.set_field(canonical, value) {
@@ -185,6 +197,7 @@ impl BrokerConfig {
                 warnings.push(ConfigWarning { name });
             }
         }
+        changed.adjust_formerly_ignored();
         changed.validate()?;
         *self = changed;
         Ok(warnings)

@@ -82,6 +82,8 @@ macro_rules! properties {
             pub log_levels: super::LogLevels,
             /// Configured values of the properties that the core does not use.
             pub given_others: super::DescribeOnlyValues,
+            /// The invalid values that were replaced, for the driver to log.
+            pub adjustments: alloc::vec::Vec<super::ConfigAdjustment>,
             $($(#[doc = $doc])+ pub $field: $type,)*
         }
 
@@ -99,6 +101,7 @@ macro_rules! properties {
                     advertised_listeners: String::new(),
                     log_levels: super::LogLevels::default(),
                     given_others: super::DescribeOnlyValues::new(),
+                    adjustments: alloc::vec::Vec::new(),
                     $($field: $default,)*
                 }
             }

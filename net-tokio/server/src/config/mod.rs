@@ -130,6 +130,7 @@ impl ServerConfig {
     /// # Errors
     /// Returns the first error of [`Self::resolve`].
     pub fn finish(&mut self) -> Result<Vec<String>, ServerConfigError> {
+        self.broker.adjust_formerly_ignored();
         self.broker.validate()?;
         let first = |errors: Vec<InvalidConfig>| errors.first().map(ToString::to_string);
         self.resolve()
@@ -142,6 +143,7 @@ impl ServerConfig {
     /// # Errors
     /// Returns all errors, so that they can be fixed together.
     pub fn resolve(&mut self) -> Result<Vec<String>, Vec<InvalidConfig>> {
+        self.broker.adjust_formerly_ignored();
         let mut errors: Vec<InvalidConfig> =
             self.broker.contradictions().iter().filter_map(contradiction_error).collect();
         errors.extend(self.asked.errors());
@@ -151,6 +153,7 @@ impl ServerConfig {
                 .extend(set.err().map(|error| InvalidConfig::new("broker.id", error.to_string())));
         }
         let mut warnings = self.asked.warnings();
+        warnings.extend(self.broker.adjustments.drain(..).map(|it| it.to_string()));
         match self.listeners.all() {
             Ok(all) => {
                 let properties = self.asked.properties();

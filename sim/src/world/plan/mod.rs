@@ -227,7 +227,7 @@ pub(super) fn set_property(
         "sim.journal.bytes" => config.verdict_journal_bytes = number()?,
         "sim.segment.bytes.max" => config.segment_bytes_max = number()? as _,
         "sim.segment.bytes" => config.log_segment_bytes = number()? as _,
-        _ => config.set(key, value).map_err(|error| format!("{key}={value}: {error}"))?,
+        _ => config.set_exact(key, value).map_err(|error| format!("{key}={value}: {error}"))?,
     }
     Ok(())
 }

@@ -82,6 +82,9 @@ impl Node {
         let broker = &mut self.broker;
         debug_assert!(broker.is_drained(), "all outputs must be polled before the next input");
         broker.now = now;
+        if has_reserved_id(&input) {
+            return self.reject_reserved_id(&input);
+        }
         if let Some(cluster) = &mut self.cluster {
             match cluster.intercept_input(broker, now, input) {
                 Some(input) => route_input(broker, input),
@@ -91,6 +94,20 @@ impl Node {
             route_input(broker, input);
         }
         broker.end_input();
+    }
+
+    /// Drops an input that would otherwise pass as an internal request, which is not authorized.
+    #[cold]
+    fn reject_reserved_id(&mut self, input: &Input) {
+        let reason = "the driver used a reserved connection id or request id";
+        match *input {
+            Input::Request { id, conn, .. } => {
+                tracing::error!(request = id.0, conn = conn.0, reason, "rejected a request");
+                self.cluster.iter_mut().for_each(|cluster| cluster.on_rejected_request(id, conn));
+                self.broker.output(Output::Disconnect { id, reason });
+            }
+            _ => tracing::error!(?input, reason, "ignored a connection event"),
+        }
     }
 
     /// Returns the next output, or `None` once the input and all internal messages it caused have
@@ -113,6 +130,16 @@ impl Node {
     #[must_use]
     pub fn view(&self) -> NodeView<'_> {
         NodeView { broker: &self.broker, cluster: self.cluster.as_deref() }
+    }
+}
+
+const fn has_reserved_id(input: &Input) -> bool {
+    match input {
+        Input::Request { id, conn, .. } => id.is_internal() || conn.is_reserved(),
+        Input::ConnectionOpened { conn, .. }
+        | Input::LoggedIn { conn, .. }
+        | Input::ConnectionClosed { conn } => conn.is_reserved(),
+        _ => false,
     }
 }
 

@@ -11,7 +11,7 @@ use crate::cluster::{
     BrokerView, ClusterInput, ClusterOutput, Membership, MembershipConfig, MembershipEvent,
     MembershipOutput, PeerRequestId, peer_ping,
 };
-use crate::io::{FileError, FileOp, FileOutcome, Input, Output, RequestId, Ticket};
+use crate::io::{ConnId, FileError, FileOp, FileOutcome, Input, Output, RequestId, Ticket};
 use crate::outstanding::OutstandingWork;
 use crate::time::Now;
 
@@ -88,6 +88,11 @@ impl ClusterRuntime {
             other => return Some(other),
         }
         None
+    }
+
+    /// Registers a request that the node rejects itself, so that its outcome passes the barrier.
+    pub(super) fn on_rejected_request(&mut self, id: RequestId, conn: ConnId) {
+        self.barrier.on_request(id, conn);
     }
 
     pub(super) fn poll_output(&mut self, broker: &mut ApiBroker, now: Now) -> Option<Output> {

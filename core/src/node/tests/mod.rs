@@ -33,6 +33,7 @@ mod protocol;
 mod queries;
 mod repair;
 mod requests;
+mod reserved_ids;
 mod retention;
 mod retention_vs_producers;
 mod sequence_order;

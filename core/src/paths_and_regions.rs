@@ -113,6 +113,8 @@ pub struct RemoteFile {
     pub max_timestamp: i64,
     /// The last offset of the first batch with that timestamp.
     pub max_timestamp_offset: Offset,
+    /// The time at which its records were written, in ms. It is used if none has a timestamp.
+    pub modified_ms: Option<i64>,
     /// The path that a file operation uses to read it.
     pub path: FilePath,
 }

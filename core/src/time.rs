@@ -54,3 +54,21 @@ pub struct Now {
     /// The wall-clock time in milliseconds since the Unix epoch, as in record timestamps.
     pub wall_ms: i64,
 }
+
+/// Returns the time from which retention measures the age of a segment: its largest timestamp, or
+/// its modification time if no record has a timestamp.
+pub(crate) const fn retention_time(max_timestamp: i64, modified_ms: Option<i64>) -> Option<i64> {
+    if max_timestamp >= 0 { Some(max_timestamp) } else { modified_ms }
+}
+
+/// Encodes the checkpoint field for the offset of a segment's largest timestamp. A segment without
+/// timestamps has no such offset, so the field holds -2 minus its modification time. Earlier
+/// releases read every negative value as "no offset".
+pub(crate) fn pack_offset_or_time(offset: i64, modified_ms: Option<i64>) -> i64 {
+    modified_ms.filter(|_| offset < 0).map_or(offset, |ms| (-2_i64).saturating_sub(ms.max(0)))
+}
+
+/// Reverses [`pack_offset_or_time`].
+pub(crate) const fn unpack_offset_or_time(field: i64) -> (i64, Option<i64>) {
+    if field < -1 { (-1, Some(-2 - field)) } else { (field, None) }
+}

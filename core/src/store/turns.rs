@@ -66,6 +66,9 @@ impl Store {
         high_watermark: Offset,
     ) -> Option<Offset> {
         let log = self.logs.by_id.get_mut(&id).filter(|log| !log.offline)?;
+        if log.age_segments_without_timestamps(now_ms) {
+            self.checkpoints.dirty.insert(id);
+        }
         log.retained_from(now_ms, retention_ms, retention_bytes, high_watermark)
     }
 

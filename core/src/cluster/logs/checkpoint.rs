@@ -122,8 +122,10 @@ impl BucketCheckpoint {
         for (at, batch) in tail.iter().enumerate() {
             builder.add(batch);
             if (at + 1 == tail.len() || builder.bytes() >= policy.remote_segment_bytes_max(log))
-                && let Some((segment, op)) = builder.roll().filter(|(it, _)| it.end > *log_start)
+                && let Some((mut segment, op)) =
+                    builder.roll().filter(|(it, _)| it.end > *log_start)
             {
+                segment.ensure_retention_time(policy.now_ms);
                 remote_segments.push(segment);
                 self.unwritten.push(op);
             }

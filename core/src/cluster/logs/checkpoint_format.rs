@@ -9,6 +9,9 @@
 //! tail [length i32, batch]
 //! ```
 //!
+//! A segment without timestamps has its modification time in place of the offset
+//! ([`pack_offset_or_time`]).
+//!
 //! Format 1 lacks the two lines between the segments and the tail. It stores the log state after
 //! the batches of each segment, and its length (u32) in place of the first timestamp.
 
@@ -26,6 +29,7 @@ use crate::cluster::chain::envelope::BucketObjectKind;
 use crate::codec::{
     RecordDecodeError, RecordReader, put_compact_length, put_compact_nullable_string,
 };
+use crate::time::{pack_offset_or_time, unpack_offset_or_time};
 use crate::types::{Offset, PartitionId, TopicId};
 
 /// An encoder for the content of a checkpoint.
@@ -59,7 +63,7 @@ impl CheckpointEncoder {
             open.put_u64(segment.bytes);
             open.put_i64(segment.first_timestamp);
             open.put_i64(segment.max_timestamp.0);
-            open.put_i64(segment.max_timestamp.1);
+            open.put_i64(pack_offset_or_time(segment.max_timestamp.1, segment.modified_ms));
         }
         open.put_i64(prefix.holes_end);
         open.put_i64(prefix.end);
@@ -126,9 +130,20 @@ fn decode_prefix(
         } else {
             Some(reader.i64()?)
         };
-        let max_timestamp = (reader.i64()?, reader.i64()?);
+        let (timestamp, (offset, modified_ms)) =
+            (reader.i64()?, unpack_offset_or_time(reader.i64()?));
+        let max_timestamp = (timestamp, offset);
         let first_timestamp = first.unwrap_or(max_timestamp.0);
-        Ok(RemoteSegment { base, end, epoch, number, bytes, first_timestamp, max_timestamp })
+        Ok(RemoteSegment {
+            base,
+            end,
+            epoch,
+            number,
+            bytes,
+            first_timestamp,
+            max_timestamp,
+            modified_ms,
+        })
     })?;
     let mut prefix =
         FlushedPrefix { segments, clean_end, holes_end: clean_end, ..FlushedPrefix::default() };
@@ -172,6 +187,7 @@ mod tests {
             bytes: 7,
             first_timestamp,
             max_timestamp,
+            modified_ms: None,
         };
         let log_state =
             LogStateSnapshot { leader_epochs: alloc::vec![(1, 3)], ..LogStateSnapshot::default() };

@@ -9,6 +9,7 @@ use bytes::{Bytes, BytesMut};
 use crate::batch::StoredBatch;
 use crate::cluster::{BucketOp, Leadership, keys};
 use crate::paths_and_regions::RemoteFile;
+use crate::time::retention_time;
 use crate::types::{Offset, PartitionId};
 
 /// The metadata of a remote segment.
@@ -27,9 +28,25 @@ pub(crate) struct RemoteSegment {
     pub(crate) first_timestamp: i64,
     /// The maximum record timestamp in ms, and the last offset of the first batch that has it.
     pub(crate) max_timestamp: (i64, Offset),
+    /// For a segment without timestamps: the time at which its records were flushed, in ms.
+    pub(crate) modified_ms: Option<i64>,
 }
 
 impl RemoteSegment {
+    /// Returns the time from which retention measures the segment's age, if it is known.
+    pub(crate) const fn retention_time(&self) -> Option<i64> {
+        retention_time(self.max_timestamp.0, self.modified_ms)
+    }
+
+    /// Sets the modification time if the segment has no retention time. Returns whether it did.
+    pub(crate) const fn ensure_retention_time(&mut self, modified_ms: i64) -> bool {
+        let is_missing = self.retention_time().is_none();
+        if is_missing {
+            self.modified_ms = Some(modified_ms);
+        }
+        is_missing
+    }
+
     /// Returns the object key.
     pub(crate) fn key(&self, id: PartitionId) -> String {
         keys::segment(id, self.base, self.epoch, self.number)
@@ -43,10 +60,10 @@ impl RemoteSegment {
 
     /// Returns the descriptor with which the store reads the segment.
     pub(crate) fn remote_file(&self, id: PartitionId) -> RemoteFile {
-        let Self { base, end, bytes, .. } = *self;
+        let Self { base, end, bytes, modified_ms, .. } = *self;
         let (max_timestamp, max_timestamp_offset) = self.max_timestamp;
         let path = keys::path(&self.key(id), bytes);
-        RemoteFile { base, end, bytes, max_timestamp, max_timestamp_offset, path }
+        RemoteFile { base, end, bytes, max_timestamp, max_timestamp_offset, modified_ms, path }
     }
 }
 
@@ -74,6 +91,7 @@ impl RemoteSegmentBuilder {
             bytes: 0,
             first_timestamp,
             max_timestamp,
+            modified_ms: None,
         };
         Self { id, segment, parts: Vec::new(), open: BytesMut::new() }
     }

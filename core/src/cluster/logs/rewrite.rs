@@ -189,7 +189,13 @@ impl SegmentRewrite {
     }
 
     fn roll(&mut self) {
-        if let Some((piece, op)) = self.builder.roll() {
+        if let Some((mut piece, op)) = self.builder.roll() {
+            // Keep the latest time of the sources, so that a rewrite does not delay retention.
+            let mut sources =
+                self.old.iter().filter(|it| it.base < piece.end && piece.base < it.end);
+            if let Some(ms) = sources.try_fold(0, |ms, it| Some(it.retention_time()?.max(ms))) {
+                piece.ensure_retention_time(ms);
+            }
             self.new.push(piece);
             self.unwritten.push(op);
             self.writing += 1;

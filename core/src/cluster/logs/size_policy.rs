@@ -76,7 +76,12 @@ impl SizePolicy {
     /// operate only on segments.
     pub(crate) fn is_tail_due(&self, image: &BucketLogImage, log: Option<&Partition>) -> bool {
         let compacted = log.filter(|log| log.config().compacted).zip(image.tail.first());
+        // Only a segment has a modification time that survives a change of the leader.
+        let needs_time = log.is_some_and(|it| it.config().deleted && it.config().retention_ms >= 0)
+            && !image.tail.is_empty()
+            && image.tail.iter().all(|batch| batch.header().max_timestamp < 0);
         image.is_tail_deleted()
+            || needs_time
             || compacted.is_some_and(|(log, first)| {
                 self.is_closed(log, image.tail_bytes(), first.header().max_timestamp)
             })
@@ -121,7 +126,8 @@ impl SizePolicy {
             let (mut to, mut bytes, mut largest) = (from, 0, 0);
             for segment in segments[from..].iter().take(MERGED_SEGMENTS_MAX) {
                 // Retention deletes whole segments, so limit the time span to `segment.ms`.
-                let span_ms = segment.max_timestamp.0.saturating_sub(first.first_timestamp);
+                let since_ms = first.modified_ms.unwrap_or(first.first_timestamp);
+                let span_ms = segment.retention_time().unwrap_or(-1).saturating_sub(since_ms);
                 if bytes + segment.bytes > bytes_max
                     || span_ms > log.config().segment_ms
                     || is_clean(segment.end) != is_clean(first.end)

@@ -125,7 +125,13 @@ impl Membership {
         for (leadership, image) in &mut self.logs {
             self.checkpointer.is_awaited |= if self.rewriter.candidates.contains(leadership) {
                 image.drop_deleted_segments(leadership.partition);
-                !image.unneeded.is_empty()
+                // An earlier release or a repair may have written segments without a time.
+                let mut changed = false;
+                for segment in &mut image.prefix.segments {
+                    changed |= segment.ensure_retention_time(self.config.policy.now_ms);
+                }
+                changed
+                    || !image.unneeded.is_empty()
                     || self.config.policy.is_tail_due(image, open.get(&leadership.partition))
             } else {
                 !self.state.needs(incarnation, *leadership)

@@ -129,3 +129,69 @@ fn fetch_rechecks_file_regions_after_waiting_for_another_read() {
     );
     assert_eq!((fetch_result[1].code, &fetch_result[1].records[..]), (0, &[0, 1, 2][..]));
 }
+
+impl TestNode {
+    fn produce_without_timestamp(&mut self, key: &[u8]) {
+        let mut batch = BatchBuilder::new(-1);
+        batch.push(Some(key), Some(b"v"), &[]);
+        let request = produce(11, None, "t-0", ValidatedRecords::Batch(batch.build()));
+        produced(self.call(11, request)).expect("the write succeeds");
+    }
+}
+
+#[test]
+fn segment_without_timestamps_expires_across_restarts() {
+    for restart in [TestNode::restart, TestNode::crash] {
+        let mut node = start_with_topic(&[("retention.ms", "300000")]);
+        node.produce_without_timestamp(b"k");
+        for _ in 0..2 {
+            node.pass_ms(140_000);
+            node = restart(node);
+            assert_eq!(node.log_start_after_check(), 0);
+        }
+        node.pass_ms(20_000);
+        assert_eq!(node.log_start_after_check(), 1);
+    }
+}
+
+#[test]
+fn append_that_is_only_in_the_journal_restarts_retention_without_timestamps() {
+    let mut node = start_with_topic(&[("retention.ms", "300000")]);
+    node.produce_without_timestamp(b"k");
+    node.pass_ms(290_000);
+    node.produce_without_timestamp(b"k");
+    let mut node = node.crash();
+    node.pass_ms(290_000);
+    assert_eq!(node.log_start_after_check(), 0);
+    node.pass_ms(20_000);
+    assert_eq!(node.log_start_after_check(), 2);
+}
+
+#[test]
+fn segment_without_timestamps_is_rolled_by_the_broker_clock() {
+    let mut node = start_with_topic(&[("segment.ms", "15000"), ("retention.ms", "60000")]);
+    for _ in 0..9 {
+        node.produce_without_timestamp(b"k");
+        node.pass_ms(10_000);
+    }
+    assert_eq!(node.log_start_after_check(), 4);
+}
+
+#[test]
+fn compaction_does_not_restart_retention_without_timestamps() {
+    let mut node = start_with_topic(&[
+        ("cleanup.policy", "compact,delete"),
+        ("segment.ms", "1000"),
+        ("retention.ms", "100000"),
+    ]);
+    node.produce_without_timestamp(b"a");
+    node.produce_without_timestamp(b"a");
+    let bytes = node.log_bytes("t");
+    node.pass_ms(50_000);
+    node.produce_without_timestamp(b"b");
+    node.pass_ms(30_000);
+    assert_eq!(node.log_bytes("t"), bytes, "the first record was compacted away");
+    assert_eq!(node.log_start_after_check(), 0);
+    node.pass_ms(25_000);
+    assert_eq!(node.log_start_after_check(), 2);
+}

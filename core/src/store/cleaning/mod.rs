@@ -374,6 +374,7 @@ impl Store {
             return false;
         }
         let rest = log.segments.split_off(count);
+        inherit_modification_times(&mut cleaning.outputs, &log.segments);
         log.segments = cleaning.outputs.iter().cloned().chain(rest).collect();
         log.cleaned.end = cleaning.clean_end;
         log.cleaned.holes_end = cleaning.cleaned_to.0;
@@ -493,4 +494,18 @@ fn cleanable_segments(log: &Log, bound: Offset, old_ms: i64) -> usize {
                 && !segment.cleaned
         })
         .count()
+}
+
+/// Gives each new segment without timestamps the latest time of its sources, so that cleaning does
+/// not delay retention.
+fn inherit_modification_times(outputs: &mut [Segment], mut sources: &[Segment]) {
+    for output in outputs.iter_mut().rev() {
+        let (earlier, own) = sources.split_at(sources.partition_point(|it| it.base < output.base));
+        sources = earlier;
+        if output.max_timestamp < 0 {
+            let mut own = own.iter().filter(|source| source.size > 0);
+            output.modified_ms =
+                own.try_fold(0, |ms, source| Some(source.retention_time()?.max(ms)));
+        }
+    }
 }

@@ -12,6 +12,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::store::config::Durability;
 use crate::store::files::index::FileImage;
+use crate::time::{pack_offset_or_time, unpack_offset_or_time};
 use crate::types::{Offset, PartitionId, TopicId, TopicName};
 
 /// "VDCP".
@@ -78,6 +79,8 @@ pub(crate) struct SegmentImage {
     pub(crate) size: u64,
     pub(crate) max_timestamp: i64,
     pub(crate) max_timestamp_offset: Offset,
+    /// The modification time of a segment without timestamps, in ms, if it is known.
+    pub(crate) modified_ms: Option<i64>,
     pub(crate) index: FileImage,
     pub(crate) time: FileImage,
     pub(crate) txn: FileImage,
@@ -207,7 +210,7 @@ impl LogImage {
             out.put_i64(segment.base);
             out.put_u64(segment.size);
             out.put_i64(segment.max_timestamp);
-            out.put_i64(segment.max_timestamp_offset);
+            out.put_i64(pack_offset_or_time(segment.max_timestamp_offset, segment.modified_ms));
             put_file(out, segment.index);
             put_file(out, segment.time);
             put_file(out, segment.txn);
@@ -261,6 +264,7 @@ impl SegmentImage {
             size: 0,
             max_timestamp: -1,
             max_timestamp_offset: -1,
+            modified_ms: None,
             index: FileImage::default(),
             time: FileImage::default(),
             txn: FileImage::default(),
@@ -275,12 +279,15 @@ impl SegmentImage {
             size: input.try_get_u64().ok()?,
             max_timestamp: input.try_get_i64().ok()?,
             max_timestamp_offset: input.try_get_i64().ok()?,
+            modified_ms: None,
             index: get_file(input)?,
             time: get_file(input)?,
             txn: get_file(input)?,
             first_timestamp: -1,
             cleaned: false,
         };
+        (image.max_timestamp_offset, image.modified_ms) =
+            unpack_offset_or_time(image.max_timestamp_offset);
         if version > 1 {
             image.first_timestamp = input.try_get_i64().ok()?;
             image.cleaned = input.try_get_u8().ok()? != 0;
@@ -347,6 +354,7 @@ mod tests {
                     size: 300,
                     max_timestamp: 1000,
                     max_timestamp_offset: 8,
+                    modified_ms: None,
                     index: file(8),
                     time: file(12),
                     txn: file(34),

@@ -298,6 +298,7 @@ fn segment_image(segment: &Segment, size: u64) -> SegmentImage {
         size,
         max_timestamp: segment.max_timestamp,
         max_timestamp_offset: segment.max_timestamp_offset,
+        modified_ms: None,
         index: segment.index.image(),
         time: segment.time.image(),
         txn: segment.txn.image(),

@@ -30,6 +30,7 @@ use crate::store::log::boundaries::BatchBoundary;
 use crate::store::log::remote::RemoteSegments;
 use crate::store::log::segment::{RollPolicy, Segment};
 use crate::store::log::walk::DamagedRange;
+use crate::time::retention_time;
 use crate::types::{Offset, PartitionId, TopicPartition};
 
 /// The progress of creating a log's directory.
@@ -147,6 +148,9 @@ pub(crate) struct Log {
     pub(crate) log_end: Offset,
     /// In ascending order and never empty. The last is the active segment.
     pub(crate) segments: Vec<Segment>,
+    /// If the first batch of the active segment has no timestamp: the segment's base offset, and
+    /// the time in ms at which a retention check first saw it. As in Kafka, this is not persisted.
+    pub(crate) active_since: Option<(Offset, i64)>,
     /// The log's remote files, if any.
     pub(crate) remote: Option<Box<RemoteSegments>>,
     pub(crate) recent: RecentBatches,
@@ -170,6 +174,7 @@ impl Log {
             log_start: 0,
             log_end: 0,
             segments: alloc::vec![Segment::new(0)],
+            active_since: None,
             remote: None,
             recent: RecentBatches::default(),
             durable: DurableLogState::default(),
@@ -291,8 +296,31 @@ impl Log {
         self.recent.unwritten < before
     }
 
+    /// Applies the broker's clock to the segments whose records have no timestamps: sets their
+    /// modification times, and rolls the active segment after `segment.ms`. Returns whether the log
+    /// needs a checkpoint.
+    pub(crate) fn age_segments_without_timestamps(&mut self, now_ms: i64) -> bool {
+        let &Segment { base, size, first_timestamp, .. } = self.active();
+        if size > 0 && first_timestamp < 0 {
+            let known = self.active_since.filter(|(of, _)| *of == base);
+            let (_, since_ms) = *self.active_since.insert(known.unwrap_or((base, now_ms)));
+            self.limits.roll_next |= now_ms.saturating_sub(since_ms) > self.limits.segment_ms;
+        }
+        // Only files that an earlier release or a repair wrote lack a time.
+        for file in self.remote.iter_mut().flat_map(|remote| &mut remote.files) {
+            file.modified_ms.get_or_insert(now_ms);
+        }
+        let mut changed = false;
+        for segment in &mut self.segments {
+            if segment.size > 0 && segment.retention_time().is_none() {
+                (segment.modified_ms, changed) = (Some(now_ms), true);
+            }
+        }
+        changed
+    }
+
     /// Returns the new log start offset under the retention limits, or `None` if there is nothing
-    /// to delete. The oldest segments are deleted if their largest timestamp is more than
+    /// to delete. The oldest segments are deleted if their [`retention_time`] is more than
     /// `retention_ms` before `now_ms`, or if they are more than `retention_bytes` from the end.
     /// Records at or above `high_watermark` are never deleted.
     pub(crate) fn retained_from(
@@ -307,10 +335,13 @@ impl Log {
         let first = self.segments[0].base;
         let remote_files =
             self.remote_files().take_while(|file| file.base.max(self.log_start) < first);
-        // End offset, size and largest timestamp of each remote file and segment.
-        let all: Vec<(Offset, u64, i64)> = remote_files
-            .map(|file| (file.end.min(first), file.bytes, file.max_timestamp))
-            .chain(local.map(|(end, segment)| (end, segment.size, segment.max_timestamp)))
+        // End offset, size and retention time of each remote file and segment.
+        let all: Vec<(Offset, u64, Option<i64>)> = remote_files
+            .map(|file| {
+                let time_ms = retention_time(file.max_timestamp, file.modified_ms);
+                (file.end.min(first), file.bytes, time_ms)
+            })
+            .chain(local.map(|(end, segment)| (end, segment.size, segment.retention_time())))
             .collect();
         let mut excess = u64::try_from(retention_bytes).ok().map(|keep| {
             // Do not count a remote file that overlaps the local segments, or too much would be
@@ -320,7 +351,7 @@ impl Log {
             sizes.chain(before.map(|file| file.bytes)).sum::<u64>().saturating_sub(keep)
         });
         let mut deletable = 0_usize;
-        for (at, &(end, size, max_timestamp)) in all.iter().enumerate() {
+        for (at, &(end, size, time_ms)) in all.iter().enumerate() {
             // An empty closed segment has no age. It is deleted with a neighbour and never blocks
             // deletion.
             if size == 0 && at + 1 < all.len() && end <= high_watermark {
@@ -328,8 +359,7 @@ impl Log {
                 continue;
             }
             let expired = retention_ms >= 0
-                && max_timestamp >= 0
-                && now_ms.saturating_sub(max_timestamp) > retention_ms;
+                && time_ms.is_some_and(|time_ms| now_ms.saturating_sub(time_ms) > retention_ms);
             let over_size = excess.is_some_and(|excess| excess > 0 && excess >= size);
             if size == 0 || end > high_watermark || !(expired || over_size) {
                 break;
@@ -422,6 +452,7 @@ impl Log {
                     size: segment.size,
                     max_timestamp: segment.max_timestamp,
                     max_timestamp_offset: segment.max_timestamp_offset,
+                    modified_ms: segment.modified_ms,
                     index: segment.index.image(),
                     time: segment.time.image(),
                     txn: segment.txn.image(),
@@ -537,7 +568,7 @@ mod tests {
     }
 
     #[test]
-    fn retention_skips_segments_without_timestamp_and_deletes_leftover_segments() {
+    fn retention_skips_segments_of_unknown_age_and_deletes_leftover_segments() {
         let mut log = log_of(&[-1, 2_000]);
         assert_eq!(log.retained_from(i64::MAX, 0, -1, 4), None);
         assert_eq!(log_of(&[]).retained_from(i64::MAX, 0, 0, 0), None, "the log is empty");

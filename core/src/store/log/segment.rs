@@ -16,6 +16,7 @@ use crate::partition::AbortedTxn;
 use crate::store::files::LogFileKind;
 use crate::store::files::index::{OffsetIndex, TimeIndex, TxnIndex};
 use crate::store::log::boundaries::SegmentBoundaries;
+use crate::time::retention_time;
 use crate::types::Offset;
 
 /// The in-memory state of a segment.
@@ -33,6 +34,9 @@ pub(crate) struct Segment {
     pub(crate) max_timestamp: i64,
     /// Last offset of the first batch with `max_timestamp`.
     pub(crate) max_timestamp_offset: Offset,
+    /// For a segment without timestamps: the time of the first retention check after its last
+    /// append, in ms. Apache Kafka uses the modification time of the file.
+    pub(crate) modified_ms: Option<i64>,
     /// Largest timestamp of the first batch in ms, -1 when there is none. Time-based rolling counts
     /// from it.
     pub(crate) first_timestamp: i64,
@@ -88,6 +92,7 @@ impl Segment {
             durable: 0,
             max_timestamp: -1,
             max_timestamp_offset: -1,
+            modified_ms: None,
             first_timestamp: -1,
             cleaned: false,
             uses_cleaned_path: false,
@@ -102,6 +107,11 @@ impl Segment {
     /// this segment can be deleted too.
     pub(crate) fn closed_at(&self, log_start: Offset, log_end: Offset) -> Option<Self> {
         (log_start == log_end && self.size > 0).then(|| Self::new(log_start))
+    }
+
+    /// Returns the time from which retention measures the segment's age, if it is known.
+    pub(crate) const fn retention_time(&self) -> Option<i64> {
+        retention_time(self.max_timestamp, self.modified_ms)
     }
 
     /// Returns the current path of the `.log` file.
@@ -135,6 +145,7 @@ impl Segment {
         if self.size == 0 {
             self.first_timestamp = header.max_timestamp;
         }
+        self.modified_ms = None;
         if header.max_timestamp > self.max_timestamp {
             self.max_timestamp = header.max_timestamp;
             self.max_timestamp_offset = last_offset;

@@ -50,6 +50,7 @@ pub(super) fn restore(log: &mut Log, image: &LogImage, sizes: &[u64]) {
             segment.durable = image.size;
             segment.max_timestamp = image.max_timestamp;
             segment.max_timestamp_offset = image.max_timestamp_offset;
+            segment.modified_ms = image.modified_ms.filter(|_| *size == image.size);
             segment.first_timestamp = image.first_timestamp;
             segment
         })
@@ -137,6 +138,7 @@ pub(super) fn load_segment(
         durable: image.size,
         max_timestamp: image.max_timestamp,
         max_timestamp_offset: image.max_timestamp_offset,
+        modified_ms: image.modified_ms,
         first_timestamp: image.first_timestamp,
         cleaned: false,
         uses_cleaned_path: false,

@@ -4,7 +4,11 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use super::test_cluster::TestCluster;
-use crate::node::tests::requests::{ABORT, COMMIT, delete_records, delete_topics, end, ended};
+use crate::batch::{BatchBuilder, ValidatedRecords};
+use crate::node::tests::queries::UNCOMMITTED;
+use crate::node::tests::requests::{
+    ABORT, COMMIT, delete_records, delete_topics, end, ended, produce, produced,
+};
 
 /// Enough time for a log to be checked and rewritten, and for its old objects to be deleted.
 const MAINTENANCE_MS: u64 = 60_000;
@@ -158,4 +162,24 @@ fn repeated_handover_of_a_compacted_log_loses_and_leaks_nothing() {
     }
     cluster.pass_ms(MAINTENANCE_MS);
     assert!(cluster.bytes("segments") + cluster.bytes("lives") < 310_000);
+}
+
+#[test]
+fn records_without_timestamps_expire_across_leader_changes() {
+    let mut cluster = TestCluster::with(&[1], |config| {
+        config.log_initial_task_delay_ms = 1_000;
+        config.log_retention_check_interval_ms = 1_000;
+    });
+    cluster.create(1, &[("retention.ms", "200000")]);
+    let mut batch = BatchBuilder::new(-1);
+    batch.push(None, Some(b"v"), &[]);
+    let request = produce(12, None, "t-0", ValidatedRecords::Batch(batch.build()));
+    produced(cluster.call(1, 12, request)).unwrap();
+    for log_start in [0, 0, 1] {
+        cluster.pass_ms(75_000);
+        cluster.join(1);
+        cluster.pass_ms(3_000);
+        let earliest = cluster.broker(1).list_offset(UNCOMMITTED, "t-0", -2);
+        assert_eq!(earliest.unwrap().0, log_start);
+    }
 }

@@ -27,6 +27,8 @@ impl StoreHarness<'_> {
                 CheckFailure(format!("idle log {}: {what}", log.topic))
             })?;
         }
+        // A retention check gives segments without timestamps a time, which needs a checkpoint.
+        self.run_until_idle()?;
         if !self.lost_data {
             let dirs = self.disk.dir_names().filter(|name| *name != "quarantine");
             check_eq("number of log directories", dirs.count(), logs.len())?;
@@ -132,19 +134,26 @@ impl StoreHarness<'_> {
     ) -> CheckResult {
         let Some(bound) = self.pick_one(&bases(segments)) else { return Ok(()) };
         let now_ms = log.batches.len() as i64;
-        let mut left: u64 = segments.iter().map(ParsedSegment::size).sum();
+        let total: u64 = segments.iter().map(ParsedSegment::size).sum();
         let (ms, bytes) = match self.pick(2) {
             0 => (i64::from(self.pick(now_ms as u32 + 1)), -1),
-            _ => (-1, i64::from(self.pick(left as u32 / UNIT + 1) * UNIT)),
+            _ => (-1, i64::from(self.pick(total as u32 / UNIT + 1) * UNIT)),
         };
-        let expired = segments.windows(2).take_while(|pair| {
-            left -= pair[0].size();
-            let is_old =
-                ms >= 0 && pair[0].max_timestamp().is_some_and(|(at_ms, _)| now_ms - at_ms > ms);
-            pair[1].base <= bound && (is_old || (0..=left as i64).contains(&bytes))
-        });
-        let expected = expired.last().map(|pair| pair[1].base);
+        let start_if_modified_at = |modified_ms: i64| {
+            let mut left = total;
+            let expired = segments.windows(2).take_while(|pair| {
+                left -= pair[0].size();
+                let at_ms = pair[0].max_timestamp().map_or(modified_ms, |(at_ms, _)| at_ms);
+                let is_old = ms >= 0 && now_ms - at_ms > ms;
+                pair[1].base <= bound && (is_old || (0..=left as i64).contains(&bytes))
+            });
+            expired.last().map(|pair| pair[1].base)
+        };
+        // A segment without timestamps got its time from the check at time 0, unless compaction
+        // gave it the time of a record that it removed.
+        let latest_ms = if log.is_compacted() { now_ms } else { 0 };
         let actual = self.store.retained_from(id, now_ms, ms, bytes, bound);
+        let expected = actual.clamp(start_if_modified_at(latest_ms), start_if_modified_at(0));
         check_eq(
             "retention time, retention size and new log start offset",
             (ms, bytes, actual),

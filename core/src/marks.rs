@@ -272,6 +272,8 @@ marks! {
     NamesakeDeleted = "store.replaced_log_deleted" | "store.namesake_deleted",
     /// The cleaner started on a log.
     CleaningBegun = "store.cleaning.begun",
+    /// The compaction of a log began while another log was being compacted.
+    CleaningConcurrent = "store.cleaning.concurrent",
     /// The cleaner removed a marker's record but kept its batch to preserve the producer epoch.
     CleanedMarkerStays = "store.cleaning.marker_emptied",
     /// Cleaned segments replaced the originals.

@@ -1,4 +1,6 @@
-//! Selects the next log to clean (Kafka's `LogCleanerManager`).
+//! Selects the next logs to clean (Kafka's `LogCleanerManager`).
+
+use alloc::vec::Vec;
 
 use super::{Broker, BrokerTimer, EventSink};
 use crate::clean::CleanPlan;
@@ -25,18 +27,21 @@ impl<L: EventSink> Broker<L> {
         self.timers.set(at, BrokerTimer::Clean);
     }
 
-    /// Starts cleaning the log with the highest dirty ratio, if any log is eligible.
+    /// Starts cleaning the eligible logs with the highest dirty ratios, one for each idle thread.
     pub(super) fn clean_next(&mut self) {
         self.cleaning_at = None;
         self.enforce_compacted_retention();
         // With a bucket, compaction rewrites the remote segments; local segments are only a cache.
-        if !self.store.is_cleaning() && !self.is_in_bucket() {
-            let best = self
+        let idle = self.config.cleaner_threads().saturating_sub(self.store.cleaning_count());
+        if idle > 0 && !self.is_in_bucket() {
+            let mut eligible: Vec<_> = self
                 .partitions
                 .compacted()
+                .filter(|partition| !self.store.is_cleaning_log(partition.id()))
                 .filter_map(|partition| self.dirty_ratio(partition))
-                .max_by_key(|(dirty, id, _)| (*dirty, core::cmp::Reverse(*id)));
-            if let Some((_, id, cleanable)) = best {
+                .collect();
+            eligible.sort_unstable_by_key(|(dirty, id, _)| (core::cmp::Reverse(*dirty), *id));
+            for (_, id, cleanable) in eligible.into_iter().take(idle) {
                 self.clean(id, cleanable);
             }
         }
@@ -70,17 +75,12 @@ impl<L: EventSink> Broker<L> {
             aborted: partition.aborted_in(0, cleanable.end),
             remembered,
             fenced,
-            map_bytes_max: usize::try_from(self.config.log_cleaner_dedupe_buffer_size).unwrap_or(0),
+            map_bytes_max: self.config.cleaner_map_bytes(),
         };
         self.store.begin_cleaning(id, plan);
     }
 
-    pub(super) fn log_cleaned(
-        &mut self,
-        id: PartitionId,
-        end: Offset,
-        left: alloc::vec::Vec<AbortedTxn>,
-    ) {
+    pub(super) fn log_cleaned(&mut self, id: PartitionId, end: Offset, left: Vec<AbortedTxn>) {
         if let Some(partition) = self.partitions.get_mut(&id) {
             partition.cleaned(end, left);
         }

@@ -158,7 +158,6 @@ pub const DESCRIBE_ONLY_CONFIGS: &[DescribeOnlyConfig] = &[
     row("log.cleaner.io.buffer.load.factor", Double, "0.9"),
     row("log.cleaner.io.buffer.size", Int, "524288"),
     row("log.cleaner.io.max.bytes.per.second", Double, "1.7976931348623157E308"),
-    row("log.cleaner.threads", Int, "1"),
     row("log.dir", List, "/tmp/kafka-logs"),
     row("log.dir.failure.timeout.ms", Long, "30000"),
     unset("log.dirs", List),

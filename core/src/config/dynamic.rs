@@ -27,6 +27,7 @@ pub const DYNAMIC: &[&str] = &[
     "log.cleaner.max.compaction.lag.ms",
     "log.cleaner.min.cleanable.ratio",
     "log.cleaner.min.compaction.lag.ms",
+    "log.cleaner.threads",
     "log.cleanup.policy",
     "log.message.timestamp.after.max.ms",
     "log.message.timestamp.before.max.ms",
@@ -61,7 +62,6 @@ const DYNAMIC_WITHOUT_EFFECT: &[&str] = &[
     "log.cleaner.io.buffer.load.factor",
     "log.cleaner.io.buffer.size",
     "log.cleaner.io.max.bytes.per.second",
-    "log.cleaner.threads",
     "log.flush.interval.messages",
     "log.flush.interval.ms",
     "log.index.size.max.bytes",
@@ -239,8 +239,8 @@ mod tests {
             ("listener.name.inside.ssl.client.auth", "REQUIRED", true),
             ("listener.name.inside.ssl.client.auth", "require", false),
             ("listener.name.inside.plain.connections.max.reauth.ms", "soon", false),
-            ("log.cleaner.threads", "2", true),
-            ("log.cleaner.threads", "two", false),
+            ("num.io.threads", "2", true),
+            ("num.io.threads", "two", false),
         ] {
             assert_eq!(check_value(name, value).is_ok(), is_match, "{name}={value}");
         }

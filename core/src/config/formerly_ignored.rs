@@ -12,8 +12,12 @@ use thiserror::Error;
 use super::{BrokerConfig, ConfigError, PROPERTIES};
 
 /// The names, or prefixes of the names, of the properties that release 1a65ad1 ignored.
-const FORMERLY_IGNORED: &[&str] =
-    &["group.share.", "metadata.log.max.record.bytes.between.snapshots", "share.coordinator."];
+const FORMERLY_IGNORED: &[&str] = &[
+    "group.share.",
+    "log.cleaner.threads",
+    "metadata.log.max.record.bytes.between.snapshots",
+    "share.coordinator.",
+];
 
 /// A warning about an invalid value that was replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

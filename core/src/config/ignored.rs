@@ -72,7 +72,6 @@ pub const IGNORED: &[&str] = &[
     "log.cleaner.io.buffer.load.factor",
     "log.cleaner.io.buffer.size",
     "log.cleaner.io.max.bytes.per.second",
-    "log.cleaner.threads",
     "log.dir",
     "log.dir.failure.timeout.ms",
     "log.dirs",

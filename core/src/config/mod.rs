@@ -320,6 +320,16 @@ impl BrokerConfig {
         self.log_roll_ms.unwrap_or(i64::from(self.log_roll_hours) * 3_600_000)
     }
 
+    /// Returns the maximum number of logs that are compacted at the same time.
+    pub(crate) fn cleaner_threads(&self) -> usize {
+        usize::try_from(self.log_cleaner_threads).unwrap_or(0).max(1)
+    }
+
+    /// Returns the maximum size of the offset map of one compaction, in bytes.
+    pub(crate) fn cleaner_map_bytes(&self) -> usize {
+        usize::try_from(self.log_cleaner_dedupe_buffer_size).unwrap_or(0) / self.cleaner_threads()
+    }
+
     /// Returns the retention time for the offsets of an inactive group, in ms.
     #[must_use]
     pub fn offsets_retention_ms(&self) -> i64 {

@@ -124,8 +124,10 @@ properties! {
     log_cleaner_enable: bool = true, "true", "log.cleaner.enable", [MIN, MAX];
     /// Interval between checks for logs to compact, in ms.
     log_cleaner_backoff_ms: i64 = 15000, "15000", "log.cleaner.backoff.ms", [0, MAX];
-    /// Memory for the keys of one log during compaction, in bytes. Keys that do not fit are handled
-    /// in the next pass.
+    /// Maximum number of logs that are compacted at the same time, each on its own thread.
+    log_cleaner_threads: i32 = 1, "1", "log.cleaner.threads", [1, MAX];
+    /// Memory for keys during compaction, in bytes, divided evenly among `log.cleaner.threads`. Keys
+    /// that do not fit are handled in the next pass.
     log_cleaner_dedupe_buffer_size: i64 =
         134217728, "134217728", "log.cleaner.dedupe.buffer.size", [MIN, MAX];
     /// Minimum fraction of a log that must be uncompacted before the log is compacted (topic:

@@ -369,7 +369,7 @@ impl Store {
         mark!(StoreSyncFailed);
         self.faulted = true;
         self.checkpoints.current = None;
-        self.cleanings.current = None;
+        self.cleanings.runs.clear();
         self.journal.fail_fatally(StorageError::Faulted);
         self.report_failed_turns();
         self.out.events.push_back(StoreEvent::Fault(reason));
@@ -403,7 +403,7 @@ impl Store {
         work.add("logs queued for writeback", self.writing.queue.len());
         work.add("writeback slots in use", self.writing.in_flight as usize);
         work.add("checkpoints in progress", self.checkpoints.current.is_some().into());
-        work.add("log cleanings in progress", self.cleanings.current.is_some().into());
+        work.add("log cleanings in progress", self.cleaning_count());
         work.add("storage retry timers", self.retries.at.is_some().into());
     }
 }

@@ -97,6 +97,20 @@ pub fn dedicated(
 #[cfg(madsim)]
 pub use self::dedicated as dedicated_with_io;
 
+/// Runs CPU-intensive `work` on a thread of the current runtime's blocking pool. A panic aborts the
+/// process. Returns `None` if the runtime shuts down first.
+#[cfg(not(madsim))]
+pub async fn compute<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> Option<R> {
+    tokio::task::spawn_blocking(|| abort_on_panic(work)).await.ok()
+}
+
+/// Runs `work` in the current task, because a simulated node has no threads.
+#[cfg(madsim)]
+pub async fn compute<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> Option<R> {
+    tokio::task::yield_now().await;
+    Some(work())
+}
+
 /// Runs `work` and aborts the process if it panics, on any thread or task. The panic message is
 /// printed first.
 #[cfg(not(madsim))]

@@ -224,6 +224,8 @@ labels! {
     PermanentKind: Detail = "cluster.permanent.kind",
     /// How many days pass, which clients stay active, and which broker crashes meanwhile.
     Days: Workload = "days",
+    /// How many logs are compacted at the same time.
+    CleanerThreads: Workload = "cleaner.threads",
 }
 
 impl Label {

@@ -1,6 +1,7 @@
-//! Compacts and merges the logs that this incarnation leads, one at a time in round-robin order.
+//! Compacts and merges the logs that this incarnation leads in round-robin order, up to
+//! `log.cleaner.threads` at a time.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::Bound;
 
@@ -9,14 +10,16 @@ use super::{Membership, MembershipOutput, RetriedOpKind};
 use crate::clean::{CleanerJobResult, UnreadableBatch};
 use crate::cluster::logs::rewrite::{self, SegmentRewrite};
 use crate::cluster::{BucketOutcome, Leadership, MembershipEvent, keys};
+use crate::config::BrokerConfig;
+use crate::mark;
 use crate::outstanding::OutstandingWork;
 
-/// The rewrite in progress and the candidates for the next one.
+/// The rewrites in progress and the candidates for the next ones.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RewriteScheduler {
-    current: Option<SegmentRewrite>,
-    /// The id of the job that the rewrite is waiting for.
-    job: Option<u64>,
+    running: BTreeMap<Leadership, SegmentRewrite>,
+    /// The rewrites that wait for a job, by the id of the job.
+    jobs: BTreeMap<u64, Leadership>,
     /// The logs that may need a rewrite, and (next field) the one that was checked last.
     pub(super) candidates: BTreeSet<Leadership>,
     last: Option<Leadership>,
@@ -25,85 +28,113 @@ pub(super) struct RewriteScheduler {
 impl RewriteScheduler {
     fn next_candidate(&mut self) -> Option<Leadership> {
         let after_last = (self.last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        let next = *self.candidates.range(after_last).next().or(self.candidates.first())?;
+        let mut in_order = self.candidates.range(after_last).chain(&self.candidates);
+        let next = *in_order.find(|it| !self.running.contains_key(it))?;
         self.last = self.candidates.take(&next);
         self.last
     }
 
     pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
-        work.add("remote segment rewrites", self.current.is_some().into());
+        work.add("remote segment rewrites", self.running.len());
     }
 }
 
 impl Membership {
-    /// Advances the current rewrite, or starts the next one.
-    pub(super) fn advance_rewrite(&mut self, open: &OpenPartitionMap) {
-        if self.rewriter.current.as_ref().is_some_and(|rewrite| !self.leads(rewrite.leadership)) {
-            self.abort_rewrite();
+    /// Applies the dynamic configs of compaction to the rewrites that begin from now on.
+    pub(crate) fn configure_cleaner(&mut self, config: &BrokerConfig) {
+        self.config.rewrites_max = config.cleaner_threads();
+        self.config.policy.map_bytes_max =
+            config.log_cleaner_enable.then(|| config.cleaner_map_bytes());
+    }
+
+    /// Advances the rewrites in progress, and starts the next ones.
+    pub(super) fn advance_rewrites(&mut self, open: &OpenPartitionMap) {
+        for leadership in self.rewriter.running.keys().copied().collect::<Vec<_>>() {
+            if self.leads(leadership) {
+                self.finish_rewrite_if_written(leadership);
+            } else {
+                self.abort_rewrite(leadership);
+            }
         }
-        // A checkpoint in progress derived its log state from data that compaction changes, so a
-        // compaction must wait for it.
-        let is_free = self.checkpointer.checkpoint.is_none();
-        let is_done = |it: &mut SegmentRewrite| it.is_written() && (is_free || !it.is_compaction());
-        if let Some(rewrite) = self.rewriter.current.take_if(is_done)
-            && let Some(image) = self.logs.get_mut(&rewrite.leadership)
-        {
-            self.retries.cancel(|kind| matches!(kind, RetriedOpKind::Rewrite(_)));
-            self.rewriter
-                .candidates
-                .extend((!rewrite.is_compaction()).then_some(rewrite.leadership));
-            let uploaded = rewrite.finish(image);
-            self.notify_broker(MembershipEvent::SegmentsUploaded(Vec::from([uploaded])));
-        }
-        while self.rewriter.current.is_none()
+        while self.rewriter.running.len() < self.config.rewrites_max
             && let Some(leadership) = self.rewriter.next_candidate()
         {
             if self.leads(leadership)
                 && let (Some(image), Some(log)) =
                     (self.logs.get_mut(&leadership), open.get(&leadership.partition))
+                && let Some(rewrite) =
+                    SegmentRewrite::begin(leadership, image, log, &self.config.policy)
             {
-                self.rewriter.current =
-                    SegmentRewrite::begin(leadership, image, log, &self.config.policy);
+                if !self.rewriter.running.is_empty() {
+                    mark!(CleaningConcurrent);
+                }
+                self.rewriter.running.insert(leadership, rewrite);
             }
         }
-        let Some(rewrite) = &mut self.rewriter.current else { return };
-        while let Some((part, op)) = rewrite.poll_op() {
-            self.retries.push(RetriedOpKind::Rewrite(part), op);
+        let mut jobs = Vec::new();
+        for (&leadership, rewrite) in &mut self.rewriter.running {
+            while let Some((part, op)) = rewrite.poll_op() {
+                self.retries.push(RetriedOpKind::Rewrite(leadership, part), op);
+            }
+            jobs.extend(rewrite.job().map(|job| (leadership, job)));
         }
-        if let Some(job) = rewrite.job() {
+        for (leadership, job) in jobs {
             let number = self.next_number();
-            self.rewriter.job = Some(number);
+            self.rewriter.jobs.insert(number, leadership);
             self.outputs.push_back(MembershipOutput::Job(number, job));
+        }
+    }
+
+    fn finish_rewrite_if_written(&mut self, leadership: Leadership) {
+        // A checkpoint in progress derived its log state from data that compaction changes, so a
+        // compaction must wait for it.
+        let is_free = self.checkpointer.checkpoint.is_none();
+        let is_done = |it: &SegmentRewrite| it.is_written() && (is_free || !it.is_compaction());
+        if self.rewriter.running.get(&leadership).is_some_and(is_done)
+            && let Some(rewrite) = self.take_rewrite(leadership)
+            && let Some(image) = self.logs.get_mut(&leadership)
+        {
+            self.rewriter.candidates.extend((!rewrite.is_compaction()).then_some(leadership));
+            let uploaded = rewrite.finish(image);
+            self.notify_broker(MembershipEvent::SegmentsUploaded(Vec::from([uploaded])));
         }
     }
 
     /// Handles a completed compaction job.
     pub(crate) fn job_done(&mut self, number: u64, done: CleanerJobResult) {
-        if self.rewriter.job.take_if(|job| *job == number).is_some()
-            && let Some(rewrite) = &mut self.rewriter.current
+        if let Some(leadership) = self.rewriter.jobs.remove(&number)
+            && let Some(rewrite) = self.rewriter.running.get_mut(&leadership)
             && rewrite.job_done(done) == Err(UnreadableBatch)
         {
-            let prefix = keys::log(rewrite.leadership.partition);
+            let prefix = keys::log(leadership.partition);
             tracing::warn!(%prefix, "log compaction aborted: a remote segment contains a corrupt batch");
-            self.abort_rewrite();
+            self.abort_rewrite(leadership);
         }
     }
 
     pub(super) fn on_rewrite_result(
         &mut self,
+        leadership: Leadership,
         part: rewrite::RewriteOpKind,
         outcome: BucketOutcome,
     ) {
+        let rewrite = self.rewriter.running.get_mut(&leadership);
         // Retention may have deleted a segment in the meantime.
-        if self.rewriter.current.as_mut().is_some_and(|it| it.on_result(part, outcome).is_err()) {
-            self.abort_rewrite();
+        if rewrite.is_some_and(|it| it.on_result(part, outcome).is_err()) {
+            self.abort_rewrite(leadership);
         }
     }
 
-    fn abort_rewrite(&mut self) {
-        self.retries.cancel(|kind| matches!(kind, RetriedOpKind::Rewrite(_)));
-        self.rewriter.job = None;
-        if let Some(SegmentRewrite { leadership, new, .. }) = self.rewriter.current.take()
+    /// Removes a rewrite and cancels its operations and its job.
+    fn take_rewrite(&mut self, leadership: Leadership) -> Option<SegmentRewrite> {
+        self.retries
+            .cancel(|kind| matches!(kind, RetriedOpKind::Rewrite(of, _) if *of == leadership));
+        self.rewriter.jobs.retain(|_, of| *of != leadership);
+        self.rewriter.running.remove(&leadership)
+    }
+
+    fn abort_rewrite(&mut self, leadership: Leadership) {
+        if let Some(SegmentRewrite { new, .. }) = self.take_rewrite(leadership)
             && let Some(image) = self.logs.get_mut(&leadership)
         {
             image.unneeded.extend(new.iter().map(|segment| segment.key(leadership.partition)));

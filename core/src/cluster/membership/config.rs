@@ -21,6 +21,8 @@ pub(crate) struct MembershipConfig {
     pub(super) poll_ms: u64,
     /// The interval of checking the logs for data to compact or delete.
     pub(super) log_check_interval_ms: u64,
+    /// The maximum number of logs whose segments are rewritten at the same time.
+    pub(super) rewrites_max: usize,
     pub(super) policy: SizePolicy,
     /// 128 random bits that differ between runs of the broker.
     pub(super) entropy: u128,
@@ -31,8 +33,6 @@ pub(crate) struct MembershipConfig {
 impl MembershipConfig {
     pub(crate) fn new(config: &BrokerConfig, bootstrap_records: Vec<Bytes>) -> Self {
         let lease_ms = config.verdict_lease_ms;
-        let map_bytes =
-            usize::try_from(config.log_cleaner_dedupe_buffer_size).unwrap_or(usize::MAX);
         Self {
             member: BrokerRegistration {
                 id: config.node_id,
@@ -47,9 +47,10 @@ impl MembershipConfig {
                 .log_cleaner_backoff_ms
                 .unsigned_abs()
                 .clamp(lease_ms / 6, lease_ms * 10),
+            rewrites_max: config.cleaner_threads(),
             policy: SizePolicy {
                 checkpoint_bytes: config.verdict_journal_bytes,
-                map_bytes_max: config.log_cleaner_enable.then_some(map_bytes),
+                map_bytes_max: config.log_cleaner_enable.then(|| config.cleaner_map_bytes()),
                 segment_bytes_max: match config.segment_bytes_max {
                     0 => u64::MAX,
                     bytes => bytes.into(),

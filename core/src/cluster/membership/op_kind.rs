@@ -37,7 +37,7 @@ pub(super) enum RetriedOpKind {
     Gc(String),
     Takeover(u64, takeover::TakeoverOpKind),
     Checkpoint,
-    Rewrite(rewrite::RewriteOpKind),
+    Rewrite(Leadership, rewrite::RewriteOpKind),
     DeleteGarbage,
     ListOrphans(Leadership),
 }

@@ -225,7 +225,9 @@ impl Membership {
                 }
             }
             RetriedOpKind::Checkpoint => self.on_checkpoint_put_done(now),
-            RetriedOpKind::Rewrite(part) => self.on_rewrite_result(part, outcome),
+            RetriedOpKind::Rewrite(leadership, part) => {
+                self.on_rewrite_result(leadership, part, outcome)
+            }
             RetriedOpKind::DeleteGarbage => self.garbage_deleted(),
             RetriedOpKind::ListOrphans(leadership) => {
                 self.on_log_prefix_listed(leadership, outcome);

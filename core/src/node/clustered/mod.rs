@@ -80,6 +80,10 @@ impl ClusterRuntime {
                 self.barrier.on_connection_closed(conn);
                 return Some(input);
             }
+            Input::Tick => {
+                membership.configure_cleaner(&broker.config);
+                return Some(input);
+            }
             // Hand over the partitions before stopping.
             Input::Stop if !self.stopping => {
                 self.stopping = true;

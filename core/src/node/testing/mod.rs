@@ -38,6 +38,8 @@ pub(crate) struct TestNode {
     pub(crate) stopped: bool,
     /// Cluster outputs that the test has not handled yet.
     pub(crate) cluster_outputs: Vec<ClusterOutput>,
+    /// If set, the results of the jobs, which the node receives in [`TestNode::release_jobs`].
+    pub(crate) held_jobs: Option<Vec<Input>>,
     next_request: u64,
 }
 
@@ -118,6 +120,7 @@ impl TestNode {
             ready: false,
             stopped: false,
             cluster_outputs: Vec::new(),
+            held_jobs: None,
             next_request: 0,
         };
         test_node.input(Input::Start);
@@ -179,7 +182,7 @@ impl TestNode {
                         }
                     }
                     Output::Job { ticket, job } => {
-                        inputs.push_back(Input::JobDone { ticket, done: job.run() });
+                        self.complete_job(Input::JobDone { ticket, done: job.run() }, &mut inputs);
                     }
                     Output::Respond { id, mut response } => {
                         self.zero_copy_responses += usize::from(!response.files().is_empty());
@@ -209,6 +212,21 @@ impl TestNode {
                 }
             }
         }
+    }
+
+    fn complete_job(&mut self, done: Input, inputs: &mut VecDeque<Input>) {
+        match &mut self.held_jobs {
+            Some(held) => held.push(done),
+            None => inputs.push_back(done),
+        }
+    }
+
+    /// Completes the held jobs in reverse order, and returns their number.
+    pub(crate) fn release_jobs(&mut self) -> usize {
+        let held = self.held_jobs.take().unwrap_or_default();
+        let count = held.len();
+        self.run_until_idle(held.into_iter().rev().collect());
+        count
     }
 
     /// Performs the file operations that were held.

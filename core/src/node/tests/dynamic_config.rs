@@ -143,13 +143,11 @@ fn listener_and_ignored_configs_are_stored_and_described() {
     let change = [
         (keystore, SET, Some("/a")),
         (password, SET, Some("secret")),
-        ("log.cleaner.threads", SET, Some("2")),
+        ("num.io.threads", SET, Some("2")),
     ];
     assert_eq!(node.alter(BROKER, "1", &change), 0);
     let mut node = node.crash();
-    for (name, value) in
-        [(keystore, Some("/a")), (password, None), ("log.cleaner.threads", Some("2"))]
-    {
+    for (name, value) in [(keystore, Some("/a")), (password, None), ("num.io.threads", Some("2"))] {
         assert_eq!(node.describe_config(BROKER, "1", name), (value.map(Into::into), 2), "{name}");
     }
 }

@@ -232,3 +232,25 @@ fn segment_rolls_after_segment_ms() {
     let path = "t-0/00000000000000000003.log";
     assert!(node.files.length(path) > 0);
 }
+
+#[test]
+fn log_cleaner_threads_limits_the_logs_that_are_compacted_at_once() {
+    for (threads, at_once) in [("1", 1), ("2", 2), ("8", 3)] {
+        let mut node = TestNode::open_with(frequent_cleaning);
+        assert_eq!(node.alter(4, "", &[("log.cleaner.threads", 0, Some(threads))]), 0);
+        node.topic_with("t", 3, &COMPACT);
+        let logs = ["t-0", "t-1", "t-2"];
+        for log in logs {
+            node.fill(log, "a", 0..20);
+        }
+        node.held_jobs = Some(Vec::new());
+        node.pass_ms(5_000);
+        assert_eq!(node.release_jobs(), at_once);
+        node.pass_ms(5_000);
+        let mut node = node.crash();
+        for log in logs {
+            let values: Vec<_> = node.contents(COMMITTED, log).into_iter().map(|it| it.1).collect();
+            assert!(values.len() < 12 && values.contains(&"a19".into()), "{values:?}");
+        }
+    }
+}

@@ -421,7 +421,7 @@ impl Store {
         if !self.stopping {
             return;
         }
-        let last = checkpoint.is_final && self.cleanings.current.is_none();
+        let last = checkpoint.is_final && !self.is_cleaning();
         if last && !self.has_changes() && !self.journal.is_busy() {
             let sync = self.config.durability == Durability::Fsync;
             self.emit(FileOpPurpose::CleanShutdown, self.journal.state(true).write_op(sync));

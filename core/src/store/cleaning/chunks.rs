@@ -53,6 +53,40 @@ impl CleaningRun {
         }
     }
 
+    /// Queues the operations that move the new files into place and remove the replaced ones.
+    pub(super) fn begin_rename(&mut self) {
+        self.stage = CleaningStage::Rename;
+        let dir = &self.dir;
+        for segment in &self.outputs {
+            for kind in SEGMENT_KINDS {
+                let target = kind.path(dir, segment.base);
+                self.queue.push_back(
+                    if kind == LogFileKind::TxnIndex && segment.txn.last().is_none() {
+                        FileOp::Remove { path: target }
+                    } else {
+                        let source = kind.cleaned_path(dir, segment.base);
+                        FileOp::Rename { source, target }
+                    },
+                );
+            }
+        }
+        // Unsynced changes can be lost in any order. Sync the renames before the removals, or
+        // recovery without a checkpoint could not detect that a source is gone and its replacement
+        // is missing.
+        let dir_path = FilePath::from(dir.as_str());
+        self.queue.push_back(FileOp::SyncFolder { folder: dir_path });
+        for source in &self.sources {
+            if self.outputs.iter().all(|segment| segment.base != source.base) {
+                for kind in SEGMENT_KINDS {
+                    let path = kind.path(dir, source.base);
+                    self.queue.push_back(FileOp::Remove { path });
+                }
+            }
+        }
+        let dir = FilePath::from(dir.as_str());
+        self.queue.push_back(FileOp::SyncFolder { folder: dir });
+    }
+
     /// Processes the result of a job.
     pub(super) fn on_chunk_done(&mut self, chunk: CleanedChunk, interval: u32) -> Result<(), ()> {
         let Some(source) = self.sources.get(self.source_index).copied() else { return Err(()) };

@@ -1,4 +1,5 @@
-//! Replaces a log's closed segments with cleaned ones, one log at a time.
+//! Replaces a log's closed segments with cleaned ones. The runs of different logs are
+//! independent, but may share a checkpoint.
 //!
 //! ```text
 //! two passes ─► .cleaned files, synced ─► in memory ─► checkpoint ─► renamed, synced ─► checkpoint
@@ -33,10 +34,11 @@ use crate::store::log::segment::Segment;
 use crate::time::Timestamp;
 use crate::types::{Offset, PartitionId};
 
-/// The cleaning run in progress and its queued jobs.
+/// The cleaning runs in progress and their queued jobs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CleaningState {
-    pub(crate) current: Option<Box<CleaningRun>>,
+    /// At most one run for each log.
+    pub(crate) runs: Vec<CleaningRun>,
     /// Number of runs begun since startup.
     pub(crate) begun: u64,
     /// Set once a checkpoint is durable after startup, so that no checkpoint refers to a run from
@@ -152,21 +154,32 @@ impl Store {
         (count > 0).then_some(found)
     }
 
-    /// Returns whether a log is being cleaned. Only one log is cleaned at a time.
+    /// Returns whether any log is being cleaned.
     #[must_use]
     pub const fn is_cleaning(&self) -> bool {
-        self.cleanings.current.is_some()
+        !self.cleanings.runs.is_empty()
+    }
+
+    /// Returns the number of logs that are being cleaned.
+    pub(crate) const fn cleaning_count(&self) -> usize {
+        self.cleanings.runs.len()
+    }
+
+    pub(crate) fn is_cleaning_log(&self, id: PartitionId) -> bool {
+        self.cleanings.runs.iter().any(|run| run.id == id)
+    }
+
+    /// Removes a run. The caller puts it back unless it ends.
+    fn take_run(&mut self, is_match: impl Fn(&CleaningRun) -> bool) -> Option<CleaningRun> {
+        let at = self.cleanings.runs.iter().position(is_match)?;
+        Some(self.cleanings.runs.swap_remove(at))
     }
 
     /// Begins cleaning a log below [`CleanPlan::end`], which must come from [`Store::cleanable`].
     /// Emits [`StoreEvent::CleaningEnded`] when the run ends.
     pub fn begin_cleaning(&mut self, id: PartitionId, plan: CleanPlan) {
         let Some(log) = self.logs.by_id.get(&id) else { return };
-        if self.cleanings.current.is_some()
-            || self.faulted
-            || self.stopping
-            || !self.cleanings.allowed
-        {
+        if self.is_cleaning_log(id) || self.faulted || self.stopping || !self.cleanings.allowed {
             return;
         }
         let sources: Vec<SourceSegment> = log
@@ -178,7 +191,10 @@ impl Store {
         let (end, first_dirty) = (plan.end, plan.first_dirty);
         let dirty = sources.iter().skip(1).filter(|source| source.base <= first_dirty).count();
         self.cleanings.begun += 1;
-        self.cleanings.current = Some(Box::new(CleaningRun {
+        if self.is_cleaning() {
+            mark!(CleaningConcurrent);
+        }
+        self.cleanings.runs.push(CleaningRun {
             number: self.cleanings.begun,
             id,
             dir: log.dir.name.clone(),
@@ -198,7 +214,7 @@ impl Store {
             queue: VecDeque::new(),
             busy: false,
             job: None,
-        }));
+        });
         mark!(CleaningBegun);
         self.pump();
     }
@@ -210,7 +226,7 @@ impl Store {
 
     /// Handles the result of a job.
     pub fn job_done(&mut self, ticket: Ticket, done: CleanerJobResult) {
-        if let Some(mut cleaning) = self.cleanings.current.take_if(|it| it.job == Some(ticket)) {
+        if let Some(mut cleaning) = self.take_run(|it| it.job == Some(ticket)) {
             cleaning.job = None;
             cleaning.cleaner = Some(done.cleaner);
             let taken = done
@@ -218,8 +234,9 @@ impl Store {
                 .map_err(|_| ())
                 .and_then(|chunk| cleaning.on_chunk_done(chunk, self.config.index_interval_bytes));
             let (id, source) = (cleaning.id, cleaning.sources.get(cleaning.source_index).copied());
-            self.cleanings.current = Some(cleaning);
-            if taken.is_err() {
+            if taken.is_ok() {
+                self.cleanings.runs.push(cleaning);
+            } else {
                 mark!(CleaningFoundDamage);
                 if let Some(log) = self.logs.by_id.get_mut(&id) {
                     log.cleaned.uncleanable = true;
@@ -227,34 +244,40 @@ impl Store {
                         self.inspect(id, span, None);
                     }
                 }
-                self.abandon_cleaning();
+                self.abandon_cleaning(&cleaning);
             }
         }
         self.pump();
     }
 
-    /// Advances the cleaning run as far as possible.
+    /// Advances the cleaning runs as far as possible.
     pub(crate) fn run_cleaning(&mut self) {
-        if self.stopping
-            && self.cleanings.current.as_ref().is_some_and(|it| it.stage < CleaningStage::Commit)
-        {
-            self.abandon_cleaning();
+        // A run that has been advanced goes to the end, behind those that are still to be visited.
+        for at in (0..self.cleanings.runs.len()).rev() {
+            let mut cleaning = self.cleanings.runs.swap_remove(at);
+            let is_interrupted = self.stopping && cleaning.stage < CleaningStage::Commit;
+            if !is_interrupted && self.advance_run(&mut cleaning) {
+                self.cleanings.runs.push(cleaning);
+            } else {
+                self.abandon_cleaning(&cleaning);
+            }
         }
-        while let Some(mut cleaning) = self.cleanings.current.take() {
+    }
+
+    /// Advances a run until it has to wait. Returns `false` if it must be abandoned.
+    fn advance_run(&mut self, cleaning: &mut CleaningRun) -> bool {
+        loop {
             if cleaning.busy || cleaning.job.is_some() || self.retries.at.is_some() {
-                self.cleanings.current = Some(cleaning);
-                return;
+                return true;
             }
             if let Some(op) = cleaning.queue.front() {
                 let op = op.clone();
                 if cleaning.stage == CleaningStage::Rename {
-                    self.read_from_final_path(&cleaning, &op);
+                    self.read_from_final_path(cleaning, &op);
                 }
                 cleaning.busy = true;
-                let number = cleaning.number;
-                self.cleanings.current = Some(cleaning);
-                self.emit(FileOpPurpose::Cleaning(number), op);
-                return;
+                self.emit(FileOpPurpose::Cleaning(cleaning.number), op);
+                return true;
             }
             let waits = match cleaning.stage {
                 CleaningStage::Collect | CleaningStage::Filter => {
@@ -263,9 +286,8 @@ impl Store {
                 }
                 CleaningStage::Install if self.checkpoints.current.is_some() => true,
                 CleaningStage::Install => {
-                    if !self.install(&mut cleaning) {
-                        self.cleanings.current = Some(cleaning);
-                        return self.abandon_cleaning();
+                    if !self.install(cleaning) {
+                        return false;
                     }
                     cleaning.stage = CleaningStage::Commit;
                     true
@@ -279,45 +301,42 @@ impl Store {
                 }
                 CleaningStage::AwaitFinalCheckpoint => true,
             };
-            self.cleanings.current = Some(cleaning);
             if waits {
-                return;
+                return true;
             }
         }
     }
 
-    /// Handles the result of a file operation of the cleaning run.
+    /// Handles the result of a file operation of a cleaning run.
     pub(crate) fn cleaning_op_done(&mut self, now: Timestamp, number: u64, result: FileResult) {
-        let Some(cleaning) = self.cleanings.current.as_mut().filter(|it| it.number == number)
-        else {
-            return;
-        };
+        let Some(mut cleaning) = self.take_run(|it| it.number == number) else { return };
         cleaning.busy = false;
-        let Some(op) = cleaning.queue.pop_front() else { return };
+        let Some(op) = cleaning.queue.pop_front() else {
+            return self.cleanings.runs.push(cleaning);
+        };
         match (result, cleaning.stage) {
             (Ok(FileOutcome::Bytes(bytes)), CleaningStage::Collect | CleaningStage::Filter) => {
-                self.emit_job(bytes);
+                self.emit_job(&mut cleaning, bytes);
             }
             // `NotFound` means that an earlier attempt was reported as failed but did rename the
             // file.
             (Ok(_), _) | (Err(FileError::NotFound), CleaningStage::Rename) => {}
             (Err(_), CleaningStage::Rename) if matches!(op, FileOp::SyncFolder { .. }) => {
-                self.fail_fatally(alloc::format!("sync failed after log cleaning: {op:.80?}"));
+                return self
+                    .fail_fatally(alloc::format!("sync failed after log cleaning: {op:.80?}"));
             }
             (Err(error), CleaningStage::Rename) => {
                 mark!(CleaningRenameRetried);
-                self.read_from_cleaned_path(&op);
-                if let Some(cleaning) = &mut self.cleanings.current {
-                    cleaning.queue.push_front(op);
-                }
+                self.read_from_cleaned_path(&cleaning, &op);
+                cleaning.queue.push_front(op);
                 self.retry_later(now, error);
             }
-            (Err(_), _) => self.abandon_cleaning(),
+            (Err(_), _) => return self.abandon_cleaning(&cleaning),
         }
+        self.cleanings.runs.push(cleaning);
     }
 
-    fn emit_job(&mut self, bytes: Bytes) {
-        let Some(cleaning) = self.cleanings.current.as_mut() else { return };
+    fn emit_job(&mut self, cleaning: &mut CleaningRun, bytes: Bytes) {
         let Some(cleaner) = cleaning.cleaner.take() else { return };
         let job = match cleaning.stage {
             CleaningStage::Collect => CleanerJob::collect(cleaner, bytes),
@@ -330,8 +349,7 @@ impl Store {
     }
 
     /// Aborts a run whose segments are not installed yet and removes its files. It may be retried.
-    fn abandon_cleaning(&mut self) {
-        let Some(cleaning) = self.cleanings.current.take() else { return };
+    fn abandon_cleaning(&mut self, cleaning: &CleaningRun) {
         mark!(CleaningAbandoned);
         let written = cleaning.outputs.iter().chain(cleaning.output.as_ref());
         for base in written.map(|segment| segment.base).collect::<Vec<_>>() {
@@ -345,7 +363,7 @@ impl Store {
 
     /// Ends the run if its log was deleted. Results of operations in flight are ignored.
     pub(crate) fn cancel_cleaning(&mut self, id: PartitionId) {
-        if self.cleanings.current.take_if(|cleaning| cleaning.id == id).is_some() {
+        if self.take_run(|cleaning| cleaning.id == id).is_some() {
             self.out.events.push_back(StoreEvent::CleaningEnded { id, done: false });
         }
     }
@@ -353,8 +371,7 @@ impl Store {
     /// Returns the segment files that a cleaning has replaced in memory but not yet in a durable
     /// checkpoint. Recovery still resolves the journal's references against them.
     pub(crate) fn replaced_segments(&self) -> impl Iterator<Item = FilePath> {
-        let installed =
-            self.cleanings.current.iter().filter(|it| it.stage == CleaningStage::Commit);
+        let installed = self.cleanings.runs.iter().filter(|it| it.stage == CleaningStage::Commit);
         installed.flat_map(|cleaning| {
             cleaning.sources.iter().map(|source| LogFileKind::Log.path(&cleaning.dir, source.base))
         })
@@ -395,51 +412,19 @@ impl Store {
         true
     }
 
-    /// Handles a durable checkpoint. If it includes the new segments, begins the rename. If it
-    /// records the rename, ends the run.
+    /// Handles a durable checkpoint. Begins the rename of the runs whose new segments it includes,
+    /// and ends the runs whose rename it records.
     pub(crate) fn cleaning_checkpointed(&mut self) {
         self.cleanings.allowed = true;
-        if let Some(cleaning) =
-            self.cleanings.current.take_if(|it| it.stage == CleaningStage::AwaitFinalCheckpoint)
+        while let Some(cleaning) =
+            self.take_run(|it| it.stage == CleaningStage::AwaitFinalCheckpoint)
         {
             mark!(CleaningDone);
             self.out.events.push_back(StoreEvent::CleaningEnded { id: cleaning.id, done: true });
         }
-        let Some(cleaning) =
-            self.cleanings.current.as_mut().filter(|it| it.stage == CleaningStage::Commit)
-        else {
-            return;
-        };
-        cleaning.stage = CleaningStage::Rename;
-        let dir = &cleaning.dir;
-        for segment in &cleaning.outputs {
-            for kind in SEGMENT_KINDS {
-                let target = kind.path(dir, segment.base);
-                cleaning.queue.push_back(
-                    if kind == LogFileKind::TxnIndex && segment.txn.last().is_none() {
-                        FileOp::Remove { path: target }
-                    } else {
-                        let source = kind.cleaned_path(dir, segment.base);
-                        FileOp::Rename { source, target }
-                    },
-                );
-            }
-        }
-        // Unsynced changes can be lost in any order. Sync the renames before the removals, or
-        // recovery without a checkpoint could not detect that a source is gone and its replacement
-        // is missing.
-        let dir_path = FilePath::from(dir.as_str());
-        cleaning.queue.push_back(FileOp::SyncFolder { folder: dir_path });
-        for source in &cleaning.sources {
-            if cleaning.outputs.iter().all(|segment| segment.base != source.base) {
-                for kind in SEGMENT_KINDS {
-                    let path = kind.path(dir, source.base);
-                    cleaning.queue.push_back(FileOp::Remove { path });
-                }
-            }
-        }
-        let dir = FilePath::from(dir.as_str());
-        cleaning.queue.push_back(FileOp::SyncFolder { folder: dir });
+        let committed =
+            self.cleanings.runs.iter_mut().filter(|it| it.stage == CleaningStage::Commit);
+        committed.for_each(CleaningRun::begin_rename);
     }
 
     /// Switches reads to the final file name. Operations in one I/O queue are ordered, so later
@@ -456,10 +441,8 @@ impl Store {
     }
 
     /// Switches reads back to the `.cleaned` name after a failed rename.
-    fn read_from_cleaned_path(&mut self, op: &FileOp) {
-        let (FileOp::Rename { source, .. }, Some(cleaning)) = (op, &self.cleanings.current) else {
-            return;
-        };
+    fn read_from_cleaned_path(&mut self, cleaning: &CleaningRun, op: &FileOp) {
+        let FileOp::Rename { source, .. } = op else { return };
         let Some(log) = self.logs.by_id.get_mut(&cleaning.id) else { return };
         for segment in &mut log.segments {
             if *source == LogFileKind::Log.cleaned_path(&cleaning.dir, segment.base) {

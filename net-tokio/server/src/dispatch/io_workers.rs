@@ -1,4 +1,4 @@
-//! The worker threads: one for each I/O queue (journal, data and sync), and one for jobs.
+//! The worker threads: one for each I/O queue (journal, data and sync), and a pool for jobs.
 //!
 //! The operations of a queue run sequentially in submission order, and the queues run concurrently.
 //! The thread that drives the node performs an operation inline if that is cheaper than a handoff.
@@ -104,21 +104,23 @@ impl IoWorkers {
     }
 }
 
-async fn run_jobs<M: StateMachine<Urgent = UrgentInput>>(
+/// Runs each job on a thread of its own. The core limits the number of jobs that are in flight.
+async fn run_jobs<M: StateMachine<Urgent = UrgentInput, Event: Send> + Send + 'static>(
     mut jobs: mpsc::UnboundedReceiver<(Ticket, CleanerJob)>,
     node: Arc<Combiner<M>>,
     phase: watch::Receiver<LifecycleState>,
 ) {
     while let Some((ticket, job)) = jobs.recv().await {
-        let result = Box::new(job.run());
-        let killed = *phase.borrow() == LifecycleState::Kill;
-        if killed
-            || node
-                .submit_urgent(UrgentInput::JobDone { ticket, done: result }, WORKER_BUDGET)
-                .is_err()
-        {
-            return;
-        }
+        let (node, phase) = (Arc::clone(&node), phase.clone());
+        tokio::spawn(async move {
+            let run = move || UrgentInput::JobDone { ticket, done: Box::new(job.run()) };
+            if let Some(result) = runtime::compute(run).await
+                && *phase.borrow() != LifecycleState::Kill
+            {
+                // The node may have stopped.
+                let _ = runtime::abort_on_panic(|| node.submit_urgent(result, WORKER_BUDGET));
+            }
+        });
     }
 }
 

@@ -519,6 +519,7 @@ fn draw_cleaning(
     set("sim.segment.bytes.max", segment_bytes);
     let keys = ["134217728", "300"][choices.below(Label::Property, 2) as usize];
     set("log.cleaner.dedupe.buffer.size", keys);
+    set("log.cleaner.threads", ["1", "2", "8"][choices.below(Label::CleanerThreads, 3) as usize]);
     let compacts = choices.below(Label::Property, 2) == 1;
     if compacts {
         let policy = ["compact", "compact,delete"][choices.below(Label::Property, 2) as usize];

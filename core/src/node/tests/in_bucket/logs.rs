@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use super::test_cluster::TestCluster;
 use crate::batch::{BatchBuilder, ValidatedRecords};
+use crate::node::tests::dynamic_config::alter_request_for_each;
 use crate::node::tests::queries::UNCOMMITTED;
 use crate::node::tests::requests::{
     ABORT, COMMIT, delete_records, delete_topics, end, ended, produce, produced,
@@ -181,5 +182,27 @@ fn records_without_timestamps_expire_across_leader_changes() {
         cluster.pass_ms(3_000);
         let earliest = cluster.broker(1).list_offset(UNCOMMITTED, "t-0", -2);
         assert_eq!(earliest.unwrap().0, log_start);
+    }
+}
+
+#[test]
+fn log_cleaner_threads_limits_the_remote_logs_that_are_compacted_at_once() {
+    for (threads, at_once) in [("1", 1), ("2", 2)] {
+        let mut cluster = TestCluster::start(&[1]);
+        let change = [("log.cleaner.threads", 0, Some(threads))];
+        cluster.call(1, 1, alter_request_for_each(4, &["".into()], &change));
+        cluster.create(3, &COMPACTED);
+        let logs = ["t-0", "t-1", "t-2"];
+        cluster.broker(1).held_jobs = Some(Vec::new());
+        for log in logs.repeat(2) {
+            cluster.produce_record(log, 0, 1);
+        }
+        cluster.pass_ms(MAINTENANCE_MS);
+        assert_eq!(cluster.broker(1).release_jobs(), at_once);
+        cluster.pass_ms(MAINTENANCE_MS);
+        cluster.join(1);
+        for log in logs {
+            assert_eq!(cluster.read(log, 0), [1]);
+        }
     }
 }

@@ -17,6 +17,7 @@ use crate::cluster::{ClusterInput, ClusterOutput};
 #[deprecated]
 #[doc(hidden)]
 pub use crate::compat::io::*;
+use crate::partition::{RecompressionJob, RecompressionResult};
 pub use crate::paths_and_regions::FilePath;
 pub use crate::paths_and_regions::FileRegion;
 pub use crate::paths_and_regions::RemoteFile;
@@ -124,6 +125,13 @@ pub enum Input {
         /// The return value of [`CleanerJob::run`].
         done: CleanerJobResult,
     },
+    /// The batches of a Produce request were recompressed.
+    Recompressed {
+        /// The request.
+        id: RequestId,
+        /// The return value of [`RecompressionJob::run`].
+        done: RecompressionResult,
+    },
     /// The deadline returned by `next_timeout` has passed.
     Tick,
     /// An event for a clustered broker.
@@ -176,6 +184,15 @@ pub enum Output {
         ticket: Ticket,
         /// The job.
         job: CleanerJob,
+    },
+    /// Work that a Produce request waits for. The driver calls [`RecompressionJob::run`] on any thread
+    /// and returns the result as [`Input::Recompressed`]. The node emits this only if the driver has
+    /// set `BrokerConfig::offloads_recompression`.
+    Recompress {
+        /// The request.
+        id: RequestId,
+        /// The job.
+        job: RecompressionJob,
     },
     /// The node is ready to serve requests. Until then it responds as a broker that is still
     /// loading.

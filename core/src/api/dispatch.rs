@@ -272,6 +272,7 @@ const fn not_serving_code(request: &Request) -> Option<ErrorCode> {
 /// Drops the delayed requests of a closed connection. Operations already started in the state
 /// machines continue.
 pub(crate) fn disconnected(broker: &mut ApiBroker, conn: ConnId) {
+    produce::append_unacknowledged(broker, conn);
     broker.clients.disconnected(conn);
     broker.clients.purgatory.metadata_waiters.retain(|one| one.context.conn != conn);
     for id in broker.clients.purgatory.request_ids_of(conn) {

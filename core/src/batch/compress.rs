@@ -21,12 +21,13 @@ const LZ4_BLOCK_BYTES: usize = 1 << 16;
 /// The flag in a block's length that marks it as uncompressed.
 const LZ4_RAW_BLOCK: u32 = 0x8000_0000;
 
-/// Compresses `bytes` at the codec's default level. Returns `None` if the codec fails.
-pub(super) fn compress(codec: Compression, bytes: &[u8]) -> Option<Vec<u8>> {
+/// Compresses `bytes` at `level`, or at the codec's default. Only gzip and zstd have levels. Returns
+/// `None` if the codec fails.
+pub(super) fn compress(codec: Compression, level: Option<i32>, bytes: &[u8]) -> Option<Vec<u8>> {
     match codec {
         Compression::None => Some(bytes.to_vec()),
-        Compression::Gzip => gzip::compress_with_level(bytes, None).ok(),
-        Compression::Zstd => zstd::compress_with_level(bytes, None).ok(),
+        Compression::Gzip => gzip::compress_with_level(bytes, level).ok(),
+        Compression::Zstd => zstd::compress_with_level(bytes, level).ok(),
         Compression::Snappy => snappy(bytes),
         Compression::Lz4 => Some(lz4(bytes)),
     }
@@ -72,7 +73,7 @@ mod tests {
         for bytes in [Vec::new(), b"verdict".to_vec(), alloc::vec![7; 200_000], noise] {
             for codec in 0..5 {
                 let codec = Compression::of(codec).unwrap();
-                let compressed = compress(codec, &bytes).unwrap();
+                let compressed = compress(codec, None, &bytes).unwrap();
                 assert_eq!(decompress(codec, &compressed, 200_000), Ok(bytes.clone()), "{codec:?}");
             }
         }

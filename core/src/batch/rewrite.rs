@@ -41,7 +41,7 @@ pub fn rewrite(
     }
     header.record_count = i32::try_from(records.len()).ok()?;
     header.max_timestamp = records.iter().map(|record| record.timestamp).max()?;
-    let compressed = compress::compress(header.compression()?, &body)?;
+    let compressed = compress::compress(header.compression()?, None, &body)?;
     finish_batch(header, compressed.into())
 }
 
@@ -61,11 +61,15 @@ pub fn emptied(original: &BatchHeader) -> Option<CheckedBatch> {
 /// Recompresses a batch with another codec, keeping its record summary. Returns `None` if the
 /// records cannot be decompressed within the limits or the codec fails.
 #[must_use]
-pub(crate) fn recompressed(batch: &CheckedBatch, codec: Compression) -> Option<CheckedBatch> {
+pub(crate) fn recompressed(
+    batch: &CheckedBatch,
+    codec: Compression,
+    level: Option<i32>,
+) -> Option<CheckedBatch> {
     let mut header = *batch.header();
     let limit = ValidationLimits::STORED_BATCH_BYTES;
     let plain = decompress::decompress(header.compression()?, &batch.payload(), limit).ok()?;
-    let compressed = compress::compress(codec, &plain)?;
+    let compressed = compress::compress(codec, level, &plain)?;
     header.attributes =
         BatchAttributes(header.attributes.0 & RETAINED_ATTRIBUTES).with_codec(codec);
     Some(CheckedBatch { facts: batch.facts, ..finish_batch(header, compressed.into())? })

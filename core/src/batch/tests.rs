@@ -453,10 +453,10 @@ fn recompression_preserves_records_and_summary() {
     let all = |batch: &CheckedBatch| -> Vec<_> { records(batch).map(Result::unwrap).collect() };
     for from in 0..5 {
         let from = Compression::of(from).unwrap();
-        let first = recompressed(&plain, from).unwrap();
+        let first = recompressed(&plain, from, None).unwrap();
         for to in 0..5 {
             let to = Compression::of(to).unwrap();
-            let second = recompressed(&first, to).unwrap();
+            let second = recompressed(&first, to, None).unwrap();
             assert_eq!(second.header().compression(), Some(to));
             assert_eq!(all(&second), all(&plain), "{from:?} to {to:?}");
             assert_eq!(second.facts(), plain.facts());
@@ -473,6 +473,6 @@ fn recompression_clears_attributes_clients_may_not_set() {
     let ValidatedRecords::Batch(odd) = validate_bytes(&bytes) else {
         panic!("expected the batch to be accepted, as in Kafka")
     };
-    let compressed = recompressed(&odd, Compression::of(1).unwrap()).unwrap();
+    let compressed = recompressed(&odd, Compression::of(1).unwrap(), None).unwrap();
     assert_eq!(compressed.header().attributes.0, BatchAttributes::TRANSACTIONAL | 1);
 }

@@ -173,6 +173,7 @@ pub(super) fn log_config(settings: &EffectiveTopicConfig, config: &BrokerConfig)
         segment_bytes: u32::try_from(settings.segment_bytes).unwrap_or(u32::MAX),
         compacted: settings.compact,
         compression: Compression::of_topic(&settings.compression_type),
+        compression_level: settings.compression_level,
         deleted: settings.delete,
         retention_ms: settings.retention_ms,
         retention_bytes: settings.retention_bytes,

@@ -12,6 +12,8 @@ use crate::types::PartitionId;
 pub(crate) struct OpenPartitions {
     all: BTreeMap<PartitionId, Partition>,
     compacted: BTreeSet<PartitionId>,
+    /// Whether any partition has had a `compression.type` other than `producer` since startup.
+    may_recompress: bool,
 }
 
 impl Deref for OpenPartitions {
@@ -33,6 +35,7 @@ impl OpenPartitions {
 
     pub(super) fn insert(&mut self, id: PartitionId, partition: Partition) {
         self.set_compacted(id, partition.config().compacted);
+        self.may_recompress |= partition.config().compression.is_some();
         self.all.insert(id, partition);
     }
 
@@ -47,7 +50,13 @@ impl OpenPartitions {
         if let Some(partition) = self.all.get_mut(&id) {
             partition.set_config(config.clone());
             self.set_compacted(id, config.compacted);
+            self.may_recompress |= config.compression.is_some();
         }
+    }
+
+    /// Returns `false` if no batch needs, or waits for, recompression.
+    pub(crate) const fn may_recompress(&self) -> bool {
+        self.may_recompress
     }
 
     /// Returns the partitions whose log is compacted.

@@ -8,7 +8,9 @@ use super::{AppendRejection, Broker, BrokerEvent, EventSink, Message};
 use crate::batch::CheckedBatch;
 use crate::error::ErrorCode;
 use crate::mark;
-use crate::partition::{AppendOrigin, AppendOutcome, NewBatch, VerificationGuard};
+use crate::partition::{
+    AppendOrigin, AppendOutcome, NewBatch, RecompressedBatch, VerificationGuard,
+};
 use crate::store::{StorageError, TurnId};
 use crate::txn::LogAppendError;
 use crate::types::{Offset, PartitionId, TxnDecision, TxnMarker};
@@ -34,13 +36,26 @@ impl<L: EventSink> Broker<L> {
         origin: AppendOrigin,
         guard: Option<VerificationGuard>,
     ) -> Result<AppendOutcome, AppendRejection> {
+        self.append_recompressed(id, batch, origin, guard, None)
+    }
+
+    /// Like [`Self::append`], for a batch that may have been recompressed in advance.
+    pub(crate) fn append_recompressed(
+        &mut self,
+        id: PartitionId,
+        batch: &CheckedBatch,
+        origin: AppendOrigin,
+        guard: Option<VerificationGuard>,
+        recompressed: Option<&RecompressedBatch>,
+    ) -> Result<AppendOutcome, AppendRejection> {
         let now_ms = self.now.wall_ms;
         let partition = self.partitions.get_mut(&id).ok_or(AppendRejection::NotLeader)?;
         if self.store.rejects_append(&partition.topic().topic) {
             return Err(AppendRejection::DiskFull);
         }
-        let appended =
-            partition.append(now_ms, batch, origin, guard).map_err(AppendRejection::Partition)?;
+        let appended = partition
+            .append_recompressed(now_ms, batch, origin, guard, recompressed)
+            .map_err(AppendRejection::Partition)?;
         match &appended {
             AppendOutcome::New(new) => self.store_new(id, new),
             AppendOutcome::Duplicate { .. } => mark!(DedupHit),

@@ -16,7 +16,9 @@ const CLIENT_AUTH: &str = "ssl.client.auth";
 
 /// Dynamic properties that take effect immediately, sorted by name.
 pub const DYNAMIC: &[&str] = &[
+    "compression.gzip.level",
     "compression.type",
+    "compression.zstd.level",
     "errors.deadletterqueue.topic.name.prefix",
     "group.consumer.assignment.interval.ms",
     "group.share.assignment.interval.ms",
@@ -50,9 +52,7 @@ pub const DYNAMIC: &[&str] = &[
 /// reported by DescribeConfigs.
 const DYNAMIC_WITHOUT_EFFECT: &[&str] = &[
     "background.threads",
-    "compression.gzip.level",
     "compression.lz4.level",
-    "compression.zstd.level",
     "cordoned.log.dirs",
     "errors.deadletterqueue.auto.create.topics.enable",
     "follower.fetch.last.tiered.offset.enable",

@@ -9,10 +9,12 @@ use alloc::string::{String, ToString};
 
 use thiserror::Error;
 
-use super::{BrokerConfig, ConfigError, PROPERTIES};
+use super::{BrokerConfig, ConfigError, GZIP_LEVEL_RULE, PROPERTIES};
 
 /// The names, or prefixes of the names, of the properties that release 1a65ad1 ignored.
 const FORMERLY_IGNORED: &[&str] = &[
+    "compression.gzip.level",
+    "compression.zstd.level",
     "group.share.",
     "log.cleaner.threads",
     "metadata.log.max.record.bytes.between.snapshots",
@@ -21,10 +23,10 @@ const FORMERLY_IGNORED: &[&str] = &[
 
 /// A warning about an invalid value that was replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{error}; using {name}={used}")]
+#[error("{problem}; using {name}={used}")]
 pub struct ConfigAdjustment {
     /// The problem with the configured value.
-    pub error: ConfigError,
+    pub problem: String,
     /// The property that was changed.
     pub name: &'static str,
     /// Its new value.
@@ -56,29 +58,33 @@ impl BrokerConfig {
             Ok(number) => number.clamp(min.into(), max.into()).to_string(),
             Err(_) => String::from(property.default),
         };
-        self.replace(property.name, used, error);
+        self.replace(property.name, used, error.to_string());
         Ok(())
     }
 
-    fn replace(&mut self, name: &'static str, used: String, error: ConfigError) {
+    fn replace(&mut self, name: &'static str, used: String, problem: String) {
         // If this fails too, the property keeps its value, which the warning reports.
         let _ = self.set_exact(name, &used);
         let used = self.get(name).unwrap_or(used);
-        self.adjustments.push(ConfigAdjustment { error, name, used });
+        self.adjustments.push(ConfigAdjustment { problem, name, used });
     }
 
     /// Resolves the contradictions between formerly ignored properties, and adds each change to
     /// [`Self::adjustments`]. Call this after all properties are set, before [`Self::validate`].
     pub fn adjust_formerly_ignored(&mut self) {
+        if self.compression_gzip_level == 0 {
+            let (name, rule) = GZIP_LEVEL_RULE;
+            self.replace(name, String::from("1"), format!("{name}: {rule}"));
+        }
         let prefixes = FORMERLY_IGNORED.iter().filter(|prefix| prefix.starts_with("group."));
         for prefix in prefixes {
             let settings = PROPERTIES.iter().filter_map(|it| it.name.strip_prefix(prefix));
             for setting in settings {
                 let [value, min, max] =
                     ["", "min.", "max."].map(|bound| format!("{prefix}{bound}{setting}"));
-                self.raise(&max, &min, 0, "must not be less than the minimum");
-                self.raise(&value, &min, 0, "must not be less than its min property");
-                self.lower(&value, &max, 0, "must not be greater than its max property");
+                self.raise(&max, &min, 0);
+                self.raise(&value, &min, 0);
+                self.lower(&value, &max, 0);
             }
             let [heartbeat, min_heartbeat, session, max_session] = [
                 "heartbeat.interval.ms",
@@ -87,39 +93,33 @@ impl BrokerConfig {
                 "max.session.timeout.ms",
             ]
             .map(|setting| format!("{prefix}{setting}"));
-            self.lower(&heartbeat, &session, 1, "must be less than the session timeout");
-            self.lower(&min_heartbeat, &heartbeat, 0, "must not exceed the heartbeat interval");
+            self.lower(&heartbeat, &session, 1);
+            self.lower(&min_heartbeat, &heartbeat, 0);
             // No heartbeat interval is less than a session timeout of 1 ms.
-            self.raise(&session, &heartbeat, 1, "must be greater than the heartbeat interval");
-            self.raise(&max_session, &session, 0, "must not be less than the session timeout");
+            self.raise(&session, &heartbeat, 1);
+            self.raise(&max_session, &session, 0);
         }
     }
 
     /// Raises the property `name` to at least `gap` above the property `bound`, if both exist.
-    fn raise(&mut self, name: &str, bound: &str, gap: i64, rule: &'static str) {
-        self.move_to(name, bound, rule, |value, bound| value.max(bound.saturating_add(gap)));
+    fn raise(&mut self, name: &str, bound: &str, gap: i64) {
+        self.move_to(name, bound, |value, bound| value.max(bound.saturating_add(gap)));
     }
 
     /// Lowers the property `name` to at least `gap` below the property `bound`, if both exist.
-    fn lower(&mut self, name: &str, bound: &str, gap: i64, rule: &'static str) {
-        self.move_to(name, bound, rule, |value, bound| value.min(bound.saturating_sub(gap)));
+    fn lower(&mut self, name: &str, bound: &str, gap: i64) {
+        self.move_to(name, bound, |value, bound| value.min(bound.saturating_sub(gap)));
     }
 
-    fn move_to(
-        &mut self,
-        name: &str,
-        bound: &str,
-        rule: &'static str,
-        nearest: impl Fn(i64, i64) -> i64,
-    ) {
+    fn move_to(&mut self, name: &str, bound: &str, nearest: impl Fn(i64, i64) -> i64) {
         let number = |name| self.get(name)?.parse::<i64>().ok();
         if let Some(property) = PROPERTIES.iter().find(|property| property.name == name)
-            && let Some((value, bound)) = number(name).zip(number(bound))
-            && nearest(value, bound) != value
+            && let Some((value, limit)) = number(name).zip(number(bound))
+            && nearest(value, limit) != value
         {
-            let (name, used) = (property.name, nearest(value, bound));
+            let (name, used) = (property.name, nearest(value, limit));
             let used = used.max(property.min.unwrap_or(used)).to_string();
-            self.replace(name, used, ConfigError::Contradiction { name, rule });
+            self.replace(name, used, format!("{name}: {value} conflicts with {bound}={limit}"));
         }
     }
 }
@@ -137,6 +137,7 @@ mod tests {
         for (name, value, used) in [
             ("group.share.max.size", "5000", "1000"),
             ("group.share.max.size", "0", "1"),
+            ("compression.gzip.level", "0", "1"),
             ("group.share.max.share.sessions", "99999999999", "2147483647"),
             ("group.share.max.size", "many", "200"),
             ("group.share.session.timeout.ms", "10000", "45000"),

@@ -157,7 +157,7 @@ fn config_is_listed_as_unimplemented_iff_nothing_reads_it() {
         };
         // Topic defaults are looked up by property name.
         let of_topics = [
-            "compression.type",
+            "compression.",
             "log.cleaner.",
             "log.cleanup.policy",
             "log.message.timestamp.",

@@ -63,6 +63,9 @@ pub use self::value::{
 /// The documented name of a property, and the released name that DescribeConfigs reports.
 const ALIASES: [(&str, &str); 1] = [("verdict.direct.write.bytes", "verdict.place.bytes")];
 
+/// The only range with a gap.
+const GZIP_LEVEL_RULE: (&str, &str) = ("compression.gzip.level", "must be -1 or between 1 and 9");
+
 /// An invalid configuration. Every variant names the offending property.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -277,8 +280,12 @@ impl BrokerConfig {
                 "must be at least socket.request.max.bytes",
             ),
         ];
-        let violated =
-            rules.into_iter().chain(self.share_rules()).filter(|(is_satisfied, ..)| !is_satisfied);
+        let gzip = (self.compression_gzip_level != 0, GZIP_LEVEL_RULE.0, GZIP_LEVEL_RULE.1);
+        let violated = rules
+            .into_iter()
+            .chain([gzip])
+            .chain(self.share_rules())
+            .filter(|(is_satisfied, ..)| !is_satisfied);
         violated.map(|(_, name, rule)| ConfigError::Contradiction { name, rule }).collect()
     }
 

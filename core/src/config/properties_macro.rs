@@ -69,6 +69,9 @@ macro_rules! properties {
             /// An upper bound on the segment size that overrides topic configs, or 0 for none. Lets
             /// short simulator runs roll segments.
             pub segment_bytes_max: u32,
+            /// Whether the driver handles [`Output::Recompress`](crate::io::Output::Recompress). If
+            /// not, the node recompresses batches itself.
+            pub offloads_recompression: bool,
             /// The bound address and port, if the driver provides them.
             pub listen_address: String,
             /// The properties that were set explicitly, even if to their default.
@@ -95,6 +98,7 @@ macro_rules! properties {
                     log_dir: String::from("verdict-data"),
                     entropy: 0,
                     segment_bytes_max: 0,
+                    offloads_recompression: false,
                     listen_address: String::new(),
                     given: alloc::collections::BTreeSet::new(),
                     listeners: String::new(),

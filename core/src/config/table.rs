@@ -80,6 +80,10 @@ properties! {
     /// Compression codec for stored batches (topic: `compression.type`).
     compression_type: CompressionType =
         CompressionType::Producer, "producer", "compression.type", [MIN, MAX];
+    /// The level at which the broker recompresses batches with gzip: 1 to 9, or -1 for level 6.
+    compression_gzip_level: i32 = -1, "-1", "compression.gzip.level", [-1, 9];
+    /// The level at which the broker recompresses batches with zstd.
+    compression_zstd_level: i32 = 3, "3", "compression.zstd.level", [-131072, 22];
     /// Whether records carry the producer's timestamp or the broker's append time (topic:
     /// `message.timestamp.type`).
     log_message_timestamp_type: MessageTimestampType =

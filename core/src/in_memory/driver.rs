@@ -119,6 +119,9 @@ impl InMemoryDriver {
             Output::Job { ticket, job } => {
                 return Some(Input::JobDone { ticket, done: job.run() });
             }
+            Output::Recompress { id, job } => {
+                return Some(Input::Recompressed { id, done: job.run() });
+            }
             Output::Respond { id, mut response } => {
                 let whole = response.read_files(|run| self.files.read(run));
                 whole.expect("the file regions of a response exist");

@@ -66,7 +66,7 @@ const fn row(
 pub const TOPIC_CONFIGS: &[TopicConfigDef] = &[
     row("cleanup.policy", Words(POLICIES), "delete", "log.cleanup.policy", "Whether old records are deleted, compacted, both or neither."),
     row("compression.gzip.level", Int(-1, 9), "-1", "compression.gzip.level", "The compression level if compression.type is gzip."),
-    row("compression.lz4.level", Int(1, 17), "9", "compression.lz4.level", "The compression level if compression.type is lz4."),
+    row("compression.lz4.level", Int(1, 17), "9", "compression.lz4.level", "The compression level if compression.type is lz4. The LZ4 library that Verdict uses has only one level."),
     row("compression.type", Word(CODECS), "producer", "compression.type", "Compression codec for stored batches. producer keeps the codec that the producer used."),
     row("compression.zstd.level", Int(-131_072, 22), "3", "compression.zstd.level", "The compression level if compression.type is zstd."),
     row("delete.retention.ms", Int(0, LONG_MAX), "86400000", "log.cleaner.delete.retention.ms", "Retention time of tombstones in a compacted topic, in ms."),
@@ -106,9 +106,7 @@ pub const TOPIC_CONFIGS: &[TopicConfigDef] = &[
 /// Topic configs that are validated, stored and reported but have no effect, sorted by name. Their
 /// feature is not implemented or does not apply to a single node.
 pub const UNIMPLEMENTED_TOPIC_CONFIGS: &[&str] = &[
-    "compression.gzip.level",
     "compression.lz4.level",
-    "compression.zstd.level",
     "file.delete.delay.ms",
     "flush.messages",
     "flush.ms",
@@ -280,6 +278,9 @@ pub struct EffectiveTopicConfig {
     pub delete: bool,
     /// `compression.type`.
     pub compression_type: Arc<str>,
+    /// `compression.gzip.level` or `compression.zstd.level`, if `compression.type` is that codec.
+    /// `None` selects the codec's default.
+    pub compression_level: Option<i32>,
     /// `retention.ms`.
     pub retention_ms: i64,
     /// `retention.bytes`.
@@ -332,10 +333,20 @@ impl EffectiveTopicConfig {
         let int = |config| i32::try_from(long(config)).unwrap_or(i32::MAX);
         let policies = text(const { const_topic_config("cleanup.policy") });
         let has_policy = |name: &str| policies.split(',').any(|policy| policy.trim() == name);
+        let codec = text(const { const_topic_config("compression.type") });
+        let compression_level = match codec {
+            "gzip" => text(const { const_topic_config("compression.gzip.level") })
+                .parse()
+                .ok()
+                .filter(|level| *level > 0),
+            "zstd" => text(const { const_topic_config("compression.zstd.level") }).parse().ok(),
+            _ => None,
+        };
         Self {
             compact: has_policy("compact"),
             delete: has_policy("delete"),
-            compression_type: Arc::from(text(const { const_topic_config("compression.type") })),
+            compression_type: Arc::from(codec),
+            compression_level,
             retention_ms: long(const { const_topic_config("retention.ms") }),
             retention_bytes: long(const { const_topic_config("retention.bytes") }),
             segment_bytes: match value_of(&INTERNAL_SEGMENT_BYTES) {

@@ -168,6 +168,7 @@ fn route_input(broker: &mut ApiBroker, input: Input) {
         Input::ConnectionClosed { conn } => api::disconnected(broker, conn),
         Input::FileDone { ticket, result } => broker.store.done(now, ticket, result),
         Input::JobDone { ticket, done } => broker.store.job_done(ticket, done),
+        Input::Recompressed { id, done } => api::on_recompressed(broker, id, done),
         Input::Tick => broker.tick(),
         Input::Cluster(input) => broker.cluster_input(*input),
         Input::HoldMarkers(hold) => broker.hold_markers(hold),

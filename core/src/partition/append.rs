@@ -3,10 +3,11 @@
 
 use super::error::AppendError;
 use super::producers::ProducerStateEntry;
+use super::recompression::{RecompressedBatch, RecompressionTarget};
 use super::rollback::{AppendUndo, ProducerUndo, TxnChange};
 use super::verification::{VerificationGuard, VerificationRequirement};
 use super::{AbortedTxn, Partition, TimestampType, log_validator, markers};
-use crate::batch::{BatchHeader, CheckedBatch, StoredBatch, control_batch, recompressed};
+use crate::batch::{BatchHeader, CheckedBatch, StoredBatch, control_batch};
 use crate::mark;
 use crate::types::{Offset, ProducerEpoch, ProducerId, TxnDecision, TxnMarker};
 
@@ -74,7 +75,19 @@ impl Partition {
         origin: AppendOrigin,
         guard: Option<VerificationGuard>,
     ) -> Result<AppendOutcome, AppendError> {
-        let appended = self.validate_and_append(now_ms, batch, origin, guard);
+        self.append_recompressed(now_ms, batch, origin, guard, None)
+    }
+
+    /// Like [`Self::append`], for a batch that may have been recompressed in advance.
+    pub(crate) fn append_recompressed(
+        &mut self,
+        now_ms: i64,
+        batch: &CheckedBatch,
+        origin: AppendOrigin,
+        guard: Option<VerificationGuard>,
+        recompressed: Option<&RecompressedBatch>,
+    ) -> Result<AppendOutcome, AppendError> {
+        let appended = self.validate_and_append(now_ms, batch, origin, guard, recompressed);
         if let Err(error) = &appended
             && origin == AppendOrigin::Client
         {
@@ -89,6 +102,7 @@ impl Partition {
         batch: &CheckedBatch,
         origin: AppendOrigin,
         guard: Option<VerificationGuard>,
+        recompressed: Option<&RecompressedBatch>,
     ) -> Result<AppendOutcome, AppendError> {
         let header = batch.header();
         self.check_max_message_bytes(batch.size())?;
@@ -115,7 +129,7 @@ impl Partition {
             self.check_transaction(header, entry, guard)?;
             self.check_sequence(header, entry, origin)?;
         }
-        let batch = self.maybe_recompress(batch)?;
+        let batch = self.maybe_recompress(batch, recompressed)?;
         let new = self.assign_offsets(now_ms, batch)?;
         self.update_producer_state(new.batch.header());
         Ok(AppendOutcome::New(new))
@@ -195,19 +209,19 @@ impl Partition {
         )))
     }
 
-    /// Recompresses the batch with the topic's codec if necessary, and checks its size again, as
-    /// Kafka does.
-    fn maybe_recompress(&self, batch: &CheckedBatch) -> Result<CheckedBatch, AppendError> {
-        match self.config.compression {
-            Some(codec) if batch.header().compression() != Some(codec) => {
-                mark!(BatchRecompressed);
-                let compressed = recompressed(batch, codec).ok_or(AppendError::Recompression)?;
-                self.check_max_message_bytes(compressed.size())?;
-                self.check_segment_bytes(compressed.size())?;
-                Ok(compressed)
-            }
-            _ => Ok(batch.clone()),
-        }
+    /// Returns the batch with the topic's codec. A result that was computed in advance is used
+    /// unless the topic's configuration has changed since.
+    fn maybe_recompress(
+        &self,
+        batch: &CheckedBatch,
+        recompressed: Option<&RecompressedBatch>,
+    ) -> Result<CheckedBatch, AppendError> {
+        let Some(target) = RecompressionTarget::of(&self.config, batch) else {
+            return Ok(batch.clone());
+        };
+        mark!(BatchRecompressed);
+        let recompressed = recompressed.filter(|it| it.target == target);
+        recompressed.map_or_else(|| target.apply(batch), |it| it.result.clone())
     }
 
     fn check_max_message_bytes(&self, size: usize) -> Result<(), AppendError> {

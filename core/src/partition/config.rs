@@ -26,6 +26,8 @@ pub struct LogConfig {
     pub compacted: bool,
     /// `compression.type`; `None` keeps the producer's codec.
     pub compression: Option<Compression>,
+    /// The level for that codec; `None` selects its default.
+    pub compression_level: Option<i32>,
     /// Whether `cleanup.policy` contains `delete`, so that retention applies.
     pub deleted: bool,
     /// `retention.ms`; negative for no limit.
@@ -59,6 +61,7 @@ impl Default for LogConfig {
             segment_bytes: 1 << 30,
             compacted: false,
             compression: None,
+            compression_level: None,
             deleted: true,
             retention_ms: 604_800_000,
             retention_bytes: -1,

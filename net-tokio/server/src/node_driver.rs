@@ -30,7 +30,7 @@ use crate::dispatch::events::{
     CredentialLookup, NodeEvent, NodeNotice, RequestEnvelope, ScanProgress, UrgentInput,
 };
 use crate::dispatch::fetch_memory::FetchQueue;
-use crate::dispatch::io_workers::{IoWorkers, journal_write_bytes};
+use crate::dispatch::io_workers::{IoWorkers, Job, journal_write_bytes};
 use crate::dispatch::node_clock::NodeClock;
 use crate::dispatch::pending_requests::{PendingRequests, RequestOutcome};
 use crate::dispatch::scheduler::{LoadSnapshot, RequestScheduler};
@@ -361,7 +361,10 @@ impl NodeDriver {
                     self.inline_results.extend(self.io_workers.submit(ticket, op, self.starting));
                 }
                 Output::Ready => self.on_ready(),
-                Output::Job { ticket, job } => self.io_workers.submit_job(ticket, job),
+                Output::Job { ticket, job } => self.io_workers.submit_job(Job::Clean(ticket, job)),
+                Output::Recompress { id, job } => {
+                    self.io_workers.submit_job(Job::Recompress(id, job))
+                }
                 Output::Cluster(output) => {
                     let cluster_io = self
                         .cluster_io
@@ -487,6 +490,9 @@ impl StateMachine for NodeDriver {
             }
             QueuedInput::Urgent(UrgentInput::JobDone { ticket, done }) => {
                 self.feed(Input::JobDone { ticket, done: *done });
+            }
+            QueuedInput::Urgent(UrgentInput::Recompressed { id, done }) => {
+                self.feed(Input::Recompressed { id, done });
             }
             QueuedInput::Urgent(UrgentInput::Cluster(news)) => self.feed(Input::Cluster(news)),
             QueuedInput::Urgent(UrgentInput::Stop) => {

@@ -252,6 +252,7 @@ impl RunningServer {
         let processors = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
         let scheduler = RequestScheduler::new(&broker, io_hints, processors);
         let inflight_bytes = usize::try_from(broker.verdict_inflight_bytes).unwrap_or(usize::MAX);
+        broker.offloads_recompression = true;
         let core = if is_clustered { Node::in_bucket(broker) } else { Node::new(broker) };
         let driver = NodeDriver::new(NodeDriverParts {
             node: core,

@@ -226,6 +226,8 @@ labels! {
     Days: Workload = "days",
     /// How many logs are compacted at the same time.
     CleanerThreads: Workload = "cleaner.threads",
+    /// How long the recompression of the batches of a Produce request takes.
+    Recompression: Detail = "recompression",
 }
 
 impl Label {

@@ -7,7 +7,8 @@ use verdict_core::clean::CleanerJobResult;
 use verdict_core::cluster::{
     BucketOp, BucketOutcome, BucketTicket, ClusterInput, ConfirmId, SharedChange,
 };
-use verdict_core::io::{ConnId, IoQueue, Ticket};
+use verdict_core::io::{ConnId, IoQueue, RequestId, Ticket};
+use verdict_core::partition::RecompressionResult;
 use verdict_core::wire::{Request, Response};
 
 use crate::choices::Situation;
@@ -55,6 +56,8 @@ pub(crate) enum ScheduledEvent {
     FileDone { broker: usize, incarnation: u32, lane: IoQueue },
     /// A node's background job completes.
     JobDone { broker: usize, incarnation: u32, ticket: Ticket, done: Box<CleanerJobResult> },
+    /// A broker has recompressed the batches of a request.
+    Recompressed { broker: usize, incarnation: u32, id: RequestId, done: RecompressionResult },
     /// A node restarts.
     Restart { broker: usize, incarnation: u32 },
     /// The supervisor kills a node that reported a fatal error.

@@ -358,6 +358,9 @@ impl World {
             ScheduledEvent::JobDone { broker, ticket, done, .. } => {
                 self.brokers[broker].job_done(env, ticket, *done);
             }
+            ScheduledEvent::Recompressed { broker, id, done, .. } => {
+                self.brokers[broker].recompressed(env, id, done);
+            }
             ScheduledEvent::Restart { broker, incarnation } => {
                 self.brokers[broker].restart(env, incarnation);
             }
@@ -389,6 +392,7 @@ impl World {
         match *event {
             ScheduledEvent::Tick { broker, incarnation }
             | ScheduledEvent::FileDone { broker, incarnation, .. }
+            | ScheduledEvent::Recompressed { broker, incarnation, .. }
             | ScheduledEvent::JobDone { broker, incarnation, .. } => {
                 let broker = &self.brokers[broker];
                 broker.incarnation != incarnation || broker.node.is_none()
@@ -465,6 +469,7 @@ impl World {
             | ScheduledEvent::ClusterInput { broker, .. }
             | ScheduledEvent::LeaderUpdate { broker }
             | ScheduledEvent::JobDone { broker, .. }
+            | ScheduledEvent::Recompressed { broker, .. }
             | ScheduledEvent::FileDone { broker, .. } => self.brokers[*broker].paused_until_us(),
             _ => return None,
         };

@@ -355,6 +355,7 @@ impl ShadowNode {
                 }
                 // Compaction jobs that the shadow node starts are never run.
                 Output::Job { .. }
+                | Output::Recompress { .. }
                 | Output::Cluster(_)
                 | Output::Silent { .. }
                 | Output::Disconnect { .. }

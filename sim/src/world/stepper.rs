@@ -23,6 +23,7 @@ pub(super) enum EventChannel {
     /// The commit requests of a clustered broker without a bucket.
     Store(usize),
     Job(usize, u64),
+    Recompression(usize, u64),
     Client(u16),
     Timer(usize),
     /// An event that is delivered only at its scheduled time.
@@ -49,6 +50,9 @@ pub(super) fn channel(event: &ScheduledEvent, is_due: bool) -> EventChannel {
         ScheduledEvent::FileDone { broker, lane, .. } => EventChannel::Disk(*broker, *lane),
         ScheduledEvent::Confirm { broker, .. } => EventChannel::Store(*broker),
         ScheduledEvent::JobDone { broker, ticket, .. } => EventChannel::Job(*broker, ticket.0),
+        ScheduledEvent::Recompressed { broker, id, .. } => {
+            EventChannel::Recompression(*broker, id.0)
+        }
         ScheduledEvent::Wake { client } if is_due => EventChannel::Client(*client),
         ScheduledEvent::Tick { broker, .. } if is_due => EventChannel::Timer(*broker),
         _ => EventChannel::Later,
@@ -144,6 +148,7 @@ impl World {
             ScheduledEvent::RequestArrives { conn, .. } => is_running(self.env.broker_of(*conn)),
             ScheduledEvent::Tick { broker, .. }
             | ScheduledEvent::FileDone { broker, .. }
+            | ScheduledEvent::Recompressed { broker, .. }
             | ScheduledEvent::JobDone { broker, .. } => is_running(*broker),
             _ => false,
         }

@@ -90,7 +90,13 @@ fn append_partition(
     };
     let log_start = broker.partitions.get(&partition).map(Partition::log_start);
     let appended = broker
-        .append(partition, batch, AppendOrigin::Client, part.guard)
+        .append_recompressed(
+            partition,
+            batch,
+            AppendOrigin::Client,
+            part.guard,
+            part.recompressed.as_deref(),
+        )
         .map_err(|rejected| ProducePartitionResult::rejected(&rejected, log_start))?;
     broker.when_persisted(OnPersisted::Part { request, part: index, partition });
     broker.split_large_turn();

@@ -23,8 +23,9 @@ use crate::access::{AclResource, Operation};
 use crate::batch::{BatchErrorScope, ValidatedRecords};
 use crate::broker::BrokerTimer;
 use crate::error::ErrorCode;
-use crate::io::{ConnId, RequestId};
+use crate::io::{ConnId, Output, RequestId};
 use crate::mark;
+use crate::partition::{RecompressionJob, RecompressionResult, RecompressionTarget};
 use crate::time::Timestamp;
 use crate::types::TopicPartition;
 use crate::wire::ProduceRequest;
@@ -50,6 +51,9 @@ pub(crate) fn handle(broker: &mut ApiBroker, context: RequestContext, request: P
     }
     if has_multiple_producers(&produce) {
         return response::fail(broker, &context, produce, ErrorCode::InvalidProducerIdMapping);
+    }
+    if broker.partitions.may_recompress() {
+        produce.is_recompressing = begin_recompression(broker, &context, &produce);
     }
     if ordering::must_wait(broker, &context, &produce) {
         produce.is_queued = true;
@@ -87,6 +91,7 @@ fn prepare(
                 topic: response_name.clone(),
                 id: partition,
                 batch: None,
+                recompressed: None,
                 guard: None,
                 verifying: false,
                 appended: None,
@@ -117,6 +122,7 @@ fn prepare(
         pending,
         retry_at: None,
         is_queued: false,
+        is_recompressing: false,
     }
 }
 
@@ -146,6 +152,56 @@ fn has_multiple_producers(produce: &DelayedProduce) -> bool {
         .map(|header| (header.producer_id, header.producer_epoch));
     let first = producers.next();
     producers.any(|other| Some(other) != first)
+}
+
+/// Passes the batches that need another codec to the driver. Returns `false` if there are none.
+fn begin_recompression(
+    broker: &mut ApiBroker,
+    context: &RequestContext,
+    produce: &DelayedProduce,
+) -> bool {
+    if !broker.config.offloads_recompression || context.id.is_internal() {
+        return false;
+    }
+    let batches = produce.parts.iter().enumerate().filter_map(|(index, part)| {
+        let batch = part.batch.as_ref()?.as_ref().ok()?;
+        let target = RecompressionTarget::of(broker.partitions.get(&part.id?)?.config(), batch)?;
+        // The append rejects a batch that is too large before it needs the result.
+        target.check_size(batch.size()).is_ok().then(|| (index, target, batch.clone()))
+    });
+    let job = RecompressionJob { batches: batches.collect() };
+    let is_needed = !job.batches.is_empty();
+    if is_needed {
+        broker.output(Output::Recompress { id: context.id, job });
+    }
+    is_needed
+}
+
+/// Stores the recompressed batches of a request, and resumes the requests that waited for them.
+pub(crate) fn on_recompressed(broker: &mut ApiBroker, id: RequestId, done: RecompressionResult) {
+    let is_waiting = |delayed: &mut DelayedRequest| matches!(delayed, DelayedRequest::Produce(produce) if produce.is_recompressing);
+    let Some((context, DelayedRequest::Produce(mut produce))) =
+        broker.clients.purgatory.take_if(id, is_waiting)
+    else {
+        return;
+    };
+    produce.is_recompressing = false;
+    for (index, batch) in done.batches {
+        if let Some(part) = produce.parts.get_mut(index) {
+            part.recompressed = Some(batch.into());
+        }
+    }
+    let conn = context.conn;
+    respond_or_wait(broker, context, produce);
+    resume_queued(broker, conn);
+}
+
+/// Appends the queued requests with `acks=0` of a connection that is closing. Their producer does
+/// not wait for them, so it may close the connection right after sending them.
+pub(super) fn append_unacknowledged(broker: &mut ApiBroker, conn: ConnId) {
+    while let Some(id) = ordering::next_unacknowledged(broker, conn) {
+        resume(broker, id);
+    }
 }
 
 /// Starts verification with the coordinator, or appends directly if no partition needs it.
@@ -194,13 +250,23 @@ pub(super) fn on_verified(
 
 /// Resumes the requests that were queued behind a request that has now been appended or rejected.
 fn resume_queued(broker: &mut ApiBroker, conn: ConnId) {
-    while let Some(id) = ordering::next_ready(broker, conn)
-        && let Some((context, DelayedRequest::Produce(mut produce))) =
-            broker.clients.purgatory.take(id)
-    {
-        produce.is_queued = false;
+    while let Some(id) = ordering::next_ready(broker, conn) {
+        resume(broker, id);
+    }
+}
+
+/// Takes a request out of the queue. If its job has not completed, the append recompresses.
+fn resume(broker: &mut ApiBroker, id: RequestId) {
+    let Some((context, DelayedRequest::Produce(mut produce))) = broker.clients.purgatory.take(id)
+    else {
+        return;
+    };
+    (produce.is_queued, produce.is_recompressing) = (false, false);
+    if broker.is_serving() {
         reject_unauthorized(broker, &context, &mut produce);
         verify_and_append(broker, context, produce);
+    } else {
+        response::fail(broker, &context, produce, ErrorCode::NotLeaderOrFollower);
     }
 }
 

@@ -6,6 +6,9 @@
 //! treats this as data loss, because Apache Kafka processes one request per connection at a time. A
 //! Produce request is therefore queued until earlier requests for the same partition are appended.
 //! By then it usually needs no verification.
+//!
+//! Recompression jobs may also complete in any order. A request is therefore queued while its own
+//! job is running, and behind every earlier request that is queued.
 
 use alloc::collections::BTreeSet;
 
@@ -16,13 +19,22 @@ use crate::api::state::ApiBroker;
 use crate::io::{ConnId, RequestId};
 use crate::types::PartitionId;
 
-/// Returns whether an earlier request must be appended first.
+/// Returns whether the request must wait for its recompression or for an earlier request.
 pub(super) fn must_wait(
     broker: &ApiBroker,
     context: &RequestContext,
     produce: &DelayedProduce,
 ) -> bool {
-    if !broker.is_clustered() || produce.transactional_id.is_none() {
+    if broker.partitions.may_recompress() {
+        let mut earlier = produces(broker, context.conn).take_while(|(it, _)| it.id < context.id);
+        if produce.is_recompressing || earlier.any(|(_, earlier)| earlier.is_queued) {
+            return true;
+        }
+    } else if !broker.is_clustered() {
+        // The local coordinator has responded to the earlier requests before this one arrived.
+        return false;
+    }
+    if produce.transactional_id.is_none() {
         return false;
     }
     let awaited: BTreeSet<PartitionId> = produces(broker, context.conn)
@@ -37,6 +49,13 @@ pub(super) fn must_wait(
 pub(super) fn next_ready(broker: &ApiBroker, conn: ConnId) -> Option<RequestId> {
     produces(broker, conn)
         .find(|(context, produce)| produce.is_queued && !must_wait(broker, context, produce))
+        .map(|(context, _)| context.id)
+}
+
+/// Returns the first queued request that has `acks=0`.
+pub(super) fn next_unacknowledged(broker: &ApiBroker, conn: ConnId) -> Option<RequestId> {
+    produces(broker, conn)
+        .find(|(_, it)| it.is_queued && it.acks == 0)
         .map(|(context, _)| context.id)
 }
 

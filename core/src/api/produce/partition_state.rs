@@ -1,5 +1,6 @@
 //! The per-partition state of an in-flight Produce request.
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -7,7 +8,7 @@ use super::result::ProducePartitionResult;
 use crate::batch::{BatchError, BatchHeader, CheckedBatch};
 use crate::broker::OpenPartitions;
 use crate::error::ErrorCode;
-use crate::partition::{AppendOutcome, Partition, VerificationGuard};
+use crate::partition::{AppendOutcome, Partition, RecompressedBatch, VerificationGuard};
 use crate::time::Timestamp;
 use crate::types::{PartitionId, TopicId, TopicName};
 
@@ -31,6 +32,8 @@ pub(crate) struct DelayedProduce {
     /// Whether it is queued behind an earlier request on the same connection
     /// ([`line`](mod@super::ordering)).
     pub(super) is_queued: bool,
+    /// Whether the driver is recompressing its batches. It is queued in the meantime.
+    pub(super) is_recompressing: bool,
 }
 
 /// One partition of a Produce request.
@@ -40,6 +43,8 @@ pub(super) struct ProducePartitionStatus {
     pub(super) topic: TopicName,
     pub(super) id: Option<PartitionId>,
     pub(super) batch: Option<Result<CheckedBatch, BatchError>>,
+    /// The batch with the codec of its topic, if the driver has recompressed it.
+    pub(super) recompressed: Option<Box<RecompressedBatch>>,
     pub(super) guard: Option<VerificationGuard>,
     /// Whether verification by the coordinator is in flight.
     pub(super) verifying: bool,

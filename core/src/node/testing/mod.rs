@@ -184,6 +184,9 @@ impl TestNode {
                     Output::Job { ticket, job } => {
                         self.complete_job(Input::JobDone { ticket, done: job.run() }, &mut inputs);
                     }
+                    Output::Recompress { id, job } => {
+                        self.complete_job(Input::Recompressed { id, done: job.run() }, &mut inputs);
+                    }
                     Output::Respond { id, mut response } => {
                         self.zero_copy_responses += usize::from(!response.files().is_empty());
                         let whole = response.read_files(|run| self.files.read_region(run));

@@ -31,6 +31,7 @@ mod offsets_in_transaction;
 mod old_versions;
 mod protocol;
 mod queries;
+mod recompression;
 mod repair;
 mod requests;
 mod reserved_ids;

@@ -63,7 +63,7 @@ fn batch(random: &mut SplitMix64, known: &KnownResources) -> Vec<u8> {
     }
     let batch = batch.build();
     let codec = Compression::of(random.below(8) as i16).unwrap_or(Compression::None);
-    recompressed(&batch, codec).unwrap_or(batch).bytes().to_vec()
+    recompressed(&batch, codec, None).unwrap_or(batch).bytes().to_vec()
 }
 
 /// Overwrites some header fields with boundary or random values.

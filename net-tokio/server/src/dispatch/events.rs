@@ -7,8 +7,9 @@ use tokio::sync::oneshot;
 use verdict_core::access::Principal;
 use verdict_core::clean::CleanerJobResult;
 use verdict_core::cluster::ClusterInput;
-use verdict_core::io::{ConnId, FileResult, Ticket};
+use verdict_core::io::{ConnId, FileResult, RequestId, Ticket};
 use verdict_core::node::{MetricsScan, NodeView};
+use verdict_core::partition::RecompressionResult;
 use verdict_core::wire::Request;
 
 use crate::dispatch::pending_requests::Completion;
@@ -77,6 +78,8 @@ pub(crate) enum UrgentInput {
     FileDone { ticket: Ticket, result: FileResult },
     /// A job completed.
     JobDone { ticket: Ticket, done: Box<CleanerJobResult> },
+    /// The batches of a Produce request were recompressed.
+    Recompressed { id: RequestId, done: RecompressionResult },
     /// The result of a bucket operation or of a request to another broker.
     Cluster(Box<ClusterInput>),
     /// The request to shut down cleanly.

@@ -8,13 +8,15 @@
 //! A worker that submits a result drives the node if no other thread does. Its budget is small,
 //! because its next operation waits in the meantime.
 
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::Instant;
 use verdict_core::clean::CleanerJob;
-use verdict_core::io::{FileOp, FileResult, IoQueue, Ticket};
+use verdict_core::io::{FileOp, FileResult, IoQueue, RequestId, Ticket};
+use verdict_core::partition::RecompressionJob;
 use verdict_transport::runtime;
 use verdict_transport::runtime::WorkerHandle;
 
@@ -31,13 +33,28 @@ const INLINE_WRITE_BYTES_MAX: u64 = 64 * 1024;
 /// the meantime.
 const WORKER_BUDGET: u32 = 4;
 
+/// CPU-intensive work that must not delay the node.
+pub(crate) enum Job {
+    Clean(Ticket, CleanerJob),
+    Recompress(RequestId, RecompressionJob),
+}
+
+impl Job {
+    fn run(self) -> UrgentInput {
+        match self {
+            Self::Clean(ticket, job) => UrgentInput::JobDone { ticket, done: Box::new(job.run()) },
+            Self::Recompress(id, job) => UrgentInput::Recompressed { id, done: job.run() },
+        }
+    }
+}
+
 /// The handle to the I/O workers and the job worker. Dropping it stops them.
 pub(crate) struct IoWorkers {
     files: Arc<dyn FileSystem>,
     journal: mpsc::UnboundedSender<(Ticket, FileOp)>,
     data: mpsc::UnboundedSender<(Ticket, FileOp)>,
     sync: mpsc::UnboundedSender<(Ticket, FileOp)>,
-    jobs: mpsc::UnboundedSender<(Ticket, CleanerJob)>,
+    jobs: mpsc::UnboundedSender<Job>,
     metrics: Arc<ServerMetrics>,
 }
 
@@ -71,9 +88,9 @@ impl IoWorkers {
     }
 
     /// Queues a job.
-    pub(crate) fn submit_job(&self, ticket: Ticket, job: CleanerJob) {
+    pub(crate) fn submit_job(&self, job: Job) {
         // The worker is gone only while the broker is being killed.
-        let _ = self.jobs.send((ticket, job));
+        let _ = self.jobs.send(job);
     }
 
     /// Performs an operation inline and returns its result, or queues it and returns `None`.
@@ -104,17 +121,24 @@ impl IoWorkers {
     }
 }
 
-/// Runs each job on a thread of its own. The core limits the number of jobs that are in flight.
+/// Runs each job on a thread of its own. The core limits the cleaner jobs to `log.cleaner.threads`,
+/// and at most one recompression runs for each processor.
 async fn run_jobs<M: StateMachine<Urgent = UrgentInput, Event: Send> + Send + 'static>(
-    mut jobs: mpsc::UnboundedReceiver<(Ticket, CleanerJob)>,
+    mut jobs: mpsc::UnboundedReceiver<Job>,
     node: Arc<Combiner<M>>,
     phase: watch::Receiver<LifecycleState>,
 ) {
-    while let Some((ticket, job)) = jobs.recv().await {
+    let processors = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
+    let recompressions = Arc::new(Semaphore::new(processors));
+    while let Some(job) = jobs.recv().await {
         let (node, phase) = (Arc::clone(&node), phase.clone());
+        let limit = matches!(job, Job::Recompress(..)).then(|| Arc::clone(&recompressions));
         tokio::spawn(async move {
-            let run = move || UrgentInput::JobDone { ticket, done: Box::new(job.run()) };
-            if let Some(result) = runtime::compute(run).await
+            let _permit = match &limit {
+                Some(limit) => limit.acquire().await.ok(),
+                None => None,
+            };
+            if let Some(result) = runtime::compute(|| job.run()).await
                 && *phase.borrow() != LifecycleState::Kill
             {
                 // The node may have stopped.

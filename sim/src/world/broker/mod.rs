@@ -16,6 +16,7 @@ use verdict_core::config::{BrokerConfig, Durability};
 use verdict_core::io::{ConnId, FileError, FileOp, Input, IoQueue, Output, RequestId, Ticket};
 use verdict_core::marks::Mark;
 use verdict_core::node::Node;
+use verdict_core::partition::{RecompressionJob, RecompressionResult};
 use verdict_core::time::{Now, Timestamp};
 use verdict_core::txn::OpenTransaction;
 use verdict_core::wire::Request;
@@ -276,7 +277,7 @@ impl Broker {
 
     /// Returns the configuration of the current incarnation.
     fn incarnation_config(&self) -> BrokerConfig {
-        let mut config = self.config.clone();
+        let mut config = BrokerConfig { offloads_recompression: true, ..self.config.clone() };
         for (key, value) in
             self.restart_overrides.iter().filter(|_| self.incarnation.is_multiple_of(2))
         {
@@ -486,6 +487,18 @@ impl Broker {
         self.handle(env, Input::JobDone { ticket, done });
     }
 
+    fn submit_recompression(&self, env: &mut Env, id: RequestId, job: RecompressionJob) {
+        let us = env.choices.between(Label::Recompression, 5, 3_000);
+        let (broker, incarnation) = (self.index, self.incarnation);
+        let event = ScheduledEvent::Recompressed { broker, incarnation, id, done: job.run() };
+        env.queue.push(env.now_us + us, event);
+    }
+
+    pub(super) fn recompressed(&mut self, env: &mut Env, id: RequestId, done: RecompressionResult) {
+        env.trace.event(env.now_us, TraceEventKind::Input, [3, id.0, 2, 0]);
+        self.handle(env, Input::Recompressed { id, done });
+    }
+
     fn handle(&mut self, env: &mut Env, input: Input) {
         if self.node.is_none() {
             return;
@@ -644,6 +657,7 @@ impl Broker {
                 let event = ScheduledEvent::JobDone { broker, incarnation, ticket, done };
                 env.queue.push(env.now_us + us, event);
             }
+            Output::Recompress { id, job } => self.submit_recompression(env, id, job),
             Output::Ready => {
                 self.ready = true;
                 env.on_broker_ready(self.index);

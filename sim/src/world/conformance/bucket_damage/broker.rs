@@ -120,6 +120,9 @@ impl BucketBroker {
                 self.response = Some(response);
             }
             Output::Fault { reason } => self.faults.push(reason),
+            Output::Recompress { id, job } => {
+                return Some(Input::Recompressed { id, done: job.run() });
+            }
             Output::Ready => self.is_ready = true,
             Output::Stopped => self.is_stopped = true,
             Output::Cluster(_) | Output::Silent { .. } | Output::Disconnect { .. } => {}

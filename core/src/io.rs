@@ -132,6 +132,14 @@ pub enum Input {
         /// The return value of [`RecompressionJob::run`].
         done: RecompressionResult,
     },
+    /// Time that the driver has spent on a request. The driver sends this only if
+    /// `NodeView::is_metered` is true for the request, and before the next request.
+    RequestTime {
+        /// The request.
+        id: RequestId,
+        /// The time, in microseconds.
+        micros: u64,
+    },
     /// The deadline returned by `next_timeout` has passed.
     Tick,
     /// An event for a clustered broker.

@@ -13,8 +13,9 @@ use std::time::{Duration, Instant};
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::{
-    IncrementalAlterConfigsRequestData, MetadataRequestData, SaslAuthenticateRequestData,
-    SaslHandshakeRequestData, incremental_alter_configs_request as alter,
+    AlterClientQuotasRequestData, IncrementalAlterConfigsRequestData, MetadataRequestData,
+    SaslAuthenticateRequestData, SaslHandshakeRequestData, alter_client_quotas_request as quotas,
+    incremental_alter_configs_request as alter,
 };
 use verdict_core::wire::{Request, Response, client};
 use verdict_testkit::test_broker::TestBroker;
@@ -25,6 +26,7 @@ const METADATA: i16 = 3;
 const SASL_HANDSHAKE: i16 = 17;
 const SASL_AUTHENTICATE: i16 = 36;
 const ALTER_CONFIGS: i16 = 44;
+const ALTER_QUOTAS: i16 = 49;
 
 fn call(stream: &mut (impl Read + Write), key: i16, version: i16, request: &Request) -> Response {
     let frame = client::encode_request(request, version, 7, Some("live")).expect("encodable");
@@ -169,4 +171,23 @@ fn lowered_max_connections_per_ip_applies_to_new_connections() {
     wait_until("a second connection is rejected", || !is_served(&mut plain(&broker.bootstrap())));
     set(&mut operator, "max.connections.per.ip.overrides", "127.0.0.1:9");
     wait_until("the per-address override applies", || is_served(&mut plain(&broker.bootstrap())));
+}
+
+#[test]
+fn measured_request_time_throttles_a_client_with_a_request_percentage() {
+    let broker = TestBroker::start();
+    let mut stream = plain(&broker.bootstrap());
+    let entity = quotas::EntityData::default()
+        .with_entity_type(KafkaString::from_static("client-id"))
+        .with_entity_name(Some(KafkaString::from_static("live")));
+    let key = KafkaString::from_static("request_percentage");
+    let op = quotas::OpData::default().with_key(key).with_value(0.000_1);
+    let entry = quotas::EntryData::default().with_entity(vec![entity]).with_ops(vec![op]);
+    let request = AlterClientQuotasRequestData::default().with_entries(vec![entry]);
+    call(&mut stream, ALTER_QUOTAS, 1, &Request::AlterClientQuotas(request));
+    wait_until("the client is throttled", || {
+        let request = Request::Metadata(MetadataRequestData::default());
+        let response = call(&mut stream, METADATA, 9, &request);
+        matches!(response, Response::Metadata(data) if data.throttle_time_ms > 0)
+    });
 }

@@ -45,6 +45,9 @@ use crate::wire::Request;
 /// retriable error. A cluster-level request waits instead, because it has no suitable error code
 /// that clients understand.
 pub(crate) fn dispatch(broker: &mut ApiBroker, context: RequestContext, request: Request) {
+    if !broker.meta.quotas().is_empty() {
+        broker.meter_request(&context, &request);
+    }
     if broker.is_serving() || is_stateless(&request) {
         return resume(broker, context, request);
     }

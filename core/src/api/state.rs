@@ -3,6 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 
+use super::context::RequestContext;
 use super::fetch::sessions::FetchSessionCache;
 use super::pending_authorization::PendingAuthorization;
 use super::purgatory::Purgatory;
@@ -13,7 +14,7 @@ use crate::broker;
 use crate::config::{AuthorizerClass, BrokerConfig, LogLevels};
 use crate::io::{ConnId, RequestId};
 use crate::outstanding::OutstandingWork;
-use crate::quota::QuotaMeters;
+use crate::quota::{QuotaEntityKey, QuotaMeters};
 use crate::time::Timestamp;
 
 /// The broker together with the state of the API layer.
@@ -40,6 +41,14 @@ impl Default for ConnectionInfo {
     }
 }
 
+/// A request whose time counts against a `request_percentage` quota.
+#[derive(Clone, Debug)]
+pub(crate) struct MeteredRequest {
+    pub(super) context: RequestContext,
+    pub(super) entity_key: QuotaEntityKey,
+    pub(super) limit: f64,
+}
+
 /// The state of the API layer: delayed requests, fetch sessions and connections.
 #[derive(Clone, Debug)]
 pub(crate) struct ApiState {
@@ -47,6 +56,10 @@ pub(crate) struct ApiState {
     pub(super) fetch_sessions: FetchSessionCache,
     pub(super) share: ShareApiState,
     pub(super) quota_meters: QuotaMeters,
+    /// The metered requests that are in flight.
+    pub(super) metered: BTreeMap<RequestId, MeteredRequest>,
+    /// The latest metered request, which may complete before the driver reports its time.
+    pub(super) latest_metered: Option<MeteredRequest>,
     pub(crate) topic_stats: BrokerTopicStats,
     /// The log levels for the driver to apply.
     pub(crate) log_levels: LogLevels,
@@ -70,6 +83,8 @@ impl ApiState {
             fetch_sessions: FetchSessionCache::new(config.entropy),
             share: ShareApiState::default(),
             quota_meters: QuotaMeters::new(),
+            metered: BTreeMap::new(),
+            latest_metered: None,
             topic_stats: BrokerTopicStats::new(),
             log_levels: config.log_levels.clone(),
             muted: BTreeMap::new(),
@@ -110,6 +125,7 @@ impl ApiState {
     pub(super) fn disconnected(&mut self, conn: ConnId) {
         self.connections.remove(&conn);
         self.muted.remove(&conn);
+        self.metered.retain(|_, metered| metered.context.conn != conn);
         self.pending_authorizations.retain(|_, pending| pending.conn != conn);
     }
 
@@ -126,6 +142,12 @@ impl ApiState {
         self.muted.get(&conn).copied()
     }
 
+    /// Returns the request with this id if the driver should report its time.
+    pub(crate) fn metered_request(&self, id: RequestId) -> Option<&MeteredRequest> {
+        let latest = self.latest_metered.as_ref()?;
+        if latest.context.id == id { Some(latest) } else { self.metered.get(&id) }
+    }
+
     pub(crate) const fn fetch_memory_bytes(&self) -> usize {
         self.purgatory.memory_bytes
     }
@@ -139,6 +161,7 @@ impl ApiState {
 
     pub(crate) fn count_outstanding(&self, work: &mut OutstandingWork) {
         work.add("connections", self.connections.len() + self.muted.len());
+        work.add("metered requests", self.metered.len());
         work.add("pending authorizations", self.pending_authorizations.len());
         self.purgatory.count_outstanding(work);
         self.share.count_outstanding(work);

@@ -211,7 +211,7 @@ fn build_response(context: &RequestContext, mut topics: Vec<CommitTopic>) -> Res
             partitions: topic.partitions,
         })
         .collect();
-    Response::TxnOffsetCommit(TxnOffsetCommitResponse { topics })
+    Response::TxnOffsetCommit(TxnOffsetCommitResponse { throttle_time_ms: 0, topics })
 }
 
 /// Maps a verification or append error to the code that the client receives.

@@ -30,7 +30,7 @@ pub use crate::api::{ShareCounters, ShareMetrics, SharePartitionMetrics};
 use crate::cluster::{BrokerRegistration, BucketLag};
 use crate::config::{BrokerConfig, LogLevels};
 use crate::damage::DamageLog;
-use crate::io::{ConnId, Input, Output, Ticket};
+use crate::io::{ConnId, Input, Output, RequestId, Ticket};
 use crate::metadata::DescribedConfig;
 pub use crate::outstanding::OutstandingWork;
 use crate::partition::Partition;
@@ -138,6 +138,7 @@ const fn has_reserved_id(input: &Input) -> bool {
         Input::Request { id, conn, .. } => id.is_internal() || conn.is_reserved(),
         Input::ConnectionOpened { conn, .. }
         | Input::LoggedIn { conn, .. }
+        | Input::TokenAuthenticated { conn, .. }
         | Input::ConnectionClosed { conn } => conn.is_reserved(),
         _ => false,
     }
@@ -169,6 +170,7 @@ fn route_input(broker: &mut ApiBroker, input: Input) {
         Input::FileDone { ticket, result } => broker.store.done(now, ticket, result),
         Input::JobDone { ticket, done } => broker.store.job_done(ticket, done),
         Input::Recompressed { id, done } => api::on_recompressed(broker, id, done),
+        Input::RequestTime { id, micros } => broker.charge_request_time(id, micros),
         Input::Tick => broker.tick(),
         Input::Cluster(input) => broker.cluster_input(*input),
         Input::HoldMarkers(hold) => broker.hold_markers(hold),
@@ -280,6 +282,13 @@ impl<'a> NodeView<'a> {
     #[must_use]
     pub fn muted_until(&self, conn: ConnId) -> Option<Timestamp> {
         self.broker.clients.muted_until(conn)
+    }
+
+    /// Returns whether a `request_percentage` quota applies to the latest request or to a request in
+    /// flight. If so, the driver reports its time with [`Input::RequestTime`].
+    #[must_use]
+    pub fn is_metered(&self, id: RequestId) -> bool {
+        self.broker.clients.metered_request(id).is_some()
     }
 
     /// Returns the live brokers, including this one. Empty if the node does not use a bucket or has

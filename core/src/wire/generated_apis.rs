@@ -144,3 +144,62 @@ macro_rules! api_keys {
     };
 }
 generated_messages!(api_keys);
+
+/// Returns the throttle time field of a generated response. A few responses have none.
+macro_rules! throttle_time_field {
+    (DescribeQuorum, $data:ident) => {
+        None
+    };
+    (SaslHandshake, $data:ident) => {
+        None
+    };
+    (SaslAuthenticate, $data:ident) => {
+        None
+    };
+    (WriteTxnMarkers, $data:ident) => {
+        None
+    };
+    (InitializeShareGroupState, $data:ident) => {
+        None
+    };
+    (ReadShareGroupState, $data:ident) => {
+        None
+    };
+    (WriteShareGroupState, $data:ident) => {
+        None
+    };
+    (DeleteShareGroupState, $data:ident) => {
+        None
+    };
+    (ReadShareGroupStateSummary, $data:ident) => {
+        None
+    };
+    ($name:ident, $data:ident) => {
+        Some(&mut $data.throttle_time_ms)
+    };
+}
+
+macro_rules! throttle_times {
+    ($($name:ident $request:ident $response:ident,)*) => {
+        impl Response {
+            /// Returns the throttle time in ms, if the response has that field.
+            #[expect(unused_variables, reason = "some responses have no such field")]
+            pub(crate) const fn throttle_time_mut(&mut self) -> Option<&mut i32> {
+                match self {
+                    Self::ApiVersions(data) | Self::ApiVersionsUnsupported(data) => {
+                        Some(&mut data.throttle_time_ms)
+                    }
+                    Self::Produce(data) => Some(&mut data.throttle_time_ms),
+                    Self::Fetch(fetch) => Some(&mut fetch.data.throttle_time_ms),
+                    Self::TxnOffsetCommit(data) => Some(&mut data.throttle_time_ms),
+                    Self::DeleteGroups(data) => Some(&mut data.throttle_time_ms),
+                    Self::StreamsGroupHeartbeat(data) => Some(&mut data.throttle_time_ms),
+                    Self::StreamsGroupDescribe(data) => Some(&mut data.throttle_time_ms),
+                    Self::StreamsGroupTopologyDescriptionUpdate(data) => Some(&mut data.throttle_time_ms),
+                    $(Self::$name(data) => throttle_time_field!($name, data),)*
+                }
+            }
+        }
+    };
+}
+generated_messages!(throttle_times);

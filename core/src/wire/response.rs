@@ -263,6 +263,8 @@ pub struct DeletedGroup {
 /// TxnOffsetCommit, v0 to v6.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TxnOffsetCommitResponse {
+    /// The throttle time, in ms.
+    pub throttle_time_ms: i32,
     /// The topics, in request order.
     pub topics: Vec<TxnOffsetCommitTopicResult>,
 }

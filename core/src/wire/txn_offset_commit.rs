@@ -109,14 +109,14 @@ impl TxnOffsetCommitPartition {
 
 impl TxnOffsetCommitResponse {
     pub(super) fn read(body: &mut Bytes, version: i16) -> Result<Self> {
-        let _throttle_time_ms = read_i32(body)?;
+        let throttle_time_ms = read_i32(body)?;
         let topics = array(body, version, TxnOffsetCommitTopicResult::read)?;
         end(body, version)?;
-        Ok(Self { topics })
+        Ok(Self { throttle_time_ms, topics })
     }
 
     pub(super) fn write(&self, out: &mut BytesMut, version: i16) -> Result<()> {
-        write_i32(out, 0);
+        write_i32(out, self.throttle_time_ms);
         put_array(out, version, &self.topics, TxnOffsetCommitTopicResult::write)?;
         put_end(out, version)
     }

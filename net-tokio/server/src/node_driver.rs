@@ -10,6 +10,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -21,6 +22,7 @@ use verdict_core::node::Node;
 use verdict_core::time::{Now, Timestamp};
 use verdict_core::types::Offset;
 use verdict_core::wire::{Request, Response};
+use verdict_transport::clock::micros;
 
 use crate::cluster::ClusterIo;
 use crate::config::dynamic::DynamicConfig;
@@ -378,7 +380,8 @@ impl NodeDriver {
             }
         }
         let done = Instant::now();
-        self.metrics.add_busy_time(done.saturating_duration_since(self.clock.instant(now.at)));
+        let elapsed = done.saturating_duration_since(self.clock.instant(now.at));
+        self.metrics.add_busy_time(elapsed);
         if let Some(id) = request_id {
             self.pending_requests.handled(id, done);
         }
@@ -388,6 +391,16 @@ impl NodeDriver {
         }
         self.log_new_damage();
         self.publish_changes(may_change_membership);
+        if let Some(id) = request_id {
+            self.report_request_time(id, elapsed);
+        }
+    }
+
+    /// Reports time that was spent on a request, if a `request_percentage` quota applies to it.
+    fn report_request_time(&mut self, id: RequestId, elapsed: Duration) {
+        if self.node.view().is_metered(id) && !self.is_over() {
+            self.step(Input::RequestTime { id, micros: micros(elapsed) });
+        }
     }
 
     fn respond(&mut self, id: RequestId, mut response: Response) {
@@ -491,7 +504,8 @@ impl StateMachine for NodeDriver {
             QueuedInput::Urgent(UrgentInput::JobDone { ticket, done }) => {
                 self.feed(Input::JobDone { ticket, done: *done });
             }
-            QueuedInput::Urgent(UrgentInput::Recompressed { id, done }) => {
+            QueuedInput::Urgent(UrgentInput::Recompressed { id, done, elapsed }) => {
+                self.report_request_time(id, elapsed);
                 self.feed(Input::Recompressed { id, done });
             }
             QueuedInput::Urgent(UrgentInput::Cluster(news)) => self.feed(Input::Cluster(news)),

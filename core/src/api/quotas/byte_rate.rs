@@ -59,7 +59,7 @@ impl ApiBroker {
         limit.map_or(i32::MAX, |(_, limit)| (limit * seconds.max(1.0)) as i32)
     }
 
-    fn window(&self) -> QuotaWindow {
+    pub(super) fn window(&self) -> QuotaWindow {
         QuotaWindow {
             count: self.config.quota_window_num.unsigned_abs(),
             each_ms: u64::from(self.config.quota_window_size_seconds.unsigned_abs()) * 1_000,

@@ -4,6 +4,7 @@
 mod byte_rate;
 mod filter;
 mod mutations;
+mod request_time;
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;

@@ -25,7 +25,7 @@ use crate::io::{ConnId, Input};
 use crate::node::testing::TestNode;
 use crate::wire::{Request, Response};
 
-const BOB: u64 = 7;
+pub(super) const BOB: u64 = 7;
 const ANY: i8 = 1;
 
 /// Starts a node with an authorizer. Unauthenticated clients are super users, and bob is subject to
@@ -319,7 +319,7 @@ fn limit(key: &str, value: f64) -> Request {
     })
 }
 
-fn limited(key: &str, value: f64) -> TestNode {
+pub(super) fn limited(key: &str, value: f64) -> TestNode {
     let mut node = TestNode::open();
     node.topic("t", 1);
     node.plain("t-0", 5);
@@ -331,7 +331,7 @@ fn limited(key: &str, value: f64) -> TestNode {
 
 impl TestNode {
     /// Returns how much longer bob's connection is muted.
-    fn bob_is_muted_ms(&self) -> u64 {
+    pub(super) fn bob_is_muted_ms(&self) -> u64 {
         let until = self.inner.view().muted_until(ConnId(BOB));
         until.map_or(0, |until| until.as_ms().saturating_sub(self.now.at.as_ms()))
     }

@@ -33,6 +33,7 @@ mod protocol;
 mod queries;
 mod recompression;
 mod repair;
+mod request_quota;
 mod requests;
 mod reserved_ids;
 mod retention;

@@ -194,7 +194,7 @@ fn txn_offset_commit(
         topic_id: topic.topic_id,
         partitions: topic.partitions.iter().map(|p| (p.partition, error)).collect(),
     });
-    TxnOffsetCommitResponse { topics: topics.collect() }
+    TxnOffsetCommitResponse { throttle_time_ms: 0, topics: topics.collect() }
 }
 
 fn find_coordinator(

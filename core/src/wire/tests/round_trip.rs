@@ -120,6 +120,7 @@ fn txn_offset_commit_decoder_matches_the_generated_one() {
 fn txn_offset_commit_response(version: i16) -> TxnOffsetCommitResponse {
     let by_id = version >= 6;
     TxnOffsetCommitResponse {
+        throttle_time_ms: 7,
         topics: vec![TxnOffsetCommitTopicResult {
             name: TopicName::from(if by_id { "" } else { "orders" }),
             topic_id: if by_id { TopicId(0x1234) } else { TopicId::default() },

@@ -2,6 +2,7 @@
 //! notifications to the server.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::oneshot;
 use verdict_core::access::Principal;
@@ -78,8 +79,8 @@ pub(crate) enum UrgentInput {
     FileDone { ticket: Ticket, result: FileResult },
     /// A job completed.
     JobDone { ticket: Ticket, done: Box<CleanerJobResult> },
-    /// The batches of a Produce request were recompressed.
-    Recompressed { id: RequestId, done: RecompressionResult },
+    /// The batches of a Produce request were recompressed, which took `elapsed`.
+    Recompressed { id: RequestId, done: RecompressionResult, elapsed: Duration },
     /// The result of a bucket operation or of a request to another broker.
     Cluster(Box<ClusterInput>),
     /// The request to shut down cleanly.

@@ -43,7 +43,11 @@ impl Job {
     fn run(self) -> UrgentInput {
         match self {
             Self::Clean(ticket, job) => UrgentInput::JobDone { ticket, done: Box::new(job.run()) },
-            Self::Recompress(id, job) => UrgentInput::Recompressed { id, done: job.run() },
+            Self::Recompress(id, job) => {
+                let start = Instant::now();
+                let done = job.run();
+                UrgentInput::Recompressed { id, done, elapsed: start.elapsed() }
+            }
         }
     }
 }

@@ -56,7 +56,7 @@ mod write_txn_markers;
 
 pub(crate) use self::context::RequestContext;
 pub(crate) use self::dispatch::{disconnected, dispatch};
-pub use self::share::{ShareCounters, ShareMetrics, SharePartitionMetrics};
 pub(crate) use self::produce::on_recompressed;
+pub use self::share::{ShareCounters, ShareMetrics, SharePartitionMetrics};
 pub(crate) use self::state::{ApiBroker, ApiState};
 pub use self::topic_stats::TopicTraffic;

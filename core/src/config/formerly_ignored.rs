@@ -16,6 +16,7 @@ const FORMERLY_IGNORED: &[&str] = &[
     "compression.gzip.level",
     "compression.zstd.level",
     "group.share.",
+    "group.streams.",
     "log.cleaner.threads",
     "metadata.log.max.record.bytes.between.snapshots",
     "share.coordinator.",
@@ -98,6 +99,11 @@ impl BrokerConfig {
             // No heartbeat interval is less than a session timeout of 1 ms.
             self.raise(&session, &heartbeat, 1);
             self.raise(&max_session, &session, 0);
+        }
+        for role in ["standby", "warmup"] {
+            let [value, max] =
+                ["num", "max"].map(|it| format!("group.streams.{it}.{role}.replicas"));
+            self.lower(&value, &max, 0);
         }
     }
 

@@ -284,31 +284,36 @@ impl BrokerConfig {
         let violated = rules
             .into_iter()
             .chain([gzip])
-            .chain(self.share_rules())
+            .chain(self.group_rules())
             .filter(|(is_satisfied, ..)| !is_satisfied);
         violated.map(|(_, name, rule)| ConfigError::Contradiction { name, rule }).collect()
     }
 
-    /// Returns the constraints on the defaults of share groups, each with whether it is satisfied.
-    fn share_rules(&self) -> impl Iterator<Item = (bool, &'static str, &'static str)> {
+    /// Returns the constraints on the defaults of share and streams groups, each with whether it is satisfied.
+    fn group_rules(&self) -> impl Iterator<Item = (bool, &'static str, &'static str)> {
         let bounded =
-            crate::metadata::GROUP_CONFIGS.iter().filter(|key| key.name.starts_with("share."));
+            crate::metadata::GROUP_CONFIGS.iter().filter(|key| !key.name.starts_with("consumer."));
         let bounded = bounded.filter_map(|key| {
             let is_within =
                 key.bounds(self)?.contains(&self.get(key.broker_synonym)?.parse().ok()?);
             Some((
                 is_within,
                 key.broker_synonym,
-                "must be between the group.share.min and group.share.max properties for it",
+                "must be between the min and max properties for it",
             ))
         });
-        let is_ordered =
-            self.group_share_heartbeat_interval_ms < self.group_share_session_timeout_ms;
-        bounded.chain([(
-            is_ordered,
-            "group.share.heartbeat.interval.ms",
-            "must be less than group.share.session.timeout.ms",
-        )])
+        bounded.chain([
+            (
+                self.group_share_heartbeat_interval_ms < self.group_share_session_timeout_ms,
+                "group.share.heartbeat.interval.ms",
+                "must be less than group.share.session.timeout.ms",
+            ),
+            (
+                self.group_streams_heartbeat_interval_ms < self.group_streams_session_timeout_ms,
+                "group.streams.heartbeat.interval.ms",
+                "must be less than group.streams.session.timeout.ms",
+            ),
+        ])
     }
 
     /// Returns the log retention time in ms, regardless of the unit it was configured in. -1 means

@@ -192,6 +192,7 @@ fn resume_admin(broker: &mut ApiBroker, context: RequestContext, request: Reques
         Request::UnregisterBroker(request) => {
             node_admin::unregister_broker(broker, &context, &request)
         }
+        Request::UnregisterController(_) => node_admin::unregister_controller(broker, &context),
         Request::AddRaftVoter(request) => node_admin::add_voter(broker, &context, &request),
         Request::RemoveRaftVoter(request) => node_admin::remove_voter(broker, &context, &request),
         other => resume_security(broker, context, other),

@@ -13,8 +13,10 @@ use super::context::RequestContext;
 use super::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::types::TopicId;
-use crate::wire::Response;
+use crate::wire::{Response, UnregisterControllerResponse};
 
+/// Kafka's CONTROLLER_ID_NOT_REGISTERED, which [`ErrorCode`] lacks.
+const CONTROLLER_ID_NOT_REGISTERED: i16 = 136;
 const NO_QUORUM: &str = "Verdict has no controller quorum, so voters cannot be added or removed.";
 
 pub(super) fn unregister_broker(
@@ -37,6 +39,15 @@ pub(super) fn unregister_broker(
         .with_error_code(code.code())
         .with_error_message(Some(KafkaString::from(message)));
     broker.respond(context.id, Response::UnregisterBroker(data));
+}
+
+pub(super) fn unregister_controller(broker: &mut ApiBroker, context: &RequestContext) {
+    let data = UnregisterControllerResponse {
+        error_code: CONTROLLER_ID_NOT_REGISTERED,
+        error_message: Some("Verdict has no controllers, so none is registered.".into()),
+        ..Default::default()
+    };
+    broker.respond(context.id, Response::UnregisterController(data));
 }
 
 pub(super) fn add_voter(

@@ -103,6 +103,7 @@ pub const APIS: &[ApiRange] = &[
     api(91, "AlterShareGroupOffsets", 0, 0),
     api(92, "DeleteShareGroupOffsets", 0, 0),
     api(93, "StreamsGroupTopologyDescriptionUpdate", 0, 0),
+    api(94, "UnregisterController", 0, 0),
 ];
 
 pub(super) const PRODUCE: i16 = 0;

@@ -10,7 +10,7 @@ use super::frame::{skip_tagged, write_frame};
 use super::generated_apis::generated_messages;
 use super::{
     DecodeLimits, DeleteGroupsResponse, FetchResponse, Request, Response, TxnOffsetCommitResponse,
-    WireError, delete_groups, flexible, schema, streams,
+    WireError, delete_groups, flexible, schema, streams, unregister_controller,
 };
 
 /// Encodes a request as a size-prefixed frame. A `None` client id is written as null.
@@ -97,6 +97,7 @@ fn write_body(
                 $(Request::$name(data) => data.write(out, version),)*
                 Request::Fetch(data) => data.write(out, version),
                 Request::StreamsGroupHeartbeat(data) => flexible::write(&**data, out, version),
+                Request::UnregisterController(data) => flexible::write(data, out, version),
                 Request::StreamsGroupDescribe(data) => flexible::write(data, out, version),
                 Request::StreamsGroupTopologyDescriptionUpdate(data) => flexible::write(data, out, version),
                 Request::TxnOffsetCommit(data) => data.write(out, version),
@@ -155,6 +156,9 @@ fn read_body(api_key: i16, version: i16, mut body: Bytes) -> Result<Response, Wi
         (_, streams::DESCRIPTION_UPDATE) => {
             return Ok(flexible::read(&body, version)
                 .map(Response::StreamsGroupTopologyDescriptionUpdate)?);
+        }
+        (_, unregister_controller::KEY) => {
+            return Ok(flexible::read(&body, version).map(Response::UnregisterController)?);
         }
         (Some(key), _) => key,
         (None, _) => return Err(WireError::UnknownApi { api_key }),

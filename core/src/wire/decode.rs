@@ -9,6 +9,7 @@ use super::generated_apis::generated_messages;
 use super::{
     ApiVersionsRequest, DecodeLimits, ProduceRequest, Request, RequestHeader,
     TxnOffsetCommitRequest, WireError, delete_groups, flexible, schema, streams,
+    unregister_controller,
 };
 
 /// A decoded request and its header.
@@ -62,6 +63,9 @@ fn decode_body(
         (_, streams::DESCRIPTION_UPDATE) => {
             return Ok(flexible::read(&body, version)
                 .map(Request::StreamsGroupTopologyDescriptionUpdate)?);
+        }
+        (_, unregister_controller::KEY) => {
+            return Ok(flexible::read(&body, version).map(Request::UnregisterController)?);
         }
         (Some(key), _) => key,
         (None, _) => return Err(WireError::UnknownApi { api_key }),

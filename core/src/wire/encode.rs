@@ -122,6 +122,7 @@ fn write_body(
                 Response::Produce(data) => data.write(out, version),
                 Response::Fetch(fetch) => fetch.write(out, version, shared),
                 Response::StreamsGroupHeartbeat(data) => flexible::write(&**data, out, version),
+                Response::UnregisterController(data) => flexible::write(data, out, version),
                 Response::StreamsGroupDescribe(data) => flexible::write(data, out, version),
                 Response::StreamsGroupTopologyDescriptionUpdate(data) => flexible::write(data, out, version),
                 Response::TxnOffsetCommit(data) => data.write(out, version),

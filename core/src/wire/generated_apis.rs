@@ -3,7 +3,7 @@
 
 use kacrab_protocol::generated::ApiKey;
 
-use super::{Request, Response, streams};
+use super::{Request, Response, streams, unregister_controller};
 
 /// Invokes a macro with one line for each API whose request and response types are both generated.
 macro_rules! generated_messages {
@@ -86,7 +86,8 @@ macro_rules! api_keys {
     ($($name:ident $request:ident $response:ident,)*) => {
         impl Request {
             /// Returns the API key of this request. [`ApiKey`] lacks StreamsGroupTopologyDescriptionUpdate,
-            /// which counts as StreamsGroupHeartbeat here. [`Self::key`] distinguishes them.
+            /// which counts as StreamsGroupHeartbeat here, and UnregisterController, which counts as
+            /// UnregisterBroker. [`Self::key`] distinguishes them.
             #[must_use]
             pub const fn api_key(&self) -> ApiKey {
                 match self {
@@ -98,6 +99,7 @@ macro_rules! api_keys {
                     Self::StreamsGroupHeartbeat(_) | Self::StreamsGroupTopologyDescriptionUpdate(_) => {
                         ApiKey::StreamsGroupHeartbeat
                     }
+                    Self::UnregisterController(_) => ApiKey::UnregisterBroker,
                     Self::StreamsGroupDescribe(_) => ApiKey::StreamsGroupDescribe,
                     $(Self::$name(_) => ApiKey::$name,)*
                 }
@@ -108,6 +110,7 @@ macro_rules! api_keys {
             pub const fn key(&self) -> i16 {
                 match self {
                     Self::StreamsGroupTopologyDescriptionUpdate(_) => streams::DESCRIPTION_UPDATE,
+                    Self::UnregisterController(_) => unregister_controller::KEY,
                     other => other.api_key() as i16,
                 }
             }
@@ -115,7 +118,8 @@ macro_rules! api_keys {
 
         impl Response {
             /// Returns the API key of this response. [`ApiKey`] lacks StreamsGroupTopologyDescriptionUpdate,
-            /// which counts as StreamsGroupHeartbeat here. [`Self::key`] distinguishes them.
+            /// which counts as StreamsGroupHeartbeat here, and UnregisterController, which counts as
+            /// UnregisterBroker. [`Self::key`] distinguishes them.
             #[must_use]
             pub const fn api_key(&self) -> ApiKey {
                 match self {
@@ -127,6 +131,7 @@ macro_rules! api_keys {
                     Self::StreamsGroupHeartbeat(_) | Self::StreamsGroupTopologyDescriptionUpdate(_) => {
                         ApiKey::StreamsGroupHeartbeat
                     }
+                    Self::UnregisterController(_) => ApiKey::UnregisterBroker,
                     Self::StreamsGroupDescribe(_) => ApiKey::StreamsGroupDescribe,
                     $(Self::$name(_) => ApiKey::$name,)*
                 }
@@ -137,6 +142,7 @@ macro_rules! api_keys {
             pub const fn key(&self) -> i16 {
                 match self {
                     Self::StreamsGroupTopologyDescriptionUpdate(_) => streams::DESCRIPTION_UPDATE,
+                    Self::UnregisterController(_) => unregister_controller::KEY,
                     other => other.api_key() as i16,
                 }
             }
@@ -193,6 +199,7 @@ macro_rules! throttle_times {
                     Self::Fetch(fetch) => Some(&mut fetch.data.throttle_time_ms),
                     Self::TxnOffsetCommit(data) => Some(&mut data.throttle_time_ms),
                     Self::DeleteGroups(data) => Some(&mut data.throttle_time_ms),
+                    Self::UnregisterController(data) => Some(&mut data.throttle_time_ms),
                     Self::StreamsGroupHeartbeat(data) => Some(&mut data.throttle_time_ms),
                     Self::StreamsGroupDescribe(data) => Some(&mut data.throttle_time_ms),
                     Self::StreamsGroupTopologyDescriptionUpdate(data) => Some(&mut data.throttle_time_ms),

@@ -34,6 +34,7 @@ pub mod streams;
 #[cfg(test)]
 pub(crate) mod tests;
 mod txn_offset_commit;
+mod unregister_controller;
 
 pub use self::apis::{API_VERSIONS, APIS, ApiRange, INIT_PRODUCER_ID_UNSTABLE_MAX, api_range};
 pub use self::decode::{DecodedRequest, decode_request};
@@ -53,6 +54,7 @@ pub use self::response::{
 };
 pub use self::response_code::{code_name, code_of};
 pub use self::schema::SchemaError;
+pub use self::unregister_controller::{UnregisterControllerRequest, UnregisterControllerResponse};
 #[deprecated]
 #[doc(hidden)]
 pub use crate::compat::wire::*;

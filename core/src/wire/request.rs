@@ -120,6 +120,8 @@ pub enum Request {
     DescribeDelegationToken(kafka::DescribeDelegationTokenRequestData),
     /// UnregisterBroker.
     UnregisterBroker(kafka::UnregisterBrokerRequestData),
+    /// UnregisterController.
+    UnregisterController(super::UnregisterControllerRequest),
     /// AddRaftVoter.
     AddRaftVoter(kafka::AddRaftVoterRequestData),
     /// RemoveRaftVoter.

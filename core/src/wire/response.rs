@@ -121,6 +121,8 @@ pub enum Response {
     DescribeDelegationToken(kafka::DescribeDelegationTokenResponseData),
     /// UnregisterBroker.
     UnregisterBroker(kafka::UnregisterBrokerResponseData),
+    /// UnregisterController.
+    UnregisterController(super::UnregisterControllerResponse),
     /// AddRaftVoter.
     AddRaftVoter(kafka::AddRaftVoterResponseData),
     /// RemoveRaftVoter.

@@ -90,6 +90,7 @@ const fn token_or_node_code(response: &Response) -> i16 {
         Response::ExpireDelegationToken(data) => data.error_code,
         Response::DescribeDelegationToken(data) => data.error_code,
         Response::UnregisterBroker(data) => data.error_code,
+        Response::UnregisterController(data) => data.error_code,
         Response::AddRaftVoter(data) => data.error_code,
         Response::RemoveRaftVoter(data) => data.error_code,
         _ => 0,

@@ -65,6 +65,7 @@ error_paths! {
     ExpireDelegationToken [];
     DescribeDelegationToken [];
     UnregisterBroker [];
+    UnregisterController [];
     AddRaftVoter [];
     RemoveRaftVoter [];
     SaslHandshake [];

@@ -123,6 +123,7 @@ const fn required_cluster_operations(request: &Request) -> &'static [Operation] 
         | Request::AlterReplicaLogDirs(_)
         | Request::ElectLeaders(_)
         | Request::UnregisterBroker(_)
+        | Request::UnregisterController(_)
         | Request::AddRaftVoter(_)
         | Request::RemoveRaftVoter(_)
         | Request::AlterPartitionReassignments(_)

@@ -10,9 +10,9 @@ use kacrab_protocol::generated::{
 use crate::error::ErrorCode;
 use crate::node::testing::TestNode;
 use crate::types::TopicId;
-use crate::wire::{Request, code_of};
+use crate::wire::{Request, UnregisterControllerRequest, code_of};
 
-fn requests() -> [(Request, ErrorCode); 5] {
+fn requests() -> [(Request, ErrorCode); 6] {
     let unregister =
         |id| Request::UnregisterBroker(UnregisterBrokerRequestData::default().with_broker_id(id));
     let directory = TopicId(9).to_kafka();
@@ -21,6 +21,10 @@ fn requests() -> [(Request, ErrorCode); 5] {
     [
         (unregister(1), ErrorCode::InvalidRequest),
         (unregister(2), ErrorCode::BrokerIdNotRegistered),
+        (
+            Request::UnregisterController(UnregisterControllerRequest::default()),
+            ErrorCode::from(136),
+        ),
         (Request::AddRaftVoter(add.clone()), ErrorCode::InvalidRequest),
         (
             Request::AddRaftVoter(add.with_listeners(vec![Listener::default()])),

@@ -5,7 +5,7 @@ use alloc::string::ToString;
 use kacrab_protocol::generated::ErrorCode;
 use kacrab_protocol::{KafkaString, generated as kafka};
 
-use crate::wire::{Request, Response};
+use crate::wire::{Request, Response, UnregisterControllerResponse};
 
 pub(super) fn error_response(request: &Request, error: ErrorCode) -> Option<Response> {
     let message = || Some(KafkaString::from(error.to_string()));
@@ -15,6 +15,13 @@ pub(super) fn error_response(request: &Request, error: ErrorCode) -> Option<Resp
                 .with_error_code(error.code())
                 .with_error_message(message()),
         ),
+        Request::UnregisterController(_) => {
+            Response::UnregisterController(UnregisterControllerResponse {
+                error_code: error.code(),
+                error_message: Some(error.to_string().into()),
+                ..Default::default()
+            })
+        }
         Request::AddRaftVoter(_) => Response::AddRaftVoter(
             kafka::AddRaftVoterResponseData::default()
                 .with_error_code(error.code())

@@ -17,14 +17,20 @@ mod share;
 use thiserror::Error;
 
 use self::definition::{MAX, MessageSchema, SchemaField, SchemaFieldType};
-use super::streams;
+use super::{streams, unregister_controller};
 use crate::codec::read_varint;
 
 /// The schemas of all requests or of all responses.
-type Schemas = [&'static [MessageSchema]; 3];
+type Schemas = [&'static [MessageSchema]; 4];
 
-const REQUESTS: Schemas = [requests::SHAPES, share::requests::SHAPES, streams::REQUESTS];
-const RESPONSES: Schemas = [responses::SHAPES, share::responses::SHAPES, streams::RESPONSES];
+const REQUESTS: Schemas =
+    [requests::SHAPES, share::requests::SHAPES, streams::REQUESTS, unregister_controller::REQUESTS];
+const RESPONSES: Schemas = [
+    responses::SHAPES,
+    share::responses::SHAPES,
+    streams::RESPONSES,
+    unregister_controller::RESPONSES,
+];
 
 fn find_schema(schemas: Schemas, key: i16) -> Option<&'static MessageSchema> {
     schemas.into_iter().flatten().find(|schema| schema.key == key)

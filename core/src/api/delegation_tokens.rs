@@ -66,7 +66,7 @@ pub(super) fn create(
         base.token_requester_principal_name = text(requester.name());
     }
     let failed = |code: ErrorCode| {
-        Response::CreateDelegationToken(base.clone().with_error_code(code.code()))
+        Response::CreateDelegationToken(base.clone().with_error_code(code.code()).into())
     };
     let (token, hmac) = match plan_token(broker, context.conn, owner, &request) {
         Ok(planned) => planned,
@@ -82,7 +82,7 @@ pub(super) fn create(
     };
     let records = vec![AccessRecord::Token(token).encode()];
     metadata_write::append_all(broker, context, records, |code| match code {
-        ErrorCode::None => Response::CreateDelegationToken(created.clone()),
+        ErrorCode::None => Response::CreateDelegationToken(created.clone().into()),
         code => failed(code),
     });
 }

@@ -190,7 +190,7 @@ fn resume_admin(broker: &mut ApiBroker, context: RequestContext, request: Reques
             quorum_and_features::update_features(broker, context, request);
         }
         Request::UnregisterBroker(request) => {
-            node_admin::unregister_broker(broker, &context, &request)
+            node_admin::unregister_broker(broker, &context, &request);
         }
         Request::UnregisterController(_) => node_admin::unregister_controller(broker, &context),
         Request::AddRaftVoter(request) => node_admin::add_voter(broker, &context, &request),
@@ -212,16 +212,16 @@ fn resume_security(broker: &mut ApiBroker, context: RequestContext, request: Req
         }
         Request::AlterUserScramCredentials(request) => scram::alter(broker, context, request),
         Request::CreateDelegationToken(request) => {
-            delegation_tokens::create(broker, context, request)
+            delegation_tokens::create(broker, context, request);
         }
         Request::RenewDelegationToken(request) => {
-            delegation_tokens::renew(broker, context, request)
+            delegation_tokens::renew(broker, context, request);
         }
         Request::ExpireDelegationToken(request) => {
-            delegation_tokens::expire(broker, context, request)
+            delegation_tokens::expire(broker, context, request);
         }
         Request::DescribeDelegationToken(request) => {
-            delegation_tokens::describe(broker, &context, &request)
+            delegation_tokens::describe(broker, &context, &request);
         }
         Request::SaslHandshake(_) => sasl_not_enabled::handshake(broker, &context),
         Request::SaslAuthenticate(_) => sasl_not_enabled::authenticate(broker, &context),

@@ -19,7 +19,7 @@ use crate::metadata::{STREAMS_VERSION, TopicSpec, check_topic_name};
 use crate::types::TopicName;
 use crate::wire::streams::{
     DescribeRequest, DescribeResponse, DescribedGroup, DescriptionUpdateResponse, HeartbeatRequest,
-    HeartbeatResponse, TopicInfo,
+    HeartbeatResponse, TopicInfo, Topology,
 };
 use crate::wire::{Request, Response};
 
@@ -29,7 +29,7 @@ const DESCRIPTION_NOT_STORED: i8 = 1;
 pub(super) fn handle(broker: &mut ApiBroker, context: RequestContext, request: &Request) {
     match request {
         _ if broker.meta.feature_level(STREAMS_VERSION) < 1 => {
-            reject(broker, &context, request, ErrorCode::UnsupportedVersion)
+            reject(broker, &context, request, ErrorCode::UnsupportedVersion);
         }
         Request::StreamsGroupHeartbeat(request) => heartbeat(broker, context, request),
         Request::StreamsGroupDescribe(request) => describe(broker, &context, request),
@@ -56,7 +56,7 @@ fn may_describe<'a>(
 }
 
 fn heartbeat(broker: &mut ApiBroker, context: RequestContext, request: &HeartbeatRequest) {
-    let mut topics = request.topology.iter().flat_map(|topology| topology.topics());
+    let mut topics = request.topology.iter().flat_map(Topology::topics);
     if let Some(name) = topics
         .find(|name| TopicName::from(&***name).is_internal() || check_topic_name(name).is_err())
     {
@@ -137,7 +137,7 @@ fn create_topics(broker: &mut ApiBroker, conn: ConnId, topics: &[TopicInfo]) -> 
             // A rejected append rolls the plan back, and the next heartbeat tries again.
             Ok(plan) => _ = broker.append_topic_creation(&plan),
             Err(error) => {
-                result = result.and(Err(format!("failed to create {}: {error}", spec.name)))
+                result = result.and(Err(format!("failed to create {}: {error}", spec.name)));
             }
         }
     }

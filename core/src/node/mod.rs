@@ -164,7 +164,7 @@ fn route_input(broker: &mut ApiBroker, input: Input) {
         Input::ConnectionOpened { conn, host } => broker.clients.connected(conn, host),
         Input::LoggedIn { conn, principal } => broker.clients.authenticated(conn, principal),
         Input::TokenAuthenticated { conn, owner } => {
-            broker.clients.token_authenticated(conn, owner)
+            broker.clients.token_authenticated(conn, owner);
         }
         Input::ConnectionClosed { conn } => api::disconnected(broker, conn),
         Input::FileDone { ticket, result } => broker.store.done(now, ticket, result),

@@ -168,7 +168,7 @@ fn read_body(api_key: i16, version: i16, mut body: Bytes) -> Result<Response, Wi
     macro_rules! read {
         ($($name:ident $request:ident $response:ident,)*) => {
             match key {
-                $(ApiKey::$name => kafka::$response::read(body, version).map(Response::$name),)*
+                $(ApiKey::$name => kafka::$response::read(body, version).map(|data| Response::$name(data.into())),)*
                 ApiKey::Produce => kafka::ProduceResponseData::read(body, version).map(Response::Produce),
                 ApiKey::Fetch => kafka::FetchResponseData::read(body, version)
                     .map(|data| Response::Fetch(FetchResponse::from_generated(data))),

@@ -112,7 +112,7 @@ pub enum Response {
     /// AlterUserScramCredentials.
     AlterUserScramCredentials(kafka::AlterUserScramCredentialsResponseData),
     /// CreateDelegationToken.
-    CreateDelegationToken(kafka::CreateDelegationTokenResponseData),
+    CreateDelegationToken(alloc::boxed::Box<kafka::CreateDelegationTokenResponseData>),
     /// RenewDelegationToken.
     RenewDelegationToken(kafka::RenewDelegationTokenResponseData),
     /// ExpireDelegationToken.

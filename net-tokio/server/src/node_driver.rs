@@ -365,7 +365,7 @@ impl NodeDriver {
                 Output::Ready => self.on_ready(),
                 Output::Job { ticket, job } => self.io_workers.submit_job(Job::Clean(ticket, job)),
                 Output::Recompress { id, job } => {
-                    self.io_workers.submit_job(Job::Recompress(id, job))
+                    self.io_workers.submit_job(Job::Recompress(id, job));
                 }
                 Output::Cluster(output) => {
                     let cluster_io = self

@@ -40,7 +40,7 @@ fn start() -> (TestBroker, TcpStream) {
 fn create(stream: &mut TcpStream, max_lifetime_ms: i64) -> Token {
     let data = CreateDelegationTokenRequestData { max_lifetime_ms, ..Default::default() };
     match call(stream, CREATE_TOKEN, 3, Request::CreateDelegationToken(data)) {
-        Ok(Response::CreateDelegationToken(token)) => token,
+        Ok(Response::CreateDelegationToken(token)) => *token,
         other => panic!("{other:?}"),
     }
 }

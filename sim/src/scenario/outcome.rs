@@ -147,12 +147,8 @@ impl<'w> ScenarioOutcome<'w> {
             Expected::Rejected { op, code } => {
                 let codes: Vec<String> =
                     self.op(*op).codes.iter().map(|it| code_name(*it)).collect();
-                let observed = if codes.contains(code) {
-                    code.clone()
-                } else {
-                    format!("[{}]", codes.join(", "))
-                };
-                equal("a response to", code, &observed)
+                let all = format!("[{}]", codes.join(", "));
+                equal("a response to", code, if codes.contains(code) { code } else { &all })
             }
             Expected::Records(op, expected) => self.sent_by(*op, subject)?.try_for_each(|record| {
                 let observed = match point {
@@ -167,16 +163,11 @@ impl<'w> ScenarioOutcome<'w> {
                 equal("the number of committed outputs for a record of", &1, &visible)
             }),
             Expected::Deliveries(op, clients) => self.sent_by(*op, subject)?.try_for_each(|it| {
-                let [expected, observed] = [clients, &it.deliveries].map(|ids| format!("{ids:?}"));
-                equal("the clients that acquired a record of", &expected, &observed)
+                equal("the clients that acquired a record of", &ids(clients), &ids(&it.deliveries))
             }),
             Expected::TaskOwners(clients) => {
-                let observed = self.task_owners.get(subject).cloned().unwrap_or_default();
-                equal(
-                    "the clients that ran task",
-                    &format!("{clients:?}"),
-                    &format!("{observed:?}"),
-                )
+                let observed = self.task_owners.get(subject).map_or(&[][..], Vec::as_slice);
+                equal("the clients that ran task", &ids(clients), &ids(observed))
             }
             Expected::Transaction(state) => {
                 let observed = at
@@ -273,4 +264,8 @@ fn result_of(op: &ObservedOp, is_commit: bool) -> String {
         (_, Some(0)) => OK.to_owned(),
         (_, Some(code)) => code_name(code),
     }
+}
+
+fn ids(clients: &[ClientId]) -> String {
+    format!("{clients:?}")
 }

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 
 use kacrab_protocol::KafkaString;
+use kacrab_protocol::generated::InitProducerIdRequestData;
 
 use super::Permissions;
 use crate::access::Operation::{
@@ -76,18 +77,7 @@ pub(super) fn authorization_error(
         Request::AddPartitionsToTxn(request) if version < ADD_PARTITIONS_INTER_BROKER_VERSION => {
             transaction(request.v3_and_below_transactional_id.as_str())
         }
-        Request::InitProducerId(request) => match &request.transactional_id {
-            Some(id) => transaction(id.as_str()).or_else(|| {
-                let on = AclResource::transactional_id(id.as_str());
-                let may = !request.enable2_pc || permissions.may(TwoPhaseCommit, on);
-                (!may).then_some(ErrorCode::TransactionalIdAuthorizationFailed)
-            }),
-            None => {
-                let may = permissions.may(IdempotentWrite, AclResource::CLUSTER)
-                    || permissions.may_any(Write, ResourceType::Topic);
-                (!may).then_some(ErrorCode::ClusterAuthorizationFailed)
-            }
-        },
+        Request::InitProducerId(request) => init_producer_id_error(permissions, request),
         Request::Produce(request) if is_transactional(request) => {
             // Without a transactional id, the Produce handler rejects the request with the same
             // error code.
@@ -105,6 +95,21 @@ pub(super) fn authorization_error(
             (!may).then_some(ErrorCode::ClusterAuthorizationFailed)
         }
     }
+}
+
+fn init_producer_id_error(
+    permissions: &Permissions<'_>,
+    request: &InitProducerIdRequestData,
+) -> Option<ErrorCode> {
+    let Some(id) = &request.transactional_id else {
+        let may = permissions.may(IdempotentWrite, AclResource::CLUSTER)
+            || permissions.may_any(Write, ResourceType::Topic);
+        return (!may).then_some(ErrorCode::ClusterAuthorizationFailed);
+    };
+    let on = AclResource::transactional_id(id.as_str());
+    let may =
+        permissions.may(Write, on) && (!request.enable2_pc || permissions.may(TwoPhaseCommit, on));
+    (!may).then_some(ErrorCode::TransactionalIdAuthorizationFailed)
 }
 
 /// Returns the cluster operations of which a request needs at least one. Empty if it needs none.

@@ -226,7 +226,7 @@ impl Membership {
             }
             RetriedOpKind::Checkpoint => self.on_checkpoint_put_done(now),
             RetriedOpKind::Rewrite(leadership, part) => {
-                self.on_rewrite_result(leadership, part, outcome)
+                self.on_rewrite_result(leadership, part, outcome);
             }
             RetriedOpKind::DeleteGarbage => self.garbage_deleted(),
             RetriedOpKind::ListOrphans(leadership) => {

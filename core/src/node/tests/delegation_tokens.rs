@@ -115,7 +115,7 @@ impl TestNode {
             panic!()
         };
         assert_eq!(token.error_code, 0);
-        token
+        *token
     }
 
     fn described_token_count(&mut self, user: &str, owners: Option<&[&str]>) -> usize {

@@ -22,7 +22,7 @@ pub(super) fn error_response(request: &Request, version: i16, code: i16) -> Opti
                 data.token_requester_principal_type = kind;
                 data.token_requester_principal_name = name;
             }
-            Response::CreateDelegationToken(data)
+            Response::CreateDelegationToken(data.into())
         }
         Request::RenewDelegationToken(_) => Response::RenewDelegationToken(
             kafka::RenewDelegationTokenResponseData::default().with_error_code(code),

@@ -41,7 +41,8 @@ fn group_lags(broker_metrics: &BrokerMetrics) -> Vec<GroupLag> {
         .collect();
     let group_lag = |group: &GroupMetrics| {
         if group.is_share {
-            let lags = share_partitions(broker_metrics, group).iter().map(|it| it.lag());
+            let lags =
+                share_partitions(broker_metrics, group).iter().map(SharePartitionMetrics::lag);
             return GroupLag { lag: lags.map(i64::unsigned_abs).sum(), blocked_partitions: 0 };
         }
         let is_blocked = |offset: &&CommittedOffset| {

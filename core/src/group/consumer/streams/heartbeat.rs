@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use super::assign::{MemberSpec, SubtopologySpec, assign};
 use super::layout::{Layout, listed, status};
 use super::messages::{StatusCode, StreamsHeartbeat, StreamsHeartbeatReply, StreamsSettings};
-use super::state::StreamsState;
+use super::state::{AssignmentInputs, StreamsState};
 use super::tasks::{self, Role};
 use crate::group::consumer::heartbeat::metadata_from_heartbeat;
 use crate::group::consumer::member::{
@@ -88,17 +88,8 @@ impl ConsumerGroupUpdate<'_> {
         let before = before.unwrap_or_default();
         self.remember(request);
 
-        let inputs = settings.inputs(if layout.problem.is_none() { topology.epoch } else { -1 });
-        let reason = match is_member_changed {
-            true => Some("a member joined or changed its metadata"),
-            false => (inputs != self.group.streams.inputs)
-                .then_some("the topics or the group configs changed"),
-        };
-        match reason {
-            Some(reason) => self.put_epoch_with(Some(format_args!("{reason}")), &inputs),
-            None if self.topics_version < self.topics.version => self.put_epoch(None),
-            None => {}
-        }
+        let validated_epoch = if layout.problem.is_none() { topology.epoch } else { -1 };
+        self.put_streams_epoch(is_member_changed, &settings.inputs(validated_epoch));
         let delay = self.assign_tasks(&topology, &layout, settings);
         self.reconcile(id, false, membership.owned.as_deref())?;
         self.set_timer(
@@ -150,6 +141,23 @@ impl ConsumerGroupUpdate<'_> {
             response.warmup_tasks = Some(lists.warmup_tasks);
         }
         Ok(StreamsHeartbeatReply { response, missing_topics: layout.missing_topics })
+    }
+
+    /// Bumps the group epoch if an input of the assignment has changed.
+    fn put_streams_epoch(&mut self, is_member_changed: bool, inputs: &AssignmentInputs) {
+        if is_member_changed {
+            self.put_epoch_with(
+                Some(format_args!("a member joined or changed its metadata")),
+                inputs,
+            );
+        } else if *inputs != self.group.streams.inputs {
+            self.put_epoch_with(
+                Some(format_args!("the topics or the group configs changed")),
+                inputs,
+            );
+        } else if self.topics_version < self.topics.version {
+            self.put_epoch(None);
+        }
     }
 
     /// Returns the group's topology, which is that of its first member.

@@ -84,7 +84,7 @@ impl ConsumerRecord {
                     match tag {
                         0 => inputs.validated_topology_epoch = field.i32()?,
                         1 => {
-                            inputs.configs = get::<Option<Vec<_>>>(&mut field)?.unwrap_or_default()
+                            inputs.configs = get::<Option<Vec<_>>>(&mut field)?.unwrap_or_default();
                         }
                         _ => {}
                     }

@@ -14,7 +14,7 @@ fn cluster_with_token() -> (TestCluster, Token) {
         panic!()
     };
     assert_eq!(token.error_code, 0);
-    (cluster, token)
+    (cluster, *token)
 }
 
 #[test]

@@ -71,8 +71,8 @@ fn prepare(
 ) -> DelayedProduce {
     let sets = request.topics.iter().flat_map(|topic| &topic.partitions).map(|(_, set)| set);
     let bytes = sets.map(ValidatedRecords::good_bytes).sum();
-    let mut topics = Vec::new();
-    let mut parts = Vec::new();
+    let mut topics = Vec::with_capacity(request.topics.len());
+    let mut parts = Vec::with_capacity(request.topics.iter().map(|it| it.partitions.len()).sum());
     // As in Kafka, a topic without partitions is omitted from the response.
     for topic in request.topics.into_iter().filter(|topic| !topic.partitions.is_empty()) {
         let by_id = context.version >= 13;
@@ -81,14 +81,14 @@ fn prepare(
         } else {
             Some(topic.name.clone())
         };
-        let response_name = name.clone().unwrap_or_else(|| topic.name.clone());
+        let (is_named, response_name) = (name.is_some(), name.unwrap_or(topic.name));
         topics.push((response_name.clone(), topic.topic_id, topic.partitions.len()));
         for (index, set) in topic.partitions {
             let to = TopicPartition { topic: response_name.clone(), partition: index };
             let partition = broker.meta.partition_id(&to);
             let mut part = ProducePartitionStatus {
                 index,
-                topic: response_name.clone(),
+                topic: to.topic,
                 id: partition,
                 batch: None,
                 recompressed: None,
@@ -97,7 +97,7 @@ fn prepare(
                 appended: None,
                 result: None,
             };
-            match (name.is_some(), partition) {
+            match (is_named, partition) {
                 (false, _) => {
                     part.result = Some(ProducePartitionResult::code(ErrorCode::UnknownTopicId));
                 }

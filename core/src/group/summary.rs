@@ -71,7 +71,11 @@ impl fmt::Display for GroupSummary {
         for (name, entry) in &self.groups {
             let kind = if entry.kind.is_empty() { "simple" } else { entry.kind };
             let offsets = entry.offsets.len();
-            writeln!(f, "group {name} ({kind}): {offsets} offsets")?;
+            match kind {
+                // The offsets of a share group are in another topic.
+                "share" => writeln!(f, "group {name} ({kind})")?,
+                _ => writeln!(f, "group {name} ({kind}): {offsets} offsets")?,
+            }
         }
         Ok(())
     }

@@ -152,7 +152,7 @@ fn config_is_listed_as_unimplemented_iff_nothing_reads_it() {
             }
             "log.cleaner.threads" => "cleaner_threads".into(),
             "log.cleaner.dedupe.buffer.size" => "cleaner_map_bytes".into(),
-            "log.roll.hours" | "log.roll.ms" => "effective_log_roll_ms".into(),
+            "log.roll.hours" | "log.roll.ms" => "fallback_values".into(),
             name => name.replace('.', "_"),
         };
         // Topic defaults are looked up by property name.

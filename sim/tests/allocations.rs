@@ -17,15 +17,12 @@ const SEEDS: u64 = 40;
 const ALLOCATIONS_PER_INPUT_MAX: u64 = 18;
 
 /// Returns the number of inputs in a seed's world. Conformance checks are excluded, because much of
-/// their work is not node input. So are members of streams groups, whose every request has task lists.
+/// their work is not node input.
 fn inputs_of(seed: u64) -> u64 {
     let run = run_world(|| {
         let mut choices = ChoiceSource::seeded(seed);
         let mut plan = Plan::draw(&mut choices, WorldOverrides::default());
         plan.clients.pop_if(|client| matches!(client, Client::Examiner(_)));
-        for client in plan.clients.iter_mut().filter(|it| matches!(it, Client::Streams(_))) {
-            *client = Client::Gone;
-        }
         World::new(plan, choices, Trace::quiet(), ScriptedFaults::default())
     });
     run.inputs

@@ -126,6 +126,16 @@ fn task_of_a_topic_that_was_recreated_smaller_is_revoked() {
 }
 
 #[test]
+fn member_that_lost_a_revocation_does_not_start_the_task_later() {
+    let mut node = start(0);
+    let epoch = node.beat(join("a", "p", "t")).member_epoch;
+    node.beat(join("b", "q", "t"));
+    // The member has started only one of its tasks, so the other moves at once. The response is lost.
+    node.beat(owning("a", epoch, &[0], &[]));
+    assert_eq!(tasks(&node.beat(owning("a", epoch, &[0], &[]))), Some([vec![0], vec![]]));
+}
+
+#[test]
 fn static_member_returns_to_its_tasks_without_a_rebalance() {
     let mut node = start(0);
     let instance_id = || Some("i".into());

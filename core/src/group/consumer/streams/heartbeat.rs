@@ -13,13 +13,15 @@ use super::state::{AssignmentInputs, StreamsState};
 use super::tasks::{self, Role};
 use crate::group::consumer::heartbeat::metadata_from_heartbeat;
 use crate::group::consumer::member::{
-    ConsumerGroupMember, PartitionsByTopicId, StreamsMemberMetadata, without_epochs,
+    ConsumerGroupMember, CurrentAssignment, PartitionsByTopicId, StreamsMemberMetadata,
+    without_epochs,
 };
 use crate::group::consumer::update::{ConsumerGroupUpdate, MemberTimeoutKind};
 use crate::group::consumer::{ConsumerKey, ConsumerRecord, GroupAccess, GroupKind};
 use crate::group::{ConsumerHeartbeat, GroupCoordinator, GroupError, GroupReply, MemberId};
 use crate::io::RequestId;
 use crate::time::Now;
+use crate::types::TopicId;
 use crate::wire::streams::{
     EndpointPartitions, HeartbeatRequest, HeartbeatResponse, Status, TaskIds, TopicPartitions,
     Topology,
@@ -102,9 +104,9 @@ impl ConsumerGroupUpdate<'_> {
         }
 
         let member = self.group.members.get(id).cloned().unwrap_or_default();
-        let assigned = without_epochs(&member.current.assigned);
-        let is_changed = membership.joins() || assigned != without_epochs(&before.current.assigned);
-        let endpoint = |member: &ConsumerGroupMember| member.metadata.streams().endpoint.clone();
+        let is_changed = membership.joins() || member.current.assigned != before.current.assigned;
+        let endpoint =
+            |member: &ConsumerGroupMember| member.metadata.streams.as_ref()?.endpoint.clone();
         if !is_new_group
             && (endpoint(&member) != endpoint(&before)
                 || (is_changed && endpoint(&member).is_some()))
@@ -131,11 +133,8 @@ impl ConsumerGroupUpdate<'_> {
                 .then(|| self.endpoints(&topology, &layout)),
             ..Default::default()
         };
-        // A member that reports other tasks may have lost the response that changed them.
-        if is_changed
-            || beat.owned_lists().is_some_and(|owned| tasks::from_lists(owned) != assigned)
-        {
-            let lists = tasks::to_lists(&topology, &assigned);
+        if is_changed || may_have_lost_response(&membership, &before.current) {
+            let lists = tasks::to_lists(&topology, &without_epochs(&member.current.assigned));
             response.active_tasks = Some(lists.active_tasks);
             response.standby_tasks = Some(lists.standby_tasks);
             response.warmup_tasks = Some(lists.warmup_tasks);
@@ -351,6 +350,17 @@ impl ConsumerGroupUpdate<'_> {
         });
         all.collect()
     }
+}
+
+/// Returns whether a member reports another epoch or other tasks than it has been given. It must get
+/// its assignment again, or it could start a task of an older one that has moved to another member.
+fn may_have_lost_response(request: &ConsumerHeartbeat, current: &CurrentAssignment) -> bool {
+    let differs = |owned: &Vec<(TopicId, Vec<i32>)>| {
+        let tasks = owned.iter().flat_map(|(key, all)| all.iter().map(move |at| (key, at)));
+        !tasks
+            .eq(current.assigned.iter().flat_map(|(key, all)| all.keys().map(move |at| (key, at))))
+    };
+    request.epoch != current.epoch || request.owned.as_ref().is_some_and(differs)
 }
 
 /// Rejects tasks that the topology does not have, unless the member received them before a source topic

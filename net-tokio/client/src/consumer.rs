@@ -394,6 +394,10 @@ impl ClusterReader {
     pub async fn group_configs(&mut self) -> Result<GroupConfigs, ClientError> {
         let mut configs = GroupConfigs::new();
         if self.max_version(ApiKey::ListConfigResources) < Some(1) {
+            // Apache Kafka 4.0 added group configs, and this version.
+            if self.max_version(ApiKey::ConsumerGroupHeartbeat) >= Some(1) {
+                tracing::warn!("this broker cannot list its group configs, so none are copied");
+            }
             return Ok(configs);
         }
         let data = ListConfigResourcesRequestData::default().with_resource_types(vec![GROUP]);

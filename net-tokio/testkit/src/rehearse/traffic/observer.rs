@@ -71,9 +71,12 @@ impl TrafficObserver for TrafficTap {
         let group = info.group.as_ref().filter(|_| info.api == "ShareGroupHeartbeat")?;
         let broker = *self.broker.get().filter(|_| !self.traffic().share_groups.contains(group))?;
         Some(Box::pin(async move {
-            // After an error, the next heartbeat tries again.
-            if share_groups::start_at_earliest(broker, group).await.is_ok() {
-                self.traffic().share_groups.insert(group.clone());
+            match share_groups::start_at_earliest(broker, group).await {
+                Ok(()) => _ = self.traffic().share_groups.insert(group.clone()),
+                // The next heartbeat tries again.
+                Err(error) => {
+                    tracing::warn!(%group, %error, "failed to set share.auto.offset.reset, so the group may skip the input");
+                }
             }
         }))
     }

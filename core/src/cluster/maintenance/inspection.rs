@@ -61,7 +61,7 @@ impl Inspection {
                 entry::decode(&object.content).map_err(|it| unsupported(it.to_string()))?;
             for entry in &entries {
                 match entry {
-                    MetadataEntry::Join { member } if member.host == REPAIR_HOST => {
+                    MetadataEntry::Join { member, .. } if member.host == REPAIR_HOST => {
                         self.interrupted.insert(Incarnation(number));
                     }
                     MetadataEntry::Checkpointed { .. } => {

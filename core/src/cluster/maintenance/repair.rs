@@ -23,7 +23,7 @@ use crate::cluster::chain::envelope::{self, BucketObjectKind, ObjectHeader};
 use crate::cluster::logs::assembly::AssembledLog;
 use crate::cluster::logs::checkpoint_format::CheckpointEncoder;
 use crate::cluster::logs::image::BucketLogImage;
-use crate::cluster::metadata::entry::{self, MetadataEntry};
+use crate::cluster::metadata::entry::{self, BrokerProperties, MetadataEntry};
 use crate::cluster::metadata::scan::{MetadataDamage, repack};
 use crate::cluster::{BrokerRegistration, BucketOp, Incarnation, Leadership, keys};
 use crate::damage::{AffectedTransaction, RepairReport};
@@ -109,7 +109,7 @@ impl RepairPlan {
         }
         let (host, listeners) = (REPAIR_HOST.into(), String::new());
         let member = BrokerRegistration { id: REPAIR_NODE, host, port: 0, listeners };
-        entries.push(MetadataEntry::Join { member });
+        entries.push(MetadataEntry::Join { member, properties: BrokerProperties::default() });
         self.append_metadata(incarnation.0, Incarnation(0), &entries);
         let (mut encoder, mut open) = (CheckpointEncoder::default(), Vec::new());
         for (current, log) in &inspection.logs {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::cluster::BrokerRegistration;
 use crate::cluster::logs::size_policy::SizePolicy;
+use crate::cluster::metadata::entry::{BrokerProperties, FORMAT};
 use crate::config::BrokerConfig;
 
 /// The configuration of the membership state machine.
@@ -13,6 +14,7 @@ use crate::config::BrokerConfig;
 pub(crate) struct MembershipConfig {
     /// This broker's id and endpoints.
     pub(super) member: BrokerRegistration,
+    pub(super) properties: BrokerProperties,
     /// The lease duration. A broker that writes nothing for this long may be sealed.
     pub(super) lease_ms: u64,
     /// The minimum interval between two journal objects.
@@ -39,6 +41,11 @@ impl MembershipConfig {
                 host: config.advertised_host.clone(),
                 port: config.advertised_port,
                 listeners: config.advertised_listeners.clone(),
+            },
+            properties: BrokerProperties {
+                format_max: FORMAT,
+                lease_ms: Some(lease_ms),
+                rack: None,
             },
             lease_ms,
             linger_ms: config.verdict_bucket_linger_ms,

@@ -134,7 +134,10 @@ impl Membership {
     fn join_or_seal_predecessor(&mut self) {
         let own = &self.config.member;
         let Some(previous) = self.state.members().get(&own.id) else {
-            self.metadata.submit(MetadataEntry::Join { member: own.clone() });
+            self.metadata.submit(MetadataEntry::Join {
+                member: own.clone(),
+                properties: self.config.properties.clone(),
+            });
             self.phase = MembershipPhase::Joining;
             return;
         };
@@ -158,7 +161,10 @@ impl Membership {
     pub(super) fn on_predecessor_sealed(&mut self, end: u64) {
         let MembershipPhase::SealingPredecessor(incarnation, _) = self.phase else { return };
         self.metadata.submit(MetadataEntry::End { incarnation, end });
-        self.metadata.submit(MetadataEntry::Join { member: self.config.member.clone() });
+        self.metadata.submit(MetadataEntry::Join {
+            member: self.config.member.clone(),
+            properties: self.config.properties.clone(),
+        });
         self.phase = MembershipPhase::Joining;
     }
 

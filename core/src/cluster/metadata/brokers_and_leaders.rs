@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::cluster::metadata::entry::{FORMAT, MetadataEntry};
+use crate::cluster::metadata::entry::{BrokerProperties, FORMAT, FORMAT_2, MetadataEntry};
 use crate::cluster::{BrokerRegistration, Incarnation, Leadership, NodeId, PartitionLeader};
 use crate::metadata::assignment;
 use crate::metadata::assignment::PARTITION_CHANGE;
@@ -55,6 +55,7 @@ pub(crate) struct PartitionPlacement {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LiveBroker {
     pub(crate) registration: BrokerRegistration,
+    pub(crate) properties: BrokerProperties,
     pub(crate) incarnation: Incarnation,
     /// The number of partitions that the broker leads.
     pub(crate) leader_count: u64,
@@ -87,6 +88,8 @@ pub(crate) struct UnsupportedBucketFormat(i16);
 pub(crate) struct ClusterMetadata {
     /// The number of the next object.
     next: u64,
+    /// The newest format that a `Bootstrap` entry has set.
+    format: i16,
     /// The offset of the next record.
     offset: Offset,
     members: BTreeMap<NodeId, LiveBroker>,
@@ -103,6 +106,11 @@ impl ClusterMetadata {
     /// Returns the number of the next object.
     pub(crate) const fn next(&self) -> u64 {
         self.next
+    }
+
+    /// Returns the format in which brokers write to the bucket.
+    pub(crate) fn format(&self) -> i16 {
+        self.format.max(FORMAT_2)
     }
 
     pub(crate) const fn members(&self) -> &BTreeMap<NodeId, LiveBroker> {
@@ -179,10 +187,14 @@ impl ClusterMetadata {
         let mut deltas = Vec::new();
         for entry in entries {
             match entry {
-                MetadataEntry::Bootstrap { format: 1..=FORMAT }
-                | MetadataEntry::PauseJournals { .. } => {}
+                MetadataEntry::Bootstrap { format: format @ 1..=FORMAT } => {
+                    self.format = self.format.max(format)
+                }
+                MetadataEntry::PauseJournals { .. } => {}
                 MetadataEntry::Bootstrap { format } => return Err(UnsupportedBucketFormat(format)),
-                MetadataEntry::Join { member } => self.join(member, &mut deltas),
+                MetadataEntry::Join { member, properties } => {
+                    self.join(member, properties, &mut deltas)
+                }
                 MetadataEntry::End { incarnation, end } => self.end(incarnation, end, &mut deltas),
                 MetadataEntry::Move { to, end } => self.hand_over(writer, &to, end, &mut deltas),
                 MetadataEntry::IncarnationCollected { incarnation } => {
@@ -229,7 +241,12 @@ impl ClusterMetadata {
         }
     }
 
-    fn join(&mut self, member: BrokerRegistration, deltas: &mut Vec<MetadataDelta>) {
+    fn join(
+        &mut self,
+        member: BrokerRegistration,
+        properties: BrokerProperties,
+        deltas: &mut Vec<MetadataDelta>,
+    ) {
         // The previous incarnation must be sealed first.
         if self.members.contains_key(&member.id) {
             return;
@@ -240,6 +257,7 @@ impl ClusterMetadata {
             load: 0,
             is_isolated: false,
             registration: member,
+            properties,
         };
         self.members.insert(broker.registration.id, broker);
         self.assign_leaderless(deltas);

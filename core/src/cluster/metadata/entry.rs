@@ -10,23 +10,60 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::cluster::{BrokerRegistration, Incarnation, NodeId};
 use crate::codec::{
-    RecordDecodeError, RecordReader, put_compact_length, put_compact_string, put_uvarint,
+    RecordDecodeError, RecordReader, put_compact_length, put_compact_nullable_string,
+    put_compact_string, put_uvarint,
 };
 use crate::types::{PartitionId, TopicId};
 
-/// The format of a new bucket. A bucket created in an older format continues in this one.
-pub(crate) const FORMAT: i16 = 2;
+/// The newest bucket format, which a new bucket gets.
+pub(crate) const FORMAT: i16 = 3;
+/// The newest format that release 1a65ad1 supports. A format 1 bucket continues in this format.
+pub(crate) const FORMAT_2: i16 = 2;
 
 /// A node id that no broker has.
 const NO_NODE: NodeId = -1;
 
+/// What a broker publishes in its `Join` entry besides its endpoints. Release 1a65ad1 neither
+/// writes nor reads these fields, and its brokers have the default.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct BrokerProperties {
+    /// The newest bucket format that the broker supports.
+    pub(crate) format_max: i16,
+    /// The broker's `verdict.lease.ms`.
+    pub(crate) lease_ms: Option<u64>,
+    /// The broker's `broker.rack`.
+    pub(crate) rack: Option<String>,
+}
+
+impl Default for BrokerProperties {
+    fn default() -> Self {
+        Self { format_max: FORMAT_2, lease_ms: None, rack: None }
+    }
+}
+
+impl BrokerProperties {
+    pub(crate) fn encode(&self, out: &mut BytesMut) {
+        out.put_i16(self.format_max);
+        out.put_u64(self.lease_ms.unwrap_or(0));
+        put_compact_nullable_string(out, self.rack.as_deref());
+    }
+
+    pub(crate) fn decode(reader: &mut RecordReader<'_>) -> Result<Self, RecordDecodeError> {
+        Ok(Self {
+            format_max: reader.i16()?,
+            lease_ms: u64::try_from(reader.i64()?).ok().filter(|&ms| ms > 0),
+            rack: reader.compact_nullable_string()?.map(String::from),
+        })
+    }
+}
+
 /// An entry of the metadata chain. "The writer" is the incarnation that wrote the enclosing object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum MetadataEntry {
-    /// Creates the cluster. Always the first entry.
+    /// Sets the format of the bucket. The first entry of the chain is always of this kind.
     Bootstrap { format: i16 },
     /// A broker joins as a new incarnation, which is identified by the number of this object.
-    Join { member: BrokerRegistration },
+    Join { member: BrokerRegistration, properties: BrokerProperties },
     /// An incarnation was sealed. Its journal objects from `end` on were never committed.
     End { incarnation: Incarnation, end: u64 },
     /// The writer hands over these partitions. Its changes to them are in journal objects below
@@ -84,11 +121,12 @@ impl MetadataEntry {
     fn encode_fields(&self, out: &mut BytesMut) {
         match self {
             Self::Bootstrap { format } => out.put_i16(*format),
-            Self::Join { member } => {
+            Self::Join { member, properties } => {
                 out.put_i32(member.id);
                 put_compact_string(out, &member.host);
                 out.put_i32(member.port);
                 put_compact_string(out, &member.listeners);
+                properties.encode(out);
             }
             Self::End { incarnation, end } => {
                 out.put_u64(incarnation.0);
@@ -145,6 +183,11 @@ impl MetadataEntry {
                     host: String::from(reader.compact_string()?),
                     port: reader.i32()?,
                     listeners: String::from(reader.compact_string()?),
+                },
+                properties: if reader.is_empty() {
+                    BrokerProperties::default()
+                } else {
+                    BrokerProperties::decode(reader)?
                 },
             },
             3 => Self::End { incarnation: Incarnation(u64(reader)?), end: u64(reader)? },
@@ -220,6 +263,11 @@ mod tests {
                     host: "b".into(),
                     port: 9092,
                     listeners: "A://b:9092".into(),
+                },
+                properties: BrokerProperties {
+                    format_max: FORMAT,
+                    lease_ms: Some(900),
+                    rack: Some("a".into()),
                 },
             },
             MetadataEntry::End { incarnation: Incarnation(4), end: 17 },

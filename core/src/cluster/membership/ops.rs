@@ -28,8 +28,9 @@ impl Membership {
             return;
         }
         self.advance(now);
+        // A broker that is writing its own seal ends the incarnation when that PUT completes.
         if self.journal.as_ref().is_some_and(|journal| journal.sealed_at().is_some())
-            && !self.phase.is_leaving()
+            && !matches!(self.phase, MembershipPhase::Leaving(Some(_)))
         {
             self.end_incarnation();
         }

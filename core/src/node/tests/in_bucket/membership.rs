@@ -242,3 +242,20 @@ fn broker_sealed_during_shutdown_keeps_no_timer_for_its_own_seal() {
     cluster.pass_ms(20);
     assert!(cluster.broker(1).inner.next_timeout().is_none_or(|at| at > before));
 }
+
+#[test]
+fn stopping_broker_stops_when_it_finds_a_seal_that_the_metadata_lacks() {
+    let mut cluster = TestCluster::start(&[1]);
+    cluster.cut_off = Some(1);
+    cluster.bucket_ops.clear();
+    cluster.pass_ms(2_500);
+    let is_journal = |(op, key): &&(&str, String)| *op == "create" && key.contains("/journal/");
+    let (_, heartbeat) = cluster.bucket_ops.iter().find(is_journal).unwrap().clone();
+    cluster.broker(1).input(crate::io::Input::Stop);
+    cluster.pass_ms(100);
+    // Any object of another writer ends the journal.
+    cluster.bucket.objects.insert(heartbeat, bytes::Bytes::new());
+    cluster.cut_off = None;
+    cluster.pass_ms(2_000);
+    assert!(cluster.broker(1).stopped);
+}

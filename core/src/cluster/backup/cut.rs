@@ -2,8 +2,12 @@
 //!
 //! A transaction spans the journals of several brokers, so ends from different times could include
 //! its commit marker but not its records. Chains only grow: if a round of probes finds no new
-//! object in any chain, the known ends were the ends when the round began. On a busy cluster that
-//! happens only while the brokers pause their journals, which a metadata entry asks them to do.
+//! change in any chain, the known ends hold the changes that existed when the round began. On a busy
+//! cluster that happens only while the brokers pause their journals, which a metadata entry asks
+//! them to do.
+//!
+//! Heartbeats are not changes. They continue during a pause, and with many brokers or a short lease
+//! every round finds one.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -24,7 +28,9 @@ use crate::id_generator::IdGenerator;
 
 /// The number of objects per journal that one round probes for.
 const PROBES: usize = 8;
-/// The wait after a round that found new objects.
+/// The length of a probe, which exceeds the size of a heartbeat.
+const PROBE_BYTES: u32 = 64;
+/// The wait after a round that found new changes.
 const ROUND_INTERVAL_MS: u64 = 10;
 /// The number of rounds before the first pause, so that an idle cluster is not paused.
 const ROUNDS_WITHOUT_PAUSE: u32 = 4;
@@ -108,18 +114,19 @@ impl JournalCut {
         Ok(Self { journals })
     }
 
-    /// Advances the ends past the new objects. Returns whether there were any. Probes are used
-    /// because a LIST can take longer than a pause.
+    /// Advances the ends past the new objects. Returns whether any of them may be more than a
+    /// heartbeat. Probes are used because a LIST can take longer than a pause.
     fn probe(&mut self, bucket: &mut BucketIo<'_>) -> Result<bool, BackupError> {
         let probes = self.journals.iter().flat_map(|(incarnation, journal)| {
             (journal.listing.end..).take(PROBES).map(|number| keys::journal(*incarnation, number))
         });
-        let outcomes = perform_all(bucket, probes.map(BucketOp::look_for))?;
+        let reads = probes.map(|key| BucketOp::Read { key, position: 0, length: PROBE_BYTES });
+        let outcomes = perform_all(bucket, reads)?;
         let mut has_grown = false;
         for (journal, outcomes) in self.journals.values_mut().zip(outcomes.chunks(PROBES)) {
             let found = outcomes.iter().take_while(|it| **it != BucketOutcome::Absent).count();
             journal.listing.end += found as u64;
-            has_grown |= found > 0;
+            has_grown |= found == PROBES || !outcomes[..found].iter().all(is_heartbeat);
         }
         Ok(has_grown)
     }
@@ -203,6 +210,14 @@ impl JournalCut {
         }
         all
     }
+}
+
+/// Returns whether a probe has read a whole journal object without changes.
+fn is_heartbeat(outcome: &BucketOutcome) -> bool {
+    let BucketOutcome::Bytes(bytes) = outcome else { return false };
+    envelope::unpack(bytes).is_ok_and(|(header, content)| {
+        header.kind == BucketObjectKind::Journal && content.is_empty()
+    })
 }
 
 /// Returns the live incarnations, and the ended ones whose journals still hold part of a log.

@@ -78,6 +78,20 @@ fn journals_of_a_busy_cluster_are_cut_at_one_instant() {
 }
 
 #[test]
+fn heartbeats_during_every_round_of_probes_do_not_prevent_a_backup() {
+    let (mut cluster, mut backups) = (filled(&[1, 2]), TestBackups::default());
+    let report = backups.create(Storage::Bucket(&mut |ops: Vec<BucketOp>| {
+        let is_probe = |op: &BucketOp| op.name() == "read" && op.key().contains("/journal/");
+        if ops.iter().any(is_probe) {
+            cluster.pass_ms(2_500);
+        }
+        bucket_io(&mut cluster.bucket)(ops)
+    }));
+    assert!(report.is_ok(), "{report:?}");
+    assert!(restored(&mut backups).read("t-0", 0).into_iter().eq(0..300));
+}
+
+#[test]
 fn second_backup_reads_no_remote_segment_again() {
     let (mut cluster, mut backups) = (filled(&[1]), TestBackups::default());
     back_up(&mut backups, &mut cluster).unwrap();

@@ -178,3 +178,22 @@ async fn rolling_restart_causes_no_client_errors() {
     assert_eq!(shown, [""; 0]);
     check(&cluster, &ends).await;
 }
+
+#[tokio::test]
+async fn small_produce_requests_of_one_connection_share_journal_objects() {
+    const REQUESTS: usize = 4_000;
+    let cluster = TestCluster::start_with(&["verdict.bucket.linger.ms=100"]).await;
+    let producer: BaseProducer = ClientConfig::new()
+        .set("bootstrap.servers", cluster.bootstrap())
+        .set("batch.num.messages", "1")
+        .create()
+        .expect("a producer");
+    let before = cluster.highest_journal_number();
+    for _ in 0..REQUESTS {
+        producer.send(BaseRecord::<(), str>::to(TOPIC).payload("x").partition(0)).expect("queued");
+    }
+    producer.flush(TIMEOUT).expect("acknowledged");
+    let objects = cluster.highest_journal_number() - before;
+    assert!(objects < 200, "{objects} objects");
+    assert_eq!(cluster.read()[0].len(), REQUESTS);
+}

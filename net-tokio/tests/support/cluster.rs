@@ -27,6 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct TestCluster {
     dir: TempDir,
     ports: Vec<u16>,
+    properties: &'static [&'static str],
     /// The broker processes, indexed by node id minus 1.
     pub brokers: Vec<Option<Child>>,
 }
@@ -34,11 +35,17 @@ pub(crate) struct TestCluster {
 impl TestCluster {
     /// Starts three brokers and creates the topic.
     pub(crate) async fn start() -> Self {
+        Self::start_with(&[]).await
+    }
+
+    /// Like [`Self::start`], with properties of the form `NAME=VALUE`.
+    pub(crate) async fn start_with(properties: &'static [&'static str]) -> Self {
         let free = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
         let ports = free.iter().map(|one| one.local_addr().expect("it is bound").port());
         let mut cluster = Self {
             dir: tempfile::tempdir().expect("the temporary directory is writable"),
             ports: ports.collect(),
+            properties,
             brokers: (0..3).map(|_| None).collect(),
         };
         drop(free);
@@ -60,6 +67,15 @@ impl TestCluster {
         addresses.collect::<Vec<_>>().join(",")
     }
 
+    /// Returns the highest number of an object in any journal.
+    pub(crate) fn highest_journal_number(&self) -> u64 {
+        let list = |dir: std::path::PathBuf| dir.read_dir().into_iter().flatten().flatten();
+        let objects = list(self.dir.path().join("bucket/lives"))
+            .flat_map(|incarnation| list(incarnation.path().join("journal")));
+        let numbers = objects.filter_map(|object| object.file_name().to_str()?.parse().ok());
+        numbers.max().expect("every broker has written a journal object")
+    }
+
     /// Starts a broker and waits until it is ready.
     pub(crate) async fn start_broker(&mut self, id: usize) {
         let dir = self.dir.path().display();
@@ -68,6 +84,7 @@ impl TestCluster {
             .args(["--node-id", &id.to_string(), "--data", &format!("{dir}/cache-{id}")])
             .args(["--listen", &format!("127.0.0.1:{}", self.ports[id - 1])])
             .args(["-o", "verdict.lease.ms=1500"])
+            .args(self.properties.iter().flat_map(|property| ["-o", property]))
             .stdout(Stdio::piped())
             .kill_on_drop(true)
             .spawn()

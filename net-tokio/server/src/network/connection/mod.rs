@@ -56,9 +56,11 @@ const TRANSFER_BYTES_PER_SECOND: u64 = 64 * 1024;
 /// The initial buffer capacity for a response. The buffer grows as needed.
 const RESPONSE_BUFFER_BYTES: usize = 512;
 
-/// The maximum number of Produce requests in flight on one connection. The Java producer sends up
-/// to five.
-const PIPELINE_MAX: usize = 8;
+/// The total size of its requests in flight at which a connection stops reading. It allows 160 MB/s
+/// when a write takes 100 ms.
+const PIPELINE_BYTES_MAX: usize = 16 << 20;
+/// The size that a request counts as at least, which covers its decoded form and its response.
+const REQUEST_BYTES_MIN: usize = 4 << 10;
 
 /// The number of requests and responses after which a connection yields to other tasks. Without it,
 /// a producer that always had a request ready kept its thread for tokio's budget of 128 operations,
@@ -128,6 +130,7 @@ pub(crate) async fn serve(
         last_header: None,
         software: None,
         in_flight: VecDeque::new(),
+        in_flight_bytes: 0,
         queued: None,
         classifier: SizeClassifier::default(),
         muted: None,
@@ -231,6 +234,8 @@ struct InFlightRequest<'s> {
     version: i16,
     correlation_id: i32,
     is_produce: bool,
+    /// The size that counts towards [`PIPELINE_BYTES_MAX`].
+    bytes: usize,
     api_key: i16,
     submitted_at: Instant,
     completion: oneshot::Receiver<Completion>,
@@ -242,6 +247,7 @@ struct InFlightRequest<'s> {
 /// A request that has been read but not yet submitted to the node.
 struct QueuedRequest<'s> {
     decoded: DecodedRequest,
+    length: usize,
     size_class: SizeClass,
     reservation: MemoryReservation<'s>,
 }
@@ -271,6 +277,7 @@ struct Connection<'s> {
     software: Option<ClientSoftwareGuard<'s>>,
     /// The requests in flight, oldest first: one request of any type, or several Produce requests.
     in_flight: VecDeque<InFlightRequest<'s>>,
+    in_flight_bytes: usize,
     queued: Option<QueuedRequest<'s>>,
     classifier: SizeClassifier,
     muted: Option<MuteState>,
@@ -338,7 +345,7 @@ impl<'s> Connection<'s> {
         let may_read = self.queued.is_none()
             && self.deferred_close.is_none()
             && self.muted.is_none()
-            && self.in_flight.len() + 1 < PIPELINE_MAX;
+            && self.in_flight_bytes < PIPELINE_BYTES_MAX;
         let outcome = if may_read {
             tokio::select! {
                 biased;
@@ -387,6 +394,7 @@ impl<'s> Connection<'s> {
             sent: Instant::now(),
         };
         self.context.metrics.requests.add(oldest.api_key, oldest.version, &timestamps);
+        self.in_flight_bytes -= oldest.bytes;
         drop(oldest.reservation);
         if memory.map(drop).is_some() && self.context.response_memory.has_waiters() {
             // Any event makes the node check its waiting fetches. It may have stopped.
@@ -408,7 +416,7 @@ impl<'s> Connection<'s> {
         let decoded = wire::decode_request(frame, &self.context.limits)?;
         self.last_header = Some(decoded.header.clone());
         let size_class = self.classifier.classify(&decoded.request, length as u64);
-        Ok(QueuedRequest { decoded, size_class, reservation })
+        Ok(QueuedRequest { decoded, length, size_class, reservation })
     }
 
     /// Reads a frame of the given length, reserving memory from a pool as it arrives. Cancel safe.
@@ -448,7 +456,7 @@ impl<'s> Connection<'s> {
     async fn submit_queued(&mut self) -> Result<(), CloseReason> {
         let produce =
             |queued: &QueuedRequest<'_>| matches!(queued.decoded.request, Request::Produce(_));
-        let can_pipeline = self.in_flight.iter().all(|other| other.is_produce)
+        let can_pipeline = self.in_flight.back().is_none_or(|last| last.is_produce)
             && self.queued.as_ref().is_some_and(produce);
         if !self.in_flight.is_empty() && !can_pipeline {
             return Ok(());
@@ -458,6 +466,7 @@ impl<'s> Connection<'s> {
             if self.session.is_some() { self.check_session(queued).await? } else { Some(queued) };
         let Some(QueuedRequest {
             decoded: DecodedRequest { header, request },
+            length,
             size_class,
             reservation,
         }) = queued
@@ -471,6 +480,7 @@ impl<'s> Connection<'s> {
             version: header.version,
             correlation_id: header.correlation_id,
             is_produce: matches!(request, Request::Produce(_)),
+            bytes: length.max(REQUEST_BYTES_MIN),
             api_key: header.api_key,
             submitted_at: Instant::now(),
             completion,
@@ -496,6 +506,7 @@ impl<'s> Connection<'s> {
                 submitted.map_err(|CombinerClosed| CloseReason::Shutdown)?;
             }
         }
+        self.in_flight_bytes += in_node.bytes;
         self.in_flight.push_back(in_node);
         // Reading and validating a large request takes as long as many small ones, which may be
         // waiting for this thread.

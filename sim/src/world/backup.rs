@@ -13,6 +13,7 @@ use verdict_core::cluster::{BucketOp, BucketOutcome};
 use verdict_core::damage::Progress;
 use verdict_core::in_memory::{InMemoryBucket, InMemoryFiles};
 use verdict_core::io::{FileOp, FileResult};
+use verdict_core::marks::Mark;
 
 use super::{RunPhase, World, shadow_recovery};
 use crate::choices::{Choices, Label};
@@ -24,6 +25,8 @@ use crate::marks;
 /// One in this many worlds takes backups.
 const WORLDS_PER_BACKUP: u32 = 4;
 const BACKUPS_MAX: u32 = 3;
+/// The number of attempts after which a backup gives up.
+const ATTEMPTS_MAX: u64 = 100;
 /// The maximum number of events before each backup.
 const EVENTS_BEFORE_MAX: u32 = 1_500;
 /// The average time per operation above which a backup is slow. In an idle world, the few events
@@ -110,7 +113,9 @@ impl World {
         let (incarnation, was_healthy) = (source.incarnation, source.is_healthy() && !is_full);
         self.env.trace_line(0, || "a backup begins".to_owned());
         let ops = Cell::new(0);
+        let checkpoints_before = marks::count(Mark::CheckpointDone);
         let result = self.take_backup(target, &ops);
+        let checkpoints = marks::count(Mark::CheckpointDone) - checkpoints_before;
         self.env.trace_line(0, || format!("the backup ends: {result:?}"));
         let is_slow = self.env.now_us - at_us > ops.get() * SLOW_OP_US;
         let was_paused = self.brokers.iter().any(|broker| broker.paused_until_us() > at_us);
@@ -132,6 +137,12 @@ impl World {
                     .env
                     .bucket()
                     .is_some_and(|bucket| bucket.is_slow() || is_slow || was_paused) =>
+            {
+                return;
+            }
+            // A broker deletes or replaces files only after a checkpoint.
+            Err(BackupError::SourceTooBusy(_))
+                if !self.env.has_bucket() && checkpoints >= ATTEMPTS_MAX =>
             {
                 return;
             }

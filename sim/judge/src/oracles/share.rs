@@ -62,7 +62,9 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
                     if fate.may_be_exhausted(lost.get(&part)) {
                         continue;
                     }
-                    if let Some(other) = fate.other_holder(entry.client, asked_us) {
+                    if let Some(other) = fate.other_holder(entry.client, asked_us)
+                        && !may_be_deleted(index, (part, *offset), entry.at_us)
+                    {
                         let summary = format!(
                             "offset {offset} of partition {part} was delivered while another member held it"
                         );
@@ -88,6 +90,22 @@ pub(super) fn check(index: &HistoryIndex<'_>, violations: &mut Violations) {
             violations.add(NOTHING_IS_SKIPPED, || Report::new(summary).offset(*part, *offset));
         }
     }
+}
+
+/// Returns whether the log may have started after an offset at the given time. The first fetch that
+/// is sent later decides.
+fn may_be_deleted(
+    index: &HistoryIndex<'_>,
+    (part, offset): (PartitionNumber, i64),
+    at_us: u64,
+) -> bool {
+    let log_start = index.history.entries.iter().find_map(|entry| match &entry.event {
+        Event::Fetched(fetch) if fetch.part == part && fetch.asked_us > at_us => {
+            Some(fetch.log_start)
+        }
+        _ => None,
+    });
+    log_start.is_some_and(|start| start > offset)
 }
 
 fn check_delivery(

@@ -61,7 +61,7 @@ pub(super) fn check(config: &BrokerConfig, disk: &SimDisk, wall_ms: i64, seed: u
         journal_bytes: config.verdict_journal_bytes,
         ..StoreConfig::default()
     };
-    let reference = StoredLogs::read(&disk, store_config);
+    let mut reference = StoredLogs::read(&disk, store_config);
     // The rules are for a single fault.
     let is_whole =
         reference.is_recovered && reference.damage.is_empty() && !reference.logs.is_empty();
@@ -75,12 +75,16 @@ pub(super) fn check(config: &BrokerConfig, disk: &SimDisk, wall_ms: i64, seed: u
     {
         return Ok(());
     }
+    let original = disk.clone();
     let Some(fault) = FileFault::inject(&mut disk, &mut ChoiceSource::seeded(seed)) else {
         return Ok(());
     };
     // The journal has these records as they were before the simulator edited them.
     if disk.is_edited(&fault.path) {
         return Ok(());
+    }
+    if CHECKPOINT_FILES.contains(&fault.path.as_str()) {
+        undo_compactions(&mut reference, &original, &fault.path, store_config);
     }
     let hits = |(file, start): (&str, usize)| fault.path == file && fault.bytes.end > start;
     let may_discard = (fault.is_in_journal() && last_write.is_none_or(hits))
@@ -97,18 +101,60 @@ pub(super) fn check(config: &BrokerConfig, disk: &SimDisk, wall_ms: i64, seed: u
         may_discard,
         must_report: last_write.is_some(),
     };
-    experiment.run(&disk).map_err(|violation| {
-        format!("damage to a copy of the disk ({}): {violation}", experiment.fault)
-    })
+    match experiment.run(&disk) {
+        Err(violation) if !has_offline_log(original) => {
+            Err(format!("damage to a copy of the disk ({}): {violation}", experiment.fault))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Returns the file and position of the write that ends with this turn, if it has a trailer.
 fn last_write(disk: &SimDisk, turn: u64) -> Option<(&'static str, usize)> {
-    JOURNAL_FILES.into_iter().find_map(|name| {
-        let mut trailers =
-            disk.bytes(name).chunks(512).filter(|sector| sector.starts_with(b"VJT2"));
-        let trailer = trailers.find(|it| it.get(20..28) == Some(&turn.to_be_bytes()))?;
-        Some((name, u64::from_be_bytes(trailer.get(28..36)?.try_into().ok()?) as usize))
+    let trailers = JOURNAL_FILES.into_iter().flat_map(|name| {
+        let sectors = disk.bytes(name).chunks(512);
+        sectors.filter(|it| it.starts_with(b"VJT2")).map(move |trailer| (name, trailer))
+    });
+    // The trailer of a failed write can remain when a later generation uses the turn number again.
+    let (name, trailer) = trailers
+        .filter(|(_, trailer)| trailer.get(20..28) == Some(&turn.to_be_bytes()))
+        .max_by_key(|(_, trailer)| trailer.get(4..12))?;
+    Some((name, u64::from_be_bytes(trailer.get(28..36)?.try_into().ok()?) as usize))
+}
+
+/// Replaces the logs in which only the damaged checkpoint has committed a compaction with their
+/// previous state, which is what the other checkpoint describes.
+fn undo_compactions(
+    reference: &mut StoredLogs,
+    original: &SimDisk,
+    damaged: &str,
+    config: StoreConfig,
+) {
+    let Some(other) = CHECKPOINT_FILES.into_iter().find(|name| *name != damaged) else { return };
+    if original.bytes(other) == original.bytes(damaged) {
+        return;
+    }
+    let mut disk = original.clone();
+    disk.replace(damaged, Some(original.bytes(other).to_vec().into()));
+    for (topic, before) in StoredLogs::read(&disk, config).logs {
+        let dir = format!("{topic}/");
+        let is_compacting = original.durable_files().any(|(path, _)| {
+            path.as_str().starts_with(&dir) && path.as_str().ends_with(".cleaned")
+        });
+        if let Some(log) = reference.logs.get_mut(&topic).filter(|_| is_compacting)
+            && (log.start, log.end) == (before.start, before.end)
+            && log.batches.keys().all(|offset| before.batches.contains_key(offset))
+        {
+            *log = before;
+        }
+    }
+}
+
+/// Returns whether `check` finds a log that an earlier start took offline. The store alone does not
+/// report such a log, because only the metadata shows that its directory is needed.
+fn has_offline_log(mut disk: SimDisk) -> bool {
+    read_only(&mut disk, |files| maintenance::check(files, &mut |_| {})).is_ok_and(|report| {
+        report.damage.iter().any(|it| it.problem.contains("an earlier startup"))
     })
 }
 

@@ -5,10 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use verdict_core::marks::Mark;
 use verdict_core::node::NodeView;
 
 use super::{CheckResult, TIMEOUT_US};
 use crate::disk::BYSTANDER;
+use crate::marks;
 use crate::world::World;
 use crate::world::broker::Broker;
 
@@ -16,6 +18,12 @@ use crate::world::broker::Broker;
 const OTHER_DIRS: [&str; 3] = ["__cluster_metadata", "quarantine", BYSTANDER];
 /// The number of producer snapshots that a log keeps, as in Apache Kafka.
 const SNAPSHOTS_MAX: usize = 2;
+
+/// With the smallest offset map, a compaction advances by about one key, so a log can need hundreds
+/// of them. The limit on the timeouts still exposes a compaction that does not advance.
+const COMPACTING_TIMEOUTS_MAX: u32 = 5;
+/// The number of compactions during one timeout that shows that a log is still being compacted.
+const COMPACTING_PASSES_MIN: u64 = 30;
 
 /// Descriptions of what is held, each with a count.
 type Held = BTreeMap<String, usize>;
@@ -35,7 +43,20 @@ impl World {
         self.await_release(Self::held_in_storage)
     }
 
+    /// Waits until nothing is held, and waits longer while compaction continues.
     fn await_release(&mut self, held: fn(&Self) -> Held) -> CheckResult {
+        for _ in 1..COMPACTING_TIMEOUTS_MAX {
+            let compactions = marks::count(Mark::BucketLogCompacted);
+            let result = self.await_release_once(held);
+            let passes = marks::count(Mark::BucketLogCompacted) - compactions;
+            if result.is_ok() || passes < COMPACTING_PASSES_MIN {
+                return result;
+            }
+        }
+        self.await_release_once(held)
+    }
+
+    fn await_release_once(&mut self, held: fn(&Self) -> Held) -> CheckResult {
         let mut suspects: Option<Held> = None;
         self.eventually(|world| {
             let mut now = held(world);

@@ -94,6 +94,28 @@ fn o26_reports_two_holders() {
 }
 
 #[test]
+fn late_acknowledgement_succeeds_without_a_lock_only_if_the_record_is_deleted() {
+    for (log_start, is_reported) in [(0, true), (1, false)] {
+        let late = written().delivered(FIRST, 1).delivered(SECOND, 2).accepted(FIRST);
+        let fetch = ObservedFetch {
+            broker: 0,
+            part: 0,
+            committed: false,
+            from: 1,
+            asked_us: late.at_us + 1,
+            high_watermark: 1,
+            last_stable: 1,
+            log_start,
+            aborted: Vec::new(),
+            batches: Vec::new(),
+            is_final: false,
+        };
+        let found = check_history(&late.fetched(fetch).ended().history);
+        assert_eq!(found.iter().any(|it| it.what.contains("another member held")), is_reported);
+    }
+}
+
+#[test]
 fn o26_reports_delivery_beyond_the_limit() {
     written().delivered(FIRST, 6).ended().assert_o26_reports("too often");
 }

@@ -180,6 +180,8 @@ fn load_config(set: &[String], is_service: bool) -> Result<ServerConfig, CliErro
         raw.add_option("group.consumer.heartbeat.interval.ms=500");
         raw.add_option("group.share.min.heartbeat.interval.ms=500");
         raw.add_option("group.share.heartbeat.interval.ms=500");
+        raw.add_option("group.streams.min.heartbeat.interval.ms=500");
+        raw.add_option("group.streams.heartbeat.interval.ms=500");
     }
     set.iter().for_each(|setting| raw.add_option(setting));
     let mut settings = ServerConfig::default();

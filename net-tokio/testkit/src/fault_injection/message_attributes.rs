@@ -44,6 +44,7 @@ impl MessageAttributes {
             Request::LeaveGroup(data) => (None, text(&data.group_id)),
             Request::ConsumerGroupHeartbeat(data) => (None, text(&data.group_id)),
             Request::ShareGroupHeartbeat(data) => (None, text(&data.group_id)),
+            Request::StreamsGroupHeartbeat(data) => (None, Some(data.group_id.to_string())),
             Request::ShareFetch(data) => (None, data.group_id.as_ref().and_then(text)),
             Request::ShareAcknowledge(data) => (None, data.group_id.as_ref().and_then(text)),
             Request::OffsetFetch(data) => {

@@ -20,7 +20,7 @@ use crate::fault_injection::{Event, RequestInfo, TimedEvent};
 const LISTED_MAX: usize = 4;
 
 /// The APIs that the timeline treats as minor unless the response is an error or is lost.
-const MINOR_APIS: [&str; 9] = [
+const MINOR_APIS: [&str; 10] = [
     "ApiVersions",
     "ConsumerGroupHeartbeat",
     "Fetch",
@@ -30,6 +30,7 @@ const MINOR_APIS: [&str; 9] = [
     "Metadata",
     "OffsetForLeaderEpoch",
     "SaslHandshake",
+    "StreamsGroupHeartbeat",
 ];
 
 /// Renders the page for a violation.

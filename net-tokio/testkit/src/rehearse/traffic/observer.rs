@@ -218,6 +218,11 @@ impl Traffic {
                 let ids = members.entry(data.group_id.to_string()).or_default();
                 ids.insert(data.member_id.to_string());
             }
+            Request::StreamsGroupHeartbeat(data) => {
+                let members = &mut self.processes.entry(process).or_default().members;
+                let ids = members.entry(data.group_id.to_string()).or_default();
+                ids.insert(data.member_id.to_string());
+            }
             Request::ShareFetch(data) => {
                 self.connections.entry(info.connection).and_modify(|it| it.has_fetched = true);
                 let names: Vec<_> =
@@ -348,6 +353,7 @@ impl Traffic {
                 Response::SyncGroup(data) => data.error_code == 0,
                 Response::ConsumerGroupHeartbeat(data) => data.assignment.is_some(),
                 Response::ShareGroupHeartbeat(data) => data.assignment.is_some(),
+                Response::StreamsGroupHeartbeat(data) => data.active_tasks.is_some(),
                 _ => false,
             };
             if is_assignment {

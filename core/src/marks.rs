@@ -430,6 +430,12 @@ marks! {
     VerifyUnanswered = "cluster.verify.no_response" | "cluster.verify.unanswered",
     /// A leader rejected a marker from a fenced coordinator.
     MarkerFencedByCoordinatorEpoch = "cluster.markers.coordinator_fenced",
+    /// A running broker saw the upgrade of the bucket format.
+    BucketFormatUpgraded = "cluster.format.upgraded",
+    /// A broker began to write a snapshot of the cluster metadata.
+    BucketSnapshotWritten = "cluster.snapshot.written",
+    /// A broker started from a snapshot of the cluster metadata.
+    BucketSnapshotLoaded = "cluster.snapshot.loaded",
     /// A broker joined the cluster.
     MemberJoined = "cluster.broker.joined" | "cluster.member.joined",
     /// A broker paused its journal for a backup.

@@ -94,6 +94,10 @@ impl AclIndex {
         if entries.is_empty() {
             names.remove(&name);
         }
+        // Indexes with the same ACLs must compare equal.
+        if names.is_empty() {
+            self.by_name.remove(&(resource, pattern));
+        }
     }
 
     pub(crate) fn get(&self, id: u128) -> Option<&Acl> {

@@ -61,11 +61,18 @@ impl<L: EventSink> Broker<L> {
     }
 
     pub(super) fn metadata_persisted(&mut self, records: &[Bytes], base_offset: Offset) {
+        self.apply_metadata_records(records.iter().zip(base_offset..));
+    }
+
+    pub(super) fn apply_metadata_records<'a>(
+        &mut self,
+        records: impl Iterator<Item = (&'a Bytes, Offset)>,
+    ) {
         let (mut broker, mut topics, mut internal) = (false, BTreeSet::new(), false);
         let mut grown = BTreeMap::new();
-        for (record, offset) in records.iter().zip(base_offset..) {
+        for (record, offset) in records {
             self.metadata_end = offset + 1;
-            // At every start, a clustered broker replays all past changes.
+            // At every start, a clustered broker replays past changes.
             if self.is_booted() {
                 self.meta.log_change(record);
             }

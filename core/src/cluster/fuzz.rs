@@ -9,7 +9,7 @@ use super::chain::envelope::ObjectHeader;
 use super::chain::evidence::{self, JournalEvidence};
 use super::logs::checkpoint_format;
 use super::metadata::brokers_and_leaders::ClusterMetadata;
-use super::metadata::{bundle, entry};
+use super::metadata::{bundle, entry, snapshot};
 use super::{Incarnation, LogStateSnapshot, keys};
 use crate::batch::join;
 use crate::metadata::assignment;
@@ -29,6 +29,12 @@ pub fn read_any_object(data: &[u8]) {
         LogStateSnapshot::decode(data),
         assignment::decode(data),
     );
+    let header = ObjectHeader { kind: BucketObjectKind::MetadataSnapshot, ..stamp };
+    let object = join(&envelope::pack(header, alloc::vec![bytes.clone()]));
+    if let Ok(state) = snapshot::decode(&object, 1) {
+        let again = snapshot::decode(&snapshot::encode(&state), 1);
+        assert!(again.is_ok_and(|again| again.partitions() == state.partitions()));
+    }
     if let Ok(key) = core::str::from_utf8(data) {
         let _other_key = (keys::SegmentName::parse(key), keys::incarnation_of(key));
     }

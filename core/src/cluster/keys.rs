@@ -3,11 +3,13 @@
 //! ```text
 //! metadata/NUMBER                               the metadata chain, written by all brokers
 //! metadata/NUMBER.copy                          a second copy of a metadata object
+//! snapshots/NUMBER                              the state after the metadata objects below NUMBER
 //! volumes/NUMBER                                a bundle of consecutive metadata objects
 //! lives/INCARNATION/journal/NUMBER              the journal of one broker incarnation
 //! lives/INCARNATION/checkpoint/NUMBER           a checkpoint of that journal below NUMBER
 //! segments/TOPIC/PARTITION/BASE-EPOCH-NUMBER    a remote segment
 //! segments/TOPIC/PARTITION/known-EPOCH-NUMBER   a log's producers and aborted transactions
+//! probes/NONCE                                  a temporary object that tests conditional PUTs
 //! quarantine/KEY.CRC                            an object that a repair has replaced
 //! ```
 //!
@@ -27,8 +29,12 @@ use crate::types::{Offset, PartitionId, TopicId};
 pub(super) const INCARNATIONS: &str = "lives";
 /// The key prefix of the metadata chain.
 pub(super) const METADATA: &str = "metadata";
+/// The key prefix of the metadata snapshots.
+pub(super) const SNAPSHOTS: &str = "snapshots";
 /// The key prefix of the metadata bundles.
 pub(super) const BUNDLES: &str = "volumes";
+/// The key prefix of the objects with which starting brokers test conditional PUTs.
+pub(super) const PROBES: &str = "probes";
 /// The key prefix of the objects that a repair has replaced. Brokers do not access them.
 pub(super) const QUARANTINE: &str = "quarantine";
 
@@ -145,6 +151,12 @@ pub(super) fn topic(id: TopicId) -> String {
     format!("segments/{:032x}", id.0)
 }
 
+/// Returns the key of a metadata snapshot, which is named after the first object that it does not
+/// cover.
+pub(super) fn snapshot(number: u64) -> String {
+    format!("{SNAPSHOTS}/{number:020}")
+}
+
 /// Returns the key of a metadata bundle.
 pub(super) fn bundle(number: u64) -> String {
     format!("{BUNDLES}/{number:020}")
@@ -152,7 +164,7 @@ pub(super) fn bundle(number: u64) -> String {
 
 /// Returns a unique key for probing the bucket.
 pub(super) fn probe(nonce: u128) -> String {
-    format!("probes/{nonce:032x}")
+    format!("{PROBES}/{nonce:032x}")
 }
 
 /// The state of an incarnation's journal, derived from a LIST of its prefix.

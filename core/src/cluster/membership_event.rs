@@ -11,6 +11,7 @@ use super::{
 };
 use crate::cluster::Leadership;
 use crate::damage::Damage;
+use crate::metadata::LogRecord;
 use crate::partition::AbortedTxn;
 use crate::paths_and_regions::RemoteFile;
 use crate::types::{Offset, PartitionId, TopicPartition};
@@ -58,6 +59,8 @@ pub(crate) enum MembershipEvent {
         /// The proposal that produced the records, if this broker made it.
         proposal: Option<ProposalId>,
     },
+    /// The metadata records of a snapshot, which precede all other records.
+    MetadataSnapshot(Vec<LogRecord>),
     /// A proposal was rejected because another broker made a conflicting change first.
     ProposalRejected(ProposalId),
     /// The live brokers, and the leaders of some partitions. The first such event allows the broker

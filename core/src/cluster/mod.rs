@@ -30,6 +30,8 @@ pub mod migration;
 mod observer;
 pub(crate) mod peer_ping;
 mod retry_queue;
+#[cfg(test)]
+pub(crate) mod testing;
 
 use alloc::string::String;
 use alloc::sync::Arc;

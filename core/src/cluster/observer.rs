@@ -2,6 +2,8 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
+use alloc::vec;
+use alloc::vec::Vec;
 use core::convert::Infallible;
 
 use bytes::Bytes;
@@ -12,11 +14,13 @@ use crate::cluster::keys::JournalListing;
 use crate::cluster::logs::assembly::AssembledLog;
 use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
-use crate::cluster::metadata::brokers_and_leaders::JournalSpan;
+use crate::cluster::metadata::brokers_and_leaders::{JournalSpan, MetadataDelta};
 use crate::cluster::metadata::entry::{self, MetadataEntry};
+use crate::cluster::metadata::snapshot;
 use crate::cluster::{
     BucketOp, BucketOutcome, Incarnation, Leadership, NodeId, PartitionLeader, keys,
 };
+use crate::metadata::yield_same_image;
 use crate::types::{PartitionId, TopicName};
 
 /// A reader that follows the metadata chain.
@@ -99,6 +103,43 @@ impl MetadataObserver {
         let incarnation = keys::incarnation_of(key)?;
         let mut members = self.state.members().iter();
         members.find(|(_, joined)| joined.incarnation == incarnation).map(|(node, _)| *node)
+    }
+
+    /// Returns the lease that a live broker has published, in ms.
+    #[must_use]
+    pub fn lease_ms(&self, node: NodeId) -> Option<u64> {
+        self.state.members().get(&node)?.properties.lease_ms
+    }
+
+    /// Returns the longest lease of the incarnations that are not yet garbage collected, in ms.
+    #[must_use]
+    pub fn longest_lease_ms(&self) -> u64 {
+        self.state.longest_lease_ms()
+    }
+
+    /// Returns whether a broker that starts from a snapshot has the same cluster state and the same
+    /// metadata image as one that reads all objects before it.
+    pub fn snapshot_matches_history(
+        key: &str,
+        object: &Bytes,
+        perform: impl Fn(BucketOp) -> BucketOutcome,
+    ) -> bool {
+        let compare = || {
+            let number = snapshot::listed(BucketOutcome::Keys(vec![key.into()])).pop_first()?;
+            let (mut state, mut history) = (ClusterMetadata::default(), Vec::new());
+            while state.next() < number {
+                let get = BucketOp::Get { key: keys::metadata(state.next()) };
+                let (header, content) = envelope::unpack(&perform(get).into_bytes()?).ok()?;
+                for delta in state.apply(header.writer, entry::decode(&content).ok()?).ok()? {
+                    if let MetadataDelta::Records { offset, records, .. } = delta {
+                        history.extend((offset..).zip(records));
+                    }
+                }
+            }
+            let loaded = snapshot::decode(object, number).ok()?;
+            Some(loaded == state && yield_same_image(&loaded.records(), &history))
+        };
+        compare().unwrap_or(false)
     }
 
     /// Returns whether an object is the seal of a journal.

@@ -69,6 +69,9 @@ macro_rules! properties {
             /// An upper bound on the segment size that overrides topic configs, or 0 for none. Lets
             /// short simulator runs roll segments.
             pub segment_bytes_max: u32,
+            /// The number of metadata objects between two snapshots in a bucket, or 0 for the
+            /// default. Lets short simulator runs write snapshots.
+            pub metadata_snapshot_interval: u64,
             /// Whether the driver handles [`Output::Recompress`](crate::io::Output::Recompress). If
             /// not, the node recompresses batches itself.
             pub offloads_recompression: bool,
@@ -98,6 +101,7 @@ macro_rules! properties {
                     log_dir: String::from("verdict-data"),
                     entropy: 0,
                     segment_bytes_max: 0,
+                    metadata_snapshot_interval: 0,
                     offloads_recompression: false,
                     listen_address: String::new(),
                     given: alloc::collections::BTreeSet::new(),

@@ -489,8 +489,12 @@ properties! {
     /// less. You rarely need to change it.
     verdict_recovery_logs_per_turn: i32 = 64, "64", "verdict.recovery.logs.per.turn", [1, 1000000];
     /// Time that a clustered broker may go without writing to the bucket before other brokers take
-    /// over its partitions, in ms.
+    /// over its partitions, in ms. Each broker publishes its value, so the values may differ.
     verdict_lease_ms: u64 = 6000, "6000", "verdict.lease.ms", [100, 3600000];
+    /// Format of the bucket. If not set, a new bucket gets the newest format and an existing one
+    /// keeps its own. With 2, release 1a65ad1 can open a new bucket. With 3, an existing bucket is
+    /// upgraded once all running brokers support that format. An upgrade cannot be undone.
+    verdict_bucket_format: Option<i16> = None, "", "verdict.bucket.format", [2, 3];
     /// Minimum interval between two PUTs to a broker's journal in the bucket, in ms. Writes that
     /// arrive in between are batched into one object.
     verdict_bucket_linger_ms: u64 = 0, "0", "verdict.bucket.linger.ms", [0, 1000];

@@ -26,6 +26,8 @@ pub struct CheckReport {
     pub partitions: u64,
     /// The bytes of record batches that were verified.
     pub verified_bytes: u64,
+    /// The format of a bucket whose metadata is readable.
+    pub bucket_format: Option<i16>,
 }
 
 /// What a repair does, and what remains lost afterwards.

@@ -15,7 +15,10 @@ use super::records::MetadataRecord;
 use crate::access::{AccessRecord, ScramMechanism};
 use crate::codec::RecordDecodeError;
 use crate::quota::QuotaEntity;
-use crate::types::{TopicId, TopicName};
+use crate::types::{Offset, TopicId, TopicName};
+
+/// An encoded record and its offset in the metadata log.
+pub(crate) type LogRecord = (Offset, Bytes);
 
 /// What a record outside a topic is about. A later record with the same key replaces it. The
 /// features come first, as in every metadata log.
@@ -31,25 +34,31 @@ enum RecordKey {
     Token(Arc<str>),
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct TopicRecords {
     name: TopicName,
-    creation: Bytes,
-    configs: BTreeMap<Arc<str>, Bytes>,
-    partitions: BTreeMap<i32, Bytes>,
+    creation: LogRecord,
+    configs: BTreeMap<Arc<str>, LogRecord>,
+    partitions: BTreeMap<i32, LogRecord>,
+}
+
+impl TopicRecords {
+    fn records(&self) -> impl Iterator<Item = &LogRecord> {
+        [&self.creation].into_iter().chain(self.configs.values()).chain(self.partitions.values())
+    }
 }
 
 /// The records that still have an effect, unchanged.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LiveRecords {
-    keyed: BTreeMap<RecordKey, Bytes>,
+    keyed: BTreeMap<RecordKey, LogRecord>,
     topics: BTreeMap<TopicId, TopicRecords>,
     ids: BTreeMap<TopicName, TopicId>,
     /// The records that this release does not interpret, in log order.
-    others: Vec<Bytes>,
+    others: Vec<LogRecord>,
 }
 
-fn put<K: Ord>(records: &mut BTreeMap<K, Bytes>, key: K, record: Option<Bytes>) {
+fn put<K: Ord>(records: &mut BTreeMap<K, LogRecord>, key: K, record: Option<LogRecord>) {
     match record {
         Some(record) => records.insert(key, record),
         None => records.remove(&key),
@@ -69,26 +78,31 @@ fn access_key(record: AccessRecord) -> (RecordKey, bool) {
 }
 
 impl LiveRecords {
-    /// Applies the next record of the log.
+    /// Applies the next record of a log whose snapshot gets new offsets.
     pub(crate) fn apply(&mut self, record: &[u8]) -> Result<(), RecordDecodeError> {
         // A slice would keep the whole buffer of the read in memory.
-        let bytes = Bytes::copy_from_slice(record);
-        let (key, is_set) = match MetadataRecord::decode(record)? {
+        self.apply_decoded(MetadataRecord::decode(record)?, (0, Bytes::copy_from_slice(record)));
+        Ok(())
+    }
+
+    pub(super) fn apply_decoded(&mut self, decoded: MetadataRecord, record: LogRecord) {
+        let (key, is_set) = match decoded {
             MetadataRecord::Topic { name, id } => {
                 self.ids.insert(name.clone(), id);
                 let (configs, partitions) = Default::default();
-                self.topics.insert(id, TopicRecords { name, creation: bytes, configs, partitions });
-                return Ok(());
+                self.topics
+                    .insert(id, TopicRecords { name, creation: record, configs, partitions });
+                return;
             }
             MetadataRecord::RemoveTopic { id } => {
                 self.topics.remove(&id).and_then(|topic| self.ids.remove(&topic.name));
-                return Ok(());
+                return;
             }
             MetadataRecord::Partition(partition) => {
                 if let Some(topic) = self.topics.get_mut(&partition.topic_id) {
-                    topic.partitions.insert(partition.partition, bytes);
+                    topic.partitions.insert(partition.partition, record);
                 }
-                return Ok(());
+                return;
             }
             MetadataRecord::Config {
                 resource_type: RESOURCE_TYPE_TOPIC,
@@ -98,15 +112,15 @@ impl LiveRecords {
             } => {
                 if let Some(topic) = self.ids.get(&*resource).and_then(|id| self.topics.get_mut(id))
                 {
-                    put(&mut topic.configs, name, value.map(|_| bytes));
+                    put(&mut topic.configs, name, value.map(|_| record));
                 }
-                return Ok(());
+                return;
             }
             MetadataRecord::Other(_) => {
                 // An earlier snapshot repeats the record.
-                self.others.retain(|other| *other != bytes);
-                self.others.push(bytes);
-                return Ok(());
+                self.others.retain(|other| other.1 != record.1);
+                self.others.push(record);
+                return;
             }
             MetadataRecord::Config { resource_type, resource, name, value } => {
                 (RecordKey::Config { resource_type, resource, name }, value.is_some())
@@ -115,27 +129,31 @@ impl LiveRecords {
             // The broker epoch and the next producer id only grow.
             MetadataRecord::RegisterBroker(_) => (RecordKey::Registration, true),
             MetadataRecord::ProducerIds { .. } => (RecordKey::ProducerIds, true),
-            MetadataRecord::Access(record) => access_key(record),
+            MetadataRecord::Access(access) => access_key(access),
             MetadataRecord::Quota(quota) => {
                 (RecordKey::Quota(quota.entity, quota.key), quota.value.is_some())
             }
         };
-        put(&mut self.keyed, key, is_set.then_some(bytes));
-        Ok(())
+        put(&mut self.keyed, key, is_set.then_some(record));
+    }
+
+    /// Returns the name of a topic and the record that created it.
+    pub(super) fn creation(&self, id: TopicId) -> Option<(&TopicName, &LogRecord)> {
+        self.topics.get(&id).map(|topic| (&topic.name, &topic.creation))
+    }
+
+    pub(super) fn records(&self) -> impl Iterator<Item = &LogRecord> {
+        let topics = self.topics.values().flat_map(TopicRecords::records);
+        self.keyed.values().chain(topics).chain(&self.others)
     }
 
     /// Returns the records in groups that must not be split across batches. Replaying the creation of
     /// a topic without the rest of its group would remove its partitions.
     pub(crate) fn into_groups(self) -> Vec<Vec<Bytes>> {
-        let topic = |it: TopicRecords| {
-            [it.creation]
-                .into_iter()
-                .chain(it.configs.into_values())
-                .chain(it.partitions.into_values())
-                .collect()
-        };
-        let keyed = self.keyed.into_values().map(|record| vec![record]);
-        let others = (!self.others.is_empty()).then_some(self.others);
+        let topic = |it: TopicRecords| it.records().map(|(_, bytes)| bytes.clone()).collect();
+        let keyed = self.keyed.into_values().map(|(_, bytes)| vec![bytes]);
+        let others: Vec<_> = self.others.into_iter().map(|(_, bytes)| bytes).collect();
+        let others = (!others.is_empty()).then_some(others);
         keyed.chain(self.topics.into_values().map(topic)).chain(others).collect()
     }
 }
@@ -151,7 +169,7 @@ mod tests {
     };
     use crate::id_generator::IdGenerator;
     use crate::metadata::records::PartitionRecord;
-    use crate::metadata::{MetadataImage, MetadataImageConfig};
+    use crate::metadata::{CompactedLog, MetadataImage, MetadataImageConfig, yield_same_image};
     use crate::quota::{QuotaEntityName, QuotaLimit, QuotaRecord};
 
     fn acl(name: Arc<str>) -> Acl {
@@ -289,6 +307,18 @@ mod tests {
             let snapshot = live.into_groups().concat();
             prop_assert_eq!(state(snapshot.iter()), state(log.iter()));
             prop_assert_eq!(state(log.iter().skip(start).chain(&snapshot)), state(log.iter()));
+        }
+
+        #[test]
+        fn compacted_log_yields_the_image_of_the_whole_log(
+            steps in prop::collection::vec((0..10_u8, 0..3_u8, any::<bool>()), 0..60),
+        ) {
+            let (log, mut compacted) = (log(&steps), CompactedLog::default());
+            (0..).zip(&log).for_each(|(offset, record)| compacted.apply(offset, record));
+            let records = compacted.records();
+            prop_assert_eq!(records.last().map_or(0, |(offset, _)| offset + 1), log.len() as i64);
+            let whole: Vec<_> = (0..).zip(log).collect();
+            prop_assert!(yield_same_image(&records, &whole));
         }
     }
 }

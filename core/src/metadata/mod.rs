@@ -15,6 +15,7 @@ pub(crate) mod assignment;
 mod change_log;
 mod client_metrics;
 mod cluster_id_and_registration;
+mod compacted_log;
 mod create;
 mod delegation_tokens;
 mod describe;
@@ -43,6 +44,7 @@ use bytes::Bytes;
 pub use self::alter::{AlterConfigOp, AlterConfigOpType, BrokerConfigPlan, NewPartitions};
 use self::client_metrics::ClientMetricsSubscriptions;
 pub use self::cluster_id_and_registration::CLUSTER_ID_CONFIG;
+pub(crate) use self::compacted_log::{CompactedLog, yield_same_image};
 pub(crate) use self::create::NAME_BYTES_MAX;
 #[cfg(test)]
 pub(crate) use self::create::topic_records;
@@ -55,7 +57,7 @@ pub use self::features::{
 pub(crate) use self::features::{SHARE_VERSION, STREAMS_VERSION};
 pub use self::group_configs::{GROUP_CONFIGS, GroupConfigKey};
 pub use self::listener_configs::ListenerConfigEntry;
-pub(crate) use self::live_records::LiveRecords;
+pub(crate) use self::live_records::{LiveRecords, LogRecord};
 use self::records::MetadataRecord;
 use self::recreated_topics::RecreatedTopics;
 pub(crate) use self::synonyms::fallback_values;

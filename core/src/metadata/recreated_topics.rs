@@ -7,7 +7,7 @@ use super::MetadataImage;
 use crate::types::{Offset, TopicId, TopicName};
 
 /// The maximum number of deleted topic names to remember. The oldest are evicted first.
-const NAMES_MAX: usize = 10_000;
+pub(super) const NAMES_MAX: usize = 10_000;
 
 /// Recently deleted topic names, and the topics that were recreated under such a name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

@@ -306,6 +306,12 @@ impl<'a> NodeView<'a> {
         membership.is_some_and(|it| !it.has_no_incarnation() && !it.is_cut_off(self.broker.now.at))
     }
 
+    /// Returns the format of the bucket, if the node uses one and has read its metadata.
+    #[must_use]
+    pub fn bucket_format(&self) -> Option<i16> {
+        self.cluster?.membership.bucket_format()
+    }
+
     /// Returns the backlog of writes to the bucket, which is empty if the node does not use one.
     #[must_use]
     pub fn lag(&self) -> BucketLag {

@@ -471,6 +471,7 @@ impl NodeDriver {
                 let _ = self.notices.send(NodeNotice::InCluster(is_member));
             }
             meter.set_lag(view.lag());
+            meter.set_format(view.bucket_format());
             meter.set_membership(is_member, view.members(), self.node_id);
         }
         if let Some(hooks) = &self.hooks {

@@ -56,12 +56,13 @@ pub(super) struct Options {
 
 pub(super) fn run(Options { storage, output }: Options) -> Result<(), CliError> {
     let storage = storage.location();
-    let CheckReport { damage, partitions, verified_bytes, .. } =
+    let CheckReport { damage, partitions, verified_bytes, bucket_format, .. } =
         ProgressBar::show("check", |progress| maintenance::check(&storage, progress))?;
     // A crash can leave an incomplete last write, so that alone is not damage.
     let count = damage.iter().filter(|it| it.impact != Impact::Discarded).count();
     let mut text = String::new();
     write_list(&mut text, "found, with what a broker would do (nothing was changed)", &damage);
+    text.extend(bucket_format.map(|format| format!("bucket format: {format}\n")));
     let size = ByteSize(verified_bytes);
     let outcome = if count == 0 { "no damage" } else { "damaged" };
     writeln!(text, "verified {partitions} partitions, {size}: {outcome}")
@@ -70,6 +71,7 @@ pub(super) fn run(Options { storage, output }: Options) -> Result<(), CliError> 
         "ok": count == 0,
         "partitions": partitions,
         "verified_bytes": verified_bytes,
+        "bucket_format": bucket_format,
         "damage": damage_json(&damage),
     });
     output.print(&text, &json);

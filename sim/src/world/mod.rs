@@ -32,7 +32,7 @@ use verdict_core::wire::Response;
 use self::broker::{Broker, BrokerMode};
 pub use self::conformance::FAULT_FREE_CHECKS;
 pub use self::plan::removals::PlanRemovals;
-use self::plan::restart_config::restart_overrides;
+use self::plan::restart_config::{of_broker, restart_overrides};
 pub use self::plan::size::{Seed, WorldOverrides, WorldSize};
 pub use self::plan::{BrokerPlan, Plan, SWEEP_MS, base_properties, broker_config};
 use self::steady_state::SteadyStateChecks;
@@ -159,16 +159,18 @@ impl World {
             .with_late_groups(plan.late_groups);
         let (count, later) = (plan.brokers.count.max(1), plan.later_group_size);
         let properties = restart_overrides(&plan.properties);
-        broker_config(&properties)?;
         let role = match (plan.brokers.bucket, count) {
             (true, _) => BrokerMode::InBucket,
             (false, 1) => BrokerMode::Standalone,
             (false, _) => BrokerMode::Clustered,
         };
-        let mut brokers: Vec<Broker> = (0..count)
-            .map(|at| Broker::new(at, config.clone(), role).with_restart_group_size(later))
-            .map(|broker| broker.with_restart_overrides(properties.clone()))
-            .collect();
+        let mut brokers = Vec::new();
+        for at in 0..count {
+            let overrides = of_broker(&properties, at);
+            broker_config(&overrides)?;
+            let broker = Broker::new(at, broker_config(&of_broker(&plan.properties, at))?, role);
+            brokers.push(broker.with_restart_group_size(later).with_restart_overrides(overrides));
+        }
         let cluster = plan.cluster(&config);
         let steady_state = SteadyStateChecks::of(&plan.profile);
         let mut clients = vec![Client::Auditor(auditor)];

@@ -130,7 +130,8 @@ pub(super) fn check_garbage_collection(
     bucket: SimBucket,
     wall_ms: i64,
 ) -> SimBucket {
-    let lease_ms = config.verdict_lease_ms;
+    // Other brokers may have a longer lease, which delays the takeover and the cleanup.
+    let lease_ms = config.verdict_lease_ms.max(bucket.longest_lease_ms());
     let config = BrokerConfig {
         node_id: 99,
         entropy: !config.entropy,

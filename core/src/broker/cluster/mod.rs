@@ -80,6 +80,9 @@ impl<L: EventSink> Broker<L> {
             MembershipEvent::Metadata { offset, records, proposal } => {
                 self.on_metadata_committed(offset, &records, proposal);
             }
+            MembershipEvent::MetadataSnapshot(records) => {
+                self.apply_metadata_records(records.iter().map(|(offset, it)| (it, *offset)));
+            }
             MembershipEvent::ProposalRejected(proposal) => self.on_proposal_rejected(proposal),
             MembershipEvent::Leaders { members, leaders } => self.update_leaders(members, leaders),
             MembershipEvent::BecomeLeader(lead, remote_prefix) => {

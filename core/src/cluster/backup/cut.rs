@@ -39,9 +39,9 @@ const ROUNDS_WITHOUT_PAUSE: u32 = 4;
 const NOTICE_MS: u64 = 1_200;
 /// The lengths of the pauses that are requested in turn.
 const PAUSES_MS: [u32; 8] = [200, 400, 800, 1_600, 2_000, 2_000, 2_000, 2_000];
-/// The number of checks, and (next constant) their interval, after which a gap in a live broker's
-/// journal is attributed to a crash. They outlast the default lease.
-const GAP_CHECKS: u32 = 80;
+/// A gap in a live broker's journal is attributed to a crash once it has outlasted the longest
+/// lease, which is assumed to be at least this long.
+const GAP_LEASE_MS_MIN: u64 = 6_000;
 const GAP_CHECK_INTERVAL_MS: u64 = 100;
 
 /// One incarnation's journal.
@@ -140,7 +140,8 @@ impl JournalCut {
         writer: &mut BackupWriter<'_, '_>,
         state: &ClusterMetadata,
     ) -> Result<Option<Self>, CopyError> {
-        let mut checks = 0;
+        let lease_ms = state.longest_lease_ms().max(GAP_LEASE_MS_MIN);
+        let (mut checks, checks_max) = (0, lease_ms * 4 / 3 / GAP_CHECK_INTERVAL_MS);
         loop {
             let mut cut = Self::list(bucket, state)?;
             if get(bucket, &keys::metadata(state.next()))?.is_some() {
@@ -157,7 +158,7 @@ impl JournalCut {
             cut.check_gaps(bucket)?;
             // A PUT in flight leaves a gap only briefly.
             checks += 1;
-            if cut.gaps().next().is_none() || checks == GAP_CHECKS {
+            if cut.gaps().next().is_none() || checks == checks_max {
                 return Ok(Some(cut));
             }
             writer.observer.sleep_ms(GAP_CHECK_INTERVAL_MS);

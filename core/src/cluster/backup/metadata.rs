@@ -12,10 +12,10 @@ use crate::backup::io::{BucketIo, get, get_all, list_keys};
 use crate::backup::manifest::{Chunk, FileEntry};
 use crate::backup::writer::{BackupWriter, KnownFile};
 use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
-use crate::cluster::metadata::bundle;
 use crate::cluster::metadata::entry::{self, MetadataEntry};
 use crate::cluster::metadata::lookup::VerifiedObject;
-use crate::cluster::{BucketOp, Incarnation, keys};
+use crate::cluster::metadata::{scan, snapshot};
+use crate::cluster::{BucketOutcome, Incarnation, keys};
 
 /// The number of objects that are read together.
 const READS_MAX: usize = 256;
@@ -28,9 +28,9 @@ pub(super) struct MetadataCopy {
     pub(super) state: ClusterMetadata,
     /// The ended incarnations, with the numbers of their seals.
     pub(super) ended: BTreeMap<Incarnation, u64>,
-    /// The objects of the chain and their bundles.
+    /// The objects of the chain and a snapshot.
     chunks: BTreeMap<String, Chunk>,
-    bundle: bundle::MetadataBundle,
+    pub(super) warnings: Vec<String>,
 }
 
 impl MetadataCopy {
@@ -40,6 +40,9 @@ impl MetadataCopy {
         bucket: &mut BucketIo<'_>,
         writer: &mut BackupWriter<'_, '_>,
     ) -> Result<(), CopyError> {
+        if self.state.next() == 0 {
+            self.read_snapshot(bucket, writer)?;
+        }
         let listed = list_keys(bucket, keys::METADATA)?;
         let numbers = listed.iter().filter_map(|key| {
             let name = key.strip_prefix("metadata/")?;
@@ -53,6 +56,39 @@ impl MetadataCopy {
             }
         }
         self.forget_other_history(writer);
+        Ok(())
+    }
+
+    /// Copies the newest valid snapshot and the objects that it covers, and continues from its state.
+    fn read_snapshot(
+        &mut self,
+        bucket: &mut BucketIo<'_>,
+        writer: &mut BackupWriter<'_, '_>,
+    ) -> Result<(), CopyError> {
+        let listed = snapshot::listed(BucketOutcome::Keys(list_keys(bucket, keys::SNAPSHOTS)?));
+        for end in listed.into_iter().rev() {
+            let key = keys::snapshot(end);
+            let Some(bytes) = get(bucket, &key)? else { continue };
+            let Ok(state) = snapshot::decode(&bytes, end) else {
+                self.warnings.push(format!("{key} is corrupt and was not copied"));
+                continue;
+            };
+            self.chunks.insert(key.clone(), writer.add(bytes)?);
+            for first in (0..end).step_by(READS_MAX) {
+                let numbers = (first..end).take(READS_MAX);
+                let objects = get_all(bucket, numbers.clone().map(keys::metadata))?;
+                for (number, object) in numbers.zip(objects) {
+                    let object = valid_or_copy(bucket, number, object)?.unwrap_or_else(|| {
+                        let lost = keys::metadata(number);
+                        self.warnings.push(format!("{lost} is lost, but {key} holds its changes"));
+                        scan::placeholder(number)
+                    });
+                    self.copy(writer, number, &object)?;
+                }
+            }
+            self.state = state;
+            break;
+        }
         Ok(())
     }
 
@@ -89,29 +125,31 @@ impl MetadataCopy {
         object: Option<Bytes>,
     ) -> Result<(), CopyError> {
         let (number, key) = (self.state.next(), keys::metadata(self.state.next()));
-        let verify = |object: Option<Bytes>| VerifiedObject::new(object?, number).ok();
-        let VerifiedObject { bytes: object, writer: author, content } = match verify(object) {
-            Some(valid) => valid,
-            None => verify(get(bucket, &keys::metadata_copy(number))?)
-                .ok_or_else(|| SourceProblem::new(&key, "is missing or corrupt", 0))?,
-        };
-        let entries = entry::decode(&content).map_err(|error| error.to_string());
-        for entry in entries.iter().flatten() {
-            if let &MetadataEntry::End { incarnation, end } = entry {
-                self.ended.entry(incarnation).or_insert(end);
-            }
-        }
-        let applied =
-            entries.and_then(|it| self.state.apply(author, it).map_err(|error| error.to_string()));
+        let object = valid_or_copy(bucket, number, object)?
+            .ok_or_else(|| SourceProblem::new(&key, "is missing or corrupt", 0))?;
+        let entries = entry::decode(&object.content).map_err(|error| error.to_string());
+        let applied = entries
+            .and_then(|it| self.state.apply(object.writer, it).map_err(|error| error.to_string()));
         if let Err(error) = applied {
             let problem = SourceProblem::new(key, format!("cannot be applied: {error}"), 0);
             return Err(BackupError::DamagedSource(problem).into());
         }
-        let chunk = writer.add(object)?;
-        self.chunks.extend([(key, chunk), (keys::metadata_copy(number), chunk)]);
-        if let Some(BucketOp::Create { key, data }) = self.bundle.add(number, author, &content) {
-            self.chunks.insert(key, writer.add(data.concat().into())?);
+        Ok(self.copy(writer, number, &object)?)
+    }
+
+    fn copy(
+        &mut self,
+        writer: &mut BackupWriter<'_, '_>,
+        number: u64,
+        object: &VerifiedObject,
+    ) -> Result<(), BackupError> {
+        for entry in entry::decode(&object.content).into_iter().flatten() {
+            if let MetadataEntry::End { incarnation, end } = entry {
+                self.ended.entry(incarnation).or_insert(end);
+            }
         }
+        let chunk = writer.add(object.bytes.clone())?;
+        self.chunks.extend([(keys::metadata(number), chunk), (keys::metadata_copy(number), chunk)]);
         Ok(())
     }
 
@@ -121,5 +159,18 @@ impl MetadataCopy {
             chunks: Vec::from([*chunk]),
             ..FileEntry::default()
         })
+    }
+}
+
+/// Verifies an object, and reads its redundant copy if it is corrupt or missing.
+fn valid_or_copy(
+    bucket: &mut BucketIo<'_>,
+    number: u64,
+    object: Option<Bytes>,
+) -> Result<Option<VerifiedObject>, BackupError> {
+    let verify = |object: Option<Bytes>| VerifiedObject::new(object?, number).ok();
+    match verify(object) {
+        Some(valid) => Ok(Some(valid)),
+        None => Ok(verify(get(bucket, &keys::metadata_copy(number))?)),
     }
 }

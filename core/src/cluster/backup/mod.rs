@@ -38,7 +38,9 @@ const SEGMENT_PIECES_MAX: u64 = 8;
 
 /// Returns whether a broker can start the metadata chain from this object.
 pub(crate) fn starts_metadata(key: &str) -> bool {
-    key.starts_with(&keys::metadata(0)) || key == keys::bundle(0)
+    key.starts_with(&keys::metadata(0))
+        || key == keys::bundle(0)
+        || key.starts_with(keys::SNAPSHOTS)
 }
 
 /// A remote segment to copy.
@@ -74,7 +76,7 @@ impl<'a, 'io> ClusterCopier<'a, 'io> {
         self.fetch(wanted)?;
         let images = self.take_over(&cut)?;
         let mut attempt = Attempt { partitions: images.len(), ..Attempt::default() };
-        attempt.warnings = cut.warnings();
+        attempt.warnings = [cut.warnings(), self.metadata.warnings.clone()].concat();
         let mut segments = Vec::new();
         for (Leadership { partition: id, .. }, image) in &images {
             segments.extend(image.prefix.segments.iter().map(|segment| SegmentObject {

@@ -37,6 +37,8 @@ pub(crate) enum BucketObjectKind {
     LogState = 7,
     /// A bundle of consecutive metadata objects.
     Bundle = 8,
+    /// A snapshot of the cluster metadata.
+    MetadataSnapshot = 24,
 }
 
 /// The header of an object: its kind and its writer.
@@ -106,6 +108,7 @@ pub(crate) fn unpack(bytes: &Bytes) -> Result<(ObjectHeader, Bytes), ObjectError
         6 => BucketObjectKind::Checkpoint,
         7 => BucketObjectKind::LogState,
         8 => BucketObjectKind::Bundle,
+        24 => BucketObjectKind::MetadataSnapshot,
         _ => return Err(ObjectError::Unknown),
     };
     let writer = Incarnation(reader.i64()?.cast_unsigned());

@@ -40,7 +40,7 @@ impl Inspection {
         if scan.lost().is_some() {
             return Ok(inspection);
         }
-        if scan.objects.is_empty() {
+        if scan.objects.is_empty() && scan.base.next() == 0 {
             return Err(MaintenanceError::NoCluster);
         }
         inspection.apply_metadata(&scan)?;
@@ -53,6 +53,7 @@ impl Inspection {
     }
 
     fn apply_metadata(&mut self, scan: &MetadataScan) -> Result<(), MaintenanceError> {
+        self.state = scan.base.clone();
         for object in &scan.objects {
             let number = self.state.next();
             let unsupported =
@@ -119,7 +120,8 @@ impl Inspection {
     }
 
     pub(super) fn report(&self) -> CheckReport {
-        let mut report = CheckReport::default();
+        let bucket_format = (self.state.next() > 0).then(|| self.state.format());
+        let mut report = CheckReport { bucket_format, ..CheckReport::default() };
         report.damage.extend(self.metadata_damage.iter().map(|it| it.damage.clone()));
         report.damage.extend(self.harmless.iter().cloned());
         for (leadership, AssembledLog { image, damage, .. }) in &self.logs {

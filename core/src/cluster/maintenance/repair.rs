@@ -24,9 +24,9 @@ use crate::cluster::logs::assembly::AssembledLog;
 use crate::cluster::logs::checkpoint_format::CheckpointEncoder;
 use crate::cluster::logs::image::BucketLogImage;
 use crate::cluster::metadata::entry::{self, BrokerProperties, MetadataEntry};
-use crate::cluster::metadata::scan::{MetadataDamage, repack};
+use crate::cluster::metadata::scan::{MetadataDamage, is_placeholder, repack};
 use crate::cluster::{BrokerRegistration, BucketOp, Incarnation, Leadership, keys};
-use crate::damage::{AffectedTransaction, RepairReport};
+use crate::damage::{AffectedTransaction, Impact, RepairReport};
 use crate::types::TRANSACTION_STATE_TOPIC;
 
 /// A change to the bucket.
@@ -54,7 +54,8 @@ impl RepairPlan {
     ) -> Result<Self, MaintenanceError> {
         let mut plan = Self::default();
         plan.report.damage = inspection.report().damage;
-        let lost = inspection.metadata_damage.iter().filter(|it| it.replacement.is_none());
+        let lost =
+            inspection.metadata_damage.iter().filter(|it| it.damage.impact == Impact::CannotStart);
         plan.report.unrepairable = lost.map(|it| it.damage.clone()).collect();
         if !plan.report.unrepairable.is_empty() {
             return Ok(plan);
@@ -69,7 +70,15 @@ impl RepairPlan {
             plan.quarantine(bucket, damage.file)?;
         }
         for MetadataDamage { damage, replacement } in inspection.metadata_damage.clone() {
-            plan.report.actions.push(format!("restore {} from another copy", damage.file));
+            plan.report.actions.push(match &replacement {
+                Some(bytes) if is_placeholder(bytes) => {
+                    format!("replace {} with a placeholder", damage.file)
+                }
+                Some(_) => format!("restore {} from another copy", damage.file),
+                None => {
+                    format!("delete {}, which the metadata objects make redundant", damage.file)
+                }
+            });
             plan.steps.push(RepairStep::Delete(damage.file.clone()));
             plan.steps.extend(replacement.map(|bytes| RepairStep::Create(damage.file, bytes)));
         }

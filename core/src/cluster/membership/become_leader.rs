@@ -70,9 +70,8 @@ impl Membership {
         self.takeovers.retain(|_, takeover| !takeover.is_done());
         for (leadership, image) in taken {
             // By then, any PUTs that the previous leader had in flight have completed.
-            self.checkpointer
-                .orphan_scans
-                .push_back((now.after_ms(2 * self.config.lease_ms), leadership));
+            let at = now.after_ms(2 * self.cleanup_delay_ms());
+            self.checkpointer.orphan_scans.push_back((at, leadership));
             self.start_leading(leadership, image);
         }
     }

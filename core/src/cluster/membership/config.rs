@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::cluster::BrokerRegistration;
 use crate::cluster::logs::size_policy::SizePolicy;
 use crate::cluster::metadata::entry::{BrokerProperties, FORMAT};
+use crate::cluster::metadata::snapshot;
 use crate::config::BrokerConfig;
 
 /// The configuration of the membership state machine.
@@ -15,6 +16,8 @@ pub(crate) struct MembershipConfig {
     /// This broker's id and endpoints.
     pub(super) member: BrokerRegistration,
     pub(super) properties: BrokerProperties,
+    /// The format of a new bucket, and the one to which an older bucket is upgraded.
+    pub(super) format: Option<i16>,
     /// The lease duration. A broker that writes nothing for this long may be sealed.
     pub(super) lease_ms: u64,
     /// The minimum interval between two journal objects.
@@ -25,6 +28,8 @@ pub(crate) struct MembershipConfig {
     pub(super) log_check_interval_ms: u64,
     /// The maximum number of logs whose segments are rewritten at the same time.
     pub(super) rewrites_max: usize,
+    /// The shortest interval between two metadata snapshots, in objects.
+    pub(super) snapshot_interval: u64,
     pub(super) policy: SizePolicy,
     /// 128 random bits that differ between runs of the broker.
     pub(super) entropy: u128,
@@ -47,6 +52,7 @@ impl MembershipConfig {
                 lease_ms: Some(lease_ms),
                 rack: None,
             },
+            format: config.verdict_bucket_format,
             lease_ms,
             linger_ms: config.verdict_bucket_linger_ms,
             poll_ms: config.verdict_bucket_poll_ms,
@@ -55,6 +61,10 @@ impl MembershipConfig {
                 .unsigned_abs()
                 .clamp(lease_ms / 6, lease_ms * 10),
             rewrites_max: config.cleaner_threads(),
+            snapshot_interval: match config.metadata_snapshot_interval {
+                0 => snapshot::INTERVAL,
+                objects => objects,
+            },
             policy: SizePolicy {
                 checkpoint_bytes: config.verdict_journal_bytes,
                 map_bytes_max: config.log_cleaner_enable.then(|| config.cleaner_map_bytes()),

@@ -63,6 +63,7 @@ impl Membership {
             self.gc.check_at = now.after_ms(self.config.lease_ms);
             if self.gc.marked.is_empty() {
                 self.gc.marked = self.unneeded_prefixes();
+                self.gc.check_at = now.after_ms(self.cleanup_delay_ms());
             } else {
                 self.gc.due = core::mem::take(&mut self.gc.marked);
             }

@@ -4,8 +4,9 @@
 use alloc::vec::Vec;
 
 use super::op_kind::{BucketOpKind, RetriedOpKind};
+use super::probe::{ConditionalPutProbe, ProbeResult};
 use super::{Membership, MembershipOutput};
-use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
+use crate::cluster::bucket::{BucketOp, BucketResult};
 use crate::cluster::chain::conditional_put::{ConditionalPut, PutStep};
 use crate::cluster::chain::envelope::BucketObjectKind;
 use crate::cluster::chain::envelope::ObjectHeader;
@@ -14,14 +15,19 @@ use crate::cluster::chain::journal::{BucketJournal, PendingTurn};
 use crate::cluster::metadata::entry::{FORMAT, MetadataEntry};
 use crate::cluster::{Incarnation, MembershipEvent, keys};
 use crate::mark;
-use crate::time::Timestamp;
+use crate::time::{Now, Timestamp};
 
 /// The membership phase of a broker.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) enum MembershipPhase {
-    /// Probing whether the bucket enforces conditional PUTs. `nonce` identifies the probe object,
-    /// and `is_created` is set once the first PUT has succeeded.
-    Probing { nonce: Option<u128>, is_created: bool },
+    /// The broker has not accessed the bucket yet.
+    #[default]
+    Starting,
+    /// Probing whether the bucket enforces conditional PUTs.
+    Probing(ConditionalPutProbe),
+    /// The bucket has failed the probe. The error ends the process, so it is reported after the
+    /// probe objects are deleted.
+    ProbeFailed,
     /// The bucket cannot be used.
     BucketUnusable,
     /// Reading the metadata.
@@ -38,13 +44,11 @@ pub(super) enum MembershipPhase {
     Leaving(Option<ConditionalPut>),
 }
 
-impl Default for MembershipPhase {
-    fn default() -> Self {
-        Self::Probing { nonce: None, is_created: false }
-    }
-}
-
 impl MembershipPhase {
+    pub(super) const fn is_probing(&self) -> bool {
+        matches!(self, Self::Starting | Self::Probing(_) | Self::ProbeFailed)
+    }
+
     pub(super) const fn is_leaving(&self) -> bool {
         matches!(self, Self::Leaving(_))
     }
@@ -55,12 +59,26 @@ impl Membership {
     pub(super) fn advance(&mut self, now: Timestamp) {
         let has_metadata = self.metadata.is_current() && self.integrity.is_end_verified();
         match &mut self.phase {
-            MembershipPhase::Probing { nonce: None, .. } if self.retry_at <= now => {
-                self.start_probe();
+            MembershipPhase::Starting => {
+                self.phase = MembershipPhase::Probing(ConditionalPutProbe::new(self.nonce()));
+                self.advance(now);
+            }
+            MembershipPhase::Probing(probe) => {
+                for op in probe.poll_ops(Now { at: now, ..self.now }) {
+                    self.emit(BucketOpKind::Probe, op);
+                }
+            }
+            MembershipPhase::ProbeFailed if !self.probe_cleanup.is_deleting(now) => {
+                self.phase = MembershipPhase::BucketUnusable;
+                let reason = "the bucket cannot be used: a conditional PUT overwrote an existing \
+                              object, so two brokers could both lead a partition; use an object \
+                              store that applies If-None-Match atomically";
+                self.outputs.push_back(MembershipOutput::Error(reason.into()));
             }
             MembershipPhase::ReadingMetadata if has_metadata && self.state.next() == 0 => {
                 let records = self.config.bootstrap_records.clone();
-                self.metadata.submit(MetadataEntry::Bootstrap { format: FORMAT });
+                let format = self.config.format.unwrap_or(FORMAT);
+                self.metadata.submit(MetadataEntry::Bootstrap { format });
                 self.metadata.submit(MetadataEntry::Records { proposal: u64::MAX, records });
                 self.phase = MembershipPhase::Bootstrapping;
             }
@@ -88,45 +106,19 @@ impl Membership {
         }
     }
 
-    /// Starts the probe: two conditional PUTs of the same key, of which the second must be
-    /// rejected.
-    fn start_probe(&mut self) {
-        let nonce = self.nonce();
-        self.phase = MembershipPhase::Probing { nonce: Some(nonce), is_created: false };
-        self.emit(BucketOpKind::Probe, Self::probe(nonce));
-    }
-
-    fn probe(nonce: u128) -> BucketOp {
-        BucketOp::Create { key: keys::probe(nonce), data: Vec::new() }
-    }
-
     pub(super) fn on_probe_result(&mut self, now: Timestamp, result: &BucketResult) {
-        let MembershipPhase::Probing { nonce: Some(nonce), is_created } = &mut self.phase else {
-            return;
+        let MembershipPhase::Probing(probe) = &mut self.phase else { return };
+        let Some(result) = probe.on_result(self.now, result) else { return };
+        self.probe_cleanup.add_own(now, probe);
+        self.phase = match result {
+            ProbeResult::Passed => {
+                let list = BucketOp::List { folder: keys::PROBES.into() };
+                self.retries.push(RetriedOpKind::ListProbes, list);
+                MembershipPhase::ReadingMetadata
+            }
+            ProbeResult::Failed => MembershipPhase::ProbeFailed,
+            ProbeResult::Inconclusive => MembershipPhase::Starting,
         };
-        let key = keys::probe(*nonce);
-        match (*is_created, result) {
-            (false, Ok(BucketOutcome::Done)) => {
-                *is_created = true;
-                let again = Self::probe(*nonce);
-                self.emit(BucketOpKind::Probe, again);
-            }
-            (true, Ok(BucketOutcome::Exists)) => {
-                self.phase = MembershipPhase::ReadingMetadata;
-                self.emit(BucketOpKind::IgnoreResult, BucketOp::Delete { key });
-            }
-            (true, Ok(BucketOutcome::Done)) => {
-                self.phase = MembershipPhase::BucketUnusable;
-                self.emit(BucketOpKind::IgnoreResult, BucketOp::Delete { key });
-                let reason = "the bucket cannot be used: a conditional PUT overwrote an existing \
-                              object, so two brokers could both lead a partition";
-                self.outputs.push_back(MembershipOutput::Error(reason.into()));
-            }
-            _ => {
-                self.phase = MembershipPhase::default();
-                self.retry_at = self.backoff.next(now);
-            }
-        }
     }
 
     /// Joins, or first seals the previous incarnation. The seal is immediate if that process is
@@ -152,7 +144,7 @@ impl Membership {
                 address = %alloc::format!("{}:{}", previous.registration.host, previous.registration.port),
                 "node.id is in use by another broker; waiting for its lease to expire"
             );
-            FailureDetector::new(incarnation, self.config.lease_ms)
+            FailureDetector::new(incarnation, self.leases.of(previous))
         };
         self.phase = MembershipPhase::SealingPredecessor(incarnation, detector);
     }
@@ -184,6 +176,7 @@ impl Membership {
         self.journal = Some(BucketJournal::new(now, incarnation, self.config.linger_ms));
         self.notify_all_leaders(now);
         self.members_changed(now);
+        self.check_format();
     }
 
     /// Ends the incarnation after its journal was sealed. Its uncommitted turns will never be

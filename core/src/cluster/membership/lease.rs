@@ -1,17 +1,57 @@
 //! The broker's lease, and the lag of the bucket behind the broker.
 //!
 //! No broker seals an incarnation until a lease has passed since the PUT of its newest committed
-//! object started.
+//! object started. Each broker publishes its lease when it joins, and the others use that value.
+//!
+//! Brokers of release 1a65ad1 publish no lease, and apply their own to all brokers. While one of
+//! them is live, this broker assumes a long lease for it and relies only on a short one for itself.
 
 use super::Membership;
 use crate::cluster::BucketLag;
 use crate::cluster::chain::journal::BucketJournal;
+use crate::cluster::metadata::brokers_and_leaders::{ClusterMetadata, LiveBroker};
 use crate::time::{Now, Timestamp};
 
 /// The lower bound of the limit on uncommitted bytes.
 const WAITING_BYTES_MIN: u64 = 2 << 20;
+/// The default of `verdict.lease.ms` in release 1a65ad1.
+const UNPUBLISHED_LEASE_MS: u64 = 6_000;
+/// The shortest lease that a broker of release 1a65ad1 is assumed to apply to this broker.
+const UNPUBLISHED_LEASE_MS_MIN: u64 = 1_000;
+
+/// The durations that follow from the leases of all live brokers.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Leases {
+    /// The time without a journal object before which no broker seals this one.
+    pub(super) own_ms: u64,
+    /// The longest lease of any broker, including this one.
+    pub(super) longest_ms: u64,
+}
+
+impl Leases {
+    pub(super) fn new(configured_ms: u64, state: &ClusterMetadata) -> Self {
+        let mut leases = Self { own_ms: configured_ms, longest_ms: configured_ms };
+        for published in state.members().values().map(|broker| broker.properties.lease_ms) {
+            leases.longest_ms = leases.longest_ms.max(published.unwrap_or(UNPUBLISHED_LEASE_MS));
+            if published.is_none() {
+                leases.own_ms = configured_ms.min(UNPUBLISHED_LEASE_MS_MIN);
+            }
+        }
+        leases
+    }
+
+    /// Returns the lease of a live broker.
+    pub(super) fn of(self, broker: &LiveBroker) -> u64 {
+        broker.properties.lease_ms.unwrap_or(self.longest_ms)
+    }
+}
 
 impl Membership {
+    /// Returns the longest lease of any incarnation that may still have a PUT in flight.
+    pub(super) fn cleanup_delay_ms(&self) -> u64 {
+        self.leases.longest_ms.max(self.state.longest_lease_ms())
+    }
+
     /// Records the current time and detects clock jumps.
     ///
     /// The monotonic clock stops while the machine is suspended, but the wall clock does not. After
@@ -20,7 +60,7 @@ impl Membership {
         let before = core::mem::replace(&mut self.now, now);
         self.config.policy.now_ms = now.wall_ms;
         let by_wall_ms = u64::try_from(now.wall_ms.saturating_sub(before.wall_ms)).unwrap_or(0);
-        if by_wall_ms > now.at.ms_since(before.at) + self.config.lease_ms / 20
+        if by_wall_ms > now.at.ms_since(before.at) + self.leases.own_ms / 20
             && let Some(journal) = &mut self.journal
         {
             journal.invalidate_lease(now.at);
@@ -31,7 +71,7 @@ impl Membership {
     pub(crate) fn may_respond(&self, now: Timestamp, known_at: Timestamp) -> bool {
         // A broker that has left gave up all its partitions beforehand.
         let Some(journal) = &self.journal else { return self.phase.is_leaving() };
-        let is_leased = |at: Timestamp| now < at.after_ms(self.config.lease_ms) || at >= known_at;
+        let is_leased = |at: Timestamp| now < at.after_ms(self.leases.own_ms) || at >= known_at;
         journal.lease_renewed_at().is_some_and(is_leased)
     }
 

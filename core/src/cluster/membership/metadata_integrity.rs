@@ -1,7 +1,7 @@
 //! Protects the metadata chain against lost objects.
 //!
 //! * Every object gets a copy. Its writer writes it, and a starting broker adds those that are
-//!   missing. A bundle is the copy of older objects.
+//!   missing. Older objects of release 1a65ad1 have a bundle instead.
 //! * A starting broker looks past the first missing object before it treats that as the end of the
 //!   chain. Writing into a gap would make the objects after it apply to a different state.
 
@@ -36,7 +36,7 @@ enum EndCheck {
 #[derive(Clone, Debug, Default)]
 pub(super) struct MetadataIntegrity {
     end_check: EndCheck,
-    /// The objects after the last bundle that were read at startup and may lack a copy.
+    /// The newest objects that were read at startup and may lack a copy.
     unchecked: VecDeque<(u64, Bytes)>,
     is_checking_copy: bool,
     /// The number of copies that are being written.

@@ -1,14 +1,14 @@
-//! Reads the metadata chain at startup: first the bundles, then the objects after them. Reads are
-//! concurrent because startup waits for them.
+//! Reads the metadata at startup: first the newest valid snapshot, or else the bundles, and then the
+//! later objects. Reads are concurrent because startup waits for them.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
 use super::{Membership, RetriedOpKind};
-use crate::cluster::metadata::bundle;
 use crate::cluster::metadata::lookup::VerifiedObject;
 use crate::cluster::metadata::writer::MetadataObject;
+use crate::cluster::metadata::{bundle, snapshot};
 use crate::cluster::{BucketOp, BucketOutcome, MembershipEvent, keys};
 use crate::damage::{Damage, Impact};
 use crate::time::Timestamp;
@@ -20,6 +20,8 @@ const READ_AHEAD_MAX: u64 = 16;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum PrefetchStage {
     #[default]
+    NotStarted,
+    Snapshot,
     Bundles,
     Objects,
     /// The end of the chain was reached. Later objects are read one at a time.
@@ -35,14 +37,23 @@ pub(super) struct MetadataPrefetch {
     requested: u64,
     /// Objects that arrived out of order; `None` for an object that does not exist.
     out_of_order: BTreeMap<u64, Option<Bytes>>,
+    /// The listed snapshots that have not been tried.
+    snapshots: BTreeSet<u64>,
 }
 
 impl Membership {
     /// Requests the next objects. The window grows with the number of objects already read.
     pub(super) fn prefetch_metadata(&mut self) {
         let prefetch = &mut self.prefetch;
-        let name =
-            if prefetch.stage == PrefetchStage::Bundles { keys::bundle } else { keys::metadata };
+        let name = match prefetch.stage {
+            PrefetchStage::NotStarted => {
+                prefetch.stage = PrefetchStage::Snapshot;
+                return self.retries.push(RetriedOpKind::Prefetch(0), snapshot::list());
+            }
+            PrefetchStage::Snapshot | PrefetchStage::Done => return,
+            PrefetchStage::Bundles => keys::bundle,
+            PrefetchStage::Objects => keys::metadata,
+        };
         while prefetch.requested <= prefetch.next + (4 * prefetch.next).min(READ_AHEAD_MAX) {
             self.retries.push(
                 RetriedOpKind::Prefetch(prefetch.requested),
@@ -53,6 +64,9 @@ impl Membership {
     }
 
     pub(super) fn on_prefetched(&mut self, now: Timestamp, number: u64, outcome: BucketOutcome) {
+        if self.prefetch.stage == PrefetchStage::Snapshot {
+            return self.on_snapshot_result(now, number, outcome);
+        }
         self.prefetch.out_of_order.insert(number, outcome.into_bytes());
         while let Some(bytes) = self.prefetch.out_of_order.remove(&self.prefetch.next) {
             self.prefetch.next += 1;
@@ -66,6 +80,39 @@ impl Membership {
                     _ => self.start_prefetch_stage(PrefetchStage::Done),
                 },
             }
+        }
+    }
+
+    /// Handles the listing of the snapshots or the read of one, and tries the next older one.
+    fn on_snapshot_result(&mut self, now: Timestamp, number: u64, outcome: BucketOutcome) {
+        match outcome {
+            BucketOutcome::Keys(_) => {
+                self.prefetch.snapshots = snapshot::listed(outcome);
+                // Even a damaged snapshot shows that the objects before it have existed.
+                if let Some(newest) = self.prefetch.snapshots.last() {
+                    self.metadata.expect_object(newest - 1);
+                }
+            }
+            BucketOutcome::Bytes(bytes) => match snapshot::decode(&bytes, number) {
+                Ok(state) => {
+                    self.load_snapshot(now, state);
+                    return self.start_prefetch_stage(PrefetchStage::Objects);
+                }
+                Err(error) => {
+                    let key = keys::snapshot(number);
+                    let damage = Damage::new(key, error.problem(), Impact::Recovered);
+                    self.notify_broker(MembershipEvent::Damage(damage));
+                }
+            },
+            // Another broker has deleted the snapshot since the LIST.
+            _ => {}
+        }
+        match self.prefetch.snapshots.pop_last() {
+            Some(number) => {
+                let get = BucketOp::Get { key: keys::snapshot(number) };
+                self.retries.push(RetriedOpKind::Prefetch(number), get);
+            }
+            None => self.start_prefetch_stage(PrefetchStage::Bundles),
         }
     }
 
@@ -92,6 +139,6 @@ impl Membership {
         self.retries.cancel(|kind| matches!(kind, RetriedOpKind::Prefetch(_)));
         let next = self.state.next();
         self.prefetch =
-            MetadataPrefetch { stage, next, requested: next, out_of_order: BTreeMap::new() };
+            MetadataPrefetch { stage, next, requested: next, ..MetadataPrefetch::default() };
     }
 }

@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::metadata_prefetch::PrefetchStage;
-use super::{MONITORED_MAX, Membership, MembershipOutput, RetriedOpKind};
+use super::lease::Leases;
+use super::{MONITORED_MAX, Membership, MembershipOutput};
 use crate::cluster::chain::failure_detector::FailureDetector;
 use crate::cluster::metadata::brokers_and_leaders::MetadataDelta;
 use crate::cluster::metadata::conflicts;
@@ -70,13 +70,6 @@ impl Membership {
             Ok(entries) => entries,
             Err(error) => return self.fail_on_bad_metadata(&error.to_string()),
         };
-        // A bundle is written by the broker that wrote its last object, or by one that finds it
-        // missing at startup.
-        if let Some(op) = self.bundle.add(self.state.next(), writer, content)
-            && (is_own || self.prefetch.stage == PrefetchStage::Objects)
-        {
-            self.retries.push(RetriedOpKind::Bundle, op);
-        }
         if is_own && entries.iter().any(|entry| matches!(entry, MetadataEntry::Join { .. })) {
             self.joined_as = Some(Incarnation(self.state.next()));
         }
@@ -107,6 +100,10 @@ impl Membership {
         self.outputs.extend(rejected);
         if !self.incarnations().eq(members) {
             self.members_changed(now);
+        }
+        self.check_format();
+        if is_own {
+            self.write_snapshot_if_due();
         }
     }
 
@@ -166,7 +163,12 @@ impl Membership {
         }
     }
 
-    fn apply_deltas(&mut self, now: Timestamp, deltas: Vec<MetadataDelta>, is_own: bool) {
+    pub(super) fn apply_deltas(
+        &mut self,
+        now: Timestamp,
+        deltas: Vec<MetadataDelta>,
+        is_own: bool,
+    ) {
         let (mut leaders, mut changes) = (Vec::new(), Vec::new());
         for delta in deltas {
             match delta {
@@ -225,6 +227,7 @@ impl Membership {
     /// Handles a membership change. Each broker monitors its successors in a ring ordered by node
     /// id.
     pub(super) fn members_changed(&mut self, now: Timestamp) {
+        self.leases = Leases::new(self.config.lease_ms, &self.state);
         self.update_peers(now);
         if self.journal.is_none() {
             return;
@@ -234,12 +237,13 @@ impl Membership {
         let ring = members.range(own..).skip(1).chain(members.range(..own));
         let mut known = core::mem::take(&mut self.detectors);
         for (at, (_, joined)) in ring.take(MONITORED_MAX).enumerate() {
+            let their_lease_ms = self.leases.of(joined);
             let mut detector = known
                 .remove(&joined.incarnation)
-                .unwrap_or_else(|| FailureDetector::new(joined.incarnation, lease_ms));
+                .unwrap_or_else(|| FailureDetector::new(joined.incarnation, their_lease_ms));
             // Later successors are polled less often. They matter only if their first monitor fails
             // too.
-            detector.poll_interval_ms = lease_ms / if at == 0 { 12 } else { 3 };
+            detector.poll_interval_ms = (their_lease_ms / if at == 0 { 12 } else { 3 }).max(1);
             self.detectors.insert(joined.incarnation, detector);
         }
         let isolated: Vec<NodeId> =

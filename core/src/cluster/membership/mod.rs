@@ -17,16 +17,19 @@ mod checkpointing;
 mod compaction;
 mod config;
 mod damage_reports;
+mod format_upgrade;
 mod gc;
 mod handover;
 mod join_and_leave;
 mod lease;
 mod metadata_integrity;
 mod metadata_prefetch;
+mod metadata_snapshots;
 mod metadata_updates;
 mod op_kind;
 mod ops;
 mod pause;
+mod probe;
 mod reachability;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -39,12 +42,15 @@ use self::checkpointing::{BucketCheckpointer, OpenPartitionMap};
 use self::compaction::RewriteScheduler;
 pub(crate) use self::config::MembershipConfig;
 use self::damage_reports::DamageReports;
+use self::format_upgrade::FormatStatus;
 use self::gc::GarbageCollector;
 use self::handover::Handover;
 use self::join_and_leave::MembershipPhase;
+use self::lease::Leases;
 use self::metadata_integrity::MetadataIntegrity;
 use self::metadata_prefetch::MetadataPrefetch;
 use self::op_kind::{BucketOpKind, RetriedOpKind};
+use self::probe::ProbeCleanup;
 use self::reachability::Reachability;
 use crate::clean::CleanerJob;
 use crate::cluster::bucket::{BucketOp, BucketTicket};
@@ -55,12 +61,11 @@ use crate::cluster::logs::block_cache::RemoteBlockCache;
 use crate::cluster::logs::image::BucketLogImages;
 use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
-use crate::cluster::metadata::bundle::MetadataBundle;
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::metadata::writer::MetadataChain;
 use crate::cluster::retry_queue::RetryQueue;
 use crate::cluster::{
-    Backoff, BrokerRegistration, ClusterInput, ClusterOutput, ConfirmId, Incarnation, Leadership,
+    BrokerRegistration, ClusterInput, ClusterOutput, ConfirmId, Incarnation, Leadership,
     MembershipEvent, NodeId, SharedChange,
 };
 use crate::id_generator::IdGenerator;
@@ -108,13 +113,17 @@ pub(crate) struct Membership {
     config: MembershipConfig,
     ids: IdGenerator,
     phase: MembershipPhase,
+    probe_cleanup: ProbeCleanup,
     state: ClusterMetadata,
+    leases: Leases,
+    format_status: FormatStatus,
     /// The live brokers, as last reported to the local broker.
     brokers: Vec<BrokerRegistration>,
     metadata: MetadataChain,
     prefetch: MetadataPrefetch,
     integrity: MetadataIntegrity,
-    bundle: MetadataBundle,
+    /// The number of the newest snapshot that this broker has read or written.
+    snapshot_number: u64,
     /// The journal of the current incarnation, if there is one.
     journal: Option<BucketJournal>,
     logs: BucketLogImages,
@@ -133,7 +142,6 @@ pub(crate) struct Membership {
     joined_as: Option<Incarnation>,
     /// The time at which to retry the operation of the current phase.
     retry_at: Timestamp,
-    backoff: Backoff,
     /// Whether another process has joined with the same node id.
     is_replaced: bool,
     in_flight: BTreeMap<BucketTicket, BucketOpKind>,
@@ -149,14 +157,17 @@ impl Membership {
         Self {
             ids: IdGenerator::new(config.entropy),
             phase: MembershipPhase::default(),
+            probe_cleanup: ProbeCleanup::default(),
             state: ClusterMetadata::default(),
+            leases: Leases::new(config.lease_ms, &ClusterMetadata::default()),
+            format_status: FormatStatus::default(),
             brokers: Vec::new(),
             metadata: MetadataChain::default(),
             integrity: MetadataIntegrity::default(),
             prefetch: MetadataPrefetch::default(),
             journal: None,
             logs: BucketLogImages::new(),
-            bundle: MetadataBundle::default(),
+            snapshot_number: 0,
             checkpointer: BucketCheckpointer::default(),
             rewriter: RewriteScheduler::default(),
             takeovers: BTreeMap::new(),
@@ -169,7 +180,6 @@ impl Membership {
             now: Now::default(),
             joined_as: None,
             retry_at: Timestamp::default(),
-            backoff: Backoff::default(),
             is_replaced: false,
             in_flight: BTreeMap::new(),
             retries: RetryQueue::new(),
@@ -275,6 +285,9 @@ impl Membership {
     pub(crate) fn leave(&mut self) {
         self.metadata.retain(|entry| !matches!(entry, MetadataEntry::Join { .. }));
         self.retry_at = Timestamp::default();
+        if let MembershipPhase::Probing(probe) = &self.phase {
+            self.probe_cleanup.add_own(self.now.at, probe);
+        }
         self.phase = MembershipPhase::Leaving(None);
     }
 

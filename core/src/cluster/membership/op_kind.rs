@@ -11,8 +11,8 @@ use crate::cluster::{Incarnation, Leadership};
 /// The purpose of a bucket operation.
 #[derive(Clone, Debug)]
 pub(super) enum BucketOpKind {
-    IgnoreResult,
     Probe,
+    DeleteProbe(String),
     Predecessor,
     Seal,
     Metadata,
@@ -25,14 +25,18 @@ pub(super) enum BucketOpKind {
 /// The purpose of an operation that is retried until its outcome is known.
 #[derive(Clone, Debug)]
 pub(super) enum RetriedOpKind {
-    /// A read of a metadata object or bundle at startup.
+    ListProbes,
+    /// An operation of the current stage of reading the metadata at startup.
     Prefetch(u64),
     /// A read that looks for evidence that the metadata object with this number has existed.
     ProbePastEnd(u64),
     /// A read of the copy of this metadata object.
     CheckCopy(u64, Bytes),
     WriteCopy,
-    Bundle,
+    WriteSnapshot,
+    /// A LIST that finds the snapshots to delete.
+    ListSnapshots,
+    DeleteSnapshot,
     Read(BlockId),
     Gc(String),
     Takeover(u64, takeover::TakeoverOpKind),
@@ -47,11 +51,14 @@ impl RetriedOpKind {
     pub(super) const fn ends_with_incarnation(&self) -> bool {
         !matches!(
             self,
-            Self::Prefetch(_)
+            Self::ListProbes
+                | Self::Prefetch(_)
                 | Self::ProbePastEnd(_)
                 | Self::CheckCopy(..)
                 | Self::WriteCopy
-                | Self::Bundle
+                | Self::WriteSnapshot
+                | Self::ListSnapshots
+                | Self::DeleteSnapshot
                 | Self::Read(_)
                 | Self::Gc(_)
         )

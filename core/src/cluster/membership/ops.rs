@@ -19,7 +19,7 @@ impl Membership {
     }
 
     fn heartbeat_ms(&self) -> u64 {
-        (self.config.lease_ms / 3).max(1)
+        (self.leases.own_ms / 3).max(1)
     }
 
     /// Starts all work that is due.
@@ -34,7 +34,10 @@ impl Membership {
         {
             self.end_incarnation();
         }
-        let is_probing = matches!(self.phase, MembershipPhase::Probing { .. });
+        while let Some(key) = self.probe_cleanup.poll(now) {
+            self.emit(BucketOpKind::DeleteProbe(key.clone()), BucketOp::Delete { key });
+        }
+        let is_probing = self.phase.is_probing();
         if !is_probing && self.prefetch.stage != PrefetchStage::Done {
             self.prefetch_metadata();
         } else if !is_probing {
@@ -105,14 +108,15 @@ impl Membership {
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
         let of_phase = match &self.phase {
             MembershipPhase::BucketUnusable => return None,
-            MembershipPhase::Probing { nonce: None, .. } => Some(self.retry_at),
+            MembershipPhase::Starting => Some(Timestamp::default()),
+            MembershipPhase::Probing(probe) => probe.next_timeout(),
             MembershipPhase::Leaving(Some(_)) => {
                 Some(self.retry_at).filter(|at| *at < Timestamp(u64::MAX))
             }
             MembershipPhase::SealingPredecessor(_, detector) => detector.next_timeout(),
             _ => None,
         };
-        let is_probing = matches!(self.phase, MembershipPhase::Probing { .. });
+        let is_probing = self.phase.is_probing();
         let is_prefetching = self.prefetch.stage != PrefetchStage::Done;
         let metadata = self.metadata.next_timeout().filter(|_| !is_probing && !is_prefetching);
         let journal =
@@ -120,6 +124,7 @@ impl Membership {
         let detectors = self.detectors.values().filter_map(super::FailureDetector::next_timeout);
         let others = [
             of_phase,
+            self.probe_cleanup.next_timeout(),
             metadata,
             journal,
             self.balance_at(),
@@ -172,6 +177,7 @@ impl Membership {
         let own = self.writer();
         match kind {
             BucketOpKind::Probe => self.on_probe_result(now, &result),
+            BucketOpKind::DeleteProbe(key) => self.probe_cleanup.on_result(now, key, &result),
             BucketOpKind::Seal => self.on_own_seal_result(now, result),
             BucketOpKind::Predecessor => {
                 let nonce = self.nonce();
@@ -202,7 +208,7 @@ impl Membership {
                     self.on_retried_op_done(now, retried, outcome);
                 }
             }
-            BucketOpKind::IgnoreResult | BucketOpKind::Metadata | BucketOpKind::Journal(..) => {}
+            BucketOpKind::Metadata | BucketOpKind::Journal(..) => {}
         }
     }
 
@@ -213,11 +219,14 @@ impl Membership {
         outcome: BucketOutcome,
     ) {
         match retried {
+            RetriedOpKind::ListProbes => self.probe_cleanup.add_listed(now, outcome.into_keys()),
             RetriedOpKind::Prefetch(number) => self.on_prefetched(now, number, outcome),
             RetriedOpKind::ProbePastEnd(end) => self.on_probed_past_end(end, &outcome),
             RetriedOpKind::CheckCopy(number, bytes) => self.on_copy_checked(number, bytes, outcome),
             RetriedOpKind::WriteCopy => self.on_copy_written(),
-            RetriedOpKind::Bundle => {}
+            RetriedOpKind::WriteSnapshot => self.on_snapshot_written(),
+            RetriedOpKind::ListSnapshots => self.delete_old_snapshots(outcome),
+            RetriedOpKind::DeleteSnapshot => {}
             RetriedOpKind::Read(block) => self.reads.on_result(&block, outcome),
             RetriedOpKind::Gc(key) => self.on_gc_result(key, outcome),
             RetriedOpKind::Takeover(number, part) => {

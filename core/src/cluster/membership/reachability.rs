@@ -6,6 +6,8 @@
 //! * A broker that reaches the bucket but cannot reach any other broker, or cannot be reached by
 //!   any, marks itself as isolated and gives up its partitions. No transaction could span its
 //!   partitions and theirs.
+//!
+//! Each broker pings at a rate that follows from its own lease, so timeouts use the longest lease.
 
 use alloc::collections::{BTreeMap, VecDeque};
 
@@ -63,11 +65,11 @@ impl Reachability {
     }
 }
 
-impl Membership {
-    fn catch_up_ms(&self) -> u64 {
-        (self.config.lease_ms / 8).min(CATCH_UP_MS_MAX)
-    }
+fn catch_up_ms(lease_ms: u64) -> u64 {
+    (lease_ms / 8).min(CATCH_UP_MS_MAX)
+}
 
+impl Membership {
     /// Updates the set of peers after a membership change.
     pub(super) fn update_peers(&mut self, now: Timestamp) {
         let (reachability, own) = (&mut self.reachability, self.config.member.id);
@@ -86,7 +88,7 @@ impl Membership {
 
     /// Starts announcing a metadata change made by this broker.
     pub(super) fn propagate_metadata(&mut self, now: Timestamp) {
-        let until = now.after_ms(self.catch_up_ms() * 3 / 2);
+        let until = now.after_ms(catch_up_ms(self.leases.longest_ms) * 3 / 2);
         self.reachability.unpropagated.push_back((self.state.next(), until));
         self.reachability.next_at = Some(now);
     }
@@ -122,11 +124,11 @@ impl Membership {
     }
 
     fn send_pings(&mut self, now: Timestamp) {
-        let (reachability, lease_ms) = (&mut self.reachability, self.config.lease_ms);
+        let (reachability, lease_ms) = (&mut self.reachability, self.leases.own_ms);
         let target_end = reachability.unpropagated.back().map_or(0, |(end, _)| *end);
         for (incarnation, peer) in &mut reachability.peers {
             let interval_ms = match peer.in_flight {
-                Some(_) => lease_ms,
+                Some(_) => self.leases.longest_ms,
                 None if peer.has_read < target_end && !peer.is_unresponsive => 0,
                 None if peer.is_unresponsive || self.detectors.contains_key(incarnation) => {
                     lease_ms / 6
@@ -160,14 +162,15 @@ impl Membership {
     /// Handles a ping from another broker that announces the metadata end `end`.
     pub(crate) fn on_ping(&mut self, now: Timestamp, id: u64, end: u64) {
         self.reachability.pinged_at = now;
-        self.reachability.incoming.push_back((id, end, now.after_ms(self.catch_up_ms())));
+        let until = now.after_ms(catch_up_ms(self.config.lease_ms));
+        self.reachability.incoming.push_back((id, end, until));
         if end > self.state.next() {
             self.metadata.poll_now();
         }
     }
 
     fn update_isolation(&mut self, now: Timestamp) {
-        let (own, lease_ms) = (self.config.member.id, self.config.lease_ms);
+        let (own, lease_ms) = (self.config.member.id, self.leases.longest_ms);
         if self.journal.is_none() || !self.metadata.is_idle() {
             return;
         }

@@ -18,14 +18,14 @@ use bytes::Bytes;
 
 use crate::cluster::metadata::entry::{BrokerProperties, FORMAT, FORMAT_2, MetadataEntry};
 use crate::cluster::{BrokerRegistration, Incarnation, Leadership, NodeId, PartitionLeader};
-use crate::metadata::assignment;
 use crate::metadata::assignment::PARTITION_CHANGE;
 use crate::metadata::records::MetadataRecord;
+use crate::metadata::{CompactedLog, LogRecord, assignment};
 use crate::types::{Offset, PartitionId, ProducerId, TopicId, TopicName, TopicPartition};
 
 /// A cap on a broker's load. It is above any real load, and low enough that the sum over all
 /// brokers cannot overflow.
-const LOAD_MAX: u64 = 1 << 40;
+pub(super) const LOAD_MAX: u64 = 1 << 40;
 
 /// The part of a log that is in the journal of a previous leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,22 +84,26 @@ pub(crate) enum MetadataDelta {
 pub(crate) struct UnsupportedBucketFormat(i16);
 
 /// The cluster metadata state, which is the same on all brokers.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ClusterMetadata {
     /// The number of the next object.
-    next: u64,
+    pub(super) next: u64,
     /// The newest format that a `Bootstrap` entry has set.
-    format: i16,
+    pub(super) format: i16,
     /// The offset of the next record.
-    offset: Offset,
-    members: BTreeMap<NodeId, LiveBroker>,
+    pub(super) offset: Offset,
+    pub(super) members: BTreeMap<NodeId, LiveBroker>,
     /// Ended incarnations that are not yet garbage collected, with the numbers of their seals.
-    ended: BTreeMap<Incarnation, u64>,
-    topics: BTreeMap<TopicId, (TopicName, i32)>,
+    pub(super) ended: BTreeMap<Incarnation, u64>,
+    /// The leases that those incarnations had published.
+    pub(super) ended_leases: BTreeMap<Incarnation, u64>,
+    pub(super) topics: BTreeMap<TopicId, (TopicName, i32)>,
     /// Deleted topics that are not yet garbage collected.
-    removed: BTreeSet<TopicId>,
-    partitions: BTreeMap<PartitionId, PartitionPlacement>,
-    next_producer_id: ProducerId,
+    pub(super) removed: BTreeSet<TopicId>,
+    pub(super) partitions: BTreeMap<PartitionId, PartitionPlacement>,
+    pub(super) next_producer_id: ProducerId,
+    /// The Kafka metadata records that still have an effect.
+    pub(super) log: CompactedLog,
 }
 
 impl ClusterMetadata {
@@ -119,6 +123,23 @@ impl ClusterMetadata {
 
     pub(crate) const fn partitions(&self) -> &BTreeMap<PartitionId, PartitionPlacement> {
         &self.partitions
+    }
+
+    /// Returns the Kafka metadata records that a starting broker has to replay.
+    pub(crate) fn records(&self) -> Vec<LogRecord> {
+        self.log.records()
+    }
+
+    /// Returns the first producer id that is not allocated.
+    pub(crate) const fn next_producer_id(&self) -> ProducerId {
+        self.next_producer_id
+    }
+
+    /// Returns the longest lease that an incarnation has published and that is not yet garbage
+    /// collected, or 0.
+    pub(crate) fn longest_lease_ms(&self) -> u64 {
+        let live = self.members.values().filter_map(|broker| broker.properties.lease_ms);
+        live.chain(self.ended_leases.values().copied()).max().unwrap_or(0)
     }
 
     /// Returns whether an incarnation is live.
@@ -199,6 +220,7 @@ impl ClusterMetadata {
                 MetadataEntry::Move { to, end } => self.hand_over(writer, &to, end, &mut deltas),
                 MetadataEntry::IncarnationCollected { incarnation } => {
                     self.ended.remove(&incarnation);
+                    self.ended_leases.remove(&incarnation);
                 }
                 MetadataEntry::TopicCollected { id } => {
                     self.removed.remove(&id);
@@ -216,6 +238,7 @@ impl ClusterMetadata {
                 MetadataEntry::Records { proposal, records } => {
                     let offset = self.offset;
                     self.offset += i64::try_from(records.len()).unwrap_or(0);
+                    (offset..).zip(&records).for_each(|(at, record)| self.log.apply(at, record));
                     // Emit the records first, because the leader of an unknown partition cannot be
                     // applied.
                     let of_records = records.clone();
@@ -265,7 +288,8 @@ impl ClusterMetadata {
 
     fn end(&mut self, incarnation: Incarnation, end: u64, deltas: &mut Vec<MetadataDelta>) {
         let Some(node) = self.node_of(incarnation) else { return };
-        self.members.remove(&node);
+        let lease_ms = self.members.remove(&node).and_then(|broker| broker.properties.lease_ms);
+        self.ended_leases.extend(lease_ms.map(|ms| (incarnation, ms)));
         self.ended.insert(incarnation, end);
         if self.members.values().all(|broker| broker.is_isolated) {
             self.members.values_mut().for_each(|broker| broker.is_isolated = false);

@@ -51,7 +51,7 @@ impl BrokerProperties {
     pub(crate) fn decode(reader: &mut RecordReader<'_>) -> Result<Self, RecordDecodeError> {
         Ok(Self {
             format_max: reader.i16()?,
-            lease_ms: u64::try_from(reader.i64()?).ok().filter(|&ms| ms > 0),
+            lease_ms: u32::try_from(reader.i64()?).ok().filter(|&ms| ms > 0).map(u64::from),
             rack: reader.compact_nullable_string()?.map(String::from),
         })
     }

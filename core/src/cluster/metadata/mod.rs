@@ -7,6 +7,7 @@ pub(super) mod conflicts;
 pub(super) mod entry;
 pub(super) mod lookup;
 pub(super) mod scan;
+pub(super) mod snapshot;
 #[cfg(test)]
 mod tests;
 pub(super) mod writer;

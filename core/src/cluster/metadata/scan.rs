@@ -1,7 +1,7 @@
-//! Reads and verifies the whole metadata chain without joining the cluster: every object, every
-//! copy and every bundle.
+//! Reads and verifies the whole metadata chain without joining the cluster: every object, copy,
+//! bundle and snapshot.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec;
@@ -9,28 +9,34 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::bundle::{self, MetadataBundle};
+use super::brokers_and_leaders::ClusterMetadata;
 use super::lookup::{self, VerifiedObject};
+use super::{bundle, entry, snapshot};
 use crate::batch::join;
 use crate::cluster::chain::envelope::{self, BucketObjectKind, MISSING, ObjectError, ObjectHeader};
 use crate::cluster::chain::evidence;
 use crate::cluster::{BucketOp, BucketOutcome, Incarnation, keys};
 use crate::damage::{Damage, Impact};
 
-/// A damaged metadata object, copy or bundle.
+/// A damaged metadata object, copy, bundle or snapshot.
 #[derive(Clone, Debug)]
 pub(crate) struct MetadataDamage {
     pub(crate) damage: Damage,
-    /// The correct content, if it is known.
+    /// The content with which a repair replaces the object. Without one, the repair deletes an
+    /// object whose damage is [`Impact::Recovered`].
     pub(crate) replacement: Option<Bytes>,
 }
 
 /// The result of reading the chain.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MetadataScan {
-    /// The objects up to the end of the chain, or up to the first one that is lost.
+    /// The state before `objects`. It is empty unless a snapshot covers lost objects.
+    pub(crate) base: ClusterMetadata,
+    /// The objects up to the end of the chain, or up to the first lost one that no snapshot covers.
     pub(crate) objects: Vec<VerifiedObject>,
     pub(crate) damage: Vec<MetadataDamage>,
+    /// The valid snapshots.
+    snapshots: BTreeMap<u64, ClusterMetadata>,
 }
 
 impl MetadataScan {
@@ -39,6 +45,18 @@ impl MetadataScan {
     pub(crate) fn read<E>(
         perform: &mut impl FnMut(BucketOp) -> Result<BucketOutcome, E>,
     ) -> Result<Self, E> {
+        let mut scan = Self::default();
+        let snapshots = snapshot::listed(perform(snapshot::list())?);
+        for &number in &snapshots {
+            let bytes = perform(BucketOp::Get { key: keys::snapshot(number) })?.into_bytes();
+            match bytes.map(|bytes| snapshot::decode(&bytes, number)) {
+                Some(Ok(state)) => scan.snapshots.extend([(number, state)]),
+                Some(Err(error)) => {
+                    scan.add_recovered(keys::snapshot(number), error.problem(), None)
+                }
+                None => {}
+            }
+        }
         let mut list = |prefix: &str| {
             perform(BucketOp::List { folder: prefix.into() }).map(BucketOutcome::into_keys)
         };
@@ -51,6 +69,7 @@ impl MetadataScan {
         let joins = incarnations.iter().filter_map(|key| keys::incarnation_of(key));
         let last = (joins.filter(|it| !it.is_synthetic()).map(|it| it.0))
             .chain(keys::numbers(keys::METADATA, &listed))
+            .chain(snapshots.last().map(|last| last - 1))
             .chain(
                 bundles
                     .last()
@@ -58,23 +77,25 @@ impl MetadataScan {
             )
             .max();
         let mut get = |key| perform(BucketOp::Get { key }).map(BucketOutcome::into_bytes);
-        let (mut scan, mut bundled) = (Self::default(), Ok(Vec::new()));
+        let mut bundled = Vec::new();
         for number in last.into_iter().flat_map(|last| 0..=last) {
             let (index, position) = (number / bundle::OBJECTS, number % bundle::OBJECTS);
             if position == 0 {
                 let bytes = if bundles.contains(&index) { get(keys::bundle(index))? } else { None };
-                bundled = bytes.map_or(Ok(Vec::new()), |bytes| bundle::decode(&bytes, index));
+                let decoded = bytes.map_or(Ok(Vec::new()), |bytes| bundle::decode(&bytes, index));
+                bundled = decoded.unwrap_or_else(|error| {
+                    scan.add_recovered(keys::bundle(index), error.problem(), None);
+                    Vec::new()
+                });
             }
             let copy_key = keys::metadata_copy(number);
             let copy = if copies.contains(&copy_key) { get(copy_key)? } else { None };
-            let in_bundle = bundled.iter().flatten().nth(usize::try_from(position).unwrap_or(0));
-            if !scan.add(get(keys::metadata(number))?, copy, in_bundle) {
-                break;
-            }
-            if let (Err(error), true) = (&bundled, position + 1 == bundle::OBJECTS) {
-                scan.add_recovered(keys::bundle(index), error.problem(), scan.last_bundle());
+            let in_bundle = bundled.get(usize::try_from(position).unwrap_or(0));
+            if !scan.add(number, get(keys::metadata(number))?, copy, in_bundle) {
+                return Ok(scan);
             }
         }
+        scan.compare_snapshots();
         Ok(scan)
     }
 
@@ -83,23 +104,19 @@ impl MetadataScan {
         self.damage.iter().map(|it| &it.damage).find(|it| it.impact == Impact::CannotStart)
     }
 
-    /// Adds the next object from its three possible sources. Returns `false` if it is lost.
+    /// Adds the next object from its three possible sources. Returns `false` if the scan must end.
     fn add(
         &mut self,
+        number: u64,
         object: Option<Bytes>,
         copy: Option<Bytes>,
         in_bundle: Option<&(Incarnation, Bytes)>,
     ) -> bool {
-        let number = self.objects.len() as u64;
         let verify = |bytes| VerifiedObject::new(bytes, number).map_err(ObjectError::problem);
         let (object, copy) = (object.map_or(Err(MISSING.into()), verify), copy.map(verify));
         let in_bundle = in_bundle.map(|(writer, content)| repack(number, *writer, content));
         let mut valid = object.iter().chain(copy.iter().flatten()).chain(&in_bundle);
-        let Some(first) = valid.next().cloned() else {
-            let damage = lookup::lost(number, &object.err().unwrap_or_default());
-            self.damage.push(MetadataDamage { damage, replacement: None });
-            return false;
-        };
+        let first = valid.next().cloned().unwrap_or_else(|| placeholder(number));
         if valid.any(|other| (other.writer, &other.content) != (first.writer, &first.content)) {
             let problem =
                 format!("differs from its copy or from {}", keys::bundle(number / bundle::OBJECTS));
@@ -107,31 +124,63 @@ impl MetadataScan {
             self.damage.push(MetadataDamage { damage, replacement: None });
             return false;
         }
-        if let Err(problem) = object {
+        let is_lost = first.content == PLACEHOLDER;
+        if is_lost && number >= self.base.next() {
+            let Some((_, state)) = self.snapshots.range(number + 1..).next() else {
+                let damage = lookup::lost(number, &object.err().unwrap_or(MISSING.into()));
+                self.damage.push(MetadataDamage { damage, replacement: None });
+                return false;
+            };
+            (self.base, self.objects) = (state.clone(), Vec::new());
+        }
+        if let Err(mut problem) = object {
+            if is_lost {
+                problem.push_str(", and only a snapshot holds its changes");
+            }
             self.add_recovered(keys::metadata(number), problem, Some(first.bytes.clone()));
         }
         if let Some(Err(problem)) = copy {
             self.add_recovered(keys::metadata_copy(number), problem, Some(first.bytes.clone()));
         }
-        self.objects.push(first);
+        self.objects.extend((number >= self.base.next()).then_some(first));
         true
+    }
+
+    /// Reports the snapshots that differ from the state that the objects yield.
+    fn compare_snapshots(&mut self) {
+        let (mut state, mut different) = (self.base.clone(), Vec::new());
+        for object in &self.objects {
+            let entries = entry::decode(&object.content).ok();
+            // The caller reports an object that cannot be applied.
+            if entries.is_none_or(|entries| state.apply(object.writer, entries).is_err()) {
+                break;
+            }
+            if self.snapshots.get(&state.next()).is_some_and(|snapshot| *snapshot != state) {
+                different.push(keys::snapshot(state.next()));
+            }
+        }
+        for key in different {
+            self.add_recovered(key, "differs from the metadata objects before it".into(), None);
+        }
     }
 
     fn add_recovered(&mut self, key: String, problem: String, replacement: Option<Bytes>) {
         let damage = Damage::new(key, problem, Impact::Recovered);
         self.damage.push(MetadataDamage { damage, replacement });
     }
+}
 
-    /// Encodes the bundle that ends with the last object.
-    fn last_bundle(&self) -> Option<Bytes> {
-        let (mut bundle, end) = (MetadataBundle::default(), self.objects.len() as u64);
-        let objects =
-            (0..).zip(&self.objects).filter(|(number, _)| number + bundle::OBJECTS >= end);
-        match objects.filter_map(|(at, it)| bundle.add(at, it.writer, &it.content)).last()? {
-            BucketOp::Create { data, .. } => Some(join(&data)),
-            _ => None,
-        }
-    }
+/// The content of a placeholder: an entry of kind 0, which no release can decode.
+const PLACEHOLDER: &[u8] = &[0, 1];
+
+/// Returns the object that takes the place of a lost one that a snapshot covers. No broker can
+/// write that number again, and a broker that needs the object stops.
+pub(crate) fn placeholder(number: u64) -> VerifiedObject {
+    repack(number, Incarnation(0), &Bytes::from_static(PLACEHOLDER))
+}
+
+pub(crate) fn is_placeholder(object: &Bytes) -> bool {
+    envelope::unpack(object).is_ok_and(|(_, content)| content == PLACEHOLDER)
 }
 
 /// Builds the metadata object with this number from its writer and its encoded entries.

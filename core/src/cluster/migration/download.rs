@@ -11,7 +11,6 @@ use crate::cluster::logs::assembly::AssembledLog;
 use crate::cluster::logs::image::BucketLogImage;
 use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
-use crate::cluster::metadata::brokers_and_leaders::MetadataDelta;
 use crate::cluster::metadata::entry;
 use crate::cluster::metadata::lookup::VerifiedObject;
 use crate::cluster::metadata::scan::MetadataScan;
@@ -140,32 +139,21 @@ impl BucketDownload {
 fn read_metadata<E: From<BucketDownloadError>>(
     perform: &mut impl FnMut(BucketOp) -> Result<BucketOutcome, E>,
 ) -> Result<(ClusterMetadata, KafkaMetadata), E> {
-    let (mut state, mut metadata) = (ClusterMetadata::default(), KafkaMetadata::default());
     let scan = MetadataScan::read(perform)?;
     if let Some(damage) = scan.lost() {
         return Err(damaged(damage).into());
     }
+    let (mut state, mut metadata) = (scan.base, KafkaMetadata::default());
     for VerifiedObject { writer, content, .. } in scan.objects {
         let key = keys::metadata(state.next());
         let entries = entry::decode(&content).map_err(unreadable(&key))?;
-        let deltas = state.apply(writer, entries).map_err(unreadable(&key))?;
-        for record in deltas.into_iter().flat_map(records_of) {
-            metadata.apply(&record).map_err(unreadable(&key))?;
-        }
+        state.apply(writer, entries).map_err(unreadable(&key))?;
+    }
+    let next = state.next_producer_id();
+    let producer_ids = MetadataRecord::ProducerIds { broker_id: 0, broker_epoch: 0, next };
+    let records = state.records().into_iter().map(|(_, record)| record);
+    for record in records.chain((next > 0).then(|| producer_ids.encode())) {
+        metadata.apply(&record).map_err(unreadable(keys::METADATA))?;
     }
     Ok((state, metadata))
-}
-
-/// Converts a metadata change into the records that a standalone broker needs.
-fn records_of(deltas: MetadataDelta) -> Vec<Bytes> {
-    match deltas {
-        MetadataDelta::Records { records, .. } => records,
-        MetadataDelta::ProducerIds { first, count } => {
-            let next = first.saturating_add(count);
-            alloc::vec![
-                MetadataRecord::ProducerIds { broker_id: 0, broker_epoch: 0, next }.encode()
-            ]
-        }
-        MetadataDelta::LeaderChanged(..) | MetadataDelta::Assigned(..) => Vec::new(),
-    }
 }

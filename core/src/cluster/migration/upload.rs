@@ -19,6 +19,7 @@ use crate::cluster::logs::image::FlushedPrefix;
 use crate::cluster::logs::remote_segment::RemoteSegmentBuilder;
 use crate::cluster::metadata::entry::{self, FORMAT, MetadataEntry};
 use crate::cluster::{BucketOp, Incarnation, Leadership, keys};
+use crate::config::BrokerConfig;
 use crate::metadata::import::KafkaMetadata;
 use crate::metadata::records::MetadataRecord;
 use crate::store::export::ExportedLog;
@@ -50,6 +51,7 @@ pub struct BucketUpload {
     /// number.
     incarnation: Incarnation,
     epoch: i32,
+    format: i16,
     encoder: CheckpointEncoder,
 }
 
@@ -72,7 +74,19 @@ impl BucketUpload {
     pub fn new(nonce: u128, epoch: i32) -> Self {
         let incarnation =
             Incarnation(Incarnation::SYNTHETIC | u64::try_from(nonce >> 66).unwrap_or(0));
-        Self { nonce, incarnation, epoch: epoch.max(0), encoder: CheckpointEncoder::default() }
+        Self {
+            nonce,
+            incarnation,
+            epoch: epoch.max(0),
+            format: FORMAT,
+            encoder: CheckpointEncoder::default(),
+        }
+    }
+
+    /// Applies `verdict.bucket.format`. Call this before the first log is uploaded.
+    #[must_use]
+    pub fn with_format_of(self, config: &BrokerConfig) -> Self {
+        Self { format: config.verdict_bucket_format.unwrap_or(FORMAT), ..self }
     }
 
     /// Begins the upload of a log.
@@ -108,8 +122,8 @@ impl BucketUpload {
     /// Returns the final PUTs, which must be performed in order.
     #[must_use]
     pub fn finish(self, metadata: &KafkaMetadata) -> [BucketOp; 2] {
-        let Self { nonce, incarnation, epoch, encoder } = self;
-        let mut entries = vec![MetadataEntry::Bootstrap { format: FORMAT }];
+        let Self { nonce, incarnation, epoch, format, encoder } = self;
+        let mut entries = vec![MetadataEntry::Bootstrap { format }];
         let mut records = metadata.records(-1, metadata.cluster_id(), epoch);
         records.retain(|record| match MetadataRecord::decode(record) {
             Ok(MetadataRecord::ProducerIds { next, .. }) => {

@@ -75,7 +75,7 @@ pub fn check(
     let mut overlay = Overlay::default();
     let survey = Survey::take(&mut |op| overlay.perform(files, op), progress)?;
     let Survey { damage, partitions, verified_bytes, .. } = survey;
-    Ok(CheckReport { damage, partitions, verified_bytes })
+    Ok(CheckReport { damage, partitions, verified_bytes, bucket_format: None })
 }
 
 /// Plans the repair of a data directory, and carries it out if `apply` is set. An interrupted repair

@@ -12,6 +12,7 @@ use std::{fs, io};
 use bytes::Bytes;
 use verdict_core::cluster::BucketOp;
 use verdict_core::cluster::migration::{BucketUpload, founded_by, founding_key};
+use verdict_core::config::BrokerConfig;
 use verdict_core::partition::snapshot;
 use verdict_core::store::export::ExportedLog;
 use verdict_core::store::import::folder_name;
@@ -30,7 +31,7 @@ const CACHE_DIR: &str = "cache";
 
 /// Uploads `root` to `bucket` if it is a standalone broker's data directory that has not been
 /// uploaded yet. Returns the directory to use as the broker's cache.
-pub fn upload(root: &Path, bucket: &str) -> Result<PathBuf, MigrationError> {
+pub fn upload(root: &Path, bucket: &str, config: &BrokerConfig) -> Result<PathBuf, MigrationError> {
     let (marker, cache) = (root.join(MOVED_MARKER_FILE), root.join(CACHE_DIR));
     let previous = match fs::read_to_string(&marker) {
         Ok(_) if cache.exists() => return Ok(cache),
@@ -49,7 +50,8 @@ pub fn upload(root: &Path, bucket: &str) -> Result<PathBuf, MigrationError> {
     if read_first_object()?.is_none() {
         tracing::info!(dir = %root.display(), %bucket, "uploading the data directory to the bucket");
         let nonce = entropy().map_err(ImportFailure::io(root))?;
-        let first_put = upload_logs(&source, root, &client, nonce)?;
+        let upload = BucketUpload::new(nonce, source.leader_epoch).with_format_of(config);
+        let first_put = upload_logs(&source, root, &client, upload)?;
         // Keep the earlier nonces: the PUT of an interrupted upload may still succeed, and is
         // equally valid.
         text.push_str(&format!("{nonce:032x} {bucket}\n"));
@@ -89,9 +91,8 @@ fn upload_logs(
     source: &OfflineDataDir,
     root: &Path,
     client: &RetryingBucket,
-    nonce: u128,
+    mut upload: BucketUpload,
 ) -> Result<BucketOp, MigrationError> {
-    let mut upload = BucketUpload::new(nonce, source.leader_epoch);
     let mut progress = ProgressReporter::new(source.logs.len());
     for log in &source.logs {
         let dir = root.join(folder_name(&log.topic));

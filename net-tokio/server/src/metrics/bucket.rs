@@ -1,7 +1,7 @@
 //! Metrics for bucket operations and cluster membership.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicI16, AtomicU64, AtomicUsize};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -24,6 +24,7 @@ pub(crate) struct BucketMetrics {
     pub(crate) read_bytes: AtomicU64,
     lag: Mutex<BucketLag>,
     joined: AtomicBool,
+    format: AtomicI16,
     /// The number of brokers in the cluster.
     brokers: AtomicUsize,
     has_lowest_id: AtomicBool,
@@ -72,6 +73,15 @@ impl BucketMetrics {
     pub(crate) fn brokers(&self) -> (usize, bool) {
         let brokers = self.brokers.load(Relaxed);
         (brokers.max(1), brokers == 0 || self.has_lowest_id.load(Relaxed))
+    }
+
+    pub(crate) fn set_format(&self, format: Option<i16>) {
+        self.format.store(format.unwrap_or(0), Relaxed);
+    }
+
+    /// Returns the format of the bucket, or 0 if it is not known yet.
+    pub(crate) fn format(&self) -> i16 {
+        self.format.load(Relaxed)
     }
 
     pub(crate) fn set_lag(&self, lag: BucketLag) {

@@ -105,7 +105,8 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), CliError
     };
     let source = match config.bucket() {
         Some(bucket) => {
-            upload(&clustered::cache_dir(args.data.as_deref(), &config, bucket)?, bucket)?
+            let dir = clustered::cache_dir(args.data.as_deref(), &config, bucket)?;
+            upload(&dir, bucket, &config.broker)?
         }
         None => data_dir(&args, &config)?,
     };

@@ -13,7 +13,7 @@ use verdict_core::types::PartitionId;
 use verdict_page::StepKind;
 
 use super::PlacedTopic;
-use super::bucket_invariants::BucketInvariants;
+use super::bucket_invariants::{self, BucketInvariants};
 use crate::choices::{Choices, Fault, Label};
 use crate::env::Env;
 use crate::env::cluster::BrokerIncarnation;
@@ -78,6 +78,10 @@ impl SimBucket {
         self.bytes_per_second.is_some()
     }
 
+    pub(crate) fn longest_lease_ms(&self) -> u64 {
+        self.invariants.observer.longest_lease_ms()
+    }
+
     /// Returns the objects that no broker needs and that should have been deleted.
     pub(crate) fn garbage(&self) -> Vec<&str> {
         self.invariants.garbage(&self.memory)
@@ -88,6 +92,7 @@ impl SimBucket {
         if let BucketOp::Delete { key } = &op {
             self.invariants.assert_deletable(&self.memory, key);
         }
+        bucket_invariants::assert_valid_snapshot(&self.memory, &op);
         self.memory.perform(op)
     }
 
@@ -244,9 +249,7 @@ impl Env {
         {
             let node = sender.broker as i32 + 1;
             bucket.invariants.on_put(node, key, fate == BucketOpFate::ResponseLost);
-            if key.contains("/journal/") && bucket.invariants.observer.owner_of(key) == Some(node) {
-                cluster.leases.renew(sender.broker, sent_us);
-            }
+            cluster.leases.on_journal_put(&bucket.invariants.observer, sender.broker, key, sent_us);
         }
         // The transfer time of the other operations was added before they arrived.
         let is_get = matches!(op, BucketOp::Get { .. });

@@ -152,6 +152,19 @@ impl<'k> JournalKey<'k> {
     }
 }
 
+/// Asserts that a metadata snapshot yields the same state as the objects that it covers.
+pub(super) fn assert_valid_snapshot(bucket: &InMemoryBucket, op: &BucketOp) {
+    if let BucketOp::Create { key, data } = op
+        && key.starts_with("snapshots/")
+    {
+        let object = data.concat().into();
+        assert!(
+            MetadataObserver::snapshot_matches_history(key, &object, |op| bucket.peek(&op)),
+            "a broker that starts from {key} has another state than one that reads all metadata"
+        );
+    }
+}
+
 fn log_prefix(id: PartitionId) -> String {
     format!("segments/{:032x}/{}", id.topic_id.0, id.partition)
 }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use verdict_core::cluster::PartitionLeader;
+use verdict_core::cluster::{MetadataObserver, PartitionLeader};
 use verdict_core::io::ConnId;
 use verdict_core::types::PartitionId;
 use verdict_core::wire::{Request, Response, code_of};
@@ -29,20 +29,48 @@ struct LedRequest {
 /// The true leases of the brokers, and the requests that depend on them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LeaseTracker {
-    /// The time without a journal object after which another broker may seal a journal.
-    timeout_us: u64,
+    /// Per broker: the time without a journal object after which another broker may seal its
+    /// journal.
+    timeouts_us: BTreeMap<usize, u64>,
+    /// Per journal object: the earliest time at which its broker's lease can have expired.
+    expiries_us: BTreeMap<String, u64>,
     /// Per broker: the time at which it sent the newest of its journal objects that exist.
     renewed_us: BTreeMap<usize, u64>,
     requests: BTreeMap<(ConnId, u32), LedRequest>,
 }
 
 impl LeaseTracker {
-    pub(super) fn new(lease_ms: u64) -> Self {
-        Self { timeout_us: lease_ms * 1_100, ..Self::default() }
+    pub(super) fn set_lease(&mut self, broker: usize, lease_ms: u64) {
+        self.timeouts_us.insert(broker, lease_ms * 1_100);
+    }
+
+    /// Records that the bucket stores an object in a live broker's journal. Asserts that another
+    /// broker has waited for the lease before sending it.
+    pub(super) fn on_journal_put(
+        &mut self,
+        observer: &MetadataObserver,
+        sender: usize,
+        key: &str,
+        sent_us: u64,
+    ) {
+        let Some((prefix, number)) = key.rsplit_once("/journal/") else { return };
+        let Some(owner) = observer.owner_of(key) else { return };
+        if owner == sender as i32 + 1 {
+            let lease_us = observer.lease_ms(owner).unwrap_or(0) * 1_000;
+            self.expiries_us.entry(key.to_owned()).or_insert(sent_us + lease_us);
+            return self.renew(sender, sent_us);
+        }
+        let previous = number.parse::<u64>().ok().and_then(|number| number.checked_sub(1));
+        let previous = previous.map(|number| format!("{prefix}/journal/{number:020}"));
+        let expiry_us = previous.and_then(|key| self.expiries_us.get(&key).copied()).unwrap_or(0);
+        assert!(
+            sent_us >= expiry_us,
+            "b{sender} sent the seal {key} at {sent_us} us, but the lease lasts until {expiry_us} us"
+        );
     }
 
     /// Records that the bucket has stored a journal object that a live broker sent at `sent_us`.
-    pub(super) fn renew(&mut self, broker: usize, sent_us: u64) {
+    fn renew(&mut self, broker: usize, sent_us: u64) {
         let renewed_us = self.renewed_us.entry(broker).or_default();
         *renewed_us = sent_us.max(*renewed_us);
     }
@@ -53,6 +81,11 @@ impl LeaseTracker {
 }
 
 impl SimCluster {
+    /// Records the lease with which a broker starts.
+    pub(crate) fn set_lease(&mut self, broker: usize, lease_ms: u64) {
+        self.leases.set_lease(broker, lease_ms);
+    }
+
     /// Records that a broker has started to handle a request.
     pub(super) fn track_lease(
         &mut self,
@@ -88,12 +121,13 @@ impl SimCluster {
             ));
         }
         let renewed_us = self.leases.renewed_us.get(&broker).copied().unwrap_or(0);
-        (arrived_us >= renewed_us + self.leases.timeout_us).then(|| {
+        let timeout_us = self.leases.timeouts_us.get(&broker).copied().unwrap_or(0);
+        (arrived_us >= renewed_us + timeout_us).then(|| {
             format!(
                 "it arrived at {arrived_us} us, the broker sent its newest journal object at \
                  {renewed_us} us, and another broker may take over {} after {} us",
                 name(),
-                self.leases.timeout_us
+                timeout_us
             )
         })
     }
@@ -122,7 +156,7 @@ mod tests {
     /// brokers last renewed their lease of 1 s at time 0.
     fn violation(broker: usize, arrived_us: u64) -> Option<String> {
         let mut cluster = SimCluster::new(2, Vec::new(), 1, (1, 1), 0);
-        cluster.leases = LeaseTracker::new(1_000);
+        cluster.set_lease(broker, 1_000);
         let partition = cluster.partition_named(TOPIC, 0).unwrap();
         let leader = cluster.leader(partition);
         cluster.lease_violation(LedRequest { broker, partition, leader, arrived_us })

@@ -181,7 +181,6 @@ impl SimCluster {
     pub(crate) fn in_bucket(mut self, lease_ms: u64, slowness: u32) -> Self {
         self.topics.clear();
         self.bucket = Some(SimBucket::with_slowness(lease_ms, slowness));
-        self.leases = LeaseTracker::new(lease_ms);
         self
     }
 

@@ -240,7 +240,6 @@ impl Broker {
     pub(super) fn start(&mut self, env: &mut Env) {
         self.upgrade(env);
         self.clock = MonotonicClock::start(env);
-        self.bucket_queue = BucketQueue::new(self.config.verdict_lease_ms);
         self.incarnation += 1;
         if let Some(size) = self.restart_group_size.filter(|_| self.incarnation > 1) {
             self.config.group_max_size = size;
@@ -264,6 +263,10 @@ impl Broker {
             self.config.entropy ^= (self.index as u128) << 96;
         }
         let config = self.incarnation_config();
+        self.bucket_queue = BucketQueue::new(config.verdict_lease_ms);
+        if let Some(cluster) = env.cluster.as_mut().filter(|_| self.role == BrokerMode::InBucket) {
+            cluster.set_lease(self.index, config.verdict_lease_ms);
+        }
         self.syncs = config.verdict_durability == Durability::Fsync;
         self.node = Some(match self.role {
             BrokerMode::Standalone => Node::new(config),

@@ -11,7 +11,7 @@ use verdict_core::config::BrokerConfig;
 
 use self::group::GroupPlan;
 use self::os_durability::draw_durability;
-use self::restart_config::{draw_restart_overrides, is_restart_override};
+use self::restart_config::{draw_restart_overrides, is_override};
 use self::size::{SizeRanges, WorldOverrides, WorldSize, draw_in_range};
 use self::two_phase::{draw_levels, draw_two_phase};
 use super::conformance;
@@ -167,8 +167,12 @@ impl BrokerPlan {
         // A broker needs several bucket round trips before it leads a partition, so cap the crash
         // rate.
         profile.set(Fault::Crash, profile.rate(Fault::Crash).min(40));
-        let lease_ms = [1_000, 300, 3_000][choices.below(Label::Bucket, 3) as usize];
+        let lease_ms = restart_config::LEASES_MS[choices.below(Label::Bucket, 3) as usize];
         set("verdict.lease.ms", lease_ms.to_string());
+        restart_config::draw_leases(choices, count, lease_ms, set);
+        restart_config::draw_format(choices, set);
+        let interval = [128, 2, 5, 16][choices.below(Label::Later, 4) as usize];
+        set("sim.metadata.snapshot.interval", interval.to_string());
         set("verdict.bucket.poll.ms", (lease_ms / 6).to_string());
         let linger_ms = [5, 0, 50][choices.below(Label::Bucket, 3) as usize];
         set("verdict.bucket.linger.ms", linger_ms.to_string());
@@ -208,7 +212,7 @@ pub fn base_properties() -> Vec<(String, String)> {
 /// Returns an error if the core rejects one of the properties.
 pub fn broker_config(properties: &[(String, String)]) -> Result<BrokerConfig, String> {
     let mut config = BrokerConfig::default();
-    for (key, value) in properties.iter().filter(|(key, _)| !is_restart_override(key)) {
+    for (key, value) in properties.iter().filter(|(key, _)| !is_override(key)) {
         set_property(&mut config, key, value)?;
     }
     Ok(config)
@@ -225,6 +229,7 @@ pub(super) fn set_property(
         // These bypass the minimum values of the real properties, so that the journal wraps and
         // segments roll within a short run.
         "sim.journal.bytes" => config.verdict_journal_bytes = number()?,
+        "sim.metadata.snapshot.interval" => config.metadata_snapshot_interval = number()?,
         "sim.segment.bytes.max" => config.segment_bytes_max = number()? as _,
         "sim.segment.bytes" => config.log_segment_bytes = number()? as _,
         _ => config.set_exact(key, value).map_err(|error| format!("{key}={value}: {error}"))?,

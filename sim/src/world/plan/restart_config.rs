@@ -1,10 +1,53 @@
 //! Configuration changes across restarts. Every second incarnation of a broker uses these
-//! overrides. They are stored among the world's properties, with a prefix.
+//! overrides. They are stored among the world's properties, with a prefix. Another prefix limits a
+//! property to one broker.
 
 use crate::choices::{ChoiceSource, Choices, Label};
 
 /// The prefix of properties that apply only to every second incarnation.
 const OVERRIDE_PREFIX: &str = "later.";
+/// The prefix of properties that apply to one broker, as in `sim.broker.0.verdict.lease.ms`.
+const BROKER_PREFIX: &str = "sim.broker.";
+/// The leases of brokers that use a bucket.
+pub(super) const LEASES_MS: [u64; 3] = [1_000, 300, 3_000];
+
+/// In half of the worlds, chooses two leases for each broker, between which its restarts alternate.
+/// None is below `shortest_ms`, because the latency of the bucket is based on that.
+pub(super) fn draw_leases(
+    choices: &mut ChoiceSource,
+    brokers: usize,
+    shortest_ms: u64,
+    set: &mut impl FnMut(&str, String),
+) {
+    if choices.below(Label::Later, 2) == 0 {
+        return;
+    }
+    for (broker, prefix) in (0..brokers).flat_map(|at| [(at, ""), (at, OVERRIDE_PREFIX)]) {
+        let lease_ms = LEASES_MS[choices.below(Label::Later, 3) as usize].max(shortest_ms);
+        set(&format!("{prefix}{BROKER_PREFIX}{broker}.verdict.lease.ms"), lease_ms.to_string());
+    }
+}
+
+/// Starts a third of the buckets in format 2. In most of them, the first restart upgrades it.
+pub(super) fn draw_format(choices: &mut ChoiceSource, set: &mut impl FnMut(&str, String)) {
+    let choice = choices.below(Label::Later, 9);
+    if choice >= 6 {
+        set("verdict.bucket.format", "2".to_owned());
+    }
+    if choice >= 7 {
+        set(&format!("{OVERRIDE_PREFIX}verdict.bucket.format"), "3".to_owned());
+    }
+}
+
+/// Returns the properties that apply to one broker, without the prefix of that broker.
+pub(crate) fn of_broker(properties: &[(String, String)], broker: usize) -> Vec<(String, String)> {
+    let prefix = format!("{BROKER_PREFIX}{broker}.");
+    let common = properties.iter().filter(|(key, _)| !key.starts_with(BROKER_PREFIX)).cloned();
+    let own = |(key, value): &(String, String)| {
+        Some((key.strip_prefix(&prefix)?.to_owned(), value.clone()))
+    };
+    common.chain(properties.iter().filter_map(own)).collect()
+}
 
 /// In one in four worlds with a standalone broker, chooses overrides for properties that can change
 /// at any restart without affecting clients.
@@ -35,9 +78,9 @@ pub(super) fn draw_restart_overrides(
     later("transaction.state.log.num.partitions", &["1", "3"]);
 }
 
-/// Returns whether a property is a restart override.
-pub(super) fn is_restart_override(key: &str) -> bool {
-    key.starts_with(OVERRIDE_PREFIX)
+/// Returns whether a property applies only to some brokers or incarnations.
+pub(super) fn is_override(key: &str) -> bool {
+    key.starts_with(OVERRIDE_PREFIX) || key.starts_with(BROKER_PREFIX)
 }
 
 /// Returns the restart overrides with their prefix removed.

@@ -21,7 +21,7 @@ use crate::types::CONSUMER_OFFSETS_TOPIC;
 use crate::wire::{Request, Response};
 
 /// Reassigns `t-0`, or cancels its reassignment if `replicas` is `None`.
-fn assign(cluster: &mut TestCluster, replicas: Option<Vec<i32>>) -> ErrorCode {
+pub(super) fn assign(cluster: &mut TestCluster, replicas: Option<Vec<i32>>) -> ErrorCode {
     let partitions = vec![ReassignablePartition { replicas, ..Default::default() }];
     let topics = vec![ReassignableTopic { name: text("t"), partitions, ..Default::default() }];
     let data = AlterPartitionReassignmentsRequestData { topics, ..Default::default() };
@@ -31,7 +31,7 @@ fn assign(cluster: &mut TestCluster, replicas: Option<Vec<i32>>) -> ErrorCode {
 }
 
 /// Returns the leader, replicas and ISR of `t-0`. Auto-creates the topic if necessary.
-fn described(cluster: &mut TestCluster) -> (i32, Vec<i32>, Vec<i32>) {
+pub(super) fn described(cluster: &mut TestCluster) -> (i32, Vec<i32>, Vec<i32>) {
     let topics = Some(vec![MetadataRequestTopic { name: Some(text("t")), ..Default::default() }]);
     let data =
         MetadataRequestData { topics, allow_auto_topic_creation: true, ..Default::default() };

@@ -17,14 +17,14 @@ fn filled(nodes: &[i32]) -> TestCluster {
     cluster
 }
 
-fn back_up(
+pub(super) fn back_up(
     backups: &mut TestBackups,
     cluster: &mut TestCluster,
 ) -> Result<BackupReport, BackupError> {
     backups.create(Storage::Bucket(&mut bucket_io(&mut cluster.bucket)))
 }
 
-fn restored(backups: &mut TestBackups) -> TestCluster {
+pub(super) fn restored(backups: &mut TestBackups) -> TestCluster {
     let mut cluster = TestCluster::start(&[]);
     backups.restore(Storage::Bucket(&mut bucket_io(&mut cluster.bucket))).unwrap();
     // Unlike the source's broker, so that the two do not generate the same ids.

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::test_cluster::TestCluster;
+use crate::cluster::testing::write_bundle;
 use crate::damage::{Damage, Impact};
 use crate::node::tests::requests::{create_topics, produced};
 
@@ -248,6 +249,8 @@ fn starting_broker_adds_missing_metadata_copies() {
 fn corrupt_bundle_is_reported_as_recovered() {
     let mut cluster = TestCluster::start(&[1]);
     (0..130).for_each(|at| _ = cluster.call(1, 7, create_topics(&format!("t{at}"), 1, &[])));
+    write_bundle(&mut cluster.bucket);
+    cluster.remove(&cluster.keys("snapshots/")[0]);
     cluster.corrupt(&cluster.keys("volumes/")[0]);
     cluster.restart(1);
     assert_eq!(cluster.broker(1).inner.broker.meta.topic_count(), 130);

@@ -8,11 +8,12 @@ use super::damage::{SETTLE_MS, checkpointed, journaled};
 use super::test_cluster::TestCluster;
 use crate::cluster::BucketOp;
 use crate::cluster::maintenance::{MaintenanceError, check, repair};
+use crate::cluster::testing::write_bundle;
 use crate::damage::{Damage, Impact, RepairReport};
 use crate::node::tests::requests::{ABORT, COMMIT, create_topics, end, ended};
 
 impl TestCluster {
-    fn check(&self) -> Vec<Damage> {
+    pub(super) fn check(&self) -> Vec<Damage> {
         let mut perform = |op| match op {
             BucketOp::Create { .. } | BucketOp::Delete { .. } => panic!("a check changes nothing"),
             op => Ok(self.bucket.peek(&op)),
@@ -26,7 +27,7 @@ impl TestCluster {
 
     /// Repairs the bucket and starts a broker. Asserts that a dry run reports the same without
     /// changing anything, and that nothing is left to repair.
-    fn repair_and_start(&mut self) -> RepairReport {
+    pub(super) fn repair_and_start(&mut self) -> RepairReport {
         let before = self.bucket.clone();
         let planned = self.try_repair(false).unwrap();
         assert!(self.bucket == before && !planned.actions.is_empty());
@@ -178,11 +179,12 @@ fn abort_marker_that_is_lost_from_a_segment_is_written_again() {
 }
 
 #[test]
-fn repair_restores_metadata_objects_copies_and_bundles() {
+fn repair_restores_metadata_objects_and_deletes_a_corrupt_bundle() {
     let mut cluster = TestCluster::start(&[1]);
     (0..130).for_each(|at| _ = cluster.call(1, 7, create_topics(&format!("t{at}"), 1, &[])));
     cluster.stop(1);
     let before = cluster.bucket.clone();
+    write_bundle(&mut cluster.bucket);
     for key in [
         format!("metadata/{:020}", 5),
         format!("metadata/{:020}.copy", 129),

@@ -8,7 +8,7 @@ use super::test_cluster::TestCluster;
 use crate::cluster::{BucketOutcome, ClusterInput, ClusterOutput};
 use crate::error::ErrorCode;
 use crate::node::tests::queries::{COMMITTED, fetch_request};
-use crate::node::tests::requests::{COMMIT, create_topics, end, ended, produced};
+use crate::node::tests::requests::{COMMIT, end, ended, produced};
 use crate::wire::Request;
 
 /// The time to detect a failed broker: the lease, a 10% margin, and one poll interval.
@@ -180,17 +180,28 @@ fn second_process_with_the_same_node_id_waits_for_the_first_to_fail() {
 fn bucket_that_ignores_conditional_puts_is_rejected() {
     let mut cluster = TestCluster::start(&[]);
     cluster.spawn(1);
-    for _ in 0..2 {
-        let Some(ClusterOutput::Bucket { ticket, .. }) = cluster.broker(1).cluster_outputs.pop()
-        else {
-            panic!("expected a bucket operation")
-        };
+    for output in core::mem::take(&mut cluster.broker(1).cluster_outputs) {
+        let ClusterOutput::Bucket { ticket, op } = output else { panic!("{output:?}") };
+        cluster.bucket.perform(op);
         cluster.send_input(1, ClusterInput::Bucket { ticket, result: Ok(BucketOutcome::Done) });
     }
+    assert_eq!(cluster.broker(1).faults, [""; 0], "the probe object must be deleted first");
     cluster.pass_ms(1_000);
     assert!(
         !cluster.broker(1).ready && cluster.broker(1).faults[0].contains("overwrote an existing")
     );
+    assert!(cluster.bucket.objects.is_empty());
+}
+
+#[test]
+fn probe_object_of_another_process_is_deleted_only_after_a_delay() {
+    let mut cluster = TestCluster::start(&[]);
+    cluster.bucket.objects.insert("probes/other".into(), "".into());
+    cluster.join(1);
+    cluster.pass_ms(25_000);
+    assert_eq!(cluster.keys("probes/"), ["probes/other"]);
+    cluster.pass_ms(6_000);
+    assert_eq!(cluster.keys("probes/"), [""; 0]);
 }
 
 #[test]
@@ -203,26 +214,6 @@ fn bucket_with_foreign_objects_is_rejected() {
         !cluster.broker(1).ready && cluster.broker(1).faults[0].contains("not a Verdict object")
     );
     assert_eq!(cluster.bucket.objects.len(), 1);
-}
-
-#[test]
-fn startup_reads_few_objects_regardless_of_metadata_history() {
-    let mut cluster = TestCluster::start(&[1]);
-    for number in 0..400 {
-        cluster.call(1, 7, create_topics(&format!("t{number}"), 1, &[]));
-    }
-    for (node, reads_max) in [(2, 80), (3, 400), (4, 80)] {
-        // A broker that finds a bundle missing writes it.
-        cluster.bucket.objects.retain(|key, _| node != 3 || *key != format!("volumes/{:020}", 1));
-        cluster.bucket_ops.clear();
-        cluster.join(node);
-        assert_eq!(cluster.broker(node).inner.broker.meta.topic_count(), 400);
-        assert!(
-            cluster.count("get", "metadata/") < reads_max,
-            "{}",
-            cluster.count("get", "metadata/")
-        );
-    }
 }
 
 #[test]

@@ -31,6 +31,8 @@ pub(super) fn write(out: &mut MetricsWriter, metrics: &BucketMetrics) {
         "Deprecated: use verdict_cluster_joined.",
         joined,
     );
+    let help = "The format of the bucket, or 0 until the broker has read its metadata.";
+    out.single("verdict_bucket_format", "gauge", help, metrics.format());
     let lag = metrics.lag();
     let [sent, read] = [&metrics.sent_bytes, &metrics.read_bytes].map(|bytes| bytes.load(Relaxed));
     for (name, kind, help, value) in [

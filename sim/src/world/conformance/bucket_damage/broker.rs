@@ -54,6 +54,7 @@ impl BucketBroker {
             transaction_state_log_num_partitions: 1,
             verdict_journal_bytes: 16_384,
             verdict_lease_ms: LEASE_MS,
+            metadata_snapshot_interval: 8,
             entropy: u128::from(run + 1) << 64,
             ..in_memory::small()
         };

@@ -92,7 +92,15 @@ fn damage(env: &mut Env, bucket: &mut InMemoryBucket) -> CheckResult<DamagedObje
     check_eq("damage in an intact bucket", find_damage(bucket)?, Vec::new())?;
     let mut kinds: BTreeMap<usize, Vec<&String>> = BTreeMap::new();
     for key in bucket.objects.keys() {
-        let parts = ["/journal/", ".copy", "metadata/", "/checkpoint/", "/known-", "segments/"];
+        let parts = [
+            "/journal/",
+            ".copy",
+            "metadata/",
+            "/checkpoint/",
+            "/known-",
+            "segments/",
+            "snapshots/",
+        ];
         if let Some(kind) = parts.iter().position(|part| key.contains(part)) {
             kinds.entry(kind).or_default().push(key);
         }
@@ -126,7 +134,7 @@ fn check_recovery(
 ) -> CheckResult {
     let mut broker = BucketBroker::start(bucket, RECOVERY_RUN)?;
     let is_whole = check_served_or_reported(&workload, &mut broker)?;
-    let has_copy = damaged.key.starts_with("metadata/");
+    let has_copy = ["metadata/", "snapshots/"].iter().any(|it| damaged.key.starts_with(it));
     check_that("the copy replaces a metadata object", is_whole || !has_copy)?;
     broker.pass_ms(4 * LEASE_MS)?;
     let bucket = broker.stop()?;

@@ -1,0 +1,41 @@
+//! Writes to an in-memory bucket as a broker of release 1a65ad1 does.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::{BufMut, BytesMut};
+
+use super::chain::envelope::{self, BucketObjectKind, ObjectHeader};
+use super::metadata::entry::{self, BrokerProperties, MetadataEntry};
+use super::metadata::lookup::VerifiedObject;
+use super::metadata::{bundle, scan};
+use super::{BrokerRegistration, BucketOp, Incarnation, NodeId, keys};
+use crate::in_memory::InMemoryBucket;
+
+fn metadata_end(bucket: &InMemoryBucket) -> u64 {
+    (0..).find(|number| !bucket.objects.contains_key(&keys::metadata(*number))).unwrap()
+}
+
+/// Joins as a broker that publishes no properties.
+pub(crate) fn join_as_former_release(bucket: &mut InMemoryBucket, id: NodeId) {
+    let member = BrokerRegistration { id, host: "old".into(), port: 1, listeners: String::new() };
+    let join = MetadataEntry::Join { member, properties: BrokerProperties::default() };
+    let number = metadata_end(bucket);
+    let object = scan::repack(number, Incarnation(0), &entry::encode(&[join]));
+    bucket.objects.insert(keys::metadata(number), object.bytes);
+}
+
+/// Writes the first bundle.
+pub(crate) fn write_bundle(bucket: &mut InMemoryBucket) {
+    let mut content = BytesMut::new();
+    for number in 0..bundle::OBJECTS {
+        let bytes = bucket.objects[&keys::metadata(number)].clone();
+        let object = VerifiedObject::new(bytes, number).unwrap();
+        content.put_u64(object.writer.0);
+        content.put_u32(u32::try_from(object.content.len()).unwrap());
+        content.put_slice(&object.content);
+    }
+    let header = ObjectHeader { kind: BucketObjectKind::Bundle, writer: Incarnation(0), nonce: 0 };
+    let data = envelope::pack(header, Vec::from([content.freeze()]));
+    bucket.perform(BucketOp::Create { key: keys::bundle(0), data });
+}

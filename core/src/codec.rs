@@ -98,6 +98,11 @@ impl<'a> RecordReader<'a> {
         }
     }
 
+    /// Reads a zigzag-encoded varint of up to 64 bits.
+    pub(crate) fn varlong(&mut self) -> Result<i64, RecordDecodeError> {
+        read_varlong(&mut self.rest).ok_or(RecordDecodeError::BadLength)
+    }
+
     fn utf8(&mut self, length: usize) -> Result<&'a str, RecordDecodeError> {
         core::str::from_utf8(self.take(length)?).map_err(|_| RecordDecodeError::NotUtf8)
     }

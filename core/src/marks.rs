@@ -453,6 +453,16 @@ marks! {
     BucketLogCompacted = "cluster.compaction.done",
     /// A log's small remote segments were merged into one.
     BucketPiecesMerged = "cluster.remote_segments.merged" | "cluster.pieces.merged",
+    /// A read from the bucket found its position in the index of a remote segment.
+    RemoteIndexUsed = "cluster.read.indexed",
+    /// A checkpoint put the segments of several logs into a shared object.
+    SharedObjectWritten = "cluster.shared_object.written",
+    /// Consecutive segments of a log were merged while they were copied from shared objects.
+    SharedSegmentsMerged = "cluster.shared_object.merged",
+    /// A leader copied a segment from a shared object of an earlier leader.
+    SharedSegmentInherited = "cluster.shared_object.inherited",
+    /// A broker found that no log needs one of its shared objects.
+    SharedObjectUnneeded = "cluster.shared_object.unneeded",
     /// An unreferenced object from an earlier leader was found.
     BucketStrayFound = "cluster.stray.found",
     /// A local segment was deleted because all of its data is in the bucket.

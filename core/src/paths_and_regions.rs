@@ -11,9 +11,52 @@ use crate::types::Offset;
 pub struct FilePath(Arc<str>);
 
 /// The prefix that marks a file path as an object key.
-pub(crate) const OBJECT_PREFIX: &str = "bucket://";
+const OBJECT_PREFIX: &str = "bucket://";
+
+/// A range of an object that holds consecutive batches of one log, or their index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ObjectRange<'a> {
+    pub(crate) key: &'a str,
+    pub(crate) position: u64,
+    pub(crate) bytes: u64,
+    /// The size of the index that follows the range; 0 if there is none.
+    pub(crate) index_bytes: u32,
+}
+
+impl ObjectRange<'_> {
+    /// Returns the path through which the range is read like a file:
+    /// `bucket://KEY#BYTES[@POSITION+INDEX_BYTES]`.
+    pub(crate) fn path(&self) -> FilePath {
+        let Self { key, position, bytes, index_bytes } = self;
+        FilePath::from(match (position, index_bytes) {
+            (0, 0) => alloc::format!("{OBJECT_PREFIX}{key}#{bytes}"),
+            _ => alloc::format!("{OBJECT_PREFIX}{key}#{bytes}@{position}+{index_bytes}"),
+        })
+    }
+
+    /// Returns the range of `bytes` bytes that begins `skipped` bytes after this one begins.
+    pub(crate) const fn part(&self, skipped: u64, bytes: u64) -> Self {
+        let position = self.position.saturating_add(skipped);
+        Self { key: self.key, position, bytes, index_bytes: 0 }
+    }
+
+    /// Returns the range of the index, if there is one.
+    pub(crate) fn index(&self) -> Option<Self> {
+        (self.index_bytes > 0).then(|| self.part(self.bytes, self.index_bytes.into()))
+    }
+}
 
 impl FilePath {
+    /// Parses a path that [`ObjectRange::path`] has returned.
+    pub(crate) fn object_range(&self) -> Option<ObjectRange<'_>> {
+        let (key, numbers) = self.0.strip_prefix(OBJECT_PREFIX)?.rsplit_once('#')?;
+        let (bytes, rest) = numbers.split_once('@').unwrap_or((numbers, "0+0"));
+        let (position, index_bytes) = rest.split_once('+')?;
+        let (position, bytes): (u64, u64) = (position.parse().ok()?, bytes.parse().ok()?);
+        position.checked_add(bytes)?;
+        Some(ObjectRange { key, position, bytes, index_bytes: index_bytes.parse().ok()? })
+    }
+
     /// Returns whether the path names an object in the bucket.
     pub(crate) fn is_object(&self) -> bool {
         self.0.starts_with(OBJECT_PREFIX)

@@ -27,7 +27,6 @@ mod view;
 use bytes::{Bytes, BytesMut};
 
 pub use self::buffers::{BatchHeaderIter, headers, join};
-#[cfg(test)]
 pub(crate) use self::build::put_varlong;
 pub use self::build::{BatchBuilder, control_batch, parse_marker};
 pub(crate) use self::continuity::ContinuityCheck;

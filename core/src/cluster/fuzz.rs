@@ -7,12 +7,14 @@ use super::chain::envelope;
 use super::chain::envelope::BucketObjectKind;
 use super::chain::envelope::ObjectHeader;
 use super::chain::evidence::{self, JournalEvidence};
-use super::logs::checkpoint_format;
+use super::logs::{checkpoint_format, shared_object};
 use super::metadata::brokers_and_leaders::ClusterMetadata;
 use super::metadata::{bundle, entry, snapshot};
 use super::{Incarnation, LogStateSnapshot, keys};
 use crate::batch::join;
 use crate::metadata::assignment;
+use crate::paths_and_regions::FilePath;
+use crate::store::RemoteIndex;
 
 /// Decodes `data` as a bucket object and as the content of each object kind. Checks that metadata
 /// entries survive a round trip and can be applied.
@@ -27,7 +29,20 @@ pub fn read_any_object(data: &[u8]) {
         checkpoint_format::decode(BucketObjectKind::Checkpoint, &bytes),
         checkpoint_format::decode(BucketObjectKind::CheckpointV1, &bytes),
         LogStateSnapshot::decode(data),
+        checkpoint_format::decode(BucketObjectKind::CheckpointV3, &bytes),
         assignment::decode(data),
+    );
+    // The checksums are valid, so that the entries are decoded.
+    let kind = BucketObjectKind::SharedObjectDirectory;
+    let directory =
+        join(&envelope::pack(ObjectHeader { kind, ..stamp }, alloc::vec![bytes.clone()]));
+    let size = u32::try_from(directory.len()).unwrap_or(0).to_be_bytes();
+    let crc = crc32c::crc32c(&[&[0; 8][..], &[0x7f; 16], data].concat()).to_be_bytes();
+    let end = i64::from_be_bytes([0x7f; 8]);
+    let _unreadable = (
+        shared_object::decode_directory(&bytes),
+        shared_object::decode_directory(&[&directory[..], &size].concat().into()),
+        RemoteIndex::decode(&[data, &crc].concat(), &(0..end), end.cast_unsigned()),
     );
     let header = ObjectHeader { kind: BucketObjectKind::MetadataSnapshot, ..stamp };
     let object = join(&envelope::pack(header, alloc::vec![bytes.clone()]));
@@ -37,6 +52,8 @@ pub fn read_any_object(data: &[u8]) {
     }
     if let Ok(key) = core::str::from_utf8(data) {
         let _other_key = (keys::SegmentName::parse(key), keys::incarnation_of(key));
+        let path = FilePath::from(alloc::format!("bucket://{key}"));
+        let _other_object = (keys::SharedObjectId::parse(key), path.object_range());
     }
     if let Some(nonce) = data.first_chunk().copied().map(u128::from_be_bytes) {
         let number = data.len() as u64;

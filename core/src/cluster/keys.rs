@@ -9,6 +9,7 @@
 //! lives/INCARNATION/checkpoint/NUMBER           a checkpoint of that journal below NUMBER
 //! segments/TOPIC/PARTITION/BASE-EPOCH-NUMBER    a remote segment
 //! segments/TOPIC/PARTITION/known-EPOCH-NUMBER   a log's producers and aborted transactions
+//! segments/shared/INCARNATION/NUMBER            remote segments or states of several logs
 //! probes/NONCE                                  a temporary object that tests conditional PUTs
 //! quarantine/KEY.CRC                            an object that a repair has replaced
 //! ```
@@ -21,12 +22,12 @@ use alloc::format;
 use alloc::string::String;
 
 use super::Incarnation;
-use crate::paths_and_regions::FilePath;
-use crate::paths_and_regions::OBJECT_PREFIX as OBJECT;
 use crate::types::{Offset, PartitionId, TopicId};
 
 /// The key prefix of all incarnations.
 pub(super) const INCARNATIONS: &str = "lives";
+/// The key prefix of all shared objects.
+pub(super) const SHARED: &str = "segments/shared";
 /// The key prefix of the metadata chain.
 pub(super) const METADATA: &str = "metadata";
 /// The key prefix of the metadata snapshots.
@@ -40,8 +41,12 @@ pub(super) const QUARANTINE: &str = "quarantine";
 
 /// Returns the key prefix of an incarnation's objects.
 pub(super) fn incarnation(life: Incarnation) -> String {
-    let spread = life.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56;
-    format!("{INCARNATIONS}/{spread:02x}-{}", life.0)
+    format!("{INCARNATIONS}/{}", spread(life))
+}
+
+fn spread(incarnation: Incarnation) -> String {
+    let hash = incarnation.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56;
+    format!("{hash:02x}-{}", incarnation.0)
 }
 
 /// Returns the incarnation that an object belongs to.
@@ -120,15 +125,26 @@ pub(super) fn quarantined(key: &str, content: &[u8]) -> String {
     format!("{QUARANTINE}/{key}.{:08x}", crc32c::crc32c(content))
 }
 
-/// Returns the file path by which readers refer to an object that holds `bytes` bytes of batches.
-pub(super) fn path(key: &str, bytes: u64) -> FilePath {
-    FilePath::from(format!("{OBJECT}{key}#{bytes}"))
+/// Identifies an object that holds data of several logs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SharedObjectId {
+    /// The incarnation that wrote the object.
+    pub(crate) owner: Incarnation,
+    /// A number that is unique for that incarnation, starting at 1.
+    pub(crate) number: u64,
 }
 
-/// Parses a file path into an object key and the size of its batches.
-pub(super) fn object(path: &FilePath) -> Option<(&str, u64)> {
-    let (key, bytes) = path.as_str().strip_prefix(OBJECT)?.rsplit_once('#')?;
-    Some((key, bytes.parse().ok()?))
+impl SharedObjectId {
+    pub(super) fn key(self) -> String {
+        format!("{SHARED}/{}/{:020}", spread(self.owner), self.number)
+    }
+
+    /// Parses a key. Returns `None` if it is not that of a shared object.
+    pub(super) fn parse(key: &str) -> Option<Self> {
+        let (owner, number) = key.strip_prefix(SHARED)?.strip_prefix('/')?.split_once('/')?;
+        let owner = Incarnation(owner.split_once('-')?.1.parse().ok()?);
+        Some(Self { owner, number: number.parse().ok()? })
+    }
 }
 
 /// Returns the key of a log state snapshot written by the leader of `epoch`.

@@ -31,6 +31,8 @@ mod observer;
 pub(crate) mod peer_ping;
 mod retry_queue;
 #[cfg(test)]
+pub(crate) mod test_formats;
+#[cfg(test)]
 pub(crate) mod testing;
 
 use alloc::string::String;

@@ -88,19 +88,25 @@ impl MetadataObserver {
                 );
             }
         }
+        for (id, placement) in self.state.partitions().iter().filter(|(_, it)| it.leader.is_none())
+        {
+            wanted.insert(Leadership::new(*id, placement.epoch), placement.previous_spans.clone());
+        }
         let Ok(outcome) = Takeover::new(wanted).run(|op| Ok::<_, Infallible>(perform(op)));
         let mut names = BTreeSet::new();
         for (Leadership { partition: id, .. }, AssembledLog { mut image, .. }) in outcome.logs {
             image.drop_deleted_segments(id);
             names.extend(image.object_keys(id));
+            names.extend(image.shared_ranges().map(|(object, _)| object.key()));
         }
         names
     }
 
-    /// Returns the live broker that a journal object or checkpoint belongs to.
+    /// Returns the live broker that a journal object, checkpoint or shared object belongs to.
     #[must_use]
     pub fn owner_of(&self, key: &str) -> Option<NodeId> {
-        let incarnation = keys::incarnation_of(key)?;
+        let incarnation =
+            keys::incarnation_of(key).or_else(|| Some(keys::SharedObjectId::parse(key)?.owner))?;
         let mut members = self.state.members().iter();
         members.find(|(_, joined)| joined.incarnation == incarnation).map(|(node, _)| *node)
     }

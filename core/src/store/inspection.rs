@@ -243,14 +243,18 @@ impl SegmentInspection {
             OtherCopy::Journal(_) | OtherCopy::None => "the journal",
         };
         let restored = self.restored.iter().map(|range| {
-            let problem = alloc::format!("{} and was restored from {source}", range.problem());
+            let problem = alloc::format!(
+                "{} and was restored from {source}",
+                range.problem(&self.span().path)
+            );
             Damage::new(file, problem, Impact::Recovered).at_offsets(range.offsets.clone())
         });
         let damaged = self.damaged.iter().enumerate().map(|(at, range)| {
             // Bytes without offsets mean that the batches since the previous range are misdirected.
             let previous = self.damaged[..at].last().filter(|_| range.offsets.is_empty());
             let start = previous.map_or(range.offsets.start, |previous| previous.offsets.end);
-            Damage::new(file, range.problem(), impact).at_offsets(start..range.offsets.end)
+            Damage::new(file, range.problem(&self.span().path), impact)
+                .at_offsets(start..range.offsets.end)
         });
         let copy = (self.has_rewritten_copy || self.has_outdated_copy).then(|| {
             let problem = match self.has_outdated_copy {

@@ -80,6 +80,7 @@ pub use self::config::{Durability, StoreConfig};
 pub use self::events::{LogSnapshot, ReadId, ReadOutcome, StorageError, StoreEvent, TurnId};
 use self::journal::Journal;
 use self::log::registry::LogRegistry;
+pub(crate) use self::log::remote_index::{CORRUPT_INDEX, RemoteIndex, RemoteIndexEntry};
 pub(crate) use self::log::walk::{SegmentPart, SegmentSpan, SegmentWalk};
 use self::reading::PendingReads;
 use self::reading::damage::DamageState;

@@ -193,10 +193,19 @@ fn continue_scan(
     part: usize,
 ) {
     while let (_, ListOffsetsPartitionStatus::Scanning(scan)) = &mut list.parts[part] {
-        let outcome = if scan.next >= scan.end {
+        let (timestamp, is_found) = match scan.target {
+            ScanTarget::AtLeast(timestamp) => (timestamp, false),
+            ScanTarget::Largest(None) => (i64::MIN, false),
+            ScanTarget::Largest(Some((best, _))) => {
+                let later = best.saturating_add(1);
+                (later, broker.store.offset_for_timestamp(scan.id, later).is_none())
+            }
+        };
+        let outcome = if is_found || scan.next >= scan.end {
             Some(Ok(end_of_scan(broker, scan)))
         } else {
-            match broker.store.read(scan.id, ReadRequest::all(scan.next, scan.end, SCAN_BYTES)) {
+            let read = ReadRequest::all(scan.next, scan.end, SCAN_BYTES);
+            match broker.store.read_from_timestamp(scan.id, read, timestamp) {
                 ReadOutcome::Ready(found) => search_batches(broker, scan, &found.parts),
                 ReadOutcome::Pending(read) => {
                     mark!(ListOffsetsReadsFile);

@@ -12,6 +12,7 @@ mod metadata;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 
 use bytes::Bytes;
 
@@ -25,11 +26,14 @@ use crate::batch::batches;
 use crate::cluster::chain::envelope;
 use crate::cluster::chain::evidence::UNCOMMITTED_MAX;
 use crate::cluster::logs::image::BucketLogImage;
+use crate::cluster::logs::remote_segment::RemoteSegment;
+use crate::cluster::logs::shared_object;
 use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::brokers_and_leaders::JournalSpan;
 use crate::cluster::{BucketOp, BucketOutcome, Leadership, keys};
 use crate::id_generator::IdGenerator;
 use crate::in_memory::InMemoryBucket;
+use crate::store::CORRUPT_INDEX;
 
 /// The maximum number of remote segments that are read together, and (next constant) their size in
 /// units of the piece size.
@@ -43,13 +47,39 @@ pub(crate) fn starts_metadata(key: &str) -> bool {
         || key.starts_with(keys::SNAPSHOTS)
 }
 
-/// A remote segment to copy.
+/// An object with remote segments to copy.
 struct SegmentObject {
     key: String,
-    /// The size of its batches.
+    /// The size of its referenced batches.
     bytes: u64,
-    /// Whether its records are deleted, so that the object may be gone.
-    is_deleted: bool,
+    /// The segments whose records are not deleted. If there are none, the object may be gone.
+    needed: Vec<RemoteSegment>,
+}
+
+impl SegmentObject {
+    /// Returns the objects that the logs reference. Shared objects come first and the newest of them
+    /// at the very start, because brokers replace those soonest.
+    fn all(images: &[(Leadership, BucketLogImage)]) -> Vec<Self> {
+        let mut objects = BTreeMap::new();
+        for (leadership, image) in images {
+            for segment in &image.prefix.segments {
+                let key = segment.key(leadership.partition);
+                let order = (Reverse(segment.shared.map(|it| it.object.number)), key.clone());
+                let object =
+                    objects.entry(order).or_insert(Self { key, bytes: 0, needed: Vec::new() });
+                object.bytes += segment.bytes;
+                object.needed.extend(Some(*segment).filter(|it| it.end > image.log_start));
+            }
+        }
+        objects.into_values().collect()
+    }
+
+    /// Returns whether `check` holds for every needed segment and its part of `object`.
+    fn holds(&self, object: &Bytes, check: impl Fn(&RemoteSegment, &Bytes) -> bool) -> bool {
+        let stored =
+            |it: &RemoteSegment| shared_object::slice(object, it.position(), it.stored_bytes());
+        self.needed.iter().all(|segment| check(segment, &stored(segment)))
+    }
 }
 
 /// The state of a backup of a bucket, which lasts across attempts.
@@ -77,14 +107,7 @@ impl<'a, 'io> ClusterCopier<'a, 'io> {
         let images = self.take_over(&cut)?;
         let mut attempt = Attempt { partitions: images.len(), ..Attempt::default() };
         attempt.warnings = [cut.warnings(), self.metadata.warnings.clone()].concat();
-        let mut segments = Vec::new();
-        for (Leadership { partition: id, .. }, image) in &images {
-            segments.extend(image.prefix.segments.iter().map(|segment| SegmentObject {
-                key: segment.key(*id),
-                bytes: segment.bytes,
-                is_deleted: segment.end <= image.log_start,
-            }));
-        }
+        let segments = SegmentObject::all(&images);
         let held: u64 = self.objects.objects.values().map(|bytes| bytes.len() as u64).sum();
         writer.expect_bytes(held + segments.iter().map(|segment| segment.bytes).sum::<u64>());
         self.copy_segments(writer, segments, &mut attempt)?;
@@ -199,7 +222,9 @@ impl<'a, 'io> ClusterCopier<'a, 'io> {
                 writer.advance(segment.bytes);
                 continue;
             }
-            bytes += segment.bytes;
+            // A shared object is read up to its last needed segment at least.
+            let ends = segment.needed.iter().map(|it| it.position() + it.stored_bytes());
+            bytes += ends.max().unwrap_or(segment.bytes);
             group.push(segment);
             if group.len() >= SEGMENTS_MAX || bytes >= SEGMENT_PIECES_MAX * writer.piece_bytes {
                 self.copy_group(writer, &core::mem::take(&mut group), attempt)?;
@@ -218,10 +243,15 @@ impl<'a, 'io> ClusterCopier<'a, 'io> {
         let objects = get_all(self.bucket, group.iter().map(|segment| segment.key.clone()))?;
         for (segment, object) in group.iter().zip(objects) {
             match object {
-                Some(bytes) if has_valid_batches(&bytes, segment.bytes) => {
+                Some(bytes)
+                    if segment.holds(&bytes, |it, stored| has_valid_batches(stored, it.bytes)) =>
+                {
+                    if !segment.holds(&bytes, |it, stored| it.is_index_valid(stored)) {
+                        attempt.warnings.push(alloc::format!("{} {CORRUPT_INDEX}", segment.key));
+                    }
                     attempt.files.push(add_object(writer, &segment.key, bytes)?);
                 }
-                _ if segment.is_deleted => {}
+                _ if segment.needed.is_empty() => {}
                 Some(bytes) => {
                     attempt.problems.push(SourceProblem::new(
                         &segment.key,

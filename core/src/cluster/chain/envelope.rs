@@ -37,6 +37,10 @@ pub(crate) enum BucketObjectKind {
     LogState = 7,
     /// A bundle of consecutive metadata objects.
     Bundle = 8,
+    /// A checkpoint in format 3.
+    CheckpointV3 = 16,
+    /// The list of the segments in a shared object.
+    SharedObjectDirectory = 17,
     /// A snapshot of the cluster metadata.
     MetadataSnapshot = 24,
 }
@@ -108,6 +112,8 @@ pub(crate) fn unpack(bytes: &Bytes) -> Result<(ObjectHeader, Bytes), ObjectError
         6 => BucketObjectKind::Checkpoint,
         7 => BucketObjectKind::LogState,
         8 => BucketObjectKind::Bundle,
+        16 => BucketObjectKind::CheckpointV3,
+        17 => BucketObjectKind::SharedObjectDirectory,
         24 => BucketObjectKind::MetadataSnapshot,
         _ => return Err(ObjectError::Unknown),
     };

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use crate::batch::join;
 use crate::cluster::{BucketOp, BucketOutcome};
 use crate::outstanding::OutstandingWork;
+use crate::paths_and_regions::ObjectRange;
 
 /// The maximum number of cached or in-flight blocks. Blocks that a read is waiting for may exceed
 /// it.
@@ -23,8 +24,13 @@ const PREFETCH_BLOCKS: u64 = 8;
 /// being read.
 const PREFETCH_BLOCKS_MAX: usize = BLOCKS_MAX / 2;
 
-/// An object key and a block index.
-pub(crate) type BlockId = (Arc<str>, u64);
+/// A block of an object. Blocks are aligned to the start of the range that is being read.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct BlockId {
+    key: Arc<str>,
+    position: u64,
+    length: u32,
+}
 
 #[derive(Clone, Debug)]
 struct CachedBlock {
@@ -40,6 +46,7 @@ struct CachedBlock {
 /// A read that is waiting for blocks.
 #[derive(Clone, Debug)]
 struct PendingBlockRead {
+    /// The requested positions in the object.
     range: Range<u64>,
     parts: BTreeMap<u64, Bytes>,
     blocks: u64,
@@ -62,42 +69,47 @@ impl RemoteBlockCache {
         Self { block_bytes: (bytes / BLOCKS_MAX as u64).clamp(1, 8 << 20), ..Self::default() }
     }
 
-    /// Starts a read of `range` from an object of `bytes` bytes. `ticket` is the caller's id for
-    /// the read.
-    pub(crate) fn begin(&mut self, ticket: u64, key: &str, bytes: u64, range: Range<u64>) {
-        let range = range.start..range.end.min(bytes);
+    /// Starts a read of `range`, which is relative to the start of `file`. Nothing outside `file` is
+    /// fetched. `ticket` is the caller's id for the read.
+    pub(crate) fn begin(&mut self, ticket: u64, file: ObjectRange<'_>, range: Range<u64>) {
+        let range = range.start..range.end.min(file.bytes);
         if range.is_empty() {
             return self.completed.push_back((ticket, Some(Bytes::new())));
         }
         self.count += 1;
-        let key: Arc<str> = key.into();
-        let (first, end) = (range.start / self.block_bytes, range.end.div_ceil(self.block_bytes));
+        let (key, block_bytes) = (Arc::<str>::from(file.key), self.block_bytes);
+        let block_id = |index: u64| {
+            let length = block_bytes.min(file.bytes - index * block_bytes);
+            let length = u32::try_from(length).expect("a block is at most 8 MiB");
+            BlockId { key: key.clone(), position: file.position + index * block_bytes, length }
+        };
+        let (first, end) = (range.start / block_bytes, range.end.div_ceil(block_bytes));
+        let range = file.position + range.start..file.position + range.end;
         self.reads.insert(
             ticket,
             PendingBlockRead { range, parts: BTreeMap::new(), blocks: end - first },
         );
-        for index in first..end {
-            let block = self.get_or_fetch((key.clone(), index), bytes);
+        for id in (first..end).map(block_id) {
+            let position = id.position;
+            let block = self.get_or_fetch(id);
             block.is_prefetched = false;
             match block.bytes.clone() {
-                Some(bytes) => self.deliver(ticket, index, &bytes),
+                Some(bytes) => self.deliver(ticket, position, &bytes),
                 None => block.waiting.push(ticket),
             }
         }
         let prefetched = self.blocks.values().filter(|block| block.is_prefetched).count();
-        let until = bytes.div_ceil(self.block_bytes).min(end + PREFETCH_BLOCKS);
+        let until = file.bytes.div_ceil(block_bytes).min(end + PREFETCH_BLOCKS);
         for index in (end..until).take(PREFETCH_BLOCKS_MAX.saturating_sub(prefetched)) {
-            self.get_or_fetch((key.clone(), index), bytes);
+            self.get_or_fetch(block_id(index));
         }
         self.evict();
     }
 
-    fn get_or_fetch(&mut self, id: BlockId, object_bytes: u64) -> &mut CachedBlock {
+    fn get_or_fetch(&mut self, id: BlockId) -> &mut CachedBlock {
         let block = self.blocks.entry(id).or_insert_with_key(|id| {
-            let position = id.1 * self.block_bytes;
-            let length = self.block_bytes.min(object_bytes - position);
-            let length = u32::try_from(length).expect("a block is at most 8 MiB");
-            let op = BucketOp::Read { key: (*id.0).into(), position, length };
+            let BlockId { position, length, .. } = *id;
+            let op = BucketOp::Read { key: (*id.key).into(), position, length };
             self.ops.push_back((id.clone(), op));
             CachedBlock { bytes: None, waiting: Vec::new(), used: 0, is_prefetched: true }
         });
@@ -105,14 +117,14 @@ impl RemoteBlockCache {
         block
     }
 
-    /// Delivers the relevant part of a block to a read.
-    fn deliver(&mut self, ticket: u64, index: u64, bytes: &Bytes) {
+    /// Delivers the relevant part of the block at `block_position` to a read.
+    fn deliver(&mut self, ticket: u64, block_position: u64, bytes: &Bytes) {
         let Some(read) = self.reads.get_mut(&ticket) else { return };
         let [from, to] = [read.range.start, read.range.end].map(|position| {
-            let inside = position.saturating_sub(index * self.block_bytes);
+            let inside = position.saturating_sub(block_position);
             usize::try_from(inside).unwrap_or(usize::MAX).min(bytes.len())
         });
-        read.parts.insert(index, bytes.slice(from..to));
+        read.parts.insert(block_position, bytes.slice(from..to));
         if read.parts.len() as u64 == read.blocks {
             let parts: Vec<Bytes> = core::mem::take(&mut read.parts).into_values().collect();
             self.reads.remove(&ticket);
@@ -139,7 +151,7 @@ impl RemoteBlockCache {
         let waiting = core::mem::take(&mut block.waiting);
         if let BucketOutcome::Bytes(bytes) = outcome {
             block.bytes = Some(bytes.clone());
-            waiting.into_iter().for_each(|ticket| self.deliver(ticket, id.1, &bytes));
+            waiting.into_iter().for_each(|ticket| self.deliver(ticket, id.position, &bytes));
             return self.evict();
         }
         self.blocks.remove(id);
@@ -177,10 +189,11 @@ mod tests {
     fn read_all(ranges: impl IntoIterator<Item = Range<u64>>) -> (usize, usize) {
         let object: Bytes = (0..BYTES).map(|at| u8::try_from(at % 251).unwrap()).collect();
         let (mut bucket, mut reads) = (InMemoryBucket::default(), RemoteBlockCache::new(640));
-        bucket.objects.insert("a".into(), object.clone());
+        bucket.objects.insert("a".into(), [&[0; 3][..], &object, &[0; 50]].concat().into());
+        let file = ObjectRange { key: "a", position: 3, bytes: BYTES, index_bytes: 0 };
         let (mut requests, mut waits) = (0, 0);
         for range in ranges {
-            reads.begin(7, "a", BYTES, range.clone());
+            reads.begin(7, file, range.clone());
             waits += usize::from(reads.completed.is_empty());
             while let Some((id, op)) = reads.poll_op() {
                 requests += 1;

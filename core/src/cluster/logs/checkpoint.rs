@@ -2,7 +2,8 @@
 //! number, which keeps the journal short and takeovers cheap.
 //!
 //! A log with a large enough tail is flushed to remote segments; smaller tails are stored inline in
-//! the checkpoint. The content is fixed when the checkpoint begins. The checkpoint object is
+//! the checkpoint. Small segments and log states go to shared objects if the bucket format has them.
+//! The content is fixed when the checkpoint begins. The checkpoint object is
 //! written last, once every object that it references exists and everything that it covers is
 //! committed.
 
@@ -14,12 +15,17 @@ use bytes::Bytes;
 
 use super::checkpoint_format::CheckpointEncoder;
 use super::image::{BucketLogImage, BucketLogImages, FlushedPrefix, LogStateRef};
+use super::log_state::LogStateSnapshot;
 use super::remote_segment::RemoteSegmentBuilder;
+use super::shared_object::{NewSharedObject, SharedObjectBuilder};
+use super::shared_registry::SharedObjectRegistry;
 use super::size_policy::SizePolicy;
 use crate::cluster::chain::envelope;
 use crate::cluster::chain::envelope::BucketObjectKind;
 use crate::cluster::chain::envelope::ObjectHeader;
+use crate::cluster::keys::SharedObjectId;
 use crate::cluster::{BucketOp, Incarnation, Leadership, UploadedSegments, keys};
+use crate::mark;
 use crate::partition::Partition;
 use crate::types::PartitionId;
 
@@ -48,113 +54,182 @@ pub(crate) struct BucketCheckpoint {
     checkpoint_put: Option<BucketOp>,
     /// Objects that neither this checkpoint nor any later one references.
     unneeded: Vec<(Leadership, String)>,
+    /// The references to shared objects that each log dropped before the checkpoint began.
+    released: Vec<(Leadership, BTreeSet<SharedObjectId>)>,
+    /// The new shared objects with segments, and (next field) with log states.
+    segment_objects: Vec<NewSharedObject>,
+    state_objects: Vec<NewSharedObject>,
 }
 
-impl BucketCheckpoint {
-    /// Begins a checkpoint of all logs. Logs that are no longer in `led` are recorded unchanged.
-    pub(crate) fn begin(
-        incarnation: Incarnation,
-        covers: u64,
-        logs: &mut BucketLogImages,
-        led: &BTreeSet<Leadership>,
-        open: &BTreeMap<PartitionId, Partition>,
-        policy: &SizePolicy,
-    ) -> Self {
-        let (flushed, unwritten, unneeded) = (Vec::new(), Vec::new(), Vec::new());
-        let mut checkpoint =
-            Self { covers, flushed, unwritten, in_flight: 0, checkpoint_put: None, unneeded };
-        let (mut encoder, mut inline_budget) =
-            (CheckpointEncoder::default(), policy.inlined_bytes_max());
-        // If not all tails fit inline, keep the smallest ones.
+/// The broker state from which a checkpoint is built.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CheckpointContext<'a> {
+    pub(crate) incarnation: Incarnation,
+    /// The logs that the broker leads. All others are recorded unchanged.
+    pub(crate) led: &'a BTreeSet<Leadership>,
+    pub(crate) open: &'a BTreeMap<PartitionId, Partition>,
+    pub(crate) policy: &'a SizePolicy,
+}
+
+impl CheckpointContext<'_> {
+    /// Returns the logs whose tails are flushed, each with whether it is too small for its own object.
+    fn select_tails(&self, logs: &mut BucketLogImages) -> BTreeMap<Leadership, bool> {
+        let policy = self.policy;
+        let is_small = |bytes| policy.may_share() && bytes < policy.own_object_bytes_min();
+        let led = logs.iter_mut().filter(|(leadership, _)| self.led.contains(leadership));
         let mut all: Vec<_> =
-            logs.iter_mut().map(|(leadership, it)| (it.tail_bytes(), *leadership, it)).collect();
+            led.map(|(leadership, it)| (it.tail_bytes(), *leadership, it)).collect();
+        // If not all tails fit inline, keep the smallest ones. If the small ones need a shared object
+        // anyway, they all go there.
         all.sort_by_key(|(bytes, ..)| *bytes);
+        let small_bytes: u64 =
+            all.iter().map(|(bytes, ..)| *bytes).filter(|it| is_small(*it)).sum();
+        let mut inline_budget =
+            Some(policy.inlined_bytes_max()).filter(|max| small_bytes <= *max).unwrap_or(0);
+        let mut selected = BTreeMap::new();
         for (bytes, leadership, image) in all {
-            if !led.contains(&leadership) {
-                encoder.put(leadership, image.log_start, &image.prefix, &image.tail);
-                continue;
-            }
             image.drop_deleted_segments(leadership.partition);
             image.inlined_bytes += bytes;
-            let (log, prefix) = (open.get(&leadership.partition), &image.prefix);
+            let (log, prefix) = (self.open.get(&leadership.partition), &image.prefix);
             if bytes > inline_budget
                 || image.inlined_bytes >= policy.remote_segment_bytes_min()
                 || policy.is_tail_due(image, log)
                 || (prefix.log_state_ref.is_none()
                     && prefix.log_state.bytes() > policy.inline_log_state_bytes_max())
             {
-                let mut prefix = checkpoint.flush_tail(leadership, image, log, policy);
-                encoder.put(leadership, image.log_start, &prefix, &[]);
-                prefix.segments.drain(..image.prefix.segments.len());
-                checkpoint.flushed.push(FlushedTail {
-                    leadership,
-                    batches: image.tail.len(),
-                    prefix,
-                });
+                selected.insert(leadership, bytes > 0 && is_small(bytes));
             } else {
                 inline_budget -= bytes;
-                encoder.put(leadership, image.log_start, prefix, &image.tail);
             }
-            checkpoint.unneeded.extend(image.unneeded.drain(..).map(|key| (leadership, key)));
         }
-        let header =
-            ObjectHeader { kind: BucketObjectKind::Checkpoint, writer: incarnation, nonce: 0 };
-        let data = envelope::pack(header, encoder.finish());
-        checkpoint.checkpoint_put =
-            Some(BucketOp::Create { key: keys::checkpoint(incarnation, covers), data });
-        checkpoint
+        selected
     }
+}
 
+/// Builds the objects that a checkpoint references.
+struct TailWriter<'a> {
+    context: CheckpointContext<'a>,
+    last_shared_number: &'a mut u64,
+    segments: SharedObjectBuilder,
+    /// Log states are kept apart, because the next flush makes them unneeded.
+    states: SharedObjectBuilder,
+    puts: Vec<BucketOp>,
+}
+
+impl TailWriter<'_> {
     /// Flushes the whole tail of a log to new segments and returns the resulting prefix.
-    fn flush_tail(
+    fn flush(
         &mut self,
         leadership: Leadership,
         image: &mut BucketLogImage,
-        log: Option<&Partition>,
-        policy: &SizePolicy,
+        is_shared: bool,
     ) -> FlushedPrefix {
         image.drop_log_state_ref();
         image.inlined_bytes = 0;
-        let number = image.next_number();
+        let (id, number, policy) = (leadership.partition, image.next_number(), self.context.policy);
+        let bytes_max = policy.remote_segment_bytes_max(self.context.open.get(&id));
         let BucketLogImage { log_start, prefix, tail, .. } = &*image;
-        let mut remote_segments = prefix.segments.clone();
-        let mut builder = RemoteSegmentBuilder::new(leadership, number, prefix.end);
+        let mut segments = prefix.segments.clone();
+        let mut builder = RemoteSegmentBuilder::new(
+            leadership,
+            number,
+            prefix.end,
+            policy.index_interval_bytes(),
+        );
         for (at, batch) in tail.iter().enumerate() {
             builder.add(batch);
-            if (at + 1 == tail.len() || builder.bytes() >= policy.remote_segment_bytes_max(log))
-                && let Some((mut segment, op)) =
-                    builder.roll().filter(|(it, _)| it.end > *log_start)
+            if (at + 1 == tail.len() || builder.bytes() >= bytes_max)
+                && let Some((mut segment, data)) =
+                    builder.finish().filter(|(it, _)| it.end > *log_start)
             {
                 segment.ensure_retention_time(policy.now_ms);
-                remote_segments.push(segment);
-                self.unwritten.push(op);
+                if is_shared {
+                    mark!(SharedObjectWritten);
+                    self.segments.add_segment(self.last_shared_number, id, &mut segment, data);
+                } else {
+                    self.puts.push(segment.put(id, data));
+                }
+                segments.push(segment);
             }
         }
         let (now_ms, expiration_ms) = (policy.now_ms, policy.producer_id_expiration_ms);
-        let log_state = prefix.log_state.after(
-            leadership.partition,
-            *log_start,
-            prefix.end,
-            tail,
-            now_ms,
-            expiration_ms,
-        );
-        let log_state_ref = (log_state.bytes() > policy.inline_log_state_bytes_max()).then(|| {
-            let key = keys::log_state(leadership.partition, leadership.epoch, number);
-            let header =
-                ObjectHeader { kind: BucketObjectKind::LogState, writer: Incarnation(0), nonce: 0 };
-            let data = envelope::pack(header, alloc::vec![log_state.encode()]);
-            let length =
-                u32::try_from(data.iter().map(Bytes::len).sum::<usize>()).unwrap_or(u32::MAX);
-            self.unwritten.push(BucketOp::Create { key: key.clone(), data });
-            LogStateRef { key, position: 0, length }
-        });
-        FlushedPrefix {
-            segments: remote_segments,
-            end: image.end(),
-            log_state,
-            log_state_ref,
-            ..*prefix
+        let log_state =
+            prefix.log_state.after(id, *log_start, prefix.end, tail, now_ms, expiration_ms);
+        let log_state_ref = (log_state.bytes() > policy.inline_log_state_bytes_max())
+            .then(|| self.write_state(leadership, number, &log_state));
+        FlushedPrefix { segments, end: image.end(), log_state, log_state_ref, ..*prefix }
+    }
+
+    fn write_state(
+        &mut self,
+        leadership: Leadership,
+        number: u64,
+        state: &LogStateSnapshot,
+    ) -> LogStateRef {
+        let header =
+            ObjectHeader { kind: BucketObjectKind::LogState, writer: Incarnation(0), nonce: 0 };
+        let data = envelope::pack(header, alloc::vec![state.encode()]);
+        let length = u32::try_from(data.iter().map(Bytes::len).sum::<usize>()).unwrap_or(u32::MAX);
+        if self.context.policy.may_share() {
+            let location = self.states.add(self.last_shared_number, data);
+            return LogStateRef { key: location.object.key(), position: location.position, length };
+        }
+        let key = keys::log_state(leadership.partition, leadership.epoch, number);
+        self.puts.push(BucketOp::Create { key: key.clone(), data });
+        LogStateRef { key, position: 0, length }
+    }
+}
+
+impl BucketCheckpoint {
+    /// Begins a checkpoint of all logs.
+    pub(crate) fn begin(
+        context: CheckpointContext<'_>,
+        covers: u64,
+        logs: &mut BucketLogImages,
+        shared: &mut SharedObjectRegistry,
+    ) -> Self {
+        let CheckpointContext { incarnation, led, policy, .. } = context;
+        let selected = context.select_tails(logs);
+        // An object for a single segment costs the same PUT, and a new leader need not copy it.
+        let shares = selected.values().filter(|is_small| **is_small).count() > 1;
+        let [segments, states] = [(); 2]
+            .map(|()| SharedObjectBuilder::new(incarnation, policy.shared_object_bytes_max()));
+        let last_shared_number = &mut shared.last_number;
+        let mut writer =
+            TailWriter { context, last_shared_number, segments, states, puts: Vec::new() };
+        let mut encoder = CheckpointEncoder::new(policy.format);
+        let (mut flushed, mut unneeded, mut released) = (Vec::new(), Vec::new(), Vec::new());
+        for (&leadership, image) in logs {
+            if let Some(&is_small) = selected.get(&leadership) {
+                let mut prefix = writer.flush(leadership, image, shares && is_small);
+                encoder.put(leadership, image.log_start, &prefix, &[]);
+                prefix.segments.drain(..image.prefix.segments.len());
+                flushed.push(FlushedTail { leadership, batches: image.tail.len(), prefix });
+            } else {
+                encoder.put(leadership, image.log_start, &image.prefix, &image.tail);
+            }
+            if led.contains(&leadership) {
+                unneeded.extend(image.unneeded.drain(..).map(|key| (leadership, key)));
+                released.push((leadership, core::mem::take(&mut image.released)));
+            }
+        }
+        let (segment_objects, segment_puts) = writer.segments.finish();
+        let (state_objects, state_puts) = writer.states.finish();
+        let unwritten = writer.puts.into_iter().chain(segment_puts).chain(state_puts).collect();
+        let header = ObjectHeader { kind: encoder.kind, writer: incarnation, nonce: 0 };
+        let data = envelope::pack(header, encoder.finish());
+        let checkpoint_put =
+            Some(BucketOp::Create { key: keys::checkpoint(incarnation, covers), data });
+        Self {
+            covers,
+            flushed,
+            unwritten,
+            in_flight: 0,
+            checkpoint_put,
+            unneeded,
+            released,
+            segment_objects,
+            state_objects,
         }
     }
 
@@ -175,12 +250,23 @@ impl BucketCheckpoint {
         self.checkpoint_put.is_none()
     }
 
-    /// Applies the completed checkpoint to `logs`. Returns the new remote segments and the objects
-    /// that are no longer referenced.
+    /// Applies the completed checkpoint to `logs`, of which the broker still leads those in `led`.
+    /// Returns the new remote segments, and the logs' own objects that are no longer referenced.
     pub(crate) fn finish(
         self,
         logs: &mut BucketLogImages,
+        led: &BTreeSet<Leadership>,
+        shared: &mut SharedObjectRegistry,
     ) -> (Vec<UploadedSegments>, Vec<(Leadership, String)>) {
+        // The next leader of a log that was handed over may have read the previous checkpoint.
+        for (leadership, objects) in self.released {
+            if let Some(image) = logs.get_mut(&leadership).filter(|_| !led.contains(&leadership)) {
+                image.released.extend(objects);
+            }
+        }
+        let run = shared.new_run(0);
+        shared.add(&self.segment_objects, Some(run));
+        shared.add(&self.state_objects, None);
         let mut uploaded = Vec::new();
         for FlushedTail { leadership, batches, mut prefix } in self.flushed {
             let Some(image) = logs.get_mut(&leadership) else { continue };

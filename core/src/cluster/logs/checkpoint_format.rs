@@ -12,6 +12,9 @@
 //! A segment without timestamps has its modification time in place of the offset
 //! ([`pack_offset_or_time`]).
 //!
+//! Format 3 has many more segments, so it stores their fields as zigzag varints, most of them as
+//! differences (see `put_segment_v3`). The position u64 of the log state follows its length.
+//!
 //! Format 1 lacks the two lines between the segments and the tail. It stores the log state after
 //! the batches of each segment, and its length (u32) in place of the first timestamp.
 
@@ -21,11 +24,13 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::image::{BucketLogImage, BucketLogImages, FlushedPrefix, LogStateRef};
 use super::log_state::LogStateSnapshot;
-use super::remote_segment::RemoteSegment;
-use crate::batch::StoredBatch;
-use crate::cluster::Leadership;
+use super::remote_segment::{RemoteSegment, SharedLocation};
+use crate::batch::{StoredBatch, put_varlong};
 use crate::cluster::chain::changes::{put_batch, take_batch};
 use crate::cluster::chain::envelope::BucketObjectKind;
+use crate::cluster::keys::SharedObjectId;
+use crate::cluster::metadata::entry::FORMAT_2;
+use crate::cluster::{Incarnation, Leadership};
 use crate::codec::{
     RecordDecodeError, RecordReader, put_compact_length, put_compact_nullable_string,
 };
@@ -33,13 +38,25 @@ use crate::time::{pack_offset_or_time, unpack_offset_or_time};
 use crate::types::{Offset, PartitionId, TopicId};
 
 /// An encoder for the content of a checkpoint.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct CheckpointEncoder {
+    /// The kind of the object that must hold the content.
+    pub(crate) kind: BucketObjectKind,
     parts: Vec<Bytes>,
     open: BytesMut,
 }
 
 impl CheckpointEncoder {
+    /// Creates an encoder for a bucket of the given format.
+    pub(crate) fn new(format: i16) -> Self {
+        let kind = if format > FORMAT_2 {
+            BucketObjectKind::CheckpointV3
+        } else {
+            BucketObjectKind::Checkpoint
+        };
+        Self { kind, parts: Vec::new(), open: BytesMut::new() }
+    }
+
     pub(crate) fn put(
         &mut self,
         leadership: Leadership,
@@ -55,15 +72,13 @@ impl CheckpointEncoder {
         open.put_i64(log_start);
         open.put_i64(prefix.clean_end);
         put_compact_length(open, prefix.segments.len());
+        let (is_v3, mut previous) = (self.kind == BucketObjectKind::CheckpointV3, None);
         for segment in &prefix.segments {
-            open.put_i64(segment.base);
-            open.put_i64(segment.end);
-            open.put_i32(segment.epoch);
-            open.put_u64(segment.number);
-            open.put_u64(segment.bytes);
-            open.put_i64(segment.first_timestamp);
-            open.put_i64(segment.max_timestamp.0);
-            open.put_i64(pack_offset_or_time(segment.max_timestamp.1, segment.modified_ms));
+            if is_v3 {
+                put_segment_v3(open, segment, previous.replace(segment));
+            } else {
+                put_segment_v2(open, segment);
+            }
         }
         open.put_i64(prefix.holes_end);
         open.put_i64(prefix.end);
@@ -73,6 +88,9 @@ impl CheckpointEncoder {
         );
         if let Some(log_state_ref) = &prefix.log_state_ref {
             open.put_u32(log_state_ref.length);
+            if is_v3 {
+                open.put_u64(log_state_ref.position);
+            }
         } else {
             let log_state = prefix.log_state.encode();
             open.put_u32(
@@ -93,6 +111,83 @@ impl CheckpointEncoder {
     }
 }
 
+fn put_segment_v2(out: &mut BytesMut, segment: &RemoteSegment) {
+    assert!(segment.shared.is_none(), "a bucket of format 2 has no shared objects");
+    out.put_i64(segment.base);
+    out.put_i64(segment.end);
+    out.put_i32(segment.epoch);
+    out.put_u64(segment.number);
+    out.put_u64(segment.bytes);
+    out.put_i64(segment.first_timestamp);
+    out.put_i64(segment.max_timestamp.0);
+    out.put_i64(pack_offset_or_time(segment.max_timestamp.1, segment.modified_ms));
+}
+
+/// Returns the offset and the timestamp to which a segment's fields are relative.
+fn origin(previous: Option<&RemoteSegment>) -> (Offset, i64) {
+    previous.map_or((0, 0), |it| (it.end, it.max_timestamp.0))
+}
+
+fn put_segment_v3(out: &mut BytesMut, segment: &RemoteSegment, previous: Option<&RemoteSegment>) {
+    let (offset, timestamp) = origin(previous);
+    let offset_or_time = pack_offset_or_time(segment.max_timestamp.1, segment.modified_ms);
+    for value in [
+        segment.base.wrapping_sub(offset),
+        segment.end.wrapping_sub(segment.base),
+        segment.epoch.into(),
+        segment.number.cast_signed(),
+        segment.bytes.cast_signed(),
+        segment.index_bytes.into(),
+        segment.first_timestamp.wrapping_sub(timestamp),
+        segment.max_timestamp.0.wrapping_sub(segment.first_timestamp),
+        segment.end.wrapping_sub(offset_or_time),
+        segment.shared.map_or(0, |it| it.object.number.cast_signed()),
+    ] {
+        put_varlong(out, value);
+    }
+    if let Some(SharedLocation { object, position }) = segment.shared {
+        put_varlong(out, object.owner.0.cast_signed());
+        put_varlong(out, position.cast_signed());
+    }
+}
+
+fn take_segment_v3(
+    reader: &mut RecordReader<'_>,
+    previous: Option<&RemoteSegment>,
+) -> Result<RemoteSegment, RecordDecodeError> {
+    fn take<T: TryFrom<i64>>(reader: &mut RecordReader<'_>) -> Result<T, RecordDecodeError> {
+        reader.varlong()?.try_into().map_err(|_| RecordDecodeError::BadLength)
+    }
+    let (offset, timestamp) = origin(previous);
+    let base = offset.wrapping_add(take(reader)?);
+    let (end, epoch) = (base.wrapping_add(take(reader)?), take(reader)?);
+    let number = reader.varlong()?.cast_unsigned();
+    let (bytes, index_bytes) = (take(reader)?, take(reader)?);
+    let first_timestamp = timestamp.wrapping_add(take(reader)?);
+    let timestamp = first_timestamp.wrapping_add(take(reader)?);
+    let (offset, modified_ms) = unpack_offset_or_time(end.wrapping_sub(take(reader)?));
+    let shared = match take(reader)? {
+        0 => None,
+        number => {
+            let object = SharedObjectId { owner: Incarnation(take(reader)?), number };
+            Some(SharedLocation { object, position: take(reader)? })
+        }
+    };
+    let max_timestamp = (timestamp, offset);
+    Ok(RemoteSegment {
+        base,
+        end,
+        epoch,
+        number,
+        bytes,
+        index_bytes,
+        shared,
+        first_timestamp,
+        max_timestamp,
+        modified_ms,
+    })
+}
+
 /// Decodes the content of a checkpoint.
 pub(crate) fn decode(
     kind: BucketObjectKind,
@@ -104,7 +199,7 @@ pub(crate) fn decode(
         let topic_id = TopicId(reader.uuid()?);
         let id = PartitionId { topic_id, partition: reader.i32()? };
         let (epoch, log_start) = (reader.i32()?, reader.i64()?);
-        let prefix = decode_prefix(&mut reader, id, kind == BucketObjectKind::CheckpointV1)?;
+        let prefix = decode_prefix(&mut reader, id, kind)?;
         let tail = reader.compact_array(|reader| take_batch(bytes, reader))?;
         logs.insert(
             Leadership::new(id, epoch),
@@ -117,11 +212,17 @@ pub(crate) fn decode(
 fn decode_prefix(
     reader: &mut RecordReader<'_>,
     id: PartitionId,
-    is_format_1: bool,
+    kind: BucketObjectKind,
 ) -> Result<FlushedPrefix, RecordDecodeError> {
+    let (is_format_1, is_v3) =
+        (kind == BucketObjectKind::CheckpointV1, kind == BucketObjectKind::CheckpointV3);
     let clean_end = reader.i64()?;
-    let mut log_state_bytes = 0;
+    let (mut log_state_bytes, mut previous) = (0, None);
     let segments = reader.compact_array(|reader| {
+        if is_v3 {
+            let segment = take_segment_v3(reader, previous.as_ref())?;
+            return Ok(*previous.insert(segment));
+        }
         let (base, end, epoch) = (reader.i64()?, reader.i64()?, reader.i32()?);
         let (number, bytes) = (reader.i64()?.cast_unsigned(), reader.i64()?.cast_unsigned());
         let first = if is_format_1 {
@@ -140,6 +241,8 @@ fn decode_prefix(
             epoch,
             number,
             bytes,
+            index_bytes: 0,
+            shared: None,
             first_timestamp,
             max_timestamp,
             modified_ms,
@@ -162,7 +265,8 @@ fn decode_prefix(
     let (key, length) = (reader.compact_nullable_string()?, reader.i32()?.cast_unsigned());
     match key {
         Some(key) => {
-            prefix.log_state_ref = Some(LogStateRef { key: key.into(), position: 0, length });
+            let position = if is_v3 { reader.i64()?.cast_unsigned() } else { 0 };
+            prefix.log_state_ref = Some(LogStateRef { key: key.into(), position, length });
         }
         None => prefix.log_state = LogStateSnapshot::decode(reader.take(length as usize)?)?,
     }
@@ -175,27 +279,15 @@ mod tests {
     use crate::batch::join;
     use crate::cluster::chain::changes::tests::batch;
 
-    #[test]
-    fn checkpoint_round_trips_and_truncated_input_is_rejected() {
+    fn assert_round_trip(format: i16, segments: &[RemoteSegment], position: u64) {
         let leadership = Leadership::new(PartitionId { topic_id: TopicId(5), partition: 2 }, 4);
-        let (first_timestamp, max_timestamp) = (4, (5, 6));
-        let segment = RemoteSegment {
-            base: 3,
-            end: 9,
-            epoch: 1,
-            number: 2,
-            bytes: 7,
-            first_timestamp,
-            max_timestamp,
-            modified_ms: None,
-        };
         let log_state =
             LogStateSnapshot { leader_epochs: alloc::vec![(1, 3)], ..LogStateSnapshot::default() };
-        let log_state_ref = LogStateRef { key: "a".into(), position: 0, length: 8 };
+        let log_state_ref = LogStateRef { key: "a".into(), position, length: 8 };
         for (log_state, log_state_ref) in
             [(log_state, None), (LogStateSnapshot::default(), Some(log_state_ref))]
         {
-            let segments = alloc::vec![segment];
+            let segments = segments.to_vec();
             let prefix = FlushedPrefix {
                 segments,
                 end: 9,
@@ -204,17 +296,43 @@ mod tests {
                 clean_end: 5,
                 holes_end: 7,
             };
-            let mut encoder = CheckpointEncoder::default();
+            let mut encoder = CheckpointEncoder::new(format);
             encoder.put(leadership, 4, &prefix, &[batch(9, b"x"), batch(10, &[1; 5_000])]);
-            let bytes = join(&encoder.finish());
-            let read = &decode(BucketObjectKind::Checkpoint, &bytes).unwrap()[&leadership];
+            let (kind, bytes) = (encoder.kind, join(&encoder.finish()));
+            let read = &decode(kind, &bytes).unwrap()[&leadership];
             assert_eq!((read.log_start, read.end(), &read.prefix), (4, 11, &prefix));
             for end in 1..300 {
-                assert!(
-                    decode(BucketObjectKind::Checkpoint, &bytes.slice(..end)).is_err(),
-                    "{end}"
-                );
+                assert!(decode(kind, &bytes.slice(..end)).is_err(), "{end}");
             }
         }
+    }
+
+    #[test]
+    fn checkpoint_round_trips_and_truncated_input_is_rejected() {
+        let own = RemoteSegment {
+            base: 3,
+            end: 7,
+            epoch: 1,
+            number: 1 << 62,
+            bytes: 7,
+            index_bytes: 0,
+            shared: None,
+            first_timestamp: 4,
+            max_timestamp: (i64::MAX, 6),
+            modified_ms: None,
+        };
+        assert_round_trip(2, &[own], 0);
+        let object = SharedObjectId { owner: Incarnation(8), number: 300 };
+        let shared = RemoteSegment {
+            base: 7,
+            end: 9,
+            index_bytes: 28,
+            shared: Some(SharedLocation { object, position: 70_000 }),
+            first_timestamp: -1,
+            max_timestamp: (-1, -1),
+            modified_ms: Some(1_000_000),
+            ..own
+        };
+        assert_round_trip(3, &[own, shared], 77);
     }
 }

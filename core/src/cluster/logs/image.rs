@@ -3,13 +3,14 @@
 //!
 //! After a leader change, the image is kept until the new leader's checkpoint covers the log.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::log_state::LogStateSnapshot;
 use super::remote_segment::RemoteSegment;
 use crate::batch::StoredBatch;
+use crate::cluster::keys::SharedObjectId;
 use crate::cluster::{Leadership, LogChange};
 use crate::types::{Offset, PartitionId};
 
@@ -22,6 +23,13 @@ pub(crate) struct LogStateRef {
     pub(crate) key: String,
     pub(crate) position: u64,
     pub(crate) length: u32,
+}
+
+impl LogStateRef {
+    /// Returns the id of the object, if it is shared.
+    pub(crate) fn shared_object(&self) -> Option<SharedObjectId> {
+        SharedObjectId::parse(&self.key)
+    }
 }
 
 /// The part of a log that has been flushed from the journal to remote segments.
@@ -52,6 +60,9 @@ pub(crate) struct BucketLogImage {
     pub(crate) inlined_bytes: u64,
     /// Objects of this log that the next checkpoint will not reference.
     pub(crate) unneeded: Vec<String>,
+    /// Shared objects in which the log has dropped a reference. A new leader can still find that
+    /// reference in a checkpoint.
+    pub(crate) released: BTreeSet<SharedObjectId>,
     /// The last object number that this leader assigned.
     pub(crate) last_number: u64,
 }
@@ -79,11 +90,28 @@ impl BucketLogImage {
         self.last_number
     }
 
-    /// Returns the keys of the objects that the log references.
+    /// Returns the keys of the log's own objects that it references.
     pub(crate) fn object_keys(&self, id: PartitionId) -> impl Iterator<Item = String> {
-        let segments = self.prefix.segments.iter().map(move |segment| segment.key(id));
+        let segments = self.prefix.segments.iter().filter(|segment| segment.shared.is_none());
+        let state = self.prefix.log_state_ref.iter().filter(|it| it.shared_object().is_none());
+        segments.map(move |segment| segment.key(id)).chain(state.map(|it| it.key.clone()))
+    }
+
+    /// Returns each reference to a shared object, with the number of bytes that it covers.
+    pub(crate) fn shared_ranges(&self) -> impl Iterator<Item = (SharedObjectId, u64)> {
+        let (segments, state) = (self.prefix.segments.iter(), self.prefix.log_state_ref.iter());
         segments
-            .chain(self.prefix.log_state_ref.iter().map(|log_state_ref| log_state_ref.key.clone()))
+            .filter_map(|segment| Some((segment.shared?.object, segment.stored_bytes())))
+            .chain(state.filter_map(|it| Some((it.shared_object()?, it.length.into()))))
+    }
+
+    fn release(&mut self, id: PartitionId, segments: Vec<RemoteSegment>) {
+        for segment in segments {
+            match segment.shared {
+                Some(location) => _ = self.released.insert(location.object),
+                None => self.unneeded.push(segment.key(id)),
+            }
+        }
     }
 
     /// Returns whether the tail is non-empty and entirely below the log start offset.
@@ -94,13 +122,36 @@ impl BucketLogImage {
     /// Drops the segments that are entirely below the log start offset.
     pub(crate) fn drop_deleted_segments(&mut self, id: PartitionId) {
         let below = self.prefix.segments.partition_point(|segment| segment.end <= self.log_start);
-        self.unneeded.extend(self.prefix.segments.drain(..below).map(|segment| segment.key(id)));
+        let deleted = self.prefix.segments.drain(..below).collect();
+        self.release(id, deleted);
     }
 
     /// Drops the reference to the log state object, which is stale once the state has changed.
     pub(crate) fn drop_log_state_ref(&mut self) {
-        self.unneeded
-            .extend(self.prefix.log_state_ref.take().map(|log_state_ref| log_state_ref.key));
+        let Some(log_state_ref) = self.prefix.log_state_ref.take() else { return };
+        match log_state_ref.shared_object() {
+            Some(object) => _ = self.released.insert(object),
+            None => self.unneeded.push(log_state_ref.key),
+        }
+    }
+
+    /// Drops the reference to the log state if it is in a shared object that matches. The next
+    /// checkpoint writes the state again.
+    pub(crate) fn drop_shared_log_state(&mut self, matches: impl Fn(SharedObjectId) -> bool) {
+        if self
+            .prefix
+            .log_state_ref
+            .as_ref()
+            .and_then(LogStateRef::shared_object)
+            .is_some_and(matches)
+        {
+            self.drop_log_state_ref();
+        }
+    }
+
+    /// Returns the offset below which the segments may lack offsets.
+    pub(crate) fn holes_end(&self) -> Offset {
+        self.prefix.holes_end.max(self.log_start)
     }
 
     /// Replaces the segments that cover the same offsets as `new`.
@@ -109,8 +160,8 @@ impl BucketLogImage {
         let segments = &mut self.prefix.segments;
         let [from, to] = [first.base, last.end]
             .map(|end| segments.partition_point(|segment| segment.end <= end));
-        let old = segments.splice(from..to, new.iter().copied());
-        self.unneeded.extend(old.map(|segment| segment.key(id)));
+        let old = segments.splice(from..to, new.iter().copied()).collect();
+        self.release(id, old);
         self.drop_deleted_segments(id);
     }
 }

@@ -246,7 +246,11 @@ impl JournalReader {
 
     fn decode_checkpoint(&self, bytes: &Bytes) -> Result<BucketLogImages, ObjectError> {
         let (header, content) = envelope::unpack(bytes)?;
-        let kinds = [BucketObjectKind::Checkpoint, BucketObjectKind::CheckpointV1];
+        let kinds = [
+            BucketObjectKind::CheckpointV1,
+            BucketObjectKind::Checkpoint,
+            BucketObjectKind::CheckpointV3,
+        ];
         if header.writer != self.incarnation || !kinds.contains(&header.kind) {
             return Err(ObjectError::Misplaced);
         }

@@ -1,16 +1,29 @@
-//! Remote segments: objects that hold the batches of one log, in the format of an Apache Kafka
-//! segment.
+//! Remote segments: consecutive batches of one log, in the format of an Apache Kafka segment. In
+//! bucket format 3 an index follows them. A segment is an object, or a range of a
+//! [shared object](super::shared_object).
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::batch::StoredBatch;
+use crate::batch::{BatchHeader, ContinuityCheck, StoredBatch, batches};
+use crate::cluster::keys::SharedObjectId;
 use crate::cluster::{BucketOp, Leadership, keys};
-use crate::paths_and_regions::RemoteFile;
+use crate::paths_and_regions::{FilePath, ObjectRange, RemoteFile};
+use crate::store::{RemoteIndex, RemoteIndexEntry};
 use crate::time::retention_time;
 use crate::types::{Offset, PartitionId};
+
+/// The distance between two index entries for writers that have no broker configuration.
+pub(crate) const DEFAULT_INDEX_INTERVAL_BYTES: u64 = 256 << 10;
+
+/// A position in a shared object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SharedLocation {
+    pub(crate) object: SharedObjectId,
+    pub(crate) position: u64,
+}
 
 /// The metadata of a remote segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +36,11 @@ pub(crate) struct RemoteSegment {
     /// that leader and base offset.
     pub(crate) epoch: i32,
     pub(crate) number: u64,
+    /// The size of the batches, and (next field) of the index after them.
     pub(crate) bytes: u64,
+    pub(crate) index_bytes: u32,
+    /// The location of the segment, unless it has an object of its own.
+    pub(crate) shared: Option<SharedLocation>,
     /// The maximum timestamp of the first batch, in ms. The segment's age is measured from it.
     pub(crate) first_timestamp: i64,
     /// The maximum record timestamp in ms, and the last offset of the first batch that has it.
@@ -47,23 +64,75 @@ impl RemoteSegment {
         is_missing
     }
 
-    /// Returns the object key.
-    pub(crate) fn key(&self, id: PartitionId) -> String {
-        keys::segment(id, self.base, self.epoch, self.number)
+    /// Sets the modification time to the latest time of the segments from which this one was
+    /// copied, so that a copy does not delay retention.
+    pub(crate) fn inherit_retention_time(&mut self, old: &[Self]) {
+        let mut sources = old.iter().filter(|it| it.base < self.end && self.base < it.end);
+        if let Some(ms) = sources.try_fold(0, |ms, it| Some(it.retention_time()?.max(ms))) {
+            self.ensure_retention_time(ms);
+        }
     }
 
-    /// Returns the operation that reads the whole segment.
+    /// Returns the key of the object that holds the segment.
+    pub(crate) fn key(&self, id: PartitionId) -> String {
+        match self.shared {
+            Some(location) => location.object.key(),
+            None => keys::segment(id, self.base, self.epoch, self.number),
+        }
+    }
+
+    /// Returns the position of the segment in its object.
+    pub(crate) fn position(&self) -> u64 {
+        self.shared.map_or(0, |location| location.position)
+    }
+
+    /// Returns the size of the batches and the index.
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        self.bytes.saturating_add(self.index_bytes.into())
+    }
+
+    /// Returns the operation that reads all batches.
     pub(crate) fn read(&self, id: PartitionId) -> BucketOp {
         let length = u32::try_from(self.bytes).unwrap_or(u32::MAX);
-        BucketOp::Read { key: self.key(id), position: 0, length }
+        BucketOp::Read { key: self.key(id), position: self.position(), length }
+    }
+
+    /// Returns the PUT of a segment that has an object of its own.
+    pub(crate) fn put(&self, id: PartitionId, data: Vec<Bytes>) -> BucketOp {
+        BucketOp::Create { key: self.key(id), data }
+    }
+
+    /// Returns the path through which the segment is read.
+    pub(crate) fn path(&self, id: PartitionId) -> FilePath {
+        let Self { bytes, index_bytes, .. } = *self;
+        ObjectRange { key: &self.key(id), position: self.position(), bytes, index_bytes }.path()
     }
 
     /// Returns the descriptor with which the store reads the segment.
     pub(crate) fn remote_file(&self, id: PartitionId) -> RemoteFile {
         let Self { base, end, bytes, modified_ms, .. } = *self;
         let (max_timestamp, max_timestamp_offset) = self.max_timestamp;
-        let path = keys::path(&self.key(id), bytes);
+        let path = self.path(id);
         RemoteFile { base, end, bytes, max_timestamp, max_timestamp_offset, modified_ms, path }
+    }
+
+    /// Returns the batch headers if `bytes` are the intact batches of this segment. Offsets may be
+    /// missing below `holes_end`.
+    pub(crate) fn verify(&self, bytes: &Bytes, holes_end: Offset) -> Option<Vec<BatchHeader>> {
+        let mut order = ContinuityCheck::new(self.base, true, holes_end, self.end);
+        let headers = batches(bytes.clone())
+            .map(|batch| batch.ok().map(|it| *it.header()).filter(|it| order.accepts(it)))
+            .collect::<Option<Vec<_>>>()?;
+        let size: u64 = headers.iter().map(|header| header.size() as u64).sum();
+        (size == self.bytes && headers.last()?.last_offset() + 1 == self.end).then_some(headers)
+    }
+
+    /// Returns whether the segment has no index or an intact one. `stored` begins with the batches.
+    pub(crate) fn is_index_valid(&self, stored: &[u8]) -> bool {
+        let [from, to] =
+            [self.bytes, self.stored_bytes()].map(|at| usize::try_from(at).unwrap_or(usize::MAX));
+        let decode = |index| RemoteIndex::decode(index, &(self.base..self.end), self.bytes);
+        self.index_bytes == 0 || stored.get(from..to).and_then(decode).is_some()
     }
 }
 
@@ -77,10 +146,19 @@ pub(crate) struct RemoteSegmentBuilder {
     segment: RemoteSegment,
     parts: Vec<Bytes>,
     open: BytesMut,
+    /// The distance between two index entries; `None` if the segments get no index.
+    index_interval_bytes: Option<u64>,
+    /// The index of the current segment; `None` if that has a corrupt batch.
+    index: Option<RemoteIndex>,
 }
 
 impl RemoteSegmentBuilder {
-    pub(crate) fn new(leadership: Leadership, number: u64, base: Offset) -> Self {
+    pub(crate) fn new(
+        leadership: Leadership,
+        number: u64,
+        base: Offset,
+        index_interval_bytes: Option<u64>,
+    ) -> Self {
         let Leadership { partition: id, epoch } = leadership;
         let (first_timestamp, max_timestamp) = (-1, (-1, -1));
         let segment = RemoteSegment {
@@ -89,11 +167,14 @@ impl RemoteSegmentBuilder {
             epoch,
             number,
             bytes: 0,
+            index_bytes: 0,
+            shared: None,
             first_timestamp,
             max_timestamp,
             modified_ms: None,
         };
-        Self { id, segment, parts: Vec::new(), open: BytesMut::new() }
+        let (parts, open, index) = (Vec::new(), BytesMut::new(), Some(RemoteIndex::default()));
+        Self { id, segment, parts, open, index_interval_bytes, index }
     }
 
     pub(crate) const fn bytes(&self) -> u64 {
@@ -111,8 +192,7 @@ impl RemoteSegmentBuilder {
     }
 
     fn add_batch(&mut self, batch: &StoredBatch, shared_bytes_min: usize) {
-        let (timestamp, last) = (batch.header().max_timestamp, batch.last_offset());
-        self.grow(last + 1, batch.size() as u64, timestamp, (timestamp, last));
+        self.add_header(batch.header());
         for part in batch.parts() {
             if part.len() < shared_bytes_min {
                 self.open.extend_from_slice(&part);
@@ -122,10 +202,34 @@ impl RemoteSegmentBuilder {
         }
     }
 
-    /// Adds the whole content of another segment.
-    pub(crate) fn add_segment(&mut self, segment: &RemoteSegment, bytes: Bytes) {
-        self.grow(segment.end, segment.bytes, segment.first_timestamp, segment.max_timestamp);
+    /// Adds the batches of another segment, with the result of [`RemoteSegment::verify`].
+    pub(crate) fn add_segment(
+        &mut self,
+        segment: &RemoteSegment,
+        bytes: Bytes,
+        headers: Option<&[BatchHeader]>,
+    ) {
+        if let Some(headers) = headers {
+            headers.iter().for_each(|header| self.add_header(header));
+        } else {
+            self.index = None;
+            self.grow(segment.end, segment.bytes, segment.first_timestamp, segment.max_timestamp);
+        }
         self.parts.extend([self.open.split().freeze(), bytes]);
+    }
+
+    fn add_header(&mut self, header: &BatchHeader) {
+        if let (Some(index), Some(interval)) = (&mut self.index, self.index_interval_bytes) {
+            let RemoteSegment {
+                end: offset,
+                bytes: position,
+                max_timestamp: (max_timestamp, _),
+                ..
+            } = self.segment;
+            index.add(RemoteIndexEntry { offset, position, max_timestamp }, interval);
+        }
+        let (timestamp, last) = (header.max_timestamp, header.last_offset());
+        self.grow(last + 1, header.size() as u64, timestamp, (timestamp, last));
     }
 
     fn grow(&mut self, end: Offset, bytes: u64, first_timestamp: i64, max: (i64, Offset)) {
@@ -139,14 +243,22 @@ impl RemoteSegmentBuilder {
         (segment.end, segment.bytes) = (end, segment.bytes + bytes);
     }
 
-    /// Finishes the current segment and returns it with its PUT, or `None` if it is empty. The next
-    /// segment starts at its end.
-    pub(crate) fn roll(&mut self) -> Option<(RemoteSegment, BucketOp)> {
-        let segment = Some(self.segment).filter(|segment| segment.bytes > 0)?;
-        let next = Self::new(Leadership::new(self.id, segment.epoch), segment.number, segment.end);
-        let Self { id, parts: mut data, open, .. } = core::mem::replace(self, next);
-        data.push(open.freeze());
+    /// Finishes the current segment and returns it with its content, or `None` if it is empty. The
+    /// next segment starts at its end.
+    pub(crate) fn finish(&mut self) -> Option<(RemoteSegment, Vec<Bytes>)> {
+        let mut segment = Some(self.segment).filter(|segment| segment.bytes > 0)?;
+        let leadership = Leadership::new(self.id, segment.epoch);
+        let next = Self::new(leadership, segment.number, segment.end, self.index_interval_bytes);
+        let Self { parts: mut data, open, index, .. } = core::mem::replace(self, next);
+        let index = index.unwrap_or_default().encode(&(segment.base..segment.end), segment.bytes);
+        segment.index_bytes = u32::try_from(index.len()).expect("an index is sparse");
+        data.extend([open.freeze(), index]);
         data.retain(|part| !part.is_empty());
-        Some((segment, BucketOp::Create { key: segment.key(id), data }))
+        Some((segment, data))
+    }
+
+    /// Like [`RemoteSegmentBuilder::finish`], but returns the PUT of an object for the segment.
+    pub(crate) fn roll(&mut self) -> Option<(RemoteSegment, BucketOp)> {
+        self.finish().map(|(segment, data)| (segment, segment.put(self.id, data)))
     }
 }

@@ -6,6 +6,7 @@
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -17,6 +18,7 @@ use crate::clean::{CleanPlan, Cleaner, CleanerJob, CleanerJobResult, UnreadableB
 use crate::cluster::{BucketOp, BucketOutcome, Leadership, UploadedSegments};
 use crate::mark;
 use crate::partition::Partition;
+use crate::types::Offset;
 
 /// The maximum number of segments that are read ahead.
 const READ_AHEAD_MAX: usize = 16;
@@ -43,6 +45,7 @@ pub(crate) enum RewriteOpKind {
 pub(crate) struct SegmentRewrite {
     pub(crate) leadership: Leadership,
     old: Vec<RemoteSegment>,
+    holes_end: Offset,
     pass: RewritePass,
     /// The index of the segment to process next, and (next field) of the first one not yet
     /// requested.
@@ -80,7 +83,13 @@ impl SegmentRewrite {
         };
         Some(Self {
             leadership,
-            builder: RemoteSegmentBuilder::new(leadership, image.next_number(), old.first()?.base),
+            builder: RemoteSegmentBuilder::new(
+                leadership,
+                image.next_number(),
+                old.first()?.base,
+                policy.index_interval_bytes(),
+            ),
+            holes_end: image.holes_end(),
             old,
             pass,
             at,
@@ -96,6 +105,11 @@ impl SegmentRewrite {
 
     pub(crate) fn is_compaction(&self) -> bool {
         self.pass != RewritePass::Merge
+    }
+
+    /// Returns the key of the object that holds the segment being processed.
+    pub(crate) fn current_key(&self) -> Option<String> {
+        self.old.get(self.at).map(|segment| segment.key(self.leadership.partition))
     }
 
     /// Returns the next operation.
@@ -133,7 +147,8 @@ impl SegmentRewrite {
         while self.pass == RewritePass::Merge
             && let Some(bytes) = self.read.remove(&self.at)
         {
-            self.builder.add_segment(&self.old[self.at], bytes);
+            let headers = self.old[self.at].verify(&bytes, self.holes_end);
+            self.builder.add_segment(&self.old[self.at], bytes, headers.as_deref());
             self.next_segment();
         }
         Ok(())
@@ -190,12 +205,7 @@ impl SegmentRewrite {
 
     fn roll(&mut self) {
         if let Some((mut piece, op)) = self.builder.roll() {
-            // Keep the latest time of the sources, so that a rewrite does not delay retention.
-            let mut sources =
-                self.old.iter().filter(|it| it.base < piece.end && piece.base < it.end);
-            if let Some(ms) = sources.try_fold(0, |ms, it| Some(it.retention_time()?.max(ms))) {
-                piece.ensure_retention_time(ms);
-            }
+            piece.inherit_retention_time(&self.old);
             self.new.push(piece);
             self.unwritten.push(op);
             self.writing += 1;

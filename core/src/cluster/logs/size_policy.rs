@@ -5,6 +5,8 @@
 use core::ops::Range;
 
 use super::image::BucketLogImage;
+use super::remote_segment::RemoteSegment;
+use crate::cluster::metadata::entry::FORMAT_2;
 use crate::partition::Partition;
 
 /// The maximum number of segments that are merged into one.
@@ -29,9 +31,51 @@ pub(crate) struct SizePolicy {
     pub(crate) producer_id_expiration_ms: i64,
     /// The wall clock time of the last input.
     pub(crate) now_ms: i64,
+    /// The bucket format in which this broker writes.
+    pub(crate) format: i16,
 }
 
 impl SizePolicy {
+    /// Returns whether the bucket format has shared objects and indexes.
+    pub(crate) const fn may_share(&self) -> bool {
+        self.format > FORMAT_2
+    }
+
+    /// Returns the distance between two index entries, if the bucket format has indexes.
+    pub(crate) fn index_interval_bytes(&self) -> Option<u64> {
+        self.may_share().then(|| (self.checkpoint_bytes / 256).max(256))
+    }
+
+    /// Returns the size from which a segment gets an object of its own. A higher value saves PUTs,
+    /// but a new leader has to copy more.
+    pub(crate) fn own_object_bytes_min(&self) -> u64 {
+        (self.checkpoint_bytes / 32).max(2_048)
+    }
+
+    /// Returns the size at which a shared object is closed.
+    pub(crate) const fn shared_object_bytes_max(&self) -> u64 {
+        self.checkpoint_bytes / 4
+    }
+
+    /// Returns the number of runs of shared objects at which a generation is merged into the next.
+    pub(crate) fn runs_per_generation(&self) -> u64 {
+        (self.checkpoint_bytes / 8_192).clamp(3, 16)
+    }
+
+    /// Returns whether the segments from `first` to `last` may become one, apart from their size.
+    pub(crate) fn may_merge(
+        image: &BucketLogImage,
+        log: &Partition,
+        first: &RemoteSegment,
+        last: &RemoteSegment,
+    ) -> bool {
+        // Retention deletes whole segments, so limit the time span to `segment.ms`.
+        let since_ms = first.modified_ms.unwrap_or(first.first_timestamp);
+        let span_ms = last.retention_time().unwrap_or(-1).saturating_sub(since_ms);
+        let is_clean = |end| end <= image.prefix.clean_end;
+        span_ms <= log.config().segment_ms && is_clean(last.end) == is_clean(first.end)
+    }
+
     /// Returns the bytes that checkpoints may spend on inlining a tail before it is flushed to a
     /// segment. This approximates the cost of one object.
     pub(crate) fn remote_segment_bytes_min(&self) -> u64 {
@@ -113,7 +157,8 @@ impl SizePolicy {
     }
 
     /// Returns a range of small segments to merge. Each segment costs every reader a GET and takes
-    /// an entry in every checkpoint.
+    /// an entry in every checkpoint. Segments in shared objects are merged by a
+    /// [repack](super::repack).
     pub(crate) fn segments_to_merge(
         &self,
         image: &BucketLogImage,
@@ -121,23 +166,23 @@ impl SizePolicy {
     ) -> Option<Range<usize>> {
         let (segments, bytes_max) =
             (&image.prefix.segments, self.remote_segment_bytes_max(Some(log)));
-        let is_clean = |end| end <= image.prefix.clean_end;
         segments.iter().enumerate().find_map(|(from, first)| {
             let (mut to, mut bytes, mut largest) = (from, 0, 0);
             for segment in segments[from..].iter().take(MERGED_SEGMENTS_MAX) {
-                // Retention deletes whole segments, so limit the time span to `segment.ms`.
-                let since_ms = first.modified_ms.unwrap_or(first.first_timestamp);
-                let span_ms = segment.retention_time().unwrap_or(-1).saturating_sub(since_ms);
                 if bytes + segment.bytes > bytes_max
-                    || span_ms > log.config().segment_ms
-                    || is_clean(segment.end) != is_clean(first.end)
+                    || segment.shared.is_some()
+                    || !Self::may_merge(image, log, first, segment)
                 {
                     break;
                 }
                 (to, bytes, largest) = (to + 1, bytes + segment.bytes, largest.max(segment.bytes));
             }
             // A run that reaches the last segment may still grow, so do not merge it yet.
-            (to < segments.len() && bytes > 0 && largest * MERGE_GAIN <= bytes).then_some(from..to)
+            // Shared segments after it will get an object of their own, so they do not end it.
+            let is_closed = segments
+                .get(to)
+                .is_some_and(|next| next.shared.is_none() || to - from == MERGED_SEGMENTS_MAX);
+            (is_closed && bytes > 0 && largest * MERGE_GAIN <= bytes).then_some(from..to)
         })
     }
 }

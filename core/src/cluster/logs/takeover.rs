@@ -258,7 +258,8 @@ fn load_log_state(log: &mut AssembledLog, bytes: Option<Bytes>) {
     let Some(LogStateRef { key, position, .. }) = prefix.log_state_ref.clone() else { return };
     // In format 1 the log state is appended to a segment without an envelope. Drop the reference,
     // because it would be deleted with that segment.
-    let is_bare = prefix.log_state_ref.take_if(|_| position > 0).is_some();
+    let is_bare =
+        prefix.log_state_ref.take_if(|it| position > 0 && it.shared_object().is_none()).is_some();
     let decode = |bytes: Bytes| -> Result<LogStateSnapshot, ObjectError> {
         let unpack = || evidence::unpack_at(&bytes, 0, &[BucketObjectKind::LogState]);
         let content = if is_bare { bytes.clone() } else { unpack()?.1 };

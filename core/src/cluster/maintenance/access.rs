@@ -1,6 +1,6 @@
 //! The bucket operations of a check or a repair, and their errors.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -10,10 +10,13 @@ use bytes::Bytes;
 
 use super::PerformOp;
 use crate::batch::{StoredBatch, batches, join};
+use crate::cluster::keys::SharedObjectId;
 use crate::cluster::logs::remote_segment::RemoteSegment;
+use crate::cluster::logs::shared_object::{self, DirectoryEntry};
 use crate::cluster::{BucketOp, BucketOutcome, NodeId, keys};
 use crate::damage::{Damage, Impact, Progress};
-use crate::store::{SegmentPart, SegmentSpan, SegmentWalk};
+use crate::paths_and_regions::FilePath;
+use crate::store::{CORRUPT_INDEX, SegmentPart, SegmentSpan, SegmentWalk};
 use crate::types::{Offset, PartitionId};
 
 /// The reason why a bucket could not be checked or repaired.
@@ -61,7 +64,7 @@ impl SegmentContent {
     /// Finds the valid batches and the damaged ranges of an object.
     pub(super) fn parse(key: &str, bytes: &Bytes, span: SegmentSpan) -> Self {
         let (mut content, mut next) = (Self::default(), span.offsets.start);
-        let mut walk = SegmentWalk::new(span);
+        let (path, mut walk) = (span.path.clone(), SegmentWalk::new(span));
         while let Some((position, length)) = walk.next_read(u32::MAX) {
             let from = usize::try_from(position).unwrap_or(usize::MAX).min(bytes.len());
             let read = bytes.slice(from..bytes.len().min(from.saturating_add(length as usize)));
@@ -74,7 +77,7 @@ impl SegmentContent {
                 }
                 SegmentPart::Damaged(range) => {
                     next = range.offsets.end;
-                    let damage = Damage::new(key, range.problem(), Impact::Unreadable);
+                    let damage = Damage::new(key, range.problem(&path), Impact::Unreadable);
                     content.damage.push(damage.at_offsets(range.offsets));
                 }
             });
@@ -88,8 +91,12 @@ pub(super) struct BucketAccess<'a, 'b> {
     perform: &'a mut PerformOp<'b>,
     on_progress: &'a mut dyn FnMut(Progress),
     progress: Progress,
-    /// The keys of the segments that have been found intact.
-    pub(super) intact: BTreeSet<String>,
+    /// The paths of the segments that have been found intact.
+    pub(super) intact: BTreeSet<FilePath>,
+    /// The shared object that was read last. It also holds the segments of the next logs.
+    last_shared: Option<(SharedObjectId, Bytes)>,
+    /// The segments in all shared objects, once their directories have been read.
+    directories: Option<BTreeMap<PartitionId, Vec<(SharedObjectId, DirectoryEntry)>>>,
 }
 
 impl<'a, 'b> BucketAccess<'a, 'b> {
@@ -97,7 +104,14 @@ impl<'a, 'b> BucketAccess<'a, 'b> {
         perform: &'a mut PerformOp<'b>,
         on_progress: &'a mut dyn FnMut(Progress),
     ) -> Self {
-        Self { perform, on_progress, progress: Progress::default(), intact: BTreeSet::new() }
+        Self {
+            perform,
+            on_progress,
+            progress: Progress::default(),
+            intact: BTreeSet::new(),
+            last_shared: None,
+            directories: None,
+        }
     }
 
     pub(super) fn perform(&mut self, op: BucketOp) -> Result<BucketOutcome, MaintenanceError> {
@@ -127,6 +141,55 @@ impl<'a, 'b> BucketAccess<'a, 'b> {
         (self.on_progress)(self.progress);
     }
 
+    /// Reads a shared object, so that [`BucketAccess::read_segment`] needs no GET for its segments.
+    /// `None` frees the previous one.
+    pub(super) fn preload(
+        &mut self,
+        object: Option<SharedObjectId>,
+    ) -> Result<(), MaintenanceError> {
+        if self.last_shared.as_ref().map(|(id, _)| *id) != object {
+            self.last_shared = match object {
+                Some(id) => Some((id, self.get(&id.key())?.unwrap_or_default())),
+                None => None,
+            };
+        }
+        Ok(())
+    }
+
+    /// Reads a range of a shared object. A missing object reads as no bytes.
+    pub(super) fn read_shared(
+        &mut self,
+        object: SharedObjectId,
+        position: u64,
+        bytes: u64,
+    ) -> Result<Bytes, MaintenanceError> {
+        if let Some((_, all)) = self.last_shared.as_ref().filter(|(id, _)| *id == object) {
+            return Ok(shared_object::slice(all, position, bytes));
+        }
+        let length = u32::try_from(bytes).unwrap_or(u32::MAX);
+        let outcome = self.perform(BucketOp::Read { key: object.key(), position, length })?;
+        Ok(outcome.into_bytes().unwrap_or_default())
+    }
+
+    /// Returns the segments of a log in all shared objects that have an intact directory.
+    pub(super) fn shared_segments(
+        &mut self,
+        id: PartitionId,
+    ) -> Result<Vec<(SharedObjectId, DirectoryEntry)>, MaintenanceError> {
+        if self.directories.is_none() {
+            let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();
+            for object in self.list(keys::SHARED)?.iter().filter_map(|it| SharedObjectId::parse(it))
+            {
+                let bytes = self.get(&object.key())?.unwrap_or_default();
+                for entry in shared_object::decode_directory(&bytes).unwrap_or_default() {
+                    all.entry(entry.partition).or_default().push((object, entry));
+                }
+            }
+            self.directories = Some(all);
+        }
+        Ok(self.directories.as_ref().and_then(|all| all.get(&id)).cloned().unwrap_or_default())
+    }
+
     /// Reads and verifies a segment. Compaction may have left gaps below `holes_end`.
     pub(super) fn read_segment(
         &mut self,
@@ -134,13 +197,19 @@ impl<'a, 'b> BucketAccess<'a, 'b> {
         segment: &RemoteSegment,
         holes_end: Offset,
     ) -> Result<SegmentContent, MaintenanceError> {
-        let (key, size) = (segment.key(id), segment.bytes);
-        let (path, offsets) = (keys::path(&key, size), segment.base..segment.end);
-        let bytes = self.get(&key)?.unwrap_or_default();
-        let content =
-            SegmentContent::parse(&key, &bytes, SegmentSpan { path, size, offsets, holes_end });
+        let (key, size, path) = (segment.key(id), segment.bytes, segment.path(id));
+        let bytes = match segment.shared {
+            Some(at) => self.read_shared(at.object, at.position, segment.stored_bytes())?,
+            None => self.get(&key)?.unwrap_or_default(),
+        };
+        let span =
+            SegmentSpan { path: path.clone(), size, offsets: segment.base..segment.end, holes_end };
+        let mut content = SegmentContent::parse(&key, &bytes, span);
+        if content.damage.is_empty() && !segment.is_index_valid(&bytes) {
+            content.damage.push(Damage::new(key, CORRUPT_INDEX, Impact::Recovered));
+        }
         if content.damage.is_empty() {
-            self.intact.insert(key);
+            self.intact.insert(path);
         }
         self.progress.done_bytes += size;
         self.expect_bytes(0);

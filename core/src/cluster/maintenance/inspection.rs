@@ -102,17 +102,20 @@ impl Inspection {
         for (leadership, log) in &mut self.logs {
             log.image.drop_deleted_segments(leadership.partition);
             let segments = log.image.prefix.segments.iter();
-            let new = segments.filter(|it| !bucket.intact.contains(&it.key(leadership.partition)));
+            let new = segments.filter(|it| !bucket.intact.contains(&it.path(leadership.partition)));
             unverified.extend(new.map(|segment| (*leadership, *segment)));
         }
         bucket.expect_bytes(unverified.iter().map(|(_, segment)| segment.bytes).sum());
+        // Read each shared object once, instead of once for each of its segments.
+        unverified.sort_by_key(|(_, segment)| segment.shared);
         for (leadership, segment) in unverified {
+            bucket.preload(segment.shared.map(|location| location.object))?;
             let log = self.logs.get_mut(&leadership).expect("the segment belongs to a log");
             let holes_end = log.image.prefix.holes_end;
             log.damage
                 .extend(bucket.read_segment(leadership.partition, &segment, holes_end)?.damage);
         }
-        Ok(())
+        bucket.preload(None)
     }
 
     pub(super) fn name(&self, id: PartitionId) -> TopicPartition {

@@ -11,8 +11,9 @@ use super::access::{BucketAccess, MaintenanceError, SegmentContent};
 use crate::batch::StoredBatch;
 use crate::cluster::keys::{self, SegmentName};
 use crate::cluster::logs::assembly::AssembledLog;
-use crate::cluster::logs::remote_segment::{RemoteSegment, RemoteSegmentBuilder};
+use crate::cluster::logs::remote_segment::{RemoteSegment, RemoteSegmentBuilder, SharedLocation};
 use crate::cluster::{Incarnation, Leadership};
+use crate::paths_and_regions::ObjectRange;
 use crate::store::SegmentSpan;
 use crate::types::{Offset, PartitionId};
 
@@ -35,6 +36,14 @@ impl Piece {
             Self::Batch(batch) => batch.last_offset() + 1,
         }
     }
+}
+
+/// A segment that no readable checkpoint references.
+#[derive(Clone, Copy, Debug)]
+struct UnreferencedSegment {
+    name: SegmentName,
+    /// Its location and size, if it is in a shared object.
+    shared: Option<(SharedLocation, u64)>,
 }
 
 /// The readable parts of a log. The offsets between them are lost.
@@ -61,7 +70,8 @@ impl LogPieces {
         }
         let mut damaged_epoch = None;
         for segment in &prefix.segments {
-            if bucket.intact.contains(&segment.key(id)) && pieces.is_free(segment.base..segment.end)
+            if bucket.intact.contains(&segment.path(id))
+                && pieces.is_free(segment.base..segment.end)
             {
                 pieces.by_start.insert(segment.base, Piece::Segment(*segment));
                 continue;
@@ -82,14 +92,23 @@ impl LogPieces {
         let referenced: BTreeSet<String> = log.image.object_keys(id).collect();
         let listed = bucket.list(&keys::log(id))?;
         let unreferenced = listed.iter().filter(|key| !referenced.contains(*key));
-        let mut names: Vec<_> = unreferenced.filter_map(|key| SegmentName::parse(key)).collect();
-        names.retain(|name| {
+        let names = unreferenced.filter_map(|key| SegmentName::parse(key));
+        let mut found: Vec<_> =
+            names.map(|name| UnreferencedSegment { name, shared: None }).collect();
+        for (object, entry) in bucket.shared_segments(id)? {
+            let location = SharedLocation { object, position: entry.position };
+            if prefix.segments.iter().all(|segment| segment.shared != Some(location)) {
+                let shared = Some((location, entry.stored_bytes));
+                found.push(UnreferencedSegment { name: entry.name, shared });
+            }
+        }
+        found.retain(|UnreferencedSegment { name, .. }| {
             name.epoch >= min_epoch
                 && !interrupted.contains(&Incarnation(name.number ^ REPAIR_NUMBER))
         });
-        names.sort_by_key(|name| Reverse((name.epoch, name.number)));
-        for name in names {
-            pieces.add_unreferenced(bucket, id, name, end)?;
+        found.sort_by_key(|it| Reverse((it.name.epoch, it.name.number)));
+        for segment in found {
+            pieces.add_unreferenced(bucket, id, segment, end)?;
         }
         Ok(pieces)
     }
@@ -98,21 +117,33 @@ impl LogPieces {
         &mut self,
         bucket: &mut BucketAccess<'_, '_>,
         id: PartitionId,
-        name: SegmentName,
+        UnreferencedSegment { name, shared }: UnreferencedSegment,
         end: Offset,
     ) -> Result<(), MaintenanceError> {
         let SegmentName { base, epoch, number } = name;
         let key = keys::segment(id, base, epoch, number);
-        let Some(bytes) = bucket.get(&key)? else { return Ok(()) };
+        let bytes = if let Some((at, size)) = shared {
+            bucket.read_shared(at.object, at.position, size)?
+        } else {
+            let Some(bytes) = bucket.get(&key)? else { return Ok(()) };
+            self.unreferenced.push(key.clone());
+            bytes
+        };
         let size = bytes.len() as u64;
-        let (path, offsets) = (keys::path(&key, size), base..end);
-        let span = SegmentSpan { path, size, offsets, holes_end: Offset::MAX };
+        let path = ObjectRange { key: &key, position: 0, bytes: size, index_bytes: 0 }.path();
+        let span = SegmentSpan { path, size, offsets: base..end, holes_end: Offset::MAX };
         let batches = SegmentContent::parse(&key, &bytes, span).batches;
-        self.unreferenced.push(key);
-        let mut builder = RemoteSegmentBuilder::new(Leadership::new(id, epoch), number, base);
+        let mut builder = RemoteSegmentBuilder::new(Leadership::new(id, epoch), number, base, None);
         batches.iter().for_each(|(_, batch)| builder.add(batch));
-        match builder.roll() {
-            Some((segment, _)) if segment.bytes == size && self.is_free(base..segment.end) => {
+        // The segment is intact if all that is not a valid batch is its index.
+        let intact = builder.finish().and_then(|(segment, _)| {
+            let index_bytes = u32::try_from(size - segment.bytes).ok()?;
+            let segment =
+                RemoteSegment { index_bytes, shared: shared.map(|(at, _)| at), ..segment };
+            segment.is_index_valid(&bytes).then_some(segment)
+        });
+        match intact {
+            Some(segment) if self.is_free(base..segment.end) => {
                 self.by_start.insert(base, Piece::Segment(segment));
             }
             _ => batches.into_iter().for_each(|(offsets, it)| self.add_batch(offsets.start, it)),

@@ -18,7 +18,8 @@ use super::transactions::{OpenTransaction, TransactionTracker, open_transactions
 use crate::batch::{BatchAttributes, BatchHeader, StoredBatch, control_batch, emptied};
 use crate::cluster::logs::assembly::AssembledLog;
 use crate::cluster::logs::image::{BucketLogImage, FlushedPrefix};
-use crate::cluster::logs::remote_segment::RemoteSegmentBuilder;
+use crate::cluster::logs::remote_segment::{DEFAULT_INDEX_INTERVAL_BYTES, RemoteSegmentBuilder};
+use crate::cluster::metadata::entry::FORMAT_2;
 use crate::cluster::{BucketOp, Leadership, LogStateSnapshot};
 use crate::damage::{AffectedTransaction, LostRecords};
 use crate::types::{Offset, PartitionId, ProducerId, TopicPartition, TxnDecision, TxnMarker};
@@ -61,11 +62,17 @@ pub(super) struct LogRebuilder {
     timestamp: i64,
     /// The batches that take the lost offsets.
     fillers: Vec<StoredBatch>,
+    index_interval_bytes: Option<u64>,
     rebuilt: RebuiltLog,
 }
 
 impl LogRebuilder {
-    pub(super) fn new(id: PartitionId, partition: TopicPartition, log: &AssembledLog) -> Self {
+    pub(super) fn new(
+        id: PartitionId,
+        partition: TopicPartition,
+        log: &AssembledLog,
+        format: i16,
+    ) -> Self {
         let saved = Some(&log.image.prefix).filter(|_| !log.is_state_lost);
         Self {
             id,
@@ -79,6 +86,7 @@ impl LogRebuilder {
             epoch: 0,
             timestamp: -1,
             fillers: Vec::new(),
+            index_interval_bytes: (format > FORMAT_2).then_some(DEFAULT_INDEX_INTERVAL_BYTES),
             rebuilt: RebuiltLog::default(),
         }
     }
@@ -225,7 +233,8 @@ impl LogRebuilder {
         number: u64,
     ) -> Result<(), MaintenanceError> {
         let mut base = pieces.by_start.keys().next().copied().unwrap_or(0);
-        let mut builder = RemoteSegmentBuilder::new(leadership, number, base);
+        let mut builder =
+            RemoteSegmentBuilder::new(leadership, number, base, self.index_interval_bytes);
         for (start, piece) in &pieces.by_start {
             let mut removals = self.removals.values().flatten();
             let has_removal = removals.any(|it| it.start < piece.end() && *start < it.end);
@@ -233,7 +242,8 @@ impl LogRebuilder {
                 self.roll(&mut builder);
                 self.rebuilt.image.prefix.segments.push(*segment);
                 base = segment.end;
-                builder = RemoteSegmentBuilder::new(leadership, number, base);
+                builder =
+                    RemoteSegmentBuilder::new(leadership, number, base, self.index_interval_bytes);
                 continue;
             }
             for batch in self.batches_of(bucket, piece)? {

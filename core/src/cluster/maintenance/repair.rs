@@ -6,7 +6,7 @@
 //! conditional PUTs of the metadata detect a broker that starts in the meantime. Brokers later
 //! delete the objects that the checkpoint has replaced.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -20,6 +20,7 @@ use super::rebuild::LogRebuilder;
 use super::transactions::open_transactions;
 use crate::batch::{StoredBatch, join};
 use crate::cluster::chain::envelope::{self, BucketObjectKind, ObjectHeader};
+use crate::cluster::keys::SharedObjectId;
 use crate::cluster::logs::assembly::AssembledLog;
 use crate::cluster::logs::checkpoint_format::CheckpointEncoder;
 use crate::cluster::logs::image::BucketLogImage;
@@ -34,6 +35,10 @@ use crate::types::TRANSACTION_STATE_TOPIC;
 enum RepairStep {
     Create(String, Bytes),
     Delete(String),
+    Copy {
+        from: SharedObjectId,
+        to: SharedObjectId,
+    },
     /// Seals the journal of a repair, unless a broker has already done so.
     Seal(Incarnation),
 }
@@ -120,14 +125,17 @@ impl RepairPlan {
         let member = BrokerRegistration { id: REPAIR_NODE, host, port: 0, listeners };
         entries.push(MetadataEntry::Join { member, properties: BrokerProperties::default() });
         self.append_metadata(incarnation.0, Incarnation(0), &entries);
-        let (mut encoder, mut open) = (CheckpointEncoder::default(), Vec::new());
+        let (mut encoder, mut open) =
+            (CheckpointEncoder::new(inspection.state.format()), Vec::new());
+        let mut copies = BTreeMap::new();
         for (current, log) in &inspection.logs {
             let leadership = Leadership::new(current.partition, current.epoch.saturating_add(1));
-            let image = if log.damage.is_empty() {
+            let mut image = if log.damage.is_empty() {
                 log.image.clone()
             } else {
                 self.rebuild_log(bucket, inspection, leadership, log)?
             };
+            self.copy_shared_objects(&mut image, incarnation, &mut copies);
             encoder.put(leadership, image.log_start, &image.prefix, &image.tail);
             open.extend(unfinished_transactions(inspection, leadership, &image));
         }
@@ -138,8 +146,7 @@ impl RepairPlan {
         }
         let key = keys::checkpoint(incarnation, 0);
         self.report.actions.push(format!("write {key}, which replaces all journals"));
-        let header =
-            ObjectHeader { kind: BucketObjectKind::Checkpoint, writer: incarnation, nonce: 0 };
+        let header = ObjectHeader { kind: encoder.kind, writer: incarnation, nonce: 0 };
         self.steps.push(RepairStep::Create(key, join(&envelope::pack(header, encoder.finish()))));
         self.steps.push(RepairStep::Seal(incarnation));
         let through = incarnation.0 + 1;
@@ -147,6 +154,25 @@ impl RepairPlan {
             [MetadataEntry::Checkpointed { through }, MetadataEntry::End { incarnation, end: 0 }];
         self.append_metadata(through, incarnation, &entries);
         Ok(())
+    }
+
+    /// Makes a log reference copies of its shared objects that belong to the repair, because the
+    /// originals are deleted with the journals. `copies` has the objects that are already copied.
+    fn copy_shared_objects(
+        &mut self,
+        image: &mut BucketLogImage,
+        owner: Incarnation,
+        copies: &mut BTreeMap<SharedObjectId, SharedObjectId>,
+    ) {
+        image.drop_shared_log_state(|_| true);
+        for location in image.prefix.segments.iter_mut().filter_map(|it| it.shared.as_mut()) {
+            let (from, to) =
+                (location.object, SharedObjectId { owner, number: copies.len() as u64 + 1 });
+            location.object = *copies.entry(from).or_insert_with(|| {
+                self.steps.push(RepairStep::Copy { from, to });
+                to
+            });
+        }
     }
 
     fn append_metadata(&mut self, number: u64, writer: Incarnation, entries: &[MetadataEntry]) {
@@ -166,7 +192,7 @@ impl RepairPlan {
         let (partition, number) = (inspection.name(id), REPAIR_NUMBER | inspection.state.next());
         let pieces = LogPieces::collect(bucket, id, log, &inspection.interrupted)?;
         let before: Vec<_> = log.image.object_keys(id).chain(pieces.unreferenced.clone()).collect();
-        let rebuilt = LogRebuilder::new(id, partition.clone(), log)
+        let rebuilt = LogRebuilder::new(id, partition.clone(), log, inspection.state.format())
             .run(bucket, log, pieces, epoch, number)?;
         let kept: BTreeSet<String> = rebuilt.image.object_keys(id).collect();
         for key in before.into_iter().filter(|key| !kept.contains(key)) {
@@ -203,6 +229,13 @@ impl RepairPlan {
         for step in &self.steps {
             match step {
                 RepairStep::Create(key, bytes) => bucket.create(key, bytes)?,
+                RepairStep::Copy { from, to } => {
+                    let bytes = bucket.get(&from.key())?;
+                    bucket.create(
+                        &to.key(),
+                        &bytes.ok_or_else(|| MaintenanceError::Conflict(from.key()))?,
+                    )?;
+                }
                 RepairStep::Delete(key) => {
                     bucket.perform(BucketOp::Delete { key: key.clone() })?;
                 }

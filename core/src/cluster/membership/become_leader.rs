@@ -77,8 +77,10 @@ impl Membership {
     }
 
     /// Starts leading a log whose image is complete.
-    fn start_leading(&mut self, leadership: Leadership, image: BucketLogImage) {
-        let Leadership { partition: id, epoch } = leadership;
+    fn start_leading(&mut self, leadership: Leadership, mut image: BucketLogImage) {
+        let (Leadership { partition: id, epoch }, own) = (leadership, self.writer());
+        image.drop_shared_log_state(|object| object.owner != own);
+        self.repacker.has_inherited |= image.shared_ranges().any(|(object, _)| object.owner != own);
         let BucketLogImage { log_start, prefix, tail, .. } = &image;
         let remote_prefix = (prefix.end > 0).then(|| RemotePrefix {
             segments: prefix.segments.iter().map(|segment| segment.remote_file(id)).collect(),

@@ -8,12 +8,16 @@
 //!   it completed. A broker that is handed the log later reads that checkpoint or a newer one.
 //! * A journal object that was started after that is committed. Any seal of this incarnation comes
 //!   later still.
+//!
+//! For a shared object, the first condition must hold for every log that has used it. A log that was
+//! handed over keeps its shared objects until the new leader has released this journal.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
 
 use super::{Membership, RetriedOpKind};
-use crate::cluster::logs::checkpoint::BucketCheckpoint;
+use crate::cluster::logs::checkpoint::{BucketCheckpoint, CheckpointContext};
+use crate::cluster::logs::shared_registry::SharedObjectRegistry;
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::{BucketOp, BucketOutcome, Leadership, MembershipEvent, keys};
 use crate::mark;
@@ -53,12 +57,13 @@ pub(super) struct BucketCheckpointer {
     pub(super) orphan_scans: VecDeque<(Timestamp, Leadership)>,
     is_listing: bool,
     /// Whether deletion or compaction is waiting for a checkpoint.
-    is_awaited: bool,
+    pub(super) is_awaited: bool,
     /// The first journal object number that the newest checkpoint does not cover.
     newest: Option<u64>,
     /// The checkpoint in progress. If the metadata object number is set, the checkpoint covers
     /// every partition assigned to this incarnation below that number.
     pub(super) checkpoint: Option<(BucketCheckpoint, Option<u64>)>,
+    pub(super) shared: SharedObjectRegistry,
     garbage: VecDeque<PendingDelete>,
     deleting: usize,
     /// The time of the next check of all logs.
@@ -66,6 +71,11 @@ pub(super) struct BucketCheckpointer {
 }
 
 impl BucketCheckpointer {
+    /// Schedules the deletion of an object that no broker can need, whatever the checkpoints hold.
+    pub(super) fn delete_unreferenced(&mut self, key: String) {
+        self.garbage.push_back(PendingDelete { key, after_commit: 0, at: Timestamp(0) });
+    }
+
     pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
         work.add("objects waiting for deletion", self.garbage.len());
         work.add("DELETE slots in use", self.deleting);
@@ -84,11 +94,13 @@ impl Membership {
             return;
         };
         let committed = journal.committed();
+        self.config.policy.format = self.state.format();
         if self.checkpointer.check_at <= now {
             self.checkpointer.check_at = now.after_ms(self.config.log_check_interval_ms);
             self.check_logs(open);
         }
         self.advance_rewrites(open);
+        self.advance_repacks(open);
         self.begin_checkpoint(open);
         let checkpointer = &mut self.checkpointer;
         while let Some(op) =
@@ -121,6 +133,7 @@ impl Membership {
 
     fn check_logs(&mut self, open: &OpenPartitionMap) {
         self.rewriter.candidates = self.led();
+        self.repacker.is_due = true;
         let incarnation = self.writer();
         for (leadership, image) in &mut self.logs {
             self.checkpointer.is_awaited |= if self.rewriter.candidates.contains(leadership) {
@@ -132,6 +145,7 @@ impl Membership {
                 }
                 changed
                     || !image.unneeded.is_empty()
+                    || !image.released.is_empty()
                     || self.config.policy.is_tail_due(image, open.get(&leadership.partition))
             } else {
                 !self.state.needs(incarnation, *leadership)
@@ -144,6 +158,7 @@ impl Membership {
         let (incarnation, covers) = (journal.incarnation(), journal.end());
         let releases_other_journals =
             checkpointer.needs_other_journals && self.takeovers.is_empty();
+        let releases_other_journals = releases_other_journals && !self.repacker.has_inherited;
         let is_wanted = releases_other_journals
             || checkpointer.is_awaited
             || covers - checkpointer.newest.unwrap_or(0) > JOURNAL_OBJECTS_MAX
@@ -162,16 +177,13 @@ impl Membership {
                 // collected.
                 let names =
                     image.object_keys(leadership.partition).chain(image.unneeded.iter().cloned());
-                checkpointer.garbage.extend(names.map(|key| PendingDelete {
-                    key,
-                    after_commit: 0,
-                    at: Timestamp(0),
-                }));
+                names.for_each(|key| checkpointer.delete_unreferenced(key));
             }
         }
-        let policy = &self.config.policy;
+        let context =
+            CheckpointContext { incarnation, led: &led, open, policy: &self.config.policy };
         let checkpoint =
-            BucketCheckpoint::begin(incarnation, covers, &mut self.logs, &led, open, policy);
+            BucketCheckpoint::begin(context, covers, &mut self.logs, &mut checkpointer.shared);
         checkpointer.checkpoint =
             Some((checkpoint, releases_other_journals.then(|| self.state.next())));
         checkpointer.needs_other_journals &= !releases_other_journals;
@@ -185,12 +197,20 @@ impl Membership {
         let (Some((checkpoint, through)), Some(journal)) = (written, &self.journal) else { return };
         let (incarnation, after_commit, covers) =
             (journal.incarnation(), journal.end(), checkpoint.covers);
-        let (uploaded, mut unneeded) = checkpoint.finish(&mut self.logs);
+        let led = self.led();
+        let (uploaded, mut unneeded) =
+            checkpoint.finish(&mut self.logs, &led, &mut self.checkpointer.shared);
         unneeded.retain(|(leadership, _)| self.leads(*leadership));
+        let shared = self.checkpointer.shared.take_unneeded(&self.logs);
+        if !shared.is_empty() {
+            mark!(SharedObjectUnneeded);
+        }
+        self.repacker.is_due = true;
         let before = self.checkpointer.newest.replace(covers);
         let obsolete = unneeded
             .into_iter()
             .map(|(_, key)| key)
+            .chain(shared.into_iter().map(keys::SharedObjectId::key))
             .chain(before.map(|number| keys::checkpoint(incarnation, number)))
             .chain((before.unwrap_or(0)..covers).map(|number| keys::journal(incarnation, number)));
         let at = now.after_ms(self.config.lease_ms / 2);

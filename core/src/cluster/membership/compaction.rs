@@ -9,7 +9,7 @@ use super::checkpointing::OpenPartitionMap;
 use super::{Membership, MembershipOutput, RetriedOpKind};
 use crate::clean::{CleanerJobResult, UnreadableBatch};
 use crate::cluster::logs::rewrite::{self, SegmentRewrite};
-use crate::cluster::{BucketOutcome, Leadership, MembershipEvent, keys};
+use crate::cluster::{BucketOutcome, Leadership, MembershipEvent};
 use crate::config::BrokerConfig;
 use crate::mark;
 use crate::outstanding::OutstandingWork;
@@ -26,6 +26,10 @@ pub(super) struct RewriteScheduler {
 }
 
 impl RewriteScheduler {
+    pub(super) fn is_running(&self, leadership: Leadership) -> bool {
+        self.running.contains_key(&leadership)
+    }
+
     fn next_candidate(&mut self) -> Option<Leadership> {
         let after_last = (self.last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
         let mut in_order = self.candidates.range(after_last).chain(&self.candidates);
@@ -60,6 +64,7 @@ impl Membership {
             && let Some(leadership) = self.rewriter.next_candidate()
         {
             if self.leads(leadership)
+                && !self.repacker.busy.contains(&leadership)
                 && let (Some(image), Some(log)) =
                     (self.logs.get_mut(&leadership), open.get(&leadership.partition))
                 && let Some(rewrite) =
@@ -106,8 +111,11 @@ impl Membership {
             && let Some(rewrite) = self.rewriter.running.get_mut(&leadership)
             && rewrite.job_done(done) == Err(UnreadableBatch)
         {
-            let prefix = keys::log(leadership.partition);
-            tracing::warn!(%prefix, "log compaction aborted: a remote segment contains a corrupt batch");
+            let object = rewrite.current_key();
+            tracing::warn!(
+                object,
+                "log compaction aborted: a remote segment contains a corrupt batch"
+            );
             self.abort_rewrite(leadership);
         }
     }
@@ -130,6 +138,8 @@ impl Membership {
         self.retries
             .cancel(|kind| matches!(kind, RetriedOpKind::Rewrite(of, _) if *of == leadership));
         self.rewriter.jobs.retain(|_, of| *of != leadership);
+        // The copy of inherited segments may have skipped this log.
+        self.repacker.is_due |= self.repacker.has_inherited;
         self.rewriter.running.remove(&leadership)
     }
 

@@ -74,6 +74,7 @@ impl MembershipConfig {
                 },
                 producer_id_expiration_ms: config.producer_id_expiration_ms.into(),
                 now_ms: 0,
+                format: 0,
             },
             entropy: config.entropy,
             bootstrap_records,

@@ -1,6 +1,9 @@
 //! Garbage collection of the objects of deleted topics and ended incarnations. The broker with the
 //! lowest node id does this for the cluster.
 //!
+//! The shared objects of all incarnations are listed together, which also finds those that a delayed
+//! PUT created after their incarnation had been collected.
+//!
 //! Seals are never deleted, because a process that is unaware of being sealed must still run into
 //! its seal. That is not always the seal recorded in the metadata: objects that were in flight may
 //! follow the first seal, and a second failure detector then seals after those.
@@ -12,7 +15,7 @@ use alloc::vec::Vec;
 use super::{Membership, RetriedOpKind};
 use crate::cluster::chain::envelope::{self, BucketObjectKind};
 use crate::cluster::chain::evidence::UNCOMMITTED_MAX;
-use crate::cluster::metadata::entry::MetadataEntry;
+use crate::cluster::metadata::entry::{FORMAT_2, MetadataEntry};
 use crate::cluster::{BucketOp, BucketOutcome, keys};
 use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
@@ -66,6 +69,14 @@ impl Membership {
                 self.gc.check_at = now.after_ms(self.cleanup_delay_ms());
             } else {
                 self.gc.due = core::mem::take(&mut self.gc.marked);
+                let is_incarnation = |it: &&mut GcPrefix| {
+                    matches!(it.entry, MetadataEntry::IncarnationCollected { .. })
+                };
+                if let Some(prefix) = self.gc.due.iter_mut().find(is_incarnation)
+                    && self.state.format() > FORMAT_2
+                {
+                    prefix.ops.push(BucketOp::List { folder: keys::SHARED.into() });
+                }
             }
         }
         let gc = &mut self.gc;
@@ -103,8 +114,21 @@ impl Membership {
         incarnations.chain(topics).collect()
     }
 
-    pub(super) fn on_gc_result(&mut self, key: String, outcome: BucketOutcome) {
+    /// Returns whether a shared object belongs to an incarnation that this round or an earlier one
+    /// collects.
+    fn is_shared_garbage(&self, key: &str) -> bool {
+        keys::SharedObjectId::parse(key).is_some_and(|id| {
+            let entry = MetadataEntry::IncarnationCollected { incarnation: id.owner };
+            let mut round = self.gc.due.iter().map(|prefix| &prefix.entry).chain(&self.gc.done);
+            round.any(|it| *it == entry) || self.state.is_collected(id.owner)
+        })
+    }
+
+    pub(super) fn on_gc_result(&mut self, key: String, mut outcome: BucketOutcome) {
         self.gc.in_flight -= 1;
+        if let (keys::SHARED, BucketOutcome::Keys(listed)) = (key.as_str(), &mut outcome) {
+            listed.retain(|key| self.is_shared_garbage(key));
+        }
         let Some(GcPrefix { possible_seals, ops, .. }) = self.gc.due.last_mut() else { return };
         match outcome {
             BucketOutcome::Keys(keys) => ops.extend(keys.into_iter().map(|key| {

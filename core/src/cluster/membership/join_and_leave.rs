@@ -217,6 +217,7 @@ impl Membership {
         self.takeovers.clear();
         self.detectors.clear();
         self.rewriter = Default::default();
+        self.repacker = Default::default();
         self.handover = Default::default();
         if self.phase.is_leaving() {
             // Do not retry the broker's own seal: the incarnation has ended either way.

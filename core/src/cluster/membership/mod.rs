@@ -31,6 +31,7 @@ mod ops;
 mod pause;
 mod probe;
 mod reachability;
+mod repacking;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
@@ -52,6 +53,7 @@ use self::metadata_prefetch::MetadataPrefetch;
 use self::op_kind::{BucketOpKind, RetriedOpKind};
 use self::probe::ProbeCleanup;
 use self::reachability::Reachability;
+use self::repacking::RepackScheduler;
 use crate::clean::CleanerJob;
 use crate::cluster::bucket::{BucketOp, BucketTicket};
 use crate::cluster::chain::changes;
@@ -129,6 +131,7 @@ pub(crate) struct Membership {
     logs: BucketLogImages,
     checkpointer: BucketCheckpointer,
     rewriter: RewriteScheduler,
+    repacker: RepackScheduler,
     takeovers: BTreeMap<u64, Takeover>,
     damage_reports: DamageReports,
     reads: RemoteBlockCache,
@@ -170,6 +173,7 @@ impl Membership {
             snapshot_number: 0,
             checkpointer: BucketCheckpointer::default(),
             rewriter: RewriteScheduler::default(),
+            repacker: RepackScheduler::default(),
             takeovers: BTreeMap::new(),
             damage_reports: DamageReports::default(),
             reads: RemoteBlockCache::new(config.policy.checkpoint_bytes),
@@ -329,6 +333,7 @@ impl Membership {
         self.gc.count_outstanding(work);
         self.checkpointer.count_outstanding(work);
         self.rewriter.count_outstanding(work);
+        self.repacker.count_outstanding(work);
         self.handover.count_outstanding(work);
         self.reachability.count_outstanding(work);
     }

@@ -5,7 +5,7 @@ use alloc::string::String;
 use bytes::Bytes;
 
 use crate::cluster::logs::block_cache::BlockId;
-use crate::cluster::logs::{rewrite, takeover};
+use crate::cluster::logs::{repack, rewrite, takeover};
 use crate::cluster::{Incarnation, Leadership};
 
 /// The purpose of a bucket operation.
@@ -42,6 +42,7 @@ pub(super) enum RetriedOpKind {
     Takeover(u64, takeover::TakeoverOpKind),
     Checkpoint,
     Rewrite(Leadership, rewrite::RewriteOpKind),
+    Repack(u64, repack::RepackOpKind),
     DeleteGarbage,
     ListOrphans(Leadership),
 }

@@ -7,7 +7,7 @@ use crate::cluster::chain::failure_detector::SealWriter;
 use crate::cluster::chain::journal::BucketJournal;
 use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::entry::MetadataEntry;
-use crate::cluster::{BucketOp, BucketOutcome, BucketResult, BucketTicket, Incarnation, keys};
+use crate::cluster::{BucketOp, BucketOutcome, BucketResult, BucketTicket, Incarnation};
 use crate::paths_and_regions::FilePath;
 use crate::time::Timestamp;
 
@@ -82,9 +82,9 @@ impl Membership {
         path: &FilePath,
         part: (u64, u32),
     ) -> bool {
-        let Some((key, bytes)) = keys::object(path) else { return false };
+        let Some(file) = path.object_range() else { return false };
         let (position, length) = part;
-        self.reads.begin(ticket, key, bytes, position..position + u64::from(length));
+        self.reads.begin(ticket, file, position..position + u64::from(length));
         true
     }
 
@@ -238,6 +238,7 @@ impl Membership {
             RetriedOpKind::Rewrite(leadership, part) => {
                 self.on_rewrite_result(leadership, part, outcome);
             }
+            RetriedOpKind::Repack(job, part) => self.on_repack_result(job, part, outcome),
             RetriedOpKind::DeleteGarbage => self.garbage_deleted(),
             RetriedOpKind::ListOrphans(leadership) => {
                 self.on_log_prefix_listed(leadership, outcome);

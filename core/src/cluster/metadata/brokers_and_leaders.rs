@@ -183,6 +183,13 @@ impl ClusterMetadata {
         incarnations
     }
 
+    /// Returns whether a broker's incarnation has ended and has been garbage collected.
+    pub(crate) fn is_collected(&self, incarnation: Incarnation) -> bool {
+        incarnation.0 < self.next
+            && !self.is_live(incarnation)
+            && !self.ended.contains_key(&incarnation)
+    }
+
     /// Returns whether `epoch` is the epoch of the partition's current leader.
     pub(crate) fn is_current(&self, leadership: Leadership) -> bool {
         let Leadership { partition: id, epoch } = leadership;

@@ -16,7 +16,7 @@ use crate::cluster::chain::envelope::BucketObjectKind;
 use crate::cluster::chain::envelope::ObjectHeader;
 use crate::cluster::logs::checkpoint_format::CheckpointEncoder;
 use crate::cluster::logs::image::FlushedPrefix;
-use crate::cluster::logs::remote_segment::RemoteSegmentBuilder;
+use crate::cluster::logs::remote_segment::{DEFAULT_INDEX_INTERVAL_BYTES, RemoteSegmentBuilder};
 use crate::cluster::metadata::entry::{self, FORMAT, MetadataEntry};
 use crate::cluster::{BucketOp, Incarnation, Leadership, keys};
 use crate::config::BrokerConfig;
@@ -79,14 +79,15 @@ impl BucketUpload {
             incarnation,
             epoch: epoch.max(0),
             format: FORMAT,
-            encoder: CheckpointEncoder::default(),
+            encoder: CheckpointEncoder::new(FORMAT),
         }
     }
 
     /// Applies `verdict.bucket.format`. Call this before the first log is uploaded.
     #[must_use]
     pub fn with_format_of(self, config: &BrokerConfig) -> Self {
-        Self { format: config.verdict_bucket_format.unwrap_or(FORMAT), ..self }
+        let format = config.verdict_bucket_format.unwrap_or(FORMAT);
+        Self { format, encoder: CheckpointEncoder::new(format), ..self }
     }
 
     /// Begins the upload of a log.
@@ -141,11 +142,7 @@ impl BucketUpload {
             data: envelope::pack(ObjectHeader { kind, writer: incarnation, nonce }, content),
         };
         [
-            create(
-                keys::checkpoint(incarnation, 0),
-                BucketObjectKind::Checkpoint,
-                encoder.finish(),
-            ),
+            create(keys::checkpoint(incarnation, 0), encoder.kind, encoder.finish()),
             create(founding_key(), BucketObjectKind::Metadata, vec![entry::encode(&entries)]),
         ]
     }
@@ -167,7 +164,12 @@ impl UploadingLog {
         let (batches, prefix) = (core::mem::take(&mut self.batches), &mut self.prefix);
         // The log start offset may be in the middle of a batch.
         let base = prefix.end.min(batches.first()?.base_offset());
-        let mut builder = RemoteSegmentBuilder::new(self.leadership, self.number, base);
+        let mut builder = RemoteSegmentBuilder::new(
+            self.leadership,
+            self.number,
+            base,
+            Some(DEFAULT_INDEX_INTERVAL_BYTES),
+        );
         batches.iter().for_each(|batch| builder.add(batch));
         let (segment, op) = builder.roll()?;
         let (now_ms, expiration_ms) = NO_PRODUCER_EXPIRY;

@@ -153,6 +153,25 @@ impl PartitionFetchResult {
     }
 }
 
+pub(super) fn list_offset_request(isolation: i8, to: &str, timestamp: i64) -> Request {
+    let (topic, partition) = split(to);
+    Request::ListOffsets(ListOffsetsRequestData {
+        replica_id: -1,
+        isolation_level: isolation,
+        topics: vec![ListOffsetsTopic {
+            name: text(topic),
+            partitions: vec![ListOffsetsPartition {
+                partition_index: partition,
+                current_leader_epoch: -1,
+                timestamp,
+                ..Default::default()
+            }],
+            ..Default::default()
+        }],
+        ..Default::default()
+    })
+}
+
 impl TestNode {
     pub(super) fn fetch_all(
         &mut self,
@@ -220,22 +239,7 @@ impl TestNode {
         to: &str,
         timestamp: i64,
     ) -> Result<(i64, i64), i16> {
-        let (topic, partition) = split(to);
-        let request = Request::ListOffsets(ListOffsetsRequestData {
-            replica_id: -1,
-            isolation_level: isolation,
-            topics: vec![ListOffsetsTopic {
-                name: text(topic),
-                partitions: vec![ListOffsetsPartition {
-                    partition_index: partition,
-                    current_leader_epoch: -1,
-                    timestamp,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            ..Default::default()
-        });
+        let request = list_offset_request(isolation, to, timestamp);
         let Response::ListOffsets(response) = self.call(8, request) else { panic!() };
         let part = &response.topics[0].partitions[0];
         ok(part.error_code).map(|()| (part.offset, part.timestamp))

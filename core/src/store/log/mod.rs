@@ -10,6 +10,7 @@ pub(crate) mod cache;
 pub(crate) mod damaged;
 pub(crate) mod registry;
 pub(crate) mod remote;
+pub(crate) mod remote_index;
 pub(crate) mod segment;
 pub(crate) mod sync_set;
 pub(crate) mod walk;

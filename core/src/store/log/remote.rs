@@ -21,7 +21,7 @@ pub(crate) struct RemoteSegments {
     /// Below this offset the remote files were compacted, but the local segments were not.
     pub(crate) holes_end: Offset,
     /// Where recent reads ended: the file's base offset, the offset after a batch, and its
-    /// position. Remote files have no index.
+    /// position. A reader that continues there needs no index.
     read_positions: VecDeque<(Offset, Offset, u64)>,
 }
 
@@ -56,6 +56,11 @@ impl RemoteSegments {
     pub(crate) fn position_for(&self, base: Offset, offset: Offset) -> u64 {
         let before = self.read_positions.iter().filter(|(of, at, _)| *of == base && *at <= offset);
         before.map(|(.., position)| *position).max().unwrap_or(0)
+    }
+
+    /// Returns whether the position of `offset` in the file with this base offset is known.
+    pub(crate) fn knows_position(&self, base: Offset, offset: Offset) -> bool {
+        offset <= base || self.read_positions.iter().any(|(of, at, _)| (*of, *at) == (base, offset))
     }
 
     pub(crate) fn remember(&mut self, base: Offset, offset: Offset, position: u64) {

@@ -31,10 +31,15 @@ pub(crate) struct DamagedRange {
 
 impl DamagedRange {
     /// Describes the range for [`Damage::problem`](crate::damage::Damage::problem).
-    pub(crate) fn problem(&self) -> alloc::string::String {
-        let Range { start, end } = self.bytes;
-        match self.file_length {
+    pub(crate) fn problem(&self, path: &FilePath) -> alloc::string::String {
+        // A segment in a shared object does not begin at the start of the object.
+        let origin = path.object_range().map_or(0, |range| range.position);
+        let (start, end) = (origin + self.bytes.start, origin + self.bytes.end);
+        match self.file_length.map(|length| origin + length) {
             Some(0) => "is missing or empty".into(),
+            Some(length) if length == origin => {
+                alloc::format!("is missing or ends before byte {origin}")
+            }
             Some(length) => alloc::format!("is truncated: it has {length} of {end} bytes"),
             None => alloc::format!("is corrupt between bytes {start} and {end}"),
         }

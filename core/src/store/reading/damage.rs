@@ -206,7 +206,14 @@ impl Store {
             let is_known = |range: &crate::store::log::walk::DamagedRange| {
                 damage.offsets.as_ref() == Some(&range.offsets)
             };
-            damage.file == path.display_name() && !inspection.damaged.iter().any(is_known)
+            // A shared object can hold several segments of the log.
+            let is_inspected = |offsets: &core::ops::Range<_>| {
+                let span = &inspection.span().offsets;
+                !path.is_object() || (offsets.start < span.end && span.start <= offsets.end)
+            };
+            damage.file == path.display_name()
+                && damage.offsets.as_ref().is_none_or(is_inspected)
+                && !inspection.damaged.iter().any(is_known)
         });
         let start = log.log_start;
         let reports = inspection.reports(&log.topic, impact).into_iter();

@@ -15,6 +15,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
+use self::remote::RemoteReadStep;
 use self::request::{ReadBatches, ReadRequest};
 use super::{FileOpPurpose, Store};
 use crate::batch::{BatchHeader, ContinuityCheck};
@@ -52,6 +53,7 @@ pub(crate) struct PendingRead {
     replaced: u32,
     /// The path of the file, if it is remote.
     remote_path: Option<FilePath>,
+    remote_step: RemoteReadStep,
     /// Whether the segment has already been inspected for this read.
     is_repeated: bool,
 }
@@ -102,7 +104,7 @@ impl Store {
             return ReadOutcome::Ready(ReadBatches::default());
         }
         if log.is_remote(offset) {
-            return self.read_remote(read_id, id, request);
+            return self.read_remote(read_id, id, request, None);
         }
         if let Some(found) = log.try_zero_copy(request, self.config.unread_bytes_min) {
             return ReadOutcome::Ready(found);
@@ -126,6 +128,7 @@ impl Store {
             end: 0,
             replaced: 0,
             remote_path: None,
+            remote_step: RemoteReadStep::Sequential,
             is_repeated: false,
         };
         self.emit_read(read_id, read);

@@ -5,20 +5,53 @@ use bytes::Bytes;
 use super::request::{ReadBatches, ReadRequest};
 use super::{ExtractOutcome, PendingRead, READ_BYTES_MAX, extract_batches};
 use crate::batch::ContinuityCheck;
+use crate::damage::{Damage, Impact};
 use crate::io::FileOp;
 use crate::mark;
 use crate::store::events::{ReadId, ReadOutcome, StorageError};
 use crate::store::log::boundaries::SegmentBoundaries;
+use crate::store::log::remote_index::{CORRUPT_INDEX, RemoteIndex, RemoteIndexEntry};
 use crate::store::{FileOpPurpose, Store};
 use crate::types::PartitionId;
 
+/// The part of a remote file that a read has requested.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum RemoteReadStep {
+    /// Batches, with the blocks after them prefetched.
+    Sequential,
+    /// The index. Batches that are older than the timestamp may be skipped.
+    Index { timestamp: i64 },
+    /// The batches between this index entry and the next. Nothing is prefetched, because the reader
+    /// may not continue.
+    Interval(RemoteIndexEntry),
+}
+
 impl Store {
+    /// Like [`Store::read`], but may skip batches that have no timestamp of at least `timestamp`.
+    pub(crate) fn read_from_timestamp(
+        &mut self,
+        id: PartitionId,
+        request: ReadRequest,
+        timestamp: i64,
+    ) -> ReadOutcome {
+        let log = self.logs.by_id.get(&id).filter(|log| {
+            let readable = log.log_start..request.bound.min(log.log_end);
+            !log.offline && readable.contains(&request.offset) && log.is_remote(request.offset)
+        });
+        if log.is_none() {
+            return self.read(id, request);
+        }
+        self.reads.last_id += 1;
+        self.read_remote(ReadId(self.reads.last_id), id, request, Some(timestamp))
+    }
+
     /// Begins a read from a remote file.
     pub(super) fn read_remote(
         &mut self,
         read_id: ReadId,
         id: PartitionId,
         request: ReadRequest,
+        timestamp: Option<i64>,
     ) -> ReadOutcome {
         let log = self.logs.by_id.get(&id);
         let remote = log.and_then(|log| log.remote.as_deref());
@@ -29,7 +62,10 @@ impl Store {
             return self.read_as(read_id, id, ReadRequest { offset, ..request });
         };
         mark!(ReadFromElsewhere);
-        let read = PendingRead {
+        let seeks = timestamp.is_some() || !remote.knows_position(file.base, request.offset);
+        let index = file.path.object_range().filter(|_| seeks).and_then(|range| range.index());
+        let index = index.map(|index| (index.path(), index.bytes));
+        let mut read = PendingRead {
             id,
             request,
             segment: file.base,
@@ -38,10 +74,39 @@ impl Store {
             end: file.bytes,
             replaced: log.cleaned.replaced,
             remote_path: Some(file.path.clone()),
+            remote_step: RemoteReadStep::Sequential,
             is_repeated: false,
         };
-        self.emit_remote_read(read_id, read);
+        if let Some((path, bytes)) = index {
+            read.remote_step = RemoteReadStep::Index { timestamp: timestamp.unwrap_or(i64::MIN) };
+            let length = u32::try_from(bytes).unwrap_or(u32::MAX);
+            self.emit(FileOpPurpose::Read(read_id), FileOp::Read { path, position: 0, length });
+            self.reads.pending.insert(read_id, read);
+        } else {
+            self.emit_remote_read(read_id, read);
+        }
         ReadOutcome::Pending(read_id)
+    }
+
+    /// Continues a read at the position that the index gives, or without the index if it is corrupt.
+    fn on_index_read(&mut self, id: ReadId, mut read: PendingRead, timestamp: i64, bytes: &[u8]) {
+        let log = self.logs.by_id.get(&read.id);
+        let Some((log, span)) = log.and_then(|log| Some((log, log.span_at(read.segment, true)?)))
+        else {
+            return self.end_read(id, Err(StorageError::UnknownLog));
+        };
+        if let Some(index) = RemoteIndex::decode(bytes, &span.offsets, span.size) {
+            mark!(RemoteIndexUsed);
+            let (from, to) = index.seek(read.segment, read.request.offset, timestamp);
+            read.request.offset = read.request.offset.max(from.offset);
+            (read.position, read.length) = (from.position, to.unwrap_or(span.size) - from.position);
+            read.remote_step = RemoteReadStep::Interval(from);
+        } else {
+            let damage = Damage::new(span.path.display_name(), CORRUPT_INDEX, Impact::Recovered);
+            self.damage.log.report(damage.in_partition(&log.topic));
+            read.remote_step = RemoteReadStep::Sequential;
+        }
+        self.emit_remote_read(id, read);
     }
 
     fn emit_remote_read(&mut self, read_id: ReadId, mut read: PendingRead) {
@@ -50,10 +115,14 @@ impl Store {
             return self.end_read(read_id, Err(StorageError::Corrupt));
         }
         let length = u32::try_from(read.length).unwrap_or(u32::MAX);
-        self.emit(
-            FileOpPurpose::Read(read_id),
-            FileOp::Read { path, position: read.position, length },
-        );
+        let op = match (read.remote_step, path.object_range()) {
+            (RemoteReadStep::Interval(_), Some(range)) => {
+                let bytes = read.length.min(range.bytes.saturating_sub(read.position));
+                FileOp::Read { path: range.part(read.position, bytes).path(), position: 0, length }
+            }
+            _ => FileOp::Read { path: path.clone(), position: read.position, length },
+        };
+        self.emit(FileOpPurpose::Read(read_id), op);
         self.reads.pending.insert(read_id, read);
     }
 
@@ -64,6 +133,13 @@ impl Store {
         mut read: PendingRead,
         bytes: Bytes,
     ) {
+        let (first, is_exact) = match read.remote_step {
+            RemoteReadStep::Index { timestamp } => {
+                return self.on_index_read(read_id, read, timestamp, &bytes);
+            }
+            RemoteReadStep::Interval(from) if from.position == read.position => (from.offset, true),
+            _ => (read.segment, read.position == 0),
+        };
         let remote = self.logs.by_id.get_mut(&read.id).and_then(|log| log.remote.as_deref_mut());
         let end =
             remote.as_ref().and_then(|remote| remote.file_of(read.segment)).map(|file| file.end);
@@ -74,7 +150,7 @@ impl Store {
         let bytes =
             bytes.slice(..usize::try_from(available).unwrap_or(usize::MAX).min(bytes.len()));
         let is_complete = bytes.len() as u64 == read.length.min(available);
-        let order = ContinuityCheck::new(read.segment, read.position == 0, remote.holes_end, end);
+        let order = ContinuityCheck::new(first, is_exact, remote.holes_end, end);
         let found = match extract_batches(
             bytes,
             &read,

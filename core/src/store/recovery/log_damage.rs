@@ -76,7 +76,8 @@ impl LogRecovery {
             self.log.set_damaged(&inspection.span().path, &inspection.damaged);
         } else {
             let base = inspection.span().offsets.start;
-            self.corruption.get_or_insert_with(|| format!("segment {base} {}", first.problem()));
+            let problem = first.problem(&inspection.span().path);
+            self.corruption.get_or_insert_with(|| format!("segment {base} {problem}"));
         }
         self.step =
             if is_scanning { LogRecoveryStep::End } else { LogRecoveryStep::Segment(at + 1) };

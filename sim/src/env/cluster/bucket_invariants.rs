@@ -10,6 +10,9 @@ use verdict_core::cluster::{BucketOp, MetadataObserver, NodeId};
 use verdict_core::in_memory::InMemoryBucket;
 use verdict_core::types::PartitionId;
 
+/// The key prefix of the objects that hold data of several logs.
+const SHARED: &str = "segments/shared";
+
 /// The state of a bucket as derived from its metadata.
 #[derive(Clone, Debug, Default)]
 pub(super) struct BucketInvariants {
@@ -19,6 +22,8 @@ pub(super) struct BucketInvariants {
     /// The objects that were created after their writer had given up on the PUT or had been
     /// replaced. They may appear after the cleanup, and then stay until the next takeover.
     late: BTreeSet<String>,
+    /// The shared objects that have been deleted.
+    deleted_shared: BTreeSet<String>,
 }
 
 impl BucketInvariants {
@@ -50,12 +55,14 @@ impl BucketInvariants {
         }
         let ended = std::iter::from_fn(|| observer.next_ended(|op| bucket.peek(&op)));
         let seals = ended.filter_map(|(_, seal)| seal).collect();
-        Self { observer, seals, late: BTreeSet::new() }
+        Self { observer, seals, ..Self::default() }
     }
 
     /// Notes that a broker's PUT creates an object.
     pub(super) fn on_put(&mut self, node: NodeId, key: &str, has_timed_out: bool) {
-        let is_replaced = if key.starts_with("segments/") {
+        let is_replaced = if key.starts_with(SHARED) {
+            self.observer.owner_of(key).is_none()
+        } else if key.starts_with("segments/") {
             // The key ends with the leader epoch and a number.
             let epoch = key.rsplit('-').nth(1).and_then(|epoch| epoch.parse().ok());
             let mut leaders = self.observer.leaders();
@@ -117,8 +124,13 @@ impl BucketInvariants {
                 "{key} of a live broker was deleted, but the bucket has no newer checkpoint"
             );
         }
-        if key.starts_with("segments/") && bucket.objects.contains_key(key) {
+        // A leader may reference an object in memory only, so its later checkpoints are checked too.
+        let is_checkpoint = key.contains("/checkpoint/") && !self.deleted_shared.is_empty();
+        if (key.starts_with("segments/") || is_checkpoint) && bucket.objects.contains_key(key) {
             let needed = self.observer.pieces(|op| bucket.peek(&op));
+            let lost = needed.intersection(&self.deleted_shared).next();
+            assert!(lost.is_none(), "shared object {lost:?} was deleted, but a log references it");
+            self.deleted_shared.extend(key.starts_with(SHARED).then(|| key.to_owned()));
             assert!(
                 !needed.contains(key),
                 "remote segment {key} was deleted, but the next leader needs it"
@@ -175,8 +187,16 @@ pub(crate) fn assert_no_garbage(bucket: &InMemoryBucket) {
     let mut perform = |op: BucketOp| Ok::<_, BucketDownloadError>(bucket.peek(&op));
     let download = BucketDownload::read(&mut perform)
         .expect("the bucket is readable after all brokers have shut down");
+    let needed = BucketInvariants::of_existing(bucket).observer.pieces(|op| bucket.peek(&op));
+    let referenced: Vec<_> = needed.iter().filter(|key| key.starts_with(SHARED)).collect();
+    let shared: Vec<_> = bucket.with_prefix(SHARED).map(|(key, _)| key).collect();
+    assert!(
+        shared == referenced,
+        "the logs refer to shared objects {referenced:?}, but the bucket has {shared:?}"
+    );
     for log in download.logs {
-        let referenced: BTreeSet<&str> = log.pieces.iter().map(|(read, _)| read.key()).collect();
+        let keys = log.pieces.iter().map(|(read, _)| read.key());
+        let referenced: BTreeSet<&str> = keys.filter(|key| !key.starts_with(SHARED)).collect();
         let prefix = log_prefix(log.id);
         let (snapshots, pieces): (BTreeSet<&str>, BTreeSet<&str>) = bucket
             .with_prefix(&prefix)

@@ -73,7 +73,8 @@ fn small_remote_segments_are_merged() {
         cluster.join(1);
     }
     cluster.pass_ms(MAINTENANCE_MS);
-    let segments = cluster.bucket.with_prefix("segments").filter(|(key, _)| !key.contains("known"));
+    let segments =
+        cluster.bucket.with_prefix("segments").filter(|(key, _)| !key.contains("shared"));
     assert_eq!(segments.count(), 2 + 8);
     assert!(cluster.read("t-0", 0).into_iter().eq(0..40));
 }

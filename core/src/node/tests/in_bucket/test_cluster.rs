@@ -44,6 +44,9 @@ pub(super) struct TestCluster {
     pub(super) now: Now,
     /// The config changes applied to brokers that start from now on.
     pub(super) configure: fn(&mut BrokerConfig),
+    /// PUTs of keys that contain this text wait until it is unset.
+    pub(super) held_key: Option<&'static str>,
+    held_puts: Vec<(i32, ClusterOutput)>,
     pending_puts: VecDeque<(Timestamp, i32, BucketTicket, BucketOp)>,
     in_flight: Vec<(i32, PeerRequestId, i32, RequestId)>,
     incarnations: u128,
@@ -65,6 +68,8 @@ impl TestCluster {
             isolated: None,
             now: Now { at: Timestamp(1), wall_ms: 1_000_000 },
             configure,
+            held_key: None,
+            held_puts: Vec::new(),
             pending_puts: VecDeque::new(),
             in_flight: Vec::new(),
             incarnations: 0,
@@ -107,6 +112,9 @@ impl TestCluster {
 
     /// Handles the brokers' cluster outputs until none is left.
     fn run_until_idle(&mut self) {
+        core::mem::take(&mut self.held_puts)
+            .into_iter()
+            .for_each(|(node, put)| self.serve(node, put));
         loop {
             let mut moved = false;
             for node in self.brokers.keys().copied().collect::<Vec<_>>() {
@@ -148,6 +156,11 @@ impl TestCluster {
 
     fn serve(&mut self, node: i32, output: ClusterOutput) {
         match output {
+            ClusterOutput::Bucket { op: BucketOp::Create { ref key, .. }, .. }
+                if self.held_key.is_some_and(|part| key.contains(part)) =>
+            {
+                self.held_puts.push((node, output));
+            }
             ClusterOutput::Bucket { ticket, op: op @ BucketOp::Create { .. } } => {
                 self.pending_puts.push_back((
                     self.now.at.after_ms(self.put_latency_ms),

@@ -97,7 +97,7 @@ fn damage(env: &mut Env, bucket: &mut InMemoryBucket) -> CheckResult<DamagedObje
             ".copy",
             "metadata/",
             "/checkpoint/",
-            "/known-",
+            "/shared/",
             "segments/",
             "snapshots/",
         ];

@@ -1,0 +1,263 @@
+//! Moves segments out of shared objects, and merges the consecutive ones of each log.
+//!
+//! A job handles a limited number of bytes from consecutive logs. Shared objects are ordered by log,
+//! so it needs about one GET for each object, however many logs it has.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use bytes::Bytes;
+
+use super::image::BucketLogImage;
+use super::remote_segment::{RemoteSegment, RemoteSegmentBuilder};
+use super::shared_object::{self, NewSharedObject, SharedObjectBuilder};
+use super::shared_registry::RepackSources;
+use super::size_policy::SizePolicy;
+use crate::batch::BatchHeader;
+use crate::cluster::chain::envelope::MISSING;
+use crate::cluster::keys::SharedObjectId;
+use crate::cluster::{BucketOp, BucketOutcome, Incarnation, Leadership};
+use crate::mark;
+use crate::partition::Partition;
+use crate::types::Offset;
+
+/// The maximum number of operations that one job has in flight.
+const IN_FLIGHT_MAX: usize = 8;
+
+/// Consecutive segments of a log that become one.
+#[derive(Clone, Debug)]
+pub(crate) struct SegmentGroup {
+    pub(crate) leadership: Leadership,
+    sources: Vec<RemoteSegment>,
+    /// Whether the new segment gets an object of its own.
+    has_own_object: bool,
+    number: u64,
+    holes_end: Offset,
+}
+
+impl SegmentGroup {
+    pub(crate) fn bytes(&self) -> u64 {
+        self.sources.iter().map(|segment| segment.bytes).sum()
+    }
+
+    /// Returns the groups that move the segments of a log out of `sources`.
+    pub(crate) fn plan(
+        leadership: Leadership,
+        image: &mut BucketLogImage,
+        log: &Partition,
+        sources: &RepackSources,
+        policy: &SizePolicy,
+    ) -> Vec<Self> {
+        let is_source =
+            |it: &RemoteSegment| it.shared.is_some_and(|at| sources.contains(at.object));
+        if !image.prefix.segments.iter().any(is_source) {
+            return Vec::new();
+        }
+        let (number, holes_end, mut groups) = (image.next_number(), image.holes_end(), Vec::new());
+        let (mut rest, bytes_max) =
+            (&image.prefix.segments[..], policy.remote_segment_bytes_max(Some(log)));
+        while let Some(start) = rest.iter().position(|segment| segment.shared.is_some()) {
+            let (first, mut end, mut bytes) = (&rest[start], start + 1, rest[start].bytes);
+            let fits = |next: &RemoteSegment, bytes| {
+                next.shared.is_some() && bytes + next.bytes <= bytes_max
+            };
+            while let Some(next) = rest.get(end)
+                && fits(next, bytes)
+                && SizePolicy::may_merge(image, log, first, next)
+            {
+                (end, bytes) = (end + 1, bytes + next.bytes);
+            }
+            // Segments that cannot grow any more would otherwise be copied by every new leader.
+            let has_own_object = bytes >= policy.own_object_bytes_min()
+                || rest.get(end).is_some_and(|next| !fits(next, bytes));
+            let mergeable =
+                rest[start..end].chunk_by(|a, b| has_own_object || is_source(a) == is_source(b));
+            for sources in mergeable.filter(|all| all.iter().any(is_source)).map(<[_]>::to_vec) {
+                groups.push(Self { leadership, sources, has_own_object, number, holes_end });
+            }
+            rest = &rest[end..];
+        }
+        groups
+    }
+}
+
+/// The purpose of an operation of a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RepackOpKind {
+    Read(usize),
+    Write,
+}
+
+/// The index of a group, and the index of a segment in it.
+type SourceIndex = (usize, usize);
+
+/// One GET for segments that are close to each other in an object.
+#[derive(Clone, Debug)]
+struct CombinedRead {
+    object: SharedObjectId,
+    range: Range<u64>,
+    sources: Vec<SourceIndex>,
+}
+
+/// A segment that could not be copied. It stays in its object.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct UnreadableSegment {
+    pub(crate) leadership: Leadership,
+    pub(crate) segment: RemoteSegment,
+    pub(crate) problem: &'static str,
+}
+
+/// A part of a repack: reads some groups, then writes the new segments.
+#[derive(Clone, Debug)]
+pub(crate) struct RepackJob {
+    pub(crate) groups: Vec<SegmentGroup>,
+    reads: Vec<CombinedRead>,
+    requested: usize,
+    in_flight: usize,
+    /// The segments that were read and verified.
+    intact: BTreeMap<SourceIndex, (Bytes, Vec<BatchHeader>)>,
+    /// The PUTs that have not been sent; `None` until the new segments are built.
+    unwritten: Option<Vec<BucketOp>>,
+    pub(crate) unreadable: Vec<UnreadableSegment>,
+    pub(crate) segments: Vec<(Leadership, RemoteSegment)>,
+    pub(crate) objects: Vec<NewSharedObject>,
+}
+
+impl RepackJob {
+    pub(crate) fn new(groups: Vec<SegmentGroup>, policy: &SizePolicy) -> Self {
+        let mut by_location = BTreeMap::new();
+        for (at, group) in groups.iter().enumerate() {
+            let sources = group.sources.iter().enumerate();
+            by_location
+                .extend(sources.filter_map(|(i, it)| Some((it.shared?, ((at, i), it.bytes)))));
+        }
+        let (gap_max, bytes_max) = (policy.checkpoint_bytes / 1_024, policy.checkpoint_bytes / 16);
+        let mut reads: Vec<CombinedRead> = Vec::new();
+        for (location, (source, bytes)) in by_location {
+            let (object, range) = (location.object, location.position..location.position + bytes);
+            match reads.last_mut() {
+                Some(last)
+                    if last.object == object
+                        && range.start <= last.range.end + gap_max
+                        && range.end <= last.range.start + bytes_max =>
+                {
+                    last.range.end = range.end;
+                    last.sources.push(source);
+                }
+                _ => reads.push(CombinedRead { object, range, sources: Vec::from([source]) }),
+            }
+        }
+        let (intact, unreadable, segments, objects) = Default::default();
+        Self {
+            groups,
+            reads,
+            requested: 0,
+            in_flight: 0,
+            intact,
+            unwritten: None,
+            unreadable,
+            segments,
+            objects,
+        }
+    }
+
+    /// Returns the next operation.
+    pub(crate) fn poll_op(&mut self) -> Option<(RepackOpKind, BucketOp)> {
+        if self.in_flight >= IN_FLIGHT_MAX {
+            return None;
+        }
+        let next = if let Some(CombinedRead { object, range, .. }) = self.reads.get(self.requested)
+        {
+            let length = u32::try_from(range.end - range.start).unwrap_or(u32::MAX);
+            let op = BucketOp::Read { key: object.key(), position: range.start, length };
+            self.requested += 1;
+            (RepackOpKind::Read(self.requested - 1), op)
+        } else {
+            (RepackOpKind::Write, self.unwritten.as_mut()?.pop()?)
+        };
+        self.in_flight += 1;
+        Some(next)
+    }
+
+    /// Handles the outcome of an operation.
+    pub(crate) fn on_result(&mut self, kind: RepackOpKind, outcome: BucketOutcome) {
+        self.in_flight -= 1;
+        let RepackOpKind::Read(at) = kind else { return };
+        let (read, all) = (&self.reads[at], outcome.into_bytes());
+        for &source in &read.sources {
+            let group = &self.groups[source.0];
+            let (leadership, segment) = (group.leadership, group.sources[source.1]);
+            // Copy the bytes, so that the gaps between the segments are freed.
+            let verified = all.as_ref().and_then(|all| {
+                let bytes =
+                    shared_object::slice(all, segment.position() - read.range.start, segment.bytes);
+                Some((Bytes::copy_from_slice(&bytes), segment.verify(&bytes, group.holes_end)?))
+            });
+            if let Some(verified) = verified {
+                self.intact.insert(source, verified);
+            } else {
+                let problem = if all.is_some() { "is corrupt" } else { MISSING };
+                self.unreadable.push(UnreadableSegment { leadership, segment, problem });
+            }
+        }
+    }
+
+    /// Returns whether all reads have completed and the new segments are not built yet.
+    pub(crate) fn is_read(&self) -> bool {
+        self.requested == self.reads.len() && self.in_flight == 0 && self.unwritten.is_none()
+    }
+
+    /// Builds the new segments of the logs for which `leads` holds. `last_number` is the last
+    /// shared object number of `owner`.
+    pub(crate) fn build(
+        &mut self,
+        owner: Incarnation,
+        last_number: &mut u64,
+        policy: &SizePolicy,
+        leads: impl Fn(Leadership) -> bool,
+    ) {
+        let (mut intact, mut built) = (core::mem::take(&mut self.intact), Vec::new());
+        for (at, group) in self.groups.iter().enumerate().filter(|(_, it)| leads(it.leadership)) {
+            let interval = policy.index_interval_bytes();
+            let new =
+                |base| RemoteSegmentBuilder::new(group.leadership, group.number, base, interval);
+            let mut builder = new(group.sources[0].base);
+            for (index, source) in group.sources.iter().enumerate() {
+                let Some((bytes, headers)) = intact.remove(&(at, index)) else {
+                    built.extend(builder.finish().map(|it| (group, it)));
+                    builder = new(source.end);
+                    continue;
+                };
+                if builder.bytes() > 0 {
+                    mark!(SharedSegmentsMerged);
+                }
+                if source.shared.is_some_and(|it| it.object.owner != owner) {
+                    mark!(SharedSegmentInherited);
+                }
+                builder.add_segment(source, bytes, Some(&headers));
+            }
+            built.extend(builder.finish().map(|it| (group, it)));
+        }
+        let shares = built.iter().filter(|(group, _)| !group.has_own_object).count() > 1;
+        let (mut shared, mut puts) = (SharedObjectBuilder::new(owner, u64::MAX), Vec::new());
+        for (group, (mut segment, data)) in built {
+            segment.inherit_retention_time(&group.sources);
+            let id = group.leadership.partition;
+            if shares && !group.has_own_object {
+                shared.add_segment(last_number, id, &mut segment, data);
+            } else {
+                puts.push(segment.put(id, data));
+            }
+            self.segments.push((group.leadership, segment));
+        }
+        let (objects, shared_puts) = shared.finish();
+        puts.extend(shared_puts);
+        (self.objects, self.unwritten) = (objects, Some(puts));
+    }
+
+    /// Returns whether all new segments have been written.
+    pub(crate) fn is_written(&self) -> bool {
+        self.in_flight == 0 && self.unwritten.as_ref().is_some_and(Vec::is_empty)
+    }
+}

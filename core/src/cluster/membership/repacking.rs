@@ -1,0 +1,189 @@
+//! Runs the repacks of shared objects, one after the other and each as a series of jobs.
+//!
+//! A shared object belongs to the incarnation that wrote it, and exists as long as a log needs that
+//! incarnation's journal. A new leader therefore copies its segments out of the objects of earlier
+//! leaders before it releases their journals.
+
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::vec::Vec;
+use core::ops::Bound;
+
+use super::checkpointing::OpenPartitionMap;
+use super::{Membership, RetriedOpKind};
+use crate::cluster::keys::SharedObjectId;
+use crate::cluster::logs::repack::{RepackJob, RepackOpKind, SegmentGroup, UnreadableSegment};
+use crate::cluster::logs::shared_registry::Repack;
+use crate::cluster::{BucketOutcome, Leadership, MembershipEvent, UploadedSegments};
+use crate::outstanding::OutstandingWork;
+
+/// The maximum number of jobs in progress. Each holds about one shared object in memory.
+const JOBS_MAX: usize = 4;
+
+/// The repacks of an incarnation.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RepackScheduler {
+    /// Whether to plan again once the planned repacks are complete.
+    pub(super) is_due: bool,
+    /// Whether a log of this incarnation may reference a shared object of another.
+    pub(super) has_inherited: bool,
+    /// The repack in progress, followed by those that wait.
+    planned: VecDeque<Repack>,
+    /// The last log that the repack in progress has examined.
+    cursor: Option<Leadership>,
+    jobs: BTreeMap<u64, RepackJob>,
+    /// The logs of those jobs. They are not compacted or merged meanwhile.
+    pub(super) busy: BTreeSet<Leadership>,
+    /// The damaged objects that have been logged.
+    logged: BTreeSet<SharedObjectId>,
+}
+
+impl RepackScheduler {
+    pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
+        work.add("repack jobs", self.jobs.len());
+        work.add(
+            "pending copies from shared objects of earlier leaders",
+            self.has_inherited.into(),
+        );
+    }
+}
+
+impl Membership {
+    /// Advances the jobs in progress, and starts the next ones.
+    pub(super) fn advance_repacks(&mut self, open: &OpenPartitionMap) {
+        while let Some((&number, _)) =
+            self.repacker.jobs.iter().find(|(_, it)| it.is_read() || it.is_written())
+            && let Some(mut job) = self.repacker.jobs.remove(&number)
+        {
+            if job.is_written() {
+                self.finish_repack_job(job);
+                continue;
+            }
+            let mut last_number = self.checkpointer.shared.last_number;
+            job.build(self.writer(), &mut last_number, &self.config.policy, |it| self.leads(it));
+            self.checkpointer.shared.last_number = last_number;
+            self.repacker.jobs.insert(number, job);
+        }
+        while self.repacker.jobs.len() < JOBS_MAX {
+            if self.repacker.planned.is_empty() && core::mem::take(&mut self.repacker.is_due) {
+                self.plan_repacks();
+            }
+            let groups = self.next_groups(open);
+            if !groups.is_empty() {
+                self.repacker.busy.extend(groups.iter().map(|group| group.leadership));
+                let number = self.next_number();
+                self.repacker.jobs.insert(number, RepackJob::new(groups, &self.config.policy));
+            } else if self.repacker.jobs.is_empty() && self.repacker.planned.pop_front().is_some() {
+                self.repacker.cursor = None;
+                self.update_inherited();
+            } else {
+                break;
+            }
+        }
+        for (number, job) in &mut self.repacker.jobs {
+            while let Some((kind, op)) = job.poll_op() {
+                self.retries.push(RetriedOpKind::Repack(*number, kind), op);
+            }
+        }
+    }
+
+    fn update_inherited(&mut self) {
+        let own = self.writer();
+        // This includes logs that are being handed over: a `Checkpointed` entry can precede their
+        // `Move` entry, and then releases their earlier journals too.
+        let current =
+            self.logs.iter().filter(|(leadership, _)| self.state.is_current(**leadership));
+        self.repacker.has_inherited = self.repacker.has_inherited
+            && current.flat_map(|(_, image)| image.shared_ranges()).any(|(id, _)| id.owner != own);
+    }
+
+    fn plan_repacks(&mut self) {
+        let (own, shared) = (self.writer(), &mut self.checkpointer.shared);
+        self.repacker
+            .planned
+            .extend(self.repacker.has_inherited.then(|| shared.plan_inherited(own)));
+        self.repacker.planned.extend(shared.plan(&self.logs, &self.config.policy));
+    }
+
+    /// Returns the groups of the next job. A log that is being loaded or rewritten is left to a
+    /// later repack, and so are the groups of a log that exceed the size of a job.
+    fn next_groups(&mut self, open: &OpenPartitionMap) -> Vec<SegmentGroup> {
+        let (policy, mut groups, mut bytes) = (self.config.policy, Vec::new(), 0);
+        let after = |cursor: Option<_>| {
+            (cursor.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)
+        };
+        while bytes < policy.shared_object_bytes_max()
+            && let Some(Repack { sources, .. }) = self.repacker.planned.front()
+            && let Some((&leadership, _)) = self.logs.range(after(self.repacker.cursor)).next()
+        {
+            self.repacker.cursor = Some(leadership);
+            if self.leads(leadership)
+                && !self.rewriter.is_running(leadership)
+                && let (Some(image), Some(log)) =
+                    (self.logs.get_mut(&leadership), open.get(&leadership.partition))
+            {
+                image.drop_shared_log_state(|id| sources.contains(id));
+                let limit = bytes + policy.shared_object_bytes_max();
+                for group in SegmentGroup::plan(leadership, image, log, sources, &policy) {
+                    if bytes < limit {
+                        bytes += group.bytes();
+                        groups.push(group);
+                    }
+                }
+            }
+        }
+        groups
+    }
+
+    pub(super) fn on_repack_result(
+        &mut self,
+        job: u64,
+        kind: RepackOpKind,
+        outcome: BucketOutcome,
+    ) {
+        if let Some(job) = self.repacker.jobs.get_mut(&job) {
+            job.on_result(kind, outcome);
+        }
+    }
+
+    /// Replaces the old segments of the logs that this incarnation still leads.
+    fn finish_repack_job(&mut self, job: RepackJob) {
+        job.groups.iter().for_each(|group| _ = self.repacker.busy.remove(&group.leadership));
+        job.unreadable.iter().for_each(|unreadable| self.log_unreadable(unreadable));
+        let mut uploaded = Vec::new();
+        for (leadership, segment) in job.segments {
+            let (id, leads) = (leadership.partition, self.leads(leadership));
+            if let Some(image) = self.logs.get_mut(&leadership).filter(|_| leads) {
+                image.replace(id, &[segment]);
+                let (segments, end) = (Vec::from([segment.remote_file(id)]), segment.end);
+                uploaded.push(UploadedSegments { leadership, segments, end, aborted: None });
+                self.rewriter.candidates.insert(leadership);
+            } else if segment.shared.is_none() {
+                self.checkpointer.delete_unreferenced(segment.key(id));
+            } else {
+                self.checkpointer.is_awaited = true;
+            }
+        }
+        let run = self.repacker.planned.front().map(|repack| repack.target);
+        self.checkpointer.shared.add(&job.objects, run);
+        if !uploaded.is_empty() {
+            self.repacker.is_due = true;
+            self.notify_broker(MembershipEvent::SegmentsUploaded(uploaded));
+        }
+    }
+
+    fn log_unreadable(&mut self, unreadable: &UnreadableSegment) {
+        let UnreadableSegment { leadership, segment, problem } = *unreadable;
+        // Retention may have deleted the segment in the meantime.
+        let is_needed = self.logs.get(&leadership).is_some_and(|it| it.log_start < segment.end);
+        if is_needed
+            && self.leads(leadership)
+            && segment.shared.is_some_and(|it| self.repacker.logged.insert(it.object))
+        {
+            tracing::warn!(
+                object = segment.key(leadership.partition),
+                problem,
+                "failed to copy a segment from a shared object; run `verdict check`"
+            );
+        }
+    }
+}

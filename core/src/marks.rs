@@ -440,6 +440,12 @@ marks! {
     MemberJoined = "cluster.broker.joined" | "cluster.member.joined",
     /// A broker paused its journal for a backup.
     JournalPaused = "cluster.journal.paused",
+    /// A bucket request without a response was sent a second time.
+    BucketRequestHedged = "cluster.bucket.hedged",
+    /// An interrupted read from the bucket continued where it had stopped.
+    BucketReadResumed = "cluster.bucket.read_resumed",
+    /// A download or an upload waited because of the concurrency limit.
+    BucketTransferWaits = "cluster.bucket.transfer_waits",
     /// A broker found that its journal was sealed.
     MemberSealed = "cluster.broker.sealed" | "cluster.member.sealed",
     /// A broker wrote to its journal before another broker could seal it.

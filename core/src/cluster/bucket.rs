@@ -69,6 +69,18 @@ impl BucketOp {
         }
     }
 
+    /// Returns whether the operation accesses a single journal object or seal.
+    #[must_use]
+    pub fn is_in_journal(&self) -> bool {
+        !matches!(self, Self::List { .. }) && Self::is_journal_key(self.key())
+    }
+
+    /// Returns whether a key is that of a journal object or seal.
+    #[must_use]
+    pub fn is_journal_key(key: &str) -> bool {
+        key.starts_with("lives/") && key.split('/').nth(2) == Some("journal")
+    }
+
     /// Returns the size of a PUT or the length of a ranged GET, and 0 for other operations.
     #[must_use]
     pub fn known_size(&self) -> u64 {

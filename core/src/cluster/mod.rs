@@ -31,8 +31,6 @@ mod observer;
 pub(crate) mod peer_ping;
 mod retry_queue;
 #[cfg(test)]
-pub(crate) mod test_formats;
-#[cfg(test)]
 pub(crate) mod testing;
 
 use alloc::string::String;
@@ -40,7 +38,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 pub use self::bucket::{BucketOp, BucketOutcome, BucketResult, BucketTicket, UnknownOutcome};
-pub use self::bucket_queue::{BucketQueue, StartedBucketOp};
+pub use self::bucket_queue::{BucketAction, BucketQueue, ObjectVersion, RequestCause};
 pub(crate) use self::logs::log_state::LogStateSnapshot;
 pub(crate) use self::membership::{BrokerView, Membership, MembershipConfig, MembershipOutput};
 pub(crate) use self::membership_event::{

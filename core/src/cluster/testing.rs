@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use bytes::{BufMut, BytesMut};
 
 use super::chain::envelope::{self, BucketObjectKind, ObjectHeader};
-use super::metadata::entry::{self, BrokerProperties, MetadataEntry};
+use super::metadata::entry::{self, BrokerProperties, FORMAT, FORMAT_2, MetadataEntry};
 use super::metadata::lookup::VerifiedObject;
 use super::metadata::{bundle, scan};
 use super::{BrokerRegistration, BucketOp, Incarnation, NodeId, keys};
@@ -38,4 +38,24 @@ pub(crate) fn write_bundle(bucket: &mut InMemoryBucket) {
     let header = ObjectHeader { kind: BucketObjectKind::Bundle, writer: Incarnation(0), nonce: 0 };
     let data = envelope::pack(header, Vec::from([content.freeze()]));
     bucket.perform(BucketOp::Create { key: keys::bundle(0), data });
+}
+
+fn put(bucket: &mut InMemoryBucket, number: u64, entries: &[MetadataEntry]) {
+    let bytes = scan::repack(number, Incarnation(0), &entry::encode(entries)).bytes;
+    bucket.objects.insert(keys::metadata(number), bytes.clone());
+    bucket.objects.insert(keys::metadata_copy(number), bytes);
+}
+
+/// Rewrites the first metadata object as release 1a65ad1 would have written it.
+pub(crate) fn bootstrap_in_format_2(bucket: &mut InMemoryBucket) {
+    let (_, content) = envelope::unpack(&bucket.objects[&keys::metadata(0)]).unwrap();
+    let mut entries = entry::decode(&content).unwrap();
+    entries[0] = MetadataEntry::Bootstrap { format: FORMAT_2 };
+    put(bucket, 0, &entries);
+}
+
+/// Appends the metadata entry that switches to the newest format.
+pub(crate) fn switch_to_newest_format(bucket: &mut InMemoryBucket) {
+    let next = metadata_end(bucket);
+    put(bucket, next, &[MetadataEntry::Bootstrap { format: FORMAT }]);
 }

@@ -235,6 +235,7 @@ pub const IGNORED: &[&str] = &[
     "telemetry.max.bytes",
     "unclean.leader.election.interval.ms",
     "verdict.bucket",
+    "verdict.bucket.journal",
     "verdict.cluster.id",
     "verdict.console.records",
     "verdict.memory.bytes",

@@ -53,6 +53,7 @@ pub const SERVER_KEYS: &[(&str, &str)] = &[
     ("ssl.truststore.password", "The password of the truststore file."),
     ("ssl.truststore.type", "The truststore format: `PEM`, `PKCS12` or `JKS` (the default)."),
     ("verdict.bucket", "The bucket shared by the brokers of a cluster: `s3://NAME`, `gs://NAME`, `az://NAME` or a directory."),
+    ("verdict.bucket.journal", "A second, low-latency [bucket for the journals](object-stores.md#journal-bucket). It can be set only when a cluster is created."),
     ("verdict.cluster.id", "The cluster id of a new data directory or bucket. Default: a random id. An existing cluster keeps its id."),
     ("verdict.console.records", "Whether the [console](monitoring.md#browsing-records) shows the contents of records. Default: `false`."),
     ("verdict.memory.bytes", "The [memory limit](operations.md#memory) from which the broker derives the sizes of its buffers, in bytes. Default: the limit of the cgroup or the process."),

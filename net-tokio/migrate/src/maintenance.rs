@@ -8,7 +8,7 @@ use verdict_core::store::maintenance::{self, MaintenanceError, PerformFileOp};
 use verdict_server::storage::{DataDir, DataDirError, DiskFiles, FileSystem, is_verdict_dir};
 
 use crate::backup::DataLocation;
-use crate::bucket::RetryingBucket;
+use crate::bucket::{BucketRole, RetryingBucket};
 
 /// An error that ends a check or a repair. Damage is not an error.
 #[derive(Debug, thiserror::Error)]
@@ -98,7 +98,7 @@ fn with_bucket<T>(
             "bucket {url} is not a directory"
         )));
     }
-    let bucket = RetryingBucket::open(url)
+    let bucket = RetryingBucket::open(url, BucketRole::Cluster)
         .map_err(|error| bucket_maintenance::MaintenanceError::Bucket(error.to_string()))?;
     run(&mut |op| bucket.perform(&op).map_err(|error| error.to_string()))
 }

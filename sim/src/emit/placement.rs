@@ -124,9 +124,10 @@ fn drawn(label: Label, client: ClientId, plan: &Plan) -> Option<(Site, Vec<Strin
         Label::PeerDelayed | Label::PeerSlow => (Site::PeerMessage, timed("delay")),
         Label::ConfirmDelayed => (Site::Bucket, timed("delay")),
         Label::BucketCut => (Site::Bucket, timed("cut")),
-        Label::BucketFails => {
-            (Site::Bucket, words(&["lose-response", "drop", "repeated", "conflict"]))
-        }
+        Label::BucketFails => (
+            Site::Bucket,
+            words(&["lose-response", "drop", "repeated", "conflict", "hang", "hang-response"]),
+        ),
         Label::LeaderMoves if plan.brokers.count > 1 => (Site::Any, leader_changes(plan)),
         _ => return None,
     })

@@ -3,9 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
+use bytes::Bytes;
 use verdict_core::clean::CleanerJobResult;
 use verdict_core::cluster::{
-    BucketOp, BucketOutcome, BucketTicket, ClusterInput, ConfirmId, SharedChange,
+    BucketOp, BucketOutcome, BucketTicket, ClusterInput, ConfirmId, ObjectVersion, SharedChange,
 };
 use verdict_core::io::{ConnId, IoQueue, RequestId, Ticket};
 use verdict_core::partition::RecompressionResult;
@@ -28,6 +29,11 @@ pub(crate) enum BucketOpFate {
     Conflict,
     /// The request is lost.
     RequestLost,
+    /// The request is not applied, and its connection stays open without a response.
+    RequestHangs,
+    /// The operation is applied, and the connection stays open without a complete response. A read
+    /// delivers half of its data.
+    ResponseHangs,
 }
 
 /// An event that is scheduled for a simulated time.
@@ -75,6 +81,16 @@ pub(crate) enum ScheduledEvent {
         fate: BucketOpFate,
         sent_us: u64,
     },
+    /// A broker receives a part of the response to a read from the bucket.
+    BucketData {
+        broker: usize,
+        incarnation: u32,
+        request: BucketTicket,
+        version: ObjectVersion,
+        bytes: Bytes,
+    },
+    /// The timer of a broker's bucket queue fires.
+    BucketTimer { broker: usize, incarnation: u32 },
     /// A broker receives the current leader assignments.
     LeaderUpdate { broker: usize },
     /// An inter-broker request times out.

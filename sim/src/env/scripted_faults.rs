@@ -71,6 +71,10 @@ pub enum FaultAction {
     /// The bucket applies the operation after the given number of microseconds, and the response is
     /// lost.
     Unheard(u64),
+    /// The bucket neither applies the operation nor responds.
+    Hang,
+    /// The bucket applies the operation, but its response stops halfway.
+    HangResponse,
     /// The bucket applies the conditional PUT but reports that the object already exists.
     Repeated,
     /// The bucket does not apply the conditional PUT and reports that the object already exists.

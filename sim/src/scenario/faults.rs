@@ -15,7 +15,7 @@ use crate::env::scripted_faults::{
 };
 use crate::history::ClientId;
 
-const ACTION_FORMS: [&str; 17] = [
+const ACTION_FORMS: [&str; 19] = [
     "crash [bN] [MS]",
     "tear TURNS",
     "drop",
@@ -26,6 +26,8 @@ const ACTION_FORMS: [&str; 17] = [
     "lose-response [MS]",
     "repeated",
     "conflict",
+    "hang",
+    "hang-response",
     "cut MS",
     "pause CLIENT MS",
     "jump [bN] MS",
@@ -206,6 +208,8 @@ impl FaultParser<'_> {
             ["lose-response" | "unheard", ms] => FaultAction::Unheard(us(ms)?),
             ["repeated"] => FaultAction::Repeated,
             ["conflict"] => FaultAction::Conflict,
+            ["hang"] => FaultAction::Hang,
+            ["hang-response"] => FaultAction::HangResponse,
             ["cut", ms] => FaultAction::Cut(us(ms)?),
             ["pause", client, ms] => FaultAction::PauseClient(self.clients.find(client)?, us(ms)?),
             ["move", topic, index, to, ref rest @ ..] => {
@@ -256,7 +260,13 @@ impl FaultParser<'_> {
             FaultAction::Crash(_) | FaultAction::PauseClient(..) | FaultAction::ClockJump(_) => {
                 return None;
             }
-            FaultAction::Drop | FaultAction::Unheard(_) | FaultAction::Cut(_) if matches!(trigger, Bucket { op, .. } if op == COMMIT) => {
+            FaultAction::Drop
+            | FaultAction::Unheard(_)
+            | FaultAction::Cut(_)
+            | FaultAction::Hang
+            | FaultAction::HangResponse
+                if matches!(trigger, Bucket { op, .. } if op == COMMIT) =>
+            {
                 (false, "another trigger; a commit can only be delayed")
             }
             FaultAction::Drop | FaultAction::Delay(_) if word != "stall" => (
@@ -274,7 +284,10 @@ impl FaultParser<'_> {
                 matches!(trigger, Disk { op, path } if op.starts_with("Write") && path.starts_with("journal")),
                 "a journal write, such as at = { disk = \"WriteSync\", path = \"journal\" }",
             ),
-            FaultAction::Unheard(_) | FaultAction::Cut(_) => (
+            FaultAction::Unheard(_)
+            | FaultAction::Cut(_)
+            | FaultAction::Hang
+            | FaultAction::HangResponse => (
                 matches!(trigger, Bucket { .. }),
                 "a bucket trigger, such as at = { bucket = \"put\" }",
             ),

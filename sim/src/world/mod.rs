@@ -377,6 +377,10 @@ impl World {
                 let arrived = ArrivedBucketOp { ticket, op: *op, fate, sent_us };
                 env.apply_bucket_op(BrokerIncarnation { broker, incarnation }, arrived);
             }
+            ScheduledEvent::BucketData { broker, request, version, bytes, .. } => {
+                self.brokers[broker].bucket_data(env, request, version, bytes);
+            }
+            ScheduledEvent::BucketTimer { broker, .. } => self.brokers[broker].bucket_timer(env),
             ScheduledEvent::LeaderUpdate { broker } => self.brokers[broker].send_leader_update(env),
             ScheduledEvent::PeerTimeout { conn } => {
                 env.break_peer(conn);
@@ -395,6 +399,8 @@ impl World {
             ScheduledEvent::Tick { broker, incarnation }
             | ScheduledEvent::FileDone { broker, incarnation, .. }
             | ScheduledEvent::Recompressed { broker, incarnation, .. }
+            | ScheduledEvent::BucketData { broker, incarnation, .. }
+            | ScheduledEvent::BucketTimer { broker, incarnation }
             | ScheduledEvent::JobDone { broker, incarnation, .. } => {
                 let broker = &self.brokers[broker];
                 broker.incarnation != incarnation || broker.node.is_none()
@@ -469,6 +475,8 @@ impl World {
             }
             ScheduledEvent::Tick { broker, .. }
             | ScheduledEvent::ClusterInput { broker, .. }
+            | ScheduledEvent::BucketData { broker, .. }
+            | ScheduledEvent::BucketTimer { broker, .. }
             | ScheduledEvent::LeaderUpdate { broker }
             | ScheduledEvent::JobDone { broker, .. }
             | ScheduledEvent::Recompressed { broker, .. }

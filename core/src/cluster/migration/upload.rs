@@ -17,7 +17,7 @@ use crate::cluster::chain::envelope::ObjectHeader;
 use crate::cluster::logs::checkpoint_format::CheckpointEncoder;
 use crate::cluster::logs::image::FlushedPrefix;
 use crate::cluster::logs::remote_segment::{DEFAULT_INDEX_INTERVAL_BYTES, RemoteSegmentBuilder};
-use crate::cluster::metadata::entry::{self, FORMAT, MetadataEntry};
+use crate::cluster::metadata::entry::{self, FORMAT, FORMAT_2, MetadataEntry};
 use crate::cluster::{BucketOp, Incarnation, Leadership, keys};
 use crate::config::BrokerConfig;
 use crate::metadata::import::KafkaMetadata;
@@ -60,6 +60,8 @@ pub struct BucketUpload {
 pub struct UploadingLog {
     leadership: Leadership,
     number: u64,
+    /// `None` in bucket format 2, whose segments have no index.
+    index_interval: Option<u64>,
     log_start: Offset,
     log_end: Offset,
     prefix: FlushedPrefix,
@@ -104,6 +106,7 @@ impl BucketUpload {
         UploadingLog {
             leadership,
             number,
+            index_interval: (self.format > FORMAT_2).then_some(DEFAULT_INDEX_INTERVAL_BYTES),
             log_start,
             log_end,
             prefix,
@@ -168,7 +171,7 @@ impl UploadingLog {
             self.leadership,
             self.number,
             base,
-            Some(DEFAULT_INDEX_INTERVAL_BYTES),
+            self.index_interval,
         );
         batches.iter().for_each(|batch| builder.add(batch));
         let (segment, op) = builder.roll()?;

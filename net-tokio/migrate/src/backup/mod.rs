@@ -15,7 +15,7 @@ use verdict_transport::clock::wall_ms;
 use verdict_transport::entropy::entropy;
 
 use self::plain_files::PlainFiles;
-use crate::bucket::{MigrationError, RetryingBucket};
+use crate::bucket::{BucketRole, MigrationError, RetryingBucket};
 use crate::import::{ImportFailure, TargetDir, is_inside};
 
 /// The reason why a backup or a restore failed.
@@ -117,7 +117,7 @@ impl BackupStore {
         let mut options = BackupOptions::new(wall_ms(), entropy);
         options.is_full = is_full;
         let create = |source: Storage<'_>, progress| {
-            with_bucket(&self.url, |target| {
+            with_bucket(&self.url, BucketRole::Backups, |target| {
                 Ok(backup::create(source, target, options, &mut BlockingObserver::new(progress))?)
             })
         };
@@ -126,9 +126,9 @@ impl BackupStore {
                 DataDir::examine(root)?;
                 create(Storage::Directory(&mut |op| PlainFiles(root).perform(&op)), progress)
             }
-            DataLocation::Bucket(url) => {
-                with_bucket(url, |bucket| create(Storage::Bucket(&mut |ops| bucket(ops)), progress))
-            }
+            DataLocation::Bucket(url) => with_bucket(url, BucketRole::Cluster, |bucket| {
+                create(Storage::Bucket(&mut |ops| bucket(ops)), progress)
+            }),
         }
     }
 
@@ -191,7 +191,7 @@ impl BackupStore {
                     target.commit()?;
                 }
                 (DataLocation::Bucket(url), StorageKind::Bucket) => {
-                    with_bucket(url, |bucket| {
+                    with_bucket(url, BucketRole::NewCluster(None), |bucket| {
                         Ok(restore(Storage::Bucket(&mut |ops| bucket(ops)))?)
                     })?;
                 }
@@ -206,7 +206,7 @@ impl BackupStore {
         work: impl FnOnce(&mut BucketIo<'_>) -> Result<T, BackupFailure>,
     ) -> Result<T, BackupFailure> {
         ensure_exists(&self.url)?;
-        with_bucket(&self.url, work)
+        with_bucket(&self.url, BucketRole::Backups, work)
     }
 
     fn ensure_separate(&self, data: &DataLocation) -> Result<(), BackupFailure> {
@@ -238,8 +238,9 @@ fn ensure_exists(url: &str) -> Result<(), BackupFailure> {
 
 fn with_bucket<T>(
     url: &str,
+    role: BucketRole<'_>,
     work: impl FnOnce(&mut BucketIo<'_>) -> Result<T, BackupFailure>,
 ) -> Result<T, BackupFailure> {
-    let client = RetryingBucket::open(url)?;
+    let client = RetryingBucket::open(url, role)?;
     work(&mut |ops| client.perform_all(ops).map_err(|error| error.to_string()))
 }

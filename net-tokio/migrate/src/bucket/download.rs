@@ -7,7 +7,7 @@ use verdict_core::cluster::BucketOp;
 use verdict_core::cluster::migration::{BucketDownload, DownloadableLog};
 use verdict_core::store::import::ImportedLog;
 
-use super::{MigrationError, RetryingBucket};
+use super::{BucketRole, MigrationError, RetryingBucket};
 use crate::import::{
     MigratedMetadata, MigrationReport, ProgressReporter, TargetDir, TransferMethod,
 };
@@ -15,7 +15,7 @@ use crate::mirror::PartitionCopy;
 
 /// Creates a data directory at `root` from the contents of `bucket`.
 pub fn download(bucket: &str, root: &Path) -> Result<MigrationReport, MigrationError> {
-    let client = RetryingBucket::open(bucket)?;
+    let client = RetryingBucket::open(bucket, BucketRole::Cluster)?;
     let BucketDownload { metadata: kafka, logs, leader_epoch, next_key } =
         BucketDownload::read(&mut |op| client.perform(&op))?;
     let target = TargetDir::begin_from_bucket(root, bucket)?;

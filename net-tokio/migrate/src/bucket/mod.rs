@@ -15,10 +15,10 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::runtime::Runtime;
 use verdict_core::cluster::migration::BucketDownloadError;
 use verdict_core::cluster::{BucketOp, BucketOutcome};
-use verdict_server::cluster::BucketClient;
+use verdict_server::cluster::{BucketClient, BucketError, OpenBucketError};
 
 pub use self::download::download;
-pub use self::upload::upload;
+pub use self::upload::{upload, upload_with_journal};
 use crate::export::ExportFailure;
 use crate::import::ImportFailure;
 
@@ -48,6 +48,17 @@ pub enum MigrationError {
     Files(#[from] ImportFailure),
 }
 
+/// The purpose for which a bucket is opened.
+#[derive(Clone, Copy)]
+pub(crate) enum BucketRole<'a> {
+    /// The bucket holds backups.
+    Backups,
+    /// The bucket holds a cluster.
+    Cluster,
+    /// A cluster is created in the bucket, with this value of `verdict.bucket.journal`.
+    NewCluster(Option<&'a str>),
+}
+
 /// A blocking bucket client that retries failed operations.
 pub(crate) struct RetryingBucket {
     bucket: BucketClient,
@@ -59,14 +70,20 @@ pub(crate) struct RetryingBucket {
     reason = "a migration runs before the server starts, so it may block its thread"
 )]
 impl RetryingBucket {
-    pub(crate) fn open(name: &str) -> Result<Self, MigrationError> {
+    pub(crate) fn open(name: &str, role: BucketRole<'_>) -> Result<Self, MigrationError> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| MigrationError::Bucket(error.to_string()))?;
-        Ok(Self {
-            bucket: BucketClient::open(name, REQUEST_TIMEOUT)
-                .map_err(|error| MigrationError::Bucket(error.to_string()))?,
-            runtime,
-        })
+        let invalid = |error: OpenBucketError| MigrationError::Bucket(error.to_string());
+        let (journal, is_writer) = match role {
+            BucketRole::Backups => {
+                return Ok(Self { bucket: BucketClient::open(name).map_err(invalid)?, runtime });
+            }
+            BucketRole::Cluster => (None, false),
+            BucketRole::NewCluster(journal) => (journal, true),
+        };
+        let bucket = BucketClient::open_cluster(name, journal).map_err(invalid)?;
+        runtime.block_on(with_retries(|| bucket.verify_layout(is_writer, REQUEST_TIMEOUT)))?;
+        Ok(Self { bucket, runtime })
     }
 
     fn error(&self, reason: impl std::fmt::Display) -> MigrationError {
@@ -87,17 +104,7 @@ impl RetryingBucket {
     }
 
     async fn perform_with_retries(&self, op: BucketOp) -> Result<BucketOutcome, MigrationError> {
-        let mut failures = 0;
-        loop {
-            match self.bucket.perform(op.clone()).await {
-                Ok(outcome) => return Ok(outcome),
-                Err(trouble) if trouble.is_permanent(op.name()) || failures + 1 == MAX_ATTEMPTS => {
-                    return Err(self.error(format_args!("request failed: {trouble}")));
-                }
-                Err(_) => tokio::time::sleep(INITIAL_BACKOFF * (1 << failures)).await,
-            }
-            failures += 1;
-        }
+        with_retries(|| self.bucket.perform(op.clone(), REQUEST_TIMEOUT)).await
     }
 
     fn read(&self, op: &BucketOp) -> Result<Option<Bytes>, MigrationError> {
@@ -118,5 +125,21 @@ impl RetryingBucket {
             "failed to create {}: the conditional PUT was rejected, but the object does not exist",
             op.key()
         )))
+    }
+}
+
+async fn with_retries<T, F: Future<Output = Result<T, BucketError>>>(
+    attempt: impl Fn() -> F,
+) -> Result<T, MigrationError> {
+    let mut failures = 0;
+    loop {
+        match attempt().await {
+            Ok(value) => return Ok(value),
+            Err(error) if error.is_permanent() || failures + 1 == MAX_ATTEMPTS => {
+                return Err(MigrationError::Bucket(format!("bucket {}: {error}", error.bucket())));
+            }
+            Err(_) => tokio::time::sleep(INITIAL_BACKOFF * (1 << failures)).await,
+        }
+        failures += 1;
     }
 }

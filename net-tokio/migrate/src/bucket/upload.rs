@@ -19,7 +19,7 @@ use verdict_core::store::import::folder_name;
 use verdict_server::storage::{DataDir, MOVED_MARKER_FILE, is_cache, is_verdict_dir};
 use verdict_transport::entropy::entropy;
 
-use super::{MigrationError, RetryingBucket};
+use super::{BucketRole, MigrationError, RetryingBucket};
 use crate::export::{ExportFailure, OfflineDataDir, source_path};
 use crate::import::{
     FileBatches, ImportFailure, ProgressReporter, TransferMethod, sync_dir, write_synced,
@@ -31,7 +31,9 @@ const CACHE_DIR: &str = "cache";
 
 /// Uploads `root` to `bucket` if it is a standalone broker's data directory that has not been
 /// uploaded yet. Returns the directory to use as the broker's cache.
-pub fn upload(root: &Path, bucket: &str, config: &BrokerConfig) -> Result<PathBuf, MigrationError> {
+///
+/// `journal` is the value of `verdict.bucket.journal`.
+pub fn upload(root: &Path, bucket: &str, journal: Option<&str>, config: &BrokerConfig) -> Result<PathBuf, MigrationError> {
     let (marker, cache) = (root.join(MOVED_MARKER_FILE), root.join(CACHE_DIR));
     let previous = match fs::read_to_string(&marker) {
         Ok(_) if cache.exists() => return Ok(cache),
@@ -40,7 +42,7 @@ pub fn upload(root: &Path, bucket: &str, config: &BrokerConfig) -> Result<PathBu
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => return Err(ImportFailure::io(&marker)(error).into()),
     };
-    let client = RetryingBucket::open(bucket)?;
+    let client = RetryingBucket::open(bucket, BucketRole::NewCluster(journal))?;
     if previous.is_none() {
         DataDir::examine(root).map_err(ExportFailure::from)?;
     }

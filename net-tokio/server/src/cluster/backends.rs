@@ -1,7 +1,9 @@
 //! Opens the object store that a bucket URL names: S3, Google Cloud Storage, Azure Blob Storage or
 //! a local directory.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
@@ -10,6 +12,8 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{ClientConfigKey, Error, ObjectStore, RetryConfig};
+
+use super::credentials::RenewingCredentials;
 
 /// Effectively disables the HTTP client's own timeout, because the bucket client applies timeouts
 /// that allow for large objects.
@@ -22,6 +26,8 @@ pub(super) enum OpenFailure {
     MissingBucketName,
     #[error("unsupported scheme {0}://; use s3://, gs://, az:// or abfss://")]
     UnsupportedScheme(String),
+    #[error("the endpoint {0:?} does not start with https:// or http://")]
+    InvalidEndpoint(String),
     #[error(transparent)]
     CreateDirectory(#[from] std::io::Error),
     #[error(transparent)]
@@ -30,47 +36,130 @@ pub(super) enum OpenFailure {
     InvalidPrefix(#[from] object_store::path::Error),
 }
 
+/// Returns the environment variables with lower-case names, as `object_store` parses them. Those
+/// that start with `override_prefix` replace the variables without it.
+fn variables(override_prefix: Option<&str>) -> Vec<(String, String)> {
+    let all = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    let mut all: BTreeMap<String, String> = all.collect();
+    let overrides = all.iter().filter_map(|(name, value)| {
+        Some((name.strip_prefix(override_prefix?)?.to_owned(), value.clone()))
+    });
+    let overrides: BTreeMap<String, String> = overrides.collect();
+    // These variables would take precedence over an override, or do not fit its key.
+    if overrides.keys().any(|name| name.starts_with("AWS_ENDPOINT")) {
+        all.remove("AWS_ENDPOINT_URL_S3");
+    }
+    if overrides.contains_key("AWS_ACCESS_KEY_ID") {
+        all.remove("AWS_SESSION_TOKEN");
+    }
+    let is_for_store =
+        |name: &str| ["AWS_", "GOOGLE_", "AZURE_"].iter().any(|it| name.starts_with(it));
+    let all = all.into_iter().chain(overrides).filter(|(name, _)| is_for_store(name));
+    all.map(|(name, value)| (name.to_ascii_lowercase(), value)).collect()
+}
+
+/// The inputs of a cloud store's builder.
+struct CloudConfig<'a> {
+    url: String,
+    variables: Vec<(String, String)>,
+    are_credentials_rejected: &'a Arc<AtomicBool>,
+}
+
+impl CloudConfig<'_> {
+    /// Returns the options of the provider whose variables start with `prefix`.
+    fn options<K: std::str::FromStr>(&self, prefix: &str) -> impl Iterator<Item = (K, &str)> {
+        let own = self.variables.iter().filter(move |(name, _)| name.starts_with(prefix));
+        own.filter_map(|(name, value)| Some((name.parse().ok()?, value.as_str())))
+    }
+
+    /// The core does the retrying, because it must know that a repeated conditional PUT may find
+    /// its own object.
+    fn retry() -> RetryConfig {
+        RetryConfig { max_retries: 0, ..RetryConfig::default() }
+    }
+
+    fn s3(&self) -> Result<Arc<dyn ObjectStore>, OpenFailure> {
+        // The name of every S3 Express One Zone bucket has this suffix.
+        let builder = AmazonS3Builder::new().with_s3_express(self.url.ends_with("--x-s3"));
+        let mut builder = (self.options("aws_"))
+            .fold(builder, |builder, (key, value)| builder.with_config(key, value))
+            .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::Timeout), CLIENT_TIMEOUT)
+            .with_url(&self.url)
+            .with_retry(Self::retry());
+        let endpoint = [AmazonS3ConfigKey::S3Endpoint, AmazonS3ConfigKey::Endpoint]
+            .iter()
+            .find_map(|key| builder.get_config_value(key));
+        let has_scheme = |url: &str| {
+            ["https://", "http://"].iter().any(|it| url.to_ascii_lowercase().starts_with(it))
+        };
+        if let Some(endpoint) = endpoint.filter(|url| !has_scheme(url)) {
+            return Err(OpenFailure::InvalidEndpoint(endpoint));
+        }
+        if builder.get_config_value(&AmazonS3ConfigKey::AccessKeyId).is_none() {
+            let plain = builder.clone();
+            let provider = move || Ok(Arc::clone(plain.clone().build()?.credentials()));
+            let credentials = RenewingCredentials::wrap(provider, self.are_credentials_rejected)?;
+            builder = builder.with_credentials(credentials);
+        }
+        Ok(Arc::new(builder.build()?))
+    }
+
+    fn gcs(&self) -> Result<Arc<dyn ObjectStore>, OpenFailure> {
+        let builder = (self.options("google_"))
+            .fold(GoogleCloudStorageBuilder::from_env(), |builder, (key, value)| {
+                builder.with_config(key, value)
+            })
+            .with_config(GoogleConfigKey::Client(ClientConfigKey::Timeout), CLIENT_TIMEOUT)
+            .with_url(&self.url)
+            .with_retry(Self::retry());
+        let plain = builder.clone();
+        let provider = move || Ok(Arc::clone(plain.clone().build()?.credentials()));
+        let credentials = RenewingCredentials::wrap(provider, self.are_credentials_rejected)?;
+        Ok(Arc::new(builder.with_credentials(credentials).build()?))
+    }
+
+    fn azure(&self) -> Result<Arc<dyn ObjectStore>, OpenFailure> {
+        let builder = (self.options("azure_"))
+            .fold(MicrosoftAzureBuilder::from_env(), |builder, (key, value)| {
+                builder.with_config(key, value)
+            })
+            .with_config(AzureConfigKey::Client(ClientConfigKey::Timeout), CLIENT_TIMEOUT)
+            .with_url(&self.url)
+            .with_retry(Self::retry());
+        let plain = builder.clone();
+        let provider = move || Ok(Arc::clone(plain.clone().build()?.credentials()));
+        let credentials = RenewingCredentials::wrap(provider, self.are_credentials_rejected)?;
+        Ok(Arc::new(builder.with_credentials(credentials).build()?))
+    }
+}
+
 /// Creates the store for a bucket URL or a directory path. Sends no request.
-pub(super) fn open_store(name: &str) -> Result<Arc<dyn ObjectStore>, OpenFailure> {
+pub(super) fn open_store(
+    name: &str,
+    variable_prefix: Option<&str>,
+    are_credentials_rejected: &Arc<AtomicBool>,
+) -> Result<Arc<dyn ObjectStore>, OpenFailure> {
     let (scheme, rest) = name.split_once("://").unwrap_or(("file", name));
     let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-    // The core does the retrying, because it must know that a repeated conditional PUT may find
-    // its own object.
-    let retry = RetryConfig { max_retries: 0, ..RetryConfig::default() };
-    let url = format!("{scheme}://{bucket}");
-    let timeout_key = ClientConfigKey::Timeout;
-    let store: object_store::Result<Arc<dyn ObjectStore>> = match scheme {
-        _ if bucket.is_empty() && scheme != "file" => {
-            return Err(OpenFailure::MissingBucketName);
-        }
+    let config = CloudConfig {
+        url: format!("{scheme}://{bucket}"),
+        variables: variables(variable_prefix),
+        are_credentials_rejected,
+    };
+    let store = match scheme {
         "file" => {
-            let dir = std::path::Path::new(rest);
-            std::fs::create_dir_all(dir)?;
-            LocalFileSystem::new_with_prefix(dir).map(|store| Arc::new(store.with_fsync(true)) as _)
+            std::fs::create_dir_all(rest)?;
+            return Ok(Arc::new(LocalFileSystem::new_with_prefix(rest)?.with_fsync(true)));
         }
-        "s3" => AmazonS3Builder::from_env()
-            .with_config(AmazonS3ConfigKey::Client(timeout_key), CLIENT_TIMEOUT)
-            .with_url(url)
-            .with_retry(retry)
-            .build()
-            .map(|store| Arc::new(store) as _),
-        "gs" => GoogleCloudStorageBuilder::from_env()
-            .with_config(GoogleConfigKey::Client(timeout_key), CLIENT_TIMEOUT)
-            .with_url(url)
-            .with_retry(retry)
-            .build()
-            .map(|store| Arc::new(store) as _),
-        "az" | "abfs" | "abfss" => MicrosoftAzureBuilder::from_env()
-            .with_config(AzureConfigKey::Client(timeout_key), CLIENT_TIMEOUT)
-            .with_url(url)
-            .with_retry(retry)
-            .build()
-            .map(|store| Arc::new(store) as _),
+        _ if bucket.is_empty() => return Err(OpenFailure::MissingBucketName),
+        "s3" => config.s3()?,
+        "gs" => config.gcs()?,
+        "az" | "abfs" | "abfss" => config.azure()?,
         other => return Err(OpenFailure::UnsupportedScheme(other.to_owned())),
     };
-    let store = store?;
     let prefix = prefix.trim_matches('/');
-    if scheme == "file" || prefix.is_empty() {
+    if prefix.is_empty() {
         return Ok(store);
     }
     Ok(Arc::new(PrefixStore::new(store, Path::parse(prefix)?)))

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use object_store::ObjectStore;
 
@@ -23,6 +24,10 @@ pub fn register_store(url: &str, store: Arc<dyn ObjectStore>) {
 }
 
 /// Returns the store that is registered for a bucket URL.
-pub(super) fn open_store(url: &str) -> Result<Arc<dyn ObjectStore>, OpenFailure> {
+pub(super) fn open_store(
+    url: &str,
+    _variable_prefix: Option<&str>,
+    _are_credentials_rejected: &Arc<AtomicBool>,
+) -> Result<Arc<dyn ObjectStore>, OpenFailure> {
     STORES.with_borrow(|stores| stores.get(url).cloned()).ok_or(OpenFailure)
 }

@@ -6,9 +6,14 @@
 #[cfg_attr(madsim, path = "madsim_backends.rs")]
 mod backends;
 mod bucket_client;
+mod bucket_error;
 mod bucket_worker;
+#[cfg(not(madsim))]
+mod credentials;
 mod inter_broker_config;
+mod journal_bucket;
 mod peers;
+mod store;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +28,8 @@ use verdict_transport::runtime::WorkerHandle;
 #[cfg(madsim)]
 pub use self::backends::register_store;
 pub use self::bucket_client::{BucketClient, OpenBucketError};
+pub use self::bucket_error::BucketError;
+use self::bucket_worker::BucketWorker;
 use self::inter_broker_config::InterBrokerConfig;
 use self::peers::{OutboundRequest, PeerContext};
 use crate::config::ServerConfig;
@@ -44,6 +51,7 @@ pub struct ClusterIoConfig {
     /// The object store that holds the cluster's data.
     pub bucket: BucketClient,
     queue: BucketQueue,
+    node_id: i32,
     inter_broker: InterBrokerConfig,
     /// The timeout for requests to other brokers.
     request_timeout: Duration,
@@ -57,12 +65,12 @@ impl ClusterIoConfig {
     pub fn read(settings: &ServerConfig) -> Result<Option<Self>, ServeError> {
         let Some(name) = settings.bucket() else { return Ok(None) };
         let broker = &settings.broker;
-        let queue = BucketQueue::new(broker.verdict_lease_ms);
-        let bucket = BucketClient::open(name, Duration::from_millis(queue.idle_timeout_ms()));
+        let bucket = BucketClient::open_cluster(name, settings.journal_bucket());
         let request_timeout = u64::try_from(broker.request_timeout_ms).unwrap_or(0);
         Ok(Some(Self {
             bucket: bucket.map_err(|error| ServeError::Unusable(error.to_string()))?,
-            queue,
+            queue: BucketQueue::new(broker),
+            node_id: broker.node_id,
             inter_broker: InterBrokerConfig::read(settings)
                 .map_err(|error| ServeError::Unusable(error.to_string()))?,
             request_timeout: Duration::from_millis(request_timeout),
@@ -73,7 +81,7 @@ impl ClusterIoConfig {
 impl ClusterIo {
     /// Starts the cluster I/O thread for a node.
     pub(crate) fn start<M: StateMachine<Urgent = UrgentInput, Event: Send> + Send + 'static>(
-        ClusterIoConfig { bucket, queue, inter_broker, request_timeout }: ClusterIoConfig,
+        ClusterIoConfig { bucket, queue, node_id, inter_broker, request_timeout }: ClusterIoConfig,
         node: &Arc<Combiner<M>>,
         phase: &watch::Receiver<LifecycleState>,
         metrics: Arc<ServerMetrics>,
@@ -93,7 +101,7 @@ impl ClusterIo {
             }
         };
         let bucket_part =
-            bucket_worker::run(bucket, queue, metrics, op_rx, submit_to(node), notices);
+            BucketWorker::new(queue, metrics, notices).run(bucket, node_id, op_rx, submit_to(node));
         let peer_part = peers::run(peer_context, request_rx, submit_to(node));
         let mut phase = phase.clone();
         let worker = runtime::dedicated_with_io("cluster", async move {

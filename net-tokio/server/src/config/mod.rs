@@ -257,6 +257,12 @@ impl ServerConfig {
         self.asked.bucket()
     }
 
+    /// Returns the value of `verdict.bucket.journal`.
+    #[must_use]
+    pub fn journal_bucket(&self) -> Option<&str> {
+        self.asked.journal_bucket()
+    }
+
     /// Returns all properties that were set, with their raw values.
     pub(crate) fn properties(&self) -> &Properties {
         self.asked.properties()

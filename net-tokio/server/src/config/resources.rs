@@ -32,7 +32,7 @@ const BUFFER_SIZES: [&str; 6] = [
 /// the runtime and logging.
 const BASE_FILES: u64 = 192;
 /// The file descriptors of a clustered broker for its bucket and the other brokers.
-const CLUSTER_FILES: u64 = 192;
+const CLUSTER_FILES: u64 = 320;
 
 /// Returns the lowest memory limit of this process's cgroups and of the process itself.
 pub(super) fn detect_memory_limit() -> Option<u64> {

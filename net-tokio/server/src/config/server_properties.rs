@@ -54,6 +54,10 @@ impl ServerProperties {
         self.get("verdict.bucket")
     }
 
+    pub(super) fn journal_bucket(&self) -> Option<&str> {
+        self.get("verdict.bucket.journal")
+    }
+
     pub(crate) fn cluster_id(&self) -> Option<&str> {
         self.get(CLUSTER_ID_CONFIG)
     }

@@ -11,8 +11,9 @@ use crate::metrics::histogram::Histogram;
 
 /// The operation names, as returned by [`BucketOp::name`](verdict_core::cluster::BucketOp::name).
 pub const OPS: [&str; 5] = ["create", "get", "read", "list", "delete"];
-/// The values of the `result` label. `silent` means that the outcome is unknown.
-pub(crate) const RESULTS: [&str; 4] = ["done", "exists", "absent", "silent"];
+/// The values of the `result` label. `silent` means that the outcome is unknown, and
+/// `cancelled` that another request of the same operation responded first.
+pub(crate) const RESULTS: [&str; 5] = ["done", "exists", "absent", "silent", "cancelled"];
 
 /// The bucket metrics of a clustered broker.
 #[derive(Default)]
@@ -22,6 +23,10 @@ pub(crate) struct BucketMetrics {
     /// The bytes sent in conditional PUTs.
     pub(crate) sent_bytes: AtomicU64,
     pub(crate) read_bytes: AtomicU64,
+    pub(crate) hedges: AtomicU64,
+    pub(crate) resumed_reads: AtomicU64,
+    /// The limit on concurrent reads of remote segments.
+    pub(crate) read_concurrency: AtomicU64,
     lag: Mutex<BucketLag>,
     joined: AtomicBool,
     format: AtomicI16,
@@ -39,9 +44,6 @@ impl BucketMetrics {
             Some(_) => 0,
             None => 3,
         };
-        if let Some(BucketOutcome::Bytes(bytes)) = outcome {
-            self.read_bytes.fetch_add(bytes.len() as u64, Relaxed);
-        }
         let kind = OPS.iter().position(|name| *name == op);
         if let Some((times, results)) = kind.map(|kind| &self.ops[kind]) {
             times.add(latency);
@@ -49,8 +51,15 @@ impl BucketMetrics {
         }
     }
 
+    /// Records a request that was no longer needed. It has no latency.
+    pub(crate) fn record_cancelled(&self, op: &str) {
+        if let Some(kind) = OPS.iter().position(|name| *name == op) {
+            self.ops[kind].1[4].fetch_add(1, Relaxed);
+        }
+    }
+
     /// Returns the name, latencies and result counts of each operation.
-    pub(crate) fn ops(&self) -> impl Iterator<Item = (&'static str, &Histogram, [u64; 4])> {
+    pub(crate) fn ops(&self) -> impl Iterator<Item = (&'static str, &Histogram, [u64; 5])> {
         OPS.into_iter().zip(&self.ops).map(|(name, (times, results))| {
             (name, times, results.each_ref().map(|count| count.load(Relaxed)))
         })

@@ -12,7 +12,7 @@ use clap::Args;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
-use verdict_migrate::bucket::upload;
+use verdict_migrate::bucket::upload_with_journal;
 use verdict_server::config::{ContainerEnvironment, RawProperties, ServerConfig};
 use verdict_server::server::{Env, LifecycleState, ServeError, serve};
 use verdict_server::storage::{DataDir, DiskFiles};
@@ -106,7 +106,7 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), CliError
     let source = match config.bucket() {
         Some(bucket) => {
             let dir = clustered::cache_dir(args.data.as_deref(), &config, bucket)?;
-            upload(&dir, bucket, &config.broker)?
+            upload(&dir, bucket, config.journal_bucket(), &config.broker)?
         }
         None => data_dir(&args, &config)?,
     };
@@ -252,6 +252,8 @@ fn load_config(file: Option<&Path>, args: &ServeFlags) -> Result<ServerConfig, C
     }
     if config.bucket().is_some() {
         clustered::check(&config, args.ephemeral)?;
+    } else if config.journal_bucket().is_some() {
+        return Err(CliError::new(EXIT_CONFIG, "verdict.bucket.journal requires verdict.bucket"));
     }
     warnings.extend(config.advertised_address_warnings());
     if let Some(addresses) = config.unauthenticated_addresses() {

@@ -1,12 +1,14 @@
 //! The simulated bucket and its faults. A successful conditional PUT can report that the object
 //! already exists, and an operation without a response can still take effect, possibly much later.
-//! Operations in flight share the bandwidth of their broker, and time out as in the server.
+//! Requests in flight share the bandwidth of their broker. A request can hang, and on a slow bucket
+//! the latency has a long tail. The broker's `BucketQueue` reacts to both, as in the server.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use verdict_core::cluster::{
-    BucketOp, BucketOutcome, BucketQueue, BucketResult, BucketTicket, ClusterInput,
-    PartitionLeader, StartedBucketOp, UnknownOutcome,
+    BucketOp, BucketOutcome, BucketQueue, BucketResult, BucketTicket, ClusterInput, ObjectVersion,
+    PartitionLeader, RequestCause, UnknownOutcome,
 };
 use verdict_core::in_memory;
 use verdict_core::types::PartitionId;
@@ -21,7 +23,7 @@ use crate::env::event_queue::{BucketOpFate, ScheduledEvent};
 use crate::env::scripted_faults::FaultAction;
 use crate::history::Event;
 
-/// The time that a broker waits for a response that is dropped by hand, in microseconds.
+/// The longest time until a broker notices a broken connection, in microseconds.
 pub(crate) const TIMEOUT_US: u64 = 1_000_000;
 /// The maximum delay after which such an operation can still take effect, in microseconds.
 const MAX_LATE_APPLY_US: u64 = 40_000_000;
@@ -29,6 +31,23 @@ const MAX_LATE_APPLY_US: u64 = 40_000_000;
 /// The usual latency in each direction, in microseconds.
 const LATENCY_US_MIN: u64 = 200;
 const LATENCY_US_MAX: u64 = 5_000;
+/// The width of the highest latencies, a twentieth of all, that form the tail of a slow bucket.
+const TAIL_WIDTH_US: u64 = 240;
+/// The maximum factor by which a latency in the tail exceeds the usual one.
+const TAIL_FACTOR_MAX: u64 = 8;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Direction {
+    ToBucket,
+    FromBucket,
+}
+
+/// A message that is using a broker's link.
+#[derive(Clone, Copy, Debug)]
+struct Transfer {
+    bytes: u64,
+    ends_us: u64,
+}
 
 /// An operation that has reached the bucket.
 #[derive(Clone, Debug)]
@@ -50,6 +69,13 @@ pub(crate) struct SimBucket {
     extra_latency_us: u64,
     /// The bandwidth of each broker in each direction, or `None` if it is unlimited.
     bytes_per_second: Option<u64>,
+    has_latency_tail: bool,
+    transfers: BTreeMap<(usize, Direction), Vec<Transfer>>,
+    /// The requests that are on their way to the bucket, and that their broker still waits for.
+    awaited: BTreeSet<(BrokerIncarnation, BucketTicket)>,
+    /// Whether the brokers hedge and time out requests. This starts with the first hung request or
+    /// random fault, so that a scenario or a user can delay a request without cancelling it.
+    pub(crate) needs_timers: bool,
 }
 
 impl SimBucket {
@@ -65,13 +91,21 @@ impl SimBucket {
         Self {
             extra_latency_us: lease_ms.min(1_000) * 1_000 / 24 * slowness / 10_000,
             bytes_per_second: (BucketQueue::BYTES_PER_SECOND_MIN * 10_000).checked_div(slowness),
+            has_latency_tail: slowness > 0,
+            needs_timers: slowness > 0,
             ..Self::default()
         }
     }
 
-    /// Returns the time that a message of this size takes on top of the usual latency.
-    fn delay_us(&self, bytes: u64) -> u64 {
-        self.extra_latency_us + self.bytes_per_second.map_or(0, |rate| bytes * 1_000_000 / rate)
+    /// Starts a transfer and returns its duration, if it shares the link equally with the others.
+    fn transfer_us(&mut self, now_us: u64, link: (usize, Direction), bytes: u64) -> u64 {
+        let Some(rate) = self.bytes_per_second.filter(|_| bytes > 0) else { return 0 };
+        let transfers = self.transfers.entry(link).or_default();
+        transfers.retain(|other| other.ends_us > now_us);
+        let shared_bytes: u64 = transfers.iter().map(|other| other.bytes.min(bytes)).sum();
+        let duration_us = (bytes + shared_bytes) * 1_000_000 / rate;
+        transfers.push(Transfer { bytes, ends_us: now_us + duration_us });
+        duration_us
     }
 
     pub(crate) const fn is_slow(&self) -> bool {
@@ -121,29 +155,30 @@ impl Env {
         self.cluster.as_ref().is_some_and(|cluster| cluster.bucket.is_some())
     }
 
-    /// Sends a broker's operation to the bucket.
-    pub(crate) fn send_to_bucket(&mut self, sender: BrokerIncarnation, started: StartedBucketOp) {
-        let StartedBucketOp { ticket, op, shared_bytes, timeout_ms, .. } = started;
+    /// Sends a broker's request to the bucket.
+    pub(crate) fn send_to_bucket(
+        &mut self,
+        sender: BrokerIncarnation,
+        ticket: BucketTicket,
+        op: BucketOp,
+        cause: RequestCause,
+    ) {
         let (BrokerIncarnation { broker, incarnation }, sent_us) = (sender, self.now_us);
-        if let (Some(bucket), BucketOp::Create { key, .. }) = (self.bucket(), &op) {
-            bucket.invariants.assert_puttable(&bucket.memory, key);
-        }
-        let mut at = sent_us + self.bucket_latency_us(shared_bytes);
+        let mut at = sent_us + self.bucket_latency_us();
         let mut fate = self.bucket_fate(broker, &op);
-        if self.choices.chance(Label::ConfirmDelayed, self.profile.rate(Fault::ConfirmDelayed)) {
+        let is_delayed =
+            self.choices.chance(Label::ConfirmDelayed, self.profile.rate(Fault::ConfirmDelayed));
+        if is_delayed {
             at += self.choices.between(Label::ConfirmFate, 10_000, 1_500_000);
         }
-        let times_out = at > sent_us + timeout_ms * 1_000 && fate != BucketOpFate::RequestLost;
-        if times_out {
-            fate = BucketOpFate::ResponseLost;
-        }
-        // A scenario states the result of an operation, so its delay does not cause a timeout.
         match self.scripted_faults.bucket(op.name(), op.key(), broker) {
             Some(FaultAction::Unheard(us)) => (fate, at) = (BucketOpFate::ResponseLost, at + us),
             Some(FaultAction::Delay(us)) => at += us,
             Some(FaultAction::Repeated) => fate = BucketOpFate::Repeated,
             Some(FaultAction::Conflict) => fate = BucketOpFate::Conflict,
             Some(FaultAction::Drop) => fate = BucketOpFate::RequestLost,
+            Some(FaultAction::Hang) => fate = BucketOpFate::RequestHangs,
+            Some(FaultAction::HangResponse) => fate = BucketOpFate::ResponseHangs,
             Some(FaultAction::Cut(us)) => {
                 self.cut_off(broker, sent_us + us);
                 fate = BucketOpFate::RequestLost;
@@ -154,26 +189,73 @@ impl Env {
             // An operation that timed out can still take effect much later.
             at += self.choices.between(Label::BucketFate, 100_000, MAX_LATE_APPLY_US);
         }
-        let arrives_us = (fate != BucketOpFate::RequestLost).then_some(at);
+        let arrives = !matches!(fate, BucketOpFate::RequestLost | BucketOpFate::RequestHangs);
+        let Some(bucket) = self.bucket_mut() else { return };
+        bucket.needs_timers |=
+            is_delayed || matches!(fate, BucketOpFate::RequestHangs | BucketOpFate::ResponseHangs);
+        if let BucketOp::Create { key, .. } = &op {
+            if cause == RequestCause::First {
+                bucket.invariants.assert_puttable(&bucket.memory, key);
+            }
+            at += bucket.transfer_us(sent_us, (broker, Direction::ToBucket), op.known_size());
+        }
+        if arrives {
+            bucket.awaited.insert((sender, ticket));
+        }
         self.trace.update_timeline(|timeline| {
-            timeline.bucket_request(sent_us, sender, ticket, &op, arrives_us);
+            timeline.bucket_request(sent_us, sender, ticket, &op, arrives.then_some(at));
         });
         if matches!(fate, BucketOpFate::ResponseLost | BucketOpFate::RequestLost) {
-            // A broken connection is reported before the timeout.
-            let earliest_us = if times_out { timeout_ms * 1_000 } else { 10_000 };
-            let after_us = self.choices.between(Label::BucketFate, earliest_us, timeout_ms * 1_000);
+            let after_us = self.choices.between(Label::BucketFate, 10_000, TIMEOUT_US);
             self.schedule_bucket_result(sender, sent_us + after_us, ticket, Err(UnknownOutcome));
         }
-        if fate != BucketOpFate::RequestLost {
+        if arrives {
             let op = Box::new(op);
             let event = ScheduledEvent::Bucket { broker, incarnation, ticket, op, fate, sent_us };
             self.queue.push(at, event);
         }
     }
 
-    fn bucket_latency_us(&mut self, bytes: u64) -> u64 {
-        let delay_us = self.bucket().map_or(0, |bucket| bucket.delay_us(bytes));
-        delay_us + self.choices.between(Label::Latency, LATENCY_US_MIN, LATENCY_US_MAX)
+    /// Notes that a broker has abandoned a request. The bucket still applies it.
+    pub(crate) fn cancel_bucket_request(
+        &mut self,
+        sender: BrokerIncarnation,
+        ticket: BucketTicket,
+    ) {
+        if let Some(bucket) = self.bucket_mut() {
+            bucket.awaited.remove(&(sender, ticket));
+        }
+    }
+
+    /// Returns the latency of one message. Its tail follows a Pareto distribution.
+    fn bucket_latency_us(&mut self) -> u64 {
+        let drawn_us = self.choices.between(Label::Latency, LATENCY_US_MIN, LATENCY_US_MAX);
+        let Some(bucket) = self.bucket() else { return drawn_us };
+        let factor_max = if bucket.has_latency_tail { TAIL_FACTOR_MAX } else { 1 };
+        let factor = (TAIL_WIDTH_US / (LATENCY_US_MAX + 1 - drawn_us)).clamp(1, factor_max);
+        drawn_us + bucket.extra_latency_us * factor
+    }
+
+    /// Schedules the first half of the data of a read. Returns the other half, and the time that
+    /// the whole transfer takes.
+    fn send_first_half(
+        &mut self,
+        receiver: BrokerIncarnation,
+        request: BucketTicket,
+        key: &str,
+        mut data: Bytes,
+        latency_us: u64,
+    ) -> (Bytes, u64) {
+        let (BrokerIncarnation { broker, incarnation }, now_us) = (receiver, self.now_us);
+        let Some(bucket) = self.bucket_mut().filter(|it| it.needs_timers) else { return (data, 0) };
+        let Some(object) = bucket.memory.objects.get(key) else { return (data, 0) };
+        let version = ObjectVersion::new(object.len() as u64, object);
+        let link = (broker, Direction::FromBucket);
+        let transfer_us = bucket.transfer_us(now_us, link, data.len() as u64);
+        let bytes = data.split_to(data.len() / 2);
+        let event = ScheduledEvent::BucketData { broker, incarnation, request, version, bytes };
+        self.queue.push(now_us + latency_us + transfer_us / 2, event);
+        (data, transfer_us)
     }
 
     /// Makes the bucket unreachable from a broker. Half of the long outages affect all brokers.
@@ -198,13 +280,18 @@ impl Env {
         if !self.choices.chance(Label::BucketFails, self.profile.rate(Fault::BucketFails)) {
             return BucketOpFate::Success;
         }
+        let fates = [
+            BucketOpFate::ResponseLost,
+            BucketOpFate::RequestLost,
+            BucketOpFate::Repeated,
+            BucketOpFate::Conflict,
+            BucketOpFate::RequestHangs,
+            BucketOpFate::ResponseHangs,
+        ];
         let is_put = matches!(op, BucketOp::Create { .. });
-        match self.choices.below(Label::BucketFate, if is_put { 4 } else { 2 }) {
-            0 => BucketOpFate::ResponseLost,
-            1 => BucketOpFate::RequestLost,
-            2 => BucketOpFate::Repeated,
-            _ => BucketOpFate::Conflict,
-        }
+        let index = self.choices.below(Label::BucketFate, if is_put { 6 } else { 4 }) as usize;
+        // Only a PUT can report an existing object.
+        fates[if is_put || index < 2 { index } else { index + 2 }]
     }
 
     /// Makes the bucket unreachable from a broker until the given time.
@@ -243,16 +330,18 @@ impl Env {
         let ArrivedBucketOp { ticket, op, fate, sent_us } = arrived;
         let Some(cluster) = &mut self.cluster else { return };
         let Some(bucket) = &mut cluster.bucket else { return };
+        let is_awaited = bucket.awaited.remove(&(sender, ticket));
+        let has_response =
+            !matches!(fate, BucketOpFate::ResponseLost | BucketOpFate::ResponseHangs);
         if let BucketOp::Create { key, .. } = &op
             && fate != BucketOpFate::Conflict
             && !bucket.memory.objects.contains_key(key)
         {
             let node = sender.broker as i32 + 1;
-            bucket.invariants.on_put(node, key, fate == BucketOpFate::ResponseLost);
+            bucket.invariants.on_put(node, key, fate == BucketOpFate::ResponseLost || !is_awaited);
             cluster.leases.on_journal_put(&bucket.invariants.observer, sender.broker, key, sent_us);
         }
-        // The transfer time of the other operations was added before they arrived.
-        let is_get = matches!(op, BucketOp::Get { .. });
+        let key = op.key().to_owned();
         let outcome = match fate {
             BucketOpFate::Conflict => BucketOutcome::Exists,
             BucketOpFate::Repeated => {
@@ -264,17 +353,22 @@ impl Env {
         if bucket.invariants.observe(&bucket.memory) {
             self.on_new_metadata();
         }
-        let bytes = match &outcome {
-            BucketOutcome::Bytes(bytes) if is_get => bytes.len() as u64,
-            _ => 0,
-        };
-        let arrives_us = (fate != BucketOpFate::ResponseLost)
-            .then(|| self.now_us + self.bucket_latency_us(bytes));
+        let mut rest = outcome.clone();
+        let mut delay_us =
+            if fate == BucketOpFate::ResponseLost { 0 } else { self.bucket_latency_us() };
+        if let (BucketOutcome::Bytes(data), false) = (&mut rest, fate == BucketOpFate::ResponseLost)
+        {
+            let transfer_us;
+            (*data, transfer_us) =
+                self.send_first_half(sender, ticket, &key, data.clone(), delay_us);
+            delay_us += transfer_us;
+        }
+        let arrives_us = has_response.then_some(self.now_us + delay_us);
         self.trace.update_timeline(|timeline| {
             timeline.bucket_response(self.now_us, sender, ticket, &outcome, arrives_us);
         });
         if let Some(at) = arrives_us {
-            self.schedule_bucket_result(sender, at, ticket, Ok(outcome));
+            self.schedule_bucket_result(sender, at, ticket, Ok(rest));
         }
     }
 
@@ -320,6 +414,7 @@ impl Env {
     pub(super) fn heal_bucket(&mut self) {
         if let Some(bucket) = self.bucket_mut() {
             bucket.cut_until_us.clear();
+            bucket.has_latency_tail = false;
         }
     }
 

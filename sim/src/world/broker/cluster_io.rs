@@ -1,8 +1,12 @@
 //! Routes a clustered broker's cluster inputs and outputs.
 
-use verdict_core::cluster::{ClusterInput, ClusterOutput};
+use bytes::Bytes;
+use verdict_core::cluster::{
+    BucketAction, BucketTicket, ClusterInput, ClusterOutput, ObjectVersion,
+};
 use verdict_core::config::BrokerConfig;
 use verdict_core::io::Input;
+use verdict_core::time::Timestamp;
 
 use super::Broker;
 use crate::choices::{Choices, Fault, Label};
@@ -14,17 +18,22 @@ use crate::timeline::display::api_name;
 use crate::trace::TraceEventKind;
 use crate::world::shadow_recovery;
 
+/// Returns the time of the bucket queues, which do not depend on accurate clocks.
+const fn queue_time(env: &Env) -> Timestamp {
+    Timestamp(env.now_us)
+}
+
 impl Broker {
-    /// Delivers a cluster input to the node.
+    /// Delivers a cluster input to the node. The result of a bucket request goes to the queue.
     pub(in crate::world) fn cluster_input(&mut self, env: &mut Env, input: ClusterInput) {
         if self.node.is_some() {
             env.trace.event(env.now_us, TraceEventKind::Input, [2, self.index as u64, 0, 0]);
             if let (ClusterInput::Lead(lead), Some(cluster)) = (&input, &mut env.cluster) {
                 cluster.note_lead_received(self.index, lead.partition, lead.epoch);
             }
-            if let ClusterInput::Bucket { ticket, .. } = &input {
-                self.bucket_queue.complete(*ticket);
-                self.start_bucket_ops(env);
+            if let ClusterInput::Bucket { ticket: request, result } = input {
+                self.bucket_queue.on_result(queue_time(env), request, result);
+                return self.drive_bucket_queue(env);
             }
             self.handle(env, Input::Cluster(Box::new(input)));
         }
@@ -74,11 +83,57 @@ impl Broker {
         }
     }
 
-    fn start_bucket_ops(&mut self, env: &mut Env) {
+    /// Delivers a part of the response to a read.
+    pub(in crate::world) fn bucket_data(
+        &mut self,
+        env: &mut Env,
+        request: BucketTicket,
+        version: ObjectVersion,
+        bytes: Bytes,
+    ) {
+        self.bucket_queue.on_data(queue_time(env), request, version, bytes);
+        self.drive_bucket_queue(env);
+    }
+
+    pub(in crate::world) fn bucket_timer(&mut self, env: &mut Env) {
+        self.bucket_timer_us.take_if(|at_us| *at_us <= env.now_us);
+        self.bucket_queue.handle_timeout(queue_time(env));
+        self.drive_bucket_queue(env);
+    }
+
+    /// Performs the actions of the bucket queue and sets its timer.
+    fn drive_bucket_queue(&mut self, env: &mut Env) {
         let me = BrokerIncarnation { broker: self.index, incarnation: self.incarnation };
-        while let Some(started) = self.bucket_queue.poll() {
-            self.trace_line(env, || format!("> bucket {} {}", started.op.name(), started.op.key()));
-            env.send_to_bucket(me, started);
+        let mut results = Vec::new();
+        while let Some(action) = self.bucket_queue.poll(queue_time(env)) {
+            match action {
+                BucketAction::Send { request, op, cause } => {
+                    self.trace_line(env, || {
+                        format!("> bucket {} {} ({cause:?})", op.name(), op.key())
+                    });
+                    env.send_to_bucket(me, request, op, cause);
+                }
+                BucketAction::Cancel { request, .. } => env.cancel_bucket_request(me, request),
+                BucketAction::Complete { ticket, result } => {
+                    results.push(ClusterInput::Bucket { ticket, result });
+                }
+            }
+        }
+        // The node may issue operations, which calls this function again.
+        for input in results {
+            if self.node.is_some() {
+                self.handle(env, Input::Cluster(Box::new(input)));
+            }
+        }
+        if !env.bucket().is_some_and(|bucket| bucket.needs_timers) {
+            return;
+        }
+        let Some(due) = self.bucket_queue.next_timeout() else { return };
+        let at_us = due.0.max(env.now_us);
+        if self.bucket_timer_us.is_none_or(|earlier_us| at_us < earlier_us) {
+            self.bucket_timer_us = Some(at_us);
+            let BrokerIncarnation { broker, incarnation } = me;
+            env.queue.push(at_us, ScheduledEvent::BucketTimer { broker, incarnation });
         }
     }
 
@@ -98,8 +153,8 @@ impl Broker {
                 env.resigned(self.index, partition, epoch);
             }
             ClusterOutput::Bucket { ticket, op } => {
-                self.bucket_queue.push(ticket, op);
-                self.start_bucket_ops(env);
+                self.bucket_queue.push(queue_time(env), ticket, op);
+                self.drive_bucket_queue(env);
             }
             ClusterOutput::WantProducerIds => {
                 env.allocate_producer_ids(self.index, self.incarnation);

@@ -107,6 +107,8 @@ pub(super) struct Broker {
     syncs: bool,
     /// The bucket operations of this incarnation that are waiting or in flight.
     bucket_queue: BucketQueue,
+    /// The time of the earliest timer event for that queue.
+    bucket_timer_us: Option<u64>,
     clock: MonotonicClock,
     wall_jump_ms: i64,
     highest_jump_ms: i64,
@@ -148,7 +150,8 @@ impl Broker {
         }
         Self {
             role: mode,
-            bucket_queue: BucketQueue::new(config.verdict_lease_ms),
+            bucket_queue: BucketQueue::new(&config),
+            bucket_timer_us: None,
             has_rot: false,
             shadow_damages: 0,
             index,
@@ -263,7 +266,7 @@ impl Broker {
             self.config.entropy ^= (self.index as u128) << 96;
         }
         let config = self.incarnation_config();
-        self.bucket_queue = BucketQueue::new(config.verdict_lease_ms);
+        (self.bucket_queue, self.bucket_timer_us) = (BucketQueue::new(&config), None);
         if let Some(cluster) = env.cluster.as_mut().filter(|_| self.role == BrokerMode::InBucket) {
             cluster.set_lease(self.index, config.verdict_lease_ms);
         }

@@ -5,7 +5,7 @@ use alloc::string::String;
 
 use super::test_cluster::TestCluster;
 use crate::batch::{BatchBuilder, ValidatedRecords};
-use crate::cluster::test_formats::bootstrap_in_format_2;
+use crate::cluster::testing::bootstrap_in_format_2;
 use crate::config::BrokerConfig;
 use crate::damage::Impact;
 use crate::node::tests::queries::{UNCOMMITTED, fetch_request, fetched, list_offset_request};

@@ -10,7 +10,7 @@ use crate::backup::testing::TestBackups;
 use crate::batch::batches;
 use crate::cluster::MetadataObserver;
 use crate::cluster::migration::{BucketDownload, BucketDownloadError};
-use crate::cluster::test_formats::{bootstrap_in_format_2, switch_to_newest_format};
+use crate::cluster::testing::{bootstrap_in_format_2, switch_to_newest_format};
 use crate::node::tests::queries::{UNCOMMITTED, fetch_request, fetched};
 use crate::node::tests::requests::{TestProducer, delete_records, delete_topics};
 use crate::wire::Request;

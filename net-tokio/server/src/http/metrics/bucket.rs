@@ -59,6 +59,7 @@ pub(super) fn write(out: &mut MetricsWriter, metrics: &BucketMetrics) {
     ] {
         out.single(name, kind, help, value);
     }
+    write_link(out, metrics);
     let costs = ops.iter().map(|(op, _, results)| price(op) * results.iter().sum::<u64>() as f64);
     let help = "Estimated cost of the bucket operations at S3 Standard list prices, in US dollars.";
     out.single("verdict_bucket_cost_dollars_total", "counter", help, costs.sum::<f64>() / 1e6);
@@ -74,6 +75,18 @@ pub(super) fn write(out: &mut MetricsWriter, metrics: &BucketMetrics) {
     for (op, times, _) in &ops {
         write_summary(out, name, Some(("operation", op)), &times.summary());
     }
+}
+
+/// Writes the metrics that show how the broker adapts to a slow store or link.
+fn write_link(out: &mut MetricsWriter, metrics: &BucketMetrics) {
+    let help = "Number of slow bucket requests that were sent a second time.";
+    out.single("verdict_bucket_hedges_total", "counter", help, metrics.hedges.load(Relaxed));
+    let help = "Number of interrupted bucket reads that continued where they had stopped.";
+    let resumed = metrics.resumed_reads.load(Relaxed);
+    out.single("verdict_bucket_resumed_reads_total", "counter", help, resumed);
+    let help = "Current limit on concurrent reads of remote segments.";
+    let limit = metrics.read_concurrency.load(Relaxed);
+    out.single("verdict_bucket_read_concurrency", "gauge", help, limit);
 }
 
 #[cfg(test)]

@@ -1,0 +1,218 @@
+//! Sends requests to one object store.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::TryStreamExt;
+use object_store::path::Path;
+use object_store::{
+    Error, GetOptions, GetRange, GetResultPayload, ObjectStore, ObjectStoreExt, PutMode, PutPayload,
+};
+use tokio::sync::mpsc;
+use verdict_core::batch::join;
+use verdict_core::cluster::{BucketOp, BucketOutcome, BucketQueue, ObjectVersion};
+
+use super::backends::{OpenFailure, open_store};
+use super::bucket_error::{BucketError, FailureKind, is_absent};
+
+/// The bytes that are read from a local file between two reports of progress.
+const FILE_READ_BYTES: u64 = 1 << 20;
+
+/// A part of a response.
+pub(super) enum Progress {
+    /// More keys were listed.
+    Listed,
+    /// The next bytes of an object.
+    Data(ObjectVersion, Bytes),
+}
+
+pub(super) type ProgressFn<'a> = &'a (dyn Fn(Progress) + Sync);
+
+/// One bucket of an object store, or a directory.
+pub(super) struct Store {
+    /// The URL or the path.
+    pub(super) name: String,
+    store: Arc<dyn ObjectStore>,
+    /// Makes the credential provider discard its cache.
+    are_credentials_rejected: Arc<AtomicBool>,
+}
+
+/// Returns the name of an operation in error messages.
+pub(super) const fn method(op: &BucketOp) -> &'static str {
+    match op {
+        BucketOp::Create { .. } => "PUT",
+        BucketOp::Get { .. } | BucketOp::Read { .. } => "GET",
+        BucketOp::List { .. } => "LIST",
+        BucketOp::Delete { .. } => "DELETE",
+    }
+}
+
+impl Store {
+    pub(super) fn open(name: &str, variable_prefix: Option<&str>) -> Result<Self, OpenFailure> {
+        let are_credentials_rejected = Arc::default();
+        let store = open_store(name, variable_prefix, &are_credentials_rejected)?;
+        Ok(Self { name: name.to_owned(), store, are_credentials_rejected })
+    }
+
+    /// Performs an operation, which may go without progress for `timeout`.
+    pub(super) async fn perform(
+        &self,
+        op: BucketOp,
+        timeout: Duration,
+    ) -> Result<BucketOutcome, BucketError> {
+        let (sender, parts) = mpsc::unbounded_channel();
+        let progress = move |part| drop(sender.send(part));
+        self.collect(&op, timeout, self.request("", &op, &progress), parts).await
+    }
+
+    /// Awaits a request and joins the parts of its response.
+    pub(super) async fn collect(
+        &self,
+        op: &BucketOp,
+        mut timeout: Duration,
+        request: impl Future<Output = Result<BucketOutcome, BucketError>>,
+        mut parts: mpsc::UnboundedReceiver<Progress>,
+    ) -> Result<BucketOutcome, BucketError> {
+        if matches!(op, BucketOp::Create { .. }) {
+            timeout += Duration::from_millis(BucketQueue::transfer_timeout_ms(op.known_size()));
+        }
+        let mut request = std::pin::pin!(request);
+        let mut received = Vec::new();
+        let outcome = loop {
+            tokio::select! {
+                biased;
+                Some(part) = parts.recv() => received.push(part),
+                result = &mut request => break result?,
+                () = tokio::time::sleep(timeout) => {
+                    return Err(BucketError::timed_out(&self.name, method(op)));
+                }
+            }
+        };
+        let received = received.into_iter().chain(std::iter::from_fn(|| parts.try_recv().ok()));
+        let data = received.filter_map(|part| match part {
+            Progress::Data(_, bytes) => Some(bytes),
+            Progress::Listed => None,
+        });
+        Ok(match outcome {
+            BucketOutcome::Bytes(_) => BucketOutcome::Bytes(join(&data.collect::<Vec<_>>())),
+            outcome => outcome,
+        })
+    }
+
+    /// Sends a request for a key below `prefix`, without a timeout. A read passes all its data to
+    /// `progress`, and returns empty bytes.
+    pub(super) async fn request(
+        &self,
+        prefix: &str,
+        op: &BucketOp,
+        progress: ProgressFn<'_>,
+    ) -> Result<BucketOutcome, BucketError> {
+        let key = Path::from(format!("{prefix}{}", op.key()));
+        match *op {
+            BucketOp::Create { ref data, .. } => {
+                let data = PutPayload::from_iter(data.iter().cloned());
+                match self.store.put_opts(&key, data, PutMode::Create.into()).await {
+                    Ok(_) => Ok(BucketOutcome::Done),
+                    Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => {
+                        Ok(BucketOutcome::Exists)
+                    }
+                    Err(error) => Err(self.failure("PUT", &error)),
+                }
+            }
+            BucketOp::Get { .. } => self.read(&key, None, progress).await,
+            BucketOp::Read { position, length, .. } => {
+                let range = position..position.saturating_add(length.into());
+                self.read(&key, Some(range), progress).await
+            }
+            BucketOp::List { ref folder } => {
+                self.list(prefix, folder, progress).await.map(BucketOutcome::Keys)
+            }
+            BucketOp::Delete { .. } => match self.store.delete(&key).await {
+                Err(error) if !is_absent(&error) => Err(self.failure("DELETE", &error)),
+                _ => Ok(BucketOutcome::Done),
+            },
+        }
+    }
+
+    /// Returns the keys in a folder below `prefix`, without the prefix. They are sorted here,
+    /// because directories and S3 Express One Zone list in no particular order.
+    pub(super) async fn list(
+        &self,
+        prefix: &str,
+        folder: &str,
+        progress: ProgressFn<'_>,
+    ) -> Result<Vec<String>, BucketError> {
+        let mut found = self.store.list(Some(&Path::from(format!("{prefix}{folder}"))));
+        let mut keys = Vec::new();
+        while let Some(object) = found.try_next().await.map_err(|it| self.failure("LIST", &it))? {
+            keys.extend(object.location.as_ref().strip_prefix(prefix).map(str::to_owned));
+            progress(Progress::Listed);
+        }
+        keys.sort_unstable();
+        Ok(keys)
+    }
+
+    /// Reads an object or a range, which may lie beyond the end of a truncated object. Object
+    /// stores reject such a range with an error that differs between providers, so the size is
+    /// requested separately.
+    async fn read(
+        &self,
+        key: &Path,
+        range: Option<std::ops::Range<u64>>,
+        progress: ProgressFn<'_>,
+    ) -> Result<BucketOutcome, BucketError> {
+        let position = range.as_ref().map(|range| range.start);
+        let failure = match self.stream(key, range, progress).await {
+            Ok(()) => return Ok(BucketOutcome::Bytes(Bytes::new())),
+            Err(error) if is_absent(&error) => return Ok(BucketOutcome::Absent),
+            Err(error) => self.failure("GET", &error),
+        };
+        if let (Some(position), None | Some(400 | 416)) = (position, failure.status)
+            && self.store.head(key).await.is_ok_and(|object| object.size <= position)
+        {
+            return Ok(BucketOutcome::Bytes(Bytes::new()));
+        }
+        Err(failure)
+    }
+
+    async fn stream(
+        &self,
+        key: &Path,
+        range: Option<std::ops::Range<u64>>,
+        progress: ProgressFn<'_>,
+    ) -> object_store::Result<()> {
+        let mut options = GetOptions { range: range.map(GetRange::from), ..GetOptions::default() };
+        loop {
+            let mut object = self.store.get_opts(key, options.clone()).await?;
+            let tag = object.meta.e_tag.clone();
+            let version =
+                ObjectVersion::new(object.meta.size, tag.as_deref().unwrap_or("").as_bytes());
+            if matches!(object.payload, GetResultPayload::Stream(_)) {
+                let mut chunks = object.into_stream();
+                while let Some(chunk) = chunks.try_next().await? {
+                    progress(Progress::Data(version, chunk));
+                }
+                return Ok(());
+            }
+            // The stream of a file would switch threads for every 8 KiB.
+            let end = object.range.end;
+            let rest = end.min(object.range.start + FILE_READ_BYTES)..end;
+            object.range.end = rest.start;
+            progress(Progress::Data(version, object.bytes().await?));
+            if rest.is_empty() {
+                return Ok(());
+            }
+            (options.range, options.if_match) = (Some(rest.into()), tag);
+        }
+    }
+
+    fn failure(&self, method: &str, error: &Error) -> BucketError {
+        let failure = BucketError::from_store(&self.name, method, error);
+        if failure.kind == FailureKind::CredentialsExpired {
+            self.are_credentials_rejected.store(true, Ordering::Relaxed);
+        }
+        failure
+    }
+}

@@ -539,6 +539,16 @@ marks! {
     FetchReadAgain = "api.fetch.read_again",
     /// Records were deleted while a Fetch was reading them from a file.
     FetchLostItsRecords = "api.fetch.lost_its_records",
+    /// A leader sent a consumer to a follower in its rack.
+    FetchRedirected = "api.fetch.redirected",
+    /// A consumer came back from a follower without progress, and the leader served it.
+    FetchReturnedToLeader = "api.fetch.returned_to_leader",
+    /// A follower read batches from a journal object or a checkpoint.
+    FollowerReadsRange = "api.fetch.follower.reads_range",
+    /// A follower read batches from a remote segment.
+    FollowerReadsSegment = "api.fetch.follower.reads_segment",
+    /// A follower's request to a leader failed.
+    FollowerLostLeader = "api.fetch.follower.lost_leader",
     /// A ListOffsets by timestamp read a file.
     ListOffsetsReadsFile = "api.list_offsets.reads_file",
     // metadata log

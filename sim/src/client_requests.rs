@@ -69,11 +69,11 @@ pub(crate) const fn topic_name() -> Text {
 }
 
 /// Builds a CreateTopics request for the main topic and, if `has_side` is set, the side topic.
-pub(crate) fn create_topic(partitions: i32, has_side: bool) -> Request {
+pub(crate) fn create_topic(partitions: i32, replication_factor: i16, has_side: bool) -> Request {
     let topic = |(name, num_partitions)| k::create_topics_request::CreatableTopic {
         name,
         num_partitions,
-        replication_factor: 1,
+        replication_factor,
         ..Default::default()
     };
     let side = has_side.then(|| (text(SIDE_TOPIC), SIDE_PARTS));

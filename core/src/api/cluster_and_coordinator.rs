@@ -176,7 +176,7 @@ pub(crate) fn describe(
                 broker_id: node.id,
                 host: KafkaString::from(node.host),
                 port: node.port,
-                rack: None,
+                rack: broker.reported_rack(node.id),
                 is_fenced: false,
                 ..Default::default()
             })

@@ -36,6 +36,7 @@ use super::transactions;
 use super::txn_admin;
 use super::txn_offsets;
 use super::write_txn_markers;
+use crate::cluster::follower_protocol::FollowerRequest;
 use crate::error::ErrorCode;
 use crate::io::ConnId;
 use crate::mark;
@@ -126,7 +127,10 @@ pub(super) fn resume(broker: &mut ApiBroker, mut context: RequestContext, reques
         Request::EndTxn(request) => transactions::end_txn(broker, context, request),
         Request::WriteTxnMarkers(request) => write_txn_markers::handle(broker, context, request),
         Request::Fetch(request) => fetch::handle(broker, context, request),
-        Request::ListOffsets(request) => list_offsets::handle(broker, context, request),
+        Request::ListOffsets(request) => match FollowerRequest::from_request(&request) {
+            Some(request) => fetch::locate::handle(broker, &context, request),
+            None => list_offsets::handle(broker, context, request),
+        },
         Request::DescribeCluster(request) => {
             cluster_and_coordinator::describe(broker, &context, &request);
         }

@@ -12,6 +12,8 @@ use super::delayed_request_state::DelayedRequest;
 use super::delete_records;
 use super::dispatch;
 use super::fetch;
+use super::fetch::follower_events;
+use super::fetch::follower_state::is_follower_id;
 use super::group_admin;
 use super::list_offsets;
 use super::metadata_wait::{MetadataWaiter, WaiterAction};
@@ -75,6 +77,9 @@ impl EventSink for ApiState {
                 share::state::on_reply(broker, to, result);
             }
             BrokerEvent::Call(call) => on_call(broker, *call),
+            BrokerEvent::CallDone { id, result } if is_follower_id(id) => {
+                follower_events::on_response(broker, id, result);
+            }
             BrokerEvent::CallDone { id, result } => share::on_call_done(broker, id, result),
             BrokerEvent::Deadline { request } => on_deadline(broker, request),
             BrokerEvent::VerifyAgain { request } => retry_verification(broker, request),
@@ -106,6 +111,7 @@ fn on_deadline(broker: &mut ApiBroker, request: RequestId) {
         Some((context, DelayedRequest::Share(share))) => {
             share::fetch::resume(broker, context, *share);
         }
+        None if is_follower_id(request) => follower_events::on_timer(broker, request),
         None if request.is_internal() => share::on_timer(broker, request),
         _ => {}
     }

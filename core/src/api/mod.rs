@@ -56,6 +56,8 @@ mod write_txn_markers;
 
 pub(crate) use self::context::RequestContext;
 pub(crate) use self::dispatch::{disconnected, dispatch};
+pub(crate) use self::fetch::follower_events::on_object_read;
+pub(crate) use self::fetch::follower_state::is_follower_id;
 pub(crate) use self::produce::on_recompressed;
 pub use self::share::{ShareCounters, ShareMetrics, SharePartitionMetrics};
 pub(crate) use self::state::{ApiBroker, ApiState};

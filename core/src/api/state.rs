@@ -4,6 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 
 use super::context::RequestContext;
+use super::fetch::follower_state::FollowerFetchState;
 use super::fetch::sessions::FetchSessionCache;
 use super::pending_authorization::PendingAuthorization;
 use super::purgatory::Purgatory;
@@ -54,6 +55,7 @@ pub(crate) struct MeteredRequest {
 pub(crate) struct ApiState {
     pub(super) purgatory: Purgatory,
     pub(super) fetch_sessions: FetchSessionCache,
+    pub(super) followers: FollowerFetchState,
     pub(super) share: ShareApiState,
     pub(super) quota_meters: QuotaMeters,
     /// The metered requests that are in flight.
@@ -81,6 +83,7 @@ impl ApiState {
         Self {
             purgatory: Purgatory::default(),
             fetch_sessions: FetchSessionCache::new(config.entropy),
+            followers: FollowerFetchState::default(),
             share: ShareApiState::default(),
             quota_meters: QuotaMeters::new(),
             metered: BTreeMap::new(),
@@ -125,6 +128,7 @@ impl ApiState {
     pub(super) fn disconnected(&mut self, conn: ConnId) {
         self.connections.remove(&conn);
         self.muted.remove(&conn);
+        self.followers.disconnected(conn);
         self.metered.retain(|_, metered| metered.context.conn != conn);
         self.pending_authorizations.retain(|_, pending| pending.conn != conn);
     }
@@ -164,6 +168,7 @@ impl ApiState {
         work.add("metered requests", self.metered.len());
         work.add("pending authorizations", self.pending_authorizations.len());
         self.purgatory.count_outstanding(work);
+        self.followers.count_outstanding(work);
         self.share.count_outstanding(work);
     }
 }

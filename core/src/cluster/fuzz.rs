@@ -7,6 +7,7 @@ use super::chain::envelope;
 use super::chain::envelope::BucketObjectKind;
 use super::chain::envelope::ObjectHeader;
 use super::chain::evidence::{self, JournalEvidence};
+use super::follower_protocol::{FollowerRequest, FollowerResponse};
 use super::logs::{checkpoint_format, shared_object};
 use super::metadata::brokers_and_leaders::ClusterMetadata;
 use super::metadata::{bundle, entry, snapshot};
@@ -31,6 +32,8 @@ pub fn read_any_object(data: &[u8]) {
         LogStateSnapshot::decode(data),
         checkpoint_format::decode(BucketObjectKind::CheckpointV3, &bytes),
         assignment::decode(data),
+        FollowerRequest::decode(data),
+        FollowerResponse::decode(data),
     );
     // The checksums are valid, so that the entries are decoded.
     let kind = BucketObjectKind::SharedObjectDirectory;

@@ -84,6 +84,11 @@ pub(crate) enum MembershipEvent {
     Assigned(PartitionId, Vec<NodeId>),
     /// These brokers cannot reach the others and should lead no partitions until they can.
     Isolated(Vec<NodeId>),
+    /// The racks of the live brokers that have one.
+    Racks(alloc::collections::BTreeMap<NodeId, alloc::string::String>),
+    /// These batches are in a journal object or a checkpoint, which replaces their earlier
+    /// locations. A journal object may not be committed yet.
+    BatchesLocated(super::batch_locations::BatchLocations),
     /// An object in the bucket is corrupt or missing.
     Damage(Damage),
     /// A partition that was offline because of damage is readable again, or has another leader.

@@ -16,9 +16,11 @@
 //! | [`migration`] | migration of a data directory into and out of a bucket |
 
 pub(crate) mod backup;
+pub(crate) mod batch_locations;
 mod bucket;
 mod bucket_queue;
 mod chain;
+pub(crate) mod follower_protocol;
 pub mod fuzz;
 mod keys;
 mod logs;
@@ -104,6 +106,17 @@ impl Backoff {
 
 /// The `node.id` of a broker.
 pub type NodeId = i32;
+
+/// Returns a pseudorandom rank of a broker for a partition, which is the same on all brokers.
+pub(crate) const fn placement_hash(id: PartitionId, node: NodeId) -> u64 {
+    let topic = (id.topic_id.0 >> 64) as u64 ^ id.topic_id.0 as u64;
+    let pair = ((id.partition.cast_unsigned() as u64) << 32) | node.cast_unsigned() as u64;
+    // The finalizer of SplitMix64.
+    let mut hash = topic.wrapping_add(pair.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    hash ^ (hash >> 31)
+}
 
 /// The address at which clients and other brokers reach a broker.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -13,12 +13,14 @@ use super::{BrokerConfig, ConfigError, GZIP_LEVEL_RULE, PROPERTIES};
 
 /// The names, or prefixes of the names, of the properties that release 1a65ad1 ignored.
 const FORMERLY_IGNORED: &[&str] = &[
+    "broker.rack",
     "compression.gzip.level",
     "compression.zstd.level",
     "group.share.",
     "group.streams.",
     "log.cleaner.threads",
     "metadata.log.max.record.bytes.between.snapshots",
+    "replica.selector.class",
     "share.coordinator.",
 ];
 
@@ -73,6 +75,9 @@ impl BrokerConfig {
     /// Resolves the contradictions between formerly ignored properties, and adds each change to
     /// [`Self::adjustments`]. Call this after all properties are set, before [`Self::validate`].
     pub fn adjust_formerly_ignored(&mut self) {
+        for (name, used, problem) in self.invalid_rack_properties() {
+            self.replace(name, used.into(), problem);
+        }
         if self.compression_gzip_level == 0 {
             let (name, rule) = GZIP_LEVEL_RULE;
             self.replace(name, String::from("1"), format!("{name}: {rule}"));

@@ -17,6 +17,7 @@ mod log_levels;
 mod manual_tests;
 mod per_address;
 mod properties_macro;
+mod racks;
 mod server_keys;
 mod suggest;
 mod table;

@@ -58,13 +58,20 @@ properties! {
     verdict_http_listen: Option<HostPort> = None, "", "verdict.http.listen", [MIN, MAX];
     /// The id that identifies this node to clients and other nodes.
     node_id: i32 = 1, "1", "node.id", [0, MAX];
+    /// The rack or availability zone of this broker.
+    broker_rack: Option<Text> = None, "", "broker.rack", [MIN, MAX];
+    /// Selects the replica from which a consumer with `client.rack` reads. If not set, the broker
+    /// uses `org.apache.kafka.common.replica.RackAwareReplicaSelector`. With
+    /// `org.apache.kafka.common.replica.LeaderSelector`, which is Kafka's default, all consumers read
+    /// from the leader.
+    replica_selector_class: Option<Text> = None, "", "replica.selector.class", [MIN, MAX];
     /// Default number of partitions for a new topic.
     num_partitions: i32 = 1, "1", "num.partitions", [1, MAX];
     /// Whether a Metadata request for an unknown topic creates the topic.
     auto_create_topics_enable: bool = true, "true", "auto.create.topics.enable", [MIN, MAX];
     /// Whether topics can be deleted.
     delete_topic_enable: bool = true, "true", "delete.topic.enable", [MIN, MAX];
-    /// Default replication factor for a new topic.
+    /// Default replication factor for a new topic in a cluster. A standalone broker uses 1.
     default_replication_factor: i32 = 1, "1", "default.replication.factor", [MIN, MAX];
     /// In Apache Kafka, the number of replicas that must have a record before a write with acks=all
     /// succeeds (topic: `min.insync.replicas`). Verdict does not replicate partitions, so this
@@ -163,7 +170,7 @@ properties! {
     /// Number of partitions that `__transaction_state` is created with.
     transaction_state_log_num_partitions: i32 =
         50, "50", "transaction.state.log.num.partitions", [1, MAX];
-    /// Replication factor of `__transaction_state`. Kafka's default is 3.
+    /// Replication factor of `__transaction_state` in a cluster. Kafka's default is 3.
     transaction_state_log_replication_factor: i16 =
         1, "1", "transaction.state.log.replication.factor", [1, MAX];
     /// `min.insync.replicas` of `__transaction_state`. Kafka's default is 2.
@@ -192,7 +199,7 @@ properties! {
         600000, "600000", "producer.id.expiration.check.interval.ms", [1, MAX];
     /// Number of partitions that `__consumer_offsets` is created with.
     offsets_topic_num_partitions: i32 = 50, "50", "offsets.topic.num.partitions", [1, MAX];
-    /// Replication factor of `__consumer_offsets`. Kafka's default is 3.
+    /// Replication factor of `__consumer_offsets` in a cluster. Kafka's default is 3.
     offsets_topic_replication_factor: i16 = 1, "1", "offsets.topic.replication.factor", [1, MAX];
     /// Segment size of `__consumer_offsets`, in bytes.
     offsets_topic_segment_bytes: i32 =

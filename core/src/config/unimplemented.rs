@@ -3,14 +3,12 @@
 
 /// The names of the unimplemented properties, sorted.
 pub const UNIMPLEMENTED: &[&str] = &[
-    "default.replication.factor",
     "group.streams.num.warmup.replicas",
     "log.index.size.max.bytes",
     "log.segment.delete.delay.ms",
     "metadata.log.segment.bytes",
     "offsets.commit.timeout.ms",
     "offsets.load.buffer.size",
-    "offsets.topic.replication.factor",
     "queued.max.request.bytes",
     "replica.fetch.max.bytes",
     "replica.fetch.min.bytes",
@@ -19,7 +17,6 @@ pub const UNIMPLEMENTED: &[&str] = &[
     "replica.lag.time.max.ms",
     "transaction.state.log.load.buffer.size",
     "transaction.state.log.min.isr",
-    "transaction.state.log.replication.factor",
     "unclean.leader.election.enable",
     "unstable.feature.versions.enable",
 ];

@@ -9,7 +9,8 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::records::{MetadataRecord, PartitionRecord};
+use super::records::{MetadataRecord, NO_LEADER, PartitionRecord};
+use super::replication::with_replication_factor;
 use super::topic_configs::{invalid, topic_config};
 use super::{MetadataError, MetadataImage, RESOURCE_TYPE_TOPIC};
 use crate::metadata::assignment;
@@ -20,8 +21,6 @@ use crate::types::{
 
 /// The maximum length of a topic name in bytes, so that `name-partition` is a valid directory name.
 pub(crate) const NAME_BYTES_MAX: usize = 249;
-/// The leader id of a partition that has not been assigned a leader yet.
-pub(crate) const NO_LEADER: i32 = -1;
 /// The maximum number of partitions that one request may create (Kafka's
 /// `MAX_PARTITIONS_PER_BATCH`).
 pub const PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
@@ -65,7 +64,7 @@ pub struct TopicPlan {
     pub id: TopicId,
     /// The number of partitions.
     pub partitions: i32,
-    /// The replication factor, which is always 1.
+    /// The replication factor.
     pub replication_factor: i16,
     /// The topic's config overrides.
     pub configs: BTreeMap<Arc<str>, Arc<str>>,
@@ -177,7 +176,7 @@ impl MetadataImage {
             name,
             id: self.new_topic_id(),
             partitions,
-            replication_factor: 1,
+            replication_factor: self.planned_replication_factor(spec),
             configs,
             records: vec![],
         };
@@ -346,7 +345,8 @@ impl MetadataImage {
         });
         let partitions = (0..plan.partitions).map(|partition| {
             let requested = leaders.get(&partition).copied();
-            self.partition_record(plan.id, partition, requested)
+            let record = self.partition_record(plan.id, partition, requested);
+            with_replication_factor(record, plan.replication_factor)
         });
         let records = [topic].into_iter().chain(configs).chain(partitions);
         records.map(|record| self.encode(&record)).collect()

@@ -28,6 +28,7 @@ mod listener_configs;
 mod live_records;
 pub mod records;
 mod recreated_topics;
+mod replication;
 mod synonyms;
 #[cfg(test)]
 mod tests;
@@ -60,6 +61,7 @@ pub use self::listener_configs::ListenerConfigEntry;
 pub(crate) use self::live_records::{LiveRecords, LogRecord};
 use self::records::MetadataRecord;
 use self::recreated_topics::RecreatedTopics;
+pub(crate) use self::replication::{DefaultReplicationFactors, changes_leader_rack};
 pub(crate) use self::synonyms::fallback_values;
 pub use self::topic_configs::{
     EffectiveTopicConfig, TOPIC_CONFIGS, TopicConfigDef, TopicConfigType,
@@ -200,6 +202,9 @@ pub struct MetadataImage {
     ids: IdGenerator,
     topics: BTreeMap<TopicName, TopicImage>,
     by_id: BTreeMap<TopicId, TopicName>,
+    /// The replication factors above 1.
+    replication_factors: BTreeMap<TopicId, usize>,
+    default_replication: DefaultReplicationFactors,
     /// Cluster-wide dynamic broker configs. The next field has the per-broker ones.
     cluster_configs: BTreeMap<Arc<str>, Arc<str>>,
     broker_configs: BTreeMap<Arc<str>, Arc<str>>,
@@ -258,6 +263,8 @@ impl MetadataImage {
             ids,
             topics: BTreeMap::new(),
             by_id: BTreeMap::new(),
+            replication_factors: BTreeMap::new(),
+            default_replication: DefaultReplicationFactors::STANDALONE,
             cluster_configs: BTreeMap::new(),
             broker_configs: BTreeMap::new(),
             ignores_dynamic_configs: false,
@@ -297,6 +304,7 @@ impl MetadataImage {
             }
             MetadataRecord::Topic { name, id } => self.replay_topic(name, id),
             MetadataRecord::Partition(record) => {
+                self.replay_replication_factor(&record);
                 self.replay_partition(record.topic_id, record.partition)
             }
             MetadataRecord::Config { resource_type, resource, name, value } => {
@@ -427,6 +435,7 @@ impl MetadataImage {
 
     fn replay_removal(&mut self, offset: Offset, id: TopicId) -> MetadataChange {
         self.deleting.remove(&id);
+        self.replication_factors.remove(&id);
         let removed = self.by_id.remove(&id).and_then(|name| self.topics.remove(&name));
         if let Some(topic) = &removed {
             self.recreated_topics.deleted(offset, &topic.name, id);

@@ -18,6 +18,9 @@ use crate::codec::{
 use crate::quota::{QUOTA, QuotaRecord};
 use crate::types::{ProducerId, TopicId, TopicName};
 
+/// The leader id of a partition that has not been assigned a leader yet.
+pub(super) const NO_LEADER: i32 = -1;
+
 const FRAME_VERSION: u32 = 1;
 const REGISTER_BROKER: u32 = 0;
 const TOPIC: u32 = 2;

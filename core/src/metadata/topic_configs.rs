@@ -15,7 +15,7 @@ pub enum TopicConfigType {
     Bool,
     /// An integer in an inclusive range.
     Int(i64, i64),
-    /// One of the given strings.
+    /// One of the given strings, or any string if none are given.
     Word(&'static [&'static str]),
     /// A comma-separated list of the given strings. May be empty.
     Words(&'static [&'static str]),
@@ -138,11 +138,23 @@ pub(super) const INTERNAL_SEGMENT_BYTES: TopicConfigDef = row(
     "Size at which a segment is rolled, in bytes. For tests only.",
 );
 
+/// Kafka does not have this config, so it is reported only for the topics that set it.
+pub(super) const LEADER_RACK: TopicConfigDef = row(
+    "verdict.leader.rack",
+    Word(&[]),
+    "",
+    "",
+    "The rack whose brokers lead the partitions of this topic, if it has a live broker.",
+);
+
 /// Looks up a topic config by name.
 #[must_use]
 pub fn topic_config(name: &str) -> Option<&'static TopicConfigDef> {
     if name == INTERNAL_SEGMENT_BYTES.name {
         return Some(&INTERNAL_SEGMENT_BYTES);
+    }
+    if name == LEADER_RACK.name {
+        return Some(&LEADER_RACK);
     }
     TOPIC_CONFIGS.binary_search_by_key(&name, |config| config.name).ok().map(|i| &TOPIC_CONFIGS[i])
 }
@@ -182,6 +194,7 @@ impl TopicConfigDef {
             Int(min, LONG_MAX) if min == i64::MIN => String::from("a number"),
             Int(min, LONG_MAX) => format!("at least {min}"),
             Int(min, max) => format!("{min} to {max}"),
+            Word([]) => String::from("any string"),
             Word(words) => words.join(", "),
             Words(words) => format!("list of {}", words.join(", ")),
             Ratio => String::from("0 to 1"),
@@ -233,6 +246,7 @@ impl TopicConfigDef {
                 Ok(number) if number > max => Some(format!("Value must be no more than {max}")),
                 Ok(_) => None,
             },
+            Word([]) => None,
             Word(words) => (!words.contains(&value)).then(|| one_of(words)),
             Words(words) => {
                 (!value.is_empty() && !words_are_in(value, words)).then(|| one_of(words))

@@ -37,6 +37,21 @@ impl Store {
         while self.evict_first_segment(id, outdated).is_some() {}
     }
 
+    /// Returns the remote file that contains `offset`, and the offset below which it may have gaps.
+    pub(crate) fn remote_file(
+        &self,
+        id: PartitionId,
+        offset: Offset,
+    ) -> Option<(&RemoteFile, Offset)> {
+        let remote = self.logs.by_id.get(&id)?.remote.as_deref()?;
+        Some((remote.file_of(offset)?, remote.holes_end))
+    }
+
+    /// Returns the offset below which a log is stored in remote files.
+    pub(crate) fn remote_end(&self, id: PartitionId) -> Offset {
+        self.logs.by_id.get(&id).and_then(|log| log.remote.as_ref()).map_or(0, |remote| remote.end)
+    }
+
     /// Evicts the oldest cached segments until the total segment size is at most `bytes_max`.
     pub(crate) fn evict_segments_to_fit(&mut self, bytes_max: u64) {
         let mut bytes = self.segment_bytes();

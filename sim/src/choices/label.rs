@@ -228,6 +228,8 @@ labels! {
     CleanerThreads: Workload = "cleaner.threads",
     /// How long the recompression of the batches of a Produce request takes.
     Recompression: Detail = "recompression",
+    /// Whether the brokers of a cluster and its consumers have racks.
+    Racks: Config = "cluster.racks",
 }
 
 impl Label {

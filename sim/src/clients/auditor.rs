@@ -179,7 +179,8 @@ impl Auditor {
         let stage = self.stage;
         match stage {
             AuditStage::Create => {
-                let request = create_topic(i32::from(self.parts), env.has_bucket());
+                let request =
+                    create_topic(i32::from(self.parts), env.replication_factor(), env.has_bucket());
                 self.session.call(env, stage, 7, request);
             }
             AuditStage::Find { group } => {

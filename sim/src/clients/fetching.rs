@@ -125,3 +125,10 @@ pub(crate) fn read_fetch(
         Some((_, _, fetched)) => fetched.map(Some).ok_or(()),
     }
 }
+
+/// Returns the broker to which a single-partition Fetch response sends the consumer.
+pub(super) fn preferred_read_replica(response: &Response) -> Option<i32> {
+    let Response::Fetch(response) = response else { return None };
+    let partition = response.data.responses.first()?.partitions.first()?;
+    Some(partition.preferred_read_replica).filter(|node| *node >= 0)
+}

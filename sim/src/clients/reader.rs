@@ -2,12 +2,12 @@
 //! isolation level.
 
 use verdict_core::io::ConnId;
-use verdict_core::wire::Response;
+use verdict_core::wire::{Request, Response};
 
 use super::admin::{list_end, list_offsets};
 use super::connections::ClientSession;
 use super::error_codes::{NONE, OFFSET_OUT_OF_RANGE};
-use super::fetching::{fetch, read_fetch};
+use super::fetching::{fetch, preferred_read_replica, read_fetch};
 use super::{TOPIC, code_of};
 use crate::choices::{Choices, Label};
 use crate::client_requests::listed_offset;
@@ -87,7 +87,10 @@ impl SimpleConsumer {
             return self.session.call(env, ReaderCall::Latest(part), 7, request);
         }
         let max = 200 + env.choices.of(self.client).below(Label::Count, 4_000) as i32;
-        let request = fetch(part, self.positions[self.part], self.committed, 200, max);
+        let mut request = fetch(part, self.positions[self.part], self.committed, 200, max);
+        if let (Request::Fetch(fetch), Some(rack)) = (&mut request, env.rack_of(self.client)) {
+            fetch.rack_id = rack.into();
+        }
         self.session.call(env, ReaderCall::Fetch(part), 12, request);
     }
 
@@ -126,6 +129,10 @@ impl SimpleConsumer {
                 let (committed, asked_us) = (self.committed, call.asked_us);
                 env.note(self.client, Event::Listed { part, committed, offset, asked_us });
             }
+            return self.schedule_next(env);
+        }
+        if let Some(node) = preferred_read_replica(&response) {
+            env.prefer_read_replica(self.client, part, node);
             return self.schedule_next(env);
         }
         let (from, committed) = (self.positions[at], self.committed);

@@ -8,10 +8,12 @@ use kacrab_protocol::generated::fetch_response::{
     AbortedTransaction, EpochEndOffset, PartitionData,
 };
 
+use super::follower_state::ReadLimit;
 use super::partition_state::DelayedFetch;
 use super::partition_state::FetchPartitionStatus;
 use super::partition_state::FetchTopicStatus;
-use super::{non_negative, response};
+use super::partition_state::empty_partition_data;
+use super::{follower, non_negative, object_reads, response};
 use crate::access::{AclResource, Operation};
 use crate::api::context::RequestContext;
 use crate::api::delayed_request_state::DelayedRequest;
@@ -23,13 +25,42 @@ use crate::io::RequestId;
 use crate::mark;
 use crate::partition::Partition;
 use crate::store::{ReadBatches, ReadId, ReadOutcome, ReadRequest, StorageError, Store};
-use crate::types::{IsolationLevel, PartitionId};
+use crate::types::{IsolationLevel, Offset, PartitionId};
 use crate::wire::FetchResponse;
 
 /// Reads the available records, then responds or waits.
 pub(super) fn evaluate(broker: &mut ApiBroker, context: RequestContext, mut fetch: DelayedFetch) {
     reject_unauthorized(broker, &context, &mut fetch);
     let id = context.id;
+    if fetch.may_follow && follower::request_locations(broker, id, &mut fetch) {
+        fetch.memory_bytes = 0;
+        return broker.clients.purgatory.insert(context, DelayedRequest::Fetch(fetch));
+    }
+    let used = read_all(broker, id, &mut fetch);
+    // Partitions that were unknown on arrival get an error but do not affect when the request
+    // completes.
+    let mut known =
+        fetch.topics.iter().flat_map(|topic| &topic.partitions).filter(|p| p.id.is_ok());
+    let is_idle = known.clone().next().is_none();
+    let failed = known.any(|part| part.respond_now);
+    let expired = broker.now.at >= fetch.deadline;
+    let done = fetch.total >= fetch.min_bytes || failed || is_idle || expired;
+    if fetch.pending_reads == 0 && done {
+        return finish(broker, context, fetch);
+    }
+    fetch.memory_bytes = 0;
+    if fetch.pending_reads > 0 {
+        mark!(FetchReadsFile);
+        // The first batch is read even if it exceeds the budget.
+        fetch.memory_bytes = used.max(non_negative(broker.config.message_max_bytes)) as usize;
+    } else if fetch.watched.is_empty() {
+        watch(broker, id, &mut fetch);
+    }
+    broker.clients.purgatory.insert(context, DelayedRequest::Fetch(fetch));
+}
+
+/// Reads every partition, or starts or plans its read. Returns the used part of the size limit.
+fn read_all(broker: &mut ApiBroker, id: RequestId, fetch: &mut DelayedFetch) -> u32 {
     let limit = usize::try_from(broker.config.verdict_inflight_bytes).unwrap_or(usize::MAX);
     let free = limit.saturating_sub(broker.clients.purgatory.memory_bytes);
     let max_bytes = fetch.max_bytes.min(FetchResponse::max_bytes_for(free));
@@ -40,6 +71,15 @@ pub(super) fn evaluate(broker: &mut ApiBroker, context: RequestContext, mut fetc
     for (topic, entry) in fetch.topics.iter_mut().enumerate() {
         for (partition, part) in entry.partitions.iter_mut().enumerate() {
             let limit = part.max_bytes.min(budget);
+            if let Some(result) = part.followed.as_ref().and_then(|it| it.result.as_ref()) {
+                part.bytes = follower::available_bytes(result, isolation);
+                total = total.saturating_add(part.bytes);
+                let limit = ReadLimit { max_bytes: non_negative(limit), at_least_one: first };
+                let bytes = object_reads::plan(part, isolation, limit);
+                first &= bytes == 0;
+                budget = budget.saturating_sub(i32::try_from(bytes).unwrap_or(i32::MAX)).max(0);
+                continue;
+            }
             let read = read_partition(broker, part, isolation, is_follower, limit, first);
             let limit = non_negative(limit);
             match read {
@@ -71,27 +111,7 @@ pub(super) fn evaluate(broker: &mut ApiBroker, context: RequestContext, mut fetc
         }
     }
     fetch.total = total;
-    // Partitions that were unknown on arrival get an error but do not affect when the request
-    // completes.
-    let mut known =
-        fetch.topics.iter().flat_map(|topic| &topic.partitions).filter(|p| p.id.is_ok());
-    let is_idle = known.clone().next().is_none();
-    let failed = known.any(|part| part.respond_now);
-    let expired = broker.now.at >= fetch.deadline;
-    let done = total >= fetch.min_bytes || failed || is_idle || expired;
-    if fetch.pending_reads == 0 && done {
-        return finish(broker, context, fetch);
-    }
-    fetch.memory_bytes = 0;
-    if fetch.pending_reads > 0 {
-        mark!(FetchReadsFile);
-        // The first batch is read even if it exceeds the budget.
-        let used = non_negative(max_bytes.saturating_sub(budget));
-        fetch.memory_bytes = used.max(non_negative(broker.config.message_max_bytes)) as usize;
-    } else if fetch.watched.is_empty() {
-        watch(broker, id, &mut fetch);
-    }
-    broker.clients.purgatory.insert(context, DelayedRequest::Fetch(fetch));
+    non_negative(max_bytes.saturating_sub(budget))
 }
 
 /// Fails the partitions that the client is not, or is no longer, authorized to read, and drops
@@ -118,8 +138,14 @@ fn reject_unauthorized(broker: &ApiBroker, context: &RequestContext, fetch: &mut
 
 /// Responds, or evaluates the request again if a file that the response refers to has gone since
 /// the last evaluation.
-fn finish(broker: &mut ApiBroker, context: RequestContext, mut fetch: DelayedFetch) {
+pub(super) fn finish(broker: &mut ApiBroker, context: RequestContext, mut fetch: DelayedFetch) {
     reject_unauthorized(broker, &context, &mut fetch);
+    if fetch.may_follow {
+        object_reads::start(broker, context.id, &mut fetch);
+        if fetch.pending_reads > 0 {
+            return broker.clients.purgatory.insert(context, DelayedRequest::Fetch(fetch));
+        }
+    }
     if !response::resolve_file_regions(broker, &mut fetch.topics) {
         mark!(FetchReadAgain);
         return evaluate(broker, context, fetch);
@@ -192,7 +218,7 @@ fn read_partition(
             if has_epoch { ErrorCode::UnknownLeaderEpoch } else { ErrorCode::NotLeaderOrFollower };
         return fail(part, data, code);
     }
-    let diverging = match diverging_epoch(partition, part) {
+    let diverging = match diverging_epoch(partition, part.last_fetched_epoch, part.offset) {
         Ok(diverging) => diverging,
         Err(code) => return fail(part, data, code),
     };
@@ -201,15 +227,14 @@ fn read_partition(
     data.log_start_offset = partition.log_start();
     if let Some(diverging_epoch) = diverging {
         mark!(FetchDiverges);
-        part.data = PartitionData { diverging_epoch, ..data };
-        part.respond_now = true;
-        return PartitionReadResult::Bytes(0);
+        return respond_without_records(part, PartitionData { diverging_epoch, ..data });
+    }
+    if let Some(preferred_read_replica) = part.preferred_replica {
+        mark!(FetchRedirected);
+        return respond_without_records(part, PartitionData { preferred_read_replica, ..data });
     }
     if part.offset < partition.log_start() || part.offset > partition.log_end() {
-        data.high_watermark = -1;
-        data.last_stable_offset = -1;
-        data.log_start_offset = -1;
-        return fail(part, data, ErrorCode::OffsetOutOfRange);
+        return fail(part, empty_partition_data(part.index), ErrorCode::OffsetOutOfRange);
     }
     let bound = partition.fetch_bound(isolation);
     let outcome = if part.offset >= bound {
@@ -217,8 +242,7 @@ fn read_partition(
     } else {
         // Kafka fails a read with a negative size limit.
         let Ok(max_bytes) = u32::try_from(limit) else {
-            let data = empty_partition_data(part.index);
-            return fail(part, data, ErrorCode::InvalidRequest);
+            return fail(part, empty_partition_data(part.index), ErrorCode::InvalidRequest);
         };
         let offset = part.offset;
         let read_request =
@@ -238,24 +262,19 @@ fn read_partition(
     }
 }
 
-fn empty_partition_data(index: i32) -> PartitionData {
-    PartitionData {
-        partition_index: index,
-        high_watermark: -1,
-        last_stable_offset: -1,
-        log_start_offset: -1,
-        aborted_transactions: None,
-        preferred_read_replica: -1,
-        ..Default::default()
-    }
-}
-
 fn fail(
     part: &mut FetchPartitionStatus,
     mut data: PartitionData,
     code: ErrorCode,
 ) -> PartitionReadResult {
     data.error_code = code.code();
+    respond_without_records(part, data)
+}
+
+fn respond_without_records(
+    part: &mut FetchPartitionStatus,
+    data: PartitionData,
+) -> PartitionReadResult {
     part.data = data;
     part.respond_now = true;
     PartitionReadResult::Bytes(0)
@@ -273,18 +292,19 @@ pub(crate) fn check_epoch(partition: &Partition, requested: i32) -> Result<(), E
 
 /// Returns the epoch and offset that the client must truncate to, if its log diverges from this
 /// one. It diverges if its last fetched epoch ended before the fetch offset or never existed here.
-fn diverging_epoch(
+pub(super) fn diverging_epoch(
     partition: &Partition,
-    part: &FetchPartitionStatus,
+    last_fetched_epoch: i32,
+    offset: Offset,
 ) -> Result<Option<EpochEndOffset>, ErrorCode> {
-    if part.last_fetched_epoch < 0 {
+    if last_fetched_epoch < 0 {
         return Ok(None);
     }
-    let (epoch, end) = partition.epoch_end(part.last_fetched_epoch);
-    if epoch < 0 || part.offset < partition.log_start() {
+    let (epoch, end) = partition.epoch_end(last_fetched_epoch);
+    if epoch < 0 || offset < partition.log_start() {
         return Err(ErrorCode::OffsetOutOfRange);
     }
-    let diverges = epoch < part.last_fetched_epoch || end < part.offset;
+    let diverges = epoch < last_fetched_epoch || end < offset;
     // Cap at the high watermark, because unpersisted records may be rolled back.
     let end_offset = end.min(partition.high_watermark());
     Ok(diverges.then(|| EpochEndOffset { epoch, end_offset, ..Default::default() }))
@@ -420,7 +440,7 @@ fn may_complete(
         let Some(log) = partitions.get(&partition) else { return true };
         if offset < log.log_start()
             || check_epoch(log, part.leader_epoch).is_err()
-            || diverging_epoch(log, part) != Ok(None)
+            || diverging_epoch(log, part.last_fetched_epoch, offset) != Ok(None)
         {
             return true;
         }

@@ -7,9 +7,19 @@
 //! While a Fetch waits, an append causes only the affected partition to be checked. The whole
 //! request is evaluated again only if that check shows that it may complete. The cost of an append
 //! therefore does not grow with the number of partitions that a consumer fetches.
+//!
+//! In a cluster with racks, the leader sends a consumer to a follower in its rack ([`redirect`]). That
+//! broker requests the locations of the records from the leader ([`follower`], [`locate`]) and reads
+//! them from the bucket ([`object_reads`]).
 
 pub(super) mod evaluate;
+mod follower;
+pub(super) mod follower_events;
+pub(super) mod follower_state;
+pub(super) mod locate;
+mod object_reads;
 pub(super) mod partition_state;
+mod redirect;
 mod response;
 pub(super) mod sessions;
 
@@ -21,7 +31,7 @@ use kacrab_protocol::generated::FetchRequestData;
 use kacrab_protocol::generated::fetch_response::PartitionData;
 
 use self::evaluate::evaluate;
-pub(super) use self::evaluate::{on_partition_changed, on_read_done, on_timeout, release};
+pub(super) use self::evaluate::{on_read_done, on_timeout, release};
 use self::partition_state::DelayedFetch;
 use self::partition_state::FetchPartitionStatus;
 use self::partition_state::FetchSessionMode;
@@ -35,7 +45,7 @@ use super::state::ApiBroker;
 use crate::access::{AclResource, Operation};
 use crate::error::ErrorCode;
 use crate::store::ReadBatches;
-use crate::types::{IsolationLevel, TopicId, TopicName, TopicPartition};
+use crate::types::{IsolationLevel, PartitionId, TopicId, TopicName, TopicPartition};
 use crate::wire::Request;
 
 /// The first Fetch version that carries the replica id in a tagged field.
@@ -81,9 +91,10 @@ pub(crate) fn handle(broker: &mut ApiBroker, context: RequestContext, request: F
     } else {
         IsolationLevel::ReadUncommitted
     };
-    let fetch = DelayedFetch {
+    let mut fetch = DelayedFetch {
         isolation,
         is_follower: replica >= 0,
+        may_follow: false,
         // Cap at `max_bytes`: there is no point in waiting for more than the response can hold.
         min_bytes: usize::try_from(request.min_bytes)
             .unwrap_or(0)
@@ -97,7 +108,18 @@ pub(crate) fn handle(broker: &mut ApiBroker, context: RequestContext, request: F
         memory_bytes: 0,
         watched: Vec::new(),
     };
+    if !request.rack_id.as_str().is_empty() && !fetch.is_follower {
+        redirect::apply_rack(broker, context.conn, request.rack_id.as_str(), &mut fetch);
+    }
     evaluate(broker, context, fetch);
+}
+
+/// Wakes the fetches and the followers that wait for a change of a partition.
+pub(super) fn on_partition_changed(broker: &mut ApiBroker, partition: PartitionId) {
+    evaluate::on_partition_changed(broker, partition);
+    if !broker.clients.followers.subscriptions.is_empty() {
+        locate::on_partition_changed(broker, partition);
+    }
 }
 
 /// Determines how the request uses fetch sessions, like Kafka's `FetchManager.newContext`.
@@ -249,5 +271,7 @@ fn prepare(
         file_region: None,
         bytes: 0,
         respond_now: false,
+        preferred_replica: None,
+        followed: None,
     }
 }

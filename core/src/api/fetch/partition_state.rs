@@ -1,9 +1,12 @@
 //! The per-partition state of an in-flight Fetch request.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use kacrab_protocol::generated::fetch_response::PartitionData;
 
+use super::follower_state::FollowedPartition;
+use crate::cluster::NodeId;
 use crate::error::ErrorCode;
 use crate::io::FileRegion;
 use crate::store::ReadBatches;
@@ -14,8 +17,10 @@ use crate::types::{IsolationLevel, Offset, PartitionId, TopicId, TopicName};
 #[derive(Clone, Debug)]
 pub(crate) struct DelayedFetch {
     pub(super) isolation: IsolationLevel,
-    /// Whether the request has a broker's replica id. This broker never has followers.
+    /// Whether the request has a broker's replica id. Verdict's brokers never send such a request.
     pub(super) is_follower: bool,
+    /// Whether the consumer is in this broker's rack, so that the broker serves it as a follower.
+    pub(super) may_follow: bool,
     pub(super) min_bytes: usize,
     pub(super) max_bytes: i32,
     pub(super) deadline: Timestamp,
@@ -23,7 +28,8 @@ pub(crate) struct DelayedFetch {
     /// The bytes available across all partitions at the last check.
     pub(super) total: usize,
     pub(super) session: FetchSessionMode,
-    /// The number of file reads in flight. The request is not evaluated again until they complete.
+    /// The number of reads and queries to leaders in flight. The request is not evaluated again
+    /// until they complete.
     pub(super) pending_reads: usize,
     /// An upper bound on the records in memory when those reads complete, or 0 if there are none.
     pub(crate) memory_bytes: usize,
@@ -62,6 +68,22 @@ pub(super) struct FetchPartitionStatus {
     /// Whether the partition requires an immediate response, because of an error or a diverging
     /// epoch.
     pub(super) respond_now: bool,
+    /// The follower to which this broker, as the leader, sends the consumer.
+    pub(super) preferred_replica: Option<NodeId>,
+    /// Set if this broker serves the partition as a follower.
+    pub(super) followed: Option<Box<FollowedPartition>>,
+}
+
+pub(super) fn empty_partition_data(index: i32) -> PartitionData {
+    PartitionData {
+        partition_index: index,
+        high_watermark: -1,
+        last_stable_offset: -1,
+        log_start_offset: -1,
+        aborted_transactions: None,
+        preferred_read_replica: -1,
+        ..Default::default()
+    }
 }
 
 /// The way a Fetch request uses fetch sessions.

@@ -135,6 +135,7 @@ fn endpoints(broker: &ApiBroker, leaders: BTreeSet<NodeId>) -> Vec<NodeEndpoint>
             node_id: member.id,
             host: KafkaString::from(member.host),
             port: member.port,
+            rack: broker.reported_rack(member.id),
             ..Default::default()
         })
         .collect()
@@ -174,7 +175,7 @@ fn summarize(part: &FetchPartitionStatus) -> PartitionResponseSummary {
     PartitionResponseSummary {
         has_records: part.batches.bytes() > 0,
         failed: part.data.error_code != 0,
-        diverges: part.data.diverging_epoch.epoch >= 0,
+        redirects: part.data.diverging_epoch.epoch >= 0 || part.preferred_replica.is_some(),
         is_known: part.data.error_code != ErrorCode::UnknownTopicId.code(),
         high_watermark: part.data.high_watermark,
         log_start: part.data.log_start_offset,

@@ -78,7 +78,8 @@ impl CachedPartition {
 pub(super) struct PartitionResponseSummary {
     pub(super) has_records: bool,
     pub(super) failed: bool,
-    pub(super) diverges: bool,
+    /// Whether the response has a diverging epoch or a preferred read replica.
+    pub(super) redirects: bool,
     pub(super) is_known: bool,
     pub(super) high_watermark: Offset,
     pub(super) log_start: Offset,
@@ -328,7 +329,7 @@ impl CachedPartition {
         self.high_watermark = if response.failed { -1 } else { response.high_watermark };
         self.log_start = response.log_start;
         self.was_known |= response.is_known;
-        moved || response.has_records || response.failed || response.diverges
+        moved || response.has_records || response.failed || response.redirects
     }
 }
 
@@ -353,7 +354,7 @@ mod tests {
         PartitionResponseSummary {
             has_records: false,
             failed: false,
-            diverges: false,
+            redirects: false,
             is_known: true,
             high_watermark,
             log_start: 0,
@@ -388,7 +389,7 @@ mod tests {
             (PartitionResponseSummary { failed: true, ..summary(-1) }, true),
             (PartitionResponseSummary { failed: true, ..summary(-1) }, true),
             (PartitionResponseSummary { log_start: 0, ..summary(6) }, true),
-            (PartitionResponseSummary { diverges: true, ..summary(6) }, true),
+            (PartitionResponseSummary { redirects: true, ..summary(6) }, true),
             (summary(6), false),
         ];
         for (at, (response, must_send)) in table.into_iter().enumerate() {

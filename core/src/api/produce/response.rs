@@ -93,6 +93,7 @@ fn endpoints(broker: &ApiBroker, parts: &[ProducePartitionStatus]) -> Vec<NodeEn
             node_id: member.id,
             host: KafkaString::from(member.host),
             port: member.port,
+            rack: broker.reported_rack(member.id),
             ..Default::default()
         })
         .collect()

@@ -22,6 +22,8 @@ use crate::metadata::{MetadataError, TopicImage, TopicSpec};
 use crate::types::{PartitionId, TopicId, TopicName};
 use crate::wire::{Request, Response};
 
+/// The first version that reports the racks of the brokers.
+const RACK_VERSION: i16 = 1;
 /// The first version with the `allow_auto_topic_creation` field.
 const AUTO_CREATE_FLAG_VERSION: i16 = 4;
 
@@ -136,7 +138,7 @@ pub(super) fn respond(
                 node_id: member.id,
                 host: KafkaString::from(member.host),
                 port: member.port,
-                rack: None,
+                rack: broker.reported_rack(member.id).filter(|_| context.version >= RACK_VERSION),
                 ..Default::default()
             })
             .collect(),

@@ -273,6 +273,7 @@ impl<L: EventSink> Broker<L> {
     /// Registers new remote segments of a log that this broker leads or is about to lead.
     pub(super) fn on_segments_uploaded(&mut self, uploaded: UploadedSegments) {
         let Leadership { partition: id, epoch } = uploaded.leadership;
+        self.forget_locations_below(uploaded.leadership, uploaded.end);
         let load = self.cluster.as_mut().and_then(|own| own.leader_loads.get_mut(&id));
         if let Some(load) = load.filter(|load| load.lead.epoch == epoch) {
             return load.uploaded.push(uploaded);

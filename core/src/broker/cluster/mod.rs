@@ -16,6 +16,8 @@ mod metadata;
 mod peers;
 mod pipelining;
 mod placement;
+mod record_locations;
+mod replicas;
 pub(super) mod state;
 mod uncommitted_turns;
 
@@ -30,6 +32,7 @@ use crate::config::BrokerConfig;
 use crate::damage::Impact;
 use crate::io::Output;
 use crate::mark;
+use crate::metadata::DefaultReplicationFactors;
 use crate::partition::Partition;
 use crate::types::{
     CONSUMER_OFFSETS_TOPIC, Offset, PartitionId, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC,
@@ -54,6 +57,11 @@ impl<L: EventSink> Broker<L> {
         let mut broker = Self::clustered(config, clients);
         broker.cluster.get_or_insert_default().is_in_bucket = true;
         broker.txn.enable_lease();
+        broker.meta.set_default_replication(DefaultReplicationFactors {
+            topics: broker.config.default_replication_factor,
+            consumer_offsets: broker.config.offsets_topic_replication_factor,
+            transaction_state: broker.config.transaction_state_log_replication_factor,
+        });
         broker
     }
 
@@ -107,6 +115,8 @@ impl<L: EventSink> Broker<L> {
             MembershipEvent::Assigned(id, nodes) => {
                 self.cluster.get_or_insert_default().assigned.insert(id, nodes);
             }
+            MembershipEvent::Racks(racks) => self.cluster.get_or_insert_default().racks = racks,
+            MembershipEvent::BatchesLocated(locations) => self.on_batches_located(locations),
             MembershipEvent::Isolated(nodes) => {
                 self.cluster.get_or_insert_default().isolated = nodes;
                 self.fail_peer_requests(|broker, to| !broker.is_reachable(to));
@@ -174,6 +184,7 @@ impl<L: EventSink> Broker<L> {
     pub(super) fn forget_placement(&mut self, id: PartitionId) {
         if let Some(cluster) = &mut self.cluster {
             cluster.leaders.remove(&id);
+            cluster.tails.remove(&id);
             if !self.meta.has_partition(id) {
                 cluster.assigned.remove(&id);
             }

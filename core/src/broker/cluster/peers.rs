@@ -19,9 +19,10 @@ use super::inter_broker_requests::markers_request;
 use super::inter_broker_requests::transaction;
 use super::state::{ChannelKind, PeerMarker, PeerRequest};
 use crate::broker::{Broker, EventSink, MarkerReply, Message, VerifyRequest};
+use crate::cluster::follower_protocol::{self, FollowerRequest};
 use crate::cluster::{ClusterOutput, NodeId, PeerError, PeerRequestId};
 use crate::error::ErrorCode;
-use crate::io::Output;
+use crate::io::{Output, RequestId};
 use crate::mark;
 use crate::txn::{MarkerToken, VerifyId};
 use crate::types::{TRANSACTION_STATE_TOPIC, TopicPartition};
@@ -174,6 +175,25 @@ impl<L: EventSink> Broker<L> {
         self.send_request(to, ADD_PARTITIONS, request, PeerRequest::Verifications { to, ids });
     }
 
+    /// Sends a follower's request to a leader. The result is a `CallDone` event with this id.
+    pub(crate) fn send_follower_request(
+        &mut self,
+        to: NodeId,
+        id: RequestId,
+        request: &FollowerRequest,
+    ) {
+        if !self.is_reachable(to) {
+            return self.send(Message::CallDone { id, result: Err(ErrorCode::NetworkException) });
+        }
+        let request = request.to_request(self.config.node_id);
+        self.send_request(
+            to,
+            follower_protocol::VERSION,
+            request,
+            PeerRequest::Follower { to, id },
+        );
+    }
+
     fn send_request(&mut self, to: NodeId, version: i16, request: Request, pending: PeerRequest) {
         let Some(cluster) = &mut self.cluster else { return };
         let id = PeerRequestId(cluster.peers.next);
@@ -234,7 +254,7 @@ impl<L: EventSink> Broker<L> {
                     self.send(Message::Verified { verify, whole, results: Vec::new() });
                 }
             }
-            (Some(PeerRequest::Call { id, .. }), result) => {
+            (Some(PeerRequest::Call { id, .. } | PeerRequest::Follower { id, .. }), result) => {
                 self.send(Message::CallDone {
                     id,
                     result: result.map(Box::new).or(Err(ErrorCode::NetworkException)),

@@ -52,18 +52,6 @@ impl<L: EventSink> Broker<L> {
         cluster.is_some_and(|it| it.member(node).is_some() && !it.isolated.contains(&node))
     }
 
-    /// Returns the replicas and the ISR reported to clients. The ISR holds the replicas that could
-    /// lead the partition now.
-    pub(crate) fn replicas(&self, id: PartitionId, leader: NodeId) -> (Vec<NodeId>, Vec<NodeId>) {
-        let mut replicas = self.assigned(id).to_vec();
-        if !replicas.contains(&leader) {
-            replicas.push(leader);
-        }
-        let mut in_sync = replicas.clone();
-        in_sync.retain(|node| *node == leader || self.can_lead(*node));
-        (replicas, in_sync)
-    }
-
     /// Applies the topics and leaders that the driver reports.
     pub(super) fn apply_placement(&mut self, placement: &ClusterPlacement) {
         let mut leaders = Vec::new();
@@ -95,6 +83,7 @@ impl<L: EventSink> Broker<L> {
                 continue;
             }
             cluster.leaders.insert(id, leader);
+            cluster.tails.remove(&id);
             cancelled.extend(cluster.is_loading(id).then_some(id));
             if self.partitions.contains_key(&id) {
                 if leader.node != node {

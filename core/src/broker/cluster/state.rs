@@ -9,6 +9,7 @@ use kacrab_protocol::KafkaString;
 use super::metadata::MetadataProposal;
 use crate::broker::message::Message;
 use crate::broker::on_persisted::OnPersisted;
+use crate::cluster::batch_locations::BatchLocation;
 use crate::cluster::{
     BrokerEndpoint, ConfirmId, LeaderAssignment, NodeId, PartitionLeader, PeerRequestId,
     RemotePrefix, SharedChange, UploadedSegments,
@@ -31,6 +32,11 @@ pub(in crate::broker) struct BrokerClusterState {
     pub(super) assigned: BTreeMap<PartitionId, Vec<NodeId>>,
     /// Brokers that cannot reach the other brokers.
     pub(super) isolated: Vec<NodeId>,
+    /// The racks of the live brokers that have one.
+    pub(super) racks: BTreeMap<NodeId, alloc::string::String>,
+    /// For each partition that this broker leads, the locations of the batches after its remote
+    /// segments, in offset order. Empty if the broker has no rack.
+    pub(super) tails: BTreeMap<PartitionId, VecDeque<BatchLocation>>,
     pub(super) leader_loads: BTreeMap<PartitionId, LeaderLoad>,
     /// Loads that are waiting to start, and (next field) loads that are writing, with their sizes
     /// in bytes. Both may contain loads that have ended.
@@ -167,6 +173,7 @@ pub(super) enum PeerRequest {
     Markers { to: NodeId, markers: Vec<PeerMarker> },
     Verifications { to: NodeId, ids: Vec<(VerifyId, KafkaString)> },
     Call { to: NodeId, id: crate::io::RequestId },
+    Follower { to: NodeId, id: crate::io::RequestId },
 }
 
 impl PeerRequest {
@@ -175,6 +182,7 @@ impl PeerRequest {
             Self::Markers { to, .. } => (*to, ChannelKind::Markers),
             Self::Verifications { to, .. } => (*to, ChannelKind::Verifications),
             Self::Call { to, .. } => (*to, ChannelKind::Calls),
+            Self::Follower { to, .. } => (*to, ChannelKind::Follower),
         }
     }
 }
@@ -189,6 +197,8 @@ pub(super) enum ChannelKind {
     Verifications,
     Markers,
     Calls,
+    /// The API layer limits these requests itself.
+    Follower,
 }
 
 /// A marker for a partition that another broker leads.

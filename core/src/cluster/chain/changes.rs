@@ -11,7 +11,8 @@ use alloc::vec::Vec;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::batch::{StoredBatch, batches};
-use crate::cluster::{LogChange, SharedChange};
+use crate::cluster::batch_locations::BatchLocator;
+use crate::cluster::{Leadership, LogChange, SharedChange};
 use crate::codec::{RecordDecodeError, RecordReader};
 use crate::types::{PartitionId, TopicId};
 
@@ -51,6 +52,19 @@ pub(crate) fn encode<'a>(changes: impl IntoIterator<Item = &'a SharedChange>) ->
     }
     parts.push(open.freeze());
     parts
+}
+
+/// Returns the positions of the batches in the encoding of `changes`.
+pub(crate) fn locate(changes: &[SharedChange]) -> BatchLocator {
+    let (mut locator, mut position) = (BatchLocator::default(), 0);
+    for change in changes {
+        if let LogChange::Append(batch) = &change.what {
+            let leadership = Leadership::new(change.partition, change.epoch);
+            locator.add(leadership, batch, (position + HEAD_BYTES) as u64);
+        }
+        position += size_of(change);
+    }
+    locator
 }
 
 /// Encodes a length-prefixed batch. Large payloads are shared instead of copied.

@@ -8,9 +8,11 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use crate::cluster::batch_locations::BatchLocations;
 use crate::cluster::bucket::{BucketOp, BucketResult};
 use crate::cluster::chain::changes;
 use crate::cluster::chain::conditional_put::{ConditionalPut, PutStep};
+use crate::cluster::chain::envelope;
 use crate::cluster::chain::envelope::BucketObjectKind;
 use crate::cluster::chain::envelope::ObjectHeader;
 use crate::cluster::chain::evidence::{JournalEvidence, PartitionFilter, UNCOMMITTED_MAX};
@@ -87,6 +89,9 @@ pub(crate) struct BucketJournal {
     put_latency_us: u64,
     /// Whether the broker has closed turns that it has yet to add.
     pub(crate) expects_more: bool,
+    /// Whether to add the batches of each new object to `locations`.
+    pub(crate) tracks_locations: bool,
+    pub(crate) locations: BatchLocations,
     /// Until this time, an object is started only if the lease needs it.
     pub(crate) paused_until: Timestamp,
     sealed_at: Option<u64>,
@@ -108,6 +113,8 @@ impl BucketJournal {
             last_commit_at: now,
             put_latency_us: 0,
             expects_more: false,
+            tracks_locations: false,
+            locations: Vec::new(),
             paused_until: Timestamp::default(),
             sealed_at: None,
         }
@@ -227,6 +234,9 @@ impl BucketJournal {
             changes::encode(&changes),
         );
         let op = put.op();
+        if self.tracks_locations {
+            self.locations.extend(changes::locate(&changes).finish(&op, envelope::HEAD_BYTES));
+        }
         let object = UncommittedObject {
             put,
             started_at: now,

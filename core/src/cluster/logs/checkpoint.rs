@@ -20,6 +20,7 @@ use super::remote_segment::RemoteSegmentBuilder;
 use super::shared_object::{NewSharedObject, SharedObjectBuilder};
 use super::shared_registry::SharedObjectRegistry;
 use super::size_policy::SizePolicy;
+use crate::cluster::batch_locations::BatchLocations;
 use crate::cluster::chain::envelope;
 use crate::cluster::chain::envelope::BucketObjectKind;
 use crate::cluster::chain::envelope::ObjectHeader;
@@ -52,6 +53,8 @@ pub(crate) struct BucketCheckpoint {
     unwritten: Vec<BucketOp>,
     in_flight: usize,
     checkpoint_put: Option<BucketOp>,
+    /// The locations of the batches that are stored in the checkpoint object.
+    pub(crate) locations: BatchLocations,
     /// Objects that neither this checkpoint nor any later one references.
     unneeded: Vec<(Leadership, String)>,
     /// The references to shared objects that each log dropped before the checkpoint began.
@@ -217,15 +220,16 @@ impl BucketCheckpoint {
         let (state_objects, state_puts) = writer.states.finish();
         let unwritten = writer.puts.into_iter().chain(segment_puts).chain(state_puts).collect();
         let header = ObjectHeader { kind: encoder.kind, writer: incarnation, nonce: 0 };
+        let locator = core::mem::take(&mut encoder.locator);
         let data = envelope::pack(header, encoder.finish());
-        let checkpoint_put =
-            Some(BucketOp::Create { key: keys::checkpoint(incarnation, covers), data });
+        let put = BucketOp::Create { key: keys::checkpoint(incarnation, covers), data };
         Self {
             covers,
             flushed,
             unwritten,
             in_flight: 0,
-            checkpoint_put,
+            locations: locator.finish(&put, envelope::HEAD_BYTES),
+            checkpoint_put: Some(put),
             unneeded,
             released,
             segment_objects,

@@ -26,6 +26,7 @@ use super::image::{BucketLogImage, BucketLogImages, FlushedPrefix, LogStateRef};
 use super::log_state::LogStateSnapshot;
 use super::remote_segment::{RemoteSegment, SharedLocation};
 use crate::batch::{StoredBatch, put_varlong};
+use crate::cluster::batch_locations::BatchLocator;
 use crate::cluster::chain::changes::{put_batch, take_batch};
 use crate::cluster::chain::envelope::BucketObjectKind;
 use crate::cluster::keys::SharedObjectId;
@@ -44,6 +45,8 @@ pub(crate) struct CheckpointEncoder {
     pub(crate) kind: BucketObjectKind,
     parts: Vec<Bytes>,
     open: BytesMut,
+    /// The positions of the inline batches.
+    pub(crate) locator: BatchLocator,
 }
 
 impl CheckpointEncoder {
@@ -54,7 +57,7 @@ impl CheckpointEncoder {
         } else {
             BucketObjectKind::Checkpoint
         };
-        Self { kind, parts: Vec::new(), open: BytesMut::new() }
+        Self { kind, parts: Vec::new(), open: BytesMut::new(), locator: BatchLocator::default() }
     }
 
     pub(crate) fn put(
@@ -101,6 +104,8 @@ impl CheckpointEncoder {
         }
         put_compact_length(open, tail.len());
         for batch in tail {
+            let position = self.locator.content_bytes(&self.parts, open);
+            self.locator.add(leadership, batch, position);
             put_batch(&mut self.parts, open, batch);
         }
     }

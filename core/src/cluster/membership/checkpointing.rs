@@ -192,8 +192,11 @@ impl Membership {
 
     /// Handles a completed PUT of the checkpoint in progress.
     pub(super) fn on_checkpoint_put_done(&mut self, now: Timestamp) {
-        let written =
+        let mut written =
             self.checkpointer.checkpoint.take_if(|(checkpoint, _)| checkpoint.on_put_done());
+        if let Some((checkpoint, _)) = &mut written {
+            self.notify_batch_locations(core::mem::take(&mut checkpoint.locations));
+        }
         let (Some((checkpoint, through)), Some(journal)) = (written, &self.journal) else { return };
         let (incarnation, after_commit, covers) =
             (journal.incarnation(), journal.end(), checkpoint.covers);

@@ -50,7 +50,7 @@ impl MembershipConfig {
             properties: BrokerProperties {
                 format_max: FORMAT,
                 lease_ms: Some(lease_ms),
-                rack: None,
+                rack: config.rack().map(Into::into),
             },
             format: config.verdict_bucket_format,
             lease_ms,

@@ -10,6 +10,7 @@ use super::Membership;
 use crate::cluster::metadata::balance::{self, PartitionLoads};
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::{Leadership, MembershipEvent, NodeId};
+use crate::metadata::MetadataImage;
 use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
 use crate::types::PartitionId;
@@ -90,9 +91,9 @@ impl Membership {
     }
 
     /// Runs a rebalance if one is due, and submits the handovers whose changes are committed.
-    pub(super) fn hand_over_due(&mut self, now: Timestamp) {
+    pub(super) fn hand_over_due(&mut self, now: Timestamp, topics: &MetadataImage) {
         if self.balance_at().is_some_and(|at| at <= now) {
-            self.balance(now);
+            self.balance(now, topics);
         }
         let (Some(journal), handover) = (&self.journal, &mut self.handover) else { return };
         if !handover.to.is_empty() && journal.committed() >= handover.end {
@@ -106,7 +107,7 @@ impl Membership {
         }
     }
 
-    fn balance(&mut self, now: Timestamp) {
+    fn balance(&mut self, now: Timestamp, topics: &MetadataImage) {
         let (own, lease_ms, incarnation) =
             (self.config.member.id, self.config.lease_ms, self.writer());
         let handover = &mut self.handover;
@@ -133,7 +134,7 @@ impl Membership {
             }
         }
         let is_exact = handover.balance_at.take_if(|at| *at <= now).is_some();
-        let moves = balance::moves(&self.state, own, &weights, is_exact);
+        let moves = balance::moves(&self.state, topics, own, &weights, is_exact);
         if moves.is_empty() {
             return;
         }

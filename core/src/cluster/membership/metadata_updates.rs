@@ -18,6 +18,7 @@ use crate::cluster::{
     ProposalId, keys,
 };
 use crate::mark;
+use crate::metadata::changes_leader_rack;
 use crate::time::Timestamp;
 use crate::types::PartitionId;
 
@@ -173,6 +174,9 @@ impl Membership {
         for delta in deltas {
             match delta {
                 MetadataDelta::Records { offset, records, proposal } => {
+                    if self.journal.is_some() && records.iter().any(|it| changes_leader_rack(it)) {
+                        self.handover.balance_by(now);
+                    }
                     let proposal = is_own.then_some(ProposalId(proposal));
                     changes.push(MembershipOutput::Event(MembershipEvent::Metadata {
                         offset,
@@ -219,6 +223,7 @@ impl Membership {
         if !self.state.members().is_empty() {
             self.brokers =
                 self.state.members().values().map(|it| it.registration.clone()).collect();
+            self.notify_broker(MembershipEvent::Racks(self.state.racks()));
         }
         let members = self.brokers.iter().map(BrokerEndpoint::from).collect();
         self.notify_broker(MembershipEvent::Leaders { members, leaders });

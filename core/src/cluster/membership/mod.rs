@@ -55,6 +55,7 @@ use self::probe::ProbeCleanup;
 use self::reachability::Reachability;
 use self::repacking::RepackScheduler;
 use crate::clean::CleanerJob;
+use crate::cluster::batch_locations::BatchLocations;
 use crate::cluster::bucket::{BucketOp, BucketTicket};
 use crate::cluster::chain::changes;
 use crate::cluster::chain::failure_detector::FailureDetector;
@@ -84,6 +85,7 @@ const MONITORED_MAX: usize = 3;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BrokerView<'a> {
     pub(crate) open: &'a OpenPartitionMap,
+    pub(crate) topics: &'a crate::metadata::MetadataImage,
     /// Whether the broker has closed turns that it is about to submit for commit.
     pub(crate) has_more: bool,
     /// Whether the broker is still loading partitions that it has been assigned to lead.
@@ -307,6 +309,13 @@ impl Membership {
 
     fn notify_broker(&mut self, event: MembershipEvent) {
         self.outputs.push_back(MembershipOutput::Event(event));
+    }
+
+    /// Tells the broker which object holds these batches. Only a leader with a rack has followers.
+    fn notify_batch_locations(&mut self, locations: BatchLocations) {
+        if !locations.is_empty() && self.config.properties.rack.is_some() {
+            self.notify_broker(MembershipEvent::BatchesLocated(locations));
+        }
     }
 
     const fn next_number(&mut self) -> u64 {

@@ -51,7 +51,7 @@ impl Membership {
             journal.expects_more = node.has_more;
         }
         self.write_journal(now);
-        self.hand_over_due(now);
+        self.hand_over_due(now, node.topics);
         let due = self
             .detectors
             .iter_mut()
@@ -96,10 +96,13 @@ impl Membership {
         let heartbeat_ms = self.heartbeat_ms();
         loop {
             let Some(journal) = &mut self.journal else { return };
+            journal.tracks_locations = self.config.properties.rack.is_some();
             let Some((number, op)) = journal.poll_op(now, heartbeat_ms) else {
                 return;
             };
             let incarnation = journal.incarnation();
+            let locations = core::mem::take(&mut journal.locations);
+            self.notify_batch_locations(locations);
             self.emit(BucketOpKind::Journal(incarnation, number), op);
         }
     }

@@ -2,7 +2,8 @@
 //! the metadata, and each gives away its own surplus.
 //!
 //! 1. A partition that an operator has assigned moves to the first of its brokers that is live, and
-//!    stays there.
+//!    stays there. Otherwise, the partitions of a topic with `verdict.leader.rack` are spread over
+//!    the brokers of that rack, if it has any.
 //! 2. Busy partitions move until the brokers have about the same load.
 //! 3. Idle partitions move until the brokers lead the same number of partitions. Rules 2 and 3 move
 //!    different partitions, so neither undoes the other. If the cluster's load is negligible, all
@@ -14,9 +15,10 @@ use core::cmp::Reverse;
 
 use super::brokers_and_leaders::ClusterMetadata;
 use super::brokers_and_leaders::LiveBroker;
-use crate::cluster::NodeId;
+use crate::cluster::{NodeId, placement_hash};
 use crate::mark;
-use crate::types::PartitionId;
+use crate::metadata::MetadataImage;
+use crate::types::{PartitionId, TopicId};
 
 /// A difference of at most the value divided by this is tolerated, because every move delays
 /// clients.
@@ -75,13 +77,20 @@ fn has_load(state: &ClusterMetadata, loads: &PartitionLoads) -> bool {
 /// no surplus in partition count is tolerated.
 pub(crate) fn moves(
     state: &ClusterMetadata,
+    topics: &MetadataImage,
     own: NodeId,
     loads: &PartitionLoads,
     is_exact: bool,
 ) -> PartitionMoves {
     let (mut moves, mut free) = (Vec::new(), Vec::new());
+    let mut in_racks = BTreeMap::new();
+    for topic in topics.topics() {
+        if let Some(rack) = topic.leader_rack() {
+            in_racks.extend(leaders_in_rack(state, topic.id, rack));
+        }
+    }
     for (id, placement) in state.partitions().iter().filter(|(_, it)| it.leader == Some(own)) {
-        match state.preferred_leader(placement) {
+        match state.preferred_leader(placement).or_else(|| in_racks.get(id).copied()) {
             Some(preferred) => moves.extend((preferred != own).then_some((*id, preferred))),
             None => free.push(*id),
         }
@@ -98,6 +107,42 @@ pub(crate) fn moves(
         free = idle.into_iter().map(|(_, id)| id).collect();
     }
     if moves.is_empty() { by_count(state, own, &free, is_exact) } else { moves }
+}
+
+/// Returns a leader in `rack` for each partition of a topic that has no explicit assignment, or
+/// nothing if no broker of the rack can lead. A broker keeps its partitions up to an equal share.
+fn leaders_in_rack(state: &ClusterMetadata, topic_id: TopicId, rack: &str) -> PartitionMoves {
+    let members = state.members().iter();
+    let members =
+        members.filter(|(_, it)| !it.is_isolated && it.properties.rack.as_deref() == Some(rack));
+    let mut counts: BTreeMap<NodeId, usize> = members.map(|(node, _)| (*node, 0)).collect();
+    if counts.is_empty() {
+        return Vec::new();
+    }
+    let [first, last] = [0, i32::MAX].map(|partition| PartitionId { topic_id, partition });
+    let partitions = state.partitions().range(first..=last);
+    let partitions = partitions.filter(|(_, it)| state.preferred_leader(it).is_none());
+    let share = partitions.clone().count().div_ceil(counts.len());
+    let (mut leaders, mut misplaced) = (Vec::new(), Vec::new());
+    for (id, placement) in partitions {
+        match placement.leader.and_then(|node| Some((node, counts.get_mut(&node)?))) {
+            Some((node, count)) if *count < share => {
+                *count += 1;
+                leaders.push((*id, node));
+            }
+            _ => misplaced.push(*id),
+        }
+    }
+    // Ties are broken differently for each topic, so that small topics do not all move to one broker.
+    let tie_breaker = |node| placement_hash(first, node);
+    for id in misplaced {
+        let fewest = counts.iter_mut().min_by_key(|(node, count)| (**count, tie_breaker(**node)));
+        if let Some((node, count)) = fewest {
+            *count += 1;
+            leaders.push((id, *node));
+        }
+    }
+    leaders
 }
 
 fn by_load(

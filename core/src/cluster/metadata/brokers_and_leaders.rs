@@ -142,6 +142,13 @@ impl ClusterMetadata {
         live.chain(self.ended_leases.values().copied()).max().unwrap_or(0)
     }
 
+    /// Returns the racks of the live brokers. Only a broker of format 3 or later publishes a rack,
+    /// so all of these brokers support fetching from a follower.
+    pub(crate) fn racks(&self) -> BTreeMap<NodeId, alloc::string::String> {
+        let current = self.members.iter().filter(|(_, it)| it.properties.format_max > FORMAT_2);
+        current.filter_map(|(node, it)| Some((*node, it.properties.rack.clone()?))).collect()
+    }
+
     /// Returns whether an incarnation is live.
     pub(crate) fn is_live(&self, incarnation: Incarnation) -> bool {
         self.members.values().any(|broker| broker.incarnation == incarnation)

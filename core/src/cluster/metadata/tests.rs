@@ -131,7 +131,7 @@ fn balanced(members: NodeId, rates: &[u64]) -> Vec<(u64, u64)> {
             if let Some(change) = load_change_to_report(&state, own, &weights) {
                 apply(&mut state, incarnation, MetadataEntry::Load { node: own, change });
             }
-            let to = moves(&state, own, &weights, true);
+            let to = moves(&state, &no_topics(), own, &weights, true);
             for (node, change) in load_changes(&state, own, &weights, &to) {
                 apply(&mut state, incarnation, MetadataEntry::Load { node, change });
             }
@@ -186,4 +186,10 @@ fn at_least_one_broker_is_never_isolated() {
     assert_eq!([1, 2].map(|node| state.can_lead(node)), [false, true]);
     apply(&mut state, 0, MetadataEntry::End { incarnation: Incarnation(1), end: 0 });
     assert!(state.can_lead(1));
+}
+
+/// Returns an image in which no topic prefers a rack.
+fn no_topics() -> crate::metadata::MetadataImage {
+    let config = crate::metadata::MetadataImageConfig::default();
+    crate::metadata::MetadataImage::new(config, crate::id_generator::IdGenerator::new(0))
 }

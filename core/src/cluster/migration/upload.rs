@@ -167,12 +167,8 @@ impl UploadingLog {
         let (batches, prefix) = (core::mem::take(&mut self.batches), &mut self.prefix);
         // The log start offset may be in the middle of a batch.
         let base = prefix.end.min(batches.first()?.base_offset());
-        let mut builder = RemoteSegmentBuilder::new(
-            self.leadership,
-            self.number,
-            base,
-            self.index_interval,
-        );
+        let mut builder =
+            RemoteSegmentBuilder::new(self.leadership, self.number, base, self.index_interval);
         batches.iter().for_each(|batch| builder.add(batch));
         let (segment, op) = builder.roll()?;
         let (now_ms, expiration_ms) = NO_PRODUCER_EXPIRY;

@@ -6,7 +6,7 @@
 mod output_barrier;
 
 use self::output_barrier::OutputBarrier;
-use crate::api::ApiBroker;
+use crate::api::{self, ApiBroker};
 use crate::cluster::{
     BrokerView, ClusterInput, ClusterOutput, Membership, MembershipConfig, MembershipEvent,
     MembershipOutput, PeerRequestId, peer_ping,
@@ -122,6 +122,7 @@ impl ClusterRuntime {
             }
             let node = BrokerView {
                 open: &broker.partitions,
+                topics: &broker.meta,
                 has_more: broker.has_unsubmitted_turns(),
                 is_loading_logs: broker.has_pending_leader_loads(),
             };
@@ -189,6 +190,10 @@ impl ClusterRuntime {
             MembershipOutput::PingResponse(id) => {
                 let id = RequestId(id);
                 return Some(Output::Respond { id, response: peer_ping::response() });
+            }
+            MembershipOutput::Read(ticket, read) if api::is_follower_id(RequestId(ticket)) => {
+                broker.now = now;
+                api::on_object_read(broker, RequestId(ticket), read);
             }
             MembershipOutput::Read(ticket, read) => {
                 let result = read.map(FileOutcome::Bytes).ok_or(FileError::NotFound);

@@ -103,6 +103,8 @@ impl CommittedOffset {
 /// The metrics of a broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BrokerMetrics {
+    /// The broker's `broker.rack`.
+    pub rack: Option<alloc::string::String>,
     /// All topics, ordered by name.
     pub topics: Vec<TopicMetrics>,
     /// Partitions whose last stable offset is blocked by an open transaction.

@@ -105,6 +105,7 @@ impl NodeView<'_> {
         }
         if topics.is_empty() {
             metrics.knows_logs = broker.has_opened_logs();
+            metrics.rack = broker.config.rack().map(Into::into);
         }
         let last = topics.last().map(|topic| &topic.name);
         let Some(topic) = broker.meta.topics_after(last).next() else {

@@ -18,7 +18,7 @@ use verdict_core::cluster::{BucketOp, BucketOutcome};
 use verdict_server::cluster::{BucketClient, BucketError, OpenBucketError};
 
 pub use self::download::download;
-pub use self::upload::{upload, upload_with_journal};
+pub use self::upload::upload;
 use crate::export::ExportFailure;
 use crate::import::ImportFailure;
 

@@ -33,7 +33,12 @@ const CACHE_DIR: &str = "cache";
 /// uploaded yet. Returns the directory to use as the broker's cache.
 ///
 /// `journal` is the value of `verdict.bucket.journal`.
-pub fn upload(root: &Path, bucket: &str, journal: Option<&str>, config: &BrokerConfig) -> Result<PathBuf, MigrationError> {
+pub fn upload(
+    root: &Path,
+    bucket: &str,
+    journal: Option<&str>,
+    config: &BrokerConfig,
+) -> Result<PathBuf, MigrationError> {
     let (marker, cache) = (root.join(MOVED_MARKER_FILE), root.join(CACHE_DIR));
     let previous = match fs::read_to_string(&marker) {
         Ok(_) if cache.exists() => return Ok(cache),

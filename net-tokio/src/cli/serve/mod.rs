@@ -12,7 +12,7 @@ use clap::Args;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
-use verdict_migrate::bucket::upload_with_journal;
+use verdict_migrate::bucket::upload;
 use verdict_server::config::{ContainerEnvironment, RawProperties, ServerConfig};
 use verdict_server::server::{Env, LifecycleState, ServeError, serve};
 use verdict_server::storage::{DataDir, DiskFiles};

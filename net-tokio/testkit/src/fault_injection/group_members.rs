@@ -95,7 +95,9 @@ async fn members(
         && response.groups.iter().all(|group| group.error_code == 0)
     {
         let all = response.groups.into_iter().flat_map(|group| group.members);
-        return Ok(all.map(|one| member(&one.member_id, &one.client_id, GroupType::Streams)).collect());
+        return Ok(all
+            .map(|one| member(&one.member_id, &one.client_id, GroupType::Streams))
+            .collect());
     }
     let data = kafka::DescribeGroupsRequestData::default().with_groups(vec![group.clone()]);
     let response = client.call(DESCRIBE_GROUPS_VERSION, &Request::DescribeGroups(data)).await?;

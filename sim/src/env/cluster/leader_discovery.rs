@@ -10,10 +10,11 @@ use verdict_core::wire::{Request, Response};
 
 use super::{GROUP, TRANSACTIONAL_ID};
 use crate::choices::{Choices, Label};
+use crate::client_requests::TOPIC;
 use crate::client_requests::find_coordinator;
 use crate::client_requests::metadata;
 use crate::env::Env;
-use crate::history::ClientId;
+use crate::history::{ClientId, PartitionNumber};
 
 /// The timeout of a lookup, in microseconds.
 const LOOKUP_TIMEOUT_US: u64 = 500_000;
@@ -33,12 +34,20 @@ pub(super) struct ClientRoutes {
     /// Whether clients query the brokers. Otherwise the world provides the leaders.
     uses_lookups: bool,
     known: BTreeMap<(ClientId, PartitionId), usize>,
+    /// The preferred read replicas, which take precedence for Fetch requests.
+    read_replicas: BTreeMap<(ClientId, PartitionId), usize>,
     lookups: BTreeMap<(ClientId, PartitionId), LeaderLookup>,
 }
 
 impl ClientRoutes {
     pub(super) fn new(uses_lookups: bool) -> Self {
         Self { uses_lookups, ..Self::default() }
+    }
+
+    fn cached(&self, client: ClientId, id: PartitionId, request: &Request) -> Option<usize> {
+        let replica =
+            self.read_replicas.get(&(client, id)).filter(|_| matches!(request, Request::Fetch(_)));
+        replica.or_else(|| self.known.get(&(client, id))).copied()
     }
 
     fn of_conn(&self, conn: ConnId) -> Option<(ClientId, PartitionId)> {
@@ -102,7 +111,7 @@ impl Env {
         let Some(id) = cluster.target(request) else {
             return Some(cluster.any_broker(client));
         };
-        if let Some(&known) = cluster.routes.known.get(&(client, id)) {
+        if let Some(known) = cluster.routes.cached(client, id, request) {
             return Some(known);
         }
         if cluster.routes.uses_lookups {
@@ -112,6 +121,20 @@ impl Env {
         let leader = self.leader_now(id);
         self.cluster.as_mut()?.routes.known.insert((client, id), leader);
         Some(leader)
+    }
+
+    /// Sends a client's fetches of a partition to its preferred read replica, until one fails.
+    pub(crate) fn prefer_read_replica(
+        &mut self,
+        client: ClientId,
+        part: PartitionNumber,
+        node: i32,
+    ) {
+        if let Some(cluster) = &mut self.cluster
+            && let Some(id) = cluster.partition_named(TOPIC, part.into())
+        {
+            cluster.routes.read_replicas.insert((client, id), node as usize - 1);
+        }
     }
 
     /// Returns the actual leader of a partition.
@@ -124,7 +147,7 @@ impl Env {
     pub(crate) fn route_now(&mut self, client: ClientId, request: &Request) -> usize {
         let Some(cluster) = &self.cluster else { return 0 };
         let Some(id) = cluster.target(request) else { return cluster.any_broker(client) };
-        let known = cluster.routes.known.get(&(client, id)).copied();
+        let known = cluster.routes.cached(client, id, request);
         known.unwrap_or_else(|| self.leader_now(id))
     }
 
@@ -133,6 +156,7 @@ impl Env {
     pub(crate) fn invalidate_routes(&mut self, client: ClientId, broker: usize) {
         if let Some(cluster) = &mut self.cluster {
             cluster.routes.known.retain(|(of, _), to| *of != client || *to != broker);
+            cluster.routes.read_replicas.retain(|(of, _), to| *of != client || *to != broker);
         }
     }
 

@@ -99,8 +99,9 @@ impl SimCluster {
             return;
         }
         let Some(partition) = self.target(request) else { return };
-        let request =
-            LedRequest { broker, partition, leader: self.leader(partition), arrived_us: now_us };
+        // A follower needs its own lease, but not the leadership.
+        let leader = self.leader(partition).filter(|_| !self.may_follow(broker, request));
+        let request = LedRequest { broker, partition, leader, arrived_us: now_us };
         self.leases.requests.insert((key.conn, key.corr), request);
     }
 

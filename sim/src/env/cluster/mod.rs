@@ -15,6 +15,7 @@ mod leader_changes;
 mod leader_discovery;
 mod leases;
 mod peers;
+pub(crate) mod racks;
 mod stale_responses;
 
 use std::collections::BTreeMap;
@@ -99,6 +100,8 @@ pub(crate) struct SimCluster {
     /// The older brokers that do not support WriteTxnMarkers v2.
     legacy_brokers: Vec<usize>,
     routes: ClientRoutes,
+    /// The common prefix of the names of the racks, if the brokers have racks.
+    rack_prefix: Option<String>,
     stale_tracker: StaleResponseTracker,
     leases: LeaseTracker,
     /// The broker that stays down or cannot reach the bucket for the rest of the run.
@@ -168,6 +171,7 @@ impl SimCluster {
             cut_until_us: BTreeMap::new(),
             legacy_brokers,
             routes: ClientRoutes::default(),
+            rack_prefix: None,
             stale_tracker: StaleResponseTracker::new(size),
             leases: LeaseTracker::default(),
             failed_broker: None,

@@ -32,6 +32,7 @@ use crate::client_requests::RequestKey;
 use crate::client_requests::is_safe_when_late;
 use crate::disk::{SimDisk, op_name, op_path};
 use crate::env::Env;
+use crate::env::cluster::racks::rack_name;
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::scripted_faults::{FaultAction, FiredFault};
 use crate::env::snapshot::Snapshot;
@@ -147,6 +148,10 @@ impl Broker {
             config.node_id = index as i32 + 1;
             config.advertised_host = format!("b{index}");
             config.advertised_port = 9092 + index as i32;
+            config.broker_rack = config.broker_rack.map(|prefix| rack_name(&prefix, index).into());
+            if config.broker_rack.is_some() {
+                config.default_replication_factor = 2;
+            }
         }
         Self {
             role: mode,

@@ -178,6 +178,9 @@ impl BrokerPlan {
         set("verdict.bucket.linger.ms", linger_ms.to_string());
         let cache_bytes = [1 << 30, 0, 2_000][choices.below(Label::Bucket, 3) as usize];
         set("verdict.bucket.cache.bytes", cache_bytes.to_string());
+        if count > 1 && choices.below(Label::Racks, 3) == 2 {
+            set("broker.rack", "zone".to_owned());
+        }
         let of_old = self.of_old.into_iter().filter(|at| *at < count).collect();
         Self { count, of_old, first_leader: 0, asked: true, bucket: true }
     }
@@ -327,7 +330,12 @@ impl Plan {
         let cluster = SimCluster::new(*count, of_old.clone(), self.parts, internal, *first_leader)
             .with_leader_discovery(*asked);
         let slowness = self.profile.rate(Fault::BucketSlow);
-        Some(if *bucket { cluster.in_bucket(config.verdict_lease_ms, slowness) } else { cluster })
+        let in_bucket = |cluster: SimCluster| {
+            cluster
+                .in_bucket(config.verdict_lease_ms, slowness)
+                .with_racks(config.broker_rack.as_deref())
+        };
+        Some(if *bucket { in_bucket(cluster) } else { cluster })
     }
 }
 

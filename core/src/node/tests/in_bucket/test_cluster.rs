@@ -35,6 +35,8 @@ pub(super) struct TestCluster {
     pub(super) bucket_ops: Vec<(&'static str, String)>,
     /// Number of bytes read from the bucket.
     pub(super) read_bytes: usize,
+    /// The number of requests that brokers have sent to each other.
+    pub(super) peer_requests: usize,
     /// The latency of a conditional PUT.
     pub(super) put_latency_ms: u64,
     /// A broker that cannot reach the bucket.
@@ -63,6 +65,7 @@ impl TestCluster {
             bucket: InMemoryBucket::default(),
             bucket_ops: Vec::new(),
             read_bytes: 0,
+            peer_requests: 0,
             put_latency_ms: 0,
             cut_off: None,
             isolated: None,
@@ -173,6 +176,7 @@ impl TestCluster {
             ClusterOutput::Request { to, .. }
                 if [Some(node), Some(to)].contains(&self.isolated) => {}
             ClusterOutput::Request { id, to, version, request } => {
+                self.peer_requests += 1;
                 let sent = self.brokers.get_mut(&to).map(|it| it.send_over(99, version, *request));
                 self.in_flight.push((node, id, to, sent.unwrap_or(RequestId(0))));
             }

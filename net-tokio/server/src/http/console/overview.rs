@@ -171,6 +171,7 @@ fn load_section(context: &PageContext<'_>) -> Markup {
             h2 id="load" { "Broker load" }
             dl.facts {
                 (stat("Utilization (last minute)", &html! { (format!("{busy:.0} %")) }))
+                @if let Some(rack) = &metrics.rack { (stat("Rack", &html! { (rack) })) }
                 (stat("Connections", &html! { (number(connections)) }))
                 @if let Some(produce) = produce {
                     (stat("Produce latency (p99)", &p99(&produce.stages[0])))

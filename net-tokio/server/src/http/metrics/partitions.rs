@@ -24,7 +24,7 @@ const GAUGES: [PartitionGauge; 10] = [
     ("kafka_cluster_partition_insyncreplicascount", "Always 1.", |_| 1),
     (
         "kafka_cluster_partition_atminisr",
-        "Always 1, because each partition has one replica.",
+        "Always 1, because only the leader is counted as a replica.",
         |_| 1,
     ),
     ("kafka_cluster_partition_underminisr", "Always 0.", |_| 0),

@@ -150,6 +150,7 @@ fn config_is_listed_as_unimplemented_iff_nothing_reads_it() {
             "log.retention.hours" | "log.retention.minutes" | "log.retention.ms" => {
                 "effective_log_retention_ms".into()
             }
+            "replica.selector.class" => "selects_replica_by_rack".into(),
             "log.cleaner.threads" => "cleaner_threads".into(),
             "log.cleaner.dedupe.buffer.size" => "cleaner_map_bytes".into(),
             "log.roll.hours" | "log.roll.ms" => "fallback_values".into(),

@@ -147,6 +147,7 @@ impl Membership {
             FailureDetector::new(incarnation, self.leases.of(previous))
         };
         self.phase = MembershipPhase::SealingPredecessor(incarnation, detector);
+        self.ignore_results(|kind| matches!(kind, BucketOpKind::Predecessor));
     }
 
     /// Records the seal of the previous incarnation and joins.
@@ -216,6 +217,7 @@ impl Membership {
         self.retries.cancel(RetriedOpKind::ends_with_incarnation);
         self.takeovers.clear();
         self.detectors.clear();
+        self.ignore_results(|kind| matches!(kind, BucketOpKind::FailureDetector(_)));
         self.rewriter = Default::default();
         self.repacker = Default::default();
         self.handover = Default::default();

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::lease::Leases;
+use super::op_kind::BucketOpKind;
 use super::{MONITORED_MAX, Membership, MembershipOutput};
 use crate::cluster::chain::failure_detector::FailureDetector;
 use crate::cluster::metadata::brokers_and_leaders::MetadataDelta;
@@ -265,5 +266,9 @@ impl Membership {
         self.handover
             .balance_by(now.after_ms(lease_ms + rank * lease_ms / METADATA_OBJECTS_PER_LEASE));
         self.notify_broker(MembershipEvent::Isolated(isolated));
+        self.ignore_results(|kind| match kind {
+            BucketOpKind::FailureDetector(monitored) => known.contains_key(monitored),
+            _ => false,
+        });
     }
 }

@@ -18,6 +18,12 @@ impl Membership {
         self.outputs.push_back(MembershipOutput::Op(ticket, op));
     }
 
+    /// Ignores the results of the operations in flight for this purpose. A failure detector that
+    /// replaces another must not mistake them for the results of its own operations.
+    pub(super) fn ignore_results(&mut self, is_stale: impl Fn(&BucketOpKind) -> bool) {
+        self.in_flight.retain(|_, kind| !is_stale(kind));
+    }
+
     fn heartbeat_ms(&self) -> u64 {
         (self.leases.own_ms / 3).max(1)
     }

@@ -2,6 +2,7 @@
 
 use super::test_cluster::TestCluster;
 use crate::cluster::testing::join_as_former_release;
+use crate::cluster::{BucketOutcome, ClusterInput};
 use crate::config::BrokerConfig;
 
 fn short_lease(config: &mut BrokerConfig) {
@@ -92,4 +93,21 @@ fn lease_is_renewed_often_next_to_a_broker_that_ignores_published_leases() {
     cluster.bucket_ops.clear();
     cluster.pass_ms(3_000);
     assert!(cluster.count("create", "lives/") >= 8, "{:?}", cluster.bucket_ops);
+}
+
+#[test]
+fn late_result_for_a_replaced_failure_detector_is_ignored() {
+    let mut cluster = TestCluster::with(&[1, 2], short_lease);
+    // Broker 1 is incarnation 1, so this is a read by the failure detector of broker 2.
+    cluster.lost_read = Some(Err("-1/journal/"));
+    cluster.pass_ms(200);
+    let ticket = cluster.lost_read.unwrap().unwrap();
+    cluster.cut_off = Some(2);
+    cluster.pass_ms(2_000);
+    cluster.cut_off = None;
+    cluster.pass_ms(5_000);
+    assert_eq!(brokers(&mut cluster, 1), 2);
+    let result = Ok(BucketOutcome::Bytes("x".into()));
+    cluster.send_input(2, ClusterInput::Bucket { ticket, result });
+    assert!(cluster.broker(2).cluster_outputs.is_empty());
 }

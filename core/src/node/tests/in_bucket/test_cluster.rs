@@ -48,6 +48,8 @@ pub(super) struct TestCluster {
     pub(super) configure: fn(&mut BrokerConfig),
     /// PUTs of keys that contain this text wait until it is unset.
     pub(super) held_key: Option<&'static str>,
+    /// The next read of a key that contains this text gets no result. Its ticket replaces the text.
+    pub(super) lost_read: Option<Result<BucketTicket, &'static str>>,
     held_puts: Vec<(i32, ClusterOutput)>,
     pending_puts: VecDeque<(Timestamp, i32, BucketTicket, BucketOp)>,
     in_flight: Vec<(i32, PeerRequestId, i32, RequestId)>,
@@ -72,6 +74,7 @@ impl TestCluster {
             now: Now { at: Timestamp(1), wall_ms: 1_000_000 },
             configure,
             held_key: None,
+            lost_read: None,
             held_puts: Vec::new(),
             pending_puts: VecDeque::new(),
             in_flight: Vec::new(),
@@ -171,6 +174,11 @@ impl TestCluster {
                     ticket,
                     op,
                 ));
+            }
+            ClusterOutput::Bucket { ticket, op: BucketOp::Read { key, .. } }
+                if matches!(self.lost_read, Some(Err(part)) if key.contains(part)) =>
+            {
+                self.lost_read = Some(Ok(ticket));
             }
             ClusterOutput::Bucket { ticket, op } => self.perform(node, ticket, op),
             ClusterOutput::Request { to, .. }

@@ -182,6 +182,8 @@ marks! {
     ScrubCompleted = "store.scrub.completed",
     /// The journal switched to its other file.
     JournalSwitched = "store.journal.switched",
+    /// The journal files were enlarged, because a checkpoint covers many logs.
+    JournalGrown = "store.journal.grown",
     /// Both journal files are full, so turns wait for a checkpoint.
     JournalStalled = "store.journal.stalled",
     /// A journal write failed, which failed its turns.
@@ -534,6 +536,8 @@ marks! {
     /// A partition advanced, and a waiting Fetch determined from that partition alone that it must
     /// keep waiting.
     FetchWokenInVain = "api.fetch.woken_without_data" | "api.fetch.woken_in_vain",
+    /// A partition that a fetch session had read to its end changed while a Fetch was waiting.
+    FetchIdlePartitionWoken = "api.fetch.idle_partition_woken",
     /// A file with records of one partition was deleted while the Fetch waited for another
     /// partition.
     FetchReadAgain = "api.fetch.read_again",

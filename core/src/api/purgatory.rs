@@ -67,6 +67,10 @@ impl Purgatory {
         Some((context, delayed))
     }
 
+    pub(super) fn get(&self, id: RequestId) -> Option<&DelayedRequest> {
+        self.requests.get(&id).map(|(_, delayed)| delayed)
+    }
+
     /// Updates a delayed request in place, and removes it if the closure returns `true`.
     pub(super) fn take_if(
         &mut self,

@@ -28,8 +28,8 @@ pub(crate) enum BrokerEvent {
     Verified { verify: VerifyId, whole: ErrorCode, results: Vec<(TopicPartition, ErrorCode)> },
     /// The transaction with this id changed state. Requests that found it completing may retry.
     TransactionChanged { transactional_id: Arc<str> },
-    /// A partition changed: its high watermark or last stable offset advanced, or it was opened or
-    /// removed.
+    /// A partition changed: its high watermark, last stable offset or log start offset advanced, or
+    /// it was opened or removed.
     PartitionChanged { partition: PartitionId },
     /// An asynchronous read from the store completed.
     ReadDone { read: ReadId, result: Result<ReadBatches, StorageError> },

@@ -179,8 +179,9 @@ impl<L: EventSink> Broker<L> {
                 self.on_leader_load_persisted(partition, epoch);
             }
             OnPersisted::LogStart { partition, offset } => {
-                if let Some(partition) = self.partitions.get_mut(&partition) {
-                    partition.delete_records_to(offset);
+                if let Some(log) = self.partitions.get_mut(&partition) {
+                    log.delete_records_to(offset);
+                    L::notify(self, BrokerEvent::PartitionChanged { partition });
                 }
             }
         }

@@ -41,10 +41,10 @@ pub(super) fn evaluate(broker: &mut ApiBroker, context: RequestContext, mut fetc
     // completes.
     let mut known =
         fetch.topics.iter().flat_map(|topic| &topic.partitions).filter(|p| p.id.is_ok());
-    let is_idle = known.clone().next().is_none();
+    let is_empty = !fetch.skips_idle && known.clone().next().is_none();
     let failed = known.any(|part| part.respond_now);
     let expired = broker.now.at >= fetch.deadline;
-    let done = fetch.total >= fetch.min_bytes || failed || is_idle || expired;
+    let done = fetch.total >= fetch.min_bytes || failed || is_empty || expired;
     if fetch.pending_reads == 0 && done {
         return finish(broker, context, fetch);
     }

@@ -37,13 +37,16 @@ use self::partition_state::FetchPartitionStatus;
 use self::partition_state::FetchSessionMode;
 use self::partition_state::FetchTopicStatus;
 use self::sessions::{
-    CachedPartition, FINAL_EPOCH, FetchPartitionKey, INITIAL_EPOCH, TOPIC_ID_VERSION,
+    CachedPartition, FINAL_EPOCH, FetchCircumstances, FetchPartitionKey, INITIAL_EPOCH,
+    TOPIC_ID_VERSION,
 };
 use super::context::RequestContext;
+use super::delayed_request_state::DelayedRequest;
 use super::error_response::reject;
 use super::state::ApiBroker;
 use crate::access::{AclResource, Operation};
 use crate::error::ErrorCode;
+use crate::mark;
 use crate::store::ReadBatches;
 use crate::types::{IsolationLevel, PartitionId, TopicId, TopicName, TopicPartition};
 use crate::wire::Request;
@@ -63,8 +66,22 @@ pub(crate) fn handle(broker: &mut ApiBroker, context: RequestContext, request: F
     let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0);
     let max_bytes = request.max_bytes.min(broker.config.fetch_max_bytes);
     let max_bytes = max_bytes.min(broker.max_fetch_bytes(&context));
+    let replica = if context.version < REPLICA_STATE_VERSION {
+        request.replica_id
+    } else {
+        request.replica_state.replica_id
+    };
+    let mut skips_idle = false;
     let topics = match session {
         FetchSessionMode::Incremental { id, .. } => {
+            // An invalid request fails for every partition. A follower may wait for a leader before
+            // it waits for records, and would miss a change in between.
+            let may_skip = replica < 0
+                && matches!(request.isolation_level, 0 | 1)
+                && (request.rack_id.as_str().is_empty() || !broker.is_clustered());
+            let (conn, metadata_end) = (context.conn, broker.metadata_end());
+            let circumstances = may_skip.then_some(FetchCircumstances { conn, metadata_end });
+            skips_idle = broker.clients.fetch_sessions.begin_request(id, context.id, circumstances);
             by_topic(broker, broker.clients.fetch_sessions.partitions(id), context.version)
         }
         _ => full_fetch_topics(broker, &request, context.version),
@@ -81,11 +98,6 @@ pub(crate) fn handle(broker: &mut ApiBroker, context: RequestContext, request: F
         let request = Request::Fetch(request);
         return reject(broker, &context, &request, ErrorCode::UnknownServerError);
     }
-    let replica = if context.version < REPLICA_STATE_VERSION {
-        request.replica_id
-    } else {
-        request.replica_state.replica_id
-    };
     let isolation = if request.isolation_level == 1 && replica != FUTURE_REPLICA {
         IsolationLevel::ReadCommitted
     } else {
@@ -95,6 +107,7 @@ pub(crate) fn handle(broker: &mut ApiBroker, context: RequestContext, request: F
         isolation,
         is_follower: replica >= 0,
         may_follow: false,
+        skips_idle,
         // Cap at `max_bytes`: there is no point in waiting for more than the response can hold.
         min_bytes: usize::try_from(request.min_bytes)
             .unwrap_or(0)
@@ -116,9 +129,47 @@ pub(crate) fn handle(broker: &mut ApiBroker, context: RequestContext, request: F
 
 /// Wakes the fetches and the followers that wait for a change of a partition.
 pub(super) fn on_partition_changed(broker: &mut ApiBroker, partition: PartitionId) {
+    if broker.clients.fetch_sessions.has_idle() {
+        wake_idle(broker, partition);
+    }
     evaluate::on_partition_changed(broker, partition);
     if !broker.clients.followers.subscriptions.is_empty() {
         locate::on_partition_changed(broker, partition);
+    }
+}
+
+/// Wakes a partition in the sessions in which it is idle, and adds it to their waiting requests.
+fn wake_idle(broker: &mut ApiBroker, partition: PartitionId) {
+    while let Some((request, entry)) = broker.clients.fetch_sessions.wake_next(partition) {
+        // A request that is reading has records to return, and does not wait for more.
+        let Some(id) = request.filter(|id| {
+            let delayed = broker.clients.purgatory.get(*id);
+            matches!(delayed, Some(DelayedRequest::Fetch(fetch)) if fetch.pending_reads == 0)
+        }) else {
+            continue;
+        };
+        mark!(FetchIdlePartitionWoken);
+        let ((name, ..), _) = &entry;
+        let version = if name.as_str().is_empty() { TOPIC_ID_VERSION } else { 0 };
+        let Some(mut topic) = by_topic(broker, core::iter::once(&entry), version).pop() else {
+            continue;
+        };
+        // The topic may have been deleted, but was known when the request arrived.
+        topic.partitions[0].id = Ok(partition);
+        broker.clients.purgatory.watch(partition, id);
+        broker.clients.purgatory.take_if(id, |delayed| {
+            if let DelayedRequest::Fetch(fetch) = delayed {
+                let key = (&topic.request_name, topic.topic_id);
+                match fetch.topics.last_mut().filter(|it| (&it.request_name, it.topic_id) == key) {
+                    Some(last) => last.partitions.append(&mut topic.partitions),
+                    None => fetch.topics.push(topic),
+                }
+                let last = fetch.topics.len() - 1;
+                let watched = (partition, last, fetch.topics[last].partitions.len() - 1);
+                fetch.watched.insert(fetch.watched.partition_point(|it| *it < watched), watched);
+            }
+            false
+        });
     }
 }
 

@@ -21,6 +21,8 @@ pub(crate) struct DelayedFetch {
     pub(super) is_follower: bool,
     /// Whether the consumer is in this broker's rack, so that the broker serves it as a follower.
     pub(super) may_follow: bool,
+    /// Whether the session has idle partitions, which are added to `topics` when they change.
+    pub(super) skips_idle: bool,
     pub(super) min_bytes: usize,
     pub(super) max_bytes: i32,
     pub(super) deadline: Timestamp,

@@ -179,6 +179,9 @@ fn summarize(part: &FetchPartitionStatus) -> PartitionResponseSummary {
         is_known: part.data.error_code != ErrorCode::UnknownTopicId.code(),
         high_watermark: part.data.high_watermark,
         log_start: part.data.log_start_offset,
+        idle_as: part.id.ok().filter(|_| {
+            part.offset == part.data.high_watermark && !part.respond_now && part.followed.is_none()
+        }),
     }
 }
 
@@ -214,12 +217,11 @@ fn create_session(broker: &mut ApiBroker, version: i16, fetch: &DelayedFetch) ->
 fn retain_changed(broker: &mut ApiBroker, session: i32, fetch: &mut DelayedFetch) {
     let sessions = &mut broker.clients.fetch_sessions;
     for topic in &mut fetch.topics {
-        let parts = core::mem::take(&mut topic.partitions);
-        for part in parts {
-            if sessions.record_response(session, &key(topic, &part), &summarize(&part)) {
-                topic.partitions.push(part);
-            }
-        }
+        let mut key = (topic.request_name.clone(), topic.topic_id, 0);
+        topic.partitions.retain(|part| {
+            key.2 = part.index;
+            sessions.record_response(session, &key, &summarize(part))
+        });
     }
     fetch.topics.retain(|topic| !topic.partitions.is_empty());
 }

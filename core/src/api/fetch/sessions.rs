@@ -8,14 +8,17 @@
 //!   the cache is full, either an old session is evicted or the new one is not created (Kafka's
 //!   `FetchSessionCache`).
 //! * Sessions outlive their connections.
+//! * A partition that the client has read to its end is *idle*: requests skip it until it changes.
+//!   A request therefore costs what has changed, not what the session contains.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::{BTreeMap, BTreeSet, btree_map};
 
 use crate::error::ErrorCode;
 use crate::id_generator::IdGenerator;
+use crate::io::{ConnId, RequestId};
 use crate::mark;
 use crate::metadata::NAME_BYTES_MAX;
-use crate::types::{Offset, TopicId, TopicName};
+use crate::types::{Offset, PartitionId, TopicId, TopicName};
 
 /// The first Fetch version that identifies topics by id.
 pub(super) const TOPIC_ID_VERSION: i16 = 13;
@@ -83,7 +86,22 @@ pub(super) struct PartitionResponseSummary {
     pub(super) is_known: bool,
     pub(super) high_watermark: Offset,
     pub(super) log_start: Offset,
+    /// The partition, if the client has read all of it.
+    pub(super) idle_as: Option<PartitionId>,
 }
+
+/// Everything besides a partition's log that the response for it depends on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct FetchCircumstances {
+    pub(super) conn: ConnId,
+    pub(super) metadata_end: Offset,
+}
+
+/// A session's entry for one partition.
+pub(super) type SessionEntry = (FetchPartitionKey, CachedPartition);
+
+/// The position of each idle partition in each session.
+type IdlePositions = BTreeMap<(PartitionId, i32), u64>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct FetchSession {
@@ -92,9 +110,13 @@ struct FetchSession {
     last_used_ms: u64,
     created_ms: u64,
     next_position: u64,
-    /// The cached partitions, in read order.
-    partitions: BTreeMap<u64, (FetchPartitionKey, CachedPartition)>,
+    /// The partitions that are not idle, in read order.
+    partitions: BTreeMap<u64, SessionEntry>,
+    idle: BTreeMap<u64, (PartitionId, SessionEntry)>,
     positions: BTreeMap<FetchPartitionKey, u64>,
+    /// The last request, and (next field) its circumstances. The request may have completed.
+    request: Option<RequestId>,
+    circumstances: Option<FetchCircumstances>,
 }
 
 /// The limits of the session cache.
@@ -114,6 +136,7 @@ pub(crate) struct FetchSessionCache {
     /// The sessions ordered by last use. The first is the next eviction candidate.
     by_last_use: BTreeSet<(u64, i32)>,
     partitions: usize,
+    idle: IdlePositions,
     ids: IdGenerator,
 }
 
@@ -124,6 +147,7 @@ impl FetchSessionCache {
             sessions: BTreeMap::new(),
             by_last_use: BTreeSet::new(),
             partitions: 0,
+            idle: BTreeMap::new(),
             // Use a different sequence from topic ids, which are derived from the same entropy.
             ids: IdGenerator::new(entropy ^ 0x6665_7463_6820_7365_7373),
         }
@@ -131,7 +155,8 @@ impl FetchSessionCache {
 
     /// Removes the session with this id, if it exists.
     pub(super) fn remove(&mut self, id: i32) {
-        if let Some(session) = self.sessions.remove(&id) {
+        if let Some(mut session) = self.sessions.remove(&id) {
+            session.wake_all(id, &mut self.idle);
             self.by_last_use.remove(&(session.last_used_ms, id));
             self.partitions -= session.partitions.len();
         }
@@ -153,7 +178,10 @@ impl FetchSessionCache {
             created_ms: now_ms,
             next_position: 0,
             partitions: BTreeMap::new(),
+            idle: BTreeMap::new(),
             positions: BTreeMap::new(),
+            request: None,
+            circumstances: None,
         };
         for (key, mut cached, response) in partitions {
             if !is_cacheable(&key) {
@@ -188,8 +216,8 @@ impl FetchSessionCache {
                     .sessions
                     .iter()
                     .filter(|(_, session)| now_ms.saturating_sub(session.created_ms) > eviction_ms);
-                let least = old.min_by_key(|(id, session)| (session.partitions.len(), **id));
-                least.filter(|(_, session)| session.partitions.len() < size).map(|(id, _)| *id)
+                let least = old.min_by_key(|(id, session)| (session.positions.len(), **id));
+                least.filter(|(_, session)| session.positions.len() < size).map(|(id, _)| *id)
             };
             let Some(victim) = (if unused { Some(oldest) } else { smaller() }) else {
                 return false;
@@ -236,20 +264,22 @@ impl FetchSessionCache {
         if session.by_id != by_id {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
-        let before = session.partitions.len();
+        let before = session.positions.len();
         let mut fits = true;
         for (key, cached) in changed {
             fits &= is_cacheable(&key);
             if fits {
+                session.wake_key(id, &key, &mut self.idle);
                 session.put(key, cached);
             }
         }
         for key in forgotten {
+            session.wake_key(id, &key, &mut self.idle);
             if let Some(position) = session.positions.remove(&key) {
                 session.partitions.remove(&position);
             }
         }
-        let after = session.partitions.len();
+        let after = session.positions.len();
         self.by_last_use.remove(&(session.last_used_ms, id));
         session.last_used_ms = now_ms;
         session.epoch = next_epoch(epoch);
@@ -267,12 +297,43 @@ impl FetchSessionCache {
         Ok(Some(next))
     }
 
-    /// Returns the partitions of a session in read order.
-    pub(super) fn partitions(
-        &self,
+    /// Records the request that now uses a session. If its circumstances are unknown or have changed,
+    /// no partition stays idle. Returns whether the request skips any partition.
+    pub(super) fn begin_request(
+        &mut self,
         id: i32,
-    ) -> impl Iterator<Item = &(FetchPartitionKey, CachedPartition)> {
+        request: RequestId,
+        circumstances: Option<FetchCircumstances>,
+    ) -> bool {
+        let Some(session) = self.sessions.get_mut(&id) else { return false };
+        if circumstances.is_none() || circumstances != session.circumstances {
+            session.wake_all(id, &mut self.idle);
+        }
+        (session.request, session.circumstances) = (Some(request), circumstances);
+        !session.idle.is_empty()
+    }
+
+    /// Returns the partitions of a session that are not idle, in read order.
+    pub(super) fn partitions(&self, id: i32) -> impl Iterator<Item = &SessionEntry> {
         self.sessions.get(&id).into_iter().flat_map(|session| session.partitions.values())
+    }
+
+    /// Returns whether any session has an idle partition.
+    pub(super) fn has_idle(&self) -> bool {
+        !self.idle.is_empty()
+    }
+
+    /// Wakes a partition that has changed in one of the sessions in which it is idle. Returns its
+    /// entry and the last request of that session.
+    pub(super) fn wake_next(
+        &mut self,
+        partition: PartitionId,
+    ) -> Option<(Option<RequestId>, SessionEntry)> {
+        let all = (partition, i32::MIN)..=(partition, i32::MAX);
+        let (&(_, id), &position) = self.idle.range(all).next()?;
+        let session = self.sessions.get_mut(&id).expect("a removed session has no idle partitions");
+        session.wake(id, position, &mut self.idle);
+        Some((session.request, session.partitions.get(&position)?.clone()))
     }
 
     /// Returns whether the session still exists and is at `epoch`.
@@ -299,12 +360,39 @@ impl FetchSessionCache {
             session.partitions.insert(session.next_position, entry);
             session.positions.insert(key.clone(), session.next_position);
             session.next_position += 1;
+        } else if let Some(partition) = response.idle_as
+            && let btree_map::Entry::Vacant(slot) = self.idle.entry((partition, id))
+            && let Some(entry) = session.partitions.remove(&position)
+        {
+            slot.insert(position);
+            session.idle.insert(position, (partition, entry));
         }
         must_send
     }
 }
 
 impl FetchSession {
+    fn wake(&mut self, id: i32, position: u64, idle: &mut IdlePositions) {
+        if let Some((partition, entry)) = self.idle.remove(&position) {
+            idle.remove(&(partition, id));
+            self.partitions.insert(position, entry);
+        }
+    }
+
+    fn wake_key(&mut self, id: i32, key: &FetchPartitionKey, idle: &mut IdlePositions) {
+        if !self.idle.is_empty()
+            && let Some(&position) = self.positions.get(key)
+        {
+            self.wake(id, position, idle);
+        }
+    }
+
+    fn wake_all(&mut self, id: i32, idle: &mut IdlePositions) {
+        while let Some((&position, _)) = self.idle.first_key_value() {
+            self.wake(id, position, idle);
+        }
+    }
+
     fn put(&mut self, key: FetchPartitionKey, cached: CachedPartition) {
         if let Some(position) = self.positions.get(&key)
             && let Some((_, old)) = self.partitions.get_mut(position)
@@ -358,6 +446,7 @@ mod tests {
             is_known: true,
             high_watermark,
             log_start: 0,
+            idle_as: None,
         }
     }
 
@@ -448,6 +537,57 @@ mod tests {
         assert_eq!(step(id, 2, true), Err(ErrorCode::FetchSessionTopicIdError));
         assert_eq!(step(id + 1, 2, false), Err(ErrorCode::FetchSessionIdNotFound));
         assert_eq!(step(id, 2, false), Ok(Some(3)));
+    }
+
+    /// Returns a session of three partitions, of which the second is idle.
+    fn with_idle_partition() -> (FetchSessionCache, i32, PartitionId) {
+        let mut sessions = FetchSessionCache::new(7);
+        let id = create_session(&mut sessions, 0, 10, 3);
+        let partition = PartitionId { topic_id: TopicId(1), partition: 1 };
+        sessions.begin_request(id, RequestId(1), circumstances(0));
+        let response = PartitionResponseSummary { idle_as: Some(partition), ..summary(5) };
+        sessions.record_response(id, &key(1), &response);
+        (sessions, id, partition)
+    }
+
+    fn circumstances(metadata_end: Offset) -> Option<FetchCircumstances> {
+        Some(FetchCircumstances { conn: ConnId(1), metadata_end })
+    }
+
+    fn read_order(sessions: &FetchSessionCache, id: i32) -> alloc::vec::Vec<i32> {
+        sessions.partitions(id).map(|((.., index), _)| *index).collect()
+    }
+
+    #[test]
+    fn idle_partition_is_skipped_until_it_changes() {
+        let (mut sessions, id, partition) = with_idle_partition();
+        assert!(sessions.begin_request(id, RequestId(2), circumstances(0)));
+        assert_eq!(read_order(&sessions, id), [0, 2]);
+        assert_eq!(sessions.wake_next(partition).unwrap().0, Some(RequestId(2)));
+        assert_eq!(sessions.wake_next(partition), None);
+        assert_eq!(read_order(&sessions, id), [0, 1, 2]);
+    }
+
+    #[test]
+    fn idle_partition_is_read_after_a_metadata_change() {
+        let (mut sessions, id, _) = with_idle_partition();
+        assert!(!sessions.begin_request(id, RequestId(2), circumstances(1)));
+        assert_eq!(read_order(&sessions, id), [0, 1, 2]);
+    }
+
+    #[test]
+    fn idle_partition_is_read_after_the_client_seeks() {
+        let (mut sessions, id, _) = with_idle_partition();
+        let seek = core::iter::once((key(1), CachedPartition::new(2, -1, -1, 100)));
+        sessions.update(1, id, 1, false, seek, empty()).unwrap();
+        assert_eq!(read_order(&sessions, id), [0, 1, 2]);
+    }
+
+    #[test]
+    fn removed_session_leaves_no_idle_partitions() {
+        let (mut sessions, id, _) = with_idle_partition();
+        sessions.remove(id);
+        assert_eq!((sessions.has_idle(), sessions.partitions), (false, 0));
     }
 
     #[test]

@@ -146,3 +146,46 @@ fn no_session_is_created_without_cache_slots() {
     node.topic("t", 1);
     assert_eq!(node.poll(request(0, 0, &[("t-0", 0)])).data.session_id, 0);
 }
+
+/// Returns a node with a session that has read both partitions of `t` to their end, and the id of a
+/// waiting Fetch in that session.
+fn waiting_in_idle_session() -> (TestNode, crate::io::RequestId) {
+    let mut node = TestNode::open();
+    node.topic("t", 2);
+    node.plain("t-1", 2);
+    let id = node.poll(request(0, 0, &[("t-0", 0), ("t-1", 2)])).data.session_id;
+    node.poll(request(id, 1, &[]));
+    let waiting = FetchRequestData { max_wait_ms: 60_000, ..request(id, 2, &[]) };
+    let waiting = node.send(12, Request::Fetch(waiting));
+    assert!(node.take(waiting).is_none());
+    (node, waiting)
+}
+
+#[test]
+fn append_to_an_idle_partition_completes_the_waiting_fetch() {
+    let (mut node, waiting) = waiting_in_idle_session();
+    node.plain("t-1", 2);
+    let Some(Response::Fetch(response)) = node.take(waiting) else { panic!("no response") };
+    assert!(matches!(partition_sizes(&response)[..], [(1, size)] if size > 0));
+}
+
+#[test]
+fn deletion_of_an_idle_topic_completes_the_waiting_fetch() {
+    let (mut node, waiting) = waiting_in_idle_session();
+    node.delete_topic("t");
+    let Some(Response::Fetch(response)) = node.take(waiting) else { panic!("no response") };
+    let code = response.data.responses[0].partitions[0].error_code;
+    assert_eq!(code, ErrorCode::UnknownTopicOrPartition.code());
+}
+
+#[test]
+fn new_log_start_offset_of_an_idle_partition_is_reported() {
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    node.plain("t-0", 2);
+    let id = node.poll(request(0, 0, &[("t-0", 2)])).data.session_id;
+    node.poll(request(id, 1, &[]));
+    node.delete_records("t-0", 1).unwrap();
+    let response = node.poll(request(id, 2, &[]));
+    assert_eq!(response.data.responses[0].partitions[0].log_start_offset, 1);
+}

@@ -6,6 +6,7 @@ use super::consume::ConsumeWorkload;
 use super::paced::PacedWorkload;
 use super::produce::ProduceWorkload;
 use super::sample::RunSample;
+use super::stream::StreamWorkload;
 use super::transactions::TransactionWorkload;
 use super::transform::TransformWorkload;
 use super::{latency_under_load, open_transaction, share};
@@ -25,6 +26,7 @@ pub(super) enum WorkloadKind {
     LatencyUnderLoad(PacedWorkload),
     OpenTransaction,
     Share,
+    Stream(StreamWorkload),
     Scaling(ScalingWorkload),
 }
 
@@ -46,7 +48,10 @@ impl Workload {
     pub(super) const fn is_opt_in(&self) -> bool {
         matches!(
             self.kind,
-            WorkloadKind::Scaling(_) | WorkloadKind::LatencyUnderLoad(_) | WorkloadKind::Share
+            WorkloadKind::Scaling(_)
+                | WorkloadKind::LatencyUnderLoad(_)
+                | WorkloadKind::Share
+                | WorkloadKind::Stream(_)
         )
     }
 
@@ -60,6 +65,7 @@ impl Workload {
             WorkloadKind::LatencyUnderLoad(paced) => latency_under_load::run(paced, run),
             WorkloadKind::OpenTransaction => open_transaction::run(run),
             WorkloadKind::Share => share::run(run),
+            WorkloadKind::Stream(stream) => stream.run(run),
             WorkloadKind::Scaling(scaling) => scaling.run(run),
         }
     }
@@ -74,6 +80,16 @@ const PRODUCES: [(&str, u32, usize, i32, i32); 6] = [
     ("produce-1kb-x16-12p", 16, 1_000, 2, 12),
     ("produce-100b-x160-12p", 160, 100, 2, 12),
     ("produce-1kb-x256", 256, 1_000, 2, 1),
+];
+
+/// The stream workloads: name, producers, partitions, records per batch, and bytes per record.
+const STREAMS: [(&str, i32, i32, u32, usize); 6] = [
+    ("stream-1p-1kb", 1, 1, 900, 1_024),
+    ("stream-16p-1kb", 2, 16, 64, 1_024),
+    ("stream-100p-1kb", 4, 100, 10, 1_024),
+    ("stream-1000p-1kb", 4, 1_000, 1, 1_024),
+    ("stream-100p-100b", 4, 100, 40, 100),
+    ("stream-16p-1kb-transactions", 4, 16, 64, 1_024),
 ];
 
 /// The transaction workloads: producers, and partitions per transaction.
@@ -121,6 +137,12 @@ pub(super) fn all() -> Vec<Workload> {
         ));
     }
     list.push(Workload::new("share-100x100p", "record", WorkloadKind::Share));
+    for (name, producers, partitions, records, record_bytes) in STREAMS {
+        let load = BatchShape { records, record_bytes };
+        let is_transactional = name.ends_with("transactions");
+        let stream = StreamWorkload { producers, partitions, load, is_transactional };
+        list.push(Workload::new(name, "request", WorkloadKind::Stream(stream)));
+    }
     list.extend(scaling_workloads());
     list
 }

@@ -36,6 +36,7 @@ mod sample;
 mod setup;
 mod share;
 mod socket;
+mod stream;
 mod transactions;
 mod transform;
 

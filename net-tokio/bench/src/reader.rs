@@ -53,7 +53,8 @@ impl BenchConsumer {
         options: FetchOptions,
     ) -> Self {
         connection.expect_large();
-        let offsets = partitions.map(|partition| (partition, 0)).collect();
+        let mut offsets: Vec<_> = partitions.map(|partition| (partition, 0)).collect();
+        offsets.sort_unstable();
         Self { connection, topic: topic.to_owned(), offsets, options }
     }
 
@@ -74,8 +75,8 @@ impl BenchConsumer {
         self.connection.send_request(FETCH_VERSION, &Request::Fetch(self.request()))?;
         let (mut counts, offsets) = (FetchCounts::default(), &mut self.offsets);
         read_fetch_response(&mut self.connection, |partition, header| {
-            let position = offsets.iter_mut().find(|(index, _)| *index == partition);
-            let (_, offset) = position.ok_or(ConnectionError::Unexpected)?;
+            let position = offsets.binary_search_by_key(&partition, |(index, _)| *index);
+            let (_, offset) = &mut offsets[position.map_err(|_| ConnectionError::Unexpected)?];
             let next = header.last_offset() + 1;
             // A batch may start before the requested offset.
             if next > *offset {

@@ -1,7 +1,7 @@
 //! The transaction workload at maximum throughput: each producer repeatedly writes to its
 //! partitions and commits.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::EndTxnRequestData;
@@ -102,6 +102,29 @@ impl TxnProducer {
         }
         sample.elapsed = start.elapsed();
         Ok(sample)
+    }
+
+    /// Produces until `end`, and commits after each `interval`. An operation is one Produce request.
+    pub(super) fn run_with_commits(
+        &mut self,
+        interval: Duration,
+        end: Instant,
+    ) -> Result<RunSample, ConnectionError> {
+        let (mut sample, mut begun) = (RunSample::default(), Instant::now());
+        loop {
+            let since = Instant::now();
+            self.produce()?;
+            sample.record_latency(since);
+            sample.operations += 1;
+            sample.records += self.template.records();
+            sample.bytes += self.template.bytes();
+            if Instant::now() >= end {
+                return self.commit().map(|()| sample);
+            } else if begun.elapsed() >= interval {
+                self.commit()?;
+                begun = Instant::now();
+            }
+        }
     }
 
     /// Runs one transaction, from its first record to the response to its commit.

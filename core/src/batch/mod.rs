@@ -97,6 +97,11 @@ impl CheckedBatch {
         })
     }
 
+    /// Moves the batch to a buffer of its own, so that it does not keep a larger one in memory.
+    pub(crate) fn unshare(&mut self) {
+        self.bytes = Bytes::copy_from_slice(&self.bytes);
+    }
+
     /// Assigns the batch its offset and leader epoch. A large payload is shared. A small one is
     /// copied into a new buffer with the header, which is cheaper than passing two buffers around
     /// and avoids retaining a connection's buffer.
@@ -137,6 +142,11 @@ impl CheckedBatch {
 
 /// Largest payload that is copied rather than shared.
 const COPIED_BYTES_MAX: usize = 4096;
+
+/// Returns whether the log keeps the buffer of a batch of this size instead of a copy.
+pub(crate) const fn is_stored_shared(size: usize) -> bool {
+    size > BatchHeader::LENGTH + COPIED_BYTES_MAX
+}
 
 /// A batch as stored in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

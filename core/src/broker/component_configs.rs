@@ -106,6 +106,15 @@ pub(super) fn store(config: &BrokerConfig) -> StoreConfig {
     }
 }
 
+/// Returns the size up to which a journal file may grow. An operator who has set only its size may
+/// have planned the disk for that.
+pub(super) fn journal_bytes_max(config: &BrokerConfig) -> u64 {
+    let is_default = config.verdict_journal_bytes == StoreConfig::default().journal_bytes
+        && !config.given.contains("verdict.journal.bytes");
+    let is_allowed = is_default || config.given.contains("verdict.journal.max.bytes");
+    if is_allowed { config.verdict_journal_max_bytes } else { 0 }
+}
+
 /// Returns the minimum batch size for a direct segment write.
 ///
 /// With fsync, direct writes are off by default: each log in a turn would need its own sync before

@@ -461,6 +461,10 @@ properties! {
     /// has two journal files of this size. A clustered broker writes a checkpoint each time it has
     /// added this much data to its journal in the bucket.
     verdict_journal_bytes: u64 = 67108864, "67108864", "verdict.journal.bytes", [1048576, MAX];
+    /// Size up to which a standalone broker enlarges each journal file, in bytes. It uses 256 KiB for
+    /// each partition that is being written, because a checkpoint syncs the files of all of them. If
+    /// only `verdict.journal.bytes` is set, the files do not grow.
+    verdict_journal_max_bytes: u64 = 268435456, "268435456", "verdict.journal.max.bytes", [0, MAX];
     /// Minimum size of a batch that bypasses the journal, in bytes. Such a batch is written only to
     /// its segment, and the journal stores a reference to it. With -1, the minimum is 8192 if
     /// `verdict.durability` is `os`, and no batch bypasses the journal if it is `fsync`. A
@@ -469,7 +473,8 @@ properties! {
     /// Whether small requests take priority over checkpoints and over Produce requests of 64 KiB or
     /// more. With `false`, large batches get more throughput, but small requests wait longer.
     verdict_small_first: bool = true, "true", "verdict.small.first", [MIN, MAX];
-    /// Size of the in-memory cache of recent record batches, in bytes.
+    /// Size of the in-memory cache of recent record batches, in bytes. While more than 64 partitions
+    /// are being written, the cache grows in proportion, up to `verdict.journal.bytes`.
     verdict_cache_bytes: u64 = 16777216, "16777216", "verdict.cache.bytes", [0, MAX];
     /// Threshold for zero-copy fetches, in bytes. If a Fetch response has at least this much data
     /// for a partition, the broker sends that data from the segment file with `sendfile`.

@@ -53,6 +53,7 @@ pub mod fuzz;
 pub mod import;
 mod inspection;
 mod journal;
+mod journal_growth;
 mod log;
 pub mod maintenance;
 mod reading;
@@ -79,6 +80,7 @@ use self::cleaning::CleaningState;
 pub use self::config::{Durability, StoreConfig};
 pub use self::events::{LogSnapshot, ReadId, ReadOutcome, StorageError, StoreEvent, TurnId};
 use self::journal::Journal;
+use self::journal_growth::JournalGrowth;
 use self::log::registry::LogRegistry;
 pub(crate) use self::log::remote_index::{CORRUPT_INDEX, RemoteIndex, RemoteIndexEntry};
 pub(crate) use self::log::walk::{SegmentPart, SegmentSpan, SegmentWalk};
@@ -118,6 +120,7 @@ enum FileOpPurpose {
     CleanShutdown,
     /// The write of the journal state for a new generation.
     JournalState,
+    JournalGrowth,
     Recovery,
     /// The rename that moves an unknown directory aside.
     SetAside,
@@ -162,6 +165,7 @@ pub struct Store {
     /// A sync failed. All further appends are rejected.
     faulted: bool,
     journal: Journal,
+    growth: JournalGrowth,
     logs: LogRegistry,
     writing: WritebackState,
     removals: RemovalQueue,
@@ -187,6 +191,7 @@ impl Store {
             stopping: false,
             faulted: false,
             journal,
+            growth: JournalGrowth::default(),
             logs: LogRegistry::new(config.cache_bytes),
             writing: WritebackState::default(),
             removals: RemovalQueue::default(),
@@ -298,6 +303,7 @@ impl Store {
             Some(FileOpPurpose::SetAside) => self.set_aside_done(now.at, false, &result),
             Some(FileOpPurpose::SetAsideSync) => self.set_aside_done(now.at, true, &result),
             Some(FileOpPurpose::JournalState) => self.journal.state_written(result.is_ok()),
+            Some(FileOpPurpose::JournalGrowth) => self.growth_step_done(&result),
             Some(FileOpPurpose::MetadataCopy) => self.writing.copy_error = result.err(),
             Some(FileOpPurpose::Cleanup) | None => {}
         }

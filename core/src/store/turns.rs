@@ -81,6 +81,11 @@ impl Store {
         self.journal.push(JournalEntry::Append { id, block });
     }
 
+    /// Copies the batches of the open turn, so that the cache does not keep their request in memory.
+    pub(crate) fn unshare_open_turn(&mut self) {
+        self.journal.unshare_open_turn();
+    }
+
     /// Ends the open turn, and returns its id if it changed anything. The outcome is reported as
     /// [`StoreEvent::TurnsPersisted`] or [`StoreEvent::TurnsFailed`].
     pub fn end_turn(&mut self) -> Option<TurnId> {
@@ -151,6 +156,9 @@ impl Store {
                 let entries = self.journal.write_done();
                 let through = TurnId(self.journal.persisted());
                 self.out.events.push_back(StoreEvent::TurnsPersisted { through });
+                self.logs
+                    .cache
+                    .resize_for(self.checkpoints.written_logs(), self.config.journal_bytes);
                 for entry in entries {
                     self.apply(entry);
                 }

@@ -5,14 +5,14 @@ use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::{PartitionProduceData, ProduceRequestData, TopicProduceData};
 
 use super::{ProduceRequest, ProduceTopic, WireError};
-use crate::batch::{ValidatedRecords, ValidationLimits, validate};
+use crate::batch::{ValidatedRecords, ValidationLimits, is_stored_shared, validate};
 use crate::types::TopicName;
 
-/// Returns whether a record set should be copied because it is a small part of its frame. The set
-/// is a slice of the frame, so caching it in the log would keep the whole frame in memory without
-/// accounting for it.
-const fn pins_too_much(records: &Bytes, frame_bytes: usize) -> bool {
-    records.len() < frame_bytes / 2
+/// Returns whether the record sets that the log shares should be copied, because they are a small
+/// part of their frame. They are slices of the frame, so caching them would keep the whole frame in
+/// memory without accounting for it.
+fn pins_too_much(sizes: impl Iterator<Item = usize>, frame_bytes: usize) -> bool {
+    sizes.filter(|size| is_stored_shared(*size)).sum::<usize>() < frame_bytes / 2
 }
 
 impl ProduceRequest {
@@ -24,8 +24,11 @@ impl ProduceRequest {
         limits: &ValidationLimits,
         frame_bytes: usize,
     ) -> Self {
+        let sets = data.topic_data.iter().flat_map(|topic| &topic.partition_data);
+        let sizes = sets.filter_map(|set| set.records.as_ref()).map(Bytes::len);
+        let must_copy = pins_too_much(sizes, frame_bytes);
         let own = |records: Bytes| {
-            if pins_too_much(&records, frame_bytes) {
+            if must_copy && is_stored_shared(records.len()) {
                 Bytes::copy_from_slice(&records)
             } else {
                 records
@@ -87,9 +90,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn small_record_set_does_not_pin_its_frame() {
-        let frame = Bytes::from(alloc::vec![0_u8; 1_000]);
-        assert!(pins_too_much(&frame.slice(..499), frame.len()));
-        assert!(!pins_too_much(&frame.slice(..500), frame.len()));
+    fn record_sets_are_shared_only_if_they_fill_half_of_their_frame() {
+        assert!(pins_too_much([9_999].into_iter(), 20_000));
+        assert!(!pins_too_much([5_000, 5_000].into_iter(), 20_000));
+        assert!(pins_too_much([5_000, 4_000, 4_000].into_iter(), 20_000), "small sets are copied");
     }
 }

@@ -1,7 +1,7 @@
 //! Kafka's framing: a 4-byte length prefix followed by that many bytes.
 //!
 //! The reader owns a connection's input buffer. A length prefix alone allocates at most twice the
-//! size of the previous frame. Beyond that, the buffer grows as bytes arrive. All async methods are
+//! size of the previous frame. Beyond that, the buffer grows as bytes arrive, by a bounded factor. All async methods are
 //! cancel safe.
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -18,6 +18,8 @@ const READ_CAPACITY_MIN: usize = 1024;
 const LARGE_READ_STEP: usize = 256 * 1024;
 /// The largest frame whose buffer is allocated before its bytes arrive.
 const PREALLOCATE_BYTES_MAX: usize = 2 << 20;
+/// The whole buffer of any frame is allocated once one part in this many has arrived.
+const PREALLOCATE_FACTOR: usize = 16;
 /// The maximum number of bytes to read ahead while a request is in flight.
 pub const READ_AHEAD_BYTES: usize = 64 * 1024;
 
@@ -107,7 +109,8 @@ impl FrameReader {
     /// buffer that grows by doubling is copied repeatedly, and its batches keep up to twice their
     /// size allocated.
     fn should_preallocate(&self, length: usize) -> bool {
-        length > READ_AHEAD_BYTES && length <= PREALLOCATE_BYTES_MAX.min(2 * self.last_bytes)
+        let expected = PREALLOCATE_BYTES_MAX.min(2 * self.last_bytes);
+        length > READ_AHEAD_BYTES && length <= expected.max(PREALLOCATE_FACTOR * self.buffer.len())
     }
 
     /// Reads more bytes of the current frame.

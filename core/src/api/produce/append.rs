@@ -5,7 +5,7 @@ use super::partition_state::ProducePartitionStatus;
 use super::result::ProducePartitionResult;
 use crate::api::context::RequestContext;
 use crate::api::state::ApiBroker;
-use crate::batch::{BatchError, BatchErrorScope};
+use crate::batch::{BatchError, BatchErrorScope, CheckedBatch, is_stored_shared};
 use crate::broker::{BrokerTimer, OnPersisted};
 use crate::error::ErrorCode;
 use crate::io::RequestId;
@@ -23,6 +23,13 @@ pub(super) fn append_all(
 ) {
     let acks_valid = matches!(produce.acks, -1..=1);
     let admin = &*context.client_id == ADMIN_CLIENT_ID;
+    // The batches of a request are slices of one buffer. A standalone broker's cache evicts them
+    // together, but a cluster keeps the batches of a quiet partition for longer than the others.
+    if produce.parts.len() > 1 && broker.is_clustered() {
+        let batches =
+            produce.parts.iter_mut().filter_map(|part| part.batch.as_mut()?.as_mut().ok());
+        batches.filter(|batch| is_stored_shared(batch.size())).for_each(CheckedBatch::unshare);
+    }
     for index in produce.pending_parts() {
         let part = &produce.parts[index];
         let result = if !acks_valid {
@@ -42,6 +49,12 @@ pub(super) fn append_all(
             Ok(appended) => produce.parts[index].appended = Some(appended),
             Err(result) => produce.set_result(index, result),
         }
+    }
+    let is_cached = |part: &ProducePartitionStatus| {
+        matches!(part.appended, Some(AppendOutcome::New(_))) && part.recompressed.is_none()
+    };
+    if produce.parts.len() > 1 && !produce.parts.iter().all(is_cached) {
+        broker.store.unshare_open_turn();
     }
     // The timeout applies only in a cluster, where an append may need confirmation from other
     // brokers. A standalone node always waits for its disk: the records would be persisted anyway,

@@ -61,6 +61,14 @@ pub(crate) struct CheckpointState {
     pub(crate) last_at: Timestamp,
 }
 
+impl CheckpointState {
+    /// Returns roughly how many logs are being written.
+    pub(crate) fn written_logs(&self) -> usize {
+        let covered = self.current.as_ref().map_or(0, |it| it.remaining.len() + it.logs.len());
+        covered.max(self.dirty.len())
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum CheckpointStage {
     /// Capturing the dirty logs and writing their files.
@@ -168,6 +176,7 @@ impl Store {
         if self.checkpoints.current.is_some() || self.faulted {
             return;
         }
+        self.grow_journal_for(self.checkpoints.dirty.len());
         self.checkpoints.requested = false;
         self.checkpoints.needs_retry = false;
         self.checkpoints.root_dirty = false;

@@ -79,6 +79,8 @@ pub(crate) struct JournalWrite {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Journal {
     file_bytes: u64,
+    /// The size of a file before it has grown.
+    configured_bytes: u64,
     files: [JournalFile; 2],
     active: usize,
     generation: u64,
@@ -110,7 +112,7 @@ pub(crate) struct Journal {
     /// A random value that keeps generations unpredictable for clients.
     pub(crate) entropy: u32,
     resumable: Option<[JournalFile; 2]>,
-    /// The journal has resumed and not yet replaced the state of the previous run.
+    /// The state file is from the previous run, or from before the files grew.
     has_stale_state: bool,
     /// Spare capacity for trailers, so that a write does not allocate one.
     trailer_buffer: BytesMut,
@@ -121,6 +123,7 @@ impl Journal {
     pub(crate) fn new(file_bytes: u64, allows_references: bool) -> Self {
         Self {
             file_bytes,
+            configured_bytes: file_bytes,
             allows_references,
             files: [JournalFile::default(); 2],
             active: 1,
@@ -206,7 +209,7 @@ impl Journal {
 
     /// Returns the maximum size of a turn.
     pub(crate) const fn max_turn_bytes(&self) -> u64 {
-        self.file_bytes
+        self.configured_bytes
     }
 
     /// Returns the current size of the open turn.
@@ -267,7 +270,7 @@ impl Journal {
 
     /// Returns the maximum total size of the queued turns, which is the size of one file.
     const fn queued_bytes_max(&self) -> u64 {
-        self.file_bytes
+        self.configured_bytes
     }
 
     /// Returns the next write, if none is in flight and there is space. `refer` may replace batches
@@ -381,6 +384,16 @@ impl Journal {
         needed(&self.files[0]).saturating_add(needed(&self.files[1])) > self.file_bytes
     }
 
+    /// Returns whether the journal is filling, and its files are smaller than this.
+    pub(crate) fn should_grow_to(&self, bytes: u64) -> bool {
+        bytes > self.file_bytes && self.ready && self.is_half_full()
+    }
+
+    /// Starts to use files of this size, which must have been allocated durably.
+    pub(crate) const fn grow_to(&mut self, bytes: u64) {
+        (self.file_bytes, self.has_stale_state) = (bytes, true);
+    }
+
     /// Completes the in-flight write and returns its entries in order.
     pub(crate) fn write_done(&mut self) -> Vec<JournalEntry> {
         let turns = self.writing.take().unwrap_or_default();
@@ -443,6 +456,15 @@ impl Journal {
         if self.allows_references {
             self.filler_sequence = Some(self.next_turn);
             self.next_turn += 1;
+        }
+    }
+
+    /// Moves each batch of the open turn to a buffer of its own.
+    pub(crate) fn unshare_open_turn(&mut self) {
+        for entry in &mut self.open {
+            if let JournalEntry::Append { block, .. } = entry {
+                block.unshare();
+            }
         }
     }
 

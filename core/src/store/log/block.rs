@@ -103,6 +103,11 @@ impl LogBatch {
         self.parts.iter().filter(|part| !part.is_empty())
     }
 
+    /// Moves the records to a buffer of their own, so that they do not keep a larger one in memory.
+    pub(crate) fn unshare(&mut self) {
+        self.parts[1] = Bytes::copy_from_slice(&self.parts[1]);
+    }
+
     /// Returns the size of the batch in bytes.
     pub(crate) fn size(&self) -> u64 {
         (self.parts[0].len() as u64).saturating_add(self.parts[1].len() as u64)

@@ -16,9 +16,13 @@ const BATCH_OVERHEAD_BYTES: u64 = 512;
 /// Capacity, in batches, below which a log's queue is not shrunk.
 const SHRINK_THRESHOLD: usize = 64;
 
+/// The number of logs being written that the configured size is meant for.
+const LOGS_PER_CONFIGURED_SIZE: u64 = 64;
+
 /// The total size of the cached batches and the order in which they were persisted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct BatchCache {
+    configured_bytes: u64,
     max_bytes: u64,
     bytes: u64,
     /// Log and base offset of each batch. Eviction skips entries of deleted logs.
@@ -28,7 +32,14 @@ pub(crate) struct BatchCache {
 impl BatchCache {
     /// Creates an empty cache.
     pub(crate) const fn new(max_bytes: u64) -> Self {
-        Self { max_bytes, bytes: 0, order: VecDeque::new() }
+        Self { configured_bytes: max_bytes, max_bytes, bytes: 0, order: VecDeque::new() }
+    }
+
+    /// Sizes the cache for the number of logs that are being written. With a fixed size, each of
+    /// many logs would have to write every few batches to its segment.
+    pub(crate) fn resize_for(&mut self, logs: usize, bytes_max: u64) {
+        let wanted = (self.configured_bytes / LOGS_PER_CONFIGURED_SIZE).saturating_mul(logs as u64);
+        self.max_bytes = wanted.min(bytes_max).max(self.configured_bytes);
     }
 
     /// Returns the bytes by which unwritten batches make the cache exceed its limit.
@@ -103,6 +114,16 @@ mod tests {
         cache.added(id, &block);
         cache.removed(&block);
         assert_eq!(cache.bytes, 0);
+    }
+
+    #[test]
+    fn limit_follows_the_number_of_written_logs() {
+        let mut cache = BatchCache::new(6_400);
+        for (logs, expected) in [(1, 6_400), (64, 6_400), (100, 10_000), (999, 20_000), (0, 6_400)]
+        {
+            cache.resize_for(logs, 20_000);
+            assert_eq!(cache.max_bytes, expected, "{logs} logs");
+        }
     }
 
     #[test]

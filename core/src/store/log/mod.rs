@@ -424,10 +424,15 @@ impl Log {
 
     /// Returns the cache index of the first batch that ends after `offset`, if the cache covers it.
     pub(crate) fn cached_from(&self, offset: Offset) -> Option<usize> {
-        if self.recent.batches.front()?.block.header.base_offset > offset {
+        let batches = &self.recent.batches;
+        // Most reads are of the newest batch, and each step of a search is a cache miss.
+        if let Some(last) = batches.back().filter(|it| it.block.header.base_offset <= offset) {
+            return Some(batches.len() - usize::from(offset < last.block.end()));
+        }
+        if batches.front()?.block.header.base_offset > offset {
             return None;
         }
-        Some(self.recent.batches.partition_point(|batch| batch.block.end() <= offset))
+        Some(batches.partition_point(|batch| batch.block.end() <= offset))
     }
 
     /// Builds the checkpoint entry for the log's current state.

@@ -24,7 +24,7 @@ impl Log {
         request: ReadRequest,
         bytes_min: u64,
     ) -> Option<ReadBatches> {
-        if !request.may_be_unread {
+        if !request.may_be_unread || request.offset >= self.written_end() {
             return None;
         }
         let cached =

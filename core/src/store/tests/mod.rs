@@ -8,6 +8,7 @@ mod corruption;
 mod damage;
 mod direct_write;
 mod disk_full;
+mod journal_growth;
 mod power_loss;
 mod properties;
 mod removals;

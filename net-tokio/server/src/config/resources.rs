@@ -66,6 +66,10 @@ fn cgroup_limit(root: &Path, cgroups: &str) -> Option<u64> {
 pub(super) fn divide_memory(broker: &mut BrokerConfig, limit: u64) -> Vec<String> {
     let mut warnings = Vec::new();
     let share = limit.max(MEMORY_BYTES_MIN) / SHARES;
+    // Recovery keeps the contents of the journal in memory.
+    if !broker.given.contains("verdict.journal.max.bytes") {
+        broker.verdict_journal_max_bytes = broker.verdict_journal_max_bytes.min(share);
+    }
     for name in BUFFER_SIZES {
         let size: u64 = broker.get(name).and_then(|size| size.parse().ok()).unwrap_or(0);
         if !broker.given.contains(name) && size > share {

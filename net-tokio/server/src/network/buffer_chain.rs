@@ -32,6 +32,10 @@ impl Buf for BufferChain {
         self.first.len() + self.rest.as_slice().iter().map(Bytes::len).sum::<usize>()
     }
 
+    fn has_remaining(&self) -> bool {
+        !self.first.is_empty()
+    }
+
     fn chunk(&self) -> &[u8] {
         &self.first
     }

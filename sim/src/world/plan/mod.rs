@@ -714,6 +714,9 @@ fn draw_store(choices: &mut ChoiceSource, scale: &SizeRanges, set: &mut impl FnM
         "sim.journal.bytes",
         scale.journal_bytes[choices.below(Label::Property, 4) as usize].to_string(),
     );
+    if choices.below(Label::Later, 8) == 7 {
+        set("verdict.journal.max.bytes", "131072".to_owned());
+    }
     // Most worlds write all batches through the journal, where turns have more failure modes.
     if let Some(bytes) =
         (choices.below(Label::Placing, 8) as usize).checked_sub(5).map(|size| [0, 200, 1_000][size])

@@ -175,8 +175,7 @@ impl TestCluster {
                     op,
                 ));
             }
-            ClusterOutput::Bucket { ticket, op: BucketOp::Read { key, .. } }
-                if matches!(self.lost_read, Some(Err(part)) if key.contains(part)) =>
+            ClusterOutput::Bucket { ticket, op: BucketOp::Read { key, .. } } if matches!(self.lost_read, Some(Err(part)) if key.contains(part)) =>
             {
                 self.lost_read = Some(Ok(ticket));
             }

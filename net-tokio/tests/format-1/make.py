@@ -3,6 +3,7 @@
 python3 -m venv .venv && .venv/bin/pip install confluent-kafka
 .venv/bin/python make.py path/to/verdict .
 .venv/bin/python make.py path/to/verdict . bucket       writes the same data to a bucket, then kills the broker
+.venv/bin/python make.py path/to/verdict . bucket wide  also causes the objects that bucket format 3 has added
 
 BROKER=127.0.0.1:9092 .venv/bin/python make.py fill    writes it to a running Apache Kafka, for `../kafka-dirs`
 """
@@ -120,13 +121,29 @@ def fill() -> Producer:
     return still_open
 
 
-def make_bucket(verdict: str, out: Path) -> None:
+def fill_wide() -> None:
+    """Writes enough for shared objects with indexes, and changes the metadata often enough for a snapshot."""
+    admin = AdminClient({"bootstrap.servers": BROKER})
+    admin.create_topics([NewTopic("wide", 100, 1)])["wide"].result()
+    for number in range(70):
+        admin.create_topics([NewTopic(f"brief-{number}", 1, 1)])[f"brief-{number}"].result()
+        admin.delete_topics([f"brief-{number}"])[f"brief-{number}"].result()
+    producer = Producer({"bootstrap.servers": BROKER, "linger.ms": 0})
+    for number in range(8):
+        for partition in range(100):
+            producer.produce("wide", f"{number:>2000}", None, partition)
+        producer.flush()
+
+
+def make_bucket(verdict: str, out: Path, is_wide: bool) -> None:
     """Writes `bucket.tgz`. A second incarnation moves the first one's journal into remote segments."""
     with tempfile.TemporaryDirectory() as folder:
         bucket, cache = Path(folder, "bucket"), Path(folder, "cache")
         member = ("--bucket", str(bucket), "--node-id", "1")
         broker = serve(verdict, cache, *member)
         still_open = fill()
+        if is_wide:
+            fill_wide()
         broker.kill()
         broker.wait()
         del still_open
@@ -146,8 +163,8 @@ def main() -> None:
         sys.stdout.flush()
         os._exit(0 if still_open else 1)
     verdict, out = sys.argv[1], Path(sys.argv[2])
-    if sys.argv[3:] == ["bucket"]:
-        make_bucket(verdict, out)
+    if sys.argv[3:4] == ["bucket"]:
+        make_bucket(verdict, out, sys.argv[4:] == ["wide"])
         return
     for name, end in (("stopped", signal.SIGTERM), ("killed", signal.SIGKILL)):
         data = Path(tempfile.mkdtemp())

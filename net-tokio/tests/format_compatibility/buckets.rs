@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use super::{FixtureBroker, SETTINGS, assert_fixture_data, contents, open, restore, unpack};
+use super::{FixtureBroker, SETTINGS, assert_fixture_data, contents, open, read, restore, unpack};
 
 /// A clustered broker that uses the subdirectories `bucket` and `data` of its root directory.
 pub(super) struct ClusteredBroker {
@@ -104,6 +104,22 @@ async fn format_2_bucket_is_read_completely() {
     std::fs::create_dir(root.path().join("bucket")).expect("created");
     unpack("format-2/bucket", &root.path().join("bucket"));
     assert_fixture_data(ClusteredBroker::start(root.path()), "format-2/bucket", 12).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn format_3_bucket_is_read_completely() {
+    let root = tempfile::tempdir().expect("a temporary directory");
+    std::fs::create_dir(root.path().join("bucket")).expect("created");
+    unpack("format-3/bucket", &root.path().join("bucket"));
+    for prefix in ["bucket/segments/shared", "bucket/snapshots"] {
+        assert!(!contents(&root.path().join(prefix)).is_empty(), "{prefix}");
+    }
+    let broker = ClusteredBroker::start(root.path());
+    let expected: Vec<String> = (0..8).map(|number| format!("{number} -: {number:>2000}")).collect();
+    for partition in [0, 57, 99] {
+        assert_eq!(read(&broker, "wide", partition, "read_committed"), expected);
+    }
+    assert_fixture_data(broker, "format-3/bucket", 12).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

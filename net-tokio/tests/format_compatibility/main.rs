@@ -318,7 +318,7 @@ async fn assert_fixture_data(mut broker: impl FixtureBroker, name: &str, deleted
         let newest = newest.map(|it| format!("{} account {it}: round 3", 30 + it));
         let later = ["40 account 3: -", "41 account 9: last"].map(String::from);
         let mut balances: Vec<String> = newest.chain(later).collect();
-        if name == "format-2/bucket" {
+        if name.ends_with("/bucket") {
             // Its release also compacted the last record's segment.
             balances.retain(|record| record != "39 account 9: round 3");
         }

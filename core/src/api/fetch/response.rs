@@ -22,6 +22,7 @@ use crate::api::topic_stats::TopicTraffic;
 use crate::cluster::{NodeId, PartitionLeader};
 use crate::error::ErrorCode;
 use crate::io::RequestId;
+use crate::partition::Partition;
 use crate::wire::{FetchResponse, Response};
 
 /// The first Fetch version whose response can carry a diverging epoch.
@@ -179,10 +180,20 @@ fn summarize(part: &FetchPartitionStatus) -> PartitionResponseSummary {
         is_known: part.data.error_code != ErrorCode::UnknownTopicId.code(),
         high_watermark: part.data.high_watermark,
         log_start: part.data.log_start_offset,
-        idle_as: part.id.ok().filter(|_| {
-            part.offset == part.data.high_watermark && !part.respond_now && part.followed.is_none()
-        }),
+        idle_as: None,
     }
+}
+
+/// Returns whether the client has all records of a partition. The log may have changed since the
+/// partition was evaluated, while the request waited for the records of others.
+fn is_read_to_end<'a>(
+    part: &FetchPartitionStatus,
+    log: impl FnOnce() -> Option<&'a Partition>,
+) -> bool {
+    let reported = (part.data.log_start_offset, part.data.high_watermark);
+    part.offset == reported.1
+        && !part.respond_now
+        && log().is_some_and(|log| (log.log_start(), log.high_watermark()) == reported)
 }
 
 fn key(topic: &FetchTopicStatus, part: &FetchPartitionStatus) -> FetchPartitionKey {
@@ -215,12 +226,14 @@ fn create_session(broker: &mut ApiBroker, version: i16, fetch: &DelayedFetch) ->
 
 /// Removes the partitions that have not changed since the session's previous response.
 fn retain_changed(broker: &mut ApiBroker, session: i32, fetch: &mut DelayedFetch) {
-    let sessions = &mut broker.clients.fetch_sessions;
+    let (sessions, partitions) = (&mut broker.clients.fetch_sessions, &broker.partitions);
     for topic in &mut fetch.topics {
         let mut key = (topic.request_name.clone(), topic.topic_id, 0);
         topic.partitions.retain(|part| {
             key.2 = part.index;
-            sessions.record_response(session, &key, &summarize(part))
+            let idle_as = part.id.ok().filter(|id| is_read_to_end(part, || partitions.get(id)));
+            let summary = PartitionResponseSummary { idle_as, ..summarize(part) };
+            sessions.record_response(session, &key, &summary)
         });
     }
     fetch.topics.retain(|topic| !topic.partitions.is_empty());

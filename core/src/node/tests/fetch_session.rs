@@ -6,7 +6,8 @@ use alloc::vec::Vec;
 use kacrab_protocol::generated::FetchRequestData;
 use kacrab_protocol::generated::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 
-use super::requests::{split, text};
+use super::requests::{produce, split, text};
+use crate::batch::{BatchBuilder, ValidatedRecords};
 use crate::error::ErrorCode;
 use crate::node::testing::TestNode;
 use crate::wire::{FetchResponse, Request, Response};
@@ -188,4 +189,23 @@ fn new_log_start_offset_of_an_idle_partition_is_reported() {
     node.delete_records("t-0", 1).unwrap();
     let response = node.poll(request(id, 2, &[]));
     assert_eq!(response.data.responses[0].partitions[0].log_start_offset, 1);
+}
+
+#[test]
+fn append_during_the_read_of_another_partition_is_returned_by_the_next_fetch() {
+    let mut node = TestNode::open();
+    node.topic("t", 2);
+    node.plain("t-1", 2);
+    let mut node = node.restart();
+    let id = node.poll(request(0, 0, &[("t-0", 0), ("t-1", 2)])).data.session_id;
+    node.files.hold_after(0);
+    let mut batch = BatchBuilder::new(0);
+    batch.push(None, Some(b"x"), &[]);
+    node.send_over(7, 12, produce(12, None, "t-0", ValidatedRecords::Batch(batch.build())));
+    let reading = node.send(12, Request::Fetch(request(id, 1, &[("t-1", 0)])));
+    assert!(node.take(reading).is_none());
+    node.release();
+    node.await_response(reading);
+    let next = node.poll(request(id, 2, &[("t-1", 2)]));
+    assert!(matches!(partition_sizes(&next)[..], [(0, size)] if size > 0));
 }

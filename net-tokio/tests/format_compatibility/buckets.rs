@@ -115,7 +115,8 @@ async fn format_3_bucket_is_read_completely() {
         assert!(!contents(&root.path().join(prefix)).is_empty(), "{prefix}");
     }
     let broker = ClusteredBroker::start(root.path());
-    let expected: Vec<String> = (0..8).map(|number| format!("{number} -: {number:>2000}")).collect();
+    let expected: Vec<String> =
+        (0..8).map(|number| format!("{number} -: {number:>2000}")).collect();
     for partition in [0, 57, 99] {
         assert_eq!(read(&broker, "wide", partition, "read_committed"), expected);
     }

@@ -14,7 +14,7 @@ use crate::backup::writer::{BackupWriter, KnownFile};
 use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
 use crate::cluster::metadata::entry::{self, MetadataEntry};
 use crate::cluster::metadata::lookup::VerifiedObject;
-use crate::cluster::metadata::{scan, snapshot};
+use crate::cluster::metadata::{bundle, scan, snapshot};
 use crate::cluster::{BucketOutcome, Incarnation, keys};
 
 /// The number of objects that are read together.
@@ -169,8 +169,15 @@ fn valid_or_copy(
     object: Option<Bytes>,
 ) -> Result<Option<VerifiedObject>, BackupError> {
     let verify = |object: Option<Bytes>| VerifiedObject::new(object?, number).ok();
-    match verify(object) {
-        Some(valid) => Ok(Some(valid)),
-        None => Ok(verify(get(bucket, &keys::metadata_copy(number))?)),
+    if let Some(valid) = verify(object) {
+        return Ok(Some(valid));
     }
+    if let Some(valid) = verify(get(bucket, &keys::metadata_copy(number))?) {
+        return Ok(Some(valid));
+    }
+    // Release 1a65ad1 wrote bundles instead of copies.
+    let (index, position) = (number / bundle::OBJECTS, number % bundle::OBJECTS);
+    let bundled = get(bucket, &keys::bundle(index))?.and_then(|it| bundle::decode(&it, index).ok());
+    let found = bundled.and_then(|objects| objects.into_iter().nth(position as usize));
+    Ok(found.map(|(writer, content)| scan::repack(number, writer, &content)))
 }

@@ -97,7 +97,7 @@ pub(super) struct JournalDelay {
 }
 
 impl JournalDelay {
-    /// Records a journal write. `is_link_idle` tells that no more than the minimum number of
+    /// Records a journal write. `is_link_idle` means that no more than the minimum number of
     /// transfers is in flight.
     pub(super) fn record(&mut self, ms: u64, is_link_idle: bool) {
         if is_link_idle {

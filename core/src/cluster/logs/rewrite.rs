@@ -148,6 +148,10 @@ impl SegmentRewrite {
             && let Some(bytes) = self.read.remove(&self.at)
         {
             let headers = self.old[self.at].verify(&bytes, self.holes_end);
+            if headers.is_none() {
+                let object = self.current_key();
+                tracing::warn!(object, "merging a corrupt segment unchanged; run `verdict check`");
+            }
             self.builder.add_segment(&self.old[self.at], bytes, headers.as_deref());
             self.next_segment();
         }

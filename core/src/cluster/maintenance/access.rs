@@ -97,6 +97,8 @@ pub(super) struct BucketAccess<'a, 'b> {
     last_shared: Option<(SharedObjectId, Bytes)>,
     /// The segments in all shared objects, once their directories have been read.
     directories: Option<BTreeMap<PartitionId, Vec<(SharedObjectId, DirectoryEntry)>>>,
+    /// The keys of the shared objects whose segments cannot be found without a checkpoint.
+    pub(super) corrupt_directories: Vec<String>,
 }
 
 impl<'a, 'b> BucketAccess<'a, 'b> {
@@ -111,6 +113,7 @@ impl<'a, 'b> BucketAccess<'a, 'b> {
             intact: BTreeSet::new(),
             last_shared: None,
             directories: None,
+            corrupt_directories: Vec::new(),
         }
     }
 
@@ -181,7 +184,11 @@ impl<'a, 'b> BucketAccess<'a, 'b> {
             for object in self.list(keys::SHARED)?.iter().filter_map(|it| SharedObjectId::parse(it))
             {
                 let bytes = self.get(&object.key())?.unwrap_or_default();
-                for entry in shared_object::decode_directory(&bytes).unwrap_or_default() {
+                let Some(entries) = shared_object::decode_directory(&bytes).ok() else {
+                    self.corrupt_directories.push(object.key());
+                    continue;
+                };
+                for entry in entries {
                     all.entry(entry.partition).or_default().push((object, entry));
                 }
             }

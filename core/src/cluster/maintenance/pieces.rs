@@ -102,6 +102,7 @@ impl LogPieces {
                 found.push(UnreferencedSegment { name: entry.name, shared });
             }
         }
+        pieces.unreferenced.extend_from_slice(&bucket.corrupt_directories);
         found.retain(|UnreferencedSegment { name, .. }| {
             name.epoch >= min_epoch
                 && !interrupted.contains(&Incarnation(name.number ^ REPAIR_NUMBER))
@@ -142,6 +143,9 @@ impl LogPieces {
                 RemoteSegment { index_bytes, shared: shared.map(|(at, _)| at), ..segment };
             segment.is_index_valid(&bytes).then_some(segment)
         });
+        if intact.is_none() {
+            self.unreferenced.extend(shared.map(|(at, _)| at.object.key()));
+        }
         match intact {
             Some(segment) if self.is_free(base..segment.end) => {
                 self.by_start.insert(base, Piece::Segment(segment));

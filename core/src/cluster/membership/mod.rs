@@ -311,7 +311,7 @@ impl Membership {
         self.outputs.push_back(MembershipOutput::Event(event));
     }
 
-    /// Tells the broker which object holds these batches. Only a leader with a rack has followers.
+    /// Reports to the broker which object holds these batches. Only a leader with a rack has followers.
     fn notify_batch_locations(&mut self, locations: BatchLocations) {
         if !locations.is_empty() && self.config.properties.rack.is_some() {
             self.notify_broker(MembershipEvent::BatchesLocated(locations));

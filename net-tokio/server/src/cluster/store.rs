@@ -136,7 +136,7 @@ impl Store {
         }
     }
 
-    /// Returns the keys in a folder below `prefix`, without the prefix. They are sorted here,
+    /// Returns the keys in a directory below `prefix`, without the prefix. They are sorted here,
     /// because directories and S3 Express One Zone list in no particular order.
     pub(super) async fn list(
         &self,

@@ -270,6 +270,19 @@ fn repair_rebuilds_a_lost_checkpoint_from_the_shared_objects() {
 }
 
 #[test]
+fn repair_quarantines_a_shared_object_whose_directory_is_lost() {
+    let mut cluster = filled(6);
+    cluster.pass_ms(10_000);
+    cluster.stop(1);
+    cluster.remove(&cluster.keys("/checkpoint/")[0]);
+    let key = cluster.keys(SHARED).remove(0);
+    let object = cluster.bucket.objects.get_mut(&key).unwrap();
+    object.truncate(object.len() - 1);
+    cluster.repair_and_start();
+    assert_eq!(cluster.keys(&format!("quarantine/{key}")).len(), 1);
+}
+
+#[test]
 fn backup_restores_shared_objects() {
     let (mut cluster, mut backups) = (filled(6), TestBackups::default());
     back_up(&mut backups, &mut cluster).unwrap();

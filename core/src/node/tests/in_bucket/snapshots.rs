@@ -206,3 +206,14 @@ fn lost_object_that_a_snapshot_covers_does_not_prevent_an_import() {
     let logs = BucketDownload::read(&mut perform).unwrap().logs;
     assert!(logs.iter().any(|log| log.topic.topic.as_str() == "t" && log.tail.len() == 1));
 }
+
+#[test]
+fn backup_takes_a_lost_metadata_object_from_its_bundle() {
+    let (mut cluster, mut backups) = (TestCluster::start(&[1]), TestBackups::default());
+    cluster.add_history(140);
+    write_bundle(&mut cluster.bucket);
+    cluster.remove_metadata_object(24);
+    cluster.bucket.objects.retain(|key, _| !key.starts_with("snapshots/"));
+    back_up(&mut backups, &mut cluster).unwrap();
+    assert!(restored(&mut backups).broker(1).ready);
+}

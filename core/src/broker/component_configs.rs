@@ -9,7 +9,7 @@ use crate::config::{BrokerConfig, Durability};
 use crate::group::{ConsumerConfig, GroupConfig};
 use crate::metadata::{EffectiveTopicConfig, MetadataImageConfig, fallback_values};
 use crate::partition::LogConfig;
-use crate::store::{self, StoreConfig};
+use crate::store::{self, GrowthLimits, StoreConfig};
 use crate::txn::TxnConfig;
 
 /// The maximum size of a batch of background tombstones, in bytes.
@@ -106,13 +106,17 @@ pub(super) fn store(config: &BrokerConfig) -> StoreConfig {
     }
 }
 
-/// Returns the size up to which a journal file may grow. An operator who has set only its size may
-/// have planned the disk for that.
-pub(super) fn journal_bytes_max(config: &BrokerConfig) -> u64 {
+/// Returns how far the journal and the cache may grow. An operator who has set a size may have planned
+/// the disk or the memory for it.
+pub(super) fn growth_limits(config: &BrokerConfig) -> GrowthLimits {
+    let is_set = |name| config.given.contains(name);
     let is_default = config.verdict_journal_bytes == StoreConfig::default().journal_bytes
-        && !config.given.contains("verdict.journal.bytes");
-    let is_allowed = is_default || config.given.contains("verdict.journal.max.bytes");
-    if is_allowed { config.verdict_journal_max_bytes } else { 0 }
+        && !is_set("verdict.journal.bytes");
+    let may_grow = is_default || is_set("verdict.journal.max.bytes");
+    GrowthLimits {
+        journal_bytes: if may_grow { config.verdict_journal_max_bytes } else { 0 },
+        cache_bytes: if is_set("verdict.cache.bytes") { 0 } else { config.verdict_journal_bytes },
+    }
 }
 
 /// Returns the minimum batch size for a direct segment write.

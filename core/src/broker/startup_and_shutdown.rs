@@ -40,7 +40,7 @@ impl<L: EventSink> Broker<L> {
             self.metadata_persisted(&founding, self.metadata_end);
         }
         self.store.set_entropy(self.config.entropy);
-        self.store.allow_journal_growth(super::component_configs::journal_bytes_max(&self.config));
+        self.store.allow_growth(super::component_configs::growth_limits(&self.config));
         if self.is_clustered() {
             self.store.use_as_cache();
         }

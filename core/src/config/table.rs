@@ -473,8 +473,9 @@ properties! {
     /// Whether small requests take priority over checkpoints and over Produce requests of 64 KiB or
     /// more. With `false`, large batches get more throughput, but small requests wait longer.
     verdict_small_first: bool = true, "true", "verdict.small.first", [MIN, MAX];
-    /// Size of the in-memory cache of recent record batches, in bytes. While more than 64 partitions
-    /// are being written, the cache grows in proportion, up to `verdict.journal.bytes`.
+    /// Size of the in-memory cache of recent record batches, in bytes. If this property is not set, the
+    /// cache grows by 256 KiB for each partition above 64 that is being written, up to
+    /// `verdict.journal.bytes`.
     verdict_cache_bytes: u64 = 16777216, "16777216", "verdict.cache.bytes", [0, MAX];
     /// Threshold for zero-copy fetches, in bytes. If a Fetch response has at least this much data
     /// for a partition, the broker sends that data from the segment file with `sendfile`.

@@ -26,10 +26,17 @@ enum GrowthStep {
     Sync,
 }
 
-/// The limit on the size of a journal file, and the attempt in progress.
+/// The sizes up to which a journal file and the cache may grow beyond their configured sizes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct GrowthLimits {
+    pub(crate) journal_bytes: u64,
+    pub(crate) cache_bytes: u64,
+}
+
+/// The limits, and the attempt in progress.
 #[derive(Clone, Debug, Default)]
 pub(super) struct JournalGrowth {
-    bytes_max: u64,
+    pub(super) limits: GrowthLimits,
     target_bytes: u64,
     step: Option<GrowthStep>,
     /// The previous length of each file that has been measured.
@@ -37,14 +44,14 @@ pub(super) struct JournalGrowth {
 }
 
 impl Store {
-    /// Allows each journal file to grow up to this size.
-    pub(crate) const fn allow_journal_growth(&mut self, bytes_max: u64) {
-        self.growth.bytes_max = bytes_max;
+    pub(crate) const fn allow_growth(&mut self, limits: GrowthLimits) {
+        self.growth.limits = limits;
     }
 
     /// Starts to enlarge the journal, if a checkpoint of so many logs is due because it is filling.
     pub(super) fn grow_journal_for(&mut self, logs: usize) {
-        let wanted = (logs as u64 * BYTES_PER_LOG).next_power_of_two().min(self.growth.bytes_max);
+        let wanted =
+            (logs as u64 * BYTES_PER_LOG).next_power_of_two().min(self.growth.limits.journal_bytes);
         if self.journal.should_grow_to(wanted)
             && self.growth.step.is_none()
             && !(self.stopping || self.retries.is_disk_full || self.damage.is_cache)
@@ -98,7 +105,7 @@ impl Store {
     fn abandon_growth(&mut self, result: &FileResult) {
         let error = result.as_ref().err().map(tracing::field::display);
         tracing::warn!(error, "failed to enlarge the journal files; keeping their size");
-        self.growth.bytes_max = 0;
+        self.growth.limits.journal_bytes = 0;
         for (name, length) in JOURNAL.into_iter().zip(core::mem::take(&mut self.growth.lengths)) {
             self.emit(FileOpPurpose::Cleanup, FileOp::Truncate { path: name.into(), length });
         }

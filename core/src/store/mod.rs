@@ -80,6 +80,7 @@ use self::cleaning::CleaningState;
 pub use self::config::{Durability, StoreConfig};
 pub use self::events::{LogSnapshot, ReadId, ReadOutcome, StorageError, StoreEvent, TurnId};
 use self::journal::Journal;
+pub(crate) use self::journal_growth::GrowthLimits;
 use self::journal_growth::JournalGrowth;
 use self::log::registry::LogRegistry;
 pub(crate) use self::log::remote_index::{CORRUPT_INDEX, RemoteIndex, RemoteIndexEntry};

@@ -158,7 +158,7 @@ impl Store {
                 self.out.events.push_back(StoreEvent::TurnsPersisted { through });
                 self.logs
                     .cache
-                    .resize_for(self.checkpoints.written_logs(), self.config.journal_bytes);
+                    .resize_for(self.checkpoints.written_logs(), self.growth.limits.cache_bytes);
                 for entry in entries {
                     self.apply(entry);
                 }

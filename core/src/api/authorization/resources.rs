@@ -12,6 +12,7 @@ use crate::access::Operation::{
 };
 use crate::access::{AclResource, Operation};
 use crate::api::merge::merge;
+use crate::batch::ValidatedRecords;
 use crate::error::ErrorCode;
 use crate::metadata::MetadataImage;
 use crate::types::{TopicId, TopicName};
@@ -81,7 +82,7 @@ pub(super) fn split(
         !permissions.may(operation, AclResource::group(name.as_str()))
     };
     let has_cluster_action = || permissions.may(ClusterAction, AclResource::CLUSTER);
-    split_items! { to, request,
+    let mut split = split_items! { to, request,
         Produce.topics TopicAuthorizationFailed
             |topic| !to.may_by_name_or_id(Write, &topic.name, topic.topic_id);
         TxnOffsetCommit.topics TopicAuthorizationFailed
@@ -108,7 +109,18 @@ pub(super) fn split(
         OffsetFetch.groups GroupAuthorizationFailed |one| group(Describe, &one.group_id);
         DescribeTransactions.transactional_ids TransactionalIdAuthorizationFailed
             |id| !permissions.may(Describe, AclResource::transactional_id(id.as_str()));
+    };
+    // The remaining batches would keep the buffer of the whole request in the cache.
+    if let Some(Request::Produce(rest)) = &mut split.rest
+        && (split.rejected.is_some() || split.is_silent)
+    {
+        for (_, records) in rest.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            if let ValidatedRecords::Batch(batch) = records {
+                batch.unshare();
+            }
+        }
     }
+    split
 }
 
 fn name(text: &KafkaString) -> TopicName {

@@ -52,6 +52,8 @@ pub(crate) struct RecoveredJournal {
     pub(crate) active: Option<usize>,
     /// The state of both files, if they can be appended to without a new checkpoint.
     pub(crate) resumable: Option<[JournalFile; 2]>,
+    /// The size of a file in the previous run, or 0 if it is unknown.
+    pub(crate) file_bytes: u64,
 }
 
 /// A turn that has ended but is not persisted yet.
@@ -81,6 +83,8 @@ pub(crate) struct Journal {
     file_bytes: u64,
     /// The size of a file before it has grown.
     configured_bytes: u64,
+    /// The size of a file before the restart.
+    previous_file_bytes: u64,
     files: [JournalFile; 2],
     active: usize,
     generation: u64,
@@ -124,6 +128,7 @@ impl Journal {
         Self {
             file_bytes,
             configured_bytes: file_bytes,
+            previous_file_bytes: 0,
             allows_references,
             files: [JournalFile::default(); 2],
             active: 1,
@@ -159,7 +164,8 @@ impl Journal {
     ///
     /// Writing continues in the other file, so that the latest turns remain as a second copy.
     pub(crate) fn recovered(&mut self, found: RecoveredJournal) {
-        let RecoveredJournal { generation, last, next_turn, active, resumable } = found;
+        let RecoveredJournal { generation, last, next_turn, active, resumable, file_bytes } = found;
+        self.previous_file_bytes = file_bytes;
         let generation = generation.saturating_add(GENERATIONS_UNREAD_MAX + 1);
         let generation = generation.saturating_add(self.entropy.into());
         self.generation = generation;
@@ -189,6 +195,8 @@ impl Journal {
         // The generation continues, so only unique turn numbers keep the remains of a torn write
         // from following the new frames.
         self.fail(StorageError::NoSpace);
+        // The frames may already extend beyond the configured size.
+        self.file_bytes = self.file_bytes.max(self.previous_file_bytes);
         self.next_turn = self.next_turn.saturating_add((1 << 32) + u64::from(self.entropy));
         (self.files, self.generation, self.ready) = (files, files[self.active].generation, true);
         true

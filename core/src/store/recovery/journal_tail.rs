@@ -258,6 +258,7 @@ impl RecoveryState {
         };
         let resumable = resumable.filter(|_| self.checkpoint.is_some() && !self.is_rebuilt);
         let Self { generation, last, next_turn, .. } = *self;
-        RecoveredJournal { generation, last, next_turn, active, resumable }
+        let file_bytes = self.journal.state.map_or(0, |state| state.journal_bytes);
+        RecoveredJournal { generation, last, next_turn, active, resumable, file_bytes }
     }
 }

@@ -6,7 +6,7 @@ use crate::io::{FileError, FileOp};
 use crate::types::TopicName;
 
 /// Performs all operations, failing the writes that need new space.
-fn settle_without_space(world: &mut World) {
+pub(super) fn settle_without_space(world: &mut World) {
     world.flush();
     while let Some(lane) = (0..3).find(|lane| world.next_op(*lane).is_some()) {
         let grows = lane > 0 && matches!(world.next_op(lane), Some(FileOp::Write { .. }));

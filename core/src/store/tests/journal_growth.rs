@@ -1,7 +1,9 @@
 //! Tests the enlargement of the journal files.
 
-use super::world::{CONFIG, World};
+use super::disk_full::settle_without_space;
+use super::world::{CONFIG, ModelChange, World};
 use crate::io::{FileError, FileOp};
+use crate::store::GrowthLimits;
 use crate::store::files::JOURNAL;
 use crate::store::journal::end_marker::file_length;
 
@@ -10,7 +12,7 @@ const DATA_QUEUE: usize = 1;
 
 fn world() -> World {
     let mut world = World::new(CONFIG);
-    world.store.allow_journal_growth(BYTES_MAX);
+    world.store.allow_growth(GrowthLimits { journal_bytes: BYTES_MAX, cache_bytes: 0 });
     world.create(0, "t");
     world.settle();
     world
@@ -72,4 +74,21 @@ fn failed_allocation_frees_the_space_and_keeps_the_size() {
     write(&mut world, BYTES_MAX);
     assert_eq!(lengths(&world), [file_length(CONFIG.journal_bytes); 2]);
     assert_eq!(world.failures, []);
+}
+
+#[test]
+fn grown_journal_accepts_deletions_after_a_restart_without_space() {
+    let mut world = world();
+    write(&mut world, 2 * CONFIG.journal_bytes);
+    world.advance_time(CONFIG.checkpoint_interval_ms);
+    world.settle();
+    for _ in 0..48 {
+        world.append(World::id(0), 1, &[7; 850]);
+        settle_without_space(&mut world);
+    }
+    world.restart();
+    settle_without_space(&mut world);
+    world.turn(alloc::vec![ModelChange::MoveStart(World::id(0), 20)]);
+    settle_without_space(&mut world);
+    assert_eq!(world.store.log_range(World::id(0)).unwrap().0, 20);
 }

@@ -247,6 +247,7 @@ impl<L: EventSink> Broker<L> {
         mark!(LogCreationFailed);
         if let Some(partition) = self.partitions.remove(&id) {
             self.resign(partition.topic());
+            L::notify(self, BrokerEvent::PartitionChanged { partition: id });
         }
         self.timers.set(self.now.at.after_ms(CREATE_LOG_RETRY_MS), BrokerTimer::CreateLogs);
     }

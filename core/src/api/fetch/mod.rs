@@ -82,6 +82,12 @@ pub(crate) fn handle(broker: &mut ApiBroker, context: RequestContext, request: F
             let (conn, metadata_end) = (context.conn, broker.metadata_end());
             let circumstances = may_skip.then_some(FetchCircumstances { conn, metadata_end });
             skips_idle = broker.clients.fetch_sessions.begin_request(id, context.id, circumstances);
+            debug_assert!(
+                broker.clients.fetch_sessions.idle_partitions(id).all(|(id, offset)| {
+                    broker.partitions.get(&id).is_some_and(|log| log.high_watermark() == offset)
+                }),
+                "a fetch session skips a partition that has changed"
+            );
             by_topic(broker, broker.clients.fetch_sessions.partitions(id), context.version)
         }
         _ => full_fetch_topics(broker, &request, context.version),

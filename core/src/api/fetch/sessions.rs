@@ -318,6 +318,12 @@ impl FetchSessionCache {
         self.sessions.get(&id).into_iter().flat_map(|session| session.partitions.values())
     }
 
+    /// Returns the idle partitions of a session with their fetch offsets.
+    pub(super) fn idle_partitions(&self, id: i32) -> impl Iterator<Item = (PartitionId, Offset)> {
+        let idle = self.sessions.get(&id).into_iter().flat_map(|session| session.idle.values());
+        idle.map(|(partition, (_, cached))| (*partition, cached.offset))
+    }
+
     /// Returns whether any session has an idle partition.
     pub(super) fn has_idle(&self) -> bool {
         !self.idle.is_empty()

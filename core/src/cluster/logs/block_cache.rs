@@ -15,14 +15,18 @@ use crate::cluster::{BucketOp, BucketOutcome};
 use crate::outstanding::OutstandingWork;
 use crate::paths_and_regions::ObjectRange;
 
-/// The maximum number of cached or in-flight blocks. Blocks that a read is waiting for may exceed
-/// it.
+/// The maximum number of cached blocks.
 const BLOCKS_MAX: usize = 64;
 /// The number of blocks prefetched for one reader.
 const PREFETCH_BLOCKS: u64 = 8;
 /// The maximum number of prefetched blocks across all readers. More would evict each other before
 /// being read.
 const PREFETCH_BLOCKS_MAX: usize = BLOCKS_MAX / 2;
+/// The number of prefetches that one read may start, so that the first partitions of a Fetch leave
+/// some to the others.
+const PREFETCHES_PER_READ: usize = 2;
+/// The number of later reads for which a block is expected to be read again.
+const RETAINED_READS: u64 = 256;
 
 /// A block of an object. Blocks are aligned to the start of the range that is being read.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,8 +41,9 @@ struct CachedBlock {
     bytes: Option<Bytes>,
     /// The reads that are waiting for the block.
     waiting: Vec<u64>,
-    /// The sequence number of the last read that used or prefetched the block, for LRU eviction.
-    used: u64,
+    /// The sequence number of the last read that used or prefetched the block, plus
+    /// [`RETAINED_READS`] if its reader has not passed it. The block with the lowest is evicted.
+    needed_until: u64,
     /// Whether the block was prefetched and no read has requested it yet.
     is_prefetched: bool,
 }
@@ -84,26 +89,49 @@ impl RemoteBlockCache {
             BlockId { key: key.clone(), position: file.position + index * block_bytes, length }
         };
         let (first, end) = (range.start / block_bytes, range.end.div_ceil(block_bytes));
+        // The next read begins with the batch that this one has cut off.
+        let passed = range.end.saturating_sub(block_bytes / 8) / block_bytes;
+        let passed = if range.end == file.bytes { end } else { passed };
         let range = file.position + range.start..file.position + range.end;
         self.reads.insert(
             ticket,
             PendingBlockRead { range, parts: BTreeMap::new(), blocks: end - first },
         );
-        for id in (first..end).map(block_id) {
+        let count = self.count;
+        if let Some(block) = first.checked_sub(1).and_then(|it| self.blocks.get_mut(&block_id(it)))
+        {
+            block.needed_until = block.needed_until.min(count);
+        }
+        for index in first..end {
+            let id = block_id(index);
             let position = id.position;
             let block = self.get_or_fetch(id);
             block.is_prefetched = false;
+            if index < passed {
+                block.needed_until = count;
+            }
             match block.bytes.clone() {
                 Some(bytes) => self.deliver(ticket, position, &bytes),
                 None => block.waiting.push(ticket),
             }
         }
-        let prefetched = self.blocks.values().filter(|block| block.is_prefetched).count();
         let until = file.bytes.div_ceil(block_bytes).min(end + PREFETCH_BLOCKS);
-        for index in (end..until).take(PREFETCH_BLOCKS_MAX.saturating_sub(prefetched)) {
-            self.get_or_fetch(block_id(index));
+        self.prefetch((end..until).map(block_id));
+    }
+
+    /// Fetches the first of these blocks, as far as that evicts no block that a reader needs.
+    fn prefetch(&mut self, ids: impl Iterator<Item = BlockId>) {
+        let needed = || self.blocks.values().filter(|block| block.needed_until > self.count);
+        let prefetched = needed().filter(|block| block.is_prefetched).count();
+        let mut room = PREFETCHES_PER_READ
+            .min(PREFETCH_BLOCKS_MAX.saturating_sub(prefetched))
+            .min(BLOCKS_MAX.saturating_sub(needed().count()));
+        for id in ids {
+            let is_new = !self.blocks.contains_key(&id);
+            let Some(left) = room.checked_sub(is_new.into()) else { return };
+            room = left;
+            self.get_or_fetch(id);
         }
-        self.evict();
     }
 
     fn get_or_fetch(&mut self, id: BlockId) -> &mut CachedBlock {
@@ -111,9 +139,9 @@ impl RemoteBlockCache {
             let BlockId { position, length, .. } = *id;
             let op = BucketOp::Read { key: (*id.key).into(), position, length };
             self.ops.push_back((id.clone(), op));
-            CachedBlock { bytes: None, waiting: Vec::new(), used: 0, is_prefetched: true }
+            CachedBlock { bytes: None, waiting: Vec::new(), needed_until: 0, is_prefetched: true }
         });
-        block.used = self.count;
+        block.needed_until = self.count + RETAINED_READS;
         block
     }
 
@@ -133,9 +161,10 @@ impl RemoteBlockCache {
     }
 
     fn evict(&mut self) {
-        while self.blocks.len() > BLOCKS_MAX {
-            let cached = self.blocks.iter().filter(|(_, block)| block.bytes.is_some());
-            let Some((id, _)) = cached.min_by_key(|(_, block)| block.used) else { return };
+        let cached = || self.blocks.iter().filter(|(_, block)| block.bytes.is_some());
+        if cached().count() > BLOCKS_MAX
+            && let Some((id, _)) = cached().min_by_key(|(_, block)| block.needed_until)
+        {
             self.blocks.remove(&id.clone());
         }
     }
@@ -210,6 +239,27 @@ mod tests {
     #[test]
     fn sequential_reader_waits_once_and_fetches_each_block_once() {
         assert_eq!(read_all((0..BYTES).step_by(7).map(|at| at..at + 12)), (201, 1));
+    }
+
+    #[test]
+    fn consumer_of_many_partitions_fetches_each_block_about_once() {
+        const BLOCK: u64 = 100;
+        for partitions in [4, 16, 48] {
+            let (mut cache, mut requests) = (RemoteBlockCache::new(64 * BLOCK), 0);
+            let keys: Vec<_> = (0..partitions).map(|at| alloc::format!("{at}")).collect();
+            // Each read ends in an incomplete batch, with which the next one begins.
+            for position in (0..30 * BLOCK).step_by(94) {
+                for (ticket, key) in (0..).zip(&keys) {
+                    let file = ObjectRange { key, position: 0, bytes: 30 * BLOCK, index_bytes: 0 };
+                    cache.begin(ticket, file, position..position + BLOCK);
+                }
+                while let Some((id, _)) = cache.poll_op() {
+                    requests += 1;
+                    cache.on_result(&id, BucketOutcome::Bytes(alloc::vec![0; 100].into()));
+                }
+            }
+            assert!(requests <= partitions * 33, "{requests} GETs for {partitions} partitions");
+        }
     }
 
     proptest! {

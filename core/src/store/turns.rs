@@ -137,9 +137,12 @@ impl Store {
     #[must_use]
     pub fn log_bytes(&self, id: PartitionId) -> u64 {
         let Some(log) = self.logs.by_id.get(&id) else { return 0 };
-        let remote_bytes =
-            log.remote.as_ref().map_or(0, |remote| remote.bytes_below(log.segments[0].base));
-        remote_bytes + log.segments.iter().map(|segment| segment.size).sum::<u64>()
+        let local_bytes: u64 = log.segments.iter().map(|segment| segment.size).sum();
+        let Some(remote) = &log.remote else { return local_bytes };
+        // Local segments are a cache, and may still hold what compaction has removed in the bucket.
+        let from = remote.holes_end.max(log.segments[0].base);
+        let replaced = if from > log.segments[0].base { log.local_bytes_below(from) } else { 0 };
+        remote.bytes_below(from) + local_bytes - replaced
     }
 
     /// Adds an entry to a log's transaction index, skipping duplicates. Call this once the marker

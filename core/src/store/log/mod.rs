@@ -378,6 +378,15 @@ impl Log {
         (start > self.log_start || left_over).then_some(start)
     }
 
+    /// Returns the size of the local batches below an offset, rounded down to an index entry.
+    pub(crate) fn local_bytes_below(&self, offset: Offset) -> u64 {
+        let Some(at) = self.segment_of(offset) else { return 0 };
+        let segment = &self.segments[at];
+        let within =
+            if offset >= self.log_end { segment.size } else { segment.position_for(offset) };
+        within + self.segments[..at].iter().map(|segment| segment.size).sum::<u64>()
+    }
+
     /// Returns the log's remote files in ascending order.
     pub(crate) fn remote_files(&self) -> impl DoubleEndedIterator<Item = &RemoteFile> {
         self.remote.iter().flat_map(|remote| &remote.files)

@@ -118,6 +118,17 @@ fn compaction_of_many_remote_segments_survives_a_leader_change() {
 }
 
 #[test]
+fn log_size_shrinks_with_compaction_although_the_cache_has_the_old_records() {
+    let mut cluster = TestCluster::start(&[1]);
+    cluster.create(1, &[("cleanup.policy", "compact")]);
+    (0..30).for_each(|_| fill(&mut cluster, 10, 10_000));
+    cluster.pass_ms(MAINTENANCE_MS);
+    let served = cluster.read("t-0", 0).len() as u64 * 10_000;
+    assert!(served < 1_500_000);
+    assert!((served..served + 100_000).contains(&cluster.broker(1).log_bytes("t")));
+}
+
+#[test]
 fn compaction_respects_the_topic_lag_and_tombstone_retention() {
     let mut cluster = TestCluster::start(&[1]);
     let times = [("min.compaction.lag.ms", "70000"), ("delete.retention.ms", "1000")];

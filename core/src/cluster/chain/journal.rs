@@ -29,8 +29,11 @@ const BATCHING_DELAY_DIVISOR: u64 = 16;
 const MORE_TURNS_WAIT_MS: u64 = 1;
 /// The cap on a PUT latency sample, so that one slow PUT does not delay later ones for long.
 const LATENCY_SAMPLE_MS_MAX: u64 = 200;
-/// An object of at least this size is sent without waiting.
-const OBJECT_BYTES: usize = 1 << 20;
+/// An object of at least this size does not wait for `verdict.bucket.linger.ms`.
+const LINGER_BYTES_MAX: usize = 1 << 20;
+/// An object of at least this size is sent without waiting. Smaller ones are spaced evenly, so that
+/// a burst does not take all PUT slots at once.
+const OBJECT_BYTES: usize = 4 << 20;
 
 /// A turn that is waiting to be committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -270,11 +273,12 @@ impl BucketJournal {
         let latency_ms = self.put_latency_us / 1_000;
         let spacing_ms = if in_flight == 0 { 0 } else { latency_ms / IN_FLIGHT_MAX as u64 };
         let more_turns_ms = if self.expects_more { MORE_TURNS_WAIT_MS } else { 0 };
+        let linger_ms = if self.open.bytes < LINGER_BYTES_MAX { self.linger_ms } else { 0 };
         let batched_at =
             self.open.since.after_ms((latency_ms / BATCHING_DELAY_DIVISOR).max(more_turns_ms));
         Some(
             self.last_put_at
-                .after_ms(spacing_ms.max(self.linger_ms))
+                .after_ms(spacing_ms.max(linger_ms))
                 .max(batched_at)
                 .max(self.paused_until)
                 .min(heartbeat_at),

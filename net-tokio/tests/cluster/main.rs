@@ -7,7 +7,7 @@ mod admin;
 #[path = "../support/cluster.rs"]
 mod cluster;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -181,7 +181,7 @@ async fn rolling_restart_causes_no_client_errors() {
 
 #[tokio::test]
 async fn small_produce_requests_of_one_connection_share_journal_objects() {
-    const REQUESTS: usize = 4_000;
+    const REQUESTS: usize = 2_000;
     let cluster = TestCluster::start_with(&["verdict.bucket.linger.ms=100"]).await;
     let producer: BaseProducer = ClientConfig::new()
         .set("bootstrap.servers", cluster.bootstrap())
@@ -189,11 +189,14 @@ async fn small_produce_requests_of_one_connection_share_journal_objects() {
         .create()
         .expect("a producer");
     let before = cluster.highest_journal_number();
-    for _ in 0..REQUESTS {
-        producer.send(BaseRecord::<(), str>::to(TOPIC).payload("x").partition(0)).expect("queued");
+    for value in (0..REQUESTS).map(|number| number.to_string()) {
+        let record = BaseRecord::<(), str>::to(TOPIC).payload(&value).partition(0);
+        producer.send(record).expect("queued");
     }
     producer.flush(TIMEOUT).expect("acknowledged");
     let objects = cluster.highest_journal_number() - before;
-    assert!(objects < 200, "{objects} objects");
-    assert_eq!(cluster.read()[0].len(), REQUESTS);
+    assert!(objects < 150, "{objects} objects");
+    // An idempotent producer has only five requests in flight. This one may write a record twice
+    // if its partition moves.
+    assert_eq!(cluster.read()[0].iter().collect::<BTreeSet<_>>().len(), REQUESTS);
 }

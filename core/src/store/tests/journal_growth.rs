@@ -88,7 +88,12 @@ fn grown_journal_accepts_deletions_after_a_restart_without_space() {
     }
     world.restart();
     settle_without_space(&mut world);
+    // The first write has failed during recovery. The journal resumes when its retry fails.
+    world.advance_time(CONFIG.retry_ms);
+    settle_without_space(&mut world);
+    assert!(world.ready && world.store.is_disk_full());
     world.turn(alloc::vec![ModelChange::MoveStart(World::id(0), 20)]);
     settle_without_space(&mut world);
+    assert_eq!(world.failures, []);
     assert_eq!(world.store.log_range(World::id(0)).unwrap().0, 20);
 }

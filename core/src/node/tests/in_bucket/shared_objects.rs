@@ -83,10 +83,17 @@ fn small_segments_are_merged_until_each_log_has_its_own_object() {
 #[test]
 fn new_leader_copies_its_segments_before_the_old_objects_are_deleted() {
     let mut cluster = filled(3);
+    // The restart empties the tails, so that a checkpoint of a new leader needs no segment.
+    cluster.restart(1);
+    cluster.pass_ms(SETTLE_MS);
     let old = cluster.keys(SHARED);
     cluster.join(2);
     cluster.join(3);
     cluster.brokers.remove(&1);
+    cluster.held_key = Some("segments/");
+    cluster.pass_ms(SETTLE_MS);
+    assert!(!old.is_empty() && old.iter().all(|key| cluster.bucket.objects.contains_key(key)));
+    cluster.held_key = None;
     cluster.pass_ms(SETTLE_MS);
     assert!(old.iter().all(|key| !cluster.bucket.objects.contains_key(key)));
     assert!(cluster.keys("segments/").len() < 30);

@@ -258,7 +258,7 @@ fn partition(reader: &mut RecordReader<'_>) -> Result<PartitionId, RecordDecodeE
 }
 
 fn put_result(out: &mut BytesMut, result: &LocateResult) {
-    out.put_i16(result.as_ref().err().map_or(0, |code| code.code()));
+    out.put_i16(result.as_ref().err().map_or(0, ErrorCode::code));
     let Ok(LocatedRecords { offsets, diverging, aborted, locations, end }) = result else { return };
     out.put_i32(offsets.leader_epoch);
     out.put_i64(offsets.log_start);

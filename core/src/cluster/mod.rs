@@ -46,6 +46,7 @@ pub(crate) use self::membership::{BrokerView, Membership, MembershipConfig, Memb
 pub(crate) use self::membership_event::{
     MembershipEvent, ProposalId, RemotePrefix, UploadedSegments,
 };
+pub(crate) use self::metadata::balance::LeaderRacks;
 pub use self::observer::MetadataObserver;
 use crate::batch::StoredBatch;
 #[deprecated]

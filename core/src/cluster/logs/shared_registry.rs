@@ -8,7 +8,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use super::image::BucketLogImages;
+use super::image::{BucketLogImage, BucketLogImages};
 use super::shared_object::NewSharedObject;
 use super::size_policy::SizePolicy;
 use crate::cluster::Incarnation;
@@ -107,7 +107,7 @@ impl SharedObjectRegistry {
     /// unneeded data.
     pub(crate) fn plan(&mut self, logs: &BucketLogImages, policy: &SizePolicy) -> Vec<Repack> {
         let mut referenced: BTreeMap<SharedObjectId, u64> = BTreeMap::new();
-        for (id, bytes) in logs.values().flat_map(|image| image.shared_ranges()) {
+        for (id, bytes) in logs.values().flat_map(BucketLogImage::shared_ranges) {
             *referenced.entry(id).or_default() += bytes;
         }
         let mut runs: BTreeMap<u32, BTreeSet<u64>> = BTreeMap::new();

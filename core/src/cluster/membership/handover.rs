@@ -7,10 +7,9 @@
 use alloc::collections::BTreeMap;
 
 use super::Membership;
-use crate::cluster::metadata::balance::{self, PartitionLoads};
+use crate::cluster::metadata::balance::{self, LeaderRacks, PartitionLoads};
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::{Leadership, MembershipEvent, NodeId};
-use crate::metadata::MetadataImage;
 use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
 use crate::types::PartitionId;
@@ -91,7 +90,7 @@ impl Membership {
     }
 
     /// Runs a rebalance if one is due, and submits the handovers whose changes are committed.
-    pub(super) fn hand_over_due(&mut self, now: Timestamp, topics: &MetadataImage) {
+    pub(super) fn hand_over_due(&mut self, now: Timestamp, topics: &dyn LeaderRacks) {
         if self.balance_at().is_some_and(|at| at <= now) {
             self.balance(now, topics);
         }
@@ -107,7 +106,7 @@ impl Membership {
         }
     }
 
-    fn balance(&mut self, now: Timestamp, topics: &MetadataImage) {
+    fn balance(&mut self, now: Timestamp, topics: &dyn LeaderRacks) {
         let (own, lease_ms, incarnation) =
             (self.config.member.id, self.config.lease_ms, self.writer());
         let handover = &mut self.handover;

@@ -63,6 +63,7 @@ use crate::cluster::chain::journal::{BucketJournal, PendingTurn};
 use crate::cluster::logs::block_cache::RemoteBlockCache;
 use crate::cluster::logs::image::BucketLogImages;
 use crate::cluster::logs::takeover::Takeover;
+use crate::cluster::metadata::balance::LeaderRacks;
 use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::metadata::writer::MetadataChain;
@@ -85,7 +86,7 @@ const MONITORED_MAX: usize = 3;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BrokerView<'a> {
     pub(crate) open: &'a OpenPartitionMap,
-    pub(crate) topics: &'a crate::metadata::MetadataImage,
+    pub(crate) topics: &'a dyn LeaderRacks,
     /// Whether the broker has closed turns that it is about to submit for commit.
     pub(crate) has_more: bool,
     /// Whether the broker is still loading partitions that it has been assigned to lead.

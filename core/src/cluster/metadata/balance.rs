@@ -17,7 +17,6 @@ use super::brokers_and_leaders::ClusterMetadata;
 use super::brokers_and_leaders::LiveBroker;
 use crate::cluster::{NodeId, placement_hash};
 use crate::mark;
-use crate::metadata::MetadataImage;
 use crate::types::{PartitionId, TopicId};
 
 /// A difference of at most the value divided by this is tolerated, because every move delays
@@ -77,17 +76,15 @@ fn has_load(state: &ClusterMetadata, loads: &PartitionLoads) -> bool {
 /// no surplus in partition count is tolerated.
 pub(crate) fn moves(
     state: &ClusterMetadata,
-    topics: &MetadataImage,
+    topics: &dyn LeaderRacks,
     own: NodeId,
     loads: &PartitionLoads,
     is_exact: bool,
 ) -> PartitionMoves {
     let (mut moves, mut free) = (Vec::new(), Vec::new());
     let mut in_racks = BTreeMap::new();
-    for topic in topics.topics() {
-        if let Some(rack) = topic.leader_rack() {
-            in_racks.extend(leaders_in_rack(state, topic.id, rack));
-        }
+    for (topic_id, rack) in topics.leader_racks() {
+        in_racks.extend(leaders_in_rack(state, topic_id, rack));
     }
     for (id, placement) in state.partitions().iter().filter(|(_, it)| it.leader == Some(own)) {
         match state.preferred_leader(placement).or_else(|| in_racks.get(id).copied()) {
@@ -107,6 +104,12 @@ pub(crate) fn moves(
         free = idle.into_iter().map(|(_, id)| id).collect();
     }
     if moves.is_empty() { by_count(state, own, &free, is_exact) } else { moves }
+}
+
+/// The topic configs that affect leadership.
+pub(crate) trait LeaderRacks: core::fmt::Debug {
+    /// Returns the topics that set `verdict.leader.rack`, with its value.
+    fn leader_racks(&self) -> Vec<(TopicId, &str)>;
 }
 
 /// Returns a leader in `rack` for each partition of a topic that has no explicit assignment, or

@@ -223,12 +223,12 @@ impl ClusterMetadata {
         for entry in entries {
             match entry {
                 MetadataEntry::Bootstrap { format: format @ 1..=FORMAT } => {
-                    self.format = self.format.max(format)
+                    self.format = self.format.max(format);
                 }
                 MetadataEntry::PauseJournals { .. } => {}
                 MetadataEntry::Bootstrap { format } => return Err(UnsupportedBucketFormat(format)),
                 MetadataEntry::Join { member, properties } => {
-                    self.join(member, properties, &mut deltas)
+                    self.join(member, properties, &mut deltas);
                 }
                 MetadataEntry::End { incarnation, end } => self.end(incarnation, end, &mut deltas),
                 MetadataEntry::Move { to, end } => self.hand_over(writer, &to, end, &mut deltas),

@@ -52,7 +52,7 @@ impl MetadataScan {
             match bytes.map(|bytes| snapshot::decode(&bytes, number)) {
                 Some(Ok(state)) => scan.snapshots.extend([(number, state)]),
                 Some(Err(error)) => {
-                    scan.add_recovered(keys::snapshot(number), error.problem(), None)
+                    scan.add_recovered(keys::snapshot(number), error.problem(), None);
                 }
                 None => {}
             }

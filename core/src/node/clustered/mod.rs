@@ -5,15 +5,19 @@
 
 mod output_barrier;
 
+use alloc::vec::Vec;
+
 use self::output_barrier::OutputBarrier;
 use crate::api::{self, ApiBroker};
 use crate::cluster::{
-    BrokerView, ClusterInput, ClusterOutput, Membership, MembershipConfig, MembershipEvent,
-    MembershipOutput, PeerRequestId, peer_ping,
+    BrokerView, ClusterInput, ClusterOutput, LeaderRacks, Membership, MembershipConfig,
+    MembershipEvent, MembershipOutput, PeerRequestId, peer_ping,
 };
 use crate::io::{ConnId, FileError, FileOp, FileOutcome, Input, Output, RequestId, Ticket};
+use crate::metadata::MetadataImage;
 use crate::outstanding::OutstandingWork;
 use crate::time::Now;
+use crate::types::TopicId;
 
 /// Added to the ids of requests and jobs that membership issues, to distinguish them from the
 /// broker's, which never get this high.
@@ -28,6 +32,12 @@ pub(super) struct ClusterRuntime {
     own_change_end: Option<u64>,
     /// Whether the node is waiting to hand over its partitions before it stops.
     stopping: bool,
+}
+
+impl LeaderRacks for MetadataImage {
+    fn leader_racks(&self) -> Vec<(TopicId, &str)> {
+        self.topics().filter_map(|topic| Some((topic.id, topic.leader_rack()?))).collect()
+    }
 }
 
 impl ClusterRuntime {

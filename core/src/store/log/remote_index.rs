@@ -75,8 +75,8 @@ impl RemoteIndex {
         while !rest.is_empty() {
             let (offset, position, max_timestamp) =
                 (rest.get_i64(), rest.get_u64(), rest.get_i64());
-            if !(last.offset < offset && offset < offsets.end)
-                || !(last.position < position && position < size)
+            if !(last.offset.saturating_add(1)..offsets.end).contains(&offset)
+                || !(last.position + 1..size).contains(&position)
                 || max_timestamp < last.max_timestamp
             {
                 return None;

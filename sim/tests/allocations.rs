@@ -13,8 +13,8 @@ const SEEDS: u64 = 40;
 
 /// The limit catches a new allocation on the path of every input. Requests that wait for a node to
 /// start produce fewer inputs than requests that are rejected and retried, which raises the
-/// average.
-const ALLOCATIONS_PER_INPUT_MAX: u64 = 18;
+/// average. So do worlds with a bucket, which copy each request in case it has to be hedged.
+const ALLOCATIONS_PER_INPUT_MAX: u64 = 21;
 
 /// Returns the number of inputs in a seed's world. Conformance checks are excluded, because much of
 /// their work is not node input.

@@ -62,6 +62,8 @@ pub(crate) struct SegmentWalk {
     next: Offset,
     /// The position after the last valid batch, while the walk is searching for another.
     invalid_since: Option<u64>,
+    /// Whether a damaged range has ended.
+    has_damage: bool,
     /// The minimum length of the next read, and (next field) the length of the last one.
     needed: u64,
     requested: u64,
@@ -76,7 +78,8 @@ impl SegmentWalk {
     /// Creates a walk that begins at `position`, where the span's first offset is stored.
     pub(crate) const fn from_position(span: SegmentSpan, position: u64) -> Self {
         let (next, is_done) = (span.offsets.start, position >= span.size);
-        Self { span, position, next, invalid_since: None, needed: 0, requested: 0, is_done }
+        let (invalid_since, has_damage) = (None, false);
+        Self { span, position, next, invalid_since, has_damage, needed: 0, requested: 0, is_done }
     }
 
     /// Returns the position and length of the next read, or `None` at the end of the segment.
@@ -102,6 +105,10 @@ impl SegmentWalk {
                 let mut rest = bytes.clone();
                 let with_next = (size + BatchHeader::LENGTH as u64).min(limit - self.position);
                 match LogBatch::split_from(&mut rest) {
+                    Ok(_) if self.invalid_since.is_some() && (bytes.len() as u64) < with_next => {
+                        return self.needed = with_next;
+                    }
+                    Ok(batch) if self.has_damaged_offset(&batch, &rest) => skip = header.size(),
                     Ok(batch) => {
                         self.end_damage(self.position, header.base_offset, None, &mut visit);
                         (self.position, self.next, bytes) =
@@ -136,6 +143,23 @@ impl SegmentWalk {
             && header.last_offset() < self.span.offsets.end
     }
 
+    /// Returns whether the damage before a batch may extend into its base offset, which the CRC does
+    /// not cover. `rest` has the bytes after the batch.
+    fn has_damaged_offset(&self, batch: &LogBatch, rest: &[u8]) -> bool {
+        if self.invalid_since.is_none() {
+            return false;
+        }
+        // The damaged bytes held at least one offset, unless earlier batches were misdirected.
+        let skips_no_offset = batch.header.base_offset == self.next && !self.has_damage;
+        let is_last = self.position + batch.size() == self.span.size;
+        let following = match BatchHeader::decode(rest) {
+            _ if is_last => Some(self.span.offsets.end).filter(|end| *end < Offset::MAX),
+            header => header.filter(|it| it.magic == 2).map(|it| it.base_offset),
+        };
+        let is_compacted = batch.end() <= self.span.holes_end;
+        skips_no_offset || (!is_compacted && following.is_some_and(|next| next > batch.end()))
+    }
+
     fn end_damage(
         &mut self,
         position: u64,
@@ -144,6 +168,7 @@ impl SegmentWalk {
         visit: &mut impl FnMut(SegmentPart),
     ) {
         if let Some(start) = self.invalid_since.take() {
+            self.has_damage = true;
             let (bytes, offsets) = (start..position, self.next..offset);
             visit(SegmentPart::Damaged(DamagedRange { bytes, offsets, file_length }));
         }

@@ -244,6 +244,28 @@ fn corrupt_batch_fails_only_its_own_reads() {
 }
 
 #[test]
+fn batch_whose_base_offset_is_the_end_of_the_damage_is_not_served_at_another_offset() {
+    for (first, wrong_offset) in [(0, 0_i64), (1, 1), (1, 2)] {
+        let (mut world, id) = stopped(0);
+        world.disk.corrupt(&segments(&world)[0], |bytes| {
+            bytes[first * BATCH..4 * BATCH].fill(0);
+            bytes[4 * BATCH..][..8].copy_from_slice(&wrong_offset.to_be_bytes());
+        });
+        world.lose_journal();
+        world.restart();
+        world.settle();
+        let lost = first as Offset..5;
+        for offset in 0..10 {
+            let found = world.find(id, offset, offset + 1, 1000).map(|found| found.end);
+            let expected =
+                if lost.contains(&offset) { Err(StorageError::Corrupt) } else { Ok(offset + 1) };
+            assert_eq!(found, expected, "offset {offset}, base offset {wrong_offset}");
+        }
+        assert_eq!(impacts(&world), [(Impact::Unreadable, Some(lost))]);
+    }
+}
+
+#[test]
 fn corrupt_batch_is_restored_from_the_journal() {
     let (mut world, _) = with_journal(0);
     world.store.stop();

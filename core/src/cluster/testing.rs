@@ -1,9 +1,9 @@
-//! Writes to an in-memory bucket as a broker of release 1a65ad1 does.
+//! Builds bucket objects for tests, mostly as a broker of release 1a65ad1 writes them.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 
 use super::chain::envelope::{self, BucketObjectKind, ObjectHeader};
 use super::metadata::entry::{self, BrokerProperties, FORMAT, FORMAT_2, MetadataEntry};
@@ -58,4 +58,11 @@ pub(crate) fn bootstrap_in_format_2(bucket: &mut InMemoryBucket) {
 pub(crate) fn switch_to_newest_format(bucket: &mut InMemoryBucket) {
     let next = metadata_end(bucket);
     put(bucket, next, &[MetadataEntry::Bootstrap { format: FORMAT }]);
+}
+
+/// Returns the seal that a failure detector writes under this number of any journal.
+pub(crate) fn seal_by_another_broker(number: u64) -> Bytes {
+    let nonce = super::chain::evidence::seal_nonce(7, number);
+    let header = ObjectHeader { kind: BucketObjectKind::Seal, writer: Incarnation(7), nonce };
+    envelope::pack(header, Vec::new()).concat().into()
 }

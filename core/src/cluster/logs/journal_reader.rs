@@ -17,7 +17,7 @@ use super::checkpoint_format;
 use super::image::{BucketLogImage, BucketLogImages};
 use crate::cluster::chain::changes;
 use crate::cluster::chain::envelope::{self, BucketObjectKind, MISSING, ObjectError};
-use crate::cluster::chain::evidence::{self, JournalEvidence, PartitionFilter};
+use crate::cluster::chain::evidence::{self, JournalEvidence, PartitionFilter, UNCOMMITTED_MAX};
 use crate::cluster::keys::{self, JournalListing};
 use crate::cluster::{Backoff, BucketOp, BucketOutcome, Incarnation, Leadership, LogChange};
 use crate::damage::{Damage, Impact};
@@ -34,6 +34,8 @@ pub(crate) enum JournalReadTarget {
     List,
     Checkpoint(u64),
     Object(u64),
+    /// An object after a seal. Its evidence may show that the seal has replaced a committed object.
+    AfterSeal(u64),
     /// A second LIST after a seal is found, to check that no newer checkpoint makes the seal
     /// invalid.
     ValidateSeal,
@@ -85,6 +87,8 @@ pub(crate) struct JournalReader {
     committed: u64,
     /// The newest checkpoint and the first unreadable object of the previous round.
     suspected: Option<(Option<u64>, String)>,
+    /// The number of a seal that an earlier round has found to belong to another journal.
+    misplaced_seal: Option<u64>,
     retry_at: Timestamp,
     backoff: Backoff,
     /// The number of restarts. Results from earlier rounds are ignored.
@@ -108,6 +112,7 @@ impl JournalReader {
             gaps: Vec::new(),
             committed: 0,
             suspected: None,
+            misplaced_seal: None,
             retry_at: Timestamp::default(),
             backoff: Backoff::default(),
             round: 0,
@@ -141,9 +146,9 @@ impl JournalReader {
         mark!(SourceReadAgain);
         let changes = self.changes.keys().map(|leadership| (*leadership, Vec::new())).collect();
         let (suspected, round) = (self.suspected.take(), self.round + 1);
-        let Self { incarnation, until, backoff, .. } = *self;
-        *self =
-            Self { until, changes, suspected, retry_at, backoff, round, ..Self::new(incarnation) };
+        let Self { incarnation, until, backoff, misplaced_seal, .. } = *self;
+        let new = Self::new(incarnation);
+        *self = Self { until, changes, suspected, misplaced_seal, retry_at, backoff, round, ..new };
     }
 
     fn restart(&mut self, now: Timestamp) {
@@ -177,7 +182,7 @@ impl JournalReader {
             JournalReadTarget::Checkpoint(number) => {
                 BucketOp::Get { key: keys::checkpoint(self.incarnation, number) }
             }
-            JournalReadTarget::Object(number) => {
+            JournalReadTarget::Object(number) | JournalReadTarget::AfterSeal(number) => {
                 BucketOp::Get { key: keys::journal(self.incarnation, number) }
             }
         };
@@ -203,6 +208,9 @@ impl JournalReader {
             {
                 self.step = JournalReaderStep::Sealed;
             }
+            (JournalReadTarget::AfterSeal(number), outcome) => {
+                self.on_object_after_seal(now, number, outcome.into_bytes());
+            }
             (JournalReadTarget::Checkpoint(number), outcome) => {
                 self.on_checkpoint(now, number, outcome.into_bytes());
             }
@@ -218,6 +226,29 @@ impl JournalReader {
                 }
             }
             _ => self.restart(now),
+        }
+    }
+
+    /// Reads the last listed object between the seal and `end`, or else validates the seal. A seal by
+    /// another broker does not name its journal, so only the objects after it can contradict it.
+    fn examine_seal(&mut self, end: u64) {
+        let last = self.listed.range(..end).next_back().filter(|number| **number > self.next);
+        self.step = JournalReaderStep::Request(
+            last.map_or(JournalReadTarget::ValidateSeal, |it| JournalReadTarget::AfterSeal(*it)),
+        );
+    }
+
+    fn on_object_after_seal(&mut self, now: Timestamp, number: u64, bytes: Option<Bytes>) {
+        let header = bytes.and_then(|bytes| Some(evidence::unpack_journal(&bytes, number).ok()?.0));
+        let own = header.filter(|header| header.writer == self.incarnation);
+        match own.and_then(|header| JournalEvidence::decode(header.nonce, number)) {
+            Some(evidence) if evidence.committed > self.next => {
+                self.misplaced_seal = Some(self.next);
+                self.restart(now);
+            }
+            Some(_) => self.step = JournalReaderStep::Request(JournalReadTarget::ValidateSeal),
+            // The journals of earlier releases have no evidence, so the search is bounded.
+            None => self.examine_seal(number.min(self.next + UNCOMMITTED_MAX as u64)),
         }
     }
 
@@ -311,7 +342,10 @@ impl JournalReader {
         if number >= self.until {
             self.next += 1;
         } else if header.kind == BucketObjectKind::Seal {
-            self.step = JournalReaderStep::Request(JournalReadTarget::ValidateSeal);
+            if self.misplaced_seal == Some(number) {
+                return Err(ObjectError::Misplaced);
+            }
+            self.examine_seal(u64::MAX);
         } else {
             for change in changes::decode(&content)? {
                 let leadership = Leadership::new(change.partition, change.epoch);

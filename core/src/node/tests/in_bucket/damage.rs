@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::test_cluster::TestCluster;
-use crate::cluster::testing::write_bundle;
+use crate::cluster::testing::{seal_by_another_broker, write_bundle};
 use crate::damage::{Damage, Impact};
 use crate::node::tests::requests::{create_topics, produced};
 
@@ -111,6 +111,15 @@ fn last_journal_object_before_a_clean_stop_is_required() {
     cluster.remove(&last);
     cluster.restart(1);
     assert_offline(&mut cluster, &last);
+}
+
+#[test]
+fn seal_of_another_journal_in_place_of_a_committed_object_is_corrupt() {
+    let (mut cluster, objects) = journaled();
+    let number = objects[1].rsplit('/').next().unwrap().parse().unwrap();
+    cluster.bucket.objects.insert(objects[1].clone(), seal_by_another_broker(number));
+    cluster.restart(1);
+    assert_eq!(assert_offline(&mut cluster, &objects[1]).offsets, Some(1..2));
 }
 
 #[test]

@@ -32,6 +32,8 @@ const EVENTS_BEFORE_MAX: u32 = 1_500;
 /// The average time per operation above which a backup is slow. In an idle world, the few events
 /// before each operation take that long, and a round of probes then always meets a heartbeat.
 const SLOW_OP_US: u64 = 50_000;
+/// With a shorter lease, a pause can end before all brokers have learned of it.
+const RELIABLE_PAUSE_LEASE_MS_MIN: u64 = 1_000;
 
 /// Gives a backup access to the world, which runs for a random number of events before each
 /// operation.
@@ -119,6 +121,8 @@ impl World {
         self.env.trace_line(0, || format!("the backup ends: {result:?}"));
         let is_slow = self.env.now_us - at_us > ops.get() * SLOW_OP_US;
         let was_paused = self.brokers.iter().any(|broker| broker.paused_until_us() > at_us);
+        let leases_ms = self.brokers.iter().map(|broker| broker.config().verdict_lease_ms);
+        let is_pause_short = leases_ms.min() < Some(RELIABLE_PAUSE_LEASE_MS_MIN);
         let stayed_healthy = was_healthy
             && self.brokers[0].is_healthy()
             && self.brokers[0].incarnation == incarnation;
@@ -133,10 +137,9 @@ impl World {
             // A pause lasts at most a third of the lease, which a slow bucket or backup can use up, and a
             // paused broker misses it. The backup then fails with an error that says so.
             Err(BackupError::SourceTooBusy(_))
-                if self
-                    .env
-                    .bucket()
-                    .is_some_and(|bucket| bucket.is_slow() || is_slow || was_paused) =>
+                if self.env.bucket().is_some_and(|bucket| {
+                    bucket.is_slow() || is_slow || was_paused || is_pause_short
+                }) =>
             {
                 return;
             }

@@ -164,7 +164,9 @@ impl World {
     }
 
     fn run_broker_checks(&mut self, client: ClientId, checks: &[u32]) -> CheckResult {
-        if checks.is_empty() {
+        // A broker whose records were destroyed keeps a partition or a coordinator offline.
+        let mut events = self.env.history.entries.iter().map(|entry| &entry.event);
+        if checks.is_empty() || events.any(|it| matches!(it, Event::Damaged { records: true })) {
             return Ok(());
         }
         let mut harness = BrokerHarness::new(self, client);

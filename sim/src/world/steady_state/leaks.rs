@@ -46,9 +46,9 @@ impl World {
     /// Waits until nothing is held, and waits longer while compaction continues.
     fn await_release(&mut self, held: fn(&Self) -> Held) -> CheckResult {
         for _ in 1..COMPACTING_TIMEOUTS_MAX {
-            let compactions = marks::count(Mark::BucketLogCompacted);
+            let before = compactions();
             let result = self.await_release_once(held);
-            let passes = marks::count(Mark::BucketLogCompacted) - compactions;
+            let passes = compactions() - before;
             if result.is_ok() || passes < COMPACTING_PASSES_MIN {
                 return result;
             }
@@ -94,6 +94,11 @@ impl World {
         held.extend(garbage.map(|key| (format!("the bucket has the unneeded object {key}"), 1)));
         held
     }
+}
+
+/// Returns the number of completed compactions, on a disk or in a bucket.
+fn compactions() -> u64 {
+    marks::count(Mark::CleaningDone) + marks::count(Mark::BucketLogCompacted)
 }
 
 /// Returns what a disk has beyond the logs that the node reports.

@@ -69,10 +69,12 @@ impl SegmentRewrite {
         image: &mut BucketLogImage,
         log: &Partition,
         policy: &SizePolicy,
+        may_merge: bool,
     ) -> Option<Self> {
         let (range, plan) = match plan_compaction(image, log, policy) {
             Some((count, plan)) => (0..count, Some(plan)),
-            None => (policy.segments_to_merge(image, log)?, None),
+            None if may_merge => (policy.segments_to_merge(image, log)?, None),
+            None => return None,
         };
         let old = image.prefix.segments[range].to_vec();
         let (pass, at) = match &plan {

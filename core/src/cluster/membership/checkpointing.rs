@@ -99,7 +99,7 @@ impl Membership {
             self.checkpointer.check_at = now.after_ms(self.config.log_check_interval_ms);
             self.check_logs(open);
         }
-        self.advance_rewrites(open);
+        self.advance_rewrites(now, open);
         self.advance_repacks(open);
         self.begin_checkpoint(open);
         let checkpointer = &mut self.checkpointer;

@@ -1,5 +1,5 @@
 //! Compacts and merges the logs that this incarnation leads in round-robin order, up to
-//! `log.cleaner.threads` at a time.
+//! `log.cleaner.threads` at a time. Merges are rare while consumers read from the bucket.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -13,6 +13,33 @@ use crate::cluster::{BucketOutcome, Leadership, MembershipEvent};
 use crate::config::BrokerConfig;
 use crate::mark;
 use crate::outstanding::OutstandingWork;
+use crate::time::Timestamp;
+
+/// The time after the last download for a consumer during which merges are throttled.
+const CONSUMER_IDLE_MS: u64 = 2_000;
+/// The interval between throttled merges. They are not stopped, because a consumer may never finish.
+const THROTTLED_MERGE_INTERVAL_MS: u64 = 10_000;
+
+/// Keeps merges from taking the bandwidth of consumers that are catching up.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct MergeThrottle {
+    consumers_read_until: Timestamp,
+    next_merge_at: Timestamp,
+}
+
+impl MergeThrottle {
+    pub(super) const fn on_consumer_download(&mut self, now: Timestamp) {
+        self.consumers_read_until = now.after_ms(CONSUMER_IDLE_MS);
+    }
+
+    const fn on_merge_started(&mut self, now: Timestamp) {
+        self.next_merge_at = now.after_ms(THROTTLED_MERGE_INTERVAL_MS);
+    }
+
+    fn may_merge(self, now: Timestamp) -> bool {
+        now >= self.consumers_read_until.min(self.next_merge_at)
+    }
+}
 
 /// The rewrites in progress and the candidates for the next ones.
 #[derive(Clone, Debug, Default)]
@@ -23,6 +50,7 @@ pub(super) struct RewriteScheduler {
     /// The logs that may need a rewrite, and (next field) the one that was checked last.
     pub(super) candidates: BTreeSet<Leadership>,
     last: Option<Leadership>,
+    pub(super) throttle: MergeThrottle,
 }
 
 impl RewriteScheduler {
@@ -51,8 +79,9 @@ impl Membership {
             config.log_cleaner_enable.then(|| config.cleaner_map_bytes());
     }
 
-    /// Advances the rewrites in progress, and starts the next ones.
-    pub(super) fn advance_rewrites(&mut self, open: &OpenPartitionMap) {
+    /// Advances the rewrites in progress, and starts the next ones. A merge that is throttled
+    /// waits until its log is a candidate again.
+    pub(super) fn advance_rewrites(&mut self, now: Timestamp, open: &OpenPartitionMap) {
         for leadership in self.rewriter.running.keys().copied().collect::<Vec<_>>() {
             if self.leads(leadership) {
                 self.finish_rewrite_if_written(leadership);
@@ -63,13 +92,17 @@ impl Membership {
         while self.rewriter.running.len() < self.config.rewrites_max
             && let Some(leadership) = self.rewriter.next_candidate()
         {
+            let may_merge = self.rewriter.throttle.may_merge(now);
             if self.leads(leadership)
                 && !self.repacker.busy.contains(&leadership)
                 && let (Some(image), Some(log)) =
                     (self.logs.get_mut(&leadership), open.get(&leadership.partition))
                 && let Some(rewrite) =
-                    SegmentRewrite::begin(leadership, image, log, &self.config.policy)
+                    SegmentRewrite::begin(leadership, image, log, &self.config.policy, may_merge)
             {
+                if !rewrite.is_compaction() {
+                    self.rewriter.throttle.on_merge_started(now);
+                }
                 if !self.rewriter.running.is_empty() {
                     mark!(CleaningConcurrent);
                 }
@@ -149,5 +182,37 @@ impl Membership {
         {
             image.unneeded.extend(new.iter().map(|segment| segment.key(leadership.partition)));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the seconds in which a merge starts, if a consumer downloads for `reading_seconds`.
+    fn merges_in_30_seconds(reading_seconds: u64) -> Vec<u64> {
+        let mut throttle = MergeThrottle::default();
+        let starts_merge = |second: &u64| {
+            let now = Timestamp(0).after_ms(second * 1_000);
+            if *second < reading_seconds {
+                throttle.on_consumer_download(now);
+            }
+            let may_merge = throttle.may_merge(now);
+            if may_merge {
+                throttle.on_merge_started(now);
+            }
+            may_merge
+        };
+        (0..30).filter(starts_merge).collect()
+    }
+
+    #[test]
+    fn merges_are_rare_while_a_consumer_downloads() {
+        assert_eq!(merges_in_30_seconds(30), [0, 10, 20]);
+    }
+
+    #[test]
+    fn merges_resume_when_consumers_are_idle() {
+        assert_eq!(merges_in_30_seconds(26), [0, 10, 20, 27, 28, 29]);
     }
 }

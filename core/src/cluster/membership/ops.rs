@@ -69,6 +69,7 @@ impl Membership {
         self.maintain_logs(now, node.open);
         self.collect_garbage(now);
         while let Some((block, op)) = self.reads.poll_op() {
+            self.rewriter.throttle.on_consumer_download(now);
             self.retries.push(RetriedOpKind::Read(block), op);
         }
         while let Some((ticket, read)) = self.reads.poll_completed() {

@@ -36,7 +36,17 @@ async fn missing_permission_ends_the_broker_although_other_requests_succeed() {
     assert_fatal(is_journal_put, 403, "AccessDenied", "s3:PutObject").await;
     assert_fatal(is_get, 403, "AccessDenied", "s3:GetObject").await;
     assert_fatal(|it| it.target.contains('?'), 403, "AccessDenied", "s3:ListBucket").await;
-    assert_fatal(|it| it.method == "DELETE", 403, "AccessDenied", "s3:DeleteObject").await;
+}
+
+/// Release 1a65ad1 serves from such a bucket.
+#[tokio::test]
+async fn broker_without_the_permission_to_delete_serves_and_logs_the_remedy() {
+    let url = mock_s3::start(|it| (it.method == "DELETE").then(|| error(403, "AccessDenied")));
+    let dir = temp_dir();
+    let broker =
+        Broker::start(dir.path(), &endpoint_with_keys(&url), "--bucket s3://test --data c").await;
+    broker.produce("a", 20_000).await;
+    assert!(log(dir.path()).contains("s3:DeleteObject"), "{}", log(dir.path()));
 }
 
 #[tokio::test]

@@ -29,7 +29,7 @@ mod metadata_updates;
 mod op_kind;
 mod ops;
 mod pause;
-mod probe;
+pub(super) mod probe;
 mod reachability;
 mod repacking;
 

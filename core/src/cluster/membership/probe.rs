@@ -37,7 +37,8 @@ fn retry_at(now: Timestamp, failures: u32) -> Timestamp {
 
 /// The result of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ProbeResult {
+pub enum ProbeResult {
+    /// The bucket has enforced the condition.
     Passed,
     /// Two PUTs of one key have succeeded.
     Failed,
@@ -54,9 +55,9 @@ enum ProbeStep {
     Overwriting,
 }
 
-/// A probe in progress.
+/// A test of whether a bucket enforces conditional PUTs.
 #[derive(Clone, Debug)]
-pub(super) struct ConditionalPutProbe {
+pub struct ConditionalPutProbe {
     nonce: u128,
     round: usize,
     step: ProbeStep,
@@ -75,7 +76,9 @@ pub(super) struct ConditionalPutProbe {
 }
 
 impl ConditionalPutProbe {
-    pub(super) fn new(nonce: u128) -> Self {
+    /// Creates a probe whose keys are derived from a random value.
+    #[must_use]
+    pub fn new(nonce: u128) -> Self {
         Self {
             nonce,
             round: 0,
@@ -95,12 +98,19 @@ impl ConditionalPutProbe {
         keys::probe(self.nonce ^ round as u128)
     }
 
-    pub(super) fn next_timeout(&self) -> Option<Timestamp> {
+    /// Returns the keys that the probe has used, which the caller must delete.
+    pub fn keys(&self) -> impl Iterator<Item = String> {
+        (0..=self.round).map(|round| self.key(round))
+    }
+
+    /// Returns when the next operations are due, or `None` while some are in flight.
+    #[must_use]
+    pub fn next_timeout(&self) -> Option<Timestamp> {
         (self.in_flight == 0).then_some(self.next_at)
     }
 
     /// Returns the operations that are due. They must be started together.
-    pub(super) fn poll_ops(&mut self, now: Now) -> Vec<BucketOp> {
+    pub fn poll_ops(&mut self, now: Now) -> Vec<BucketOp> {
         if self.next_timeout().is_none_or(|at| at > now.at) {
             return Vec::new();
         }
@@ -122,7 +132,7 @@ impl ConditionalPutProbe {
     }
 
     /// Handles the result of an operation. Returns the result of the probe once it is complete.
-    pub(super) fn on_result(&mut self, now: Now, result: &BucketResult) -> Option<ProbeResult> {
+    pub fn on_result(&mut self, now: Now, result: &BucketResult) -> Option<ProbeResult> {
         self.in_flight -= 1;
         self.has_response |= result.is_ok();
         self.has_unknown_outcome |= result.is_err();
@@ -183,7 +193,7 @@ pub(super) struct ProbeCleanup {
 impl ProbeCleanup {
     /// Schedules the deletion of the objects of a probe that has ended.
     pub(super) fn add_own(&mut self, now: Timestamp, probe: &ConditionalPutProbe) {
-        for key in (0..=probe.round).map(|round| probe.key(round)) {
+        for key in probe.keys() {
             if probe.has_unknown_outcome {
                 self.waiting.insert((now.after_ms(ABANDONED_AFTER_MS), key.clone(), 0));
             }

@@ -15,6 +15,8 @@ use super::store::{Progress, ProgressFn, Store};
 /// The environment variable that names the journal bucket. The same name followed by `_` is the
 /// prefix of the variables that apply only to that bucket.
 const JOURNAL_VARIABLE: &str = "VERDICT_BUCKET_JOURNAL";
+/// The directory of the objects that test conditional PUTs.
+const PROBES: &str = "probes";
 
 /// A client for one bucket, or for the two buckets of a cluster.
 pub struct BucketClient {
@@ -75,19 +77,24 @@ impl BucketClient {
         journal_bucket::verify(&self.main, self.journal.as_ref(), is_writer, timeout).await
     }
 
-    /// Sends the kinds of request that a broker may otherwise first need after it has started.
+    /// Sends the kinds of request that a broker may otherwise first need after it has started. A
+    /// broker can serve without the permission to delete, so that failure is only logged.
     pub(super) async fn check_permissions(
         &self,
         node_id: i32,
         timeout: Duration,
     ) -> Result<(), BucketError> {
-        let prefix = format!("{}probes", self.main_prefix());
+        let prefix = format!("{}{PROBES}", self.main_prefix());
         for store in [&self.main].into_iter().chain(&self.journal) {
             let list = BucketOp::List { folder: prefix.clone() };
             let delete = BucketOp::Delete { key: format!("{prefix}/permissions-{node_id}") };
             let (listed, deleted) =
                 tokio::join!(store.perform(list, timeout), store.perform(delete, timeout));
-            listed.and(deleted)?;
+            listed?;
+            if let Some(error) = deleted.err().filter(BucketError::is_permanent) {
+                let bucket = error.bucket();
+                tracing::error!(bucket, %error, "cannot delete objects; the bucket will keep growing");
+            }
         }
         Ok(())
     }
@@ -119,15 +126,20 @@ impl BucketClient {
         op: &BucketOp,
         progress: ProgressFn<'_>,
     ) -> Result<BucketOutcome, BucketError> {
+        // Both buckets have probe objects, which the node lists and deletes.
+        let is_probe = op.key().starts_with(PROBES);
+        if let (BucketOp::Delete { .. }, Some(journal), true) = (op, &self.journal, is_probe) {
+            journal.request(DATA_PREFIX, op, progress).await?;
+        }
         let (BucketOp::List { folder }, Some(journal)) = (op, &self.journal) else {
             return self.store_of(op).request(self.main_prefix(), op, progress).await;
         };
         let mut keys = Vec::new();
         // The journal comes first. A journal object is deleted only after a checkpoint covers it,
         // so the second LIST shows a checkpoint for every object that the first one has missed.
-        if folder.is_empty() || folder.starts_with("lives") {
+        if folder.is_empty() || folder.starts_with("lives") || is_probe {
             keys = journal.list(DATA_PREFIX, folder, progress).await?;
-            keys.retain(|key| BucketOp::is_journal_key(key));
+            keys.retain(|key| is_probe || BucketOp::is_journal_key(key));
             progress(Progress::Listed);
         }
         keys.extend(self.main.list(DATA_PREFIX, folder, progress).await?);
@@ -192,6 +204,25 @@ mod tests {
                 bucket.perform(read, TIMEOUT).await.ok(),
                 Some(BucketOutcome::Bytes(rest.into()))
             );
+        }
+    }
+
+    #[tokio::test]
+    async fn probe_object_in_the_journal_bucket_is_listed_until_it_is_deleted() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let [main, journal] =
+            ["main", "journal"].map(|it| dir.path().join(it).display().to_string());
+        let bucket = BucketClient::open_cluster(&main, Some(&journal)).expect("open the buckets");
+        let journal = BucketClient::open(&journal).expect("open the journal bucket");
+        journal.perform(create("data/probes/1", b""), TIMEOUT).await.expect("create the object");
+        let key = "probes/1".to_owned();
+        for expected in [vec![key.clone()], Vec::new()] {
+            let listed = bucket.perform(BucketOp::List { folder: PROBES.into() }, TIMEOUT).await;
+            assert_eq!(listed.ok(), Some(BucketOutcome::Keys(expected)));
+            bucket
+                .perform(BucketOp::Delete { key: key.clone() }, TIMEOUT)
+                .await
+                .expect("delete it");
         }
     }
 

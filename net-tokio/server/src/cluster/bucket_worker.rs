@@ -201,6 +201,7 @@ impl BucketWorker {
                 self.health.has_started |= self.health.has_written_journal && metrics.has_joined();
                 match &result {
                     Ok(_) => self.health.on_success(&op),
+                    Err(error) if matches!(op, BucketOp::Delete { .. }) => self.health.log(error),
                     Err(error) => _ = self.health.on_failure(error),
                 }
                 self.queue.on_result(now, request, result.map_err(|_| UnknownOutcome));
@@ -234,28 +235,37 @@ impl BucketHealth {
 
     /// Records a failure. Returns `false` if the broker gives up on the bucket.
     fn on_failure(&mut self, error: &BucketError) -> bool {
-        let bucket = error.bucket();
-        let needs_operator = match error.kind {
+        if self.needs_operator(error) && !self.has_started {
+            let reason = format!("cannot use bucket {}: {error}", error.bucket());
+            // The server may already have stopped.
+            let _ = self.notices.send(NodeNotice::Fatal(reason));
+            return false;
+        }
+        self.log(error);
+        true
+    }
+
+    fn needs_operator(&mut self, error: &BucketError) -> bool {
+        match error.kind {
             FailureKind::Transient | FailureKind::TimedOut => false,
             FailureKind::CredentialsExpired | FailureKind::NoCredentials => {
                 let since = self.lacks_credentials_since.get_or_insert_with(Instant::now);
                 since.elapsed() >= CREDENTIALS_TIMEOUT
             }
             FailureKind::Permanent(_) => true,
-        };
-        if needs_operator && !self.has_started {
-            let reason = format!("cannot use bucket {bucket}: {error}");
-            // The server may already have stopped.
-            let _ = self.notices.send(NodeNotice::Fatal(reason));
-            return false;
         }
+    }
+
+    /// Logs a failure, unless a similar one was logged recently.
+    fn log(&mut self, error: &BucketError) {
+        let bucket = error.bucket();
         let is_due = |at: Option<Instant>| at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL);
-        if needs_operator {
+        if self.needs_operator(error) {
             if is_due(self.permanent_logged_at) {
                 tracing::error!(bucket, %error, "the bucket rejects requests; retrying");
                 self.permanent_logged_at = Some(Instant::now());
             }
-            return true;
+            return;
         }
         self.unlogged_failures += 1;
         if is_due(self.logged_at) {
@@ -263,6 +273,5 @@ impl BucketHealth {
             tracing::warn!(bucket, failures, %error, "bucket operation failed; retrying");
             self.logged_at = Some(Instant::now());
         }
-        true
     }
 }

@@ -11,7 +11,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use verdict_core::cluster::migration::founding_key;
-use verdict_core::cluster::{BucketOp, BucketOutcome};
+use verdict_core::cluster::{
+    BucketOp, BucketOutcome, ConditionalPutProbe, ProbeResult, UnknownOutcome,
+};
+use verdict_transport::clock::Clock;
 use verdict_transport::entropy::entropy;
 
 use super::bucket_error::{BucketError, FailureKind};
@@ -22,9 +25,8 @@ pub(super) const DATA_PREFIX: &str = "data/";
 const MAIN_HEADER: &str = "This is the main bucket of a Verdict cluster.\n";
 const JOURNAL_HEADER: &str = "This is the journal bucket of a Verdict cluster.\n";
 const MARKER_BYTES_MAX: u32 = 8_192;
-/// The number of keys, and of concurrent PUTs for each, that test the journal bucket.
-const PROBE_KEYS: usize = 8;
-const PROBE_PUTS: usize = 4;
+/// The time for which a probe retries failed requests before it reports one.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 const USE_OWN_JOURNAL: &str = "set verdict.bucket.journal, or VERDICT_BUCKET_JOURNAL for a tool, to the \
      journal bucket of this cluster; if that bucket is lost, restore the cluster from a backup";
@@ -172,28 +174,34 @@ async fn create_markers(main: Bucket<'_>, journal: Bucket<'_>) -> Result<(), Buc
     }
 }
 
-/// Tests that the journal bucket accepts only one of several concurrent PUTs of a key. Seals depend
-/// on this, and the broker's own probe reaches only the main bucket.
+/// Tests that the journal bucket enforces conditional PUTs. Seals depend on this, and the node's own
+/// probe reaches only the main bucket. The node deletes the objects that remain after a failure.
 async fn probe(journal: Bucket<'_>) -> Result<(), BucketError> {
-    for _ in 0..PROBE_KEYS {
-        let nonce = entropy().map_err(|error| journal.retry(error.to_string()))?;
-        let key = format!("{DATA_PREFIX}probes/{nonce:032x}");
-        let results = join_all((0..PROBE_PUTS).map(|_| journal.put(key.clone(), "probe"))).await;
-        journal.store.perform(BucketOp::Delete { key }, journal.timeout).await?;
-        match results.iter().filter(|result| matches!(result, Ok(BucketOutcome::Done))).count() {
-            0 => {
-                let error = results.into_iter().find_map(Result::err);
-                return Err(error.unwrap_or_else(|| journal.retry("all probe PUTs conflicted")));
-            }
-            1 => {}
-            _ => {
-                return Err(journal.reject(
-                    "a conditional PUT overwrote an existing object, so two brokers could both \
-                     lead a partition",
-                    "use a store with atomic conditional PUTs",
-                ));
-            }
+    let nonce = entropy().map_err(|error| journal.retry(error.to_string()))?;
+    let (mut probe, clock) = (ConditionalPutProbe::new(nonce), Clock::start());
+    let perform = |op| journal.store.perform_below(DATA_PREFIX, op, journal.timeout);
+    let mut result = None;
+    while result.is_none() {
+        let due = probe.next_timeout().expect("all operations of the last step have completed");
+        tokio::time::sleep_until(clock.instant(due)).await;
+        let mut outcomes = join_all(probe.poll_ops(clock.now()).into_iter().map(perform)).await;
+        let is_overdue = u128::from(clock.monotonic().as_ms()) > PROBE_TIMEOUT.as_millis();
+        let gives_up = |error: &BucketError| is_overdue || error.is_permanent();
+        if let Some(at) = outcomes.iter().position(|it| it.as_ref().is_err_and(gives_up)) {
+            outcomes.swap_remove(at)?;
+        }
+        for outcome in outcomes {
+            result = probe.on_result(clock.now(), &outcome.map_err(|_| UnknownOutcome));
         }
     }
-    Ok(())
+    join_all(probe.keys().map(|key| perform(BucketOp::Delete { key }))).await;
+    match result {
+        Some(ProbeResult::Passed) => Ok(()),
+        Some(ProbeResult::Failed) => Err(journal.reject(
+            "a conditional PUT overwrote an existing object, so two brokers could both lead a \
+             partition",
+            "use a store with atomic conditional PUTs",
+        )),
+        _ => Err(journal.retry("the test of conditional PUTs took too long to be conclusive")),
+    }
 }

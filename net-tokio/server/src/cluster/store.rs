@@ -62,9 +62,19 @@ impl Store {
         op: BucketOp,
         timeout: Duration,
     ) -> Result<BucketOutcome, BucketError> {
+        self.perform_below("", op, timeout).await
+    }
+
+    /// Like [`Self::perform`], for a key below `prefix`.
+    pub(super) async fn perform_below(
+        &self,
+        prefix: &str,
+        op: BucketOp,
+        timeout: Duration,
+    ) -> Result<BucketOutcome, BucketError> {
         let (sender, parts) = mpsc::unbounded_channel();
         let progress = move |part| drop(sender.send(part));
-        self.collect(&op, timeout, self.request("", &op, &progress), parts).await
+        self.collect(&op, timeout, self.request(prefix, &op, &progress), parts).await
     }
 
     /// Awaits a request and joins the parts of its response.

@@ -230,6 +230,8 @@ labels! {
     Recompression: Detail = "recompression",
     /// Whether the brokers of a cluster and its consumers have racks.
     Racks: Config = "cluster.racks",
+    /// Whether a broker writes its journal with direct I/O until its next restart.
+    DirectIo: Config = "disk.direct_io",
 }
 
 impl Label {

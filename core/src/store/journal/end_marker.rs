@@ -24,6 +24,7 @@ static ZEROS: [u8; (SECTOR_BYTES + HEADER_BYTES) as usize] = [0; _];
 ///
 /// It follows the write's frames at the next sector boundary, so the loss of a sector cannot erase
 /// both an earlier write and the evidence that the write existed. The next write overwrites it.
+/// A driver that uses direct I/O may fill the rest of the trailer's 4 KiB block with zeros.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct WriteTrailer {
     pub(crate) generation: u64,

@@ -4,15 +4,17 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, IoSlice, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use rustix::buffer::spare_capacity;
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
-use verdict_core::io::{FileError, FileOp, FileOutcome, FilePath, FileRegion, FileResult};
+use verdict_core::io::{FileError, FileOp, FileOutcome, FilePath, FileRegion, FileResult, IoQueue};
+use verdict_core::store::export::JOURNAL_FILES;
 
+use super::direct_journal::DirectJournal;
 use super::handle_cache::HandleCache;
 use super::write_back::{WriteBack, WriteOut};
 use super::{
@@ -134,6 +136,7 @@ impl DataDir {
 pub struct DiskFiles {
     dir: DataDir,
     handles: HandleCache,
+    journal: Mutex<DirectJournal>,
     /// `None` for a cache directory, which needs no durability.
     write_back: Option<WriteBack>,
     /// Each [`OpenRegion`] holds a clone.
@@ -153,6 +156,7 @@ impl DiskFiles {
         Self {
             dir,
             handles: HandleCache::default(),
+            journal: Mutex::default(),
             write_back,
             open_regions: Arc::new(()),
             open_regions_max: resources::open_regions_max(),
@@ -294,7 +298,39 @@ impl DiskFiles {
         renamed
     }
 
+    /// Performs an operation with direct I/O if it is a synced append to the journal, and returns
+    /// whether it did.
+    fn try_direct_write(&self, op: &FileOp) -> io::Result<bool> {
+        let is_journal = |path: &FilePath| JOURNAL_FILES.contains(&path.as_str());
+        match op {
+            FileOp::Write { path, position, data, sync: true, lane: IoQueue::Journal }
+                if is_journal(path) && !self.dir.is_cache =>
+            {
+                return self.journal().write(&self.dir.root, path.as_str(), *position, data);
+            }
+            FileOp::Write { path, .. }
+            | FileOp::Truncate { path, .. }
+            | FileOp::Remove { path }
+                if is_journal(path) =>
+            {
+                self.journal().close();
+            }
+            FileOp::Rename { source, target } if is_journal(source) || is_journal(target) => {
+                self.journal().close();
+            }
+            _ => {}
+        }
+        Ok(false)
+    }
+
+    fn journal(&self) -> MutexGuard<'_, DirectJournal> {
+        self.journal.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn try_perform(&self, op: &FileOp) -> io::Result<FileOutcome> {
+        if self.try_direct_write(op)? {
+            return Ok(FileOutcome::Done);
+        }
         match op {
             FileOp::List { folder } => return self.list(folder),
             FileOp::Length { path } => return self.length(path),
@@ -500,6 +536,22 @@ mod tests {
         assert_eq!(files.perform(write), Ok(FileOutcome::Done));
         let read = FileOp::Read { path, position: 5, length: u32::MAX };
         assert_eq!(files.perform(read), Ok(FileOutcome::Bytes(data.concat().into())));
+    }
+
+    #[test]
+    fn journal_append_keeps_what_another_kind_of_write_has_changed() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let files = DiskFiles::new(DataDir::open(dir.path()).expect("open the data directory"));
+        let path = FilePath::from(JOURNAL_FILES[0]);
+        files.perform(FileOp::Allocate { path: path.clone(), length: 8_192 }).expect("allocate");
+        for (position, text, lane) in
+            [(0, "aaa", IoQueue::Journal), (1, "b", IoQueue::Data), (3, "c", IoQueue::Journal)]
+        {
+            let (path, data) = (path.clone(), vec![Bytes::from(text)]);
+            files.perform(FileOp::Write { path, position, data, sync: true, lane }).expect("write");
+        }
+        let read = FileOp::Read { path, position: 0, length: 4 };
+        assert_eq!(files.perform(read), Ok(FileOutcome::Bytes("abac".into())));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! in-memory implementation that can simulate power loss.
 
 mod cache_dir;
+mod direct_journal;
 mod dirty_ranges;
 mod disk;
 pub(crate) mod disk_usage;

@@ -2,7 +2,7 @@
 
 use verdict_core::io::{FileOp, IoQueue, Ticket};
 
-use verdict_core::store::export::JOURNAL_STATE_FILE;
+use verdict_core::store::export::{JOURNAL_FILES, JOURNAL_STATE_FILE};
 
 use super::Broker;
 use super::crashes::CrashWindow;
@@ -11,6 +11,8 @@ use crate::env::Env;
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::scripted_faults::FaultAction;
 use crate::trace::{TraceEventKind, hash_bytes, mix};
+
+static ZERO_BLOCK: [u8; 4096] = [0; _];
 
 impl Broker {
     /// Traces a file operation, submits it to the disk and schedules its completion.
@@ -54,6 +56,9 @@ impl Broker {
             Some((FaultAction::Delay(us), _)) => self.disk.stall(env.now_us, op.lane(), us),
             _ => {}
         }
+        if self.uses_direct_io {
+            self.pad_journal_write(&mut op);
+        }
         let (lane, end_us) =
             self.disk.submit(env.now_us, ticket, op, &env.profile, &mut env.choices);
         let done =
@@ -62,6 +67,19 @@ impl Broker {
         if let Some(FaultAction::Crash(restart_us) | FaultAction::Tear(_, restart_us)) = scripted {
             // Crash after the operation completes on disk and before the node sees the result.
             self.crash_when_done = Some((ticket, restart_us));
+        }
+    }
+
+    /// Fills the last block of a synced journal write with zeros, as the server's direct I/O does.
+    fn pad_journal_write(&self, op: &mut FileOp) {
+        if let FileOp::Write { path, position, data, sync: true, lane: IoQueue::Journal } = op
+            && JOURNAL_FILES.contains(&path.as_str())
+        {
+            let end = *position + data.iter().map(|part| part.len() as u64).sum::<u64>();
+            let length = end.next_multiple_of(ZERO_BLOCK.len() as u64) - end;
+            if self.disk.as_read(path, end, length).is_some_and(|it| it.len() as u64 == length) {
+                data.push(bytes::Bytes::from_static(&ZERO_BLOCK[..length as usize]));
+            }
         }
     }
 }

@@ -106,6 +106,8 @@ pub(super) struct Broker {
     restart_overrides: Vec<(String, String)>,
     /// Whether this incarnation uses `durability=fsync`, so that persisted data is durable.
     syncs: bool,
+    /// Whether this incarnation writes its journal with direct I/O.
+    uses_direct_io: bool,
     /// The bucket operations of this incarnation that are waiting or in flight.
     bucket_queue: BucketQueue,
     /// The time of the earliest timer event for that queue.
@@ -174,6 +176,7 @@ impl Broker {
             restart_group_size: None,
             restart_overrides: Vec::new(),
             syncs: false,
+            uses_direct_io: false,
             clock: MonotonicClock::default(),
             wall_jump_ms: 0,
             highest_jump_ms: 0,
@@ -276,6 +279,9 @@ impl Broker {
             cluster.set_lease(self.index, config.verdict_lease_ms);
         }
         self.syncs = config.verdict_durability == Durability::Fsync;
+        self.uses_direct_io = self.syncs
+            && self.role != BrokerMode::InBucket
+            && env.choices.below(Label::DirectIo, 2) == 1;
         self.node = Some(match self.role {
             BrokerMode::Standalone => Node::new(config),
             BrokerMode::Clustered => Node::member(config),

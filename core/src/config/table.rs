@@ -461,7 +461,7 @@ properties! {
     /// has two journal files of this size. A clustered broker writes a checkpoint each time it has
     /// added this much data to its journal in the bucket.
     verdict_journal_bytes: u64 = 67108864, "67108864", "verdict.journal.bytes", [1048576, MAX];
-    /// Size up to which a standalone broker enlarges each journal file, in bytes. It uses 256 KiB for
+    /// Size up to which a standalone broker enlarges each journal file, in bytes. It uses 2 MiB for
     /// each partition that is being written, because a checkpoint syncs the files of all of them. If
     /// only `verdict.journal.bytes` is set, the files do not grow.
     verdict_journal_max_bytes: u64 = 268435456, "268435456", "verdict.journal.max.bytes", [0, MAX];

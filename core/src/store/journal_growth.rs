@@ -14,7 +14,7 @@ use crate::io::{FileOp, FileOutcome, FilePath, FileResult};
 use crate::mark;
 
 /// The size of a journal file for each log that a checkpoint covers.
-const BYTES_PER_LOG: u64 = 256 << 10;
+const BYTES_PER_LOG: u64 = 2 << 20;
 
 /// The operation in flight.
 #[derive(Clone, Copy, Debug)]

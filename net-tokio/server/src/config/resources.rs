@@ -17,7 +17,7 @@ const CONNECTION_BYTES: u64 = 256 * 1024;
 /// is for connections, the state of partitions and groups, and the allocator.
 const SHARES: u64 = 16;
 
-const BUFFER_SIZES: [&str; 6] = [
+const BUFFER_SIZES: [&str; 7] = [
     // This limit applies to requests and to responses.
     "verdict.inflight.bytes",
     "socket.request.max.bytes",
@@ -25,6 +25,8 @@ const BUFFER_SIZES: [&str; 6] = [
     "verdict.cache.bytes",
     // This also limits the unwritten batches, and the block cache of a clustered broker.
     "verdict.journal.bytes",
+    // Recovery keeps the contents of the journal in memory.
+    "verdict.journal.max.bytes",
     "log.cleaner.dedupe.buffer.size",
 ];
 
@@ -66,10 +68,6 @@ fn cgroup_limit(root: &Path, cgroups: &str) -> Option<u64> {
 pub(super) fn divide_memory(broker: &mut BrokerConfig, limit: u64) -> Vec<String> {
     let mut warnings = Vec::new();
     let share = limit.max(MEMORY_BYTES_MIN) / SHARES;
-    // Recovery keeps the contents of the journal in memory.
-    if !broker.given.contains("verdict.journal.max.bytes") {
-        broker.verdict_journal_max_bytes = broker.verdict_journal_max_bytes.min(share);
-    }
     for name in BUFFER_SIZES {
         let size: u64 = broker.get(name).and_then(|size| size.parse().ok()).unwrap_or(0);
         if !broker.given.contains(name) && size > share {

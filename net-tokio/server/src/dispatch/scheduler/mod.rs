@@ -34,8 +34,6 @@ use self::write_budget::WriteBudget;
 use self::yield_credits::YieldCredits;
 use crate::storage::{IoHints, LARGE_CHUNK_BYTES, WriteBackPolicy};
 
-/// The multiple of the write budget that one write may include while no small request is expected.
-const UNCONTENDED_BUDGET_FACTOR: u64 = 8;
 /// The interval between large requests while storage is lagging. They are not stopped completely,
 /// because small requests may be the cause of the lag.
 const THROTTLE_INTERVAL_MS: u64 = 20;
@@ -156,9 +154,7 @@ impl<T> RequestScheduler<T> {
             _ if !load.is_writing => return true,
             true if !self.is_admitting => return false,
             true => self.write_budget.bytes(),
-            false => {
-                write_budget::BYTES_MAX.min(UNCONTENDED_BUDGET_FACTOR * self.write_budget.bytes())
-            }
+            false => write_budget::BYTES_MAX,
         };
         (self.admitted_bytes == 0 || self.admitted_bytes + bytes <= budget_bytes)
             && load.waiting_room_bytes.is_none_or(|capacity| bytes <= capacity)

@@ -97,8 +97,8 @@ pub fn dedicated(
 #[cfg(madsim)]
 pub use self::dedicated as dedicated_with_io;
 
-/// Runs CPU-intensive `work` on a thread of the current runtime's blocking pool. A panic aborts the
-/// process. Returns `None` if the runtime shuts down first.
+/// Runs CPU-intensive or blocking `work` on a thread of the current runtime's blocking pool. A panic
+/// aborts the process. Returns `None` if the runtime shuts down first.
 #[cfg(not(madsim))]
 pub async fn compute<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> Option<R> {
     tokio::task::spawn_blocking(|| abort_on_panic(work)).await.ok()

@@ -3,14 +3,22 @@
 //! File regions are sent with `sendfile`, so their bytes are not copied. With TLS, or where
 //! `sendfile` is not supported, they are read and written in chunks. If a file is shorter than its
 //! region, the connection is closed, because part of the response may already have been sent.
+//!
+//! A region that is not in the page cache is first read on another thread. Otherwise the read would
+//! block a thread that serves other connections.
 
 use std::collections::VecDeque;
+use std::fs::File;
 use std::io;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use rustix::buffer::spare_capacity;
 use tokio::io::AsyncWriteExt;
 use verdict_core::wire::FrameParts;
+use verdict_transport::runtime;
 
 use crate::network::buffer_chain::BufferChain;
 use crate::network::stream::ConnectionStream;
@@ -19,6 +27,8 @@ use crate::storage::file_regions::OpenRegions;
 
 /// The chunk size for reading a file that cannot be sent with `sendfile`.
 const READ_CHUNK_BYTES: u64 = 256 * 1024;
+/// The part of a region that is loaded into the page cache before it is sent.
+const LOAD_BYTES_MAX: u64 = 2 << 20;
 
 /// The unsent part of a response.
 pub(crate) struct ResponseSend {
@@ -37,6 +47,8 @@ struct RegionSend {
     is_buffered: bool,
     /// The bytes that have been read but not sent yet.
     buffer: Bytes,
+    /// The position up to which the file is expected to be in the page cache.
+    cached_end: u64,
 }
 
 impl ResponseSend {
@@ -48,7 +60,13 @@ impl ResponseSend {
             open_regions.len(),
             "every file region of the response is open"
         );
-        let region = |(at, file)| RegionSend { at, file, is_buffered: false, buffer: Bytes::new() };
+        let region = |(at, file)| RegionSend {
+            at,
+            file,
+            is_buffered: false,
+            buffer: Bytes::new(),
+            cached_end: 0,
+        };
         let regions = frame.files_at.into_iter().zip(open_regions).map(region).collect();
         Self { buffers: BufferChain::new(frame.parts), sent_bytes: 0, regions }
     }
@@ -93,9 +111,10 @@ impl RegionSend {
 
     /// Sends the next bytes and returns their number.
     async fn send(&mut self, stream: &mut ConnectionStream) -> io::Result<usize> {
+        let cached_bytes = self.load().await;
         if !self.is_buffered {
-            let OpenRegion { file, position, length, .. } = &self.file;
-            let count = usize::try_from(*length).unwrap_or(usize::MAX);
+            let OpenRegion { file, position, .. } = &self.file;
+            let count = usize::try_from(cached_bytes).unwrap_or(usize::MAX);
             match stream.send_file(file, *position, count).await {
                 Ok(sent) => return self.advance(sent),
                 Err(error) if is_sendfile_unsupported(&error) => self.is_buffered = true,
@@ -103,8 +122,8 @@ impl RegionSend {
             }
         }
         if self.buffer.is_empty() {
-            let OpenRegion { file, position, length, .. } = &self.file;
-            let count = usize::try_from((*length).min(READ_CHUNK_BYTES)).unwrap_or(usize::MAX);
+            let OpenRegion { file, position, .. } = &self.file;
+            let count = usize::try_from(cached_bytes.min(READ_CHUNK_BYTES)).unwrap_or(usize::MAX);
             let mut read = Vec::with_capacity(count);
             rustix::io::pread(&**file, spare_capacity(&mut read), *position)?;
             read.truncate(count);
@@ -112,6 +131,21 @@ impl RegionSend {
             self.buffer = read.into();
         }
         stream.write_buf(&mut self.buffer).await
+    }
+
+    /// Waits until the next bytes of the region are in the page cache, and returns their number.
+    async fn load(&mut self) -> u64 {
+        let OpenRegion { file, position, length, .. } = &self.file;
+        if self.cached_end <= *position && *length > 0 {
+            let range = *position..position + LOAD_BYTES_MAX.min(*length);
+            // Files are read and evicted in long runs, so the two ends represent the range.
+            if !(is_cached(file, range.start) && is_cached(file, range.end - 1)) {
+                let (file, range) = (Arc::clone(file), range.clone());
+                runtime::compute(move || read_into_page_cache(&file, range)).await;
+            }
+            self.cached_end = range.end;
+        }
+        self.cached_end.saturating_sub(*position)
     }
 
     /// Advances the region by `count` bytes. A count of 0 means that the file ended early, which is
@@ -127,6 +161,33 @@ impl RegionSend {
         self.file.position += count as u64;
         self.file.length -= count as u64;
         Ok(count)
+    }
+}
+
+/// Returns whether a byte can be read without waiting for the disk, or `true` if that is unknown.
+#[cfg(target_os = "linux")]
+fn is_cached(file: &File, position: u64) -> bool {
+    use rustix::io::{Errno, ReadWriteFlags, preadv2};
+
+    let mut byte = [0];
+    let buffers = &mut [io::IoSliceMut::new(&mut byte)];
+    preadv2(file, buffers, position, ReadWriteFlags::NOWAIT) != Err(Errno::AGAIN)
+}
+
+#[cfg(not(target_os = "linux"))]
+const fn is_cached(_file: &File, _position: u64) -> bool {
+    true
+}
+
+/// Reads a range and discards it. Unlike `posix_fadvise`, this waits for the disk and triggers the
+/// kernel's read-ahead. The send that follows reports any error.
+fn read_into_page_cache(file: &File, range: Range<u64>) {
+    let mut chunk = vec![0; READ_CHUNK_BYTES as usize];
+    for position in range.clone().step_by(chunk.len()) {
+        let length = READ_CHUNK_BYTES.min(range.end - position) as usize;
+        if file.read_exact_at(&mut chunk[..length], position).is_err() {
+            return;
+        }
     }
 }
 

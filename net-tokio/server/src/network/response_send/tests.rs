@@ -115,6 +115,20 @@ async fn response_is_complete_or_truncated_when_its_file_changes() {
     }
 }
 
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn region_outside_the_page_cache_is_sent_whole() {
+    for is_buffered in [false, true] {
+        let (dir, files) = disk(&records());
+        let evict = || {
+            let file = File::open(dir.path().join(LOG)).expect("open the segment");
+            file.sync_all().expect("sync the segment");
+            rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).expect("evict it");
+        };
+        assert!(send_after(&files, is_buffered, evict).await == (whole(), true), "{is_buffered}");
+    }
+}
+
 /// Returns a Fetch response for one partition whose records are all in the file.
 fn fetch_response(run: FileRegion) -> Response {
     let records = vec![vec![Vec::new()]];

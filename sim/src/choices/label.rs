@@ -232,6 +232,8 @@ labels! {
     Racks: Config = "cluster.racks",
     /// Whether a broker writes its journal with direct I/O until its next restart.
     DirectIo: Config = "disk.direct_io",
+    /// Whether a LIST sees the journal objects at an earlier time, as with a journal bucket.
+    JournalBucket: Schedule = "bucket.journal_listed_first",
 }
 
 impl Label {

@@ -2,6 +2,9 @@
 //! already exists, and an operation without a response can still take effect, possibly much later.
 //! Requests in flight share the bandwidth of their broker. A request can hang, and on a slow bucket
 //! the latency has a long tail. The broker's `BucketQueue` reacts to both, as in the server.
+//!
+//! With a journal bucket, a LIST consists of two requests, of which the first returns the journal
+//! objects. That is the only difference that a node can observe, so half of the LISTs work this way.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,6 +76,8 @@ pub(crate) struct SimBucket {
     transfers: BTreeMap<(usize, Direction), Vec<Transfer>>,
     /// The requests that are on their way to the bucket, and that their broker still waits for.
     awaited: BTreeSet<(BrokerIncarnation, BucketTicket)>,
+    /// The journal objects that existed when a LIST was sent, if it is to return those.
+    listed_journals: BTreeMap<(BrokerIncarnation, BucketTicket), Vec<String>>,
     /// Whether the brokers hedge and time out requests. This starts with the first hung request or
     /// random fault, so that a scenario or a user can delay a request without cancelling it.
     pub(crate) needs_timers: bool,
@@ -128,6 +133,30 @@ impl SimBucket {
         }
         bucket_invariants::assert_valid_snapshot(&self.memory, &op);
         self.memory.perform(op)
+    }
+
+    fn list_journal(&mut self, request: (BrokerIncarnation, BucketTicket), op: &BucketOp) {
+        if let BucketOutcome::Keys(mut keys) = self.memory.peek(op) {
+            keys.retain(|key| BucketOp::is_journal_key(key));
+            self.listed_journals.insert(request, keys);
+        }
+    }
+
+    /// Performs a broker's request. A LIST returns the journal objects that were listed earlier.
+    fn perform_request(
+        &mut self,
+        request: (BrokerIncarnation, BucketTicket),
+        op: BucketOp,
+    ) -> BucketOutcome {
+        match (self.perform(op), self.listed_journals.remove(&request)) {
+            (BucketOutcome::Keys(mut keys), Some(journal)) => {
+                keys.retain(|key| !BucketOp::is_journal_key(key));
+                keys.extend(journal);
+                keys.sort_unstable();
+                BucketOutcome::Keys(keys)
+            }
+            (outcome, _) => outcome,
+        }
     }
 
     /// Returns the topics and their current leaders, according to the metadata in the bucket.
@@ -190,7 +219,13 @@ impl Env {
             at += self.choices.between(Label::BucketFate, 100_000, MAX_LATE_APPLY_US);
         }
         let arrives = !matches!(fate, BucketOpFate::RequestLost | BucketOpFate::RequestHangs);
+        let lists_journal_first = arrives
+            && matches!(&op, BucketOp::List { folder } if folder.starts_with("lives"))
+            && self.choices.below(Label::JournalBucket, 2) == 1;
         let Some(bucket) = self.bucket_mut() else { return };
+        if lists_journal_first {
+            bucket.list_journal((sender, ticket), &op);
+        }
         bucket.needs_timers |=
             is_delayed || matches!(fate, BucketOpFate::RequestHangs | BucketOpFate::ResponseHangs);
         if let BucketOp::Create { key, .. } = &op {
@@ -348,7 +383,7 @@ impl Env {
                 bucket.perform(op);
                 BucketOutcome::Exists
             }
-            _ => bucket.perform(op),
+            _ => bucket.perform_request((sender, ticket), op),
         };
         if bucket.invariants.observe(&bucket.memory) {
             self.on_new_metadata();

@@ -16,6 +16,13 @@ fn browser() -> Option<PathBuf> {
     found
 }
 
+/// Makes drawing depend on timers only. The browser's virtual time does not wait for frames, so on a
+/// busy machine they arrive at any point of a script, or never.
+const TIMER_FRAMES: &str = "<script>
+    window.requestAnimationFrame = (draw) => setTimeout(draw, 16);
+    window.ResizeObserver = class { constructor(resize) { window.resize = resize; } observe() {} };
+    </script>";
+
 /// Runs a script in the rendered page and returns the value that it passes to `done`, as JSON.
 /// Returns `None` if no browser is installed.
 fn run_script(name: &str, timeline: &Timeline, script: &str) -> Option<String> {
@@ -31,11 +38,18 @@ fn run_script(name: &str, timeline: &Timeline, script: &str) -> Option<String> {
             byId('search').dispatchEvent(new Event('input'));
           }};
           const rest = () => new Promise((after) => setTimeout(after, 100));
+          const colours = () => {{
+            const {{ width, height }} = byId('picture');
+            const image = byId('picture').getContext('2d').getImageData(0, 0, width, height);
+            return new Set(new Uint32Array(image.data.buffer)).size;
+          }};
           const done = (seen) => byId('seen').textContent = JSON.stringify(seen);
           {script}
         }})();</script>"
     );
-    let page = render(timeline).replace("</body>", &format!("<p id=\"seen\"></p>{reader}</body>"));
+    let page = render(timeline)
+        .replace("</head>", &format!("{TIMER_FRAMES}</head>"))
+        .replace("</body>", &format!("<p id=\"seen\"></p>{reader}</body>"));
     let file = dir.join("page.html");
     std::fs::write(&file, page).expect("the temporary directory is writable");
     let output = Command::new(browser)
@@ -122,12 +136,18 @@ fn drawing_is_limited_to_the_visible_rows() {
         const work = [];
         for (const part of [0, 0.5, 1]) {
           byId('scroll').scrollTop = part * byId('scroll').scrollHeight;
+          byId('scroll').dispatchEvent(new Event('scroll'));
           await rest();
           work.push(Number(byId('picture').dataset.drawn));
         }
-        const { width, height } = byId('picture');
-        const dots = new Uint32Array(byId('picture').getContext('2d').getImageData(0, 0, width, height).data.buffer);
-        done([Math.max(...work) < 120, Math.min(...work) > 10, new Set(dots).size > 10]);";
+        done([Math.max(...work) < 120, Math.min(...work) > 10, colours() > 10]);";
     let Some(seen) = run_script("long", &produce_timeline(10_000), script) else { return };
     assert_eq!(seen, "[true,true,true]", "expected few but some rows drawn, in several colours");
+}
+
+#[test]
+fn picture_is_not_blank_after_a_resize() {
+    let script = "await rest(); resize(); done(colours() > 10);";
+    let Some(seen) = run_script("resize", &produce_timeline(120), script) else { return };
+    assert_eq!(seen, "true");
 }

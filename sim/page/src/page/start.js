@@ -78,9 +78,10 @@ map.addEventListener("pointerdown", jump);
 map.addEventListener("pointermove", jump);
 
 scroll.addEventListener("scroll", redraw);
+// Measuring clears the canvas, and the browser paints before the next animation frame.
 new ResizeObserver(() => {
   measure();
-  redraw();
+  draw();
 }).observe(scroll);
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => {
   readColours();

@@ -30,6 +30,7 @@ use alloc::vec::Vec;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
+use crate::batch::BatchHeader;
 use crate::store::log::SegmentLocation;
 use crate::store::log::block::LogBatch;
 use crate::types::{Offset, PartitionId, TopicId, TopicName};
@@ -141,6 +142,13 @@ impl JournalEntry {
             _ => 0,
         };
         usize::try_from(self.size()).unwrap_or(0).saturating_sub(shared)
+    }
+
+    /// Returns the header and the records of a batch whose records are a shared buffer of their own.
+    fn shared_records(&self) -> Option<(&BatchHeader, &[u8])> {
+        let Self::Append { block, .. } = self else { return None };
+        let records = block.bytes().nth(1).filter(|records| records.len() > COPIED_BYTES_MAX)?;
+        Some((&block.header, records))
     }
 
     /// Encodes the entry into `head`. Before a shared buffer is pushed to `out`, `head` is flushed
@@ -297,25 +305,46 @@ pub(crate) fn encode(stamp: FrameStamp, entries: &[JournalEntry], out: &mut Vec<
     if !head.is_empty() {
         out.push(head.freeze());
     }
-    write_header(stamp, &out[at + 1..], &mut header);
+    write_header(stamp, &out[at + 1..], entries, &mut header);
     out[at] = header.freeze();
 }
 
 /// Returns the frame header for a body.
 pub(crate) fn encode_header(stamp: FrameStamp, body: &[Bytes]) -> Bytes {
     let mut header = BytesMut::zeroed(HEADER_BYTES as usize);
-    write_header(stamp, body, &mut header);
+    write_header(stamp, body, &[], &mut header);
     header.freeze()
 }
 
-fn write_header(stamp: FrameStamp, body: &[Bytes], mut header: &mut [u8]) {
+/// Continues `crc` over a frame's body. The shared records of `entries` are not read, because their
+/// batch has a verified CRC. The node's time therefore does not depend on the size of a large batch.
+fn body_crc(crc: u32, body: &[Bytes], entries: &[JournalEntry]) -> u32 {
+    let mut shared = entries.iter().filter_map(JournalEntry::shared_records).peekable();
+    body.iter().fold(crc, |crc, part| {
+        match shared.next_if(|(_, records)| core::ptr::eq(*records, &part[..])) {
+            Some((header, _)) => {
+                // The batch's CRC also covers the end of its header, which this cancels out.
+                let covered = crc32c::crc32c(&header.bytes()[BatchHeader::CRC_START..]);
+                super::crc::combine(crc ^ covered, header.crc, part.len())
+            }
+            None => crc32c::crc32c_append(crc, part),
+        }
+    })
+}
+
+fn write_header(
+    stamp: FrameStamp,
+    body: &[Bytes],
+    entries: &[JournalEntry],
+    mut header: &mut [u8],
+) {
     let length: usize = body.iter().map(Bytes::len).sum();
     let mut tail = [0; HEADER_BYTES as usize - CRC_START];
     let mut fields = &mut tail[..];
     fields.put_u64(stamp.generation);
     fields.put_u64(stamp.sequence);
     fields.put_u64(stamp.previous);
-    let crc = body.iter().fold(crc32c::crc32c(&tail), |crc, part| crc32c::crc32c_append(crc, part));
+    let crc = body_crc(crc32c::crc32c(&tail), body, entries);
     header.put_u32(if stamp.follows_sync { MAGIC_AFTER_SYNC } else { MAGIC });
     header.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
     header.put_u32(crc);
@@ -516,6 +545,17 @@ mod tests {
             }
             other => panic!("{other:?}"),
         }
+    }
+
+    #[test]
+    fn frame_with_shared_and_copied_batches_has_a_valid_crc() {
+        let entries = [20_000, 10, 5_000, 9_001, 70_003].map(|size| {
+            let mut builder = crate::batch::BatchBuilder::new(1);
+            builder.push(None, Some(&alloc::vec![size as u8; size]), &[]);
+            JournalEntry::Append { id: ID, block: builder.build().store_at(0, 0, Some(7)).into() }
+        });
+        assert_eq!(entries.iter().filter_map(JournalEntry::shared_records).count(), 3);
+        assert_eq!(scan(&written(stamp(1, 1, 0), &entries)), [1]);
     }
 
     #[test]

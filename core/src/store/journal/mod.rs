@@ -8,6 +8,7 @@
 //! * After a failed sync nothing more is written, because the data may be lost even if a later sync
 //!   succeeds.
 
+mod crc;
 pub(crate) mod end_marker;
 pub(crate) mod frame;
 pub(crate) mod search;

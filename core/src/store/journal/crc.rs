@@ -1,0 +1,54 @@
+//! Derives the CRC-32C of concatenated data from the CRCs of its parts, without reading them again.
+//!
+//! `crc32c::crc32c_combine` gives the same result, but computes its factors on every call, which takes
+//! longer than checksumming most batches.
+
+/// The Castagnoli polynomial. Here and in a CRC, the highest bit is the coefficient of x^0.
+const POLYNOMIAL: u32 = 0x82F6_3B78;
+
+/// At index n, the factor by which 2^n further bytes multiply a CRC: x^(8 * 2^n).
+const FACTORS: [u32; usize::BITS as usize] = {
+    let mut factors = [1 << (31 - 8); usize::BITS as usize];
+    let mut index = 1;
+    while index < factors.len() {
+        factors[index] = multiply(factors[index - 1], factors[index - 1]);
+        index += 1;
+    }
+    factors
+};
+
+/// Multiplies two polynomials modulo [`POLYNOMIAL`].
+const fn multiply(mut left: u32, mut right: u32) -> u32 {
+    let mut product = 0;
+    while left != 0 {
+        product ^= right * (left >> 31);
+        right = (right >> 1) ^ (POLYNOMIAL * (right & 1));
+        left <<= 1;
+    }
+    product
+}
+
+/// Returns the CRC of two consecutive parts, given the CRC of each and the length of the second.
+pub(crate) fn combine(mut first: u32, second: u32, mut second_bytes: usize) -> u32 {
+    while second_bytes != 0 {
+        first = multiply(first, FACTORS[second_bytes.trailing_zeros() as usize]);
+        second_bytes &= second_bytes - 1;
+    }
+    first ^ second
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::{Config, RngSeed};
+
+    proptest! {
+        #![proptest_config(Config { rng_seed: RngSeed::Fixed(1), ..Config::default() })]
+
+        #[test]
+        fn result_equals_that_of_the_library(first: u32, second: u32, length in 1..1_usize << 31) {
+            let expected = crc32c::crc32c_combine(first, second, length);
+            prop_assert_eq!(super::combine(first, second, length), expected);
+        }
+    }
+}

@@ -60,6 +60,47 @@ fn small_batches_after_direct_write_are_direct_until_checkpoint() {
     assert_eq!(writes(&mut world).len(), 1, "the checkpoint covers the earlier batches");
 }
 
+/// Ends a turn with a large batch for each of two logs, and returns the first log.
+fn turn_with_two_logs() -> (World, PartitionId) {
+    let (mut world, first) = checkpointed_log(LARGE);
+    let second = world.create(2, "u");
+    world.settle();
+    let append = |id| ModelChange::Append(id, batch_at(0, 1, &[7; 600], 0));
+    world.turn(alloc::vec![append(first), append(second)]);
+    (world, first)
+}
+
+#[test]
+fn all_segments_are_written_before_the_first_is_synced() {
+    let (mut world, _) = turn_with_two_logs();
+    let writes = writes(&mut world);
+    let found: Vec<_> = writes.iter().map(|(path, bytes)| (&path[..1], *bytes > 0)).collect();
+    assert_eq!(found, [("t", true), ("u", true), ("t", false), ("u", false), ("j", true)]);
+}
+
+#[test]
+fn failed_sync_of_a_segment_is_fatal_but_its_failed_write_is_not() {
+    for (failing, is_fatal) in [(0, false), (1, false), (2, true), (3, true)] {
+        let (mut world, id) = turn_with_two_logs();
+        world.flush();
+        for step in 0..4 {
+            world.step(0, (step == failing).then_some(FileError::Io));
+        }
+        while world.step(2, None) {}
+        assert_eq!(world.store.faulted, is_fatal, "operation {failing}");
+        assert_eq!(world.confirmed[&id].end, 0, "operation {failing}");
+    }
+}
+
+#[test]
+fn direct_writes_to_several_logs_survive_a_power_loss() {
+    let (mut world, id) = turn_with_two_logs();
+    writes(&mut world);
+    world.crash(0);
+    world.recover();
+    assert_eq!(world.read_all(id).unwrap().len(), 1);
+}
+
 #[test]
 fn direct_write_includes_earlier_unwritten_batches() {
     let (mut world, id) = checkpointed_log(LARGE);

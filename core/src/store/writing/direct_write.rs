@@ -6,9 +6,11 @@
 //! synced, with `fsync`). Then the group's frames are written to the journal, which persists the
 //! group. A crash before the frames are written only leaves bytes after the log end offset, as any
 //! segment write may. Recovery reads and verifies every referenced batch before accepting it
-//! (`recovery::references`).
+//! (`recovery::direct_writes`).
 //!
 //! Rules:
+//! * The segments of up to [`LATER_SYNC_LOGS_MAX`] logs are all written before the first is synced, so
+//!   that the disk can work on them together.
 //! * After the last durable checkpoint, a log has one run of journaled batches followed by one run
 //!   of directly written batches, which includes markers and small batches. Recovery only has to
 //!   join these two runs.
@@ -43,6 +45,9 @@ use crate::types::{Offset, PartitionId, TopicName};
 /// Fraction of a journal file that must be used before a checkpoint is requested to let a log
 /// switch to direct writes.
 const CHECKPOINT_REQUEST_DIVISOR: u64 = 16;
+
+/// Maximum number of logs whose syncs follow all their writes. The driver keeps their segments open.
+const LATER_SYNC_LOGS_MAX: usize = 32;
 
 /// The direct writes of one log for one group of turns.
 #[derive(Debug)]
@@ -211,6 +216,8 @@ pub(crate) struct DeferredJournalWrite {
     journal: FileOp,
     /// The logs being written, each with the last segment written to.
     logs: BTreeMap<PartitionId, Offset>,
+    /// The syncs of the segments, to be emitted after the writes.
+    syncs: Vec<FileOp>,
     /// Directories with a new file, to be synced after the writes.
     dirs: BTreeSet<FilePath>,
     /// The directory syncs have begun.
@@ -260,6 +267,7 @@ impl Store {
     ) {
         mark!(BatchesPlaced);
         let (mut deferred, mut ops) = (DeferredJournalWrite::new(journal), Vec::new());
+        let syncs_later = sync && (2..=LATER_SYNC_LOGS_MAX).contains(&runs.len());
         for (id, run) in runs {
             if let Some(log) = self.logs.by_id.get_mut(&id) {
                 log.recent.busy = true;
@@ -277,8 +285,13 @@ impl Store {
                 }
                 deferred.logs.insert(id, location.segment);
                 let path = LogFileKind::Log.path(&run.dir, location.segment);
-                let position = location.position;
-                ops.push(FileOp::Write { path, position, data, sync, lane: IoQueue::Journal });
+                let (position, lane) = (location.position, IoQueue::Journal);
+                if syncs_later {
+                    // Unlike `FileOp::Sync`, an empty write does not queue behind a checkpoint.
+                    let (path, data) = (path.clone(), Vec::new());
+                    deferred.syncs.push(FileOp::Write { path, position, data, sync, lane });
+                }
+                ops.push(FileOp::Write { path, position, data, sync: sync && !syncs_later, lane });
             }
         }
         deferred.in_flight = ops.len();
@@ -288,7 +301,7 @@ impl Store {
         }
     }
 
-    /// Handles the result of a direct write or of a directory sync that precedes a journal write.
+    /// Handles the result of a direct write or of a sync that precedes a journal write.
     pub(crate) fn direct_write_done(&mut self, now: Timestamp, result: &FileResult) {
         let Some(deferred) = self.writing.deferred.as_mut() else { return };
         deferred.in_flight = deferred.in_flight.saturating_sub(1);
@@ -301,12 +314,14 @@ impl Store {
         if deferred.in_flight > 0 {
             return;
         }
-        if deferred.failed.is_none() && !deferred.dirs.is_empty() {
+        if deferred.failed.is_none() && !(deferred.syncs.is_empty() && deferred.dirs.is_empty()) {
+            let mut syncs = core::mem::take(&mut deferred.syncs);
             let dirs = core::mem::take(&mut deferred.dirs);
-            deferred.in_flight = dirs.len();
-            deferred.syncs_dirs = true;
-            for dir in dirs {
-                self.emit(FileOpPurpose::DirectWrite, FileOp::SyncFolder { folder: dir });
+            deferred.syncs_dirs = !dirs.is_empty();
+            syncs.extend(dirs.into_iter().map(|folder| FileOp::SyncFolder { folder }));
+            deferred.in_flight = syncs.len();
+            for sync in syncs {
+                self.emit(FileOpPurpose::DirectWrite, sync);
             }
             return;
         }
@@ -329,7 +344,12 @@ impl Store {
             }
             Some(error) => {
                 mark!(PlacingFailed);
-                self.journal_write_failed(error);
+                if deferred.syncs.is_empty() {
+                    self.journal_write_failed(error);
+                } else {
+                    // The syncs were not emitted, so none of them can have failed.
+                    self.fail_turns(error);
+                }
                 self.report_failed_turns();
                 if !self.faulted {
                     self.retry_later(now, error);
@@ -376,12 +396,17 @@ impl Store {
             self.journal.fail(StorageError::Io);
             self.fail_fatally(alloc::format!("failed to write and sync the journal: {error}"));
         } else {
-            mark!(StoreWriteFailed);
-            if error != FileError::NoSpace {
-                mark!(JournalFailureSurvived);
-            }
-            self.journal.fail(error.into());
+            self.fail_turns(error);
         }
+    }
+
+    /// Fails the unpersisted turns after an error that later writes can recover from.
+    fn fail_turns(&mut self, error: FileError) {
+        mark!(StoreWriteFailed);
+        if error != FileError::NoSpace {
+            mark!(JournalFailureSurvived);
+        }
+        self.journal.fail(error.into());
     }
 }
 
@@ -395,6 +420,7 @@ impl DeferredJournalWrite {
         Self {
             journal,
             logs: BTreeMap::new(),
+            syncs: Vec::new(),
             dirs: BTreeSet::new(),
             syncs_dirs: false,
             in_flight: 0,

@@ -3,6 +3,7 @@
 
 mod cache_dir;
 mod direct_journal;
+mod direct_segments;
 mod dirty_ranges;
 mod disk;
 pub(crate) mod disk_usage;

@@ -3,18 +3,31 @@
 //! It does not make data durable, because it flushes neither the file's metadata nor the disk's
 //! write cache.
 
+use std::ffi::c_uint;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
 
-/// Writes back the dirty pages in a range and waits for completion.
-#[cfg(target_os = "linux")]
-pub(super) fn write_out(file: &File, bytes: &Range<u64>) -> io::Result<()> {
-    use std::ffi::{c_int, c_uint};
-    use std::os::fd::{AsFd, BorrowedFd};
+/// The `SYNC_FILE_RANGE_` flags.
+const WAIT_BEFORE: c_uint = 1;
+const WRITE: c_uint = 2;
+const WAIT_AFTER: c_uint = 4;
 
-    /// `SYNC_FILE_RANGE_WAIT_BEFORE`, `_WRITE` and `_WAIT_AFTER`.
-    const WRITE_AND_WAIT: c_uint = 1 | 2 | 4;
+/// Writes back the dirty pages in a range and waits for completion.
+pub(super) fn write_out(file: &File, bytes: &Range<u64>) -> io::Result<()> {
+    call(file, bytes, WAIT_BEFORE | WRITE | WAIT_AFTER)
+}
+
+/// Starts to write back the dirty pages in a range. Only a call that waits consumes a write error, so
+/// the file's next sync still reports it.
+pub(super) fn start_write_out(file: &File, bytes: &Range<u64>) {
+    let _ = call(file, bytes, WRITE);
+}
+
+#[cfg(target_os = "linux")]
+fn call(file: &File, bytes: &Range<u64>, flags: c_uint) -> io::Result<()> {
+    use std::ffi::c_int;
+    use std::os::fd::{AsFd, BorrowedFd};
 
     #[expect(
         unsafe_code,
@@ -26,7 +39,7 @@ pub(super) fn write_out(file: &File, bytes: &Range<u64>) -> io::Result<()> {
     }
 
     let (from, length) = (bytes.start.cast_signed(), (bytes.end - bytes.start).cast_signed());
-    if sync_file_range(file.as_fd(), from, length, WRITE_AND_WAIT) == 0 {
+    if sync_file_range(file.as_fd(), from, length, flags) == 0 {
         Ok(())
     } else {
         Err(io::Error::last_os_error())
@@ -35,7 +48,7 @@ pub(super) fn write_out(file: &File, bytes: &Range<u64>) -> io::Result<()> {
 
 /// Returns `Unsupported`, because other systems have no equivalent.
 #[cfg(not(target_os = "linux"))]
-pub(super) fn write_out(_file: &File, _bytes: &Range<u64>) -> io::Result<()> {
+fn call(_file: &File, _bytes: &Range<u64>, _flags: c_uint) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 

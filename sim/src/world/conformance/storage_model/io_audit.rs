@@ -56,14 +56,16 @@ impl IoAudit {
                 if path.as_str() == JOURNAL_STATE_FILE {
                     return Ok(());
                 }
-                if *lane == IoQueue::Journal {
+                let is_journal = path.as_str().starts_with("journal");
+                // A direct write may leave the sync of its segment to a later operation.
+                if *lane == IoQueue::Journal && (is_journal || *sync) {
                     check_eq(
                         "sync flag of a journal write",
                         *sync,
                         config.durability == Durability::Fsync,
                     )?;
                 }
-                if path.as_str().starts_with("journal") {
+                if is_journal {
                     return self.check_journal_write(*position, data, config);
                 }
                 self.touch(path);

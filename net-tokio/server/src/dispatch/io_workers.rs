@@ -100,7 +100,8 @@ impl IoWorkers {
     /// Performs an operation inline and returns its result, or queues it and returns `None`.
     ///
     /// A small journal write without a sync is only a copy into the page cache, so it runs inline.
-    /// The core has one such write in flight at a time, so this cannot reorder writes. While the
+    /// The core has one such write in flight at a time, so this cannot reorder writes. Direct segment
+    /// writes are always queued, because a turn can have many, and each extends a file. While the
     /// node is `starting`, all operations of the data queue run inline, which also keeps their
     /// order.
     pub(crate) fn submit(
@@ -159,7 +160,7 @@ pub(crate) fn journal_write_bytes(op: &FileOp) -> Option<u64> {
 }
 
 fn is_small_unsynced_write(op: &FileOp) -> bool {
-    matches!(op, FileOp::Write { sync: false, .. })
+    matches!(op, FileOp::Write { sync: false, path, .. } if path.parent().is_empty())
         && journal_write_bytes(op).is_some_and(|bytes| bytes <= INLINE_WRITE_BYTES_MAX)
 }
 

@@ -30,6 +30,8 @@ pub(super) struct DirectJournal {
     open: Option<OpenJournal>,
     buffer: Option<MmapMut>,
     is_unsupported: bool,
+    /// Opening is retried for every write, so only the first failure is logged.
+    has_logged_open_error: bool,
 }
 
 struct OpenJournal {
@@ -83,15 +85,19 @@ impl DirectJournal {
         Ok(true)
     }
 
-    /// The write through the page cache reports any error other than a lack of support.
     fn open_file(&mut self, root: &Path, name: &str) -> Option<OpenJournal> {
         match open_direct(&root.join(name)) {
-            Ok(file) => {
-                let (name, retained) = (name.to_owned(), Vec::new());
-                return Some(OpenJournal { name, file, length: 0, retained, retained_at: 0 });
-            }
+            Ok(file) => return Some(OpenJournal::new(name, file)),
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => self.disable(&error),
-            Err(_) => {}
+            Err(error) => {
+                if !std::mem::replace(&mut self.has_logged_open_error, true) {
+                    tracing::warn!(
+                        name,
+                        %error,
+                        "failed to open the journal for direct I/O; using the page cache until it succeeds"
+                    );
+                }
+            }
         }
         None
     }
@@ -117,6 +123,10 @@ impl DirectJournal {
 }
 
 impl OpenJournal {
+    fn new(name: &str, file: File) -> Self {
+        Self { name: name.to_owned(), file, length: 0, retained: Vec::new(), retained_at: 0 }
+    }
+
     fn write(&mut self, buffer: &mut [u8], position: u64, data: &[Bytes]) -> io::Result<()> {
         let mut filled = (position % BLOCK_BYTES as u64) as usize;
         let mut at = position - filled as u64;
@@ -178,21 +188,24 @@ mod tests {
     const STALE: u8 = 0xee;
 
     /// Applies writes of `(bytes back from the previous end, length)` and returns the file and the
-    /// expected contents. Returns `None` if the file system has no direct I/O.
-    fn apply(file_bytes: usize, writes: &[(usize, usize)]) -> Option<[Vec<u8>; 2]> {
+    /// expected contents. A file system without direct I/O gets the same writes through its cache.
+    fn apply(file_bytes: usize, writes: &[(usize, usize)]) -> [Vec<u8>; 2] {
         let dir = tempfile::tempdir().unwrap();
         let (mut journal, mut expected) = (DirectJournal::default(), vec![STALE; file_bytes]);
-        std::fs::write(dir.path().join(NAME), &expected).unwrap();
+        let path = dir.path().join(NAME);
+        std::fs::write(&path, &expected).unwrap();
+        let has_direct_io = open_direct(&path).is_ok();
         let mut end = 0_usize;
         for (number, &(back, length)) in writes.iter().enumerate() {
             let position = end.saturating_sub(back);
             end = position + length;
             let bytes: Bytes = (0..length).map(|at| (at % 251 + number) as u8).collect();
             let data = [bytes.slice(..length / 3), Bytes::new(), bytes.slice(length / 3..)];
-            let is_written = journal.write(dir.path(), NAME, position as u64, &data).unwrap();
-            if journal.is_unsupported {
-                return None;
+            if !has_direct_io && journal.open.is_none() {
+                let file = File::options().read(true).write(true).open(&path).unwrap();
+                journal.open = Some(OpenJournal::new(NAME, file));
             }
+            let is_written = journal.write(dir.path(), NAME, position as u64, &data).unwrap();
             let padded_end = end.next_multiple_of(BLOCK_BYTES);
             assert_eq!(is_written, padded_end <= file_bytes, "write {number}");
             if is_written {
@@ -200,7 +213,7 @@ mod tests {
                 expected[end..padded_end].fill(0);
             }
         }
-        Some([std::fs::read(dir.path().join(NAME)).unwrap(), expected])
+        [std::fs::read(&path).unwrap(), expected]
     }
 
     proptest! {
@@ -210,17 +223,15 @@ mod tests {
         fn write_changes_only_its_range_and_the_rest_of_its_last_block(
             writes in prop::collection::vec((0..5 * BLOCK_BYTES, 1..20 * BLOCK_BYTES), 1..8),
         ) {
-            if let Some([found, expected]) = apply(50 * BLOCK_BYTES + 48, &writes) {
-                prop_assert!(found == expected);
-            }
+            let [found, expected] = apply(50 * BLOCK_BYTES + 48, &writes);
+            prop_assert!(found == expected);
         }
     }
 
     #[test]
     fn write_that_exceeds_the_buffer_is_complete() {
         let writes = [(0, 100), (0, 2 * LARGE_BUFFER_BYTES), (5_000, LARGE_BUFFER_BYTES), (50, 9)];
-        if let Some([found, expected]) = apply(4 * LARGE_BUFFER_BYTES, &writes) {
-            assert!(found == expected);
-        }
+        let [found, expected] = apply(4 * LARGE_BUFFER_BYTES, &writes);
+        assert!(found == expected);
     }
 }

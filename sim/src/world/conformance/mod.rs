@@ -166,7 +166,13 @@ impl World {
     fn run_broker_checks(&mut self, client: ClientId, checks: &[u32]) -> CheckResult {
         // A broker whose records were destroyed keeps a partition or a coordinator offline.
         let mut events = self.env.history.entries.iter().map(|entry| &entry.event);
-        if checks.is_empty() || events.any(|it| matches!(it, Event::Damaged { records: true })) {
+        if checks.is_empty() {
+            return Ok(());
+        }
+        if events.any(|it| matches!(it, Event::Damaged { records: true })) {
+            let text =
+                || "conformance checks are skipped, because records were destroyed".to_owned();
+            self.env.trace_line(0, text);
             return Ok(());
         }
         let mut harness = BrokerHarness::new(self, client);

@@ -35,7 +35,7 @@ pub(super) const SNAPSHOTS: &str = "snapshots";
 /// The key prefix of the metadata bundles.
 pub(super) const BUNDLES: &str = "volumes";
 /// The key prefix of the objects with which starting brokers test conditional PUTs.
-pub(super) const PROBES: &str = "probes";
+pub const PROBES: &str = "probes";
 /// The key prefix of the objects that a repair has replaced. Brokers do not access them.
 pub(super) const QUARANTINE: &str = "quarantine";
 

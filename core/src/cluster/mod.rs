@@ -41,6 +41,7 @@ use alloc::vec::Vec;
 
 pub use self::bucket::{BucketOp, BucketOutcome, BucketResult, BucketTicket, UnknownOutcome};
 pub use self::bucket_queue::{BucketAction, BucketQueue, ObjectVersion, RequestCause};
+pub use self::keys::PROBES;
 pub(crate) use self::logs::log_state::LogStateSnapshot;
 pub use self::membership::probe::{ConditionalPutProbe, ProbeResult};
 pub(crate) use self::membership::{BrokerView, Membership, MembershipConfig, MembershipOutput};

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use verdict_core::cluster::{BucketOp, BucketOutcome};
+use verdict_core::cluster::{BucketOp, BucketOutcome, PROBES};
 
 use super::backends::OpenFailure;
 use super::bucket_error::BucketError;
@@ -15,8 +15,6 @@ use super::store::{Progress, ProgressFn, Store};
 /// The environment variable that names the journal bucket. The same name followed by `_` is the
 /// prefix of the variables that apply only to that bucket.
 const JOURNAL_VARIABLE: &str = "VERDICT_BUCKET_JOURNAL";
-/// The directory of the objects that test conditional PUTs.
-const PROBES: &str = "probes";
 
 /// A client for one bucket, or for the two buckets of a cluster.
 pub struct BucketClient {

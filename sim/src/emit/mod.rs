@@ -150,17 +150,25 @@ impl Search<'_> {
         Err(ATTEMPTS_MAX)
     }
 
-    /// Removes each part of a draft that the goal does not need.
+    /// Removes each part of a draft that the goal does not need. Removing one part can make another
+    /// unnecessary, so the passes repeat until nothing changes.
     fn simplify(&self, mut draft: Draft) -> Draft {
-        self.remove_each(&mut draft, |draft| &mut draft.faults);
-        self.remove_each(&mut draft, |draft| &mut draft.producers);
-        for producer in 0..draft.producers.len() {
-            self.remove_each(&mut draft, |draft| &mut draft.producers[producer].ops);
+        loop {
+            let before = draft.to_toml(&self.head);
+            self.remove_each(&mut draft, |draft| &mut draft.faults);
+            self.remove_each(&mut draft, |draft| &mut draft.producers);
+            for producer in 0..draft.producers.len() {
+                self.remove_each(&mut draft, |draft| &mut draft.producers[producer].ops);
+            }
+            self.remove_each(&mut draft, |draft| &mut draft.properties);
+            let unseeded = Draft { seed: None, ..draft.clone() };
+            if draft.seed.is_some() && self.reproduces(&unseeded) {
+                draft = unseeded;
+            }
+            if draft.to_toml(&self.head) == before {
+                return draft;
+            }
         }
-
-        self.remove_each(&mut draft, |draft| &mut draft.properties);
-        let unseeded = Draft { seed: None, ..draft.clone() };
-        if draft.seed.is_some() && self.reproduces(&unseeded) { unseeded } else { draft }
     }
 
     fn remove_each<T>(&self, draft: &mut Draft, list: impl Fn(&mut Draft) -> &mut Vec<T>) {

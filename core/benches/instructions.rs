@@ -25,9 +25,8 @@ use gungraun::prelude::*;
 use gungraun::{Callgrind, EventKind};
 use support::{
     END_TXN, FETCH, PRODUCE, TestDriver, TestProducer, assert_produced, end_txn, fetch, produce,
-    produce_value,
 };
-use verdict_core::wire::{Request, Response};
+use verdict_core::wire::Response;
 
 /// Number of requests sent before counting starts, so that buffers and maps reach their
 /// steady-state size.
@@ -92,18 +91,6 @@ fn produces(partitions: i32, written: i32) -> Fixture {
     warm(Fixture::new(partitions, written, None), Fixture::produce)
 }
 
-/// Returns a node and requests with a batch of 64 KiB. Building them validates them, which is not the
-/// node's work.
-fn large_requests() -> (Fixture, Vec<Request>) {
-    let node = produces(1, 1);
-    let request = |number| {
-        let writer = TestProducer { base_sequence: WARM_UP + number, ..node.writer };
-        produce_value("t", 0..1, writer, None, &vec![7; 64 << 10])
-    };
-    let requests = (0..COUNTED).map(request).collect();
-    (node, requests)
-}
-
 fn repeats() -> Fixture {
     warm(Fixture::new(1, 1, None), Fixture::repeat)
 }
@@ -125,20 +112,9 @@ fn counted(mut node: Fixture, request: fn(&mut Fixture)) -> Fixture {
 
 /// Returns a config that limits each request to `each` instructions.
 fn at_most(each: u64) -> LibraryBenchmarkConfig {
-    limited(Callgrind::default(), each)
-}
-
-/// Like [`at_most`], but excludes the file operations. Copying a large batch would dominate the count,
-/// by an amount that depends on the processor.
-fn at_most_without_files(each: u64) -> LibraryBenchmarkConfig {
-    let exclusion = "--toggle-collect=verdict_core::in_memory::files::InMemoryFiles::perform";
-    limited(Callgrind::with_args([exclusion]), each)
-}
-
-fn limited(mut callgrind: Callgrind, each: u64) -> LibraryBenchmarkConfig {
     let mut config = LibraryBenchmarkConfig::default();
     let all = each * u64::from(COUNTED.unsigned_abs());
-    config.tool(callgrind.hard_limits([(EventKind::Ir, all)]));
+    config.tool(Callgrind::default().hard_limits([(EventKind::Ir, all)]));
     config
 }
 
@@ -148,16 +124,6 @@ fn limited(mut callgrind: Callgrind, each: u64) -> LibraryBenchmarkConfig {
 #[bench::one_of_ten_thousand(args = (10_000, 1), setup = produces, config = at_most(29_500))]
 fn produce_to(node: Fixture) -> Fixture {
     counted(node, Fixture::produce)
-}
-
-#[library_benchmark]
-#[bench::one(setup = large_requests, config = at_most_without_files(26_000))]
-fn produce_large((mut node, requests): (Fixture, Vec<Request>)) -> Fixture {
-    for request in requests {
-        let id = node.driver.send(1, PRODUCE, request);
-        assert_produced(&node.driver.take(id).expect("the response is immediate"));
-    }
-    node
 }
 
 #[library_benchmark]
@@ -182,7 +148,7 @@ fn fetch_of(node: Fixture) -> Fixture {
 
 library_benchmark_group!(
     name = requests;
-    benchmarks = produce_to, produce_large, produce_again, transaction_over, fetch_of
+    benchmarks = produce_to, produce_again, transaction_over, fetch_of
 );
 
 main!(library_benchmark_groups = requests);

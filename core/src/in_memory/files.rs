@@ -38,8 +38,6 @@ impl InMemoryFiles {
     /// # Errors
     ///
     /// Returns [`FileError::NotFound`] if the operation needs a file that does not exist.
-    // A benchmark excludes this function by name.
-    #[inline(never)]
     pub fn perform(&mut self, op: FileOp) -> FileResult {
         match op {
             FileOp::List { folder: dir } => return Ok(FileOutcome::Names(self.list(dir.as_str()))),

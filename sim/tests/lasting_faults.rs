@@ -68,12 +68,15 @@ fn cluster_makes_progress_despite_a_permanent_fault() {
 
 #[test]
 fn cluster_makes_progress_on_the_slowest_supported_bucket() {
-    let seconds = |faults| {
+    // Startup is a sequence of bucket requests. The length of the whole run depends more on the
+    // clients' timers than on the bucket.
+    let startup_seconds = |faults| -> f64 {
         let run = run_first(true, faults, |_| true);
         assert_eq!(run.failure, None);
-        run.simulated
+        let line = run.lines.iter().find(|line| line.ends_with("==== Work")).unwrap();
+        line.split_whitespace().next().unwrap().parse().unwrap()
     };
-    assert!(seconds(&[(Fault::BucketSlow, 10_000)]) > seconds(&[]));
+    assert!(startup_seconds(&[(Fault::BucketSlow, 10_000)]) > 2.0 * startup_seconds(&[]));
 }
 
 #[test]

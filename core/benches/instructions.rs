@@ -22,11 +22,13 @@ mod support;
 use std::hint::black_box;
 
 use gungraun::prelude::*;
-use gungraun::{Callgrind, EventKind};
+use gungraun::{Callgrind, EntryPoint, EventKind};
+use kacrab_protocol::generated::FetchRequestData;
 use support::{
     END_TXN, FETCH, PRODUCE, TestDriver, TestProducer, assert_produced, end_txn, fetch, produce,
+    produce_value,
 };
-use verdict_core::wire::Response;
+use verdict_core::wire::{Request, Response};
 
 /// Number of requests sent before counting starts, so that buffers and maps reach their
 /// steady-state size.
@@ -39,6 +41,8 @@ struct Fixture {
     driver: TestDriver,
     writer: TestProducer,
     partitions: i32,
+    /// The next request of the fetch session, if there is one.
+    incremental: FetchRequestData,
 }
 
 impl Fixture {
@@ -49,11 +53,15 @@ impl Fixture {
         driver.create_topic("t", partitions);
         let (producer_id, producer_epoch) = driver.init(transactional);
         let writer = TestProducer { producer_id, producer_epoch, base_sequence: 0 };
-        Self { driver, writer, partitions: written }
+        Self { driver, writer, partitions: written, incremental: FetchRequestData::default() }
     }
 
     fn produce(&mut self) {
-        let request = produce("t", 0..self.partitions, self.writer, None);
+        self.produce_bytes(100);
+    }
+
+    fn produce_bytes(&mut self, bytes: usize) {
+        let request = produce_value("t", 0..self.partitions, self.writer, None, &vec![7; bytes]);
         let id = self.driver.send(1, PRODUCE, request);
         assert_produced(&self.driver.take(id).expect("the response is immediate"));
         self.writer.base_sequence += 1;
@@ -80,6 +88,25 @@ impl Fixture {
         let id = self.driver.send(1, FETCH, fetch("t", 0..self.partitions, 0, 0));
         black_box(self.driver.take(id));
     }
+
+    /// Sends a request of a fetch session and prepares the next one, which changes nothing.
+    fn fetch_in_session(&mut self, request: FetchRequestData) {
+        let id = self.driver.send(1, FETCH, Request::Fetch(request.clone()));
+        let Some(Response::Fetch(response)) = self.driver.take(id) else {
+            panic!("expected a Fetch response")
+        };
+        assert!(response.data.error_code == 0 && response.data.session_id > 0);
+        self.incremental = FetchRequestData {
+            session_id: response.data.session_id,
+            session_epoch: request.session_epoch + 1,
+            topics: Vec::new(),
+            ..request
+        };
+    }
+
+    fn poll(&mut self) {
+        self.fetch_in_session(self.incremental.clone());
+    }
 }
 
 fn warm(mut node: Fixture, request: fn(&mut Fixture)) -> Fixture {
@@ -105,16 +132,48 @@ fn fetches(written: i32) -> Fixture {
     warm(node, Fixture::fetch)
 }
 
+fn polls(partitions: i32) -> Fixture {
+    let mut node = Fixture::new(partitions, partitions, None);
+    let Request::Fetch(full) = fetch("t", 0..partitions, 0, 0) else { panic!("expected a Fetch") };
+    node.fetch_in_session(full.with_session_epoch(0));
+    warm(node, Fixture::poll)
+}
+
 fn counted(mut node: Fixture, request: fn(&mut Fixture)) -> Fixture {
     (0..COUNTED).for_each(|_| request(&mut node));
     node
 }
 
+/// Runs one step of the node. [`node_at_most`] selects this function by name.
+#[inline(never)]
+fn node_step(work: &mut dyn FnMut()) -> u64 {
+    work();
+    black_box(0)
+}
+
+/// Like [`counted`], for use with [`node_at_most`].
+fn node_counted(mut node: Fixture, request: fn(&mut Fixture)) -> Fixture {
+    node.driver.meter = Some(node_step);
+    counted(node, request)
+}
+
 /// Returns a config that limits each request to `each` instructions.
 fn at_most(each: u64) -> LibraryBenchmarkConfig {
+    limited(Callgrind::default(), each)
+}
+
+/// Like [`at_most`], but excludes building the request and the file operations. With much data,
+/// their copies would dominate the count, by an amount that depends on the processor.
+fn node_at_most(each: u64) -> LibraryBenchmarkConfig {
+    let mut callgrind = Callgrind::default();
+    callgrind.entry_point(EntryPoint::Custom("instructions::node_step".to_owned()));
+    limited(callgrind, each)
+}
+
+fn limited(mut callgrind: Callgrind, each: u64) -> LibraryBenchmarkConfig {
     let mut config = LibraryBenchmarkConfig::default();
     let all = each * u64::from(COUNTED.unsigned_abs());
-    config.tool(Callgrind::default().hard_limits([(EventKind::Ir, all)]));
+    config.tool(callgrind.hard_limits([(EventKind::Ir, all)]));
     config
 }
 
@@ -124,6 +183,18 @@ fn at_most(each: u64) -> LibraryBenchmarkConfig {
 #[bench::one_of_ten_thousand(args = (10_000, 1), setup = produces, config = at_most(29_500))]
 fn produce_to(node: Fixture) -> Fixture {
     counted(node, Fixture::produce)
+}
+
+#[library_benchmark]
+#[bench::one(args = (1, 1), setup = produces, config = node_at_most(24_000))]
+fn produce_64_kib_to(node: Fixture) -> Fixture {
+    node_counted(node, |node| node.produce_bytes(64 << 10))
+}
+
+#[library_benchmark]
+#[bench::hundred(args = (100, 100), setup = produces, config = node_at_most(1_170_000))]
+fn produce_1_kib_to(node: Fixture) -> Fixture {
+    node_counted(node, |node| node.produce_bytes(1 << 10))
 }
 
 #[library_benchmark]
@@ -146,9 +217,16 @@ fn fetch_of(node: Fixture) -> Fixture {
     counted(node, Fixture::fetch)
 }
 
+#[library_benchmark]
+#[bench::thousand(args = (1_000), setup = polls, config = node_at_most(440_000))]
+fn idle_session_of(node: Fixture) -> Fixture {
+    node_counted(node, Fixture::poll)
+}
+
 library_benchmark_group!(
     name = requests;
-    benchmarks = produce_to, produce_again, transaction_over, fetch_of
+    benchmarks = produce_to, produce_64_kib_to, produce_1_kib_to, produce_again, transaction_over,
+        fetch_of, idle_session_of
 );
 
 main!(library_benchmark_groups = requests);

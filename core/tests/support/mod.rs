@@ -125,6 +125,17 @@ pub(crate) fn produce(
     writer: TestProducer,
     transactional_id: Option<&str>,
 ) -> Request {
+    produce_value(topic, partitions, writer, transactional_id, &[7; 100])
+}
+
+/// Like [`produce`], with the given record value.
+pub(crate) fn produce_value(
+    topic: &str,
+    partitions: std::ops::Range<i32>,
+    writer: TestProducer,
+    transactional_id: Option<&str>,
+    value: &[u8],
+) -> Request {
     let mut batch = BatchBuilder::new(1_000_000).producer(
         writer.producer_id,
         writer.producer_epoch,
@@ -133,7 +144,7 @@ pub(crate) fn produce(
     if transactional_id.is_some() {
         batch = batch.transactional();
     }
-    batch.push(None, Some(&[7; 100]), &[]);
+    batch.push(None, Some(value), &[]);
     let bytes = batch.build().bytes().clone();
     let set = || validate(Some(bytes.clone()), PRODUCE, &ValidationLimits::default());
     Request::Produce(ProduceRequest {

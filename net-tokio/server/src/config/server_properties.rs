@@ -128,7 +128,7 @@ impl ServerProperties {
             let meant = redecode_as_utf8(self.get(name)?)?;
             Some(format!(
                 "{name}: `{meant}` was decoded as ISO-8859-1, as in Apache Kafka, which \
-                     changes the directory name; write non-ASCII characters as \\uXXXX escapes"
+                     changes the directory name; escape non-ASCII characters, as in \\u00e9"
             ))
         }));
         let unenforced = UNSUPPORTED_PLUGINS.into_iter().filter(|name| self.get(name).is_some());

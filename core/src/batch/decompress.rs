@@ -142,6 +142,10 @@ const LZ4_DICTIONARY: u8 = 0x01;
 const LZ4_RAW_BLOCK: u32 = 0x8000_0000;
 /// One byte of an LZ4 block expands to at most 255 bytes.
 const LZ4_BYTES_PER_BYTE_MAX: usize = 255;
+/// The largest output buffer that is cheaper to fill with zeros than to measure the block.
+const LZ4_UNMEASURED_BYTES_MAX: usize = 64 << 10;
+/// The length of a match whose length field is zero.
+const LZ4_MATCH_BYTES_MIN: usize = 4;
 
 /// Decompresses one LZ4 frame. Its checksums are skipped because the batch's CRC-32C covers the
 /// data.
@@ -190,13 +194,43 @@ fn lz4_block(
     out: &mut Vec<u8>,
 ) -> Result<(), DecompressError> {
     let start = out.len();
-    let capacity = block_max.min(block.len().saturating_mul(LZ4_BYTES_PER_BYTE_MAX));
+    let mut capacity = block_max.min(block.len().saturating_mul(LZ4_BYTES_PER_BYTE_MAX));
+    // Some clients declare blocks of 4 MiB for batches of any size.
+    if capacity > LZ4_UNMEASURED_BYTES_MAX {
+        capacity = capacity.min(lz4_decompressed_size(block).ok_or(DecompressError::Corrupt)?);
+    }
     out.resize(start.saturating_add(capacity), 0);
     let target = out.get_mut(start..).ok_or(DecompressError::Corrupt)?;
     let written =
         lz4_flex::block::decompress_into(block, target).map_err(|_| DecompressError::Corrupt)?;
     out.truncate(start.saturating_add(written));
     if out.len() > limit { Err(DecompressError::TooLarge) } else { Ok(()) }
+}
+
+/// Adds up the literals and matches of a block. Returns `None` if the block is truncated.
+fn lz4_decompressed_size(mut block: &[u8]) -> Option<usize> {
+    let mut size = 0_usize;
+    loop {
+        let token = *block.split_off_first()?;
+        let literals = lz4_length(token >> 4, &mut block)?;
+        block = block.get(literals..)?;
+        size = size.checked_add(literals)?;
+        if block.is_empty() {
+            return Some(size);
+        }
+        (_, block) = block.split_first_chunk::<2>()?;
+        size = size.checked_add(lz4_length(token & 0x0f, &mut block)? + LZ4_MATCH_BYTES_MIN)?;
+    }
+}
+
+/// Reads a length whose first four bits are in the token.
+fn lz4_length(first: u8, block: &mut &[u8]) -> Option<usize> {
+    let (mut length, mut continues) = (usize::from(first), first == 0x0f);
+    while continues {
+        let byte = *block.split_off_first()?;
+        (length, continues) = (length + usize::from(byte), byte == u8::MAX);
+    }
+    Some(length)
 }
 
 #[cfg(test)]
@@ -286,12 +320,44 @@ mod tests {
         );
     }
 
+    #[test]
+    fn lz4_buffer_does_not_depend_on_the_declared_block_size() {
+        let bytes: Vec<u8> = (0..20_000_u32).flat_map(|n| (n % 5_000).to_le_bytes()).collect();
+        let block = lz4_flex::block::compress(&bytes);
+        let mut out = Vec::new();
+        lz4_block(&block, 4 << 20, usize::MAX, &mut out).expect("decompresses");
+        assert!(out == bytes);
+        assert_eq!(out.capacity(), bytes.len());
+    }
+
     proptest! {
+        #![proptest_config(ProptestConfig {
+            rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+            ..ProptestConfig::default()
+        })]
+
+        #[test]
+        fn lz4_size_equals_that_of_the_decoder(
+            runs in prop::collection::vec((any::<u8>(), prop_oneof![9 => 1..2_usize, 1 => 1..900_usize]), 0..200),
+            change in prop::option::of(any::<(prop::sample::Index, u8)>()),
+        ) {
+            let bytes: Vec<u8> = runs.iter().flat_map(|(byte, count)| vec![*byte; *count]).collect();
+            let mut block = lz4_flex::block::compress(&bytes);
+            if let Some((index, byte)) = change {
+                *index.get_mut(&mut block) = byte;
+            }
+            match lz4_flex::block::decompress_into(&block, &mut vec![0; 1 << 20]) {
+                Ok(size) => prop_assert_eq!(lz4_decompressed_size(&block), Some(size)),
+                Err(_) => prop_assert!(change.is_some()),
+            }
+        }
+
         #[test]
         fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
             for (codec, _) in CODECS {
                 let _ = decompress(codec, &bytes, 1 << 20);
             }
+            let _ = lz4_decompressed_size(&bytes);
             let mut framed = XERIAL_MAGIC.to_vec();
             framed.extend_from_slice(&[0, 0, 0, 1, 0, 0, 0, 1]);
             framed.extend_from_slice(&bytes);

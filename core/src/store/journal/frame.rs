@@ -44,7 +44,9 @@ pub(crate) const HEADER_BYTES: u64 = 36;
 /// Position of the first byte that the CRC covers.
 const CRC_START: usize = 12;
 /// Largest part of a batch that is copied into the frame's buffer. Larger parts are shared.
-const COPIED_BYTES_MAX: usize = 8192;
+const COPIED_BYTES_MAX: usize = 1024;
+/// Largest size of shared records for which reading them is cheaper than deriving their CRC.
+const CHECKSUMMED_BYTES_MAX: usize = 4096;
 /// Length of an entry's kind and partition id.
 const ENTRY_HEAD: u64 = 21;
 
@@ -147,7 +149,7 @@ impl JournalEntry {
     /// Returns the header and the records of a batch whose records are a shared buffer of their own.
     fn shared_records(&self) -> Option<(&BatchHeader, &[u8])> {
         let Self::Append { block, .. } = self else { return None };
-        let records = block.bytes().nth(1).filter(|records| records.len() > COPIED_BYTES_MAX)?;
+        let records = block.bytes().nth(1).filter(|it| it.len() > CHECKSUMMED_BYTES_MAX)?;
         Some((&block.header, records))
     }
 
@@ -549,13 +551,22 @@ mod tests {
 
     #[test]
     fn frame_with_shared_and_copied_batches_has_a_valid_crc() {
-        let entries = [20_000, 10, 5_000, 9_001, 70_003].map(|size| {
+        let entries = [20_000, 10, 2_000, 5_000, 3_000, 70_003].map(|size| {
             let mut builder = crate::batch::BatchBuilder::new(1);
             builder.push(None, Some(&alloc::vec![size as u8; size]), &[]);
             JournalEntry::Append { id: ID, block: builder.build().store_at(0, 0, Some(7)).into() }
         });
         assert_eq!(entries.iter().filter_map(JournalEntry::shared_records).count(), 3);
         assert_eq!(scan(&written(stamp(1, 1, 0), &entries)), [1]);
+    }
+
+    #[test]
+    fn batch_of_a_few_kilobytes_is_not_copied() {
+        let block = batch(0, 1, &[7; 2_000]);
+        let records = block.bytes().last().expect("a batch has bytes").as_ptr();
+        let mut out = Vec::new();
+        encode(stamp(1, 1, 0), &[JournalEntry::Append { id: ID, block }], &mut out);
+        assert!(out.iter().any(|part| part.as_ptr() == records));
     }
 
     #[test]

@@ -226,7 +226,7 @@ impl<'e> StoreHarness<'e> {
             self.trace_line(|| format!("{} {} {error:?}", op.name(), op.path()));
             if error.is_some_and(|error| error != FileError::NotFound) {
                 self.incarnation.has_failed = true;
-                self.incarnation.io_audit.is_strict = false;
+                self.incarnation.io_audit.on_failure();
                 // After the first checkpoint file has been renamed, a failure is also fatal.
                 self.incarnation.sync_failed |=
                     op.name() == "Rename" && op.path().contains(".copy");

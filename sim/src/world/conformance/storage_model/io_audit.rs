@@ -30,12 +30,20 @@ pub(crate) struct IoAudit {
     pub(crate) touched: Option<FilePath>,
     /// The files written since the store was last idle.
     written: BTreeSet<FilePath>,
+    /// The segments with a direct write that must be synced before the next journal write.
+    unsynced: BTreeSet<FilePath>,
 }
 
 impl IoAudit {
     /// Creates an audit for an idle store.
     pub(super) fn strict() -> Self {
         Self { is_strict: true, ..Self::default() }
+    }
+
+    /// Records that an operation has failed. The store then abandons its direct writes in flight.
+    pub(super) fn on_failure(&mut self) {
+        self.is_strict = false;
+        self.unsynced.clear();
     }
 
     pub(super) fn on_submit(
@@ -66,7 +74,13 @@ impl IoAudit {
                     )?;
                 }
                 if is_journal {
+                    check_eq("segment with an unsynced direct write", self.unsynced.first(), None)?;
                     return self.check_journal_write(*position, data, config);
+                }
+                if *sync {
+                    self.unsynced.remove(path);
+                } else if *lane == IoQueue::Journal && config.durability == Durability::Fsync {
+                    self.unsynced.insert(path.clone());
                 }
                 self.touch(path);
                 self.written.insert(path.clone());

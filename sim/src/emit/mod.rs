@@ -33,6 +33,9 @@ const ATTEMPTS_MAX: u32 = 4_000;
 /// The number of attempts before the search also tries scenarios with a `seed`. Those can depend on
 /// latencies and on the data that a crash discards, but they are less stable.
 const UNSEEDED_ATTEMPTS: u32 = 300;
+/// The first line of a scenario whose simplification was cut short.
+const TIME_LIMIT_COMMENT: &str =
+    "# The time limit was reached, so this scenario may have parts that it does not need.\n";
 
 /// The result that the scenario must reproduce.
 #[derive(Clone, Copy, Debug)]
@@ -84,7 +87,9 @@ pub(crate) fn scenario_text(
         omitted.dedup();
         NotExpressible { attempts, omitted }
     })?;
-    Ok(search.finish(&search.simplify(found)))
+    let simplified = search.simplify(found);
+    let comment = if time_is_up() { TIME_LIMIT_COMMENT } else { "" };
+    Ok(format!("{comment}{}", search.finish(&simplified)))
 }
 
 fn fault_log(recorded: &RecordedRun) -> FaultLog {

@@ -47,6 +47,19 @@ fn lost_response_becomes_a_drop_of_that_response() {
 }
 
 #[test]
+fn scenario_reports_that_the_time_limit_ended_its_simplification() {
+    let mark = mark("partition.dedup.hit");
+    let recorded = run_with_fault(Label::ResponseLost, mark);
+    let calls = std::cell::Cell::new(0);
+    let convert = |calls_max: u32| {
+        let time_is_up = || calls.replace(calls.get() + 1) >= calls_max;
+        scenario_text(&recorded, Goal::Marks(&[mark]), "title", &time_is_up).expect("a scenario")
+    };
+    assert!(!convert(u32::MAX).contains("time limit"));
+    assert!(convert(calls.take() - 2).starts_with("# The time limit was reached"));
+}
+
+#[test]
 fn failure_that_no_scenario_has_is_reported_with_the_omitted_parts() {
     let (mut recorded, _) = RecordedRun::of_seed(1);
     recorded.cuts.lying_disk = true;

@@ -12,6 +12,8 @@ use crate::codec::{read_varint, unzigzag};
 const RECORD_BYTES_MIN: usize = 7;
 
 /// A read cursor. Positions are relative to the start of the records.
+///
+/// Its methods run for every produced record, and are inlined to keep the cursor in registers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RecordCursor<'a> {
     bytes: &'a [u8],
@@ -50,6 +52,7 @@ impl<'a> RecordCursor<'a> {
         self.end.saturating_sub(self.at)
     }
 
+    #[inline(always)]
     fn byte(&mut self) -> Option<u8> {
         if self.at >= self.end {
             return None;
@@ -59,6 +62,7 @@ impl<'a> RecordCursor<'a> {
         Some(byte)
     }
 
+    #[inline(always)]
     fn unsigned(&mut self, bytes_max: u32) -> Option<u64> {
         let mut rest = self.bytes.get(self.at..self.end)?;
         let value = read_varint(&mut rest, bytes_max)?;
@@ -67,16 +71,19 @@ impl<'a> RecordCursor<'a> {
     }
 
     /// Reads a 32-bit zigzag varint.
+    #[inline(always)]
     pub(super) fn varint(&mut self) -> Option<i32> {
         let raw = self.unsigned(5)? as u32;
         Some(unzigzag(raw.into()) as i32)
     }
 
     /// Reads a 64-bit zigzag varint.
+    #[inline(always)]
     pub(super) fn varlong(&mut self) -> Option<i64> {
         self.unsigned(10).map(unzigzag)
     }
 
+    #[inline(always)]
     fn skip(&mut self, length: usize) -> Option<Range<usize>> {
         let end = self.at.checked_add(length)?;
         if end > self.end {
@@ -88,6 +95,7 @@ impl<'a> RecordCursor<'a> {
     }
 
     /// Reads length-prefixed bytes. The inner `None` means null.
+    #[inline(always)]
     pub(super) fn nullable(&mut self) -> Option<Option<Range<usize>>> {
         match self.varint()? {
             length if length < 0 => Some(None),
@@ -102,6 +110,7 @@ impl<'a> RecordCursor<'a> {
     }
 
     /// Reads the next record. Returns `None` if it is malformed.
+    #[inline(always)]
     pub(super) fn record(&mut self) -> Option<RecordView> {
         let body_length = usize::try_from(self.varint()?).ok()?;
         let body = self.skip(body_length)?;

@@ -212,13 +212,13 @@ fn transaction_over(node: Fixture) -> Fixture {
 
 #[library_benchmark]
 #[bench::one(args = (1), setup = fetches, config = at_most(17_500))]
-#[bench::hundred(args = (100), setup = fetches, config = at_most(1_115_000))]
+#[bench::hundred(args = (100), setup = fetches, config = at_most(1_060_000))]
 fn fetch_of(node: Fixture) -> Fixture {
     counted(node, Fixture::fetch)
 }
 
 #[library_benchmark]
-#[bench::thousand(args = (1_000), setup = polls, config = node_at_most(440_000))]
+#[bench::thousand(args = (1_000), setup = polls, config = node_at_most(15_400))]
 fn idle_session_of(node: Fixture) -> Fixture {
     node_counted(node, Fixture::poll)
 }

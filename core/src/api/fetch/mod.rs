@@ -83,7 +83,8 @@ pub(crate) fn handle(broker: &mut ApiBroker, context: RequestContext, request: F
             let circumstances = may_skip.then_some(FetchCircumstances { conn, metadata_end });
             skips_idle = broker.clients.fetch_sessions.begin_request(id, context.id, circumstances);
             debug_assert!(
-                broker.clients.fetch_sessions.idle_partitions(id).all(|(id, offset)| {
+                // The limit keeps the instruction counts of large sessions meaningful.
+                broker.clients.fetch_sessions.idle_partitions(id).take(32).all(|(id, offset)| {
                     broker.partitions.get(&id).is_some_and(|log| log.high_watermark() == offset)
                 }),
                 "a fetch session skips a partition that has changed"

@@ -151,7 +151,8 @@ fn node_step(work: &mut dyn FnMut()) -> u64 {
     black_box(0)
 }
 
-/// Like [`counted`], for use with [`node_at_most`].
+/// Like [`counted`], for use with [`node_at_most`], which selects this function by name.
+#[inline(never)]
 fn node_counted(mut node: Fixture, request: fn(&mut Fixture)) -> Fixture {
     node.driver.meter = Some(node_step);
     counted(node, request)
@@ -167,6 +168,12 @@ fn at_most(each: u64) -> LibraryBenchmarkConfig {
 fn node_at_most(each: u64) -> LibraryBenchmarkConfig {
     let mut callgrind = Callgrind::default();
     callgrind.entry_point(EntryPoint::Custom("instructions::node_step".to_owned()));
+    // Within the entry point, the toggle turns collection off for a debug assertion. During the
+    // warm-up it turns collection on, so that count is discarded.
+    callgrind.args([
+        "--toggle-collect=*::idle_partitions_are_unchanged",
+        "--zero-before=instructions::node_counted",
+    ]);
     limited(callgrind, each)
 }
 
@@ -218,7 +225,7 @@ fn fetch_of(node: Fixture) -> Fixture {
 }
 
 #[library_benchmark]
-#[bench::thousand(args = (1_000), setup = polls, config = node_at_most(15_400))]
+#[bench::thousand(args = (1_000), setup = polls, config = node_at_most(4_200))]
 fn idle_session_of(node: Fixture) -> Fixture {
     node_counted(node, Fixture::poll)
 }

@@ -83,10 +83,7 @@ pub(crate) fn handle(broker: &mut ApiBroker, context: RequestContext, request: F
             let circumstances = may_skip.then_some(FetchCircumstances { conn, metadata_end });
             skips_idle = broker.clients.fetch_sessions.begin_request(id, context.id, circumstances);
             debug_assert!(
-                // The limit keeps the instruction counts of large sessions meaningful.
-                broker.clients.fetch_sessions.idle_partitions(id).take(32).all(|(id, offset)| {
-                    broker.partitions.get(&id).is_some_and(|log| log.high_watermark() == offset)
-                }),
+                idle_partitions_are_unchanged(broker, id),
                 "a fetch session skips a partition that has changed"
             );
             by_topic(broker, broker.clients.fetch_sessions.partitions(id), context.version)
@@ -132,6 +129,15 @@ pub(crate) fn handle(broker: &mut ApiBroker, context: RequestContext, request: F
         redirect::apply_rack(broker, context.conn, request.rack_id.as_str(), &mut fetch);
     }
     evaluate(broker, context, fetch);
+}
+
+/// Returns whether the client has read every idle partition of a session to its end. The instruction
+/// benchmarks exclude this function by name, because only an assertion calls it.
+#[inline(never)]
+fn idle_partitions_are_unchanged(broker: &ApiBroker, session: i32) -> bool {
+    broker.clients.fetch_sessions.idle_partitions(session).all(|(id, offset)| {
+        broker.partitions.get(&id).is_some_and(|log| log.high_watermark() == offset)
+    })
 }
 
 /// Wakes the fetches and the followers that wait for a change of a partition.

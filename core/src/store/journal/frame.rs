@@ -45,8 +45,6 @@ pub(crate) const HEADER_BYTES: u64 = 36;
 const CRC_START: usize = 12;
 /// Largest part of a batch that is copied into the frame's buffer. Larger parts are shared.
 const COPIED_BYTES_MAX: usize = 1024;
-/// Largest size of shared records for which reading them is cheaper than deriving their CRC.
-const CHECKSUMMED_BYTES_MAX: usize = 4096;
 /// Length of an entry's kind and partition id.
 const ENTRY_HEAD: u64 = 21;
 
@@ -149,7 +147,7 @@ impl JournalEntry {
     /// Returns the header and the records of a batch whose records are a shared buffer of their own.
     fn shared_records(&self) -> Option<(&BatchHeader, &[u8])> {
         let Self::Append { block, .. } = self else { return None };
-        let records = block.bytes().nth(1).filter(|it| it.len() > CHECKSUMMED_BYTES_MAX)?;
+        let records = block.bytes().nth(1).filter(|records| records.len() > COPIED_BYTES_MAX)?;
         Some((&block.header, records))
     }
 

@@ -10,6 +10,8 @@ use super::manifest::{
     MANIFESTS, Manifest, ManifestError, PIECES, PieceId, StorageKind, manifest_key,
     parse_manifest_key, total_bytes,
 };
+use super::reader::identify_backup;
+use super::source_id::SourceId;
 use crate::cluster::BucketOp;
 
 /// The summary of a complete backup.
@@ -44,6 +46,8 @@ pub struct PruneReport {
     pub backups: Vec<u64>,
     /// The number of deleted pieces.
     pub pieces: usize,
+    /// The numbers of the backups that were kept because they are of another cluster.
+    pub other_clusters: Vec<u64>,
 }
 
 /// Returns the numbers of the complete backups in ascending order.
@@ -85,19 +89,51 @@ pub(super) fn list_pieces(backups: &mut BucketIo<'_>) -> Result<BTreeSet<PieceId
     Ok(list_keys(backups, PIECES)?.iter().filter_map(|key| PieceId::parse(key)).collect())
 }
 
-/// Deletes all but the newest `keep` backups, and the pieces that no remaining backup uses.
+/// Returns the identity of a backup's source, or `None` if damage makes it unreadable.
+pub(super) fn identify(
+    backups: &mut BucketIo<'_>,
+    number: u64,
+) -> Result<Option<SourceId>, BackupError> {
+    let manifest = read_manifest(backups, number);
+    match manifest.and_then(|manifest| identify_backup(backups, number, &manifest)) {
+        Ok(id) => Ok(Some(id)),
+        Err(BackupError::DamagedBackup { .. }) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Deletes all but the newest `keep` backups of the cluster that the newest backup is of, and the
+/// pieces that no remaining backup uses. Backups of other clusters are kept. A backup that is too
+/// damaged to identify cannot be restored, and is deleted once there are `keep` newer ones.
 ///
 /// A backup in progress is not affected: it uses only the pieces of the newest backup and its own,
 /// which have a higher number.
 ///
 /// # Errors
-/// Fails without deleting anything if the manifest of a remaining backup is unreadable.
+/// Fails without deleting anything if the newest backup cannot be identified, or if the manifest of
+/// a remaining backup is unreadable.
 pub fn prune(backups: &mut BucketIo<'_>, keep: NonZeroUsize) -> Result<PruneReport, BackupError> {
-    let mut old = list(backups)?;
-    let kept = old.split_off(old.len().saturating_sub(keep.get()));
+    let mut numbers = list(backups)?;
+    let Some(newest) = numbers.pop() else { return Ok(PruneReport::default()) };
+    let manifest = read_manifest(backups, newest)?;
+    let cluster = identify_backup(backups, newest, &manifest)?;
+    let mut kept = Vec::from([newest]);
+    let mut damaged = Vec::new();
+    let mut other_clusters = Vec::new();
+    let mut old = Vec::new();
+    for number in numbers.into_iter().rev() {
+        match identify(backups, number)? {
+            Some(id) if !id.matches(&cluster) => other_clusters.push(number),
+            _ if kept.len() == keep.get() => old.push(number),
+            Some(_) => kept.push(number),
+            None => damaged.push(number),
+        }
+    }
+    old.reverse();
+    other_clusters.reverse();
     let mut unused = list_pieces(backups)?;
-    unused.retain(|piece| Some(&piece.backup) <= kept.last());
-    for number in kept {
+    unused.retain(|piece| piece.backup <= newest);
+    for &number in kept.iter().chain(&damaged).chain(&other_clusters) {
         for piece in read_manifest(backups, number)?.pieces {
             unused.remove(&piece.id);
         }
@@ -105,5 +141,5 @@ pub fn prune(backups: &mut BucketIo<'_>, keep: NonZeroUsize) -> Result<PruneRepo
     // Delete the manifests first, so that every listed backup stays complete.
     perform_all(backups, old.iter().map(|number| BucketOp::Delete { key: manifest_key(*number) }))?;
     perform_all(backups, unused.iter().map(|piece| BucketOp::Delete { key: piece.key() }))?;
-    Ok(PruneReport { backups: old, pieces: unused.len() })
+    Ok(PruneReport { backups: old, pieces: unused.len(), other_clusters })
 }

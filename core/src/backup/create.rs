@@ -5,17 +5,18 @@
 //! attempt only reads what has changed since the previous one.
 
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use super::catalog::{BackupInfo, list, list_pieces, read_manifest};
+use super::catalog::{BackupInfo, identify, list, list_pieces, read_manifest};
 use super::error::{BackupError, CopyError, SourceProblem};
 use super::io::{BucketIo, NewObject, Observer, Storage, create_all, perform_all};
 use super::manifest::{Manifest, StorageKind, manifest_key};
+use super::source_id::SourceId;
 use super::writer::{Attempt, BackupWriter};
 use crate::cluster::BucketOp;
-use crate::cluster::backup::ClusterCopier;
-use crate::store::backup::copy_directory;
+use crate::cluster::backup::{ClusterCopier, identify_bucket};
+use crate::store::backup::{copy_directory, ensure_data_directory, identify_directory};
 
 const ATTEMPTS_MAX: u32 = 100;
 /// The number of consecutive attempts with the same problem after which it counts as damage.
@@ -33,6 +34,8 @@ pub struct BackupOptions {
     pub entropy: u128,
     /// Whether to copy everything, instead of reusing the pieces of the previous backup.
     pub is_full: bool,
+    /// Whether to add the backup to a target that has only backups of other clusters.
+    pub allows_other_cluster: bool,
     /// The approximate size of a piece.
     pub piece_bytes: u32,
 }
@@ -41,7 +44,7 @@ impl BackupOptions {
     /// Returns the options of an incremental backup.
     #[must_use]
     pub const fn new(now_ms: i64, entropy: u128) -> Self {
-        Self { now_ms, entropy, is_full: false, piece_bytes: 8 << 20 }
+        Self { now_ms, entropy, is_full: false, allows_other_cluster: false, piece_bytes: 8 << 20 }
     }
 }
 
@@ -62,32 +65,40 @@ pub struct BackupReport {
 /// Takes a backup of `source`. It contains everything that was acknowledged before the call.
 ///
 /// # Errors
-/// Fails if the source is damaged or an operation fails. The target then has no new backup.
+/// Fails if the source is damaged, the target belongs to another cluster or an operation fails. The
+/// target then has no new backup.
 pub fn create(
-    source: Storage<'_>,
+    mut source: Storage<'_>,
     target: &mut BucketIo<'_>,
     options: BackupOptions,
     observer: &mut dyn Observer,
 ) -> Result<BackupReport, BackupError> {
-    let previous = list(target)?.pop();
-    let number = previous.unwrap_or(0).saturating_add(1);
+    let earlier = list(target)?;
+    let number = earlier.last().map_or(1, |previous| previous.saturating_add(1));
     let mut writer = BackupWriter::new(target, observer, number, options.piece_bytes);
     let mut warnings = Vec::new();
-    if let Some(previous) = previous.filter(|_| !options.is_full) {
-        match read_manifest(writer.target, previous) {
-            Ok(manifest) => {
-                let existing = list_pieces(writer.target)?;
-                if manifest.pieces.iter().any(|piece| !existing.contains(&piece.id)) {
-                    warnings.push(format!(
-                        "backup {previous} has missing pieces and cannot be restored"
-                    ));
-                }
-                writer.build_on(manifest, &existing);
+    if let Storage::Directory(files) = &mut source {
+        ensure_data_directory(files)?;
+    }
+    if let Some(&previous) = earlier.last() {
+        let id = identify_source(&mut source, &mut writer)?;
+        let search = search_target(writer.target, &earlier, &id)?;
+        if let (None, Some(other)) = (search.own, search.other)
+            && !options.allows_other_cluster
+        {
+            let target_id = other.to_string();
+            return Err(BackupError::OtherCluster { source_id: id.to_string(), target_id });
+        }
+        if search.damaged.contains(&previous) {
+            warnings.push(format!("backup {previous} is damaged, so everything was copied again"));
+        }
+        if search.own == Some(previous) && !options.is_full {
+            let manifest = read_manifest(writer.target, previous)?;
+            let existing = list_pieces(writer.target)?;
+            if manifest.pieces.iter().any(|piece| !existing.contains(&piece.id)) {
+                warnings.push(format!("backup {previous} has missing pieces and cannot be restored"));
             }
-            Err(BackupError::DamagedBackup { key, problem }) => {
-                warnings.push(format!("{key} {problem}, so everything was copied again"));
-            }
-            Err(error) => return Err(error),
+            writer.build_on(manifest, &existing);
         }
     }
     let (kind, (attempt, attempts)) = match source {
@@ -114,6 +125,51 @@ pub fn create(
         attempts,
         warnings,
     })
+}
+
+fn identify_source(
+    source: &mut Storage<'_>,
+    writer: &mut BackupWriter<'_, '_>,
+) -> Result<SourceId, BackupError> {
+    let mut id = SourceId::default();
+    retry(writer, |_| {
+        id = match source {
+            Storage::Directory(files) => identify_directory(files)?,
+            Storage::Bucket(bucket) => identify_bucket(bucket)?,
+        };
+        Ok(Attempt::default())
+    })?;
+    Ok(id)
+}
+
+/// The backups of a target, from the newest down to the first one of the source.
+#[derive(Default)]
+struct TargetSearch {
+    /// The newest backup of the source.
+    own: Option<u64>,
+    /// The identity of the newest backup of another cluster.
+    other: Option<SourceId>,
+    /// The backups that are too damaged to identify.
+    damaged: Vec<u64>,
+}
+
+fn search_target(
+    target: &mut BucketIo<'_>,
+    numbers: &[u64],
+    source: &SourceId,
+) -> Result<TargetSearch, BackupError> {
+    let mut search = TargetSearch::default();
+    for &number in numbers.iter().rev() {
+        match identify(target, number)? {
+            Some(id) if id.matches(source) => {
+                search.own = Some(number);
+                break;
+            }
+            Some(id) => search.other = search.other.or(Some(id)),
+            None => search.damaged.push(number),
+        }
+    }
+    Ok(search)
 }
 
 /// Returns the first attempt without problems, and the number of attempts.

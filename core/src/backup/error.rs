@@ -58,6 +58,26 @@ pub enum BackupError {
     /// The destination of a restore has other contents.
     #[error("the destination is not empty: it contains {0}")]
     NotEmpty(String),
+    /// The target holds only backups of other data directories or buckets.
+    #[error(
+        "the target has backups of another cluster ({target_id}) than the source ({source_id}); if \
+         the source has lost its data, restore it with `verdict restore`; otherwise use another \
+         target, or --allow-other-cluster"
+    )]
+    OtherCluster {
+        /// The identity of the source, for display.
+        source_id: String,
+        /// The identity of the newest readable backup, for display.
+        target_id: String,
+    },
+    /// The restored metadata of a cluster cannot be applied.
+    #[error("failed to read {key}, which a later release may have written: {reason}")]
+    UnreadableMetadata {
+        /// The object key.
+        key: String,
+        /// The cause.
+        reason: String,
+    },
 }
 
 /// A file or object of the source that is not as expected. The broker may have just changed it.

@@ -158,8 +158,14 @@ pub(crate) fn read_whole_file(
 
 /// Lists the top level of a data directory.
 pub(crate) fn list_root(files: &mut FileIo<'_>) -> Result<Vec<String>, BackupError> {
-    match perform_file_op(files, FileOp::List { folder: FilePath::from("") })? {
-        FileOutcome::Names(names) => Ok(names),
-        _ => Ok(Vec::new()),
+    list_dir(files, "")
+}
+
+/// Lists a directory. A missing one is empty.
+pub(crate) fn list_dir(files: &mut FileIo<'_>, dir: &str) -> Result<Vec<String>, BackupError> {
+    match perform_file_op(files, FileOp::List { folder: FilePath::from(dir) }) {
+        Ok(FileOutcome::Names(names)) => Ok(names),
+        Ok(_) | Err(BackupError::File { error: FileError::NotFound, .. }) => Ok(Vec::new()),
+        Err(error) => Err(error),
     }
 }

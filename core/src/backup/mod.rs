@@ -19,7 +19,9 @@ pub(crate) mod error;
 pub mod fuzz;
 pub(crate) mod io;
 pub(crate) mod manifest;
+mod reader;
 mod restore;
+pub(crate) mod source_id;
 #[cfg(test)]
 pub(crate) mod testing;
 #[cfg(test)]

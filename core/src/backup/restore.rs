@@ -15,8 +15,9 @@ use super::io::{
     perform_all, perform_file_op,
 };
 use super::manifest::{Chunk, Manifest, Piece, StorageKind, digest, total_bytes};
-use crate::cluster::BucketOp;
-use crate::cluster::backup::starts_metadata;
+use crate::batch::join;
+use crate::cluster::backup::{end_incarnations, starts_metadata};
+use crate::cluster::{BucketOp, BucketOutcome};
 use crate::cluster::migration::founding_key;
 use crate::damage::Progress;
 use crate::io::{FileOp, FilePath, IoQueue};
@@ -48,7 +49,7 @@ pub fn verify(
 ///
 /// A directory must be empty, and the caller must keep brokers from starting on it until the call
 /// has succeeded. A bucket must be empty or hold an interrupted restore of the same backup; no
-/// broker starts on it until the restore is complete.
+/// broker starts on it until the restore is complete. The restored cluster has no live brokers.
 ///
 /// # Errors
 /// Fails if the backup is damaged, the destination is unsuitable or an operation fails.
@@ -104,9 +105,9 @@ fn restore_bucket(
     observer: &mut dyn Observer,
 ) -> Result<(), BackupError> {
     let first_key = founding_key();
+    let backup_id = digest(&manifest.encode());
     let placeholder = Bytes::from(format!(
-        "the restore of backup {:032x} did not finish: run `verdict restore` again\n",
-        digest(&manifest.encode())
+        "the restore of backup {backup_id:032x} did not finish: run `verdict restore` again\n"
     ));
     if get(bucket, &first_key)?.as_ref() != Some(&placeholder) {
         for prefix in ["metadata", "lives", "segments", ""] {
@@ -124,8 +125,26 @@ fn restore_bucket(
         last.extend(held);
         create_new(bucket, others)
     })?;
+    let keys: Vec<String> = manifest.files.iter().map(|file| file.path.clone()).collect();
+    let ending = end_incarnations(&mut |gets| get_with(&last, bucket, gets), &keys, backup_id)?;
+    create_new(bucket, ending)?;
     perform_all(bucket, [BucketOp::Delete { key: first_key }])?;
     create_new(bucket, last)
+}
+
+/// Performs GETs as if the `unwritten` objects were in the bucket.
+fn get_with(
+    unwritten: &[NewObject],
+    bucket: &mut BucketIo<'_>,
+    gets: Vec<BucketOp>,
+) -> Result<Vec<BucketOutcome>, String> {
+    let mut outcomes = bucket(gets.clone())?;
+    for (get, outcome) in gets.iter().zip(&mut outcomes) {
+        if let Some(object) = unwritten.iter().find(|object| object.key == get.key()) {
+            *outcome = BucketOutcome::Bytes(join(&object.data));
+        }
+    }
+    Ok(outcomes)
 }
 
 fn object(key: &str, bytes: Bytes) -> NewObject {

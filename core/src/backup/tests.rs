@@ -10,7 +10,8 @@ use super::testing::{TestBackups, TestObserver, bucket_io, corrupt_object};
 use super::*;
 use crate::cluster::BucketOp;
 use crate::in_memory::fuzz::machine;
-use crate::in_memory::{InMemoryBucket, InMemoryFiles};
+use crate::in_memory::{InMemoryBucket, InMemoryDriver, InMemoryFiles, small};
+use crate::time::Now;
 use crate::testing::for_random_inputs;
 
 fn back_up(backups: &mut TestBackups, files: &mut InMemoryFiles) -> BackupReport {
@@ -115,6 +116,67 @@ fn pruning_deletes_nothing_if_a_remaining_manifest_is_corrupt() {
     let before = backups.0.clone();
     assert!(keep_newest(&mut backups).is_err());
     assert_eq!(backups.0, before);
+}
+
+/// Starts a broker on an empty directory. An empty `cluster_id` is replaced by a random one.
+fn new_broker(entropy: u128, cluster_id: &str) -> InMemoryDriver {
+    let mut config = small();
+    config.entropy = entropy;
+    config.set("verdict.cluster.id", cluster_id).unwrap();
+    InMemoryDriver::start(config, InMemoryFiles::default(), Now::default())
+}
+
+#[test]
+fn broker_that_lost_its_directory_is_not_backed_up_to_the_same_target() {
+    for cluster_id in ["", "configured"] {
+        let mut backups = TestBackups::default();
+        back_up(&mut backups, &mut new_broker(1, cluster_id).files);
+        let before = backups.0.clone();
+        let mut empty = new_broker(2, cluster_id).restarted().files;
+        let result = backups.create(Storage::Directory(&mut |op| empty.perform(op)));
+        assert!(matches!(result, Err(BackupError::OtherCluster { .. })), "{result:?}");
+        assert_eq!(backups.0, before);
+    }
+}
+
+#[test]
+fn directory_keeps_its_identity_across_restarts_and_metadata_snapshots() {
+    let mut backups = TestBackups::default();
+    let mut broker = new_broker(1, "");
+    broker.config.metadata_log_max_record_bytes_between_snapshots = 1;
+    for entropy in 2..20 {
+        back_up(&mut backups, &mut broker.files);
+        assert_eq!(keep_newest(&mut backups).unwrap().other_clusters, []);
+        broker.config.entropy = entropy;
+        broker = broker.restarted();
+        broker.pass_ms(10);
+    }
+    assert!(broker.node.view().partitions().any(|log| log.log_start() > 0));
+}
+
+#[test]
+fn pruning_keeps_the_backups_of_other_clusters() {
+    let (mut backups, mut files) = one_backup();
+    back_up(&mut backups, &mut files);
+    let mut other = new_broker(99, "").files;
+    let options = BackupOptions { allows_other_cluster: true, ..TestBackups::OPTIONS };
+    let source = Storage::Directory(&mut |op| other.perform(op));
+    create(source, &mut bucket_io(&mut backups.0), options, &mut TestObserver::default()).unwrap();
+    back_up(&mut backups, &mut other);
+    let report = keep_newest(&mut backups).unwrap();
+    assert_eq!(report.backups, [3]);
+    assert_eq!(report.other_clusters, [1, 2]);
+    assert_eq!([1, 2, 4].map(|number| backups.verify(number)), [Ok(()), Ok(()), Ok(())]);
+}
+
+#[test]
+fn corrupt_newest_backup_does_not_admit_another_cluster() {
+    let (mut backups, mut files) = one_backup();
+    back_up(&mut backups, &mut files);
+    corrupt_object(&mut backups.0, &manifest_key(2));
+    let mut other = new_broker(99, "").files;
+    let result = backups.create(Storage::Directory(&mut |op| other.perform(op)));
+    assert!(matches!(result, Err(BackupError::OtherCluster { .. })), "{result:?}");
 }
 
 #[test]

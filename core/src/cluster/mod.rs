@@ -30,6 +30,7 @@ mod membership_event;
 mod metadata;
 pub mod migration;
 mod observer;
+pub(crate) mod peer_identity;
 pub(crate) mod peer_ping;
 mod retry_queue;
 #[cfg(test)]
@@ -305,7 +306,8 @@ pub enum ClusterOutput {
         /// The operation.
         op: BucketOp,
     },
-    /// Send a request to another broker, and complete with [`ClusterInput::Answer`].
+    /// Send a request to another broker, and complete with [`ClusterInput::Answer`]. Its client id is
+    /// [`NodeView::inter_broker_client_id`](crate::node::NodeView::inter_broker_client_id).
     Request {
         /// The id to return with the response.
         id: PeerRequestId,

@@ -30,6 +30,11 @@ impl MetadataImage {
     pub fn plan_boot(&mut self) -> Vec<Bytes> {
         let mut records = self.bootstrap_records();
         let incarnation = self.ids.next_id().0;
+        // Backups use this id to distinguish a new directory from a lost one with its cluster id.
+        let directory_id = match self.config.directory_id {
+            0 => self.directory_id.unwrap_or(incarnation),
+            configured => configured,
+        };
         records.push(MetadataRecord::RegisterBroker(RegisterBrokerRecord {
             broker_id: self.config.node_id,
             incarnation,
@@ -45,7 +50,7 @@ impl MetadataImage {
                 .map(|f| (Arc::from(f.name), f.min, f.max))
                 .collect(),
             fenced: false,
-            log_dirs: vec![self.config.directory_id],
+            log_dirs: vec![directory_id],
         }));
         records.iter().map(|record| self.encode(record)).collect()
     }

@@ -223,6 +223,8 @@ pub struct MetadataImage {
     features_epoch: Offset,
     cluster_id: Option<Arc<str>>,
     broker_epoch: i64,
+    /// The directory id of the last registration.
+    directory_id: Option<u128>,
     next_producer_id: ProducerId,
     /// Topics whose creation is planned but not yet persisted.
     creating: BTreeMap<TopicName, TopicId>,
@@ -277,6 +279,7 @@ impl MetadataImage {
             features_epoch: -1,
             cluster_id: None,
             broker_epoch: 0,
+            directory_id: None,
             next_producer_id: 0,
             creating: BTreeMap::new(),
             deleting: BTreeSet::new(),
@@ -300,6 +303,7 @@ impl MetadataImage {
         Ok(match MetadataRecord::decode(record)? {
             MetadataRecord::RegisterBroker(record) => {
                 self.broker_epoch = self.broker_epoch.max(record.broker_epoch);
+                self.directory_id = Some(record.directory_id());
                 MetadataChange::Booted { epoch: self.leader_epoch() }
             }
             MetadataRecord::Topic { name, id } => self.replay_topic(name, id),

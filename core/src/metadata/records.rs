@@ -259,6 +259,11 @@ impl MetadataRecord {
 }
 
 impl RegisterBrokerRecord {
+    /// Returns the id of the data directory. It is 0 if an import or an earlier release created it.
+    pub(crate) fn directory_id(&self) -> u128 {
+        self.log_dirs.first().copied().unwrap_or(0)
+    }
+
     fn encode(&self, out: &mut BytesMut, version: u32) {
         out.put_i32(self.broker_id);
         if version >= 2 {

@@ -16,6 +16,7 @@ pub use crate::compat::node::*;
 #[cfg(test)]
 mod tests;
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use self::clustered::ClusterRuntime;
@@ -27,6 +28,7 @@ use crate::access::{AccessImage, DelegationToken};
 pub use crate::api::TopicTraffic;
 use crate::api::{self, ApiBroker, ApiState, RequestContext};
 pub use crate::api::{ShareCounters, ShareMetrics, SharePartitionMetrics};
+use crate::cluster::peer_identity::JoinId;
 use crate::cluster::{BrokerRegistration, BucketLag};
 use crate::config::{BrokerConfig, LogLevels};
 use crate::damage::DamageLog;
@@ -90,6 +92,11 @@ impl Node {
                 Some(input) => route_input(broker, input),
                 None => return,
             }
+        } else if let Input::Request { id, client_id, .. } = &input
+            && JoinId::from_client_id(client_id).is_some()
+        {
+            let reason = "the sender is a broker of a cluster, and this broker is standalone";
+            broker.output(Output::Disconnect { id: *id, reason });
         } else {
             route_input(broker, input);
         }
@@ -122,7 +129,7 @@ impl Node {
     /// Returns the time at which the node needs the next [`Input::Tick`], if any.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Timestamp> {
-        let cluster = self.cluster.as_ref().and_then(|cluster| cluster.membership.next_timeout());
+        let cluster = self.cluster.as_ref().and_then(|cluster| cluster.next_timeout());
         self.broker.next_timeout().into_iter().chain(cluster).min()
     }
 
@@ -296,6 +303,13 @@ impl<'a> NodeView<'a> {
     #[must_use]
     pub fn members(&self) -> &'a [BrokerRegistration] {
         self.cluster.map_or(&[], |cluster| cluster.membership.brokers())
+    }
+
+    /// Returns the client id for a request to another broker. The receiver uses it to reject
+    /// requests from a copy of its cluster. It changes whenever a broker joins.
+    #[must_use]
+    pub fn inter_broker_client_id(&self) -> Arc<str> {
+        self.cluster.map(|cluster| cluster.membership.inter_broker_client_id()).unwrap_or_default()
     }
 
     /// Returns whether the node uses a bucket and, as far as it knows, is currently part of the

@@ -168,6 +168,11 @@ impl Client {
         Ok(client)
     }
 
+    /// Sets the client id of the following requests.
+    pub fn set_client_id(&mut self, client_id: &str) {
+        client_id.clone_into(&mut self.client_id);
+    }
+
     fn from_stream(stream: Box<dyn ClientStream>, client_id: &str) -> Self {
         Self {
             stream,

@@ -373,7 +373,7 @@ impl NodeDriver {
                         .as_ref()
                         .expect("only a clustered node emits cluster outputs");
                     cluster_io.set_brokers(self.node.view().members());
-                    cluster_io.submit(output);
+                    cluster_io.submit(output, self.node.view().inter_broker_client_id());
                 }
                 Output::Fault { reason } => self.on_fault(reason),
                 Output::Stopped => self.stopped = true,

@@ -45,18 +45,21 @@ pub(super) struct Options {
     /// Read and store everything again, instead of only what the newest backup lacks
     #[arg(long)]
     full: bool,
-    /// After a successful backup, delete all but the newest N backups in the target
+    /// After a successful backup, delete all but the newest N backups of this broker or cluster
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
+    /// Add the backup even if the target has only backups of another broker or cluster, which are kept
+    #[arg(long)]
+    allow_other_cluster: bool,
     /// Report format
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t)]
     output: ReportFormat,
 }
 
 pub(super) fn run(args: Options) -> Result<(), CliError> {
-    let Options { target, data, bucket, full, keep, output } = args;
+    let Options { target, data, bucket, full, keep, allow_other_cluster, output } = args;
     let source = location(data, bucket).expect("clap requires --data or --bucket");
-    let store = BackupStore::new(target);
+    let store = BackupStore::new(target).allow_other_cluster(allow_other_cluster);
     let report = ProgressBar::show("backup", |progress| store.create(&source, full, progress))?;
     let mut text =
         format!("{}, {} uploaded\n", summary(&report.backup), ByteSize(report.uploaded_bytes));
@@ -69,6 +72,10 @@ pub(super) fn run(args: Options) -> Result<(), CliError> {
     if let Ok(Some(pruned)) = &pruned {
         text.extend(pruned.backups.iter().map(|number| format!("deleted backup {number}\n")));
         json["deleted_backups"] = pruned.backups.clone().into();
+        for number in &pruned.other_clusters {
+            text += &format!("kept backup {number}, which is of another cluster\n");
+        }
+        json["backups_of_other_clusters"] = pruned.other_clusters.clone().into();
     }
     output.print(&text, &json);
     pruned.map(drop).map_err(|error| {
@@ -112,7 +119,7 @@ pub(super) fn to_json(backup: &BackupInfo) -> Value {
 impl From<BackupFailure> for CliError {
     fn from(error: BackupFailure) -> Self {
         let code = match error {
-            BackupFailure::Overlap(..) | BackupFailure::Copy(BackupError::WrongKind(_)) => {
+            BackupFailure::Overlap(..) | BackupFailure::Copy(BackupError::WrongKind(_) | BackupError::OtherCluster { .. }) => {
                 EXIT_CONFIG
             }
             BackupFailure::Files(_)

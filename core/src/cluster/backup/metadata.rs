@@ -10,6 +10,8 @@ use bytes::Bytes;
 use crate::backup::error::{BackupError, CopyError, SourceProblem};
 use crate::backup::io::{BucketIo, get, get_all, list_keys};
 use crate::backup::manifest::{Chunk, FileEntry};
+use crate::backup::source_id::SourceId;
+use crate::cluster::chain::{envelope, evidence};
 use crate::backup::writer::{BackupWriter, KnownFile};
 use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
 use crate::cluster::metadata::entry::{self, MetadataEntry};
@@ -18,7 +20,7 @@ use crate::cluster::metadata::{bundle, scan, snapshot};
 use crate::cluster::{BucketOutcome, Incarnation, keys};
 
 /// The number of objects that are read together.
-const READS_MAX: usize = 256;
+pub(super) const READS_MAX: usize = 256;
 /// The suffix of the key of a metadata object's redundant copy.
 const COPY_SUFFIX: &str = ".copy";
 
@@ -160,6 +162,38 @@ impl MetadataCopy {
             ..FileEntry::default()
         })
     }
+}
+
+/// Identifies a bucket by its first metadata object or, if that is lost, by a snapshot.
+pub(crate) fn identify_bucket(bucket: &mut BucketIo<'_>) -> Result<SourceId, CopyError> {
+    let mut id = SourceId::default();
+    let first = get(bucket, &keys::metadata(0))?;
+    if let Some(first) = valid_or_copy(bucket, 0, first)?
+        && !scan::is_placeholder(&first.bytes)
+    {
+        let (header, _) = envelope::unpack(&first.bytes).expect("the object was verified");
+        // An object that was rebuilt from a bundle has lost its nonce.
+        if header.nonce != evidence::with_number(0, 0) {
+            id.storage_id = Some(header.nonce);
+        }
+        for entry in entry::decode(&first.content).into_iter().flatten() {
+            if let MetadataEntry::Records { records, .. } = entry {
+                records.iter().for_each(|record| id.read_record(record));
+            }
+        }
+        return Ok(id);
+    }
+    for end in keys::numbers(keys::SNAPSHOTS, &list_keys(bucket, keys::SNAPSHOTS)?) {
+        let bytes = get(bucket, &keys::snapshot(end))?.unwrap_or_default();
+        if let Ok(state) = snapshot::decode(&bytes, end) {
+            state.records().iter().for_each(|(_, record)| id.read_record(record));
+            return Ok(id);
+        }
+    }
+    if list_keys(bucket, keys::METADATA)?.is_empty() {
+        return Err(BackupError::EmptySource.into());
+    }
+    Err(SourceProblem::new(keys::metadata(0), "is missing or corrupt", 0).into())
 }
 
 /// Verifies an object, and reads its redundant copy if it is corrupt or missing.

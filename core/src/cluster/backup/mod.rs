@@ -1,13 +1,14 @@
 //! Copies a cluster's bucket while its brokers may be running.
 //!
 //! The copy consists of the metadata chain, the newest checkpoint of each journal and the objects
-//! after it, all as of one instant, and the remote segments that a takeover would use. Brokers
-//! recover from it as if they had all crashed at that instant.
+//! after it, all as of one instant, and the remote segments that a takeover would use. A restore
+//! seals the journals there, as if all brokers had crashed at that instant.
 //!
 //! Objects are immutable, but may be deleted before they are copied.
 
 mod cut;
 mod metadata;
+mod restored;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -18,6 +19,8 @@ use bytes::Bytes;
 
 use self::cut::JournalCut;
 use self::metadata::MetadataCopy;
+pub(crate) use self::metadata::identify_bucket;
+pub(crate) use self::restored::end_incarnations;
 use crate::backup::error::{BackupError, CopyError, SourceProblem};
 use crate::backup::io::{BucketIo, get_all, list_keys};
 use crate::backup::manifest::{FileEntry, digest};

@@ -14,6 +14,8 @@ use crate::cluster::metadata::conflicts;
 use crate::cluster::metadata::entry::{self, MetadataEntry};
 use crate::cluster::metadata::lookup::VerifiedObject;
 use crate::cluster::metadata::writer::MetadataObject;
+use crate::cluster::chain::envelope;
+use crate::cluster::peer_identity::JoinId;
 use crate::cluster::{
     BrokerEndpoint, ClusterInput, Incarnation, MembershipEvent, NodeId, PartitionLeader,
     ProposalId, keys,
@@ -32,19 +34,21 @@ impl Membership {
         let number = self.state.next();
         match object {
             MetadataObject::Own(bytes, writer, entries) => {
-                self.write_metadata_copy(keys::metadata_copy(number), bytes);
+                self.write_metadata_copy(keys::metadata_copy(number), bytes.clone());
                 self.apply_entries(now, writer, &entry::encode(&entries), true);
+                self.record_join(number, &bytes);
             }
             MetadataObject::Fetched(VerifiedObject { bytes, writer, content }, damage) => {
                 if let Some(damage) = damage {
                     // This restores a missing object. A corrupt one stays in place, because another
                     // broker could take its number while it is being replaced.
-                    self.write_metadata_copy(keys::metadata(number), bytes);
+                    self.write_metadata_copy(keys::metadata(number), bytes.clone());
                     self.notify_broker(MembershipEvent::Damage(damage));
                 } else if self.joined_as.is_none() {
-                    self.integrity.check_copy_later(number, bytes);
+                    self.integrity.check_copy_later(number, bytes.clone());
                 }
                 self.apply_entries(now, writer, &content, false);
+                self.record_join(number, &bytes);
             }
             MetadataObject::Lost(damage) => {
                 self.phase = super::MembershipPhase::BucketUnusable;
@@ -57,6 +61,14 @@ impl Membership {
                 self.notify_broker(MembershipEvent::Damage(damage));
                 self.outputs.push_back(MembershipOutput::Error(reason));
             }
+        }
+    }
+
+    /// Records the object that was just applied, if a broker joined in it.
+    fn record_join(&mut self, number: u64, object: &Bytes) {
+        if self.joined_as.is_some() && self.state.is_live(Incarnation(number)) {
+            let (header, _) = envelope::unpack(object).expect("an applied object is valid");
+            self.joins.record(JoinId { number, nonce: header.nonce });
         }
     }
 

@@ -35,6 +35,7 @@ mod repacking;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -67,6 +68,7 @@ use crate::cluster::metadata::balance::LeaderRacks;
 use crate::cluster::metadata::brokers_and_leaders::ClusterMetadata;
 use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::metadata::writer::MetadataChain;
+use crate::cluster::peer_identity::{JoinHistory, JoinId, PeerStatus};
 use crate::cluster::retry_queue::RetryQueue;
 use crate::cluster::{
     BrokerRegistration, ClusterInput, ClusterOutput, ConfirmId, Incarnation, Leadership,
@@ -146,6 +148,7 @@ pub(crate) struct Membership {
     now: Now,
     /// The incarnation created by this process's most recent `Join` entry.
     joined_as: Option<Incarnation>,
+    joins: JoinHistory,
     /// The time at which to retry the operation of the current phase.
     retry_at: Timestamp,
     /// Whether another process has joined with the same node id.
@@ -186,6 +189,7 @@ impl Membership {
             reachability: Reachability::default(),
             now: Now::default(),
             joined_as: None,
+            joins: JoinHistory::default(),
             retry_at: Timestamp::default(),
             is_replaced: false,
             in_flight: BTreeMap::new(),
@@ -216,6 +220,19 @@ impl Membership {
     /// Returns the number of the next metadata object to read.
     pub(crate) const fn metadata_end(&self) -> u64 {
         self.state.next()
+    }
+
+    pub(crate) fn inter_broker_client_id(&self) -> Arc<str> {
+        self.joins.client_id()
+    }
+
+    pub(crate) fn peer_status(&self, sender: JoinId) -> PeerStatus {
+        self.joins.status(sender, self.state.next())
+    }
+
+    /// Looks for new metadata objects without waiting for the next poll.
+    pub(crate) fn refresh_metadata(&mut self) {
+        self.metadata.poll_now();
     }
 
     /// Handles a cluster output of the broker. Returns it if it is for the driver.

@@ -4,11 +4,14 @@
 //! broker like inputs. All other outputs of the broker pass through the [`output_barrier`].
 
 mod output_barrier;
+mod unverified_requests;
 
 use alloc::vec::Vec;
 
 use self::output_barrier::OutputBarrier;
+use self::unverified_requests::{UnverifiedRequest, UnverifiedRequests, Verification, verified_request};
 use crate::api::{self, ApiBroker};
+use crate::cluster::peer_identity::{JoinId, PeerStatus};
 use crate::cluster::{
     BrokerView, ClusterInput, ClusterOutput, LeaderRacks, Membership, MembershipConfig,
     MembershipEvent, MembershipOutput, PeerRequestId, peer_ping,
@@ -16,7 +19,7 @@ use crate::cluster::{
 use crate::io::{ConnId, FileError, FileOp, FileOutcome, Input, Output, RequestId, Ticket};
 use crate::metadata::MetadataImage;
 use crate::outstanding::OutstandingWork;
-use crate::time::Now;
+use crate::time::{Now, Timestamp};
 use crate::types::TopicId;
 
 /// Added to the ids of requests and jobs that membership issues, to distinguish them from the
@@ -28,6 +31,7 @@ const MEMBERSHIP_ID_BASE: u64 = 1 << 63;
 pub(super) struct ClusterRuntime {
     pub(super) membership: Membership,
     barrier: OutputBarrier,
+    unverified: UnverifiedRequests,
     /// The metadata end offset, set while the broker processes a metadata change that it proposed.
     own_change_end: Option<u64>,
     /// Whether the node is waiting to hand over its partitions before it stops.
@@ -47,6 +51,7 @@ impl ClusterRuntime {
         Self {
             membership,
             barrier: OutputBarrier::default(),
+            unverified: UnverifiedRequests::default(),
             own_change_end: None,
             stopping: false,
         }
@@ -75,6 +80,23 @@ impl ClusterRuntime {
             Input::JobDone { ticket, done } if ticket.0 >= MEMBERSHIP_ID_BASE => {
                 membership.job_done(ticket.0 - MEMBERSHIP_ID_BASE, done);
             }
+            Input::Request { id, conn, version, client_id, request }
+                if let Some(sender) = JoinId::from_client_id(&client_id) =>
+            {
+                let status = membership.peer_status(sender);
+                if status == PeerStatus::Verified {
+                    let input = verified_request(id, conn, version, request);
+                    return self.intercept_input(broker, now, input);
+                }
+                let mut deadline = now.at;
+                // Only a broker may cause requests to the bucket in this way.
+                if status == PeerStatus::Ahead && broker.has_cluster_action(conn) {
+                    membership.refresh_metadata();
+                    deadline = now.at.after_ms(broker.config.verdict_lease_ms / 2);
+                }
+                let request = UnverifiedRequest { sender, deadline, id, conn, version, request };
+                self.unverified.push(request);
+            }
             Input::Request { id, conn, ref request, .. } => {
                 if let Some(end) =
                     peer_ping::read(request).filter(|_| broker.has_cluster_action(conn))
@@ -88,6 +110,7 @@ impl ClusterRuntime {
             }
             Input::ConnectionClosed { conn } => {
                 self.barrier.on_connection_closed(conn);
+                self.unverified.on_connection_closed(conn);
                 return Some(input);
             }
             Input::Tick => {
@@ -147,15 +170,29 @@ impl ClusterRuntime {
             if self.membership.is_cut_off(now.at) {
                 self.barrier.disconnect_all();
             }
-            if self.barrier.is_drained() {
-                if !(self.stopping && self.membership.has_left()) {
-                    return None;
+            if !self.barrier.is_drained() {
+                continue;
+            }
+            match self.unverified.poll(now.at, &self.membership) {
+                Some(Verification::Rejected(output)) => return Some(output),
+                Some(Verification::Accepted(input)) => {
+                    if let Some(input) = self.intercept_input(broker, now, input) {
+                        super::route_input(broker, input);
+                        broker.end_input();
+                    }
                 }
-                self.stopping = false;
-                broker.stop();
-                broker.end_input();
+                None if self.stopping && self.membership.has_left() => {
+                    self.stopping = false;
+                    broker.stop();
+                    broker.end_input();
+                }
+                None => return None,
             }
         }
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Timestamp> {
+        self.membership.next_timeout().into_iter().chain(self.unverified.next_timeout()).min()
     }
 
     fn on_broker_output(&mut self, broker: &ApiBroker, now: Now, output: Output) {
@@ -226,5 +263,6 @@ impl ClusterRuntime {
     pub(super) fn count_outstanding(&self, work: &mut OutstandingWork) {
         self.membership.count_outstanding(work);
         self.barrier.count_outstanding(work);
+        self.unverified.count_outstanding(work);
     }
 }

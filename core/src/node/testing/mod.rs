@@ -286,6 +286,16 @@ impl TestNode {
         id
     }
 
+    /// Sends a request as another broker would.
+    pub(crate) fn send_as(&mut self, sender: Arc<str>, version: i16, request: Request) -> RequestId {
+        let (id, mut input) = self.request_input(99, version, request);
+        if let Input::Request { client_id, .. } = &mut input {
+            *client_id = sender;
+        }
+        self.input(input);
+        id
+    }
+
     /// Sends several requests before any of their file operations completes.
     pub(crate) fn send_at_once(&mut self, requests: Vec<(i16, Request)>) -> Vec<RequestId> {
         let (ids, inputs): (Vec<_>, VecDeque<_>) = requests

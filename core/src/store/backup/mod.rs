@@ -8,6 +8,7 @@
 //! A replaced file is noticed afterwards: it is renamed only after a checkpoint records that.
 
 mod capture;
+mod identify;
 mod plan;
 mod segment;
 
@@ -18,6 +19,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use self::capture::{Capture, CheckpointReader};
+pub(crate) use self::identify::identify_directory;
 use self::plan::{LogPlan, SmallFile, plan_logs};
 use self::segment::copy_segment;
 use crate::backup::error::{BackupError, CopyError, SourceProblem};
@@ -32,19 +34,21 @@ const SMALL_CHUNK_BYTES: usize = 64 << 10;
 /// The chunk size of the journal and the checkpoint.
 const LARGE_CHUNK_BYTES: usize = 1 << 20;
 
+/// Fails unless a broker has used the directory.
+pub(crate) fn ensure_data_directory(files: &mut FileIo<'_>) -> Result<(), BackupError> {
+    let is_own = |name: &str| files::CHECKPOINTS.contains(&name) || files::JOURNAL.contains(&name);
+    if list_root(files)?.iter().any(|name| is_own(name)) {
+        return Ok(());
+    }
+    Err(BackupError::EmptySource)
+}
+
 /// Makes one attempt to copy the directory.
 pub(crate) fn copy_directory(
     files: &mut FileIo<'_>,
     writer: &mut BackupWriter<'_, '_>,
 ) -> Result<Attempt, CopyError> {
     let names = list_root(files)?;
-    if !files::CHECKPOINTS
-        .iter()
-        .chain(&files::JOURNAL)
-        .any(|it| names.iter().any(|name| name == it))
-    {
-        return Err(BackupError::EmptySource.into());
-    }
     let mut checkpoints = CheckpointReader::default();
     let capture = Capture::read(files, &mut checkpoints)?;
     let logs = plan_logs(&capture)?;

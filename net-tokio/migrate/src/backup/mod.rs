@@ -64,6 +64,7 @@ impl DataLocation {
 #[derive(Clone, Debug)]
 pub struct BackupStore {
     url: String,
+    allows_other_cluster: bool,
 }
 
 /// Passes progress reports to a function, and sleeps on the current thread.
@@ -98,7 +99,14 @@ impl BackupStore {
     /// Refers to the backups at a bucket URL or a directory path.
     #[must_use]
     pub fn new(url: impl Into<String>) -> Self {
-        Self { url: url.into() }
+        Self { url: url.into(), allows_other_cluster: false }
+    }
+
+    /// Sets whether a backup may be added if all existing ones are of other clusters.
+    #[must_use]
+    pub const fn allow_other_cluster(mut self, is_allowed: bool) -> Self {
+        self.allows_other_cluster = is_allowed;
+        self
     }
 
     /// Takes a backup. Unless `is_full` is set, it stores only what the newest backup lacks.
@@ -116,6 +124,7 @@ impl BackupStore {
         let entropy = entropy().map_err(ImportFailure::io(Path::new(&self.url)))?;
         let mut options = BackupOptions::new(wall_ms(), entropy);
         options.is_full = is_full;
+        options.allows_other_cluster = self.allows_other_cluster;
         let create = |source: Storage<'_>, progress| {
             with_bucket(&self.url, BucketRole::Backups, |target| {
                 Ok(backup::create(source, target, options, &mut BlockingObserver::new(progress))?)
@@ -143,7 +152,7 @@ impl BackupStore {
         })
     }
 
-    /// Deletes all but the newest `keep` backups.
+    /// Deletes all but the newest `keep` backups of the cluster that the newest backup is of.
     ///
     /// # Errors
     /// Fails if a remaining backup is unreadable or an operation fails.

@@ -127,14 +127,14 @@ impl ClusterIo {
     }
 
     /// Queues a bucket operation or a request to another broker.
-    pub(crate) fn submit(&self, output: ClusterOutput) {
+    pub(crate) fn submit(&self, output: ClusterOutput, client_id: Arc<str>) {
         // A send fails only while the broker is being killed, when the result is no longer needed.
         match output {
             ClusterOutput::Bucket { ticket, op } => {
                 let _ = self.bucket.send((ticket, op));
             }
             ClusterOutput::Request { id, to, version, request } => {
-                let _ = self.peers.send(OutboundRequest { id, to, version, request });
+                let _ = self.peers.send(OutboundRequest { id, to, version, client_id, request });
             }
             other => unreachable!("the node handles this cluster output internally: {other:?}"),
         }

@@ -45,6 +45,7 @@ pub(super) struct OutboundRequest {
     pub(super) id: PeerRequestId,
     pub(super) to: NodeId,
     pub(super) version: i16,
+    pub(super) client_id: Arc<str>,
     pub(super) request: Box<Request>,
 }
 
@@ -65,9 +66,9 @@ pub(super) async fn run(
                 }
             }
             next = requests.recv() => {
-                let Some(errand) = next else { return };
-                let link = pool_for(&mut pools, &context, errand.to);
-                in_flight.push(send_request(&context, link, errand));
+                let Some(request) = next else { return };
+                let pool = pool_for(&mut pools, &context, request.to);
+                in_flight.push(send_request(&context, pool, request));
             }
         }
     }
@@ -90,14 +91,14 @@ fn pool_for(
 async fn send_request(
     context: &PeerContext,
     pool: Option<Arc<PeerPool>>,
-    OutboundRequest { id, version, request, .. }: OutboundRequest,
+    OutboundRequest { id, version, client_id, request, .. }: OutboundRequest,
 ) -> (PeerRequestId, Result<Response, PeerError>) {
     let Some(pool) = pool else { return (id, Err(PeerError::Disconnected)) };
     let mut brokers = context.brokers.clone();
     let result = tokio::select! {
         biased;
-        answered = timeout(context.request_timeout, pool.send(context, version, &request)) => {
-            answered.unwrap_or_else(|_| {
+        result = timeout(context.request_timeout, pool.send(context, version, &client_id, &request)) => {
+            result.unwrap_or_else(|_| {
                 pool.log_failure("the request timed out");
                 Err(PeerError::Disconnected)
             })
@@ -149,6 +150,7 @@ impl PeerPool {
         &self,
         context: &PeerContext,
         version: i16,
+        client_id: &str,
         request: &Request,
     ) -> Result<Response, PeerError> {
         let _permit = self.permits.acquire().await;
@@ -161,6 +163,7 @@ impl PeerPool {
             self.state().idle.push(connection);
             return Err(PeerError::UnsupportedVersion);
         }
+        connection.client.set_client_id(client_id);
         match connection.client.call(version, request).await {
             Ok(response) => {
                 self.state().idle.push(connection);

@@ -77,6 +77,7 @@ impl Env {
             PeerRequestId(0),
             node,
             1,
+            "".into(),
             request,
         );
     }

@@ -1,5 +1,7 @@
 //! The inter-broker network. It is unused with a standalone broker.
 
+use std::sync::Arc;
+
 use verdict_core::cluster::{ClusterInput, PeerError, PeerRequestId};
 use verdict_core::io::ConnId;
 use verdict_core::wire::{Request, Response};
@@ -21,6 +23,7 @@ impl Env {
         id: PeerRequestId,
         to: i32,
         version: i16,
+        client_id: Arc<str>,
         request: Box<Request>,
     ) {
         let BrokerIncarnation { broker: from, incarnation } = sender;
@@ -38,7 +41,7 @@ impl Env {
         let cluster = self.cluster_mut();
         let conn = ConnId(cluster.next_conn);
         cluster.next_conn += 1;
-        cluster.peers.insert(conn, PeerRequest { from, incarnation, id, to, given_up: false });
+        cluster.peers.insert(conn, PeerRequest { from, incarnation, id, to, client_id, given_up: false });
         self.queue.push(self.now_us + PEER_TIMEOUT_US, ScheduledEvent::PeerTimeout { conn });
         self.maybe_cut(from, to);
         let api = api_name(&request);
@@ -104,6 +107,11 @@ impl Env {
     /// Returns the destination broker of an inter-broker connection.
     pub(crate) fn peer_broker(&self, conn: ConnId) -> Option<usize> {
         self.cluster.as_ref()?.peers.get(&conn).map(|peer| peer.to)
+    }
+
+    /// Returns the client id of the request on an inter-broker connection.
+    pub(crate) fn peer_client_id(&self, conn: ConnId) -> Option<&Arc<str>> {
+        self.cluster.as_ref()?.peers.get(&conn).map(|peer| &peer.client_id)
     }
 
     /// Returns the broker that opened an inter-broker connection.

@@ -433,7 +433,7 @@ impl Broker {
         if let Some(principal) = env.principal(conn) {
             self.handle(env, Input::LoggedIn { conn, principal });
         }
-        let client_id = Arc::clone(&self.client_id);
+        let client_id = Arc::clone(env.peer_client_id(conn).unwrap_or(&self.client_id));
         self.handle(env, Input::Request { id, conn, version, client_id, request: *request });
     }
 

@@ -7,6 +7,7 @@ use super::test_cluster::TestCluster;
 use crate::backup::testing::{TestBackups, bucket_io, corrupt_object};
 use crate::backup::{BackupError, BackupReport, Storage};
 use crate::cluster::BucketOp;
+use crate::config::BrokerConfig;
 use crate::in_memory::InMemoryBucket;
 
 /// Returns a cluster whose log has remote segments and a tail in the journal.
@@ -166,4 +167,42 @@ fn interrupted_restore_can_be_repeated() {
         backups.restore(Storage::Bucket(&mut bucket_io(bucket))).unwrap();
     }
     assert!(bucket == expected);
+}
+
+#[test]
+fn restored_cluster_neither_lists_nor_contacts_the_original_brokers() {
+    for configure in [|_: &mut BrokerConfig| {}, |it: &mut BrokerConfig| it.metadata_snapshot_interval = 2] {
+        let mut original = TestCluster::with(&[1, 2, 3], configure);
+        original.create(3, &[]);
+        let partitions = ["t-0", "t-1", "t-2"];
+        assert_eq!(partitions.map(|to| original.produce_record(to, 0, 1)), [0; 3]);
+        let mut backups = TestBackups::default();
+        back_up(&mut backups, &mut original).unwrap();
+        let mut copy = TestCluster::start(&[]);
+        backups.restore(Storage::Bucket(&mut bucket_io(&mut copy.bucket))).unwrap();
+        copy.join(4);
+        assert!(copy.broker(4).inner.view().members().iter().map(|it| it.id).eq([4]));
+        assert_eq!(partitions.map(|to| copy.read(to, 0)), [[0]; 3]);
+        assert_eq!(copy.peer_requests, 0);
+    }
+}
+
+#[test]
+fn restored_cluster_is_backed_up_to_the_target_of_the_original() {
+    let mut backups = TestBackups::default();
+    back_up(&mut backups, &mut TestCluster::start(&[1, 2])).unwrap();
+    let mut copy = restored(&mut backups);
+    assert_eq!(back_up(&mut backups, &mut copy).unwrap().backup.number, 2);
+}
+
+#[test]
+fn emptied_bucket_with_a_configured_cluster_id_is_not_backed_up_to_the_same_target() {
+    let mut cluster = TestCluster::with(&[1], |it| it.set("verdict.cluster.id", "fixed").map(drop).unwrap());
+    let mut backups = TestBackups::default();
+    back_up(&mut backups, &mut cluster).unwrap();
+    cluster.bucket = InMemoryBucket::default();
+    cluster.join(1);
+    assert_eq!(cluster.broker(1).inner.view().cluster_id(), Some("fixed"));
+    let result = back_up(&mut backups, &mut cluster);
+    assert!(matches!(result, Err(BackupError::OtherCluster { .. })), "{result:?}");
 }

@@ -3,6 +3,7 @@
 mod admin;
 mod backup;
 mod commits;
+mod copies;
 mod damage;
 mod delegation_tokens;
 mod follower_fetch;

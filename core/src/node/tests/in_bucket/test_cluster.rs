@@ -84,6 +84,16 @@ impl TestCluster {
         cluster
     }
 
+    /// Returns a cluster without brokers on a copy of the bucket.
+    pub(super) fn copy(&self) -> Self {
+        let bucket = self.bucket.clone();
+        Self { bucket, incarnations: self.incarnations + 1_000, ..Self::start(&[]) }
+    }
+
+    pub(super) fn client_id(&self, node: i32) -> alloc::sync::Arc<str> {
+        self.brokers[&node].inner.view().inter_broker_client_id()
+    }
+
     /// Starts a broker without waiting for it to join.
     pub(super) fn spawn(&mut self, node: i32) {
         self.incarnations += 1;
@@ -184,7 +194,8 @@ impl TestCluster {
                 if [Some(node), Some(to)].contains(&self.isolated) => {}
             ClusterOutput::Request { id, to, version, request } => {
                 self.peer_requests += 1;
-                let sent = self.brokers.get_mut(&to).map(|it| it.send_over(99, version, *request));
+                let sender = self.client_id(node);
+                let sent = self.brokers.get_mut(&to).map(|it| it.send_as(sender, version, *request));
                 self.in_flight.push((node, id, to, sent.unwrap_or(RequestId(0))));
             }
             other => panic!("unexpected output from a broker that uses a bucket: {other:?}"),

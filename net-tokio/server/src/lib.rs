@@ -37,6 +37,8 @@ pub mod logging;
 pub mod metrics;
 mod network;
 pub(crate) mod node_driver;
+#[doc(hidden)]
+pub mod platform;
 pub mod server;
 pub(crate) mod shutdown;
 pub mod storage;

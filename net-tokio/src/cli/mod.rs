@@ -170,6 +170,9 @@ pub fn main() -> ExitCode {
     let level =
         if matches!(cli.command, Some(Command::Rehearse(_))) { Level::WARN } else { Level::INFO };
     logging::start(cli.log.unwrap_or_else(|| Targets::new().with_default(level)), cli.log_format);
+    if let Err(error) = verdict_server::platform::raise_open_file_limit() {
+        tracing::warn!(%error, "failed to raise the open file limit");
+    }
     let result = match cli.command {
         Some(_) if cli.serve != serve::ServeFlags::default() => Err(CliError::new(
             EXIT_CONFIG,

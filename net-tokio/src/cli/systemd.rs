@@ -3,8 +3,9 @@
 use std::ffi::OsStr;
 use std::io;
 use std::net::SocketAddr;
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::net::{SocketAddr as Address, UnixDatagram};
+use std::os::unix::net::UnixDatagram;
+
+use verdict_server::platform::platform;
 
 /// Reports that the broker is serving clients at `address`.
 pub(crate) fn notify_ready(address: SocketAddr) {
@@ -25,14 +26,6 @@ fn notify(message: &str) {
 }
 
 fn send(socket: &OsStr, message: &str) -> io::Result<()> {
-    let address = match socket.as_bytes() {
-        // A socket in the abstract namespace.
-        #[cfg(target_os = "linux")]
-        [b'@', name @ ..] => {
-            use std::os::linux::net::SocketAddrExt;
-            Address::from_abstract_name(name)
-        }
-        _ => Address::from_pathname(socket),
-    }?;
+    let address = platform().unix_address(socket)?;
     UnixDatagram::unbound()?.send_to_addr(message.as_bytes(), &address).map(drop)
 }

@@ -20,6 +20,10 @@ pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) fn spawn_broker_thread<E: Debug>(
     broker: impl Future<Output = Result<(), E>> + Send + 'static,
 ) -> JoinHandle<()> {
+    // Tests run many brokers and their clients in one process.
+    if let Err(error) = verdict_server::platform::raise_open_file_limit() {
+        tracing::warn!(%error, "failed to raise the open file limit");
+    }
     std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)

@@ -133,7 +133,8 @@ impl BackupStore {
         match source {
             DataLocation::Directory(root) => {
                 DataDir::examine(root)?;
-                create(Storage::Directory(&mut |op| PlainFiles(root).perform(&op)), progress)
+                let mut files = PlainFiles::open(root)?;
+                create(Storage::Directory(&mut |op| files.perform(op)), progress)
             }
             DataLocation::Bucket(url) => with_bucket(url, BucketRole::Cluster, |bucket| {
                 create(Storage::Bucket(&mut |ops| bucket(ops)), progress)
@@ -196,7 +197,8 @@ impl BackupStore {
             match (destination, info.kind) {
                 (DataLocation::Directory(root), StorageKind::Directory) => {
                     let target = TargetDir::begin_restore(root, &self.url)?;
-                    restore(Storage::Directory(&mut |op| PlainFiles(target.root()).perform(&op)))?;
+                    let mut files = PlainFiles::open(target.root())?;
+                    restore(Storage::Directory(&mut |op| files.perform(op)))?;
                     target.commit()?;
                 }
                 (DataLocation::Bucket(url), StorageKind::Bucket) => {

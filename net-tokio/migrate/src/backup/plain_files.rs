@@ -6,22 +6,42 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 
 use verdict_core::io::{FileError, FileOp, FileOutcome, FileResult};
+use verdict_server::storage::DirNames;
+
+use crate::import::ImportFailure;
 
 /// The files under a directory.
-pub(super) struct PlainFiles<'a>(pub(super) &'a Path);
+pub(super) struct PlainFiles<'a> {
+    root: &'a Path,
+    names: DirNames,
+}
 
-impl PlainFiles<'_> {
-    pub(super) fn perform(&self, op: &FileOp) -> FileResult {
-        let path = self.0.join(op.path());
-        perform_at(&path, op).map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => FileError::NotFound,
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => FileError::NoSpace,
-            _ => {
-                // `FileError` cannot carry the cause.
-                tracing::error!(path = %path.display(), %error, "file operation failed");
-                FileError::Io
-            }
+impl<'a> PlainFiles<'a> {
+    pub(super) fn open(root: &'a Path) -> Result<Self, ImportFailure> {
+        Ok(Self { root, names: DirNames::read(root).map_err(ImportFailure::io(root))? })
+    }
+
+    pub(super) fn perform(&mut self, op: FileOp) -> FileResult {
+        // Each attempt of a backup begins with this listing, and the broker may have added names.
+        if matches!(op, FileOp::List { .. }) && op.path().is_empty() {
+            self.names = DirNames::read(self.root).map_err(|error| file_error(self.root, &error))?;
+        }
+        self.names.perform(op, |op| {
+            let path = self.root.join(op.path());
+            perform_at(&path, op).map_err(|error| file_error(&path, &error))
         })
+    }
+}
+
+fn file_error(path: &Path, error: &io::Error) -> FileError {
+    match error.kind() {
+        io::ErrorKind::NotFound => FileError::NotFound,
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => FileError::NoSpace,
+        _ => {
+            // `FileError` cannot carry the cause.
+            tracing::error!(path = %path.display(), %error, "file operation failed");
+            FileError::Io
+        }
     }
 }
 
@@ -56,7 +76,7 @@ fn perform_at(path: &Path, op: &FileOp) -> io::Result<FileOutcome> {
         }
         FileOp::CreateFolder { .. } => fs::create_dir_all(path)?,
         FileOp::SyncAll { .. } => {
-            crate::import::sync_file_system(path).map_err(io::Error::other)?;
+            crate::import::sync_tree(path).map_err(io::Error::other)?;
         }
         _ => return Err(io::ErrorKind::Unsupported.into()),
     }

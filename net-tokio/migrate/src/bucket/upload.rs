@@ -16,7 +16,7 @@ use verdict_core::config::BrokerConfig;
 use verdict_core::partition::snapshot;
 use verdict_core::store::export::ExportedLog;
 use verdict_core::store::import::folder_name;
-use verdict_server::storage::{DataDir, MOVED_MARKER_FILE, is_cache, is_verdict_dir};
+use verdict_server::storage::{DirNames, DataDir, MOVED_MARKER_FILE, is_cache, is_verdict_dir};
 use verdict_transport::entropy::entropy;
 
 use super::{BucketRole, MigrationError, RetryingBucket};
@@ -101,8 +101,9 @@ fn upload_logs(
     mut upload: BucketUpload,
 ) -> Result<BucketOp, MigrationError> {
     let mut progress = ProgressReporter::new(source.logs.len());
+    let names = DirNames::read(root).map_err(ImportFailure::io(root))?;
     for log in &source.logs {
-        let dir = root.join(folder_name(&log.topic));
+        let dir = names.full_path(&folder_name(&log.topic));
         let mut log_upload = upload.begin(log);
         for file in log.files.iter().filter(|file| file.size > 0 && file.target.ends_with(".log")) {
             let path = source_path(&dir, file);

@@ -11,13 +11,14 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use verdict_core::store::export::{ExportError, ExportedLog};
+use verdict_server::storage::DirNames;
 use verdict_core::store::import::folder_name;
 use verdict_core::types::Offset;
 use verdict_server::storage::{DataDir, DataDirError};
 
 pub(crate) use self::offline_data_dir::{OfflineDataDir, source_path};
 use crate::import::{
-    ImportFailure, MigratedMetadata, ensure_outside, sync_dir, sync_file_system, transfer_file,
+    ImportFailure, MigratedMetadata, create_partition_dir, ensure_outside, sync_dir, sync_tree, transfer_file,
     write_metadata_log, write_synced,
 };
 
@@ -84,6 +85,7 @@ impl Exporter {
         ensure_outside(&self.target, &self.data)?;
         let mut source = OfflineDataDir::open(&self.data)?;
         let io = || ImportFailure::io(&self.target);
+        let names = DirNames::read(&self.data).map_err(ImportFailure::io(&self.data))?;
         fs::create_dir_all(&self.target).map_err(io())?;
         if fs::read_dir(&self.target).map_err(io())?.next().is_some() {
             return Err(ExportFailure::NotEmpty(self.target.clone()));
@@ -91,17 +93,18 @@ impl Exporter {
         source.metadata.node_id = self.node_id.unwrap_or(source.metadata.node_id);
         let OfflineDataDir { metadata, logs, leader_epoch, .. } = &source;
         for log in logs {
-            self.copy_log(log)?;
+            self.copy_log(log, &names)?;
         }
         write_metadata_log(&self.target, metadata, *leader_epoch)?;
         self.write_checkpoint_files(logs, metadata)?;
         Ok(ExportSummary { partitions: logs.len(), node_id: metadata.node_id })
     }
 
-    fn copy_log(&self, log: &ExportedLog) -> Result<(), ImportFailure> {
+    fn copy_log(&self, log: &ExportedLog, names: &DirNames) -> Result<(), ImportFailure> {
         let name = folder_name(&log.topic);
-        let (from, to) = (self.data.join(&name), self.target.join(&name));
-        fs::create_dir(&to).map_err(ImportFailure::io(&to))?;
+        let from = names.full_path(&name);
+        let to = self.target.join(&name);
+        create_partition_dir(&to)?;
         for file in &log.files {
             let source = source_path(&from, file);
             let target = to.join(&file.target);
@@ -143,7 +146,7 @@ impl Exporter {
         write("replication-offset-checkpoint", &offsets(&|log| Some(log.log_end)))?;
         write("cleaner-offset-checkpoint", &offsets(&|log| if_positive(log.clean_end)))?;
         write(".kafka_cleanshutdown", "{\"version\":0,\"brokerEpoch\":-1}")?;
-        sync_file_system(&self.target)?;
+        sync_tree(&self.target)?;
         let mut properties = String::from("version=1\n");
         writeln!(properties, "cluster.id={}", metadata.cluster_id)
             .expect("writing to a String cannot fail");

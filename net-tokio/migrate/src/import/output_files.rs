@@ -8,6 +8,7 @@ use std::path::Path;
 use verdict_core::batch::BatchBuilder;
 use verdict_core::store::import::{ImportedLog, KafkaLog, describe, folder_name, log_name};
 use verdict_core::types::{METADATA_TOPIC, PartitionId, TopicPartition};
+use verdict_server::platform::platform;
 use verdict_transport::clock::wall_ms;
 
 use super::error::ImportFailure;
@@ -68,10 +69,30 @@ pub(crate) fn write_metadata_log(
     Ok(log)
 }
 
-/// Syncs the whole file system, which is no slower than syncing each file.
-pub(crate) fn sync_file_system(root: &Path) -> Result<(), ImportFailure> {
-    let dir = File::open(root).map_err(ImportFailure::io(root))?;
-    rustix::fs::syncfs(&dir).map_err(|error| ImportFailure::io(root)(error.into()))
+/// Syncs a directory and everything in it.
+pub(crate) fn sync_tree(root: &Path) -> Result<(), ImportFailure> {
+    platform().sync_tree(root).map_err(ImportFailure::io(root))
+}
+
+/// Fails if a partition's directory would be that of another partition, because the file system
+/// ignores case.
+pub(crate) fn ensure_own_dir(dir: &Path) -> Result<(), ImportFailure> {
+    if !dir.exists() {
+        return Ok(());
+    }
+    let mut entries = fs::read_dir(dir.with_file_name(".")).map_err(ImportFailure::io(dir))?;
+    if entries.any(|entry| entry.is_ok_and(|entry| Some(&*entry.file_name()) == dir.file_name())) {
+        return Ok(());
+    }
+    let reason = "another topic's name differs only in case, which this file system ignores; use \
+                  a target on a case-sensitive volume";
+    Err(ImportFailure::io(dir)(std::io::Error::other(reason)))
+}
+
+/// Creates the directory of a partition, which must not exist.
+pub(crate) fn create_partition_dir(dir: &Path) -> Result<(), ImportFailure> {
+    ensure_own_dir(dir)?;
+    fs::create_dir(dir).map_err(ImportFailure::io(dir))
 }
 
 /// Writes and syncs a file. Does not sync its directory entry.

@@ -13,7 +13,7 @@ use verdict_server::storage::{DataDir, UNFINISHED_IMPORT, is_verdict_dir};
 use super::error::ImportFailure;
 use super::metadata::MigratedMetadata;
 use super::output_files::{
-    sync_dir, sync_file_system, write_files, write_metadata_log, write_synced,
+    create_partition_dir, sync_dir, sync_tree, write_files, write_metadata_log, write_synced,
 };
 use super::report::ProgressReporter;
 use super::source::KafkaLogDir;
@@ -121,7 +121,7 @@ impl TargetDir {
     ) -> Result<(), ImportFailure> {
         let name = folder_name(&log.topic);
         let (from, to) = (source.root.join(&name), self.root.join(&name));
-        fs::create_dir(&to).map_err(ImportFailure::io(&to))?;
+        create_partition_dir(&to)?;
         let ends = log.segments.iter().skip(1).map(|next| next.base).chain([log.log_end]);
         for (segment, end) in log.segments.iter().zip(ends) {
             let file = log_name(segment.base);
@@ -142,7 +142,7 @@ impl TargetDir {
     /// as missing, which keeps the partition offline.
     pub(super) fn import_missing_log(&self, log: &ImportedLog) -> Result<(), ImportFailure> {
         let dir = self.root.join(folder_name(&log.topic));
-        fs::create_dir(&dir).map_err(ImportFailure::io(&dir))?;
+        create_partition_dir(&dir)?;
         write_files(&self.root, log)
     }
 
@@ -169,7 +169,7 @@ impl TargetDir {
         for name in CHECKPOINT_FILES {
             write_synced(&self.root.join(name), &bytes)?;
         }
-        sync_file_system(&self.root)?;
+        sync_tree(&self.root)?;
         self.commit()
     }
 

@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use rustix::io::Errno;
+use verdict_server::platform::platform;
 
 use super::error::ImportFailure;
 
@@ -37,7 +38,7 @@ pub(crate) fn transfer_file(
         .create_new(true)
         .open(target)
         .map_err(ImportFailure::io(target))?;
-    if rustix::fs::ioctl_ficlone(&to, &from).is_ok() {
+    if platform().clone_file(&from, &to) {
         if metadata.len() > size {
             to.set_len(size).map_err(ImportFailure::io(target))?;
         }
@@ -67,6 +68,6 @@ pub(crate) fn transfer_file(
 }
 
 fn is_link_unsupported(error: &io::Error) -> bool {
-    let codes = [Errno::XDEV, Errno::PERM, Errno::ACCESS, Errno::MLINK, Errno::OPNOTSUPP];
+    let codes = [Errno::XDEV, Errno::PERM, Errno::ACCESS, Errno::MLINK, Errno::OPNOTSUPP, Errno::NOTSUP];
     codes.iter().any(|code| error.raw_os_error() == Some(code.raw_os_error()))
 }

@@ -57,6 +57,7 @@ impl PartitionCopy {
         } else {
             // The directory does not exist, has no segments, or belongs to a deleted topic with the
             // same name.
+            crate::import::ensure_own_dir(&dir)?;
             if dir.exists() {
                 fs::remove_dir_all(&dir).map_err(ImportFailure::io(&dir))?;
             }

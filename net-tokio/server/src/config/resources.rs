@@ -38,7 +38,7 @@ const CLUSTER_FILES: u64 = 320;
 
 /// Returns the lowest memory limit of this process's cgroups and of the process itself.
 pub(super) fn detect_memory_limit() -> Option<u64> {
-    let cgroups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let cgroups = crate::platform::platform().cgroups();
     let of_process = [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current);
     cgroup_limit(Path::new("/sys/fs/cgroup"), &cgroups)
         .into_iter()

@@ -110,12 +110,14 @@ impl AsyncWrite for ConnectionStream {
     }
 }
 
-#[cfg(all(target_os = "linux", not(madsim)))]
+#[cfg(not(madsim))]
 mod system {
-    use rustix::net::SendFlags;
+    use std::os::fd::AsFd;
+
     use tokio::io::Interest;
 
     use super::{File, TcpStream, io};
+    use crate::platform::platform;
 
     pub(super) async fn send_file(
         stream: &mut TcpStream,
@@ -124,7 +126,7 @@ mod system {
         count: usize,
     ) -> io::Result<usize> {
         let stream = &*stream;
-        let send = || Ok(rustix::fs::sendfile(stream, file, Some(&mut position.clone()), count)?);
+        let send = || platform().send_file(stream.as_fd(), file, position, count);
         stream.async_io(Interest::WRITABLE, send).await
     }
 
@@ -133,12 +135,13 @@ mod system {
         bytes: &[u8],
     ) -> io::Result<usize> {
         let stream = &*stream;
-        let send = || Ok(rustix::net::send(stream, bytes, SendFlags::MORE)?);
+        let send = || platform().send_before_more(stream.as_fd(), bytes);
         stream.async_io(Interest::WRITABLE, send).await
     }
 }
 
-#[cfg(not(all(target_os = "linux", not(madsim))))]
+/// A simulated socket has no file descriptor.
+#[cfg(madsim)]
 mod system {
     use super::{AsyncWriteExt, File, TcpStream, io};
 

@@ -15,6 +15,8 @@ use std::path::Path;
 use bytes::Bytes;
 use memmap2::MmapMut;
 
+use crate::platform::platform;
+
 /// The alignment of positions, lengths and buffers, which suits all common disks.
 const BLOCK_BYTES: usize = 4096;
 /// The size of the buffer until the first write that exceeds it.
@@ -86,7 +88,7 @@ impl DirectJournal {
     }
 
     fn open_file(&mut self, root: &Path, name: &str) -> Option<OpenJournal> {
-        match open_direct(&root.join(name)) {
+        match platform().open_direct(&root.join(name)) {
             Ok(file) => return Some(OpenJournal::new(name, file)),
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => self.disable(&error),
             Err(error) => {
@@ -113,9 +115,7 @@ impl DirectJournal {
         let size = if is_small { SMALL_BUFFER_BYTES } else { LARGE_BUFFER_BYTES };
         if self.buffer.as_ref().is_none_or(|buffer| buffer.len() < size) {
             let buffer = MmapMut::map_anon(size).ok()?;
-            // A disk transfers contiguous memory faster. The buffer also works without huge pages.
-            #[cfg(target_os = "linux")]
-            let _ = buffer.advise(memmap2::Advice::HugePage);
+            platform().prefer_huge_pages(&buffer);
             self.buffer = Some(buffer);
         }
         self.buffer.as_deref_mut()
@@ -163,21 +163,7 @@ impl OpenJournal {
     }
 }
 
-#[cfg(target_os = "linux")]
-fn open_direct(path: &Path) -> io::Result<File> {
-    use rustix::fs::{Mode, OFlags};
-
-    let flags = OFlags::RDWR | OFlags::DIRECT | OFlags::CLOEXEC;
-    Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
-}
-
-#[cfg(not(target_os = "linux"))]
-fn open_direct(_path: &Path) -> io::Result<File> {
-    Err(io::Error::new(io::ErrorKind::InvalidInput, "it is implemented only for Linux"))
-}
-
 #[cfg(test)]
-#[cfg(target_os = "linux")]
 mod tests {
     use proptest::prelude::*;
     use proptest::test_runner::{Config, RngSeed};
@@ -194,7 +180,7 @@ mod tests {
         let (mut journal, mut expected) = (DirectJournal::default(), vec![STALE; file_bytes]);
         let path = dir.path().join(NAME);
         std::fs::write(&path, &expected).unwrap();
-        let has_direct_io = open_direct(&path).is_ok();
+        let has_direct_io = platform().open_direct(&path).is_ok();
         let mut end = 0_usize;
         for (number, &(back, length)) in writes.iter().enumerate() {
             let position = end.saturating_sub(back);

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use verdict_core::io::FilePath;
 
 use super::disk::write_all_vectored_at;
-use super::sync_file_range::start_write_out;
+use crate::platform::platform;
 
 /// The bytes of a write after which their write-back starts.
 const WRITE_OUT_BYTES: usize = 1 << 20;
@@ -44,7 +44,7 @@ impl DirectSegments {
             bytes >= WRITE_OUT_BYTES
         }) {
             let end = write_all_vectored_at(&file, parts, position)?;
-            start_write_out(&file, &(position..end));
+            platform().start_write_out(&file, &(position..end));
             position = end;
         }
         if sync {

@@ -9,20 +9,21 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use rustix::buffer::spare_capacity;
-use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 use verdict_core::io::{FileError, FileOp, FileOutcome, FilePath, FileRegion, FileResult, IoQueue};
 use verdict_core::store::export::JOURNAL_FILES;
 
+use super::dir_names::DirNames;
 use super::direct_journal::DirectJournal;
 use super::direct_segments::{DirectSegments, SegmentWrite};
 use super::handle_cache::HandleCache;
 use super::write_back::{WriteBack, WriteOut};
 use super::{
-    FileSystem, IoHints, LockKind, OpenRegion, VolumeUsage, cache_dir, kafka_dir, sync_file_range,
+    FileSystem, IoHints, LockKind, OpenRegion, VolumeUsage, cache_dir, kafka_dir,
     try_kafka_lock,
 };
 use crate::config::resources;
+use crate::platform::{HAS_INDEPENDENT_LOCKS, platform};
 
 /// The file that a broker locks while it uses the data directory.
 pub(super) const LOCK_FILE: &str = ".lock";
@@ -52,10 +53,21 @@ pub struct DataDir {
     root: PathBuf,
     /// The operating system releases the lock when the file is closed, even if the process is
     /// killed.
-    lock: Arc<File>,
+    lock: Arc<LockFile>,
+    names: DirNames,
     /// Whether the directory is a cache. A cache is not read after a restart, so it is never
     /// synced.
     is_cache: bool,
+}
+
+#[derive(Debug)]
+struct LockFile(File);
+
+impl Drop for LockFile {
+    fn drop(&mut self) {
+        // Closing is not enough while a child process that is being started shares the descriptor.
+        let _ = self.0.unlock();
+    }
 }
 
 impl DataDir {
@@ -99,8 +111,8 @@ impl DataDir {
             )));
         }
         let dir = Self::open(root)?;
-        cache_dir::mark_and_clear(root, &dir.lock).map_err(unusable)?;
-        Ok(Self { is_cache: true, ..dir })
+        cache_dir::mark_and_clear(root, &dir.lock.0).map_err(unusable)?;
+        Ok(Self { is_cache: true, names: DirNames::read(root).map_err(unusable)?, ..dir })
     }
 
     /// Creates the directory if it does not exist, and locks it.
@@ -125,8 +137,9 @@ impl DataDir {
         // On NFS, `flock` is implemented with `fcntl` locks, so the first lock can block the
         // second. In that case release the first, because the `fcntl` lock alone excludes both
         // kinds there.
-        if kafka()? || (lock.unlock().is_ok() && kafka()?) {
-            Ok(Self { root: root.to_owned(), lock: Arc::new(lock), is_cache: false })
+        if !HAS_INDEPENDENT_LOCKS || kafka()? || (lock.unlock().is_ok() && kafka()?) {
+            let names = DirNames::read(root).map_err(unusable)?;
+            Ok(Self { root: root.to_owned(), lock: Arc::new(LockFile(lock)), names, is_cache: false })
         } else {
             Err(DataDirError::Locked(root.to_owned()))
         }
@@ -286,19 +299,7 @@ impl DiskFiles {
     }
 
     fn allocate(&self, path: &FilePath, length: u64) -> io::Result<()> {
-        let file = self.file(path, true)?;
-        match rustix::fs::fallocate(&*file, FallocateFlags::empty(), 0, length) {
-            Ok(()) => Ok(()),
-            // The file system does not support preallocation, so only set the length.
-            Err(Errno::OPNOTSUPP) => {
-                if file.metadata()?.len() < length {
-                    file.set_len(length)
-                } else {
-                    Ok(())
-                }
-            }
-            Err(error) => Err(error.into()),
-        }
+        platform().allocate(&*self.file(path, true)?, length)
     }
 
     fn rename(&self, source: &FilePath, target: &FilePath) -> io::Result<()> {
@@ -395,26 +396,31 @@ impl DiskFiles {
         }
         Ok(FileOutcome::Done)
     }
-}
 
-impl FileSystem for DiskFiles {
-    fn perform(&self, op: FileOp) -> FileResult {
-        self.try_perform(&op).map_err(|error| {
+    fn perform_on_disk(&self, op: &FileOp) -> FileResult {
+        self.try_perform(op).map_err(|error| {
             let kind = file_error(&error);
             let is_repeated = kind == FileError::NoSpace
                 && self.has_logged_no_space.swap(true, Ordering::Relaxed);
             if kind != FileError::NotFound && !is_repeated {
-                tracing::error!(op = describe(&op), %error, "file operation failed");
+                tracing::error!(op = describe(op), %error, "file operation failed");
             }
             kind
         })
+    }
+}
+
+impl FileSystem for DiskFiles {
+    fn perform(&self, op: FileOp) -> FileResult {
+        self.dir.names.perform(op, |op| self.perform_on_disk(op))
     }
 
     fn open(&self, region: &FileRegion) -> Option<OpenRegion> {
         if Arc::strong_count(&self.open_regions) as u64 > self.open_regions_max {
             return None;
         }
-        let path = region.path.as_str();
+        let path = self.dir.names.translate(&region.path);
+        let path = path.as_str();
         // Do not cache a handle that is opened here, because the file may be being removed
         // concurrently.
         let file = match self.handles.get_cached(path) {
@@ -440,10 +446,10 @@ impl FileSystem for DiskFiles {
 
 /// Returns the function that writes back one chunk. `unchanged` is a file on the same disk that is
 /// never written.
-fn write_out(unchanged: Arc<File>) -> WriteOut {
+fn write_out(unchanged: Arc<LockFile>) -> WriteOut {
     // Probe for support once. Later, a lack of support could not be distinguished from a failed
     // write.
-    if let Err(error) = sync_file_range::write_out(&unchanged, &(0..1)) {
+    if let Err(error) = platform().write_out(&unchanged.0, &(0..1)) {
         tracing::debug!(
             %error,
             "sync_file_range is not available; background write-back is disabled"
@@ -451,10 +457,10 @@ fn write_out(unchanged: Arc<File>) -> WriteOut {
         return Box::new(|_, _| Ok(()));
     }
     Box::new(move |file, bytes| {
-        sync_file_range::write_out(file, bytes)?;
+        platform().write_out(file, bytes)?;
         // Syncing any file flushes the disk's write cache, in which the chunks would otherwise
         // accumulate.
-        unchanged.sync_data()
+        unchanged.0.sync_data()
     })
 }
 

@@ -2,6 +2,7 @@
 //! in-memory implementation that can simulate power loss.
 
 mod cache_dir;
+mod dir_names;
 mod direct_journal;
 mod direct_segments;
 mod dirty_ranges;
@@ -14,7 +15,6 @@ mod io_hints;
 mod kafka_dir;
 mod kafka_lock;
 mod sync_all;
-mod sync_file_range;
 mod write_back;
 
 use std::fs::File;
@@ -25,6 +25,8 @@ use verdict_core::io::{FileOp, FileRegion, FileResult};
 
 pub use self::cache_dir::MOVED_MARKER_FILE;
 pub use self::cache_dir::is_cache_dir as is_cache;
+#[doc(hidden)]
+pub use self::dir_names::DirNames;
 pub use self::disk::{DataDir, DataDirError, DiskFiles};
 pub use self::in_memory_disk::MemoryDisk;
 pub use self::in_memory_disk::MemoryFiles;

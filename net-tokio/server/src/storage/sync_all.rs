@@ -13,23 +13,14 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::platform::platform;
+
 /// The maximum number of paths that are synced sequentially.
 const SEQUENTIAL_MAX: usize = 8;
 /// The maximum number of paths that are synced in parallel if `syncfs` is available.
 const PARALLEL_MAX: usize = 1_024;
 /// The number of threads for parallel syncs.
 const THREADS: usize = 16;
-
-/// The `statfs` types of local file systems whose `syncfs` waits until all data is on the device.
-#[cfg(target_os = "linux")]
-const TRUSTED: [u32; 6] = [
-    0xEF53,      // ext2, ext3, ext4
-    0x5846_5342, // xfs
-    0x9123_683E, // btrfs
-    0xF2F5_2010, // f2fs
-    0x0102_1994, // tmpfs: never durable anyway
-    0x794C_7630, // overlayfs: delegates to the underlying file system
-];
 
 /// Syncs paths on the file system of a data directory.
 #[derive(Debug)]
@@ -42,7 +33,7 @@ pub(super) struct BulkSyncer {
 impl BulkSyncer {
     /// Creates a syncer for the file system that contains `root`.
     pub(super) fn of(root: &Path) -> Self {
-        let root = File::open(root).ok().filter(is_trusted);
+        let root = File::open(root).ok().filter(|root| platform().can_sync_file_system(root));
         tracing::debug!(syncfs = root.is_some(), "selected the sync method for large checkpoints");
         Self { root }
     }
@@ -51,42 +42,10 @@ impl BulkSyncer {
     pub(super) fn sync(&self, paths: &[PathBuf]) -> io::Result<()> {
         match &self.root {
             _ if paths.len() <= SEQUENTIAL_MAX => paths.iter().try_for_each(|path| sync(path)),
-            Some(root) if paths.len() > PARALLEL_MAX => syncfs(root),
+            Some(root) if paths.len() > PARALLEL_MAX => platform().sync_file_system(root),
             _ => sync_parallel(paths),
         }
     }
-}
-
-#[cfg(target_os = "linux")]
-fn syncfs(root: &File) -> io::Result<()> {
-    Ok(rustix::fs::syncfs(root)?)
-}
-
-#[cfg(not(target_os = "linux"))]
-fn syncfs(_root: &File) -> io::Result<()> {
-    Err(io::ErrorKind::Unsupported.into())
-}
-
-#[cfg(target_os = "linux")]
-fn is_trusted(root: &File) -> bool {
-    // Use `uname`, because services and containers may have restricted access to /proc.
-    let uname = rustix::system::uname();
-    let version = uname.release().to_string_lossy();
-    let known = rustix::fs::fstatfs(root)
-        .is_ok_and(|stats| TRUSTED.iter().any(|kind| stats.f_type as u64 == u64::from(*kind)));
-    known && parse_version(&version).is_some_and(|version| version >= (5, 12))
-}
-
-#[cfg(not(target_os = "linux"))]
-fn is_trusted(_root: &File) -> bool {
-    false
-}
-
-/// Parses the major and minor version of a kernel release.
-#[cfg(target_os = "linux")]
-fn parse_version(release: &str) -> Option<(u32, u32)> {
-    let mut numbers = release.split(|c: char| !c.is_ascii_digit());
-    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }
 
 fn sync_parallel(paths: &[PathBuf]) -> io::Result<()> {
@@ -131,13 +90,5 @@ mod tests {
         {
             syncer.sync(&paths[..count]).expect("synced");
         }
-    }
-
-    #[cfg(target_os = "linux")]
-    #[test]
-    fn kernel_version_is_parsed() {
-        assert_eq!(parse_version("5.8.0-generic"), Some((5, 8)));
-        assert_eq!(parse_version("6.18.44-fc-v657\n"), Some((6, 18)));
-        assert_eq!(parse_version("x"), None);
     }
 }

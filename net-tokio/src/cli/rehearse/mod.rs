@@ -80,12 +80,8 @@ pub(super) fn run(options: Options) -> Result<(), CliError> {
 /// Stops the rehearsal when its terminal is closed. The programs have their own process groups, so
 /// they would otherwise keep running.
 async fn stop_on_hangup(stop: watch::Sender<LifecycleState>) {
-    // A handler would undo `nohup`. SIGHUP is the lowest bit of the mask.
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let is_ignored = ignored
-        .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
-        .is_some_and(|mask| mask & 1 != 0);
+    // A handler would undo `nohup`.
+    let is_ignored = verdict_server::platform::platform().ignores_hangup();
     if !is_ignored && let Ok(mut hangup) = signal(SignalKind::hangup()) {
         hangup.recv().await;
         stop.send_replace(LifecycleState::Stop);

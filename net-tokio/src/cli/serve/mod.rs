@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use verdict_migrate::bucket::upload;
@@ -184,14 +183,8 @@ pub(super) fn handle_signals(
     })
 }
 
-/// Raises the open file limit to the hard limit, and fits the configuration to the limits of the
-/// process.
+/// Fits the configuration to the limits of the process.
 fn apply_resource_limits(config: &mut ServerConfig) {
-    let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
-    if let Err(error) = setrlimit(Resource::Nofile, limit) {
-        tracing::warn!(%error, "failed to raise the open file limit");
-    }
     for warning in config.apply_resource_limits() {
         tracing::warn!("{warning}");
     }

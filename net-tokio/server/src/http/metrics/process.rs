@@ -4,6 +4,7 @@ use rustix::process::{Resource, getrlimit};
 
 use crate::http::exposition::MetricsWriter;
 use crate::metrics::process;
+use crate::platform::platform;
 
 pub(super) fn write(out: &mut MetricsWriter) {
     if let Some(usage) = process::usage(std::process::id()) {
@@ -21,7 +22,7 @@ pub(super) fn write(out: &mut MetricsWriter) {
             memory,
         );
     }
-    if let Some(files) = process::own_open_files() {
+    if let Some(files) = platform().open_files() {
         out.single("process_open_fds", "gauge", "Number of open file descriptors.", files);
     }
     if let Some(max_files) = getrlimit(Resource::Nofile).current {
@@ -32,7 +33,7 @@ pub(super) fn write(out: &mut MetricsWriter) {
             max_files,
         );
     }
-    if let Some(start) = process::own_start_seconds() {
+    if let Some(start) = platform().start_seconds() {
         let name = "process_start_time_seconds";
         out.single(
             name,
@@ -41,7 +42,7 @@ pub(super) fn write(out: &mut MetricsWriter) {
             start,
         );
     }
-    if let Some((read, written)) = process::own_disk_bytes() {
+    if let Some((read, written)) = platform().disk_bytes() {
         for (name, bytes) in [("read", read), ("write", written)] {
             let name = format!("kafka_server_kafkaserver_linux_disk_{name}_bytes");
             out.single(

@@ -139,7 +139,8 @@ impl RegionSend {
         if self.cached_end <= *position && *length > 0 {
             let range = *position..position + LOAD_BYTES_MAX.min(*length);
             // Files are read and evicted in long runs, so the two ends represent the range.
-            if !(is_cached(file, range.start) && is_cached(file, range.end - 1)) {
+            let is_cached = |position| crate::platform::platform().is_cached(file, position);
+            if !(is_cached(range.start) && is_cached(range.end - 1)) {
                 let (file, range) = (Arc::clone(file), range.clone());
                 runtime::compute(move || read_into_page_cache(&file, range)).await;
             }
@@ -162,21 +163,6 @@ impl RegionSend {
         self.file.length -= count as u64;
         Ok(count)
     }
-}
-
-/// Returns whether a byte can be read without waiting for the disk, or `true` if that is unknown.
-#[cfg(target_os = "linux")]
-fn is_cached(file: &File, position: u64) -> bool {
-    use rustix::io::{Errno, ReadWriteFlags, preadv2};
-
-    let mut byte = [0];
-    let buffers = &mut [io::IoSliceMut::new(&mut byte)];
-    preadv2(file, buffers, position, ReadWriteFlags::NOWAIT) != Err(Errno::AGAIN)
-}
-
-#[cfg(not(target_os = "linux"))]
-const fn is_cached(_file: &File, _position: u64) -> bool {
-    true
 }
 
 /// Reads a range and discards it. Unlike `posix_fadvise`, this waits for the disk and triggers the

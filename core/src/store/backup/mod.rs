@@ -78,9 +78,7 @@ pub(crate) fn copy_directory(
     let known = capture.directories();
     let current: BTreeSet<_> = list_root(files)?.into_iter().collect();
     let unknown = names.iter().filter(|name| {
-        let is_partition =
-            files::parse_dir_name(name).is_some() && !files::JOURNAL.contains(&name.as_str());
-        is_partition && !known.contains(*name) && current.contains(*name)
+        files::parse_dir_name(name).is_some() && !known.contains(*name) && current.contains(*name)
     });
     attempt
         .warnings

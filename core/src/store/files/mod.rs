@@ -58,13 +58,26 @@ pub(crate) fn parse_metadata_copy(name: &str) -> Option<Offset> {
     (metadata_copy(base).as_str() == name).then_some(base)
 }
 
+/// Distinguishes the first two partitions of a topic named `journal` from the journal files.
+const TOPIC_SUFFIX: &str = ".topic";
+
 /// Returns the name of a partition's directory.
 pub(crate) fn dir_name(topic: &TopicPartition) -> String {
-    topic.to_string()
+    let name = topic.to_string();
+    if JOURNAL.contains(&name.as_str()) { name + TOPIC_SUFFIX } else { name }
+}
+
+/// The inverse of [`dir_name`].
+pub(crate) fn parse_dir_name(name: &str) -> Option<TopicPartition> {
+    match name.strip_suffix(TOPIC_SUFFIX) {
+        Some(name) if JOURNAL.contains(&name) => parse_kafka_dir_name(name),
+        _ if JOURNAL.contains(&name) => None,
+        _ => parse_kafka_dir_name(name),
+    }
 }
 
 /// Parses a directory name of the form `<topic>-<partition>`.
-pub(crate) fn parse_dir_name(name: &str) -> Option<TopicPartition> {
+pub(crate) fn parse_kafka_dir_name(name: &str) -> Option<TopicPartition> {
     let (topic, partition) = name.rsplit_once('-')?;
     let digits = !partition.is_empty() && partition.bytes().all(|b| b.is_ascii_digit());
     if topic.is_empty() || !digits {

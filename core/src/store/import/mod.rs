@@ -41,16 +41,23 @@ const SEGMENT_BYTES: u32 = 1 << 30;
 /// Suffix of files that Apache Kafka's log cleaner was about to rename into place.
 const SWAP: &str = ".swap";
 
-/// Returns the name of a partition's directory.
+/// Returns the name of a partition's directory in Apache Kafka and in an unfinished import.
 #[must_use]
 pub fn folder_name(topic: &TopicPartition) -> String {
+    alloc::string::ToString::to_string(topic)
+}
+
+/// Returns the name of a partition's directory in a data directory. It differs from
+/// [`folder_name`] if one of the broker's own files has that name.
+#[must_use]
+pub fn data_dir_name(topic: &TopicPartition) -> String {
     files::dir_name(topic)
 }
 
 /// Parses the partition from a directory name.
 #[must_use]
 pub fn partition_of(dir: &str) -> Option<TopicPartition> {
-    files::parse_dir_name(dir)
+    files::parse_kafka_dir_name(dir)
 }
 
 /// Parses the topic id from the contents of `partition.metadata`.

@@ -238,7 +238,6 @@ impl RecoveryState {
             .iter()
             .filter(|name| !known.contains(*name))
             .filter_map(|name| files::parse_dir_name(name))
-            .filter(|topic| !files::JOURNAL.contains(&topic.to_string().as_str()))
             .collect();
         self.step = RecoveryStep::ReadUnknownDir;
     }

@@ -15,7 +15,7 @@ use verdict_core::cluster::migration::{BucketUpload, founded_by, founding_key};
 use verdict_core::config::BrokerConfig;
 use verdict_core::partition::snapshot;
 use verdict_core::store::export::ExportedLog;
-use verdict_core::store::import::folder_name;
+use verdict_core::store::import::data_dir_name;
 use verdict_server::storage::{DirNames, DataDir, MOVED_MARKER_FILE, is_cache, is_verdict_dir};
 use verdict_transport::entropy::entropy;
 
@@ -103,7 +103,7 @@ fn upload_logs(
     let mut progress = ProgressReporter::new(source.logs.len());
     let names = DirNames::read(root).map_err(ImportFailure::io(root))?;
     for log in &source.logs {
-        let dir = names.full_path(&folder_name(&log.topic));
+        let dir = names.full_path(&data_dir_name(&log.topic));
         let mut log_upload = upload.begin(log);
         for file in log.files.iter().filter(|file| file.size > 0 && file.target.ends_with(".log")) {
             let path = source_path(&dir, file);

@@ -12,7 +12,7 @@ use std::{fs, io};
 
 use verdict_core::store::export::{ExportError, ExportedLog};
 use verdict_server::storage::DirNames;
-use verdict_core::store::import::folder_name;
+use verdict_core::store::import::{data_dir_name, folder_name};
 use verdict_core::types::Offset;
 use verdict_server::storage::{DataDir, DataDirError};
 
@@ -101,9 +101,8 @@ impl Exporter {
     }
 
     fn copy_log(&self, log: &ExportedLog, names: &DirNames) -> Result<(), ImportFailure> {
-        let name = folder_name(&log.topic);
-        let from = names.full_path(&name);
-        let to = self.target.join(&name);
+        let from = names.full_path(&data_dir_name(&log.topic));
+        let to = self.target.join(folder_name(&log.topic));
         create_partition_dir(&to)?;
         for file in &log.files {
             let source = source_path(&from, file);

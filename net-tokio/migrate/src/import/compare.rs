@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use verdict_core::batch::{self, Record, RecordIter};
-use verdict_core::store::import::folder_name;
-use verdict_core::types::{Offset, TopicPartition};
+use verdict_core::store::import::{data_dir_name, folder_name};
+use verdict_core::types::Offset;
 
 use super::SourceReplica;
 use super::batches::FileBatches;
@@ -20,9 +20,10 @@ pub(super) fn compare_all(
 ) -> Result<(), ImportFailure> {
     for found in found {
         let source = found.describe()?;
-        let target_records = LogRecords::open(target, &found.topic, source.log_start, Offset::MAX)?;
-        let source_records =
-            LogRecords::open(&found.dir.root, &found.topic, source.log_start, source.log_end)?;
+        let target_dir = target.join(data_dir_name(&found.topic));
+        let target_records = LogRecords::open(&target_dir, source.log_start, Offset::MAX)?;
+        let source_dir = found.dir.root.join(folder_name(&found.topic));
+        let source_records = LogRecords::open(&source_dir, source.log_start, source.log_end)?;
         let (matching, difference) = compare(source_records, target_records)?;
         report.add_comparison(&found.topic, matching, difference);
     }
@@ -69,15 +70,13 @@ struct LogRecords {
 
 impl LogRecords {
     fn open(
-        root: &Path,
-        topic: &TopicPartition,
+        dir: &Path,
         begin: Offset,
         end: Offset,
     ) -> Result<Self, ImportFailure> {
-        let dir = root.join(folder_name(topic));
         let mut files = Vec::new();
-        for entry in fs::read_dir(&dir).map_err(ImportFailure::io(&dir))? {
-            let path = entry.map_err(ImportFailure::io(&dir))?.path();
+        for entry in fs::read_dir(dir).map_err(ImportFailure::io(dir))? {
+            let path = entry.map_err(ImportFailure::io(dir))?.path();
             if path.extension().is_some_and(|kind| kind == "log") {
                 files.push(path);
             }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use verdict_core::store::import::{
-    CHECKPOINT_FILES, ImportedLog, checkpoint, folder_name, log_name, partition_of,
+    CHECKPOINT_FILES, ImportedLog, checkpoint, data_dir_name, folder_name, log_name, partition_of,
 };
 use verdict_core::types::TopicPartition;
 use verdict_server::storage::{DataDir, UNFINISHED_IMPORT, is_verdict_dir};
@@ -163,6 +163,17 @@ impl TargetDir {
             let name = path.file_name().and_then(|name| name.to_str());
             if name.and_then(partition_of).is_some_and(|topic| !known.contains(&topic)) {
                 fs::remove_dir_all(&path).map_err(ImportFailure::io(&path))?;
+            }
+        }
+        for topic in known {
+            let from = self.root.join(folder_name(topic));
+            let to = self.root.join(data_dir_name(topic));
+            if from != to {
+                // An interrupted mirror may have got this far before.
+                if to.exists() {
+                    fs::remove_dir_all(&to).map_err(ImportFailure::io(&to))?;
+                }
+                fs::rename(&from, &to).map_err(ImportFailure::io(&from))?;
             }
         }
         let bytes = checkpoint(logs);

@@ -11,7 +11,12 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[cfg(not(madsim))]
 fn main() -> ExitCode {
-    verdict_net_tokio::cli::main()
+    // Reading the commit here keeps a new commit from rebuilding the libraries.
+    let commit = git_version::git_version!(
+        args = ["--always", "--dirty", "--exclude=*"],
+        fallback = "unknown"
+    );
+    verdict_net_tokio::cli::main_with_version(format!("{} ({commit})", env!("CARGO_PKG_VERSION")))
 }
 
 /// `madsim` builds have no command line. Their tests call the library directly.

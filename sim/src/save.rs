@@ -1,6 +1,7 @@
 //! Saves failing seeds as recorded runs, and shrunk runs as recorded runs and as scenarios.
 
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use crate::branching::BranchedRun;
@@ -12,9 +13,20 @@ use crate::shrink::{ShrinkResult, shrink, shrink_to_marks};
 use crate::trace::Trace;
 use crate::world::Seed;
 
-/// Returns the checked-out commit according to `git describe`, or `unknown`.
+static BUILD_COMMIT: OnceLock<&str> = OnceLock::new();
+
+/// Sets the commit that the program was built from. Only the first call has an effect.
+pub fn set_commit(commit: &'static str) {
+    BUILD_COMMIT.get_or_init(|| commit);
+}
+
+/// Returns the commit from [`set_commit`], or else the one that is checked out in the current
+/// directory, or `unknown`.
 #[must_use]
 pub fn commit() -> String {
+    if let Some(commit) = BUILD_COMMIT.get() {
+        return (*commit).to_owned();
+    }
     let output =
         std::process::Command::new("git").args(["describe", "--always", "--dirty"]).output();
     output

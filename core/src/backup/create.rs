@@ -96,7 +96,8 @@ pub fn create(
             let manifest = read_manifest(writer.target, previous)?;
             let existing = list_pieces(writer.target)?;
             if manifest.pieces.iter().any(|piece| !existing.contains(&piece.id)) {
-                warnings.push(format!("backup {previous} has missing pieces and cannot be restored"));
+                warnings
+                    .push(format!("backup {previous} has missing pieces and cannot be restored"));
             }
             writer.build_on(manifest, &existing);
         }

@@ -17,8 +17,8 @@ use super::io::{
 use super::manifest::{Chunk, Manifest, Piece, StorageKind, digest, total_bytes};
 use crate::batch::join;
 use crate::cluster::backup::{end_incarnations, starts_metadata};
-use crate::cluster::{BucketOp, BucketOutcome};
 use crate::cluster::migration::founding_key;
+use crate::cluster::{BucketOp, BucketOutcome};
 use crate::damage::Progress;
 use crate::io::{FileOp, FilePath, IoQueue};
 

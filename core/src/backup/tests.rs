@@ -11,8 +11,8 @@ use super::*;
 use crate::cluster::BucketOp;
 use crate::in_memory::fuzz::machine;
 use crate::in_memory::{InMemoryBucket, InMemoryDriver, InMemoryFiles, small};
-use crate::time::Now;
 use crate::testing::for_random_inputs;
+use crate::time::Now;
 
 fn back_up(backups: &mut TestBackups, files: &mut InMemoryFiles) -> BackupReport {
     backups.create(Storage::Directory(&mut |op| files.perform(op))).unwrap()

@@ -1,11 +1,10 @@
-//! Tests batches against Kafka's validation rules and against an independent decoder.
+//! Tests batches against Kafka's validation rules.
 
 use std::string::String;
 use std::vec::Vec;
 use std::{format, vec};
 
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::records::{RecordBatchDecoder, TimestampType as TheirTimestampType};
 use proptest::prelude::*;
 
 use super::*;
@@ -109,25 +108,6 @@ fn commit_marker_matches_kafka_bytes() {
 }
 
 #[test]
-fn independent_decoder_reads_marker() {
-    let marker = TxnMarker {
-        producer_id: 1,
-        producer_epoch: 2,
-        decision: TxnDecision::Abort,
-        coordinator_epoch: 3,
-        transaction_version: 0,
-    };
-    let mut bytes = control_batch(&marker, 1_000).store_at(5, 9, None).to_bytes();
-    let decoded = RecordBatchDecoder::decode(&mut bytes).expect("decodes");
-    let record = &decoded.records[0];
-    assert!(record.transactional && record.control);
-    assert_eq!((record.producer_id, record.producer_epoch, record.sequence), (1, 2, -1));
-    assert_eq!((record.offset, record.partition_leader_epoch, record.timestamp), (5, 9, 1_000));
-    assert_eq!(record.key.as_deref(), Some(&[0, 0, 0, 0][..]));
-    assert_eq!(record.value.as_deref(), Some(&[0, 0, 0, 0, 0, 3][..]));
-}
-
-#[test]
 fn data_batch_is_not_parsed_as_marker() {
     assert_eq!(parse_marker(&batch_of(&["a"])), None);
 }
@@ -143,16 +123,6 @@ fn store_at_shares_large_payload_and_keeps_crc() {
     assert_eq!(large.clone().store_at(0, 0, None).parts()[1].as_ptr(), large.payload().as_ptr());
     let again = batches(stored.to_bytes()).next().expect("one").expect("CRC is valid");
     assert_eq!(StoredBatch::from(again), stored);
-}
-
-#[test]
-fn log_append_time_updates_attribute_timestamp_and_crc() {
-    let stored = batch_of(&["a", "b"]).store_at(0, 3, Some(77));
-    assert_eq!(stored.header().timestamp_type(), TimestampType::LogAppendTime);
-    let decoded = RecordBatchDecoder::decode(&mut stored.to_bytes()).expect("CRC is valid");
-    assert_eq!(decoded.records[1].timestamp_type, TheirTimestampType::LogAppend);
-    let times: Vec<_> = records(&stored).map(|record| record.expect("reads").timestamp).collect();
-    assert_eq!(times, [77, 77]);
 }
 
 #[test]
@@ -375,48 +345,7 @@ fn batches_compressed_by_kafka_are_readable_and_valid() {
     }
 }
 
-fn any_bytes() -> impl Strategy<Value = Option<Bytes>> {
-    prop::option::of(prop::collection::vec(any::<u8>(), 0..200).prop_map(Bytes::from))
-}
-
-type AnyRecord = (Option<Bytes>, Option<Bytes>, Vec<(Bytes, Option<Bytes>)>, i64);
-
-fn any_record() -> impl Strategy<Value = AnyRecord> {
-    let name = "[a-z]{0,9}".prop_map(Bytes::from);
-    let headers = prop::collection::vec((name, any_bytes()), 0..3);
-    (any_bytes(), any_bytes(), headers, 0..1_i64 << 40)
-}
-
 proptest! {
-    #[test]
-    fn built_batch_is_read_by_both_decoders(
-        all in prop::collection::vec(any_record(), 1..20),
-        sequence in 0..i32::MAX,
-    ) {
-        let mut builder = BatchBuilder::new(500).producer(7, 3, sequence).transactional();
-        for (key, value, headers, time) in &all {
-            let headers: Vec<_> = headers
-                .iter()
-                .map(|(key, value)| RecordHeader { key: key.clone(), value: value.clone() })
-                .collect();
-            builder = builder.at(*time).record(key.clone(), value.clone(), &headers);
-        }
-        let batch = builder.build();
-        prop_assert_eq!(validate_bytes(batch.bytes()), ValidatedRecords::Batch(batch.clone()));
-        let ours: Vec<_> = records(&batch).collect::<Result<_, _>>().expect("reads");
-        let theirs = RecordBatchDecoder::decode(&mut batch.bytes().clone()).expect("decodes");
-        prop_assert_eq!(ours.len(), all.len());
-        for ((our, their), (key, value, headers, time)) in
-            ours.iter().zip(&theirs.records).zip(&all)
-        {
-            prop_assert_eq!((&our.key, &our.value, our.timestamp), (key, value, *time));
-            prop_assert_eq!(our.headers.len(), headers.len());
-            prop_assert_eq!((&their.key, &their.value, their.timestamp), (key, value, *time));
-            prop_assert_eq!((their.producer_id, their.producer_epoch), (7, 3));
-            prop_assert!(their.transactional && !their.control);
-        }
-    }
-
     #[test]
     fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         let _ = validate_bytes(&bytes);

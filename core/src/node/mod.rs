@@ -379,6 +379,12 @@ impl<'a> NodeView<'a> {
         work
     }
 
+    /// Returns whether the node waits for a file operation or a log cleaning job.
+    #[must_use]
+    pub fn has_storage_work(&self) -> bool {
+        self.broker.store.awaits_driver()
+    }
+
     /// Returns whether the node is serving requests.
     #[must_use]
     pub fn is_serving(&self) -> bool {

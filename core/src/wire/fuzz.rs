@@ -4,8 +4,12 @@
 //! Each takes arbitrary bytes and must not panic or allocate out of proportion to the input. A
 //! message that decodes must survive a round trip.
 
+use alloc::vec::Vec;
+
 use bytes::{Bytes, BytesMut};
 
+use super::schema::canonical;
+use super::schema::generate::SplitMix64;
 use super::{
     APIS, DecodeLimits, Request, SIZE_BYTES, client, decode_request, encode_response, split_frame,
 };
@@ -54,4 +58,18 @@ pub fn screen_any_records(data: &[u8]) {
     {
         assert_eq!(batch.bytes(), &records, "validation must not modify a batch");
     }
+}
+
+/// Generates a request body that any correct implementation decodes and encodes unchanged.
+#[doc(hidden)]
+#[must_use]
+pub fn canonical_request(key: i16, version: i16, seed: u64) -> Vec<u8> {
+    canonical::request(key, version, &mut SplitMix64(seed))
+}
+
+/// Like [`canonical_request`], for a response.
+#[doc(hidden)]
+#[must_use]
+pub fn canonical_response(key: i16, version: i16, seed: u64) -> Vec<u8> {
+    canonical::response(key, version, &mut SplitMix64(seed))
 }

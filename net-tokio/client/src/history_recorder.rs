@@ -121,6 +121,27 @@ impl fmt::Display for HistorySummary {
     }
 }
 
+impl HistoryRecorder {
+    /// Waits for up to a minute until the history has a commit, so that a short run on a slow
+    /// machine has something to check.
+    pub async fn wait_for_commit(&self) {
+        let mut has_commit = false;
+        let mut next = 0;
+        for _ in 0..600 {
+            next = self.each_from(next, |entry| {
+                has_commit |= matches!(
+                    entry.event,
+                    Event::Ended { commit: true, outcome: OpOutcome::Ok, .. }
+                );
+            });
+            if has_commit {
+                return;
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+        }
+    }
+}
+
 /// Counts the operations of a history.
 pub fn summary(history: &History) -> HistorySummary {
     let mut summary = HistorySummary::default();

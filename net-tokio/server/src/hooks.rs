@@ -59,6 +59,11 @@ pub trait Hooks: Send + Sync {
     /// Returns the offset that is added to the node's clocks.
     fn clock_offset(&self) -> watch::Receiver<ClockOffset>;
 
+    /// Returns a wall-clock time if the clocks stay at that time, apart from the offset.
+    fn clock_stopped_at_ms(&self) -> Option<i64> {
+        None
+    }
+
     /// Called when no timer is due with the clocks this far ahead.
     fn timers_idle(&self, ahead: Duration);
 
@@ -74,6 +79,9 @@ pub trait Hooks: Send + Sync {
 
     /// Returns whether deferred markers must stay deferred.
     fn holds_markers(&self) -> bool;
+
+    /// Called before the node handles an input.
+    fn before_step(&self, _is_request: bool) {}
 
     /// Called after the node has handled an input.
     fn after_step(&self, view: &NodeView<'_>);

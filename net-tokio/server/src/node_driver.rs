@@ -122,7 +122,10 @@ impl NodeDriver {
         } = parts;
         Self {
             node,
-            clock: NodeClock::start(hooks.as_ref().map(|hooks| hooks.clock_offset())),
+            clock: NodeClock::start(
+                hooks.as_ref().map(|hooks| hooks.clock_offset()),
+                hooks.as_ref().and_then(|hooks| hooks.clock_stopped_at_ms()),
+            ),
             hooks,
             holds_markers: false,
             metrics,
@@ -344,6 +347,9 @@ impl NodeDriver {
         let may_change_membership = matches!(input, Input::Cluster(_) | Input::Tick);
         let subscriber = self.hooks.as_ref().map(|hooks| hooks.mark_subscriber());
         let _subscribed = subscriber.map(tracing::dispatcher::set_default);
+        if let Some(hooks) = &self.hooks {
+            hooks.before_step(request_id.is_some());
+        }
         self.node.handle(now, input);
         while let Some(output) = self.node.poll_output(self.now_for_outputs(now)) {
             // An injected crash discards the outputs that are still pending.

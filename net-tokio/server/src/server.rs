@@ -81,6 +81,25 @@ pub async fn serve_with_hooks(
     env: Env,
     hooks: Option<Arc<dyn Hooks>>,
 ) -> Result<(), ServeError> {
+    run_boxed(settings, env, hooks).await
+}
+
+/// An `async fn` is compiled in each crate that awaits it. The box keeps the server in this crate,
+/// which is also optimized more than the command line.
+#[inline(never)]
+fn run_boxed(
+    settings: ServerConfig,
+    env: Env,
+    hooks: Option<Arc<dyn Hooks>>,
+) -> futures_util::future::BoxFuture<'static, Result<(), ServeError>> {
+    Box::pin(run(settings, env, hooks))
+}
+
+async fn run(
+    settings: ServerConfig,
+    env: Env,
+    hooks: Option<Arc<dyn Hooks>>,
+) -> Result<(), ServeError> {
     let securities = listener_security(&settings);
     let listener_limits = securities
         .iter()
@@ -89,15 +108,21 @@ pub async fn serve_with_hooks(
     let (rates, max_connections) = (IpConnectionRates::default(), settings.connections_max);
     let limits = ConnectionLimits::read(&settings.broker, listener_limits, rates, max_connections);
     let quotas = Arc::new(ConnectionQuotas::new(limits));
-    let mut doors = Acceptor::open(&settings, &quotas).await?;
-    let mut server =
-        RunningServer::start(&settings, securities, quotas, &doors.local_addresses, &env, hooks)?;
-    log_start(&settings, &doors.local_addresses);
+    let mut acceptor = Acceptor::open(&settings, &quotas).await?;
+    let mut server = RunningServer::start(
+        &settings,
+        securities,
+        quotas,
+        &acceptor.local_addresses,
+        &env,
+        hooks,
+    )?;
+    log_start(&settings, &acceptor.local_addresses);
     let (ready, is_ready) = watch::channel(false);
     let http = match &settings.broker.verdict_http_listen {
         Some(address) => {
             let context = Arc::clone(&server.context);
-            let about = bootstrap_info(&settings, &doors.local_addresses);
+            let about = bootstrap_info(&settings, &acceptor.local_addresses);
             let listeners = server.listeners.clone();
             Some(http::start(&address.0, context, is_ready, listeners, about).await?)
         }
@@ -105,7 +130,7 @@ pub async fn serve_with_hooks(
     };
     let mut phase = env.phase.clone();
     let mut state = AcceptLoopState {
-        local: doors.local_addresses[0],
+        local: acceptor.local_addresses[0],
         on_ready: Some(env.on_ready),
         ready,
         is_clustered: server.is_clustered,
@@ -118,7 +143,7 @@ pub async fn serve_with_hooks(
             () = reached(&mut phase, state.next_phase()) => state.on_phase_reached(),
             next = handover_timeout(state.handover_deadline) => next,
             notice = server.notices.recv() => state.on_notice(notice),
-            (free, incoming) = next_connection(&server.quotas, &mut doors) => {
+            (free, incoming) = next_connection(&server.quotas, &mut acceptor) => {
                 server.spawn_connection(free, incoming);
                 AcceptLoopAction::Continue
             }
@@ -134,7 +159,7 @@ pub async fn serve_with_hooks(
     }
     // Dropping the sender stops the HTTP server.
     drop(state.ready);
-    doors.close().await;
+    acceptor.close().await;
     if let Some(http) = http {
         http.ended().await;
     }
@@ -182,9 +207,9 @@ fn bootstrap_info(settings: &ServerConfig, local_addresses: &[SocketAddr]) -> Bo
 /// Waits for a free connection slot and then for the next connection. Cancel safe.
 async fn next_connection(
     quotas: &ConnectionQuotas,
-    doors: &mut Acceptor,
+    acceptor: &mut Acceptor,
 ) -> (SlotPermit, AcceptedConnection) {
-    (quotas.acquire_broker_permit().await, doors.next().await)
+    (quotas.acquire_broker_permit().await, acceptor.next().await)
 }
 
 /// A running server: the node, its worker threads and its connections.

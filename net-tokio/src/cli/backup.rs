@@ -119,7 +119,8 @@ pub(super) fn to_json(backup: &BackupInfo) -> Value {
 impl From<BackupFailure> for CliError {
     fn from(error: BackupFailure) -> Self {
         let code = match error {
-            BackupFailure::Overlap(..) | BackupFailure::Copy(BackupError::WrongKind(_) | BackupError::OtherCluster { .. }) => {
+            BackupFailure::Overlap(..)
+            | BackupFailure::Copy(BackupError::WrongKind(_) | BackupError::OtherCluster { .. }) => {
                 EXIT_CONFIG
             }
             BackupFailure::Files(_)

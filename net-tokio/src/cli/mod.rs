@@ -23,7 +23,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use self::admin::{acl, group, topic, txn, user};
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
 use verdict_client::ClientSecurity;
@@ -165,7 +165,14 @@ fn client_security(command_config: Option<&Path>) -> Result<ClientSecurity, CliE
 /// Parses the command line, runs the subcommand and returns the exit code.
 #[must_use]
 pub fn main() -> ExitCode {
-    let cli = Cli::parse();
+    main_with_version(env!("CARGO_PKG_VERSION").to_owned())
+}
+
+/// Like [`main`], with the text that `--version` prints.
+#[must_use]
+pub fn main_with_version(version: String) -> ExitCode {
+    let matches = Cli::command().version(version).get_matches();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     // The logs of a rehearsal's many brokers would hide its progress.
     let level =
         if matches!(cli.command, Some(Command::Rehearse(_))) { Level::WARN } else { Level::INFO };
@@ -194,8 +201,6 @@ pub fn main() -> ExitCode {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]

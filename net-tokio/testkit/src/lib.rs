@@ -6,6 +6,8 @@ mod compat;
 pub mod control;
 pub mod exactly_once_check;
 pub mod fault_injection;
+#[doc(hidden)]
+pub mod manual_clock;
 pub mod rehearse;
 pub mod test_broker;
 pub mod topics;

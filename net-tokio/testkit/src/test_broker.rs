@@ -9,9 +9,13 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::sync::watch;
 use verdict_server::config::ServerConfig;
-use verdict_server::server::{Env, LifecycleState, serve};
+use verdict_server::hooks::Hooks;
+use verdict_server::server::{Env, LifecycleState, serve_with_hooks};
 use verdict_server::storage::{DataDir, DiskFiles};
 use verdict_transport::entropy::entropy;
+use verdict_transport::reserved_port::ReservedPort;
+
+use crate::manual_clock::ManualClock;
 
 /// The time that a broker may take to become ready.
 pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -47,6 +51,8 @@ pub struct TestBroker {
     data: TempDir,
     address: SocketAddr,
     running: Option<BrokerThread>,
+    hooks: Option<Arc<dyn Hooks>>,
+    _port: Option<ReservedPort>,
 }
 
 struct BrokerThread {
@@ -70,12 +76,25 @@ impl TestBroker {
     /// Panics if a property is invalid or the broker fails to start.
     #[must_use]
     pub fn start_with(properties: &[(&str, &str)]) -> Self {
+        Self::start_with_hooks(properties, None)
+    }
+
+    /// Like [`TestBroker::start_with`], but the broker's time passes only when `clock` is advanced.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn start_with_clock(properties: &[(&str, &str)], clock: &Arc<ManualClock>) -> Self {
+        Self::start_with_hooks(properties, Some(clock.clone()))
+    }
+
+    fn start_with_hooks(properties: &[(&str, &str)], hooks: Option<Arc<dyn Hooks>>) -> Self {
         let mut settings = settings(properties);
+        let port =
+            ReservedPort::replace_zero(&mut settings.listen).expect("failed to reserve a port");
         let data = tempfile::tempdir().expect("failed to create a temporary data directory");
-        let (running, address) = BrokerThread::start(settings.clone(), &data);
+        let (running, address) = BrokerThread::start(settings.clone(), &data, hooks.clone());
         // Keep the port across restarts, so that clients can reconnect.
         settings.listen = address.to_string();
-        Self { settings, data, address, running: Some(running) }
+        Self { settings, data, address, running: Some(running), hooks, _port: port }
     }
 
     /// Returns the address to use as `bootstrap.servers`.
@@ -128,7 +147,8 @@ impl TestBroker {
     fn stop_and_restart(&mut self, end: LifecycleState, down: impl FnOnce(&std::path::Path)) {
         self.shut_down(end);
         down(self.data.path());
-        let (running, address) = BrokerThread::start(self.settings.clone(), &self.data);
+        let (running, address) =
+            BrokerThread::start(self.settings.clone(), &self.data, self.hooks.clone());
         assert_eq!(address, self.address, "the broker restarted on a different address");
         self.running = Some(running);
     }
@@ -158,7 +178,11 @@ pub(crate) fn settings(properties: &[(&str, &str)]) -> ServerConfig {
 }
 
 impl BrokerThread {
-    fn start(settings: ServerConfig, data: &TempDir) -> (Self, SocketAddr) {
+    fn start(
+        settings: ServerConfig,
+        data: &TempDir,
+        hooks: Option<Arc<dyn Hooks>>,
+    ) -> (Self, SocketAddr) {
         let files =
             DiskFiles::new(DataDir::open(data.path()).expect("failed to open the data directory"));
         let (phase, phases) = watch::channel(LifecycleState::Run);
@@ -172,7 +196,7 @@ impl BrokerThread {
                 let _ = ready.send(address);
             }),
         };
-        let thread = spawn_broker_thread(serve(settings, env));
+        let thread = spawn_broker_thread(serve_with_hooks(settings, env, hooks));
         let address =
             is_ready.recv_timeout(READY_TIMEOUT).expect("the broker did not become ready");
         (Self { phase, thread }, address)

@@ -2,10 +2,9 @@
 
 use std::fs;
 use std::io::{self, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -16,15 +15,9 @@ pub(crate) fn store(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stores").join(name)
 }
 
-/// Returns a port that is currently free.
-pub(crate) fn free_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    listener.local_addr().expect("its address").port()
-}
-
 pub(crate) fn plain(address: &str) -> TcpStream {
     let stream = TcpStream::connect(address).expect("connected");
-    stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
+    stream.set_read_timeout(Some(super::TIMEOUT)).expect("a timeout");
     stream
 }
 
@@ -33,6 +26,11 @@ pub(crate) type TlsStream = StreamOwned<ClientConnection, TcpStream>;
 /// Opens a TLS connection that trusts the test CA, with the client certificate `own` if given. If
 /// the broker rejects that certificate, the error appears only when the first response is read.
 pub(crate) fn encrypted(address: &str, own: Option<&str>) -> io::Result<TlsStream> {
+    encrypt(plain(address), own)
+}
+
+/// Like [`encrypted`], on an open connection.
+pub(crate) fn encrypt(mut stream: TcpStream, own: Option<&str>) -> io::Result<TlsStream> {
     let mut roots = RootCertStore::empty();
     let ca = CertificateDer::from_pem_file(store("ca.pem")).expect("a certificate");
     roots.add(ca).expect("an authority");
@@ -55,7 +53,6 @@ pub(crate) fn encrypted(address: &str, own: Option<&str>) -> io::Result<TlsStrea
     };
     let name = ServerName::try_from("localhost").expect("a name");
     let mut connection = ClientConnection::new(Arc::new(config), name).expect("a connection");
-    let mut stream = plain(address);
     while connection.is_handshaking() {
         connection.complete_io(&mut stream)?;
     }

@@ -1,7 +1,7 @@
 //! A test broker with an HTTP endpoint, and a minimal HTTP client.
 
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 
 use verdict_testkit::test_broker::TestBroker;
 
@@ -19,9 +19,7 @@ pub(crate) fn broker() -> (TestBroker, String) {
 
 /// Like [`broker`], with further broker properties.
 pub(crate) fn broker_with(properties: &[(&str, &str)]) -> (TestBroker, String) {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
-    let address = listener.local_addr().expect("it has one").to_string();
-    drop(listener);
+    let address = super::reserved_address();
     let broker =
         TestBroker::start_with(&[properties, &[("verdict.http.listen", &address)]].concat());
     (broker, address)

@@ -1,12 +1,12 @@
 //! A broker that the torture test runs as a child process with a temporary data directory.
 
 use std::io;
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 use verdict_client::workload::WorkloadTarget;
+use verdict_transport::reserved_port::ReservedPort;
 
 use super::{PARTITIONS, Torture};
 
@@ -16,6 +16,7 @@ pub(super) struct ManagedBroker<'a> {
     address: String,
     process: ChildProcess,
     data: TempDir,
+    _port: ReservedPort,
 }
 
 /// A child process that is killed on drop.
@@ -24,9 +25,10 @@ struct ChildProcess(Child);
 impl<'a> ManagedBroker<'a> {
     pub(super) fn start(torture: &'a Torture) -> io::Result<Self> {
         let data = tempfile::Builder::new().prefix("verdict-torture-").tempdir()?;
-        let address = free_address()?;
+        let port = ReservedPort::new()?;
+        let address = format!("127.0.0.1:{}", port.number());
         let process = ChildProcess::start(torture, &address, data.path())?;
-        Ok(Self { torture, address, process, data })
+        Ok(Self { torture, address, process, data, _port: port })
     }
 
     pub(super) fn target(&self) -> WorkloadTarget {
@@ -73,11 +75,4 @@ impl Drop for ChildProcess {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
-}
-
-/// Returns a loopback address whose port was free at the time of the call. The broker keeps it
-/// across restarts.
-fn free_address() -> io::Result<String> {
-    let listener = TcpListener::bind("127.0.0.1:0")?;
-    Ok(listener.local_addr()?.to_string())
 }

@@ -14,6 +14,8 @@ pub mod framing;
 pub mod listeners;
 pub mod principal_mapper;
 pub mod properties;
+#[doc(hidden)]
+pub mod reserved_port;
 pub mod runtime;
 pub mod sasl;
 #[cfg_attr(madsim, path = "tls/madsim_stub.rs")]

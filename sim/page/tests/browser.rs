@@ -1,6 +1,7 @@
-//! Tests the page in a headless browser. Without Chromium the tests are skipped, except in CI, where
+//! Tests the page in a headless browser. Without Chromium the tests are skipped, except in `.ci/run`, where
 //! they fail.
 
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -12,7 +13,12 @@ fn browser() -> Option<PathBuf> {
     let dirs = ["/usr/bin", "/usr/local/bin", "/snap/bin"];
     let mut all = dirs.iter().flat_map(|dir| names.map(|name| Path::new(dir).join(name)));
     let found = all.find(|path| path.exists());
-    assert!(found.is_some() || option_env!("CI").is_none(), "CI needs Chromium or Chrome");
+    if found.is_none() {
+        assert!(std::env::var_os("VERDICT_REQUIRE_BROWSER").is_none(), "Chromium is not installed");
+        let test = std::thread::current().name().unwrap_or_default().to_owned();
+        // Unlike `eprintln!`, this is shown for a passing test.
+        writeln!(std::io::stderr(), "SKIPPED: {test} needs Chromium").expect("stderr is open");
+    }
     found
 }
 

@@ -11,8 +11,9 @@
 
 use std::collections::BTreeMap;
 
-use rand::rngs::{ChaCha8Rng, Xoshiro256PlusPlus};
+use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
 
 use super::{ChoiceLog, Choices, DrawPoint, Label, Situation, TimedFault, timed_faults};
 

@@ -9,12 +9,19 @@ use verdict_sim::world::WorldSize;
 
 use super::results::ResultFiles;
 
+pub(super) const COMMIT: &str =
+    git_version::git_version!(args = ["--always", "--dirty", "--exclude=*"], fallback = "unknown");
+
+fn version() -> &'static str {
+    format!("{} ({COMMIT})", env!("CARGO_PKG_VERSION")).leak()
+}
+
 /// Deterministic simulator for Verdict's core.
 ///
 /// Exit codes: 1 incomplete run or other error, 127 broken invariant, 128 liveness violation, 129 safety violation, 130
 /// nondeterminism.
 #[derive(Parser)]
-#[command(version, about)]
+#[command(version = version(), about)]
 pub(super) struct Cli {
     #[command(subcommand)]
     pub(super) command: Command,

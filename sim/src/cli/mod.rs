@@ -34,6 +34,7 @@ use self::shrink::shrink_file;
 pub(crate) fn main() -> ExitCode {
     // Panics are caught per seed and reported with it.
     std::panic::set_hook(Box::new(|info| eprintln!("{info}")));
+    verdict_sim::save::set_commit(args::COMMIT);
     match Cli::parse().command {
         Command::Explore(args) => exit_code(explore_and_report(&args)),
         Command::Branch(args) => branch_and_report(&args),

@@ -8,13 +8,13 @@ use bytes::Bytes;
 use super::lease::Leases;
 use super::op_kind::BucketOpKind;
 use super::{MONITORED_MAX, Membership, MembershipOutput};
+use crate::cluster::chain::envelope;
 use crate::cluster::chain::failure_detector::FailureDetector;
 use crate::cluster::metadata::brokers_and_leaders::MetadataDelta;
 use crate::cluster::metadata::conflicts;
 use crate::cluster::metadata::entry::{self, MetadataEntry};
 use crate::cluster::metadata::lookup::VerifiedObject;
 use crate::cluster::metadata::writer::MetadataObject;
-use crate::cluster::chain::envelope;
 use crate::cluster::peer_identity::JoinId;
 use crate::cluster::{
     BrokerEndpoint, ClusterInput, Incarnation, MembershipEvent, NodeId, PartitionLeader,

@@ -9,7 +9,9 @@ mod unverified_requests;
 use alloc::vec::Vec;
 
 use self::output_barrier::OutputBarrier;
-use self::unverified_requests::{UnverifiedRequest, UnverifiedRequests, Verification, verified_request};
+use self::unverified_requests::{
+    UnverifiedRequest, UnverifiedRequests, Verification, verified_request,
+};
 use crate::api::{self, ApiBroker};
 use crate::cluster::peer_identity::{JoinId, PeerStatus};
 use crate::cluster::{

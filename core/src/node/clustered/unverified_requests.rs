@@ -26,7 +26,12 @@ pub(super) struct UnverifiedRequest {
 
 /// Returns the input for a verified request. It has no client id, because quotas must not depend on
 /// one that changes with every join.
-pub(super) fn verified_request(id: RequestId, conn: ConnId, version: i16, request: Request) -> Input {
+pub(super) fn verified_request(
+    id: RequestId,
+    conn: ConnId,
+    version: i16,
+    request: Request,
+) -> Input {
     Input::Request { id, conn, version, client_id: Default::default(), request }
 }
 

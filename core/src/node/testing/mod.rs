@@ -287,7 +287,12 @@ impl TestNode {
     }
 
     /// Sends a request as another broker would.
-    pub(crate) fn send_as(&mut self, sender: Arc<str>, version: i16, request: Request) -> RequestId {
+    pub(crate) fn send_as(
+        &mut self,
+        sender: Arc<str>,
+        version: i16,
+        request: Request,
+    ) -> RequestId {
         let (id, mut input) = self.request_input(99, version, request);
         if let Input::Request { client_id, .. } = &mut input {
             *client_id = sender;

@@ -219,6 +219,11 @@ impl Store {
         self.pump();
     }
 
+    /// Returns whether a file operation or a job is in flight.
+    pub(crate) fn awaits_driver(&self) -> bool {
+        !self.out.in_flight.is_empty() || self.cleanings.runs.iter().any(|run| run.job.is_some())
+    }
+
     /// Returns the next job to run.
     pub fn poll_job(&mut self) -> Option<(Ticket, CleanerJob)> {
         self.cleanings.jobs.pop_front()

@@ -44,7 +44,7 @@ const SWAP: &str = ".swap";
 /// Returns the name of a partition's directory in Apache Kafka and in an unfinished import.
 #[must_use]
 pub fn folder_name(topic: &TopicPartition) -> String {
-    alloc::string::ToString::to_string(topic)
+    topic.to_string()
 }
 
 /// Returns the name of a partition's directory in a data directory. It differs from

@@ -1,7 +1,7 @@
 //! Generates canonical bodies for the round-trip tests. Tagged fields are in order and have only
 //! non-default values, so that decoding and re-encoding produces the same bytes.
 
-use std::vec::Vec;
+use alloc::vec::Vec;
 
 use super::definition::SchemaFieldType;
 use super::generate::{FieldValues, SplitMix64, body};
@@ -36,6 +36,7 @@ pub(in crate::wire) fn response(key: i16, version: i16, random: &mut SplitMix64)
 }
 
 /// Returns a request in which no array is empty or null, so that it has one item of each kind.
+#[cfg(test)]
 pub(in crate::wire) fn populated_request(
     key: i16,
     version: i16,
@@ -45,8 +46,10 @@ pub(in crate::wire) fn populated_request(
     body(super::REQUESTS, key, version, &mut values).0
 }
 
+#[cfg(test)]
 struct PopulatedValues<'a>(CanonicalValues<'a>);
 
+#[cfg(test)]
 impl FieldValues for PopulatedValues<'_> {
     fn random(&mut self) -> &mut SplitMix64 {
         self.0.random

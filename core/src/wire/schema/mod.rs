@@ -6,7 +6,6 @@
 //! than [`Limits::max_elements`](super::Limits). The decoded message is then at most a small
 //! multiple of the frame size, so a tiny request cannot exhaust memory (`docs/protocol.md` §1.4).
 
-#[cfg(test)]
 pub(super) mod canonical;
 pub(super) mod definition;
 pub(super) mod generate;

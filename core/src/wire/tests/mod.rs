@@ -3,7 +3,6 @@
 mod error_responses;
 mod golden;
 mod invalid_requests;
-mod kafka_protocol_crate;
 mod round_trip;
 
 use std::format;

@@ -24,7 +24,8 @@ impl<'a> PlainFiles<'a> {
     pub(super) fn perform(&mut self, op: FileOp) -> FileResult {
         // Each attempt of a backup begins with this listing, and the broker may have added names.
         if matches!(op, FileOp::List { .. }) && op.path().is_empty() {
-            self.names = DirNames::read(self.root).map_err(|error| file_error(self.root, &error))?;
+            self.names =
+                DirNames::read(self.root).map_err(|error| file_error(self.root, &error))?;
         }
         self.names.perform(op, |op| {
             let path = self.root.join(op.path());

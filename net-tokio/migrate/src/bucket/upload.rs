@@ -16,7 +16,7 @@ use verdict_core::config::BrokerConfig;
 use verdict_core::partition::snapshot;
 use verdict_core::store::export::ExportedLog;
 use verdict_core::store::import::data_dir_name;
-use verdict_server::storage::{DirNames, DataDir, MOVED_MARKER_FILE, is_cache, is_verdict_dir};
+use verdict_server::storage::{DataDir, DirNames, MOVED_MARKER_FILE, is_cache, is_verdict_dir};
 use verdict_transport::entropy::entropy;
 
 use super::{BucketRole, MigrationError, RetryingBucket};

@@ -11,15 +11,15 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use verdict_core::store::export::{ExportError, ExportedLog};
-use verdict_server::storage::DirNames;
 use verdict_core::store::import::{data_dir_name, folder_name};
 use verdict_core::types::Offset;
+use verdict_server::storage::DirNames;
 use verdict_server::storage::{DataDir, DataDirError};
 
 pub(crate) use self::offline_data_dir::{OfflineDataDir, source_path};
 use crate::import::{
-    ImportFailure, MigratedMetadata, create_partition_dir, ensure_outside, sync_dir, sync_tree, transfer_file,
-    write_metadata_log, write_synced,
+    ImportFailure, MigratedMetadata, create_partition_dir, ensure_outside, sync_dir, sync_tree,
+    transfer_file, write_metadata_log, write_synced,
 };
 
 /// The parameters of an export.

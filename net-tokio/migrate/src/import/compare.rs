@@ -69,11 +69,7 @@ struct LogRecords {
 }
 
 impl LogRecords {
-    fn open(
-        dir: &Path,
-        begin: Offset,
-        end: Offset,
-    ) -> Result<Self, ImportFailure> {
+    fn open(dir: &Path, begin: Offset, end: Offset) -> Result<Self, ImportFailure> {
         let mut files = Vec::new();
         for entry in fs::read_dir(dir).map_err(ImportFailure::io(dir))? {
             let path = entry.map_err(ImportFailure::io(dir))?.path();

@@ -34,7 +34,8 @@ pub(crate) use self::batches::FileBatches;
 pub use self::error::ImportFailure;
 pub(crate) use self::metadata::MigratedMetadata;
 pub(crate) use self::output_files::{
-    create_partition_dir, ensure_own_dir, sync_dir, sync_tree, write_files, write_metadata_log, write_synced,
+    create_partition_dir, ensure_own_dir, sync_dir, sync_tree, write_files, write_metadata_log,
+    write_synced,
 };
 pub(crate) use self::partition_dir::DiskPartitionDir;
 pub use self::report::MigrationReport;

@@ -68,6 +68,7 @@ pub(crate) fn transfer_file(
 }
 
 fn is_link_unsupported(error: &io::Error) -> bool {
-    let codes = [Errno::XDEV, Errno::PERM, Errno::ACCESS, Errno::MLINK, Errno::OPNOTSUPP, Errno::NOTSUP];
+    let codes =
+        [Errno::XDEV, Errno::PERM, Errno::ACCESS, Errno::MLINK, Errno::OPNOTSUPP, Errno::NOTSUP];
     codes.iter().any(|code| error.raw_os_error() == Some(code.raw_os_error()))
 }

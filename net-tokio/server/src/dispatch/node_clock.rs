@@ -19,17 +19,25 @@ pub struct ClockOffset {
 pub(crate) struct NodeClock {
     clock: Clock,
     offset: Option<watch::Receiver<ClockOffset>>,
+    /// If set, real time has no effect on the clocks, and this is the wall clock without the offset.
+    stopped_at_ms: Option<i64>,
 }
 
 impl NodeClock {
     /// Starts the clocks.
-    pub(crate) fn start(offset: Option<watch::Receiver<ClockOffset>>) -> Self {
-        Self { clock: Clock::start(), offset }
+    pub(crate) fn start(
+        offset: Option<watch::Receiver<ClockOffset>>,
+        stopped_at_ms: Option<i64>,
+    ) -> Self {
+        Self { clock: Clock::start(), offset, stopped_at_ms }
     }
 
     /// Reads both clocks.
     pub(crate) fn now(&self) -> Now {
-        let mut now = self.clock.now();
+        let mut now = match self.stopped_at_ms {
+            Some(wall_ms) => Now { at: Timestamp(0), wall_ms },
+            None => self.clock.now(),
+        };
         if let Some(offset) = &self.offset {
             let offset = *offset.borrow();
             let ahead_ms = i64::try_from(offset.ahead.as_millis()).unwrap_or(i64::MAX);
@@ -41,12 +49,16 @@ impl NodeClock {
 
     /// Reads the monotonic clock.
     pub(crate) fn at(&self) -> Timestamp {
+        if self.stopped_at_ms.is_some() {
+            return self.now().at;
+        }
         Timestamp(self.clock.monotonic().0.saturating_add(micros(self.ahead())))
     }
 
     /// Converts a monotonic timestamp of the core to a runtime instant.
     pub(crate) fn instant(&self, at: Timestamp) -> Instant {
-        self.clock.instant(Timestamp(at.0.saturating_sub(micros(self.ahead()))))
+        let clock = if self.stopped_at_ms.is_some() { Clock::start() } else { self.clock };
+        clock.instant(Timestamp(at.0.saturating_sub(micros(self.ahead()))))
     }
 
     /// Returns the offset that applies to both clocks.

@@ -77,7 +77,11 @@ impl DirNames {
     ///
     /// # Errors
     /// Returns the error of `perform`.
-    pub fn perform(&self, mut op: FileOp, perform: impl FnOnce(&FileOp) -> FileResult) -> FileResult {
+    pub fn perform(
+        &self,
+        mut op: FileOp,
+        perform: impl FnOnce(&FileOp) -> FileResult,
+    ) -> FileResult {
         if self.table.is_none() {
             return perform(&op);
         }

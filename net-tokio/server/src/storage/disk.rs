@@ -19,8 +19,7 @@ use super::direct_segments::{DirectSegments, SegmentWrite};
 use super::handle_cache::HandleCache;
 use super::write_back::{WriteBack, WriteOut};
 use super::{
-    FileSystem, IoHints, LockKind, OpenRegion, VolumeUsage, cache_dir, kafka_dir,
-    try_kafka_lock,
+    FileSystem, IoHints, LockKind, OpenRegion, VolumeUsage, cache_dir, kafka_dir, try_kafka_lock,
 };
 use crate::config::resources;
 use crate::platform::{HAS_INDEPENDENT_LOCKS, platform};
@@ -139,7 +138,12 @@ impl DataDir {
         // kinds there.
         if !HAS_INDEPENDENT_LOCKS || kafka()? || (lock.unlock().is_ok() && kafka()?) {
             let names = DirNames::read(root).map_err(unusable)?;
-            Ok(Self { root: root.to_owned(), lock: Arc::new(LockFile(lock)), names, is_cache: false })
+            Ok(Self {
+                root: root.to_owned(),
+                lock: Arc::new(LockFile(lock)),
+                names,
+                is_cache: false,
+            })
         } else {
             Err(DataDirError::Locked(root.to_owned()))
         }

@@ -4,13 +4,14 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use tokio::net::{TcpSocket, lookup_host};
+use tokio::net::lookup_host;
 use tokio::sync::watch;
 use verdict_server::config::ServerConfig;
 use verdict_server::lifecycle::{LifecycleState, reached};
 use verdict_server::server::{Env, ServeError, serve_with_hooks};
 use verdict_transport::entropy::entropy;
 use verdict_transport::listeners;
+use verdict_transport::reserved_port::ReservedPort;
 
 use super::file_system::FaultyFileSystem;
 use super::{AfterStop, Event, FaultInjector};
@@ -22,18 +23,14 @@ pub async fn supervise(
     injector: Arc<FaultInjector>,
     on_ready: impl FnOnce(SocketAddr) + Send + 'static,
 ) -> Result<(), ServeError> {
-    let listen_error = |error| ServeError::Listen { address: settings.listen.clone(), error };
-    let place = reserve_port(&settings.listen).await.map_err(listen_error)?;
-    settings.listen = place.local_addr().map_err(listen_error)?.to_string();
+    let (local, _port) = reserve_port(&settings.listen).await?;
+    settings.listen = local.to_string();
     let mut further_ports = Vec::new();
     for listener in settings.further.iter_mut().filter(|listener| listener.listen.1 == 0) {
-        let address = listeners::bind_address(&listener.listen);
-        let listen_error = |error| ServeError::Listen { address: address.clone(), error };
-        let socket = reserve_port(&address).await.map_err(listen_error)?;
-        let local = socket.local_addr().map_err(listen_error)?;
+        let (local, port) = reserve_port(&listeners::bind_address(&listener.listen)).await?;
         listener.listen.1 = local.port();
         injector.state().further_addresses.push(local);
-        further_ports.push(socket);
+        further_ports.push(port);
     }
     let mut on_ready = Some(on_ready);
     loop {
@@ -81,15 +78,15 @@ pub async fn supervise(
     }
 }
 
-/// Binds the port without listening on it, so that the OS does not assign it to another socket
-/// while the broker is down.
-async fn reserve_port(address: &str) -> std::io::Result<TcpSocket> {
-    let unavailable = || std::io::Error::from(std::io::ErrorKind::AddrNotAvailable);
-    let address = lookup_host(address).await?.next().ok_or_else(unavailable)?;
-    let place = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-    place.set_reuseaddr(true)?;
-    place.bind(address)?;
-    Ok(place)
+/// Resolves an address, and replaces port 0 with one that stays free while the broker is down.
+async fn reserve_port(address: &str) -> Result<(SocketAddr, Option<ReservedPort>), ServeError> {
+    let listen_error = |error| ServeError::Listen { address: address.to_owned(), error };
+    let mut reserved = address.to_owned();
+    let port = ReservedPort::replace_zero(&mut reserved).map_err(listen_error)?;
+    match lookup_host(reserved).await.map_err(listen_error)?.next() {
+        Some(local) => Ok((local, port)),
+        None => Err(listen_error(std::io::ErrorKind::AddrNotAvailable.into())),
+    }
 }
 
 impl FaultInjector {

@@ -70,7 +70,7 @@ struct PeerRequest {
     from: usize,
     incarnation: u32,
     id: PeerRequestId,
-    client_id: std::sync::Arc<str>,
+    client_id: Arc<str>,
     to: usize,
     /// Whether the sender has stopped waiting for the response.
     given_up: bool,

@@ -41,7 +41,9 @@ impl Env {
         let cluster = self.cluster_mut();
         let conn = ConnId(cluster.next_conn);
         cluster.next_conn += 1;
-        cluster.peers.insert(conn, PeerRequest { from, incarnation, id, to, client_id, given_up: false });
+        cluster
+            .peers
+            .insert(conn, PeerRequest { from, incarnation, id, to, client_id, given_up: false });
         self.queue.push(self.now_us + PEER_TIMEOUT_US, ScheduledEvent::PeerTimeout { conn });
         self.maybe_cut(from, to);
         let api = api_name(&request);

@@ -171,7 +171,9 @@ fn interrupted_restore_can_be_repeated() {
 
 #[test]
 fn restored_cluster_neither_lists_nor_contacts_the_original_brokers() {
-    for configure in [|_: &mut BrokerConfig| {}, |it: &mut BrokerConfig| it.metadata_snapshot_interval = 2] {
+    for configure in
+        [|_: &mut BrokerConfig| {}, |it: &mut BrokerConfig| it.metadata_snapshot_interval = 2]
+    {
         let mut original = TestCluster::with(&[1, 2, 3], configure);
         original.create(3, &[]);
         let partitions = ["t-0", "t-1", "t-2"];
@@ -197,7 +199,8 @@ fn restored_cluster_is_backed_up_to_the_target_of_the_original() {
 
 #[test]
 fn emptied_bucket_with_a_configured_cluster_id_is_not_backed_up_to_the_same_target() {
-    let mut cluster = TestCluster::with(&[1], |it| it.set("verdict.cluster.id", "fixed").map(drop).unwrap());
+    let mut cluster =
+        TestCluster::with(&[1], |it| it.set("verdict.cluster.id", "fixed").map(drop).unwrap());
     let mut backups = TestBackups::default();
     back_up(&mut backups, &mut cluster).unwrap();
     cluster.bucket = InMemoryBucket::default();

@@ -195,7 +195,8 @@ impl TestCluster {
             ClusterOutput::Request { id, to, version, request } => {
                 self.peer_requests += 1;
                 let sender = self.client_id(node);
-                let sent = self.brokers.get_mut(&to).map(|it| it.send_as(sender, version, *request));
+                let sent =
+                    self.brokers.get_mut(&to).map(|it| it.send_as(sender, version, *request));
                 self.in_flight.push((node, id, to, sent.unwrap_or(RequestId(0))));
             }
             other => panic!("unexpected output from a broker that uses a bucket: {other:?}"),

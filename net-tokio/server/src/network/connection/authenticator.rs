@@ -11,11 +11,12 @@ use bytes::Bytes;
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::{SaslAuthenticateResponseData, SaslHandshakeResponseData};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use verdict_core::access::Principal;
 use verdict_core::error::ErrorCode;
+use verdict_core::time::Timestamp;
 use verdict_core::wire::{self, DecodedRequest, FrameParts, Request, RequestHeader, Response};
-use verdict_transport::clock::wall_ms;
+use verdict_transport::clock::micros;
 use verdict_transport::sasl::{
     Authenticated, AuthenticationError, SaslConfig, SaslExchange, SaslMechanism, SaslStep,
 };
@@ -34,26 +35,26 @@ const SASL_HANDSHAKE: i16 = 17;
 const API_VERSIONS: i16 = 18;
 
 /// The minimum interval between two re-authentications of a connection.
-const REAUTHENTICATION_INTERVAL_MIN: Duration = Duration::from_secs(1);
+const REAUTHENTICATION_INTERVAL_MS_MIN: u64 = 1_000;
 
 /// The SASL session of an authenticated client.
 pub(super) struct SaslSession {
     principal: Principal,
     mechanism: &'static str,
     /// The time at which the session expires. `None` if it never does.
-    expires_at: Option<Instant>,
+    expires_at: Option<Timestamp>,
     /// The time at which the last re-authentication started.
-    reauthenticated_at: Option<Instant>,
+    reauthenticated_at: Option<Timestamp>,
 }
 
 impl SaslSession {
     /// Returns whether a SaslHandshake request starts a re-authentication. Otherwise it goes to the
     /// node, which rejects it.
-    fn may_reauthenticate(&self, now: Instant) -> bool {
+    fn may_reauthenticate(&self, now: Timestamp) -> bool {
         self.expires_at.is_some()
             && self
                 .reauthenticated_at
-                .is_none_or(|last| now - last >= REAUTHENTICATION_INTERVAL_MIN)
+                .is_none_or(|last| now.ms_since(last) >= REAUTHENTICATION_INTERVAL_MS_MIN)
     }
 }
 
@@ -156,8 +157,8 @@ impl<'s> Connection<'s> {
         &mut self,
         queued: QueuedRequest<'s>,
     ) -> Result<Option<QueuedRequest<'s>>, CloseReason> {
-        let now = Instant::now();
         let Some(session) = &self.session else { return Ok(Some(queued)) };
+        let now = self.context.clock.at();
         if matches!(queued.decoded.request, Request::SaslHandshake(_))
             && session.may_reauthenticate(now)
         {
@@ -175,7 +176,7 @@ impl<'s> Connection<'s> {
     async fn reauthenticate(
         &mut self,
         queued: QueuedRequest<'s>,
-        start: Instant,
+        start: Timestamp,
     ) -> Result<(), CloseReason> {
         // Use the current configuration, so that a removed user cannot stay connected by
         // re-authenticating.
@@ -329,12 +330,15 @@ impl<'s> Connection<'s> {
         authenticated: Authenticated,
         framing: TokenFraming,
     ) -> Result<SaslSession, CloseReason> {
+        let now = self.context.clock.now();
         let remaining = authenticated.ends_at_ms.map(|expires_at| {
-            Duration::from_millis(u64::try_from(expires_at.saturating_sub(wall_ms())).unwrap_or(0))
+            Duration::from_millis(
+                u64::try_from(expires_at.saturating_sub(now.wall_ms)).unwrap_or(0),
+            )
         });
         let lifetime = remaining.into_iter().chain(mechanism.max_session_lifetime).min();
-        // A lifetime that overflows the clock never expires.
-        let expires_at = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
+        let expires_at =
+            lifetime.map(|lifetime| Timestamp(now.at.0.saturating_add(micros(lifetime))));
         let event = if authenticated.is_delegation_token {
             NodeEvent::TokenAuthenticated(self.id, principal.clone())
         } else {

@@ -9,7 +9,6 @@ use verdict_core::access::{ScramCredential, ScramMechanism};
 use verdict_core::config::BrokerConfig;
 use verdict_core::node::{BrokerMetrics, NodeView};
 use verdict_core::wire::DecodeLimits;
-use verdict_transport::clock::wall_ms;
 use verdict_transport::sasl::TokenCredential;
 
 use super::AUTHENTICATION_TIMEOUT;
@@ -18,6 +17,7 @@ use crate::config::ServerConfig;
 use crate::dispatch::combiner::{Combiner, CombinerClosed};
 use crate::dispatch::events::NodeEvent;
 use crate::dispatch::fetch_memory::ResponseMemory;
+use crate::dispatch::node_clock::NodeClock;
 use crate::hooks::Hooks;
 use crate::metrics::ServerMetrics;
 use crate::network::memory_pool::MemoryPool;
@@ -36,6 +36,8 @@ pub(crate) struct ConnectionContext {
     pub(super) max_idle: Option<Duration>,
     node: Arc<Combiner<NodeDriver>>,
     token_credentials: TokenCredentialCache,
+    /// The clock by which sessions and tokens expire.
+    pub(super) clock: NodeClock,
     pub(super) request_pool: MemoryPool,
     /// A separate pool for unauthenticated clients, so that they cannot block authenticated ones.
     pub(super) unauthenticated_pool: MemoryPool,
@@ -58,7 +60,15 @@ impl ConnectionContext {
         hooks: Option<Arc<dyn Hooks>>,
     ) -> Self {
         let inflight = usize::try_from(broker.verdict_inflight_bytes).unwrap_or(usize::MAX);
+        // Real clients renew their sessions in real time, so an injected jump must not end them.
+        let clock = match &hooks {
+            Some(hooks) if hooks.clock_stopped_at_ms().is_some() => {
+                NodeClock::start(Some(hooks.clock_offset()), hooks.clock_stopped_at_ms())
+            }
+            _ => NodeClock::start(None, None),
+        };
         Self {
+            clock,
             limits: DecodeLimits::from(broker),
             max_idle: settings.max_idle(),
             request_pool: MemoryPool::new(inflight),
@@ -99,8 +109,9 @@ impl ConnectionContext {
         id: &str,
     ) -> Option<TokenCredential> {
         let owned_id = id.to_owned();
+        let wall_ms = self.clock.now().wall_ms;
         let lookup = self.look_up(move |view| {
-            let (token, hmac) = view.valid_delegation_token(&owned_id, wall_ms())?;
+            let (token, hmac) = view.valid_delegation_token(&owned_id, wall_ms)?;
             Some((token.owner.name().to_owned(), token.expiry_ms, hmac))
         });
         let (owner, expiry_ms, hmac) = lookup.await?;

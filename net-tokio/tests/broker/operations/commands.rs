@@ -1,0 +1,107 @@
+//! Tests `verdict topic`, `group`, `txn`, `acl` and `user`.
+
+use serde_json::Value;
+
+use super::{Broker, assert_contains};
+
+fn json(text: &str) -> Value {
+    serde_json::from_str(text).unwrap()
+}
+
+#[test]
+fn consume_shows_aborted_and_pending_records_only_on_request() {
+    let broker = Broker::start(&[]);
+    broker.write_transactions();
+    assert_eq!(broker.run("topic consume orders --until-end"), "first\n");
+    let all = broker.run("topic consume orders --until-end --all --output json");
+    let statuses: Vec<Value> = all.lines().map(|line| json(line)["status"].clone()).collect();
+    assert_eq!(statuses, ["committed", "commit-marker", "aborted", "abort-marker", "pending"]);
+}
+
+#[test]
+fn json_output_of_consume_is_input_of_produce() {
+    let broker = Broker::start(&[]);
+    broker.run("topic create from to --partitions 3");
+    broker.pipe("a:1\nb:\tü\nc:\n", "topic produce from --key-separator : -H trace=7");
+    let read = |topic: &str| {
+        let text = broker.run(&format!("topic consume {topic} --until-end --output json"));
+        let fields =
+            |it: Value| ["partition", "key", "value", "headers"].map(|name| it[name].to_string());
+        let mut records: Vec<_> = text.lines().map(json).map(fields).collect();
+        records.sort();
+        (text, records)
+    };
+    let (text, records) = read("from");
+    broker.pipe(&text, "topic produce to --json");
+    assert_eq!(records.len(), 3);
+    assert_eq!(read("to").1, records);
+}
+
+#[test]
+fn topic_is_altered_and_deleted_through_a_pipe() {
+    let broker = Broker::start(&[]);
+    broker.run("topic create a b --config retention.ms=123456");
+    broker.run(
+        "topic alter a --partitions 2 --config cleanup.policy=compact --delete-config retention.ms",
+    );
+    let described = broker.run("topic describe a");
+    assert!(described.contains("compact") && !described.contains("123456"), "{described}");
+    broker.pipe("x\n", "topic produce a --partition 1 --key k");
+    broker.pipe(&broker.run("topic list --output names"), "topic delete -");
+    assert_eq!(broker.run("topic list --output names"), "");
+}
+
+#[test]
+fn failure_for_one_name_fails_the_command_but_not_the_other_names() {
+    let broker = Broker::start(&[]);
+    assert_contains(&broker.error_of("topic create bad! good"), &["bad!"]);
+    assert_eq!(broker.run("topic list --output names"), "good\n");
+    for line in
+        ["topic consume nope", "topic describe nope", "group describe nope", "txn describe nope"]
+    {
+        assert_contains(&broker.error_of(line), &["nope"]);
+    }
+}
+
+#[test]
+fn group_resumes_at_its_offset_until_it_is_reset() {
+    let broker = Broker::start(&[]);
+    broker.run("topic create orders");
+    broker.pipe("a\nb\nc\n", "topic produce orders");
+    assert_eq!(broker.run("topic consume orders --group g -n 1"), "a\n");
+    assert_contains(&broker.run("group describe g --output json"), &["\"lag\": 2"]);
+    assert_eq!(broker.run("topic consume orders --group g --until-end"), "b\nc\n");
+    broker.run("group reset g --to beginning");
+    assert_eq!(broker.run("topic consume orders --group g --until-end"), "a\nb\nc\n");
+    broker.run("group delete g");
+    assert_eq!(broker.run("group list --output names"), "");
+}
+
+#[test]
+fn aborting_a_transaction_unblocks_consumers() {
+    let broker = Broker::start(&[]);
+    broker.write_transactions();
+    broker.pipe("after\n", "topic produce orders");
+    assert_contains(&broker.run("txn describe open"), &["Ongoing", "orders"]);
+    assert_eq!(broker.run("topic consume orders --until-end"), "first\n");
+    broker.run("txn abort open");
+    assert_eq!(broker.run("topic consume orders -n 2"), "first\nafter\n");
+}
+
+#[test]
+fn new_user_can_read_once_an_acl_allows_it() {
+    let mut broker = Broker::with_acls(&[]);
+    broker.write_transactions();
+    broker.pipe("bob-secret\n", "user create bob");
+    assert_contains(&broker.run("user list"), &["bob", "SCRAM-SHA-512"]);
+    broker.log_in("SCRAM-SHA-512", "bob", "bob-secret");
+    assert_contains(
+        &broker.error_of("topic consume orders --until-end"),
+        &["TOPIC_AUTHORIZATION_FAILED"],
+    );
+    broker.log_in("SCRAM-SHA-256", "admin", "admin-secret");
+    broker.run("acl create --principal bob --operation read --topic orders");
+    assert_contains(&broker.run("acl list"), &["User:bob"]);
+    broker.log_in("SCRAM-SHA-512", "bob", "bob-secret");
+    assert_eq!(broker.run("topic consume orders --until-end"), "first\n");
+}

@@ -1,0 +1,154 @@
+//! Tests the log, the metrics, `verdict health` and the record browser.
+
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::process::Command;
+use std::time::Duration;
+
+use super::{Broker, VERDICT, assert_contains};
+
+/// `alice:alice-secret` and `alice:wrong` in Base64.
+const ALICE: &str = "YWxpY2U6YWxpY2Utc2VjcmV0";
+const WRONG_PASSWORD: &str = "YWxpY2U6d3Jvbmc=";
+
+impl Broker {
+    /// Returns the whole response to a GET request.
+    fn get(&self, path: &str, credentials: Option<&str>) -> String {
+        let mut stream = TcpStream::connect(&self.http).unwrap();
+        let header =
+            credentials.map(|it| format!("Authorization: Basic {it}\r\n")).unwrap_or_default();
+        write!(
+            stream,
+            "GET {path} HTTP/1.1\r\nHost: {}\r\n{header}Connection: close\r\n\r\n",
+            self.http
+        )
+        .unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        response
+    }
+
+    /// Waits for lines in the log, which another thread writes.
+    #[expect(clippy::disallowed_methods, reason = "the test waits for a real process")]
+    fn assert_logged(&self, parts: &[&str]) {
+        for _ in 0..100 {
+            if parts.iter().all(|part| self.log().contains(part)) {
+                return;
+            }
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        assert_contains(&self.log(), parts);
+    }
+
+    fn health(&self, options: &[&str]) -> std::process::Output {
+        let mut command = Command::new(VERDICT);
+        command
+            .arg("health")
+            .args(options)
+            .env("KAFKA_VERDICT_HTTP_LISTEN", &self.http)
+            .output()
+            .unwrap()
+    }
+}
+
+#[test]
+fn denials_and_failed_authentications_are_logged_and_counted() {
+    let mut broker = Broker::with_acls(&[]);
+    broker.run("topic create orders");
+    broker.log_in("PLAIN", "alice", "alice-secret");
+    broker.error_of("topic delete orders");
+    broker.log_in("PLAIN", "alice", "wrong");
+    broker.error_of("topic list");
+    broker.assert_logged(&["User:alice", "denied", "authentication failed"]);
+    assert!(!broker.log().contains("-secret"), "{}", broker.log());
+    assert_contains(
+        &broker.get("/metrics", None),
+        &[
+            "verdict_failed_authentications_total{listener=\"SASL_PLAINTEXT\"} 1",
+            "errors_total{request=\"DeleteTopics\",error=\"TOPIC_AUTHORIZATION_FAILED\"} 1",
+        ],
+    );
+}
+
+#[test]
+fn newline_in_a_transactional_id_does_not_start_a_log_line() {
+    let broker = Broker::start(&[]);
+    broker.run("topic create orders");
+    for _ in 0..2 {
+        broker.pipe("x\n", "topic produce orders --transaction open --transactional-id a\nFORGED");
+    }
+    broker.assert_logged(&["fences the previous one", "FORGED"]);
+    assert!(!broker.log().contains("\nFORGED"), "{}", broker.log());
+}
+
+#[test]
+fn health_succeeds_only_while_the_broker_serves() {
+    let mut broker = Broker::start(&[]);
+    assert_eq!(broker.health(&[]).status.code(), Some(0));
+    broker.child.kill().unwrap();
+    broker.child.wait().unwrap();
+    assert_eq!(broker.health(&[]).status.code(), Some(1));
+}
+
+#[test]
+fn broker_without_its_signing_keys_is_live_but_not_ready() {
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/keys", silent.local_addr().unwrap());
+    let package = "org.apache.kafka.common.security.oauthbearer";
+    let broker = Broker::start(&[
+        ("KAFKA_LISTENERS", "SASL_PLAINTEXT://localhost:0"),
+        ("KAFKA_SASL_ENABLED_MECHANISMS", "OAUTHBEARER"),
+        (
+            "KAFKA_LISTENER_NAME_SASL__PLAINTEXT_OAUTHBEARER_SASL_JAAS_CONFIG",
+            &format!("{package}.OAuthBearerLoginModule required;"),
+        ),
+        (
+            "KAFKA_LISTENER_NAME_SASL__PLAINTEXT_OAUTHBEARER_SASL_SERVER_CALLBACK_HANDLER_CLASS",
+            &format!("{package}.OAuthBearerValidatorCallbackHandler"),
+        ),
+        ("KAFKA_SASL_OAUTHBEARER_JWKS_ENDPOINT_URL", &url),
+        ("KAFKA_SASL_OAUTHBEARER_EXPECTED_AUDIENCE", "kafka"),
+        ("KAFKA_SASL_OAUTHBEARER_EXPECTED_ISSUER", "issuer"),
+    ]);
+    assert_eq!(broker.health(&["--live"]).status.code(), Some(0));
+    assert_contains(&String::from_utf8_lossy(&broker.health(&[]).stderr), &["503", "not ready"]);
+}
+
+#[test]
+fn record_browser_is_disabled_by_default() {
+    let broker = Broker::start(&[]);
+    broker.write_transactions();
+    let page = broker.get("/records?name=orders", None);
+    assert!(page.starts_with("HTTP/1.1 403") && !page.contains("second"), "{page}");
+}
+
+#[test]
+fn record_browser_shows_the_status_of_each_record() {
+    let broker = Broker::start(&[("KAFKA_VERDICT_CONSOLE_RECORDS", "true")]);
+    broker.write_transactions();
+    let page = broker.get("/records?name=orders", None);
+    let rows: Vec<&str> = page.split("<tr class=").skip(1).collect();
+    assert_contains(rows[0], &[">committed<", "first"]);
+    assert_contains(rows[2], &[">aborted<", "second"]);
+    assert_contains(rows[4], &[">pending<", "&lt;third&gt;", "trace"]);
+    let from_offset = broker.get("/records?name=orders&from=3", None);
+    assert!(
+        from_offset.contains("third") && !from_offset.contains("<code>second"),
+        "{from_offset}"
+    );
+}
+
+#[test]
+fn record_browser_requires_a_user_with_read_permission() {
+    let broker = Broker::with_acls(&[("KAFKA_VERDICT_CONSOLE_RECORDS", "true")]);
+    broker.write_transactions();
+    broker.run("acl create --principal alice --operation describe --topic orders");
+    for (credentials, status) in
+        [(None, "401"), (Some(WRONG_PASSWORD), "401"), (Some(ALICE), "403")]
+    {
+        let page = broker.get("/records?name=orders", credentials);
+        assert!(page[9..].starts_with(status) && !page.contains("third"), "{page}");
+    }
+    broker.run("acl create --principal alice --operation read --topic orders");
+    assert_contains(&broker.get("/records?name=orders", Some(ALICE)), &["third"]);
+}

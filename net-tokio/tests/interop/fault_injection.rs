@@ -1,0 +1,150 @@
+//! Tests how librdkafka handles faults that are injected at exact points.
+
+use std::time::Duration;
+
+use rdkafka::ClientConfig;
+use rdkafka::error::RDKafkaErrorCode;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use verdict_testkit::fault_injection::{Event, Fault, FaultyBroker};
+
+use crate::consumer;
+use crate::support::TIMEOUT;
+
+/// Returns a producer with an open transaction that contains one record.
+fn producer_in_transaction(broker: &FaultyBroker, value: &str) -> BaseProducer {
+    let producer: BaseProducer = ClientConfig::new()
+        .set("bootstrap.servers", broker.bootstrap())
+        .set("client.id", "payments")
+        .set("transactional.id", "payments")
+        .set("transaction.timeout.ms", "60000")
+        .create()
+        .expect("a producer");
+    producer.init_transactions(TIMEOUT).expect("InitProducerId");
+    write(&producer, value);
+    producer
+}
+
+fn write(producer: &BaseProducer, value: &str) {
+    producer.begin_transaction().expect("begun");
+    producer.send(BaseRecord::<(), str>::to("t").payload(value)).expect("queued");
+    producer.flush(TIMEOUT).expect("delivered");
+}
+
+#[test]
+fn commit_takes_effect_once_when_its_response_is_lost() {
+    let broker = FaultyBroker::start();
+    let producer = producer_in_transaction(&broker, "a");
+    let lost = broker.fault(&Fault::at_response("EndTxn", "drop").of_client("payments"));
+    producer.commit_transaction(TIMEOUT).expect("the client retries");
+    assert!(broker.wait_for(lost, TIMEOUT).struck);
+    assert_eq!(consumer::committed(&broker.bootstrap(), "t"), ["a"]);
+}
+
+#[test]
+fn producer_is_fenced_after_the_transaction_timeout() {
+    let broker = FaultyBroker::start();
+    let producer = producer_in_transaction(&broker, "late");
+    broker.advance(Duration::from_secs(900));
+    let rejected = producer.commit_transaction(TIMEOUT).expect_err("the transaction has timed out");
+    let code = rejected.rdkafka_error_code();
+    let fences = [RDKafkaErrorCode::Fenced, RDKafkaErrorCode::InvalidProducerEpoch];
+    assert!(code.is_some_and(|code| fences.contains(&code)), "{rejected}");
+    assert_eq!(consumer::committed(&broker.bootstrap(), "t"), [""; 0]);
+}
+
+#[test]
+fn commit_is_acknowledged_before_consumers_see_it() {
+    let broker = FaultyBroker::start();
+    let producer = producer_in_transaction(&broker, "a");
+    let held = broker.fault(&Fault::at_mark("txn.prepare.persisted", "hold"));
+    producer.commit_transaction(TIMEOUT).expect("the commit is acknowledged");
+    assert!(broker.wait_for(held, TIMEOUT).struck);
+    assert_eq!(broker.held_at(), Some("txn.prepare.persisted"));
+    assert_eq!(consumer::committed(&broker.bootstrap(), "t"), [""; 0]);
+    broker.resume();
+    consumer::until_committed(&broker.bootstrap(), "t", &["a"]);
+}
+
+#[test]
+fn prepared_commit_survives_a_crash_and_restart_on_the_same_port() {
+    let broker = FaultyBroker::start();
+    let producer = producer_in_transaction(&broker, "a");
+    let crashed = broker.fault(&Fault::at_mark("txn.prepare.persisted", "crash 20"));
+    producer.commit_transaction(TIMEOUT).expect("the client retries");
+    assert!(broker.wait_for(crashed, TIMEOUT).struck);
+    consumer::until_committed(&broker.bootstrap(), "t", &["a"]);
+    write(&producer, "b");
+    broker.crash();
+    producer.commit_transaction(TIMEOUT).expect("the transaction is still open");
+    consumer::until_committed(&broker.bootstrap(), "t", &["a", "b"]);
+}
+
+#[test]
+fn events_record_the_error_that_the_client_received() {
+    let broker = FaultyBroker::start();
+    let producer = producer_in_transaction(&broker, "a");
+    broker.fault(&Fault::at_request("EndTxn", "refuse COORDINATOR_NOT_AVAILABLE"));
+    producer.commit_transaction(TIMEOUT).expect("the client retries");
+    let (events, _) = broker.events(0);
+    let ends = events.into_iter().filter_map(|timed| match timed.event {
+        Event::Response { request, error, lost, .. } if request.api == "EndTxn" => {
+            Some((request.nth, error, lost))
+        }
+        _ => None,
+    });
+    let rejected = Some("COORDINATOR_NOT_AVAILABLE".to_owned());
+    assert_eq!(ends.collect::<Vec<_>>(), [(1, rejected, false), (2, None, false)]);
+}
+
+#[test]
+fn delayed_zombie_produce_is_rejected_after_fencing() {
+    let broker = FaultyBroker::start();
+    let zombie = producer_in_transaction(&broker, "a");
+    let late = broker.fault(&Fault::at_request("Produce", "hold").of_id("payments"));
+    zombie.send(BaseRecord::<(), str>::to("t").payload("zombie")).expect("queued");
+    assert!(broker.wait_for(late, TIMEOUT).struck);
+    drop(zombie);
+    let successor = producer_in_transaction(&broker, "heir");
+    // This fault has no effect. It only shows that the broker reached the mark.
+    let rejected = broker.fault(&Fault::at_mark("partition.producer.epoch_below", "jump 0"));
+    broker.resume();
+    successor.commit_transaction(TIMEOUT).expect("committed");
+    consumer::until_committed(&broker.bootstrap(), "t", &["heir"]);
+    assert!(
+        broker.wait_for(rejected, TIMEOUT).struck,
+        "the delayed request arrived and was rejected"
+    );
+}
+
+#[test]
+fn crashed_or_held_broker_stops_on_drop() {
+    let broker = FaultyBroker::start();
+    broker.fault(&Fault::now("crash 3600000"));
+    drop(broker);
+    let broker = FaultyBroker::start();
+    let mut held = Fault::now("hold");
+    held.at.disk = Some("*".to_owned());
+    broker.fault(&held);
+    drop(broker);
+}
+
+#[test]
+fn broker_restarts_after_a_crash_during_shutdown() {
+    let broker = FaultyBroker::start();
+    let producer = producer_in_transaction(&broker, "a");
+    producer.commit_transaction(TIMEOUT).expect("committed");
+    let crashed = broker.fault(&Fault::at_mark("store.checkpoint.done", "crash"));
+    broker.restart();
+    assert!(broker.wait_for(crashed, TIMEOUT).struck, "a clean stop ends with a checkpoint");
+    consumer::until_committed(&broker.bootstrap(), "t", &["a"]);
+}
+
+#[test]
+fn test_fills_and_reads_a_topic_without_a_client() {
+    let broker = FaultyBroker::start();
+    broker.create_topic("t", 1);
+    broker.produce("t", &[verdict_testkit::topics::TestRecord::new("key", "value")]);
+    broker.crash();
+    let values: Vec<_> = broker.read("t").into_iter().map(|record| record.value).collect();
+    assert_eq!(values, [Some("value".into())]);
+}

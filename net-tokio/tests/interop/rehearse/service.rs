@@ -1,0 +1,326 @@
+//! Service mode, with the services in `examples/receipts.rs` and `examples/share_receipts.rs`.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::example;
+
+/// A directory with an input file, a link to the service, and a `rehearse.toml`.
+struct Project(TempDir);
+
+/// The result of a rehearsal.
+struct Rehearsed {
+    code: i32,
+    /// Stdout followed by stderr.
+    text: String,
+    json: Value,
+}
+
+impl Rehearsed {
+    #[track_caller]
+    fn assert(&self, code: i32, parts: &[&str]) {
+        assert_eq!(self.code, code, "{}", self.text);
+        parts
+            .iter()
+            .for_each(|part| assert!(self.text.contains(part), "no `{part}` in: {}", self.text));
+    }
+
+    fn statuses(&self) -> Vec<&str> {
+        let runs = self.json["runs"].as_array().expect("a list of runs");
+        runs.iter().filter_map(|run| run["status"].as_str()).collect()
+    }
+}
+
+impl Project {
+    fn new(mode: &str) -> Self {
+        Self::of("receipts", mode)
+    }
+
+    fn of(service: &str, mode: &str) -> Self {
+        let project = Self(tempfile::tempdir().expect("a temporary directory"));
+        std::os::unix::fs::symlink(example(service), project.path("service")).expect("linked");
+        let order = |number| format!(r#"{{"key": "order-{number}", "value": {{"cents": 1}}}}"#);
+        project.write("orders.jsonl", &[0, 1].map(order).join("\n"));
+        let options = "service = true\nenv = { BROKERS = '{bootstrap}' }\ntopic = 'receipts'\ninput = { orders = 'orders.jsonl' }";
+        project.write(
+            "rehearse.toml",
+            &format!("{options}\nto = 'receipts'\ncommand = './service {mode}'"),
+        );
+        project
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        std::fs::write(self.path(name), text).expect("written");
+    }
+
+    fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.path(name)).unwrap_or_default()
+    }
+
+    fn rehearse(&self, options: &[&str]) -> Rehearsed {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_verdict"));
+        let output = command
+            .args(["rehearse", "--json", "report.json"])
+            .args(options)
+            .current_dir(&self.0)
+            .output()
+            .expect("it runs");
+        Rehearsed {
+            code: output.status.code().expect("an exit code"),
+            text: String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
+            json: serde_json::from_str(&self.read("report.json")).unwrap_or_default(),
+        }
+    }
+
+    /// Runs the service once without faults and once with the fault that this TOML describes.
+    fn with_fault(&self, fault: &str, options: &[&str]) -> Rehearsed {
+        let saved = self.read("rehearse.toml").parse::<toml::Table>().expect("valid TOML");
+        let command: Vec<&str> = saved["command"].as_str().expect("a command").split(' ').collect();
+        self.write("fault.toml", &format!("command = {command:?}\n[[fault]]\n{fault}"));
+        let common = [
+            "--service",
+            "--env",
+            "BROKERS={bootstrap}",
+            "--topic",
+            "receipts",
+            "--input",
+            "orders=orders.jsonl",
+            "--to",
+            "receipts",
+        ];
+        self.rehearse(&[&["--replay", "fault.toml", "--runs", "2"], &common[..], options].concat())
+    }
+}
+
+fn before(api: &str, action: &str) -> String {
+    format!("at = {{ request = '{api}' }}\ndo = '{action}'")
+}
+
+#[test]
+fn correct_service_survives_kills_a_zombie_and_aborted_input() {
+    let project = Project::new("correct");
+    let result = project.rehearse(&["--runs", "6", "--jobs", "5", "--junit", "out/report.xml"]);
+    result.assert(
+        0,
+        &[
+            "6 runs",
+            "was killed",
+            "another had taken over",
+            "aborted transaction",
+            "MESSAGE_TOO_LARGE",
+            "   6  ",
+        ],
+    );
+    assert_eq!(result.statuses(), ["passed"; 6]);
+    assert_eq!(project.read("out/report.xml").matches("<testcase ").count(), 6);
+}
+
+#[test]
+fn offsets_outside_the_transaction_are_found_explained_and_replayed() {
+    let project = Project::new("offsets-outside");
+    let result = project.rehearse(&["--findings", "1", "--skip", "zombie"]);
+    result.assert(
+        129,
+        &[
+            "`order-0` was processed twice: the process was killed just before OffsetCommit #1",
+            "--replay ./rehearsal-1.toml\n",
+        ],
+    );
+    assert_eq!(result.json["violations"][0]["cause"], "offsets-outside-transaction");
+    let page = project.read("rehearsal-1.html");
+    for part in [
+        "order-0 to receipts-0",
+        "EndTxn #1: commit",
+        "offset 1 of orders-0",
+        "is killed",
+        "prints: charging order-0",
+    ] {
+        assert!(page.contains(part), "{part}");
+    }
+    let file = project.path("rehearsal-1.toml").display().to_string();
+    Project::new("correct")
+        .rehearse(&["--replay", &file, "--runs", "2"])
+        .assert(129, &["processed twice"]);
+}
+
+#[test]
+fn commit_before_the_output_is_found() {
+    let result = Project::new("commit-first").with_fault(&before("Produce", "kill"), &[]);
+    result.assert(
+        129,
+        &["`order-0` was never processed", "committed past its input, offset 0 of orders-0"],
+    );
+    assert_eq!(result.json["violations"][0]["cause"], "commit-before-output");
+}
+
+#[test]
+fn read_uncommitted_is_found_with_an_open_transaction_in_the_input() {
+    let result = Project::new("read-uncommitted").with_fault("do = 'open-input'", &[]);
+    result.assert(129, &["with read_uncommitted"]);
+}
+
+#[test]
+fn duplicate_without_transactions_is_not_blamed_on_a_transaction() {
+    let result = Project::new("no-transactions").with_fault(&before("OffsetCommit", "kill"), &[]);
+    result.assert(129, &["processed twice", "without a transaction"]);
+    assert!(!result.text.contains("another transaction"), "{}", result.text);
+}
+
+#[test]
+fn at_least_once_allows_duplicates() {
+    let options = ["--expect", "at-least-once", "--instances", "2"];
+    let result =
+        Project::new("no-transactions").with_fault(&before("OffsetCommit", "kill"), &options);
+    assert_eq!((result.code, result.statuses()), (0, vec!["passed"; 2]), "{}", result.text);
+}
+
+#[test]
+fn advancing_the_clock_times_the_transaction_out_before_its_commit() {
+    let project = Project::new("correct");
+    // The fenced producer ends the first process, so a second one writes to this file.
+    project.write("service.sh", "echo start >> starts; exec ./service");
+    project.write("rehearse.toml", "command = 'sh service.sh'");
+    let options = ["--link", "service", "--check", "cat starts; test $(wc -l < starts) = 1"];
+    project
+        .with_fault(&before("EndTxn", "advance 960000"), &options)
+        .assert(129, &["the check command failed", "| start\n  | start"]);
+}
+
+#[test]
+fn fault_without_an_effect_is_skipped_and_proves_nothing() {
+    let result =
+        Project::new("correct").with_fault(&before("InitProducerId", "advance 960000"), &[]);
+    result.assert(1, &["skipped, no transaction timed out", "no fault was tested"]);
+}
+
+#[test]
+fn finished_service_is_restarted() {
+    let check = ["--link", "service", "--check", "test $(wc -l < starts) = 1"];
+    let project = Project::new("correct");
+    project.write("service.sh", "echo start >> starts; exec ./service");
+    project.write("rehearse.toml", "command = 'sh service.sh'");
+    project
+        .with_fault("do = 'restart'", &check)
+        .assert(129, &["exit status: 1: the service was restarted"]);
+}
+
+#[test]
+fn program_behind_a_shell_has_time_to_exit() {
+    let project = Project::new("correct");
+    project.write("service.sh", "trap 'sleep 1; touch flushed; exit' TERM; ./service & wait");
+    let options = [
+        "--runs",
+        "1",
+        "--link",
+        "service",
+        "--check",
+        "test -e flushed",
+        "--",
+        "sh",
+        "-c",
+        "sh service.sh; true",
+    ];
+    project.rehearse(&[&["--config", "rehearse.toml"], &options[..]].concat()).assert(0, &[]);
+}
+
+#[test]
+fn hangup_before_the_first_fault_is_not_a_success() {
+    // Under `nohup`, SIGHUP stays ignored, so SIGTERM follows.
+    let script = "sleep 1; kill -HUP $PPID; sleep 5; kill $PPID; sleep 600";
+    Project::new("")
+        .rehearse(&["--service", "--check", "true", "--", "sh", "-c", script])
+        .assert(1, &["interrupted first"]);
+}
+
+#[test]
+fn misspelled_output_topic_is_pointed_out() {
+    Project::new("correct")
+        .rehearse(&["--to", "reciepts"])
+        .assert(129, &["wrote nothing to reciepts, but it wrote to receipts"]);
+}
+
+#[test]
+fn difference_between_runs_without_faults_is_located_and_can_be_ignored() {
+    let project = Project::new("timestamps");
+    let options = ["--expect", "same-as-baseline", "--runs", "2"];
+    project
+        .rehearse(&options)
+        .assert(1, &["already differ: record `order-0` in receipts has", "`json:at`"]);
+    project.rehearse(&[&options[..], &["--ignore", "json:at"]].concat()).assert(0, &["2 runs"]);
+}
+
+#[test]
+fn setup_service_and_check_share_a_new_directory() {
+    let project = Project::new("correct");
+    let options = [
+        "--runs",
+        "1",
+        "--setup",
+        "test $(ls | wc -l) = 0 && touch made",
+        "--check",
+        "test -e made -a -e service",
+    ];
+    project.rehearse(&options).assert(0, &[]);
+    assert!(!project.path("made").exists());
+}
+
+#[test]
+fn service_that_fails_without_faults_has_its_output_shown() {
+    let options = ["--service", "--check", "true", "--", "sh", "-c", "echo no database; exit 3"];
+    Project::new("")
+        .rehearse(&options)
+        .assert(127, &["the run without faults failed", "exit status: 3", "| no database"]);
+}
+
+#[test]
+fn time_limit_stops_the_whole_process_group_and_is_not_a_success() {
+    let project = Project::new("");
+    // The reader of a FIFO sees its end once the grandchild has exited.
+    let fifo = project.path("fifo");
+    assert!(Command::new("mkfifo").arg(&fifo).status().expect("it runs").success());
+    let script = format!("sleep 600 > '{}' & wait", fifo.display());
+    let reader = std::thread::spawn(move || std::fs::read(fifo).expect("readable"));
+    project
+        .rehearse(&["--service", "--check", "true", "--time", "5s", "--", "sh", "-c", &script])
+        .assert(1, &["no fault was tested"]);
+    crate::support::wait_until("the grandchild has exited", || reader.is_finished());
+}
+
+#[test]
+fn invalid_options_are_rejected_with_the_cause() {
+    let project = Project::new("correct");
+    project.write("bad.jsonl", "{\"value\": 1}\n{\"id\": 2}");
+    project.write("bad.toml", "exepct = 'exactly-once'");
+    for (options, cause) in [
+        (["--input", "orders=bad.jsonl"], "bad.jsonl, line 2: unknown field `id`"),
+        (["--config", "bad.toml"], "bad.toml: unknown field `exepct`"),
+        (["--expect", "once"], "expected one of exactly-once"),
+        (["--topic", "orders:0"], "at least 1 partition"),
+        (["--ignore", "json:at"], "--ignore requires"),
+        (["--instances", "0"], "--instances must be"),
+    ] {
+        project.rehearse(&options).assert(2, &[cause]);
+    }
+}
+
+#[test]
+fn share_consumer_that_accepts_after_its_output_is_at_least_once() {
+    let project = Project::of("share_receipts", "correct");
+    let result = project.rehearse(&["--expect", "at-least-once", "--runs", "4", "--jobs", "3"]);
+    result.assert(0, &["killed just before ShareFetch #1", "killed just after ShareFetch #1"]);
+    assert_eq!(result.statuses(), ["passed"; 4]);
+}
+
+#[test]
+fn share_consumer_that_accepts_before_its_output_loses_a_record() {
+    let project = Project::of("share_receipts", "accept-first");
+    let result = project.rehearse(&["--expect", "at-least-once", "--violations", "1"]);
+    result.assert(129, &["`order-0`", "before the output is acknowledged"]);
+}

@@ -1,0 +1,15 @@
+//! Tests the simulator through its library and its command line.
+//!
+//! The ignored tests run many seeds, which is slow without optimization. `.ci/run sim` runs them.
+#![cfg(test)]
+
+mod conformance;
+mod determinism;
+mod histories;
+mod lasting_faults;
+mod mutants;
+mod pages;
+mod play;
+mod recorded;
+mod results;
+mod scenarios;

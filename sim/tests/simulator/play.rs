@@ -1,0 +1,224 @@
+//! Tests `verdict-sim play` over HTTP and in a headless browser. Without Chromium the browser tests
+//! are skipped, except in `.ci/run`, where they fail.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::{Child, ChildStdout, Command, Stdio};
+
+use serde_json::{Value, json};
+
+const SIM: &str = env!("CARGO_BIN_EXE_verdict-sim");
+
+/// A child process that is killed at the end of the test.
+struct Process(Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // The process may have exited already.
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+struct Server {
+    _process: Process,
+    address: String,
+}
+
+impl Server {
+    fn start(args: &[&Path]) -> Self {
+        let child = Command::new(SIM).arg("play").args(args).stdout(Stdio::piped()).spawn();
+        let mut process = Process(child.expect("the simulator starts"));
+        let mut line = String::new();
+        let stdout = process.0.stdout.as_mut().expect("stdout is piped");
+        BufReader::new(stdout).read_line(&mut line).expect("the simulator prints text");
+        let address = line.split('/').nth(2).expect("the simulator prints its URL").to_owned();
+        Self { _process: process, address }
+    }
+
+    /// Sends `POST /step` with these headers and returns the status code.
+    fn status(&self, headers: &str) -> String {
+        let mut stream = TcpStream::connect(&self.address).expect("the server listens");
+        let request = format!("POST /step HTTP/1.1\r\n{headers}\r\nContent-Length: 4\r\n\r\nwait");
+        stream.write_all(request.as_bytes()).expect("the server reads the request");
+        let mut response = String::new();
+        stream.read_to_string(&mut response).expect("the server responds");
+        response.split(' ').nth(1).expect("the response has a status").to_owned()
+    }
+}
+
+#[test]
+fn foreign_host_or_origin_is_rejected() {
+    let server = Server::start(&[]);
+    let own = &server.address;
+    assert_eq!(server.status("Host: example.com"), "403");
+    assert_eq!(server.status("Accept: */*"), "403");
+    assert_eq!(server.status(&format!("Host: {own}\r\nOrigin: http://example.com")), "403");
+    assert_eq!(server.status(&format!("Host: {own}\r\nOrigin: null")), "403");
+    assert_eq!(server.status(&format!("Host: {own}\r\nOrigin: http://{own}")), "200");
+}
+
+#[test]
+fn oversized_request_is_rejected() {
+    let server = Server::start(&[]);
+    let headers = format!("Host: {}\r\nContent-Length: {}", server.address, u64::MAX);
+    assert_eq!(server.status(&headers), "413");
+}
+
+#[test]
+fn non_loopback_address_is_rejected() {
+    let output = Command::new(SIM).args(["play", "--listen", "0.0.0.0:0"]).output();
+    let output = output.expect("the simulator starts");
+    assert_eq!(output.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("is not a loopback address"));
+}
+
+fn find_browser() -> Option<PathBuf> {
+    let names = ["chromium", "chromium-browser", "google-chrome"];
+    let dirs = ["/usr/bin", "/usr/local/bin", "/snap/bin"];
+    let mut all = dirs.iter().flat_map(|dir| names.map(|name| Path::new(dir).join(name)));
+    let found = all.find(|path| path.exists());
+    if found.is_none() {
+        assert!(std::env::var_os("VERDICT_REQUIRE_BROWSER").is_none(), "Chromium is not installed");
+        let test = std::thread::current().name().unwrap_or_default().to_owned();
+        // Unlike `eprintln!`, this is shown for a passing test.
+        writeln!(std::io::stderr(), "SKIPPED: {test} needs Chromium").expect("stderr is open");
+    }
+    found
+}
+
+/// A browser that is controlled through the DevTools protocol.
+struct Browser {
+    process: Process,
+    responses: BufReader<ChildStdout>,
+    next_id: u64,
+}
+
+impl Browser {
+    fn start(path: &Path, profile: &Path) -> Self {
+        // The browser reads commands from descriptor 3 and responds on descriptor 4.
+        let child = Command::new("sh")
+            .args(["-c", "exec \"$@\" 3<&0 4>&1 >/dev/null 2>&1", "sh"])
+            .arg(path)
+            .args(["--headless", "--no-sandbox", "--disable-gpu", "--no-first-run"])
+            .args(["--disable-background-networking", "--disable-component-update"])
+            .args(["--disable-sync", "--window-size=1400,900", "--remote-debugging-pipe"])
+            .arg(format!("--user-data-dir={}", profile.display()))
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn();
+        let mut process = Process(child.expect("the browser starts"));
+        let responses = BufReader::new(process.0.stdout.take().expect("stdout is piped"));
+        Self { process, responses, next_id: 0 }
+    }
+
+    fn call(&mut self, mut command: Value) -> Value {
+        self.next_id += 1;
+        command["id"] = self.next_id.into();
+        let stdin = self.process.0.stdin.as_mut().expect("stdin is piped");
+        stdin.write_all(format!("{command}\0").as_bytes()).expect("the browser reads commands");
+        loop {
+            let mut bytes = Vec::new();
+            self.responses.read_until(0, &mut bytes).expect("the browser responds");
+            bytes.pop();
+            let mut message: Value =
+                serde_json::from_slice(&bytes).expect("the browser sends JSON");
+            if message["id"] == self.next_id {
+                assert!(message["error"].is_null(), "{command}: {message}");
+                return message["result"].take();
+            }
+        }
+    }
+}
+
+/// Helpers for the scripts. They act on the page only by clicking.
+const PRELUDE: &str = "
+    const one = (selector) => document.querySelector(selector);
+    const texts = (selector) => [...document.querySelectorAll(selector)].map((it) => it.textContent);
+    const until = async (condition) => {
+      for (const end = Date.now() + 60000; !condition(); await new Promise((go) => setTimeout(go, 20))) {
+        if (Date.now() > end) throw new Error(`timed out: ${condition}`);
+      }
+    };
+    const idle = () => until(() => document.body?.ariaBusy === 'false');
+    const click = (selector) => (one(selector).click(), idle());
+    const step = (text) => click(`button[data-step^='${text}']`);
+    await idle();";
+
+/// Runs the body of an async function in the page and returns its result, or `None` if no browser
+/// is installed.
+fn run_script(server: &Server, script: &str) -> Option<Value> {
+    let port = server.address.rsplit(':').next().expect("the address has a port");
+    let profile = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("play-browser-{port}"));
+    let mut browser = Browser::start(&find_browser()?, &profile);
+    let target =
+        browser.call(json!({"method": "Target.createTarget", "params": {"url": "about:blank"}}));
+    let params = json!({"targetId": target["targetId"], "flatten": true});
+    let session = browser.call(json!({"method": "Target.attachToTarget", "params": params}));
+    let mut call = |method: &str, params: Value| {
+        browser.call(json!({"sessionId": session["sessionId"], "method": method, "params": params}))
+    };
+    call("Page.navigate", json!({"url": format!("http://{}/", server.address)}));
+    let expression = format!("(async () => {{ {PRELUDE} {script} }})()");
+    let params = json!({"expression": expression, "awaitPromise": true, "returnByValue": true});
+    let mut result = call("Runtime.evaluate", params);
+    drop(browser);
+    // Leftovers are in the build directory.
+    let _ = std::fs::remove_dir_all(&profile);
+    assert!(result["exceptionDetails"].is_null(), "{result}");
+    Some(result["result"]["value"].take())
+}
+
+#[test]
+fn four_clicks_on_the_guide_fence_the_zombie() {
+    let script = "
+        const badges = [];
+        for (let clicks = 0; clicks < 4; clicks += 1) {
+          await click('#guide button');
+          badges.push(texts('#clients .badge').join());
+        }
+        await until(() => !one('iframe.loading'));
+        const timeline = one('iframe').contentDocument;
+        return [badges, texts('#guide.done').length, texts('.batch b'), texts('#oracles .good').length,
+          timeline.querySelector('#picture').dataset.drawn > 5,
+          timeline.querySelector('#story').textContent.includes('PRODUCER_FENCED')];";
+    let Some(seen) = run_script(&Server::start(&[]), script) else { return };
+    let badges = ["", "zombie", "zombie", "PRODUCER_FENCED"];
+    assert_eq!(seen, json!([badges, 1, ["record 1", "ABORT"], 1, true, true]));
+}
+
+#[test]
+fn run_saved_from_the_page_replays() {
+    let script = "
+        await step('t1: commit');
+        await step('drop t1 EndTxn');
+        await step('crash b0');
+        await click('#undo');
+        await click('#next');
+        let saved;
+        URL.createObjectURL = (blob) => ((saved = blob), '#');
+        HTMLAnchorElement.prototype.click = () => {};
+        await click('#save');
+        return saved.text();";
+    let Some(seen) = run_script(&Server::start(&[]), script) else { return };
+    let text = seen.as_str().expect("the page saves text");
+    let steps = "\"drop t1 EndTxn request #1\",\n    \"deliver t1 EndTxn request #2\",\n]";
+    assert!(text.contains(steps), "{text}");
+    let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("play-saved.toml");
+    std::fs::write(&file, text).expect("the build directory is writable");
+    let output = Command::new(SIM).arg("replay").arg(&file).output().expect("it starts");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+}
+
+#[test]
+fn scenario_text_is_not_parsed_as_markup() {
+    let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("play-markup.toml");
+    let text = "title = '<u>title</u>'\n[[client]]\nkind = 'v2'\nid = '<u>id</u>'\n";
+    std::fs::write(&file, text).expect("the build directory is writable");
+    let script = "
+        await step('c1: begin');
+        await step('advance 100');
+        return [texts('h1'), texts('td')[0], texts('u')];";
+    let Some(seen) = run_script(&Server::start(&[&file]), script) else { return };
+    assert_eq!(seen, json!([["<u>title</u>"], "<u>id</u>", []]));
+}
